@@ -3,6 +3,7 @@
 use super::calls::Calls;
 use super::form::Held;
 use super::llama::narrow;
+use super::no_calls::NoCalls;
 use super::plan::GuessRate;
 use super::reader::Reader;
 use super::transcript::Turn;
@@ -21,8 +22,8 @@ pub(super) struct Asked {
     /// Whether the model was not trained to make several calls in one message: it would guess the
     /// results of the first one.
     pub(super) calls_singly: bool,
-    /// Tokens that the answer may not have.
-    pub(super) banned: Vec<i32>,
+    /// Set if the answer may call none of the tools.
+    pub(super) no_calls: Option<NoCalls>,
     /// Whether they are a transcript, with which the model would go on beyond its own turn.
     pub(super) is_transcript: bool,
     /// Whether they end within the answer.
@@ -63,8 +64,8 @@ pub(super) struct Running {
     pub(super) reader: Reader,
     /// Extracts calls from its answer, if the model has its own format for them.
     pub(super) calls: Option<Calls>,
-    /// Tokens that its answer may not have.
-    pub(super) banned: Vec<i32>,
+    /// Set if its answer may call none of the tools.
+    pub(super) no_calls: Option<NoCalls>,
     /// Finds the end of its answer, if the model does not mark it.
     pub(super) turn: Option<Turn>,
     /// Whether its prompt ends where the model's thoughts begin.
@@ -94,6 +95,7 @@ impl Running {
         let wanted = job.max_tokens.map(usize::try_from);
         let wanted = wanted.and_then(Result::ok).unwrap_or(usize::MAX);
         let end = prompt.saturating_add(wanted);
+        let marks = asked.no_calls.as_ref().map(|it| it.marks.clone());
         Self {
             model,
             slot: None,
@@ -117,8 +119,8 @@ impl Running {
             goes_on: asked.goes_on,
             reader: Reader::new(asked.thinks, asked.calls.is_some()),
             calls: asked.calls,
-            banned: asked.banned,
-            turn: asked.is_transcript.then(Turn::default),
+            no_calls: asked.no_calls,
+            turn: Turn::new(asked.is_transcript, marks.unwrap_or_default()),
             thinks: asked.thinks,
             order,
             served: 0,

@@ -6,6 +6,7 @@ use super::form::{Forms, Held};
 use super::heartbeat::now;
 use super::job::Running;
 use super::llama::{Fault, Llama, Place, Vocabulary, Weights, alone, narrow, pick, wide};
+use super::no_calls::NoCalls;
 use super::plan::{self, Pace, Parts, guess};
 use super::prompt::Tokenizer;
 use super::reader::{self, Next};
@@ -320,7 +321,8 @@ impl Model {
             job.finish_with(&bytes, id, 0);
             return Ok(None);
         }
-        let begins_with_blank = self.vocabulary.begins_with_blank() || job.turn.is_some();
+        let is_transcript = job.turn.as_ref().is_some_and(|turn| turn.is_transcript);
+        let begins_with_blank = self.vocabulary.begins_with_blank() || is_transcript;
         if position == 0
             && job.chat
             && !job.goes_on
@@ -430,8 +432,8 @@ impl Model {
     /// Whether a token may come next in a part of the answer that no form covers. The model's
     /// thoughts do not end an answer that has a form, and a message's header calls an offered tool.
     fn may_follow(&self, job: &Running, token: i32) -> bool {
-        if job.banned.contains(&token) {
-            return false;
+        if let Some(no_calls) = &job.no_calls {
+            return self.begins_no_call(job, no_calls, token);
         }
         let recipient = job.reader.recipient().zip(job.calls.as_ref());
         if self.vocabulary.ends(token) {
@@ -445,6 +447,23 @@ impl Model {
         let is_text = !self.tokenizer.special.contains(&token);
         let text = is_text.then(|| self.vocabulary.piece(token, false));
         calls.may_name(begun, text.as_deref())
+    }
+
+    /// Whether a token may come next in an answer that may call no tool.
+    fn begins_no_call(&self, job: &Running, no_calls: &NoCalls, token: i32) -> bool {
+        let marks = &self.tokenizer.marks;
+        if self.vocabulary.ends(token) {
+            // A model whose messages have headers ends a call like this.
+            return !marks.has_headers() || job.reader.next(marks) == Next::Answer;
+        }
+        if self.tokenizer.special.contains(&token) {
+            return !no_calls.bans(token);
+        }
+        let text = self.vocabulary.piece(token, false);
+        match job.reader.header(marks) {
+            Some(begun) => NoCalls::allows_header(begun, &text),
+            None => marks.has_headers() || !self.is_answer(job, token) || no_calls.allows(&text),
+        }
     }
 
     /// Whether the next token belongs to the answer itself, and not to the model's thoughts.
@@ -468,6 +487,9 @@ impl Model {
         if let Some(form) = job.form.as_mut().filter(|_| is_answer) {
             form.take(id, &bytes);
         }
+        if let Some(no_calls) = job.no_calls.as_mut().filter(|_| is_answer) {
+            no_calls.take(&bytes);
+        }
         if let Some(biases) = &mut job.biases {
             biases.count(id);
         }
@@ -489,8 +511,8 @@ impl Model {
         let Some(calls) = &mut job.calls else {
             text.extend(bytes.into_iter().filter(|_| is_first));
             return match &mut job.turn {
-                Some(turn) => turn.text(&text),
-                None => text,
+                Some(turn) if is_answer => turn.text(&text),
+                Some(_) | None => text,
             };
         };
         if is_first {

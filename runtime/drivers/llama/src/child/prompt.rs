@@ -15,6 +15,7 @@ use super::chat::{Ask, Chat, ChatError, Question, Template, complaint};
 use super::job::Asked;
 use super::llama::{Vocabulary, narrow};
 use super::model::{digest, unsupported};
+use super::no_calls::NoCalls;
 use super::reader;
 use crate::protocol::ModelSetup;
 use dialogue::Dialogue;
@@ -51,8 +52,7 @@ struct Reading {
     dialogue: Dialogue,
     written: Written,
     calls: Option<Calls>,
-    /// Tokens that the answer may not have.
-    banned: Vec<i32>,
+    no_calls: Option<NoCalls>,
     /// Whether the messages stay in their order, whatever the template does with them.
     is_verbatim: bool,
 }
@@ -267,22 +267,14 @@ impl Tokenizer {
         })
     }
 
-    /// The same for a model that may call nothing. The tools stay in the prompt, which other
-    /// requests of the conversation share, if a token begins each call: then that is excluded.
+    /// The same for a model that may call nothing.
     fn without_calls(&self, mut reading: Reading, form: &calls::Form) -> Reading {
-        reading.banned = self.begin_calls(form);
-        if reading.banned.is_empty() {
-            reading.dialogue.tools.clear();
-        }
+        let special = |text: &str| {
+            let first = self.vocabulary.tokenize(text, true).first().copied();
+            first.filter(|token| self.special.contains(token))
+        };
+        reading.no_calls = Some(NoCalls::new(form, special));
         reading
-    }
-
-    /// The tokens with which calls begin.
-    fn begin_calls(&self, form: &calls::Form) -> Vec<i32> {
-        let starts = form.starts.iter().map(String::as_str);
-        let first = |start: &str| self.vocabulary.tokenize(start, true).first().copied();
-        let first = starts.chain([CALL_OPEN]).filter_map(first);
-        first.filter(|token| self.special.contains(token)).collect()
     }
 
     /// Renders a conversation, and turns the text into tokens.
@@ -291,7 +283,7 @@ impl Tokenizer {
             mut dialogue,
             written,
             calls,
-            banned,
+            mut no_calls,
             is_verbatim,
         } = reading;
         let variables = &job.options.variables;
@@ -336,6 +328,9 @@ impl Tokenizer {
                 tokens.extend(self.vocabulary.tokenize(&close, true));
             }
             self.plain(begun, &mut tokens);
+            if let Some(no_calls) = &mut no_calls {
+                no_calls.take(begun.as_bytes());
+            }
         }
         self.begin(&mut tokens)?;
         Ok(Asked {
@@ -343,7 +338,7 @@ impl Tokenizer {
             thinks: thinks && begun.is_none(),
             calls,
             calls_singly: written != Written::Nothing,
-            banned,
+            no_calls,
             is_transcript: self.template.is_transcript,
             goes_on: begun.is_some(),
         })

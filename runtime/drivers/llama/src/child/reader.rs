@@ -159,6 +159,11 @@ impl Reader {
         (self.calls && self.in_message).then_some(&self.name)
     }
 
+    /// What was read of the role or of the channel's name, while a header is written.
+    pub(super) fn header(&self, marks: &Marks) -> Option<&[u8]> {
+        (marks.has_headers() && !self.in_message).then_some(&self.name)
+    }
+
     /// The beginning of a tool's name, while a header names the tool that it calls.
     pub(super) fn recipient(&self) -> Option<&[u8]> {
         let is_open = self.may_call && !self.in_message;

@@ -1,31 +1,49 @@
-//! Where an answer ends that continues a transcript. Pure.
+//! Where an answer ends that the model does not end itself. Pure.
 //!
 //! A model without a chat template goes on with the transcript: it writes the user's next question
-//! too. So its answer ends where the next turn begins, and text that may begin one is held back.
+//! too. So its answer ends where the next turn begins, and text that may begin one is held back. An
+//! answer that may call no tool ends in the same way where a call begins.
 
 /// The beginnings of turns, as the transcript has them.
 const TURNS: [&[u8]; 2] = [b"\nuser:", b"\nassistant:"];
 
 /// The end of one answer.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Turn {
+    /// The texts before which the answer ends.
+    ends: Vec<Vec<u8>>,
+    pub(super) is_transcript: bool,
     held: Vec<u8>,
     pub(super) is_over: bool,
 }
 
 impl Turn {
+    /// An answer that ends before one of these texts, and before the next turn if it continues a
+    /// transcript. Nothing if there is no such end.
+    pub(super) fn new(is_transcript: bool, mut ends: Vec<Vec<u8>>) -> Option<Self> {
+        if is_transcript {
+            ends.extend(TURNS.map(<[u8]>::to_vec));
+        }
+        (!ends.is_empty()).then_some(Self {
+            ends,
+            is_transcript,
+            held: Vec::new(),
+            is_over: false,
+        })
+    }
+
     /// Takes more of the answer. Returns the text that is part of it for sure.
     pub(super) fn text(&mut self, more: &[u8]) -> Vec<u8> {
         self.held.extend_from_slice(more);
         for at in 0..self.held.len() {
             let rest = &self.held[at..];
-            if TURNS.iter().any(|turn| rest.starts_with(turn)) {
+            if self.ends.iter().any(|end| rest.starts_with(end)) {
                 self.is_over = true;
                 let mut text = std::mem::take(&mut self.held);
                 text.truncate(at);
                 return text;
             }
-            if TURNS.iter().any(|turn| turn.starts_with(rest)) {
+            if self.ends.iter().any(|end| end.starts_with(rest)) {
                 return self.held.drain(..at).collect();
             }
         }
@@ -52,7 +70,7 @@ mod tests {
             ("", ""),
         ] {
             for length in 1..=all.len().max(1) {
-                let mut turn = Turn::default();
+                let mut turn = Turn::new(true, Vec::new()).unwrap();
                 let mut text = Vec::new();
                 for piece in all.as_bytes().chunks(length) {
                     if !turn.is_over {

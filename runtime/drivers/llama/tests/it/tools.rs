@@ -13,6 +13,10 @@ use serde_json::{Value, json};
 const AS_JSON: &str = "{% for call in message.tool_calls %}[CALLS]\
     {{ {'name': call.function.name, 'arguments': call.function.arguments} | tojson }}\
     {% endfor %}";
+/// Calls as JSON with nothing around it, as Llama 3 has them.
+const BARE: &str = "{% for call in message.tool_calls %}\
+    {{ {'name': call.function.name, 'parameters': call.function.arguments} | tojson }}\
+    {% endfor %}";
 /// Calls with a mark around each argument.
 const TAGGED: &str = "{% for call in message.tool_calls %}<call>\n\
     <function={{ call.function.name }}>\n\
@@ -423,4 +427,45 @@ async fn a_model_that_may_call_nothing_keeps_its_prompt_and_begins_no_call() {
     let held = world.answer(&asked, 1).await;
     assert_eq!(held.prompt, free.prompt);
     assert_ne!(held.ids, free.ids);
+}
+
+/// A job that may call nothing, whose answer begins with `text` and would go on with `letter`.
+fn without_calls(world: &mut World, text: &str, letter: u8) -> Job {
+    let mut asked = job(world, text);
+    prefer(&mut asked, letter, 1);
+    asked.options.form = form(&json!([]), false, false);
+    asked
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_prompt_stays_also_where_no_single_token_begins_a_call() {
+    for (template, begun, letter) in [
+        (template(BARE), " ", b'{'),
+        (template(AS_JSON), "", b'['),
+        (template(TAGGED), "\n", b'<'),
+        (template(""), "", b'<'),
+        (HEADERS.to_owned(), "", b' '),
+        (HEADERS.to_owned(), "<|channel|>", b'c'),
+    ] {
+        let mut world = world_of(&template, LONG).await;
+        let mut free = job(&mut world, begun);
+        prefer(&mut free, letter, 1);
+        let free = world.answer(&free, 1).await;
+        assert_eq!(free.ids, [TokenId(letter.into())], "{template}");
+        let held = without_calls(&mut world, begun, letter);
+        let held = world.answer(&held, 1).await;
+        assert_eq!(held.prompt, free.prompt, "{template}");
+        assert_ne!(held.ids, free.ids, "{template}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_that_may_call_nothing_ends_where_a_call_begins_later() {
+    let mut world = world_of(&template(AS_JSON), LONG).await;
+    let asked = without_calls(&mut world, "See ", b'[');
+    assert_eq!(world.answer(&asked, MANY).await.text(), "[");
+    let mut asked = without_calls(&mut world, "See [CALLS", b']');
+    asked.max_tokens = None;
+    let ended = world.answer(&asked, 5).await;
+    assert_eq!((&*ended.text(), ended.end), ("", Some(EndReason::Stop)));
 }
