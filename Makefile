@@ -183,6 +183,7 @@ looking: ## What a console costs a node, in instructions; needs valgrind
 # The server comes from a Python package, unless LLAMA_SERVER names a program.
 speed:
 	cargo build --locked --release -p mesh-node
+	cargo bench --locked -q -p system-tests --bench mesh -- copy
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	python3 -m venv "$(TARGET)/speed"
 	"$(TARGET)/speed/bin/python" -m pip install --quiet xllamacpp==2026.10.11549

@@ -159,17 +159,35 @@ impl Compute {
         resumable: true,
     };
 
-    /// That of a model that an engine reads for the first time. Clients do not find it in lists
-    /// yet, and who asks for it hears when to ask again.
-    pub const COMING: Self = Self {
-        digest: Digest([0xff; 32]),
-        resumable: true,
-    };
+    /// That of a model that an engine reads for the first time, and has read so many percent of.
+    /// Clients do not find the model in lists yet, and who asks for it hears when to ask again.
+    #[must_use]
+    pub fn coming(percent: u8) -> Self {
+        let mut digest = [0xff; 32];
+        digest[31] = percent.min(100);
+        Self {
+            digest: Digest(digest),
+            resumable: true,
+        }
+    }
+
+    /// How much of the model is read, if an engine reads it for the first time.
+    #[must_use]
+    pub fn percent_read(&self) -> Option<u8> {
+        let percent = self.digest.0[31];
+        (*self == Self::coming(percent)).then_some(percent)
+    }
+
+    /// Whether an engine reads the model for the first time.
+    #[must_use]
+    pub fn is_coming(&self) -> bool {
+        self.percent_read().is_some()
+    }
 
     /// Whether an engine has the model in memory.
     #[must_use]
     pub fn is_loaded(&self) -> bool {
-        *self != Self::NOT_LOADED && *self != Self::COMING
+        *self != Self::NOT_LOADED && !self.is_coming()
     }
 }
 

@@ -9,8 +9,8 @@ use messages::ports::transport::PathInfo;
 use messages::router::{self, Contact, PeerState};
 use messages::wire::latest::{Hello, Introduction, Load};
 use messages::{
-    Accepting, Capabilities, Compute, Kind, Label, Lineage, List, Message, Micros, ModelAdvert,
-    Mono, Now, Paces,
+    Accepting, Capabilities, Kind, Label, Lineage, List, Message, Micros, ModelAdvert, Mono, Now,
+    Paces,
 };
 use serde::{Deserialize, Serialize};
 
@@ -209,7 +209,7 @@ impl PeerSession {
         if reports.is_due(now.mono, (state.clone(), edition), urgent, REPORT_PAUSE) {
             let models = self.peer.serves();
             // A request for one that is read for the first time is only told to ask again.
-            let there = models.iter().filter(|it| it.compute != Compute::COMING);
+            let there = models.iter().filter(|it| !it.compute.is_coming());
             let names = List::truncated(there.map(|model| model.name.clone()));
             self.report.shown = Shown { edition, names };
             let paces = self.peer.paces.clone();

@@ -214,7 +214,8 @@ impl Router {
             return;
         }
         self.told_edition = edition;
-        let models = self.table.names.models();
+        let names = &self.table.names;
+        let models = List::truncated(names.models().into_iter().chain(names.coming().cloned()));
         // An empty list in the first moments means only that nobody has reported yet.
         let premature = models.is_empty() && self.is_gathering(now) && self.told.is_none();
         if premature || self.told.as_ref() == Some(&models) {
@@ -401,7 +402,8 @@ fn tell_reader(reader: Address, models: &List<ModelAdvert, LISTED_MAX>, out: &mu
     out.tell(if reader == Address::Gateway {
         Message::Gateway(gateway::Command::Models(models.clone()))
     } else {
-        let fact = Box::new(Fact::Models(models.clone()));
+        let there = models.iter().filter(|advert| !advert.compute.is_coming());
+        let fact = Box::new(Fact::Models(List::truncated(there.cloned())));
         Message::Observer(observer::Input::Fact(FactKey::Models, fact))
     });
 }

@@ -14,7 +14,7 @@
 //! change none.
 
 use messages::limits::{LISTED_MAX, NAME_BYTES_MAX};
-use messages::{Compute, Digest, Label, List, ModelAdvert, ModelId};
+use messages::{Digest, Label, List, ModelAdvert, ModelId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -28,7 +28,8 @@ pub(crate) struct Names {
     /// How many there are of each model under each name. The smallest id comes first, and withdrawn
     /// models come last, so that a name is found without a scan.
     adverts: BTreeMap<(Name, Standing, ModelId), usize>,
-    /// Those that clients are shown, and how many providers have each.
+    /// Those that clients are shown, or will be once they are read, and how many providers have
+    /// each.
     listed: BTreeMap<Rank, (ModelAdvert, usize)>,
     /// Another number after each change of what names mean, or of what is listed.
     pub(crate) edition: u64,
@@ -54,14 +55,13 @@ pub(crate) enum Standing {
 }
 
 impl Names {
-    /// One more provider has these. Clients are shown them where it has a place in the list, and
-    /// they are there: programs wait in the list for a model, and ask at once.
+    /// One more provider has these. Clients are shown them where it has a place in the list.
     pub(crate) fn add(&mut self, standing: Standing, place: Option<Place>, of: &[ModelAdvert]) {
         for advert in of {
             let count = self.adverts.entry(key(standing, advert)).or_default();
             *count += 1;
             self.edition += u64::from(*count == 1);
-            if let Some(place) = place.filter(|_| advert.compute != Compute::COMING) {
+            if let Some(place) = place {
                 let listed = self.listed.entry(rank(place, advert));
                 let (_, count) = listed.or_insert_with(|| (advert.clone(), 0));
                 *count += 1;
@@ -80,7 +80,6 @@ impl Names {
                     self.edition += 1;
                 }
             }
-            let place = place.filter(|_| advert.compute != Compute::COMING);
             let listed = place.map(|place| self.listed.entry(rank(place, advert)));
             if let Some(Entry::Occupied(mut known)) = listed {
                 known.get_mut().1 -= 1;
@@ -98,7 +97,10 @@ impl Names {
     pub(crate) fn models(&self) -> List<ModelAdvert, LISTED_MAX> {
         let mut last: Option<(&Name, ModelId)> = None;
         let mut listed: Vec<(Place, bool, &ModelAdvert, u32)> = Vec::new();
-        for ((name, model, place, _), (advert, _)) in &self.listed {
+        // Programs wait in the list for a model, and then ask at once.
+        let there = self.listed.iter();
+        let there = there.filter(|(_, (advert, _))| !advert.compute.is_coming());
+        for ((name, model, place, _), (advert, _)) in there {
             let before = last.replace((name, *model));
             if before != last {
                 let is_further = before.is_some_and(|(before, _)| before == name);
@@ -126,6 +128,12 @@ impl Names {
         // Two long names of one model may be cut to the same one.
         models.dedup_by(|one, other| one.name == other.name);
         List::truncated(models)
+    }
+
+    /// The models that providers read for the first time.
+    pub(crate) fn coming(&self) -> impl Iterator<Item = &ModelAdvert> {
+        let adverts = self.listed.values().map(|(advert, _)| advert);
+        adverts.filter(|advert| advert.compute.is_coming())
     }
 
     /// The one model that this text means: a printed id, also behind a name; a name with digits; or

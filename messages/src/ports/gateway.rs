@@ -51,6 +51,7 @@ pub enum Command {
         why: Failure,
     },
     /// The models that a client may name. The server answers from this list.
+    /// Those that are read for the first time come last, and are for no list.
     Models(List<ModelAdvert, LISTED_MAX>),
     /// The answer to a user's request about records, or to a snapshot query.
     Answer {

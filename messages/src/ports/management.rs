@@ -138,7 +138,8 @@ pub enum Request {
     Conversations(Kept),
     /// Make a link that logs a browser in to the management port.
     Login,
-    /// Serve a model that lies in this node's home, because a client asks for it.
+    /// Offer a model that lies in this node's home: its first request loads it. The node also
+    /// forgets such models whose files are gone.
     Want {
         /// Its name.
         model: String,
@@ -363,6 +364,42 @@ pub fn encode<T: Serialize>(message: &T, max: usize) -> Result<Vec<u8>, Protocol
             Ok(bytes)
         }
         Ok(_) | Err(_) => Err(ProtocolError::TooLong(body)),
+    }
+}
+
+impl Response {
+    /// What [`encode`] gives, in two parts so that the piece of a file is not copied.
+    pub fn into_chunks(self) -> Result<[Bytes; 2], ProtocolError> {
+        let Self::File(answer) = self else {
+            return Ok([encode(&self, RESPONSE_BYTES_MAX)?.into(), Bytes::new()]);
+        };
+        let [begin, piece] = answer.into_chunks();
+        let variant = Self::file_variant()?;
+        let body = variant.len() + begin.len() + piece.len();
+        let length = u32::try_from(body).map_err(|_| ProtocolError::TooLong(body))?;
+        Ok([
+            [&length.to_le_bytes()[..], &variant, &begin]
+                .concat()
+                .into(),
+            piece,
+        ])
+    }
+
+    /// What [`decode`] gives. The piece of a file shares these bytes.
+    pub fn from_body(body: &Bytes) -> Result<Self, ProtocolError> {
+        let Some(answer) = body.strip_prefix(&Self::file_variant()?[..]) else {
+            return decode(body);
+        };
+        let answer = FileAnswer::from_bytes(&body.slice_ref(answer));
+        answer.map(Self::File).ok_or(ProtocolError::Malformed)
+    }
+
+    /// The bytes of a body before a [`FileAnswer`].
+    fn file_variant() -> Result<Vec<u8>, ProtocolError> {
+        let answer = FileAnswer::Piece(Bytes::new());
+        let after = crate::wire::files::encode(&answer).len();
+        let all = encode(&Self::File(answer), RESPONSE_BYTES_MAX)?;
+        Ok(all[size_of::<u32>()..all.len() - after].to_vec())
     }
 }
 

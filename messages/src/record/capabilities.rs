@@ -167,8 +167,10 @@ impl Capabilities {
         if self.nostr.is_some() {
             fields.push(field(13, &self.nostr));
         }
-        let coming = resting.iter().filter(|of| of.compute == Compute::COMING);
-        let coming: Vec<ModelId> = coming.map(|of| of.model).collect();
+        let (coming, percents): (Vec<ModelId>, Vec<u8>) = resting
+            .iter()
+            .filter_map(|of| Some((of.model, of.compute.percent_read()?)))
+            .unzip();
         if !resting.is_empty() {
             let resting = resting.into_iter().cloned();
             let plain = |of: ModelAdvert| (of.model, of.name, of.context, of.lineage);
@@ -186,6 +188,7 @@ impl Capabilities {
         }
         if !coming.is_empty() {
             fields.push(field(16, &coming));
+            fields.push(field(17, &percents));
         }
         encode_fields(&fields, CAPABILITIES_BYTES_MAX)
     }
@@ -201,6 +204,7 @@ impl Capabilities {
         let mut lineage: List<Lineage, MODELS_MAX> = List::new();
         let mut resting: List<RestingAdvert, MODELS_MAX> = List::new();
         let mut coming: List<ModelId, MODELS_MAX> = List::new();
+        let mut percents: List<u8, MODELS_MAX> = List::new();
         for Field { tag, body } in &decode_fields(bytes, CAPABILITIES_BYTES_MAX)? {
             match tag {
                 1 => llms = value(body),
@@ -219,6 +223,7 @@ impl Capabilities {
                 14 => resting = value(body),
                 15 => read.paces = value(body),
                 16 => coming = value(body),
+                17 => percents = value(body),
                 _ => {}
             }
         }
@@ -238,9 +243,9 @@ impl Capabilities {
         let resting = resting.map(|(model, name, context, lineage)| ModelAdvert {
             model,
             name,
-            compute: match coming.contains(&model) {
-                true => Compute::COMING,
-                false => Compute::NOT_LOADED,
+            compute: match coming.iter().position(|id| *id == model) {
+                Some(at) => Compute::coming(percents.get(at).copied().unwrap_or_default()),
+                None => Compute::NOT_LOADED,
             },
             context,
             lineage,

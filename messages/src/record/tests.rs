@@ -315,7 +315,7 @@ fn released_programs_read_only_the_models_that_are_in_memory() {
         ..advert(2)
     };
     let coming = ModelAdvert {
-        compute: Compute::COMING,
+        compute: Compute::coming(40),
         ..advert(3)
     };
     let llms = List::truncated([advert(1), resting, coming]);

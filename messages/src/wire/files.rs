@@ -2,7 +2,7 @@
 //! stream has one question and its answer, each a postcard value up to the stream's end.
 
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
-use crate::{Digest, Label, List, ModelId};
+use crate::{Digest, Label, List, ModelId, read_whole};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -55,6 +55,30 @@ pub enum FileAnswer {
     Piece(Bytes),
 }
 
+impl FileAnswer {
+    /// Its encoding, in two parts so that a piece is not copied.
+    #[must_use]
+    pub fn into_chunks(self) -> [Bytes; 2] {
+        if let Self::Piece(piece) = self {
+            [encode(&(PIECE_VARIANT, piece.len())).into(), piece]
+        } else {
+            [encode(&self).into(), Bytes::new()]
+        }
+    }
+
+    /// Reads an answer. A piece shares these bytes.
+    #[must_use]
+    pub fn from_bytes(bytes: &Bytes) -> Option<Self> {
+        match postcard::take_from_bytes::<(u32, &[u8])>(bytes) {
+            Ok(((PIECE_VARIANT, piece), [])) => Some(Self::Piece(bytes.slice_ref(piece))),
+            Ok(_) | Err(_) => read_whole(bytes),
+        }
+    }
+}
+
+/// The number by which postcard encodes [`FileAnswer::Piece`].
+const PIECE_VARIANT: u32 = 3;
+
 /// A file of a model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileRow {
@@ -74,4 +98,92 @@ pub fn encode(message: &impl Serialize) -> Vec<u8> {
 #[must_use]
 pub fn digest_of(piece: &[u8]) -> Digest {
     Digest(*blake3::hash(piece).as_bytes())
+}
+
+/// Computes the digest of a model's file, from which the model's id follows. Each mebibyte is
+/// preceded by its length: that never changes, because nodes of all releases compare the ids.
+#[derive(Clone, Debug)]
+pub struct FileHasher {
+    hasher: blake3::Hasher,
+    length: u64,
+    done: u64,
+}
+
+impl FileHasher {
+    /// The hasher of a file with this length.
+    #[must_use]
+    pub fn new(length: u64) -> Self {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(b"mesh-node model file v1\0");
+        Self {
+            hasher,
+            length,
+            done: 0,
+        }
+    }
+
+    /// Adds the next bytes of the file.
+    pub fn update(&mut self, mut bytes: &[u8]) {
+        const PART: u64 = 1 << 20;
+        while !bytes.is_empty() {
+            let within = self.done % PART;
+            if within == 0 {
+                let part = self.length.saturating_sub(self.done).min(PART);
+                self.hasher.update(&part.to_le_bytes());
+            }
+            let room = usize::try_from(PART - within).unwrap_or(usize::MAX);
+            let (part, rest) = bytes.split_at(room.min(bytes.len()));
+            self.hasher.update(part);
+            self.done += part.len() as u64;
+            bytes = rest;
+        }
+    }
+
+    /// The digest, once all bytes are added.
+    #[must_use]
+    pub fn finish(&self) -> Digest {
+        Digest(*self.hasher.finalize().as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_chunks_of_an_answer_are_its_encoding() {
+        for answer in [
+            FileAnswer::Piece(vec![7; 300].into()),
+            FileAnswer::Piece(Bytes::new()),
+            FileAnswer::Refused(Label::truncated("no")),
+        ] {
+            let bytes = Bytes::from(answer.clone().into_chunks().concat());
+            assert_eq!(bytes, encode(&answer));
+            assert_eq!(FileAnswer::from_bytes(&bytes), Some(answer));
+            assert_eq!(
+                FileAnswer::from_bytes(&bytes.slice(..bytes.len() - 1)),
+                None
+            );
+            assert_eq!(
+                FileAnswer::from_bytes(&[&bytes[..], &[0]].concat().into()),
+                None
+            );
+        }
+    }
+
+    #[test]
+    fn the_digest_of_a_file_is_that_of_its_mebibytes_however_it_is_read() {
+        for length in [0, 5, 1 << 20, (2 << 20) + 3] {
+            let bytes: Vec<u8> = (0..length).map(|at: u32| (at % 251) as u8).collect();
+            let parts: Vec<&[u8]> = bytes.chunks(1 << 20).collect();
+            for step in [70_001, 3 << 20] {
+                let mut hasher = FileHasher::new(length.into());
+                bytes.chunks(step).for_each(|chunk| hasher.update(chunk));
+                assert_eq!(
+                    hasher.finish(),
+                    Digest::of("mesh-node model file v1", &parts)
+                );
+            }
+        }
+    }
 }

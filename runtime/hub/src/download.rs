@@ -6,11 +6,11 @@
 use crate::client::{Hub, HubError};
 use crate::listing::RemoteFile;
 use crate::members::Members;
-use data_encoding::HEXLOWER;
+use crate::part::{BUFFER, Part};
+use messages::Digest;
 use platform::files;
-use sha2::{Digest, Sha256};
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -33,6 +33,15 @@ pub struct Sources<'a> {
     pub members: Option<Members>,
 }
 
+/// The files of a finished download.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Downloaded {
+    /// The first file.
+    pub path: PathBuf,
+    /// The files that were not there before, each with the digest by which nodes know it.
+    pub new: Vec<(PathBuf, Digest)>,
+}
+
 /// What the bytes of a download are for.
 struct Download<'a> {
     sources: Sources<'a>,
@@ -40,8 +49,7 @@ struct Download<'a> {
     tell: &'a mut dyn FnMut(Progress),
 }
 
-/// Fetches files into a folder, and returns where the first one is. What is there
-/// already is not fetched again.
+/// Fetches files into a folder. What is there already is not fetched again.
 ///
 /// # Errors
 /// A sentence that says what to do. What has arrived stays, and the next call goes on from there.
@@ -50,7 +58,7 @@ pub fn download(
     wanted: &[RemoteFile],
     folder: &Path,
     tell: &mut dyn FnMut(Progress),
-) -> Result<PathBuf, String> {
+) -> Result<Downloaded, String> {
     let places: Vec<PathBuf> = wanted.iter().map(|file| folder.join(&file.path)).collect();
     let lengths = wanted.iter().map(|file| file.bytes);
     let all = lengths.fold(0, u64::saturating_add);
@@ -65,47 +73,62 @@ pub fn download(
         progress: Progress { done: 0, all },
         tell,
     };
+    let mut new = Vec::new();
     for (at, (file, place)) in wanted.iter().zip(&places).enumerate() {
-        download.file((at, file), place)?;
+        let digest = download.file((at, file), place)?;
+        new.extend(digest.map(|digest| (place.clone(), digest)));
     }
-    let first = places.into_iter().next();
-    first.ok_or_else(|| "there is nothing to download".to_owned())
+    let path = places
+        .into_iter()
+        .next()
+        .ok_or("there is nothing to download")?;
+    Ok(Downloaded { path, new })
 }
 
 /// Nothing begins that the disk cannot hold.
 fn check_room(folder: &Path, needed: u64) -> Result<(), String> {
     let free = files::free_space(folder).unwrap_or(u64::MAX);
     let gb = |bytes: u64| bytes as f64 / 1e9;
-    match needed.saturating_add(DISK_SPARE) > free && needed > 0 {
-        true => Err(format!(
-            "{} has {:.1} GB free, and {:.1} GB are needed: make room, or name another home with \
-             --home",
-            folder.display(),
-            gb(free),
-            gb(needed.saturating_add(DISK_SPARE))
-        )),
-        false => Ok(()),
+    if needed == 0 || needed.saturating_add(DISK_SPARE) <= free {
+        return Ok(());
     }
+    Err(format!(
+        "{} has {:.1} GB free, and {:.1} GB are needed: make room, or name another home with --home",
+        folder.display(),
+        gb(free),
+        gb(needed.saturating_add(DISK_SPARE))
+    ))
 }
 
 impl Download<'_> {
-    fn file(&mut self, (at, file): (usize, &RemoteFile), place: &Path) -> Result<(), String> {
+    /// Fetches one file. Returns its digest, unless it is there already.
+    fn file(
+        &mut self,
+        (at, file): (usize, &RemoteFile),
+        place: &Path,
+    ) -> Result<Option<Digest>, String> {
         let before = self.progress.done;
         if let Some(folder) = place.parent() {
             files::make_folder(folder).map_err(|error| on_disk(folder, &error))?;
         }
         let underway = part_of(place);
-        let mut part = self.lock(&underway, place, before)?;
+        let mut digest = None;
         // Another command may have finished it meanwhile.
-        if let Some(part) = &mut part {
-            self.fetch((at, file), part, &underway, before)?;
-            part.sync_all()
-                .and_then(|()| fs::rename(&underway, place))
-                .map_err(|error| on_disk(place, &error))?;
+        if let Some(locked) = self.lock(&underway, place, before)? {
+            let part = Part::resume(locked, file.bytes, file.sha256.is_some());
+            let mut part = part.map_err(|error| on_disk(&underway, &error))?;
+            self.fetch((at, file), &mut part, &underway, before)?;
+            digest = Some(part.finish().map_err(|error| on_disk(place, &error))?);
+            fs::rename(&underway, place).map_err(|error| on_disk(place, &error))?;
         }
-        self.progress.done = before.saturating_add(file.bytes);
+        self.tell(before, file.bytes);
+        Ok(digest)
+    }
+
+    /// Tells that so much of a file is there, beside the bytes of the files `before` it.
+    fn tell(&mut self, before: u64, done: u64) {
+        self.progress.done = before.saturating_add(done);
         (self.tell)(self.progress);
-        Ok(())
     }
 
     /// The file that is underway, once no other command writes it; nothing where it is complete.
@@ -126,8 +149,7 @@ impl Download<'_> {
                 }
                 Ok(()) => return Ok(Some(file)),
                 Err(TryLockError::WouldBlock) => {
-                    self.progress.done = before.saturating_add(length(underway));
-                    (self.tell)(self.progress);
+                    self.tell(before, length(underway));
                     sleep(LOOK);
                 }
                 Err(TryLockError::Error(error)) => return Err(on_disk(underway, &error)),
@@ -139,32 +161,19 @@ impl Download<'_> {
     fn fetch(
         &mut self,
         (at, file): (usize, &RemoteFile),
-        part: &mut File,
+        part: &mut Part,
         underway: &Path,
         before: u64,
     ) -> Result<(), String> {
+        let disk = |error: io::Error| on_disk(underway, &error);
         loop {
             let had_members = self.sources.members.is_some();
-            let mut hasher = Sha256::new();
-            part.seek(SeekFrom::Start(0))
-                .map_err(|error| on_disk(underway, &error))?;
-            // What an earlier command has left is part of the digest.
-            let done = digest_rest(part, &mut hasher);
-            let mut done = done.map_err(|error| on_disk(underway, &error))?;
-            if done > file.bytes {
-                // It is another version of the file.
-                (done, hasher) = (0, Sha256::new());
-                part.set_len(0)
-                    .and_then(|()| part.seek(SeekFrom::Start(0)))
-                    .map_err(|error| on_disk(underway, &error))?;
+            self.take_from_members((at, file), part, before)
+                .map_err(disk)?;
+            if part.done() != file.bytes {
+                self.take_from_hub(file, part, underway, before)?;
             }
-            let done = self.take_from_members((at, file), (part, &mut hasher), (before, done));
-            let done = done.map_err(|error| on_disk(underway, &error))?;
-            if done != file.bytes {
-                self.take_from_hub(file, (part, &mut hasher), underway, (before, done))?;
-            }
-            let found = HEXLOWER.encode(&hasher.finalize());
-            if file.sha256.as_ref().is_none_or(|known| *known == found) {
+            if part.sha256() == file.sha256 {
                 return Ok(());
             }
             // The hub knows what the file is, and may have another one than the members.
@@ -175,49 +184,43 @@ impl Download<'_> {
                            again";
                 return Err(format!("{}: {why}", file.path));
             }
-            part.set_len(0).map_err(|error| on_disk(underway, &error))?;
+            part.clear().map_err(disk)?;
         }
     }
 
-    /// Takes what members give, and returns how much of the file is there.
+    /// Takes what members give.
     fn take_from_members(
         &mut self,
         (at, file): (usize, &RemoteFile),
-        (part, hasher): (&mut File, &mut Sha256),
-        (before, mut done): (u64, u64),
-    ) -> io::Result<u64> {
-        let (begun, first) = (now(), done);
+        part: &mut Part,
+        before: u64,
+    ) -> io::Result<()> {
+        let (begun, first) = (now(), part.done());
         let patience = self.sources.hub.map(|_| Duration::from_secs(PATIENCE));
-        while done < file.bytes
+        while part.done() < file.bytes
             && let Some(members) = &mut self.sources.members
-            && let Some(piece) = members.read(at, done, patience)
+            && let Some(piece) = members.read(at, part.done(), patience)
         {
-            part.write_all(&piece)?;
-            // Without a known digest nothing is compared with it.
-            if file.sha256.is_some() {
-                hasher.update(&piece);
-            }
-            done += piece.len() as u64;
-            self.progress.done = before.saturating_add(done);
-            (self.tell)(self.progress);
+            part.append(&piece)?;
+            self.tell(before, part.done());
             let secs = begun.elapsed().as_secs();
             // Members who answer requests meanwhile send little.
-            if self.sources.hub.is_some() && secs > PATIENCE && (done - first) / secs < SLOW {
+            if self.sources.hub.is_some() && secs > PATIENCE && (part.done() - first) / secs < SLOW
+            {
                 self.sources.members = None;
             }
         }
-        Ok(done)
+        Ok(())
     }
 
     /// Fetches the rest of a file from the hub, over as many connections as it takes.
     fn take_from_hub(
         &mut self,
         file: &RemoteFile,
-        (part, hasher): (&mut File, &mut Sha256),
+        part: &mut Part,
         underway: &Path,
-        (before, mut done): (u64, u64),
+        before: u64,
     ) -> Result<(), String> {
-        let disk = |error: io::Error| on_disk(underway, &error);
         let Some(source) = self.sources.hub else {
             return Err(format!(
                 "{}: no member gives the rest at the moment: the same command goes on where it \
@@ -226,37 +229,27 @@ impl Download<'_> {
             ));
         };
         let (mut failures, mut starts) = (0, 0);
-        while done != file.bytes {
-            let at = done;
-            let ended = match done > file.bytes {
-                // It is another version of the file.
-                true => Ok(0),
-                false => self.receive(source, file, (part, hasher), (before, done)),
-            };
-            (done, failures) = match ended {
-                Ok(0) => {
-                    part.set_len(0).map_err(disk)?;
-                    part.seek(SeekFrom::Start(0)).map_err(disk)?;
-                    *hasher = Sha256::new();
+        while part.done() != file.bytes {
+            let at = part.done();
+            match self.receive(source, file, part, before) {
+                Ok(()) => {}
+                Err(Failed::FromTheStart) => {
+                    part.clear().map_err(|error| on_disk(underway, &error))?;
                     starts += 1;
-                    (0, failures + 1)
                 }
-                Ok(now) => (now, if now > at { 0 } else { failures + 1 }),
                 Err(Failed::Disk(error)) => return Err(on_disk(underway, &error)),
                 Err(Failed::Hub(HubError::Busy(_, secs))) if secs <= BUSY_MAX => {
                     sleep(Duration::from_secs(secs));
-                    (length(underway), failures + 1)
                 }
                 Err(Failed::Hub(error @ HubError::Unreached(..))) => {
-                    let now = length(underway);
-                    if now == at && failures >= FAILURES_MAX {
+                    if part.done() == at && failures >= FAILURES_MAX {
                         return Err(error.to_string());
                     }
                     sleep(Duration::from_secs(1 << failures.min(4)));
-                    (now, if now > at { 0 } else { failures + 1 })
                 }
                 Err(Failed::Hub(error)) => return Err(error.to_string()),
-            };
+            }
+            failures = if part.done() > at { 0 } else { failures + 1 };
             if failures > FAILURES_MAX || starts > STARTS_MAX {
                 let why = "the hub does not send this file whole: try again later";
                 return Err(format!("{}: {why}", file.path));
@@ -265,49 +258,30 @@ impl Download<'_> {
         Ok(())
     }
 
-    /// Takes what one connection brings, and returns how much of the file is there; 0 where the
-    /// server begins anew.
+    /// Takes what one connection brings.
     fn receive(
         &mut self,
         (hub, repo): (&Hub, &str),
         file: &RemoteFile,
-        (part, hasher): (&mut File, &mut Sha256),
-        (before, done): (u64, u64),
-    ) -> Result<u64, Failed> {
-        let (begins, mut answer) = hub.open(repo, &file.path, done)?;
-        if begins != done {
-            return Ok(0);
+        part: &mut Part,
+        before: u64,
+    ) -> Result<(), Failed> {
+        if part.done() > file.bytes {
+            return Err(Failed::FromTheStart);
         }
-        let (mut done, mut buffer) = (done, vec![0; BUFFER]);
-        loop {
-            let count = match answer.read(&mut buffer) {
-                Ok(0) => return Ok(done),
-                Ok(count) => count,
-                Err(error) => return Err(Failed::Hub(hub.cut(&error))),
-            };
-            part.write_all(&buffer[..count]).map_err(Failed::Disk)?;
-            hasher.update(&buffer[..count]);
-            done += count as u64;
-            if done > file.bytes {
-                return Ok(done);
+        let (begins, mut answer) = hub.open(repo, &file.path, part.done())?;
+        if begins != part.done() {
+            return Err(Failed::FromTheStart);
+        }
+        let mut buffer = vec![0; BUFFER];
+        while let count @ 1.. = answer.read(&mut buffer).map_err(|error| hub.cut(&error))? {
+            part.append(&buffer[..count]).map_err(Failed::Disk)?;
+            if part.done() > file.bytes {
+                break;
             }
-            self.progress.done = before.saturating_add(done);
-            (self.tell)(self.progress);
+            self.tell(before, part.done());
         }
-    }
-}
-
-/// Reads a file to its end, and returns how much there was.
-fn digest_rest(file: &mut File, hasher: &mut Sha256) -> io::Result<u64> {
-    let (mut done, mut buffer) = (0, vec![0; BUFFER]);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok(done),
-            count => {
-                hasher.update(&buffer[..count]);
-                done += count as u64;
-            }
-        }
+        Ok(())
     }
 }
 
@@ -315,6 +289,8 @@ fn digest_rest(file: &mut File, hasher: &mut Sha256) -> io::Result<u64> {
 enum Failed {
     Hub(HubError),
     Disk(io::Error),
+    /// The hub sends no parts of files, or what is there belongs to another version of the file.
+    FromTheStart,
 }
 
 impl From<HubError> for Failed {
@@ -356,10 +332,10 @@ fn length(path: &Path) -> u64 {
 
 fn on_disk(path: &Path, error: &io::Error) -> String {
     let path = path.display();
-    match error.kind() == io::ErrorKind::StorageFull {
-        true => format!("{path}: the disk is full: make room, and run the same command again"),
-        false => format!("{path}: {error}"),
+    if error.kind() == io::ErrorKind::StorageFull {
+        return format!("{path}: the disk is full: make room, and run the same command again");
     }
+    format!("{path}: {error}")
 }
 
 #[expect(clippy::disallowed_methods, reason = "a download measures its speed")]
@@ -382,4 +358,3 @@ const BUSY_MAX: u64 = 300;
 /// How often a file is begun anew: a hub that sends no parts, over a connection that is cut again
 /// and again, never sends it whole.
 const STARTS_MAX: u32 = 4;
-const BUFFER: usize = 256 << 10;

@@ -7,6 +7,7 @@
 //! | `client`   | questions to the hub                                               |
 //! | `members`  | the same files from members of a network                           |
 //! | `download` | one model's files: resumed, checked, and stored once               |
+//! | `part`     | a file that is underway, and its digests                           |
 //! | `shelf`    | models on this disk: downloaded ones, and those of other programs  |
 //!
 //! Packets go to the hub that the user's own command or environment names, and to hosts that it
@@ -17,12 +18,13 @@ mod download;
 mod listing;
 mod members;
 mod name;
+mod part;
 mod shelf;
 #[cfg(test)]
 mod tests;
 
 pub use client::{Hub, HubError, Settings};
-pub use download::{Progress, Sources, download, is_begun, is_busy};
+pub use download::{Downloaded, Progress, Sources, download, is_begun, is_busy};
 pub use listing::{RemoteFile, Variant, by_quant, projector, variants};
 pub use members::{Ask, Members};
 pub use name::{HubName, Pick};

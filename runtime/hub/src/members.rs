@@ -3,6 +3,7 @@
 //! Each piece is compared with the digest that the first of them names for it, so that pieces of
 //! different members fit together. Whether the whole is the right model is known at its end.
 
+use bytes::Bytes;
 use messages::wire::files::{FileAnswer, FileQuestion, FileRow, PIECE_BYTES, PieceId, digest_of};
 use messages::{Digest, ModelId, NodeId};
 use std::collections::BTreeMap;
@@ -87,7 +88,7 @@ impl Members {
         file: usize,
         from: u64,
         patience: Option<Duration>,
-    ) -> Option<Vec<u8>> {
+    ) -> Option<Bytes> {
         let piece = u32::try_from(from / PIECE_BYTES as u64).ok()?;
         let is_next = |it: &&mut Transfer| it.file == file && it.next == piece;
         if self.transfer.as_mut().filter(is_next).is_none() {
@@ -100,10 +101,9 @@ impl Members {
             };
             self.transfer = Some(Transfer::begin(&self.ask, &self.nodes, first, count));
         }
-        let mut found = self.transfer.as_mut()?.take(patience)?;
+        let piece = self.transfer.as_mut()?.take(patience)?;
         let within = usize::try_from(from % PIECE_BYTES as u64).ok()?;
-        found.drain(..within.min(found.len()));
-        (!found.is_empty()).then_some(found)
+        (within < piece.len()).then(|| piece.slice(within..))
     }
 }
 
@@ -139,7 +139,7 @@ struct State {
     digests: BTreeMap<u32, Digest>,
     /// Whether somebody asks for digests.
     is_digesting: bool,
-    ready: BTreeMap<u32, Vec<u8>>,
+    ready: BTreeMap<u32, Bytes>,
     /// Threads that still fetch.
     lanes: usize,
 }
@@ -190,7 +190,7 @@ impl Transfer {
     }
 
     /// The next piece, once it is there.
-    fn take(&mut self, patience: Option<Duration>) -> Option<Vec<u8>> {
+    fn take(&mut self, patience: Option<Duration>) -> Option<Bytes> {
         let begun = now();
         let mut state = self.shared.state();
         loop {
@@ -242,15 +242,14 @@ fn fetch(shared: &Shared, ask: &Ask, (node, lane): (NodeId, usize), first: Piece
             }
             Next::Piece(piece, digest) => {
                 let answer = ask(node, FileQuestion::Piece(PieceId { piece, ..first }));
-                let mut state = shared.state();
                 match answer {
                     Ok(FileAnswer::Piece(bytes)) if digest_of(&bytes) == digest => {
-                        state.ready.insert(piece, bytes.into());
+                        shared.state().ready.insert(piece, bytes);
                         true
                     }
                     answer => {
                         is_wrong = matches!(answer, Ok(FileAnswer::Piece(_)));
-                        state.again.push(piece);
+                        shared.state().again.push(piece);
                         false
                     }
                 }

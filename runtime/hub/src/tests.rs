@@ -2,7 +2,8 @@
 //! refusals.
 
 use crate::{
-    Hub, Owner, Places, Progress, Settings, Shelf, Sources, download, projector, variants,
+    Downloaded, Hub, Owner, Places, Progress, Settings, Shelf, Sources, download, projector,
+    variants,
 };
 use data_encoding::HEXLOWER;
 use serde_json::json;
@@ -170,6 +171,12 @@ fn digest() -> String {
     HEXLOWER.encode(&Sha256::digest(content()))
 }
 
+fn digest_for_nodes() -> messages::Digest {
+    let content = content();
+    let parts: Vec<&[u8]> = content.chunks(1 << 20).collect();
+    messages::Digest::of("mesh-node model file v1", &parts)
+}
+
 #[test]
 fn a_download_goes_on_after_each_cut_and_the_token_stays_with_the_hub() {
     let (server, folder) = (repository(1_000_000, digest()), Folder::new("cut"));
@@ -179,7 +186,9 @@ fn a_download_goes_on_after_each_cut_and_the_token_stays_with_the_hub() {
     assert!(projector(&files).is_none());
     let mut told = Vec::new();
     let mut tell = |progress: Progress| told.push(progress.done);
-    let path = download(of(&hub), &found[0].files, &folder.0, &mut tell).unwrap();
+    let Downloaded { path, new } =
+        download(of(&hub), &found[0].files, &folder.0, &mut tell).unwrap();
+    assert_eq!(new, [(path.clone(), digest_for_nodes())]);
     assert_eq!(path, folder.0.join("Smol-Q8_0.gguf"));
     assert_eq!(fs::read(&path).unwrap(), content());
     assert!(
@@ -213,8 +222,12 @@ fn two_commands_share_one_download_and_an_earlier_part_counts() {
     let hubs = [server.hub(None), server.hub(None)];
     thread::scope(|scope| {
         let both = hubs.each_ref().map(|hub| scope.spawn(|| get(hub)));
-        let paths = both.map(|one| one.join().unwrap());
-        assert_eq!(paths[0], paths[1]);
+        let [one, other] = both.map(|one| one.join().unwrap());
+        assert_eq!(one.path, other.path);
+        assert_eq!(
+            [one.new, other.new].concat(),
+            [(one.path, digest_for_nodes())]
+        );
     });
     let asked = server.asked();
     let from: Vec<usize> = asked

@@ -32,7 +32,7 @@ pub use driver_http::{
 pub use driver_iroh::{ask_to_enter, local_addresses, public_relays, redeem};
 pub use driver_llama::{
     BUILTIN, Confinement, Device, DeviceKind, ENGINE_MARKER, HAS_GPU, confinement, devices,
-    engine_main, gguf, locate, means, name_of, resolve,
+    engine_main, gguf, locate, means, name_of, remember_digest, resolve,
 };
 pub use driver_store as store;
 pub use driver_upstream::Upstream;

@@ -4,16 +4,20 @@
 use crate::config::{LlamaSettings, ModelSettings};
 use driver_llama::gguf::Header;
 use driver_llama::{
-    CONTEXT_MAX, CONTEXT_MIN, Device, DeviceKind, LlamaConfig, ModelFile, Run, SLOTS_MAX,
-    THREADS_MAX, Unserved, gpu_room, means, resolve,
+    COMPUTING, CONTEXT_MAX, CONTEXT_MIN, Device, DeviceKind, LlamaConfig, ModelFile, Run,
+    SLOTS_MAX, THREADS_MAX, gpu_room, means,
 };
+use messages::DeviceId;
 use messages::limits::MODELS_MAX;
-use messages::{DeviceId, ModelId};
 use place::{Need, Placement, place};
 use std::path::Path;
 use std::thread::available_parallelism;
 use sysinfo::{MemoryRefreshKind, RefreshKind, System};
 
+pub use driver_llama::CONTEXT_USUAL;
+pub(crate) use found::{Found, find_models};
+
+mod found;
 mod place;
 #[cfg(test)]
 mod tests;
@@ -99,10 +103,10 @@ fn choose(gpus: &[Device], separate: usize, named: &[String]) -> Result<Vec<usiz
     }
     let of = |kind| (0..separate).filter(move |at| gpus[*at].kind == kind);
     let own: Vec<usize> = of(DeviceKind::Gpu).collect();
-    Ok(match own.is_empty() {
-        true => of(DeviceKind::Integrated).collect(),
-        false => own,
-    })
+    if own.is_empty() {
+        return Ok(of(DeviceKind::Integrated).collect());
+    }
+    Ok(own)
 }
 
 fn find(gpus: &[Device], name: &str) -> Result<usize, String> {
@@ -133,67 +137,6 @@ fn for_names(settings: &LlamaSettings, models: &[ModelFile]) -> LlamaSettings {
     settings
 }
 
-/// The models of a configuration, and those that cannot be served, which do not affect the others.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Found {
-    models: Vec<ModelFile>,
-    unserved: Vec<Unserved>,
-}
-
-/// Finds and reads the models that the user names.
-pub(crate) fn find_models(references: &[String], home: &Path) -> Found {
-    let mut found = Found::default();
-    for reference in references {
-        match resolve(reference, home) {
-            Ok(model) => found.add(model),
-            Err(why) => {
-                // The path is in the reason, where there is one. A name may hold dots.
-                let name = reference.rsplit('/').next().unwrap_or(reference);
-                let name = name.strip_suffix(".gguf").unwrap_or(name);
-                found.refuse(name.to_owned(), why);
-            }
-        }
-    }
-    found
-}
-
-impl Found {
-    /// The same weights are in memory once, whatever their files are called.
-    pub(crate) fn add(&mut self, model: ModelFile) {
-        let mut models = self.models.iter_mut();
-        match models.find(|known| known.digest == model.digest) {
-            None => self.models.push(model),
-            Some(known) => {
-                if known.name != model.name && !known.also.contains(&model.name) {
-                    known.also.push(model.name.clone());
-                }
-                // Its file was deleted, and is there again.
-                if known.unchanged().is_err() {
-                    let mut model = model;
-                    model.name.clone_from(&known.name);
-                    model.also.clone_from(&known.also);
-                    *known = model;
-                }
-            }
-        }
-    }
-
-    /// Whether a model is among them.
-    pub(crate) fn has(&self, id: ModelId) -> bool {
-        self.models.iter().any(|model| model.id() == id)
-    }
-
-    /// Forgets a model.
-    pub(crate) fn remove(&mut self, id: ModelId) {
-        self.models.retain(|model| model.id() != id);
-    }
-
-    fn refuse(&mut self, name: String, why: String) {
-        tracing::warn!("{name} is not served: {why}");
-        self.unserved.push(Unserved { name, why });
-    }
-}
-
 /// One engine for each GPU that holds a model, or for those that hold one together, and one for the
 /// models that the processor computes. An error where a model's settings name a GPU that is not
 /// there.
@@ -218,7 +161,10 @@ pub(crate) fn engines(
         }
     }
     let models = std::mem::take(&mut found.models);
-    let needs = models.iter().map(|model| need(model, settings, machine));
+    let needs = models.iter().map(|model| {
+        let is_on_demand = found.on_demand.contains(&model.id());
+        need(model, is_on_demand, settings, machine)
+    });
     let needs = needs.collect::<Result<Vec<Need>, _>>()?;
     let most = settings.memory.unwrap_or(u64::MAX);
     let rooms = machine.gpus.iter().map(|gpu| gpu_room(gpu.free, most));
@@ -232,6 +178,8 @@ pub(crate) fn engines(
         let mut config = LlamaConfig::new(DeviceId(device), models.collect(), command.to_vec());
         let gpus = seat.gpus.iter().map(|at| machine.gpus[*at].clone());
         config.gpus = gpus.collect();
+        config.on_demand.clone_from(&found.on_demand);
+        config.checked.clone_from(&found.checked);
         config.cache = (!config.gpus.is_empty()).then(|| home.join("cache"));
         let fit = |config: &mut LlamaConfig| fit(config, settings, cores.max(1), machine.memory);
         fit(&mut config);
@@ -248,7 +196,7 @@ pub(crate) fn engines(
     Ok(engines)
 }
 
-/// A model that an engine cannot serve beside its others, and why.
+/// A model that an engine cannot serve, not even in turns with its others, and why.
 fn one_too_many(config: &LlamaConfig, settings: &LlamaSettings) -> Option<(usize, String)> {
     if config.models.len() > MODELS_MAX {
         let why = format!("at most {MODELS_MAX} models are served on one device");
@@ -263,8 +211,8 @@ fn one_too_many(config: &LlamaConfig, settings: &LlamaSettings) -> Option<(usize
         own.and_then(|own| own.memory).or(settings.memory)
     };
     let mib = |bytes: u64| bytes.div_ceil(1 << 20);
-    let models = config.models.iter().enumerate();
-    let alone = models.clone().find_map(|(at, model)| {
+    let mut models = config.models.iter().enumerate();
+    models.find_map(|(at, model)| {
         let (needed, most) = (config.least(model), limit(model)?);
         let why = format!(
             "it takes {} MiB with a short context, and the setting memory allows {}",
@@ -272,27 +220,15 @@ fn one_too_many(config: &LlamaConfig, settings: &LlamaSettings) -> Option<(usize
             mib(most)
         );
         (needed > most).then_some((at, why))
-    });
-    // The first models are those that matter most.
-    alone.or_else(|| {
-        let lacks =
-            |(at, model): (usize, &ModelFile)| limit(model).is_some() && config.lacks_memory(at);
-        let has_own = |model: &ModelFile| {
-            let own = settings.models.get(&model.name);
-            own.is_some_and(|own| own.memory.is_some())
-        };
-        let is_short = models.clone().any(lacks);
-        let mut last = models.rev().filter(|_| is_short);
-        let (at, model) = last.find(|(_, model)| !has_own(model))?;
-        let why = format!(
-            "the models before it leave no room for its {} MiB in what the setting memory allows",
-            mib(config.least(model))
-        );
-        Some((at, why))
     })
 }
 
-fn need(model: &ModelFile, settings: &LlamaSettings, machine: &Capacity) -> Result<Need, String> {
+fn need(
+    model: &ModelFile,
+    is_on_demand: bool,
+    settings: &LlamaSettings,
+    machine: &Capacity,
+) -> Result<Need, String> {
     let own = settings.models.get(&model.name);
     let layers = own.and_then(|own| own.gpu_layers).or(settings.gpu_layers);
     let named = own.map_or(&[][..], |own| &own.devices);
@@ -303,6 +239,7 @@ fn need(model: &ModelFile, settings: &LlamaSettings, machine: &Capacity) -> Resu
     let per_token = model.header.shape.cache_bytes_per_token();
     let context = per_token.saturating_mul(CONTEXT_SHORT);
     Ok(Need {
+        is_on_demand,
         bytes: model
             .bytes()
             .saturating_add(context)
@@ -339,14 +276,9 @@ fn fit(config: &mut LlamaConfig, settings: &LlamaSettings, cores: u32, memory: u
         let few = (!settings.exact && settings.parallel.is_none()).then_some(RESERVED_REQUESTS);
         own.parallel = own.parallel.or(few);
     }
-    config.gpu_memory = settings.memory.unwrap_or(u64::MAX);
+    config.memory_max = settings.memory.unwrap_or(u64::MAX);
     // The part of a model on a GPU depends on its own layers too.
-    let weights = config.weights();
-    config.cache_bytes = match settings.memory {
-        _ if !config.gpus.is_empty() => config.gpu_room().saturating_sub(weights),
-        Some(most) => most.saturating_sub(weights),
-        None => (memory.saturating_sub(weights) / 2).max(CACHE_LEAST),
-    };
+    config.divide_memory(memory);
 }
 
 /// The resources of this machine that a node uses.
@@ -487,16 +419,9 @@ const REQUESTS: u32 = 32;
 const RESERVED_REQUESTS: u32 = 4;
 /// The same in exact mode, where requests only take turns: more would give each too little time.
 const EXACT_REQUESTS: u32 = 4;
-/// Tokens with which a chat about a document goes well.
-pub const CONTEXT_USUAL: u32 = 8_192;
 /// Tokens that a GPU must have room for beside a model's weights, to hold it alone.
 const CONTEXT_SHORT: u64 = 4_096;
-/// The memory in which llama.cpp computes, with a large vocabulary.
-const COMPUTING: u64 = 512 << 20;
 /// A smaller size lacks its unit: no model is as small.
 const MEMORY_LEAST: u64 = 1 << 20;
 /// The assumed free memory where the system does not report it.
 const MEMORY_UNKNOWN: u64 = 2 << 30;
-/// Some thousand tokens of a model of a few billion parameters. Where even that is not free, the
-/// model fails to load and reports it.
-const CACHE_LEAST: u64 = 256 << 20;

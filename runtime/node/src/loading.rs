@@ -1,18 +1,21 @@
 //! The models of this node, which users load, add and unload while it runs.
 
 use crate::config::LlamaSettings;
-use crate::llama::{CONTEXT_USUAL, Capacity, Found, engines};
+use crate::llama::{Capacity, Found, engines, find_models};
 use crate::served;
-use driver_llama::{KeepLoaded, LlamaConfig, ModelFile, Unloaded, in_home, name_of, resolve};
+use driver_llama::{
+    Checked, KeepLoaded, LlamaConfig, ModelFile, Unloaded, downloads, in_home, name_of, resolve,
+    survey,
+};
 use host::Locked;
+use messages::limits::MODELS_MAX;
 use messages::{DeviceId, Micros, ModelId};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The engines of this node, as they are planned now. One that ends is built from its new plan.
+/// The engines of this node, as they are planned now.
 #[derive(Debug)]
 pub(crate) struct Engines {
     home: PathBuf,
@@ -25,26 +28,39 @@ pub(crate) struct Engines {
     planned: Mutex<Planned>,
     /// The references that are not served after a restart, because their models were unloaded.
     dropped: Mutex<Vec<(ModelId, String)>>,
-    /// The models that are served because a client asked for them.
-    asked_for: Mutex<BTreeMap<ModelId, String>>,
-    /// Files that are read for clients now, and those that cannot be served, with the reason.
-    wanted: Mutex<BTreeMap<PathBuf, Option<String>>>,
+    /// Files that are being digested to be offered.
+    offering: Mutex<BTreeSet<PathBuf>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Planned {
     found: Found,
     engines: Vec<LlamaConfig>,
 }
 
 impl Engines {
-    /// Plans the engines for these models. There is one in any case, so that models can be added.
-    pub(crate) fn plan(
-        found: Found,
+    /// Plans the engines for these models and for the home's downloads. There is one in any case, so
+    /// that models can be added. Large files that are new are digested while the node starts.
+    pub(crate) fn start(
+        references: &[String],
         command: &[String],
         (settings, machine): (&LlamaSettings, Capacity),
         home: &Path,
-    ) -> Result<Self, String> {
+    ) -> Result<Arc<Self>, String> {
+        let (mut found, unchecked) = find_models(references, home, DIGESTED_AT_ONCE);
+        let mut later = Vec::new();
+        // Files by which models see, and other files that are no models, fail here.
+        let surveyed = downloads(home).into_iter().filter_map(|path| {
+            let model = survey(&path.display().to_string(), home).ok()?;
+            Some((path, model))
+        });
+        for (path, model) in surveyed.take(MODELS_MAX) {
+            if model.unread(home) > DIGESTED_AT_ONCE {
+                later.push(path);
+            } else if let Ok(model) = model.digest(home, &Checked::default()) {
+                found.offer(model);
+            }
+        }
         let all = Self {
             home: home.to_owned(),
             command: command.to_vec(),
@@ -52,27 +68,82 @@ impl Engines {
             machine,
             unloaded: Unloaded::default(),
             keep_loaded: KeepLoaded::default(),
-            planned: Mutex::new(Planned {
-                found: Found::default(),
-                engines: Vec::new(),
-            }),
+            planned: Mutex::default(),
             dropped: Mutex::default(),
-            asked_for: Mutex::default(),
-            wanted: Mutex::default(),
+            offering: Mutex::default(),
         };
-        let engines = all.engines_for(&found)?;
+        // No worker can be added later, and the first model may be served by each GPU.
+        let count = if found.serves_any() {
+            1
+        } else {
+            all.machine.chosen.len()
+        };
+        let engines = all.engines_for(&found, count)?;
         *all.planned.locked() = Planned { found, engines };
+        let all = Arc::new(all);
+        if unchecked.is_some() || !later.is_empty() {
+            let all = Arc::clone(&all);
+            std::thread::spawn(move || {
+                if let Some(unchecked) = unchecked {
+                    let digested = unchecked.digest(&all.home);
+                    if let Err(why) = all.change(|found| found.settle(digested), None) {
+                        tracing::warn!("the models are not served: {why}");
+                    }
+                }
+                later.iter().for_each(|path| all.offer_or_warn(path));
+            });
+        }
         Ok(all)
     }
 
-    fn engines_for(&self, found: &Found) -> Result<Vec<LlamaConfig>, String> {
+    /// The engines for these models, at least `count`: those without a model wait for one.
+    fn engines_for(&self, found: &Found, count: usize) -> Result<Vec<LlamaConfig>, String> {
         let machine = (&self.settings, &self.machine);
         let mut planned = engines(found.clone(), &self.command, machine, &self.home)?;
+        let idle = (0..).map(DeviceId).take(count).skip(planned.len());
+        planned
+            .extend(idle.map(|device| LlamaConfig::new(device, Vec::new(), self.command.clone())));
         for engine in &mut planned {
             engine.unloaded = self.unloaded.clone();
             engine.keep_loaded = self.keep_loaded.clone();
         }
         Ok(planned)
+    }
+
+    /// Changes the models, and hands the engines their new plans. Nothing changes if that would not
+    /// serve the `needed` model.
+    fn change(
+        &self,
+        change: impl FnOnce(&mut Found),
+        needed: Option<ModelId>,
+    ) -> Result<(), String> {
+        let mut planned = self.planned.locked();
+        let mut found = planned.found.clone();
+        change(&mut found);
+        let engines = self.engines_for(&found, planned.engines.len())?;
+        let (running, further) = engines.split_at(planned.engines.len());
+        let has = |engines: &[LlamaConfig], id| {
+            let mut models = engines.iter().flat_map(|engine| &engine.models);
+            models.any(|model| model.id() == id)
+        };
+        if let Some(id) = needed.filter(|id| !has(&engines, *id)) {
+            let name = found.model(id).map(|model| &model.name);
+            let mut refused = engines.iter().flat_map(|engine| &engine.unserved);
+            let why = refused.rfind(|refused| Some(&refused.name) == name);
+            return Err(why.map_or("it cannot be served", |it| &it.why).to_owned());
+        }
+        let mut elsewhere = further.iter().flat_map(|engine| &engine.models);
+        if elsewhere.any(|model| !has(running, model.id())) {
+            return Err(NEEDS_RESTART.to_owned());
+        }
+        for (known, mut new) in planned.engines.iter_mut().zip(engines) {
+            if *known != new {
+                new.running = known.running.clone();
+                std::mem::replace(known, new.clone()).replaced.by(new);
+            }
+        }
+        planned.found = found;
+        Ok(())
     }
 
     /// What each engine's worker is started with: its device and its requests at once.
@@ -102,98 +173,87 @@ impl Engines {
         names.collect()
     }
 
-    /// Has a model that was added be served after a restart, or not.
-    fn remember(&self, name: &str, model: ModelId, is_loaded: bool) {
-        let mut dropped = self.dropped.locked();
-        // Its user wants it now, and not only a client.
-        let asked_for = self.asked_for.locked().remove(&model);
-        let result = match is_loaded {
-            true if asked_for.is_some() => served::add(&self.home, &asked_for.unwrap_or_default()),
-            true => {
-                let back = dropped.extract_if(.., |(of, _)| *of == model);
-                let mut back = back.map(|(_, reference)| served::add(&self.home, &reference));
-                back.try_for_each(|added| added)
-            }
-            false => {
-                let is_it = |it: &str| name_of(it, &self.home).is_some_and(|it| it == name);
-                let gone = served::remove(&self.home, is_it);
-                gone.map(|gone| dropped.extend(gone.into_iter().map(|it| (model, it))))
-            }
+    /// Loads a model that the node has, now and after a restart.
+    fn load(&self, id: ModelId) -> Result<(), String> {
+        let mut references: Vec<String> = {
+            let mut dropped = self.dropped.locked();
+            let back = dropped.extract_if(.., |(of, _)| *of == id);
+            back.map(|(_, reference)| reference).collect()
         };
-        if let Err(error) = result {
-            tracing::warn!("the next start does not know of {name}: served: {error}");
+        let offered = {
+            let found = &self.planned.locked().found;
+            found.model(id).filter(|_| found.is_on_demand(id)).cloned()
+        };
+        if let Some(model) = offered {
+            references.push(model.path.display().to_string());
+            self.change(|found| found.add(model), Some(id))?;
         }
+        self.keep_loaded.is_used(id);
+        self.unloaded.set(id, false);
+        let mut references = references.iter();
+        let added = references.try_for_each(|reference| served::add(&self.home, reference));
+        added.map_err(|error| format!("served: {error}"))
+    }
+
+    /// Unloads a model. One that was added while the node ran stays out after a restart.
+    fn unload(&self, name: &str, id: ModelId) -> Result<(), String> {
+        if self.planned.locked().found.is_unchecked() {
+            return Err(format!(
+                "The file of {name} is being checked. Try again in a moment."
+            ));
+        }
+        self.unloaded.set(id, true);
+        let is_it = |it: &str| name_of(it, &self.home).is_some_and(|it| it == name);
+        match served::remove(&self.home, is_it) {
+            Ok(gone) => self
+                .dropped
+                .locked()
+                .extend(gone.into_iter().map(|it| (id, it))),
+            Err(error) => tracing::warn!("the next start does not know of {name}: served: {error}"),
+        }
+        Ok(())
     }
 
     /// Serves one more model, now and after a restart. It reads the whole file, unless the home
-    /// remembers its digest. If it was only asked for, others that were leave for want of memory.
-    fn add(&self, reference: &str, is_asked_for: bool) -> Result<(), String> {
+    /// remembers its digest.
+    fn add(&self, reference: &str) -> Result<(), String> {
         let model = resolve(reference, &self.home)?;
         let id = model.id();
-        let mut planned = self.planned.locked();
-        let mut found = planned.found.clone();
-        found.add(model);
-        let mut engines = self.engines_for(&found)?;
-        let mut asked_for = self.asked_for.locked();
-        if is_asked_for && lacks_room(&engines, id, &self.machine) {
-            let mut others: Vec<ModelId> = asked_for.keys().copied().collect();
-            others.sort_by_key(|model| self.keep_loaded.last_used(*model));
-            let (mut fewer, mut left) = (found.clone(), Vec::new());
-            for other in others.into_iter().filter(|other| *other != id) {
-                fewer.remove(other);
-                left.push(other);
-                let planned = self.engines_for(&fewer)?;
-                if !lacks_room(&planned, id, &self.machine) {
-                    (found, engines) = (fewer, planned);
-                    asked_for.retain(|model, _| !left.contains(model));
-                    break;
-                }
-            }
+        // The model gets room before those that were used earlier.
+        self.keep_loaded.is_used(id);
+        self.change(|found| found.add(model), Some(id))?;
+        self.unloaded.set(id, false);
+        served::add(&self.home, reference).map_err(|error| format!("served: {error}"))
+    }
+
+    /// Offers the model of a file, which its first request loads. It reads the whole file, unless
+    /// the home remembers its digest.
+    fn offer(&self, path: &Path) -> Result<(), String> {
+        let model = resolve(&path.display().to_string(), &self.home)?;
+        let id = model.id();
+        self.change(|found| found.offer(model), Some(id))
+    }
+
+    fn offer_or_warn(&self, path: &Path) {
+        if let Err(why) = self.offer(path) {
+            tracing::warn!("{} is not served: {why}", path.display());
         }
-        let is_served = engines
-            .iter()
-            .any(|engine| engine.models.iter().any(|model| model.id() == id));
-        if !is_served {
-            let refused = engines.iter().flat_map(|engine| &engine.unserved).last();
-            let why = refused.map(|refused| refused.why.clone());
-            return Err(why.unwrap_or_else(|| "it cannot be served".to_owned()));
+        self.offering.locked().remove(path);
+    }
+
+    /// Forgets the models that were deleted: those that were only offered, and those that their
+    /// user has unloaded first.
+    fn prune(&self) -> Result<(), String> {
+        let is_unloaded = |model: &ModelFile| self.unloaded.has(model.id());
+        let mut found = self.planned.locked().found.clone();
+        // Any client can cause this, so the usual case plans nothing.
+        if found.prune(is_unloaded).is_empty() {
+            return Ok(());
         }
-        if engines.len() > planned.engines.len() {
-            return Err(
-                "it needs another GPU than the models before it: add it to `models` in \
-                        config.toml, and start the node again"
-                    .to_owned(),
-            );
-        }
-        match is_asked_for {
-            // After a restart its next request loads it again.
-            true => {
-                self.keep_loaded.is_used(id);
-                if !planned.found.has(id) {
-                    asked_for.insert(id, reference.to_owned());
-                }
-            }
-            false => {
-                asked_for.remove(&id);
-                served::add(&self.home, reference).map_err(|error| format!("served: {error}"))?;
-            }
-        }
-        drop(asked_for);
-        // Engines that lost their models wait for others.
-        for known in planned.engines.iter().skip(engines.len()) {
-            let none = LlamaConfig::new(known.device, Vec::new(), self.command.clone());
-            engines.push(none);
-        }
-        for (known, new) in planned.engines.iter_mut().zip(engines) {
-            if *known != new {
-                std::mem::replace(known, new).replaced.set();
-            }
-        }
-        planned.found = found;
-        drop(planned);
-        if !is_asked_for {
-            self.unloaded.set(id, false);
-        }
+        let mut gone = Vec::new();
+        self.change(|found| gone = found.prune(is_unloaded), None)?;
+        self.dropped.locked().retain(|(id, _)| !gone.contains(id));
+        gone.into_iter().for_each(|id| self.unloaded.forget(id));
         Ok(())
     }
 }
@@ -238,34 +298,25 @@ impl Models {
         }
     }
 
-    /// Begins to serve a model of the home that a client asks for. That takes as long as its file
-    /// takes to be read.
+    /// Offers a model of the home that the node does not have yet, and forgets those that were
+    /// deleted. A large file that is new is offered once it is digested.
     pub(crate) fn want(&self, named: &str) -> Result<(), String> {
         let nothing = || format!("this node has no model {named}");
         let engines = self.0.as_ref().ok_or_else(nothing)?;
+        engines.prune()?;
         let path = in_home(named.trim(), &engines.home).ok_or_else(nothing)?;
-        match engines.wanted.locked().entry(path.clone()) {
-            Entry::Occupied(known) if known.get().is_none() => return Ok(()),
-            // The next request tries again.
-            Entry::Occupied(known) => return known.remove().map_or(Ok(()), Err),
-            // Its user has unloaded it, or it does not load.
-            Entry::Vacant(_) if !meant(&engines.names(), named.trim()).is_empty() => {
-                return Err(nothing());
-            }
-            Entry::Vacant(new) => drop(new.insert(None)),
+        // Its user has unloaded it, or it does not load.
+        if !meant(&engines.names(), named.trim()).is_empty() {
+            return Err(nothing());
         }
-        let engines = Arc::clone(engines);
-        std::thread::spawn(move || {
-            let added = engines.add(&path.display().to_string(), true);
-            if let Err(why) = added {
-                tracing::warn!("{} is not served: {why}", path.display());
-                engines.wanted.locked().insert(path, Some(why));
-                return;
-            }
-            // The engine may wait for running answers before it begins to load.
-            std::thread::sleep(ENGINE_WAIT);
-            engines.wanted.locked().remove(&path);
-        });
+        let model = survey(&path.display().to_string(), &engines.home)?;
+        if model.unread(&engines.home) <= DIGESTED_AT_ONCE {
+            return engines.offer(&path);
+        }
+        if engines.offering.locked().insert(path.clone()) {
+            let engines = Arc::clone(engines);
+            std::thread::spawn(move || engines.offer_or_warn(&path));
+        }
         Ok(())
     }
 
@@ -289,39 +340,27 @@ impl Models {
         let names = engines.names();
         let meant = meant(&names, named);
         if meant.is_empty() && is_loaded && !named.is_empty() {
-            return engines.add(named, false);
+            return engines.add(named);
         }
         if meant.is_empty() {
             let why = "`mesh-node status` lists those that it has";
             return Err(format!("this node has no model {named}: {why}"));
         }
         for (name, model) in meant {
-            engines.unloaded.set(*model, !is_loaded);
-            engines.remember(name, *model, is_loaded);
+            if is_loaded {
+                engines.load(*model)?;
+            } else {
+                engines.unload(name, *model)?;
+            }
         }
         Ok(())
     }
 }
 
-/// A little longer than an engine waits for running answers.
-const ENGINE_WAIT: Duration = Duration::from_secs(65);
-
-/// Whether a model has no room for a usual conversation beside the others.
-fn lacks_room(engines: &[LlamaConfig], id: ModelId, machine: &Capacity) -> bool {
-    let mut engines = engines.iter();
-    let found = engines.find_map(|engine| {
-        let at = engine.models.iter().position(|model| model.id() == id)?;
-        Some((engine, at))
-    });
-    found.is_none_or(|(engine, at)| {
-        let usual = engine.longest(&engine.models[at]).min(CONTEXT_USUAL);
-        let room = match engine.gpus.is_empty() {
-            true => machine.memory,
-            false => engine.gpu_room(),
-        };
-        engine.weights() > room || engine.context(at) < usual
-    })
-}
+/// Bytes that are digested while somebody waits: a fraction of a second.
+const DIGESTED_AT_ONCE: u64 = 256 << 20;
+const NEEDS_RESTART: &str = "This model needs a device that the running node does not use. Add it \
+                             to `models` in config.toml, and start the node again.";
 
 fn micros(time: Duration) -> Micros {
     Micros(u64::try_from(time.as_micros()).unwrap_or(u64::MAX))

@@ -5,7 +5,7 @@ use crate::duties::NodeDuties;
 use crate::factory::{EngineConfig, Factory};
 use crate::hardware::machine_of;
 use crate::listen::{everywhere, exactly};
-use crate::llama::{Capacity, find_models};
+use crate::llama::Capacity;
 use crate::loading::{Engines, Models};
 use crate::networks::{close_community, learn_tickets, opened_by, own};
 use crate::node_access::LocalAccess;
@@ -425,11 +425,10 @@ fn engine_of(
                 Vec::new()
             });
             references.extend(added.into_iter().filter(|it| !config.models.contains(it)));
-            let found = find_models(&references, home.path());
             let command = &config.engine_command;
             let here = Capacity::of_this_machine(command, settings).map_err(StartError::Config)?;
-            let engines = Engines::plan(found, command, (settings, here), home.path());
-            let engines = Arc::new(engines.map_err(StartError::Config)?);
+            let engines = Engines::start(&references, command, (settings, here), home.path());
+            let engines = engines.map_err(StartError::Config)?;
             let models = Models(Some(Arc::clone(&engines)));
             Ok((Some(EngineConfig::Llama(engines)), models))
         }

@@ -40,7 +40,7 @@ pub(crate) fn start() -> Result<([Process; 2], String)> {
 }
 
 /// Runs this program in another role and reads where it listens.
-fn run(arguments: &[&str]) -> Result<(Process, String)> {
+pub(crate) fn run(arguments: &[&str]) -> Result<(Process, String)> {
     let mut child = Command::new(std::env::current_exe()?)
         .args(arguments)
         .stdin(Stdio::null())

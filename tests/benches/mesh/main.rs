@@ -9,6 +9,7 @@
 mod bare;
 mod client;
 mod conversations;
+mod copy;
 mod delivery;
 mod figures;
 mod latency;
@@ -36,6 +37,7 @@ fn main() -> Result<()> {
         [] => all(&["messages", "rates", "latency", "memory", "records", "pool"]),
         ["bare-upstream"] => runtime()?.block_on(bare::upstream()),
         ["bare-proxy", to] => runtime()?.block_on(bare::proxy(to.to_owned())),
+        ["plain-sender", file] => Runtime::new()?.block_on(copy::send(file)),
         ref parts => all(parts),
     }
 }
@@ -51,7 +53,10 @@ fn all(parts: &[&str]) -> Result<()> {
             "memory" => memory::measure()?,
             "records" => records::measure()?,
             "pool" => pool::measure()?,
-            other => bail!("no part {other}: messages, rates, latency, memory, records, pool"),
+            "copy" => copy::measure()?,
+            other => {
+                bail!("no part {other}: messages, rates, latency, memory, records, pool, copy")
+            }
         }
     }
     Ok(())

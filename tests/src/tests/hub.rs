@@ -132,7 +132,7 @@ fn a_model_of_ollama_is_served_by_its_name_from_where_it_is() {
 #[test]
 fn a_model_in_the_home_is_loaded_when_a_client_asks_and_leaves_when_nobody_does() {
     let home = Folder::new();
-    let folder = home.path().join("models/hub/org/Tiny-GGUF");
+    let folder = home.path().join("models");
     fs::create_dir_all(&folder).unwrap();
     fs::write(folder.join("Tiny-Q8_0.gguf"), MODEL).unwrap();
     let node = Node::serve(&home, &["--idle-unload", "1s"]);
@@ -153,3 +153,45 @@ fn a_model_in_the_home_is_loaded_when_a_client_asks_and_leaves_when_nobody_does(
     let none = post(&node.api, "/v1/chat/completions", &other);
     assert_eq!(none.status, 404, "{}", none.text());
 }
+
+#[test]
+fn members_ask_for_a_download_and_the_model_before_it_makes_room() {
+    let (home, friend, (hub, _)) = (Folder::new(), Folder::new(), hub());
+    // Other weights, and memory for one of both.
+    let mut other = MODEL.to_vec();
+    *other.last_mut().unwrap() ^= 1;
+    fs::create_dir_all(home.path().join("models")).unwrap();
+    fs::write(home.path().join("models/other.gguf"), other).unwrap();
+    let flags = ["--model", "other", "--memory", MEMORY_OF_ONE];
+    let node = Node::serve(&home, &flags);
+    node.wait_for_model("other", true);
+    let asking = Node::serve(&friend, &["--join", &ticket(&node)]);
+    out(command(&home, &["pull", "org/Tiny-GGUF:Q8_0"]).env("HF_ENDPOINT", &hub));
+    asking.wait_for_model("Tiny-Q8_0", true);
+    let is_alone_in_memory = |model: &str| {
+        let shown = out(&mut command(&home, &["ps"]));
+        shown.starts_with(model) && shown.lines().count() == 1
+    };
+    assert!(is_alone_in_memory("other"));
+    for model in ["Tiny-Q8_0", "other", "Tiny-Q8_0"] {
+        let question = chat(PONG, false).replace("builtin", model);
+        let answer = post(&asking.api, "/v1/chat/completions", &question);
+        assert!(answer.text().contains("PONG"), "{}", answer.text());
+        until("the other model is out of memory", || {
+            is_alone_in_memory(model)
+        });
+    }
+    drop(node);
+    let node = Node::serve(&home, &flags);
+    node.wait_for_model("Tiny-Q8_0", true);
+    until("the served model is in memory", || {
+        is_alone_in_memory("other")
+    });
+    out(&mut command(&home, &["rm", "Tiny-Q8_0"]));
+    until("the node has forgotten the download", || {
+        !out(&mut command(&home, &["status"])).contains("Tiny")
+    });
+}
+
+/// More than the built-in model takes with its context, and less than twice that.
+const MEMORY_OF_ONE: &str = "6MiB";

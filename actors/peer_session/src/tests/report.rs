@@ -47,7 +47,7 @@ impl Known {
                 self.fact = Some(fact.clone());
                 self.facts += 1;
                 let routed = self.state().models.iter();
-                let routed = routed.filter(|advert| advert.compute != Compute::COMING);
+                let routed = routed.filter(|advert| !advert.compute.is_coming());
                 let shown = self.fact().models.len();
                 assert_eq!(routed.count(), shown, "it cannot be routed yet");
             }
@@ -189,7 +189,7 @@ fn reporting(capabilities: &Capabilities) -> ControlFrame {
 fn a_model_that_the_peer_still_loads_can_be_routed_and_is_not_shown() {
     let mut known = Known::up();
     let coming = ModelAdvert {
-        compute: Compute::COMING,
+        compute: Compute::coming(0),
         ..scripted::plain(7, "m")
     };
     let llms = List::truncated([coming]);

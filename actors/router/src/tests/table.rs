@@ -291,15 +291,24 @@ fn each_model_is_listed_once_by_its_name_in_order() {
 }
 
 #[test]
-fn a_model_that_is_being_loaded_can_be_asked_for_and_is_in_no_list() {
+fn a_model_that_is_being_loaded_can_be_asked_for_and_the_gateway_alone_hears_of_it() {
     let mut rig = Rig::routing();
-    let mut coming = m();
-    coming[0].compute = Compute::COMING;
-    assert_eq!(told(&rig.report(peer(1, &coming))), None);
-    // The provider says when to ask again.
-    assert_eq!(rig.route(query(1, "m")).unwrap().via, peer_via(1));
-    assert_eq!(told(&rig.report(peer(1, &m()))), Some(vec![row("m", 1)]));
-    assert_eq!(told(&rig.report(peer(1, &coming))), Some(vec![]));
+    for compute in [Compute::coming(0), Compute::coming(30), m()[0].compute] {
+        let mut models = m();
+        models[0].compute = compute;
+        let effects = rig.report(peer(1, &models));
+        let mut lists = kernel::told!(&effects, Message::Gateway(Command::Models(list)) => list);
+        assert_eq!(lists.next().unwrap()[..], models[..]);
+        let mut facts = kernel::told!(
+            &effects,
+            Message::Observer(messages::observer::Input::Fact(_, fact)) => fact
+        );
+        let listed = models.iter().filter(|_| compute.is_loaded()).cloned();
+        let listed = messages::observer::Fact::Models(messages::List::truncated(listed));
+        assert_eq!(**facts.next().unwrap(), listed);
+        // The provider says when to ask again.
+        assert_eq!(rig.route(query(1, "m")).unwrap().via, peer_via(1));
+    }
 }
 
 #[test]

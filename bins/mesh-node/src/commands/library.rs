@@ -180,6 +180,14 @@ fn delete(file: &Path) -> io::Result<()> {
 const DELETE_LOOKS: u32 = 50;
 const DELETE_LOOK: Duration = Duration::from_millis(100);
 
+/// Has a running node follow a download or a deletion of this model. A node that starts later looks
+/// for itself.
+pub(super) fn offer(home: &Path, name: &str) {
+    let model = name.to_owned();
+    // The node refuses a model that it has already, and one that is gone.
+    let _ = answer_if_running(home, &Request::Want { model });
+}
+
 /// `mesh-node rm`: deletes only what mesh-node has downloaded.
 pub(super) fn remove(home: &Path, named: &str) -> Result<Output> {
     if named == BUILTIN {
@@ -209,6 +217,7 @@ pub(super) fn remove(home: &Path, named: &str) -> Result<Output> {
     for file in model.files() {
         delete(&file).with_context(|| file.display().to_string())?;
     }
+    offer(home, &model.name);
     let reference = model.reference();
     node::unserve(home, |known| known == reference).context("served")?;
     let folder = model.path.parent();

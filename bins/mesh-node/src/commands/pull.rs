@@ -1,5 +1,6 @@
 //! `mesh-node pull`: a model from members of this node's networks, or from the hub.
 
+use super::library::offer;
 use super::members::{files_of, served_by_members};
 use super::session::Session;
 use crate::file::{self, File};
@@ -29,10 +30,7 @@ pub(super) enum Form {
 
 impl Form {
     pub(super) const fn new(as_json: bool) -> Self {
-        match as_json {
-            true => Self::Json,
-            false => Self::Text,
-        }
+        if as_json { Self::Json } else { Self::Text }
     }
 }
 
@@ -44,12 +42,14 @@ pub(super) fn run(home: &Path, named: &str, as_json: bool) -> Result<Output> {
     }
     let path = pull(home, named, Form::new(as_json))?;
     let name = node::name_of(&path.display().to_string(), home).unwrap_or_default();
+    offer(home, &name);
     if as_json {
         // One line, after those of the progress.
         print::line(&json!({ "model": name, "path": path }).to_string());
         return Ok(Output::default());
     }
-    let line = format!("{name} is there: `mesh-node models load {name}` serves it here");
+    let line =
+        format!("{name} is there. The first request loads it, for example `mesh-node run {name}`.");
     Ok(Output::new(json!(null), [line]))
 }
 
@@ -119,14 +119,14 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<PathBuf> {
         hub: Some((&hub, &model.repo)),
         members,
     };
-    fetch(sources, (&title, &wanted), &folder, form)
+    fetch(sources, (&title, &wanted), (home, &folder), form)
 }
 
 /// Fetches files, and shows how far it is.
 fn fetch(
     sources: Sources<'_>,
     (title, wanted): (&str, &[RemoteFile]),
-    folder: &Path,
+    (home, folder): (&Path, &Path),
     form: Form,
 ) -> Result<PathBuf> {
     if form == Form::Text {
@@ -140,9 +140,13 @@ fn fetch(
         print::note(&format!("{title}, {}{from}", gigabytes(bytes)));
     }
     let mut shown = Shown::new(form, title);
-    let path = download(sources, wanted, folder, &mut |it| shown.tell(it));
+    let downloaded = download(sources, wanted, folder, &mut |it| shown.tell(it));
     shown.end();
-    path.map_err(|why| anyhow!(why))
+    let downloaded = downloaded.map_err(|why| anyhow!(why))?;
+    for (path, digest) in downloaded.new {
+        node::remember_digest(&path, digest, home).with_context(|| path.display().to_string())?;
+    }
+    Ok(downloaded.path)
 }
 
 /// Members who serve a model with these files, by their names and lengths. The hub knows the
@@ -204,7 +208,7 @@ fn from_members(home: &Path, name: &str, model: ModelId, form: Form) -> Result<P
             hub: None,
             members: Some(members),
         };
-        let path = match fetch(sources, (name, &wanted), &folder, form) {
+        let path = match fetch(sources, (name, &wanted), (home, &folder), form) {
             Ok(path) => path,
             // The same command goes on where it stopped.
             Err(error) if is_first => return Err(error),

@@ -113,12 +113,14 @@ fn load(home: &Path, reference: &str) -> Result<String> {
             print::note("the model is loaded once running answers are over, in a minute at most");
         }
         let (_, snapshot) = snapshot_of(home)?;
-        let listed = snapshot.models().find(|it| it.model == model.id());
-        if let Some(listed) = listed {
-            return Ok(listed.name.to_string());
-        }
         let files = snapshot.devices().flat_map(|(id, _)| snapshot.files(id));
         let fact = files.filter(|file| *file.name == *model.name).last();
+        // A download is listed before it is loaded.
+        let is_underway = fact.is_some_and(|fact| fact.state == ModelState::Loading);
+        let listed = snapshot.models().find(|it| it.model == model.id());
+        if let Some(listed) = listed.filter(|it| it.compute.is_loaded() || !is_underway) {
+            return Ok(listed.name.to_string());
+        }
         if let Some(fact) = fact {
             if fact.state == ModelState::Failed {
                 // The next start does not try it again.

@@ -231,8 +231,13 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
         Some(Event::Moved(_) | Event::Text(_) | Event::Finished(_)) | None => Failure::Internal,
     };
     let error = answer.error(&failure);
-    // Otherwise clients that try again after a failure would read that the model never existed.
     let (model, now) = (&answer.ask.model, answer.created);
+    if matches!(failure, Failure::Busy { .. } | Failure::UnknownModel)
+        && let Some(percent) = call.gate.front.models().percent_read(model)
+    {
+        return Err(ApiError::loading(model, &format!("{percent} % are read")));
+    }
+    // A model whose file is being checked has no id yet, so the router does not know it.
     if error.status == 404
         && let loading = loading(&call.gate).await
         && let Some((_, how_far)) = loading.iter().find(|(name, _)| is_alike(name, model))
@@ -247,6 +252,7 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
             return Err(ApiError::loading(model, "it is on this disk"));
         }
     }
+    // Otherwise clients that try again after a failure would read that the model never existed.
     match call.gate.front.models().left_at(model, now) {
         Some(at) if error.status == 404 => Err(ApiError::left(model, now.as_secs() - at.as_secs())),
         Some(_) | None => Err(error),

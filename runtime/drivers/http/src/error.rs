@@ -104,7 +104,7 @@ impl ApiError {
                 }
             }
             Failure::Busy { retry_after_ms } => {
-                let message = "every computer that has the model is full, or still loads it";
+                let message = "every computer that has the model is busy";
                 Self::overloaded(message).again_in(*retry_after_ms)
             }
             Failure::Unsupported(why) => Self::new(400, "unsupported_parameter", why),
@@ -128,7 +128,7 @@ impl ApiError {
         }
     }
 
-    /// This node reads the model.
+    /// A node reads the model.
     pub(crate) fn loading(model: &str, how_far: &str) -> Self {
         let message = format!("the model `{model}` is loading ({how_far})");
         Self::overloaded(&message).again_in(LOADING_MS)

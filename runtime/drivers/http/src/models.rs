@@ -15,6 +15,8 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub(crate) struct Models {
     adverts: Vec<ModelAdvert>,
+    /// Those that providers read for the first time: clients are not shown them yet.
+    coming: Vec<ModelAdvert>,
     /// When the first list came: the creation time of all models.
     since: Wall,
     /// Those whose last provider left, and when: the oldest first.
@@ -28,6 +30,8 @@ impl Models {
             Wall(0) => now,
             since => since,
         };
+        let (coming, adverts): (Vec<_>, Vec<_>) =
+            adverts.into_iter().partition(|it| it.compute.is_coming());
         let new: BTreeSet<_> = adverts.iter().map(|advert| &advert.name).collect();
         let left = self.iter().map(|advert| (advert, now));
         let gone = self.gone.iter().map(|(advert, at)| (advert, *at));
@@ -37,9 +41,19 @@ impl Models {
         gone.drain(..over);
         Self {
             adverts,
+            coming,
             since,
             gone,
         }
+    }
+
+    /// How much of a model the most advanced provider has read, if none serves it yet.
+    pub(crate) fn percent_read(&self, model: &str) -> Option<u8> {
+        if self.find(model).is_some() {
+            return None;
+        }
+        let meant = self.coming.iter().filter(|it| is_alike(&it.name, model));
+        meant.filter_map(|it| it.compute.percent_read()).max()
     }
 
     /// The time at which the last provider of a model left, where that is not long ago.

@@ -42,7 +42,12 @@ impl Shared {
     }
 
     async fn shake_hands(self: Arc<Self>, incoming: Incoming, source: Source) {
-        let accepted = async { incoming.accept().ok()?.await.ok() };
+        let server = is_for_files(&incoming).then(|| self.server_for_files());
+        let accepting = match server.flatten() {
+            Some(server) => incoming.accept_with(server),
+            None => incoming.accept(),
+        };
+        let accepted = async { accepting.ok()?.await.ok() };
         let conn = timeout(HANDSHAKE_WAIT, accepted).await.ok().flatten();
         let mut links = self.links();
         if let Some(at) = links.handshakes.iter().position(|from| *from == source) {
@@ -81,6 +86,13 @@ impl Shared {
             }
         }
     }
+}
+
+/// Whether the first packet of a connection asks for files.
+fn is_for_files(incoming: &Incoming) -> bool {
+    let alpns = incoming.decrypt().and_then(|packet| packet.alpns());
+    let first = alpns.and_then(|mut alpns| alpns.next()?.ok());
+    first.is_some_and(|alpn| alpn == FILES_ALPN)
 }
 
 /// The rejections that the log has, and when it may have more.

@@ -9,7 +9,8 @@ use crate::upkeep::source_towards;
 use iroh::address_lookup::AddrFilter;
 use iroh::dns::DnsResolver;
 use iroh::endpoint::{
-    BindOpts, Builder, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets,
+    BindOpts, Builder, IdleTimeout, MtuDiscoveryConfig, PortmapperConfig, QuicTransportConfig,
+    QuicTransportConfigBuilder, ServerConfig, VarInt, presets,
 };
 use iroh::{Endpoint, NetReportConfig, RelayMap, RelayMode, SecretKey};
 use iroh_mdns_address_lookup::{MdnsAddressLookup, MdnsAddressLookupBuilder};
@@ -94,7 +95,7 @@ impl Shared {
         probes.https_probes = true;
         let mut builder = hermetic(secret, Arc::clone(&self.relays.pins))
             .net_report_config(probes)
-            .transport_config(self.transport_config()?)
+            .transport_config(self.transport_config()?.build())
             .alpns([ALPN, ADMIN_ALPN, FILES_ALPN].map(<[u8]>::to_vec).to_vec());
         if self.config.mdns {
             builder = builder.address_lookup(on_local_network());
@@ -111,7 +112,20 @@ impl Shared {
         Ok(builder)
     }
 
-    fn transport_config(&self) -> Result<QuicTransportConfig, String> {
+    /// How a connection for files is accepted. It carries gigabytes, so larger packets are worth their
+    /// probes, and a piece is sent whole before the next one.
+    pub(crate) fn server_for_files(&self) -> Option<Arc<ServerConfig>> {
+        let transport = self.transport_config().ok()?;
+        let transport = transport.mtu_discovery_config(Some(MtuDiscoveryConfig::default()));
+        let server = self
+            .endpoint
+            .get()?
+            .create_server_config_builder(vec![FILES_ALPN.to_vec()]);
+        let server = server.set_transport_config(transport.send_fairness(false).build());
+        Some(Arc::new(server.build()))
+    }
+
+    fn transport_config(&self) -> Result<QuicTransportConfigBuilder, String> {
         let idle = IdleTimeout::try_from(self.config.idle_timeout)
             .map_err(|_| "the transport's idle time is too long".to_owned())?;
         Ok(QuicTransportConfig::builder()
@@ -130,8 +144,7 @@ impl Shared {
             .mtu_discovery_config(None)
             // A peer that connects may name addresses that this node then probes for a direct path,
             // as many as a node has. With a lower limit, the one that works could be left out.
-            .max_remote_nat_traversal_addresses(u8::try_from(ADDRS_MAX).unwrap_or(u8::MAX))
-            .build())
+            .max_remote_nat_traversal_addresses(u8::try_from(ADDRS_MAX).unwrap_or(u8::MAX)))
     }
 
     /// Starts to carry a network, and tells its roster where this node listens.

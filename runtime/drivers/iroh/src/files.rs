@@ -7,6 +7,7 @@ use crate::Library;
 use crate::admin::{NOT_CONNECTED, why_not};
 use crate::endpoint::PATH_SILENCE;
 use crate::shared::{Count, Shared, code, is_refused};
+use bytes::Bytes;
 use host::Locked;
 use iroh::EndpointId;
 use iroh::endpoint::{
@@ -50,6 +51,11 @@ struct Asking {
 }
 
 impl Files {
+    /// Whether nobody copies a file to this node or from it.
+    pub(crate) fn are_idle(&self) -> bool {
+        self.asking.locked().is_empty() && self.given.locked().is_empty()
+    }
+
     fn begin(&self, peer: NodeId) -> bool {
         let mut given = self.given.locked();
         let own = given.iter().filter(|it| **it == peer).count();
@@ -109,9 +115,9 @@ impl Shared {
             let (mut send, mut receive) = conn.open_bi().await.ok()?;
             send.write_all(&encode(&question)).await.ok()?;
             send.finish().ok()?;
-            let answer = receive.read_to_end(ANSWER_BYTES_MAX).await.ok()?;
+            let answer = read_answer(&mut receive).await?;
             *asking.last.locked() = Instant::now();
-            read_whole(&answer)
+            FileAnswer::from_bytes(&answer.into())
         };
         match asked.await {
             Some(answer) => Ok(answer),
@@ -225,21 +231,20 @@ impl Shared {
             tracing::info!(target: "node::files", "{} copies a model of this node", peer.short());
         }
         // A piece at a time while this node answers, and a pause of three times as long after it.
-        let turn = match library.is_answering() {
-            true => Some(self.files.alone.lock().await),
-            false => None,
+        let turn = if library.is_answering() {
+            Some(self.files.alone.lock().await)
+        } else {
+            None
         };
         let begun = Instant::now();
         let (reader, networks) = (Arc::clone(library), self.links().that_admit(peer));
-        let answer = spawn_blocking(move || encode(&reader.answer(&networks, question)));
-        let answer = answer.await.ok()?;
-        timeout(ANSWER_WAIT, send.write_all(&answer))
-            .await
-            .ok()?
-            .ok()?;
+        let answer = spawn_blocking(move || reader.answer(&networks, question));
+        let mut chunks = answer.await.ok()?.into_chunks();
+        let bytes: usize = chunks.iter().map(Bytes::len).sum();
+        let written = timeout(ANSWER_WAIT, send.write_all_chunks(&mut chunks));
+        written.await.ok()?.ok()?;
         send.finish().ok()?;
-        sent.bytes
-            .add(u64::try_from(answer.len()).unwrap_or(u64::MAX));
+        sent.bytes.add(u64::try_from(bytes).unwrap_or(u64::MAX));
         if turn.is_some() {
             // The peer has all of it.
             let _ = timeout(ANSWER_WAIT, send.stopped()).await;
@@ -249,6 +254,24 @@ impl Shared {
     }
 }
 
+/// Reads an answer as its packets arrive, so that their buffers are used again while they are in
+/// the processor's cache.
+async fn read_answer(receive: &mut RecvStream) -> Option<Vec<u8>> {
+    let mut answer = Vec::with_capacity(ANSWER_BYTES_MAX);
+    let mut chunks = [const { Bytes::new() }; CHUNKS_AT_ONCE];
+    while let Some(count) = receive.read_many_chunks(&mut chunks).await.ok()? {
+        for chunk in chunks[..count].iter_mut().map(std::mem::take) {
+            if answer.len() + chunk.len() > ANSWER_BYTES_MAX {
+                return None;
+            }
+            answer.extend_from_slice(&chunk);
+        }
+    }
+    Some(answer)
+}
+
+/// The packets that the system hands over together.
+const CHUNKS_AT_ONCE: usize = 64;
 const NO_ANSWER: &str = "that node gives no files at the moment";
 const TOO_SLOW: &str = "that node sends too slowly";
 const REFUSED: &str = "that node gives files to others at the moment, or does not know this one as \

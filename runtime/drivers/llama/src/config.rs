@@ -1,6 +1,6 @@
 //! The settings of an engine, and how the memory that it may use is divided.
 
-use crate::models::ModelFile;
+use crate::models::{Checked, ModelFile};
 use crate::process::Device;
 use host::Locked;
 use messages::observer::ModelState;
@@ -14,6 +14,9 @@ use tokio::sync::watch;
 
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod together;
+
+pub use together::{COMPUTING, CONTEXT_USUAL};
 
 /// The settings of an engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +25,11 @@ pub struct LlamaConfig {
     pub device: DeviceId,
     /// The models that it serves.
     pub models: Vec<ModelFile>,
+    /// Those of its models that their first request loads, and not the start.
+    pub on_demand: BTreeSet<ModelId>,
+    /// How far the files are digested, while that goes on. Until then the ids are provisional, and
+    /// nothing is served.
+    pub checked: Option<Checked>,
     /// Requested models that cannot be served: they are shown in the engine's status.
     pub unserved: Vec<Unserved>,
     /// The program and its first arguments; [`ENGINE_MARKER`](crate::ENGINE_MARKER) follows. If it
@@ -35,8 +43,11 @@ pub struct LlamaConfig {
     pub chunk: u32,
     /// How each model is run, unless `own` has other settings for it.
     pub all: Run,
-    /// The maximum number of bytes that may be used on each GPU.
-    pub gpu_memory: u64,
+    /// The maximum number of bytes that may be used on each GPU, or by the processor.
+    pub memory_max: u64,
+    /// Bytes of main memory that were free before any model was loaded. Without this number, all
+    /// models are in memory together.
+    pub memory_free: Option<u64>,
     /// Bytes of memory for the caches of running and ended requests. The weights come on top.
     pub cache_bytes: u64,
     /// The settings of single models, by the models' names.
@@ -50,7 +61,7 @@ pub struct LlamaConfig {
     pub environment: Vec<(String, String)>,
     /// The models that their user has unloaded.
     pub unloaded: Unloaded,
-    /// Ends the engine once another configuration stands in place of this one.
+    /// The configuration that takes the place of this one.
     pub replaced: Replaced,
     /// Whether the engine computes answers.
     pub running: Running,
@@ -149,23 +160,24 @@ impl PartialEq for Running {
 
 impl Eq for Running {}
 
-/// Tells an engine that its configuration is out of date.
+/// Hands an engine its next configuration.
 #[derive(Clone, Debug, Default)]
-pub struct Replaced(watch::Sender<bool>);
+pub struct Replaced(watch::Sender<Option<Arc<LlamaConfig>>>);
 
 impl Replaced {
-    /// The engine ends as soon as it is idle, or after a minute. The next one is built anew.
-    pub fn set(&self) {
-        self.0.send_replace(true);
+    /// The engine goes on with this configuration. If that takes another process, the engine first
+    /// waits up to a minute for running answers.
+    pub fn by(&self, next: LlamaConfig) {
+        self.0.send_replace(Some(Arc::new(next)));
+    }
+
+    pub(crate) fn next(&self) -> Option<Arc<LlamaConfig>> {
+        self.0.borrow().clone()
     }
 
     pub(crate) async fn wait(&self) {
         // This configuration keeps the sender.
-        let _ = self
-            .0
-            .subscribe()
-            .wait_for(|is_replaced| *is_replaced)
-            .await;
+        let _ = self.0.subscribe().wait_for(Option::is_some).await;
     }
 }
 
@@ -195,17 +207,13 @@ pub struct Unloaded(watch::Sender<Wishes>);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Wishes {
     unloaded: BTreeSet<ModelId>,
-    /// How often somebody wanted a model that was not unloaded: it may have failed.
+    /// How often somebody wanted each model in memory.
     wanted: BTreeMap<ModelId, u32>,
 }
 
 impl Wishes {
-    /// The same with what has been wanted until now.
-    pub(crate) fn wanted_as(self, now: Self) -> Self {
-        Self {
-            wanted: now.wanted,
-            ..self
-        }
+    pub(crate) fn is_unloaded(&self, model: ModelId) -> bool {
+        self.unloaded.contains(&model)
     }
 
     /// Whether somebody has wanted the model since these earlier wishes.
@@ -220,10 +228,29 @@ impl Unloaded {
         self.0.send_modify(|wishes| {
             if is_unloaded {
                 wishes.unloaded.insert(model);
-            } else if !wishes.unloaded.remove(&model) {
+            } else {
+                wishes.unloaded.remove(&model);
                 *wishes.wanted.entry(model).or_default() += 1;
             }
         });
+    }
+
+    /// Whether a model is unloaded.
+    #[must_use]
+    pub fn has(&self, model: ModelId) -> bool {
+        self.0.borrow().is_unloaded(model)
+    }
+
+    /// Forgets that a model was unloaded, and does not load it.
+    pub fn forget(&self, model: ModelId) {
+        self.0
+            .send_if_modified(|wishes| wishes.unloaded.remove(&model));
+    }
+
+    /// Waits until users want something else.
+    pub(crate) async fn changes(&self, since: &Wishes) {
+        // This value keeps the sender.
+        let _ = self.0.subscribe().wait_for(|now| now != since).await;
     }
 }
 
@@ -277,9 +304,8 @@ pub struct Run {
     pub keeps_context: bool,
 }
 
-/// Models that are not served, by their index in the configuration: whether they failed or are
-/// unloaded, and the reason in words.
-pub(crate) type Unfit = BTreeMap<usize, (ModelState, String)>;
+/// Models that are not served: whether they failed or are unloaded, and the reason in words.
+pub(crate) type Unfit = BTreeMap<ModelId, (ModelState, String)>;
 
 /// The number of tokens that a model has room for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -297,6 +323,8 @@ impl LlamaConfig {
         Self {
             device,
             models,
+            on_demand: BTreeSet::new(),
+            checked: None,
             unserved: Vec::new(),
             engine_command,
             gpus: Vec::new(),
@@ -310,7 +338,8 @@ impl LlamaConfig {
                 context_max: CONTEXT_MAX,
                 keeps_context: false,
             },
-            gpu_memory: u64::MAX,
+            memory_max: u64::MAX,
+            memory_free: None,
             cache_bytes: 1 << 30,
             own: BTreeMap::new(),
             silence_max: SILENCE_MAX,
@@ -326,6 +355,11 @@ impl LlamaConfig {
     #[must_use]
     pub fn context(&self, at: usize) -> u32 {
         self.rooms().get(at).map_or(0, |room| room.context)
+    }
+
+    /// The model with this id.
+    pub(crate) fn model(&self, id: ModelId) -> Option<&ModelFile> {
+        self.models.iter().find(|model| model.id() == id)
     }
 
     /// Whether it has no model, and waits for one.
@@ -389,7 +423,7 @@ impl LlamaConfig {
     #[must_use]
     pub fn gpu_room(&self) -> u64 {
         let rooms = self.gpus.iter();
-        sum(rooms.map(|gpu| gpu_room(gpu.free, self.gpu_memory)))
+        sum(rooms.map(|gpu| gpu_room(gpu.free, self.memory_max)))
     }
 
     /// The bytes that stay free on each GPU once a model is loaded, with room for the models after
@@ -398,7 +432,7 @@ impl LlamaConfig {
         let count = u64::try_from(self.gpus.len()).unwrap_or(1).max(1);
         let free = sum(self.gpus.iter().map(|gpu| gpu.free));
         // A reserve for other programs, and everything above the configured maximum.
-        let least = free / count - gpu_room(free / count, self.gpu_memory);
+        let least = free / count - gpu_room(free / count, self.memory_max);
         let mut used: u64 = 0;
         let wishes = self.wishes();
         let spare = |(model, share): (&ModelFile, u64)| {
@@ -498,36 +532,8 @@ impl LlamaConfig {
         model.header.context_length.min(most).max(1)
     }
 
-    /// Models that the next process leaves out: their user has unloaded them, or their files have
-    /// changed since the node started.
-    pub(crate) fn left_out(&self) -> Unfit {
-        let wishes = self.wishes();
-        let why = |model: &ModelFile| match wishes.unloaded.contains(&model.id()) {
-            true => Some((ModelState::Unloaded, UNLOADED.to_owned())),
-            false => Some((ModelState::Failed, model.unchanged().err()?)),
-        };
-        let models = self.models.iter().enumerate();
-        let left_out = models.filter_map(|(at, model)| Some((at, why(model)?)));
-        left_out.collect()
-    }
-
     pub(crate) fn wishes(&self) -> Wishes {
         self.unloaded.0.borrow().clone()
-    }
-
-    /// Waits until users want another process than one that began with these wishes. `is_unfit`
-    /// tells which models it does not serve.
-    pub(crate) async fn changes(&self, since: &Wishes, is_unfit: impl Fn(usize) -> bool) {
-        let mut wishes = self.unloaded.0.subscribe();
-        let differ = |now: &Wishes| {
-            self.models.iter().enumerate().any(|(at, model)| {
-                let model = model.id();
-                since.unloaded.contains(&model) != now.unloaded.contains(&model)
-                    || is_unfit(at) && since.wanted.get(&model) != now.wanted.get(&model)
-            })
-        };
-        // This configuration keeps the sender.
-        let _ = wishes.wait_for(differ).await;
     }
 
     /// The error in the settings, in a sentence.
@@ -565,8 +571,6 @@ const fn running(bytes: u64) -> u64 {
     bytes - bytes / 4
 }
 
-/// Why a model is not served that its user has unloaded.
-const UNLOADED: &str = "its user has unloaded it";
 const NO_COMMAND: &str = "the llama engine needs its command line in the configuration, or \
     node::engine_main() first in main";
 /// The limit of the largest machines in use.

@@ -1,24 +1,28 @@
 //! The driver between the worker and the child.
 
+mod held;
+mod models;
 mod report;
 mod session;
 
 use crate::config::LlamaConfig;
 use crate::process::memory_of;
 use crate::protocol::ToChild;
+use held::Held;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput, View};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
-use messages::{JobId, Label, List, Message, Micros, ModelAdvert, Mono, Refusal, inference_worker};
+use messages::{
+    DeviceId, Job, JobId, Label, List, Message, ModelAdvert, ModelId, Mono, Refusal,
+    inference_worker,
+};
 use report::Reported;
 use std::collections::{BTreeSet, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
 
 /// llama.cpp on one device.
 ///
@@ -28,7 +32,8 @@ use tokio::time::{sleep, timeout};
 #[derive(Debug)]
 pub struct LlamaEngine {
     shared: Arc<Shared>,
-    to_child: Option<mpsc::Sender<ToChild>>,
+    /// Commands for the child, until the task that serves takes them.
+    commands: Option<mpsc::Receiver<ToChild>>,
     tasks: JoinSet<()>,
 }
 
@@ -37,34 +42,28 @@ impl LlamaEngine {
     /// begins. Errors are reported to the worker, which shows them.
     #[must_use]
     pub fn new(config: LlamaConfig, port: Port) -> Self {
+        let (to_child, commands) = mpsc::channel(COMMANDS_MAX);
         Self {
-            shared: Arc::new(Shared::new(config, port)),
-            to_child: None,
+            shared: Arc::new(Shared::new(config, port, to_child)),
+            commands: Some(commands),
             tasks: JoinSet::new(),
         }
     }
 
     fn start(&mut self) {
-        if let Some(why) = self.shared.config.complaint() {
+        if let Some(why) = self.shared.config().complaint() {
             return self.shared.refuse(why);
         }
+        let Some(commands) = self.commands.take() else {
+            return;
+        };
         let shared = Arc::clone(&self.shared);
         self.tasks.spawn(async move { shared.repeat().await });
-        let (sender, commands) = mpsc::channel(COMMANDS_MAX);
-        self.to_child = Some(sender);
         let shared = Arc::clone(&self.shared);
         self.tasks.spawn(async move {
+            let why = shared.run(commands).await;
             let engine = shared.port.address();
-            let why = tokio::select! {
-                why = shared.run(commands) => {
-                    tracing::warn!(%engine, %why, "the engine's process is lost");
-                    why
-                }
-                () = shared.is_replaced() => {
-                    tracing::info!(%engine, "its models have changed");
-                    "its user has another model served".to_owned()
-                }
-            };
+            tracing::warn!(%engine, %why, "the engine's process is lost");
             shared.tell(Event::Failed {
                 why: Label::truncated(&why),
             });
@@ -77,10 +76,10 @@ impl LlamaEngine {
         match (self.shared.phase(), command) {
             (_, Command::Attach) => {
                 for job in self.shared.attach() {
-                    self.forward(Command::End(job));
+                    self.shared.forward(Command::End(job));
                 }
             }
-            (Phase::Ready, command) => self.forward(command),
+            (Phase::Ready, command) => self.shared.forward(command),
             (Phase::Starting | Phase::Refused, Command::Begin(job)) => {
                 let (job, why) = (job.id, why());
                 self.shared.tell(Event::Rejected { job, why });
@@ -96,18 +95,6 @@ impl LlamaEngine {
             (Phase::Starting | Phase::Refused, Command::End(_)) => {}
         }
     }
-
-    fn forward(&self, command: Command) {
-        if !self.shared.expect(&command) {
-            return;
-        }
-        let send = |sender: &mpsc::Sender<_>| sender.try_send(ToChild::Command(command));
-        let sent = self.to_child.as_ref().map(send);
-        if !matches!(sent, Some(Ok(()))) {
-            let why = "the engine's process does not take its commands";
-            self.shared.port.fail(why.to_owned());
-        }
-    }
 }
 
 impl Driver for LlamaEngine {
@@ -118,7 +105,7 @@ impl Driver for LlamaEngine {
     fn on_input(&mut self, input: StepInput) -> Result<(), Failure> {
         match input {
             StepInput::Message(Message::Engine(device, command))
-                if device == self.shared.config.device =>
+                if device == self.shared.device =>
             {
                 self.on_command(command);
                 Ok(())
@@ -156,9 +143,14 @@ enum Phase {
 /// Shared by the driver and its tasks; the lock is only held for one read or change.
 #[derive(Debug)]
 struct Shared {
-    config: LlamaConfig,
+    device: DeviceId,
+    /// The configuration that was followed last.
+    config: Mutex<Arc<LlamaConfig>>,
     port: Port,
     state: Mutex<State>,
+    to_child: mpsc::Sender<ToChild>,
+    /// Wakes the task that serves when a job is held, or ends while others are held.
+    held_changes: Notify,
     /// What the node's status was told last.
     reported: Mutex<Reported>,
 }
@@ -173,7 +165,9 @@ struct State {
     answer: Vec<Event>,
     /// Jobs that were begun and not ended.
     jobs: BTreeSet<JobId>,
-    /// Jobs whose Begin is not answered.
+    /// Those of them that the child has not got.
+    held: Held,
+    /// Jobs whose Begin the child has not answered.
     beginning: BTreeSet<JobId>,
     /// Steps that are not answered, in the order of the requests.
     steps: VecDeque<Step>,
@@ -194,38 +188,35 @@ struct Step {
 }
 
 impl Shared {
-    fn new(config: LlamaConfig, port: Port) -> Self {
+    fn new(config: LlamaConfig, port: Port, to_child: mpsc::Sender<ToChild>) -> Self {
         let state = State {
             sign: port.now().mono,
             ..State::default()
         };
         config.running.set(0);
         Self {
-            config,
+            device: config.device,
+            config: Mutex::new(Arc::new(config)),
             port,
             state: Mutex::new(state),
+            to_child,
+            held_changes: Notify::new(),
             reported: Mutex::default(),
         }
+    }
+
+    fn config(&self) -> Arc<LlamaConfig> {
+        Arc::clone(&self.config.locked())
     }
 
     fn phase(&self) -> Phase {
         self.state.locked().phase
     }
 
-    /// Waits until another configuration has replaced this one, and then for running answers.
-    async fn is_replaced(&self) {
-        self.config.replaced.wait().await;
-        let are_over = async {
-            while !self.state.locked().jobs.is_empty() {
-                sleep(IDLE_LOOK).await;
-            }
-        };
-        let _ = timeout(ANSWERS_WAIT, are_over).await;
-    }
-
     /// Another child has started.
     fn runs_as(&self, process: u32) {
         self.state.locked().process = Some(process);
+        self.sign();
     }
 
     /// What consoles are shown.
@@ -248,7 +239,7 @@ impl Shared {
 
     fn tell(&self, event: Event) {
         let input = inference_worker::Input::Engine(event);
-        self.port.tell(Message::Worker(self.config.device, input));
+        self.port.tell(Message::Worker(self.device, input));
     }
 
     /// A worker attaches. It is answered now, or when the answer is known. Returns the jobs that
@@ -278,7 +269,7 @@ impl Shared {
             ..State::default()
         };
         let lost = std::mem::replace(&mut *state, next);
-        self.config.running.set(0);
+        self.config().running.set(0);
         drop(state);
         if lost.phase == Phase::Ready {
             self.tell(Event::Failed {
@@ -288,25 +279,27 @@ impl Shared {
         !lost.jobs.is_empty()
     }
 
-    /// The child begins to read models: members may know of them.
+    /// The child reads these models for the first time: members may know of them.
     fn loads(&self, models: Vec<ModelAdvert>) {
         let models = List::truncated(models);
-        self.answer(Phase::Starting, vec![Event::Loading { models }]);
-    }
-
-    /// The child serves. Users see this note.
-    fn ready(&self, models: Vec<ModelAdvert>, coming: Vec<ModelAdvert>, note: &str) {
-        let ready = Event::Ready {
-            models: List::truncated(models),
-        };
-        let note = (!note.is_empty()).then(|| Event::Note {
-            text: Label::truncated(note),
-        });
-        let loading = (!coming.is_empty()).then(|| Event::Loading {
-            models: List::truncated(coming),
-        });
-        let events = std::iter::once(ready).chain(note).chain(loading);
-        self.answer(Phase::Ready, events.collect());
+        let loading = Event::Loading { models };
+        let mut state = self.state.locked();
+        if state.answer.contains(&loading) {
+            return;
+        }
+        if state.phase != Phase::Ready {
+            state.phase = Phase::Starting;
+            state.answer.clear();
+        }
+        state
+            .answer
+            .retain(|it| !matches!(it, Event::Loading { .. }));
+        state.answer.push(loading.clone());
+        let attached = state.attached;
+        drop(state);
+        if attached {
+            self.tell(loading);
+        }
     }
 
     /// Reports that there will be no child.
@@ -329,44 +322,114 @@ impl Shared {
         }
     }
 
-    /// Records the answer that the child will owe for a command. Returns whether to send the
-    /// command.
-    fn expect(&self, command: &Command) -> bool {
+    /// Passes a command to the child, and records the answer that the child owes for it. Commands
+    /// are sent under the lock, so that the end of a held job never overtakes its beginning.
+    fn forward(&self, command: Command) {
+        let (config, now) = (self.config(), self.port.now().mono);
         let mut state = self.state.locked();
-        if !state.owes() {
-            state.sign = self.port.now().mono;
-        }
         match command {
             Command::Begin(job) if state.jobs.len() >= JOBS_MAX => {
-                let why = Refusal::Busy {
-                    retry_after_ms: BUSY_MS,
-                };
                 drop(state);
-                self.tell(Event::Rejected { job: job.id, why });
-                return false;
+                return self.tell(Event::Rejected {
+                    job: job.id,
+                    why: BUSY,
+                });
             }
             Command::Begin(job) => {
-                self.config.keep_loaded.is_used(job.model);
+                config.keep_loaded.is_used(job.model);
                 state.jobs.insert(job.id);
-                state.beginning.insert(job.id);
-                self.config.running.set(state.jobs.len());
+                if let Some(job) = state.held.admit(now, job) {
+                    self.begin(&mut state, [*job]);
+                }
             }
             Command::Step(jobs) => {
+                self.expect(&mut state);
                 state.steps.push_back(Step {
                     jobs: jobs.clone(),
                     wanted: true,
                 });
+                return self.send(Command::Step(jobs));
             }
             Command::End(job) => {
-                state.beginning.remove(job);
-                state.used = self.port.now().mono;
-                let was_there = state.jobs.remove(job);
-                self.config.running.set(state.jobs.len());
-                return was_there;
+                state.beginning.remove(&job);
+                state.used = now;
+                if state.jobs.remove(&job) && !state.held.remove(job) {
+                    self.send(Command::End(job));
+                }
             }
-            Command::Attach => return false,
+            Command::Attach => {}
         }
-        true
+        config.running.set(state.jobs.len());
+        if state.held.len() > 0 {
+            self.held_changes.notify_one();
+        }
+    }
+
+    fn begin(&self, state: &mut State, jobs: impl IntoIterator<Item = Job>) {
+        for job in jobs {
+            self.expect(state);
+            state.beginning.insert(job.id);
+            self.send(Command::Begin(Box::new(job)));
+        }
+    }
+
+    /// The child is about to owe an answer: its silence counts from now, unless it owes one already.
+    fn expect(&self, state: &mut State) {
+        if !state.owes() {
+            state.sign = self.port.now().mono;
+        }
+    }
+
+    fn send(&self, command: Command) {
+        if self.to_child.try_send(ToChild::Command(command)).is_err() {
+            let why = "the engine's process does not take its commands";
+            self.port.fail(why.to_owned());
+        }
+    }
+
+    /// The next child has these models, and gets the jobs that waited for them.
+    fn open(&self, models: Vec<ModelId>) {
+        let mut state = self.state.locked();
+        let jobs = state.held.open(models);
+        self.begin(&mut state, jobs);
+    }
+
+    /// Refuses the held jobs that no child will get, passes on those that may go on, and tells the
+    /// others that they are not forgotten.
+    fn review_held(&self, is_offered: impl Fn(ModelId) -> bool) {
+        let now = self.port.now().mono;
+        let mut state = self.state.locked();
+        let gone = state.held.without_model(is_offered).into_iter();
+        let late = state.held.expire(now).into_iter();
+        let refused: Vec<(JobId, Refusal)> = gone
+            .map(|job| (job.id, Refusal::NoModel))
+            .chain(late.map(|job| (job.id, BUSY)))
+            .collect();
+        for (job, _) in &refused {
+            state.jobs.remove(job);
+        }
+        self.config().running.set(state.jobs.len());
+        let released = state.held.release(now);
+        self.begin(&mut state, released);
+        let are_left = state.held.len() > 0;
+        drop(state);
+        for (job, why) in refused {
+            self.tell(Event::Rejected { job, why });
+        }
+        if are_left {
+            self.moves();
+        }
+    }
+
+    /// Gives the child no more jobs, if it has none and `is_over` holds. Returns whether it did.
+    fn close_if(&self, is_over: impl FnOnce(&State) -> bool) -> bool {
+        let mut state = self.state.locked();
+        let is_free = state.jobs.len() == state.held.len() && state.steps.is_empty();
+        let closes = is_free && is_over(&state);
+        if closes {
+            state.held.close();
+        }
+        closes
     }
 
     /// Forwards an event of the child if it answers a request. Fails if nobody requested it.
@@ -377,7 +440,7 @@ impl Shared {
             Event::Rejected { job, .. } => {
                 state.jobs.remove(job);
                 state.used = self.port.now().mono;
-                self.config.running.set(state.jobs.len());
+                self.config().running.set(state.jobs.len());
                 state.beginning.remove(job)
             }
             Event::Stepped(stepped) => {
@@ -405,23 +468,16 @@ impl Shared {
         Ok(())
     }
 
-    /// A model is being loaded: what waits for it is told that it moves.
+    /// A model is being loaded, or will be: the jobs that wait for it are told that it moves.
     fn moves(&self) {
         let mut state = self.state.locked();
         state.moves += 1;
         state.used = self.port.now().mono;
-        let steps = (!state.beginning.is_empty()).then_some(state.moves);
+        let steps = (!state.beginning.is_empty() || state.held.len() > 0).then_some(state.moves);
         drop(state);
         if let Some(steps) = steps {
             self.tell(Event::Beacon { steps });
         }
-    }
-
-    /// For how long nobody has asked; nothing while there are jobs.
-    fn idle_for(&self) -> Option<Micros> {
-        let now = self.port.now().mono;
-        let state = self.state.locked();
-        (state.jobs.is_empty() && !state.owes()).then(|| now.since(state.used))
     }
 
     fn sign(&self) {
@@ -443,14 +499,12 @@ impl State {
     }
 }
 
-/// How long running answers hold up an engine with other models. Longer ones continue on another
-/// node.
-const ANSWERS_WAIT: Duration = Duration::from_secs(60);
-const IDLE_LOOK: Duration = Duration::from_millis(50);
 /// Commands that may wait while the child's buffer is full: each job has one or two at a time.
 const COMMANDS_MAX: usize = 1_024;
 const OUT_OF_TURN: &str = "the engine's process answered what was not asked";
 /// The maximum number of jobs of one device: the worker's slots are far fewer.
 const JOBS_MAX: usize = 4_096;
-/// A worker that respects its slots never gets this refusal.
-const BUSY_MS: u32 = 1_000;
+/// For a job that has waited too long for memory, or that a worker sends beyond its slots.
+const BUSY: Refusal = Refusal::Busy {
+    retry_after_ms: 1_000,
+};

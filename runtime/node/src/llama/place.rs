@@ -9,6 +9,8 @@ pub(super) struct Need {
     pub(super) bytes: u64,
     /// The GPUs that it may use; none: the processor.
     pub(super) gpus: Vec<usize>,
+    /// Whether only a request loads it.
+    pub(super) is_on_demand: bool,
 }
 
 /// One engine: its GPUs, and its models. Without GPUs it computes on the processor.
@@ -21,7 +23,7 @@ pub(super) struct Placement {
 /// Gives each model a place, those with the fewest GPUs to choose from first, then the largest: the
 /// GPU with the most room, or several as one where it fits no single one. A GPU that is left
 /// without a model gets a copy of the model with the fewest places, so that requests share both.
-/// `free` has the free bytes of each GPU.
+/// Models that only a request loads change no place of the others. `free` has the free bytes of each GPU.
 pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
     let placements = (0..free.len()).map(|gpu| Placement {
         gpus: vec![gpu],
@@ -34,6 +36,9 @@ pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
     };
     let (on_gpus, on_processor): (Vec<usize>, Vec<usize>) =
         (0..models.len()).partition(|model| !models[*model].gpus.is_empty());
+    let has_others = on_gpus.iter().any(|model| !models[*model].is_on_demand);
+    let is_guest = |model: &usize| has_others && models[*model].is_on_demand;
+    let (guests, on_gpus): (Vec<usize>, Vec<usize>) = on_gpus.into_iter().partition(is_guest);
     let mut order = on_gpus.clone();
     order.sort_by_key(|model| (models[*model].gpus.len(), Reverse(models[*model].bytes)));
     for model in order {
@@ -43,6 +48,11 @@ pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
     }
     for placement in 0..plan.placements.len() {
         plan.repeat(placement, &on_gpus);
+    }
+    for model in guests {
+        if let Some(placement) = plan.host_for(&models[model]) {
+            plan.placements[placement].models.push(model);
+        }
     }
     let mut placements = plan.placements;
     placements.retain(|placement| !placement.models.is_empty());
@@ -117,6 +127,19 @@ impl Plan<'_> {
         Some(*first)
     }
 
+    /// The placement for a model that takes turns with those that are there: one that holds it, with
+    /// the most room.
+    fn host_for(&self, need: &Need) -> Option<usize> {
+        let placements = self.placements.iter().enumerate();
+        let allowed =
+            placements.filter(|(_, it)| it.gpus.iter().any(|gpu| need.gpus.contains(gpu)));
+        let best = allowed.min_by_key(|(at, placement)| {
+            let free = sum(placement.gpus.iter().map(|gpu| self.free[*gpu]));
+            (need.bytes.saturating_sub(free), Reverse(self.room(*at)))
+        });
+        best.map(|(at, _)| at)
+    }
+
     /// Gives a GPU without a model another copy of one.
     fn repeat(&mut self, placement: usize, models: &[usize]) {
         if !self.placements[placement].models.is_empty() {
@@ -159,12 +182,25 @@ mod tests {
         let models = models.iter().map(|(bytes, gpus)| Need {
             bytes: *bytes,
             gpus: gpus.to_vec(),
+            is_on_demand: false,
         });
         let placements = place(free, &models.collect::<Vec<_>>());
         let placements = placements
             .iter()
             .map(|placement| (&*placement.gpus, &*placement.models));
         assert_eq!(placements.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn downloads_take_no_gpu_from_a_model_that_is_served() {
+        let need = |bytes, is_on_demand| Need {
+            bytes,
+            gpus: BOTH.to_vec(),
+            is_on_demand,
+        };
+        let placements = place(&[12, 24], &[need(8, false), need(20, true), need(3, true)]);
+        let models: Vec<_> = placements.iter().map(|it| &*it.models).collect();
+        assert_eq!(models, [[0, 2], [0, 1]]);
     }
 
     #[test]

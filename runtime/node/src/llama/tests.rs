@@ -20,6 +20,10 @@ fn machine(gpus: Vec<Device>) -> Capacity {
     }
 }
 
+fn found(references: &[String], home: &Path) -> Found {
+    find_models(references, home, u64::MAX).0
+}
+
 /// What holds for all models.
 fn for_all(change: impl FnOnce(&mut LlamaSettings)) -> LlamaSettings {
     let mut settings = LlamaSettings::default();
@@ -37,7 +41,7 @@ fn for_builtin(change: impl FnOnce(&mut ModelSettings)) -> LlamaSettings {
 /// The built-in model on this machine.
 fn fitted(settings: &LlamaSettings, machine: &Capacity) -> Result<Vec<LlamaConfig>, String> {
     let home = std::env::temp_dir().join(format!("fit-{}", std::process::id()));
-    let found = find_models(&["builtin".to_owned()], &home);
+    let found = found(&["builtin".to_owned()], &home);
     engines(found, &[], (settings, machine), &home)
 }
 
@@ -50,7 +54,7 @@ fn a_model_that_reserves_memory_for_each_request_takes_few_at_once_unless_told()
         (for_all(|it| it.parallel = Some(9)), 9),
         (for_builtin(|it| it.parallel = Some(7)), 7),
     ] {
-        let mut found = find_models(&["builtin".to_owned()], &home);
+        let mut found = found(&["builtin".to_owned()], &home);
         found.models[0].header.reserves = true;
         let engines = engines(found, &[], (&settings, &here), &home).unwrap();
         assert_eq!(engines[0].slots_max(), expected);
@@ -67,7 +71,7 @@ fn a_file_that_cannot_be_served_costs_no_other_and_equal_ones_are_loaded_once() 
     std::fs::write(folder.join("copy.gguf"), &bytes).unwrap();
     std::fs::write(folder.join("half.gguf"), &bytes[..bytes.len() / 2]).unwrap();
     let names = ["half", "builtin", "copy", "copy", "./gone-2.5-7b.gguf"].map(str::to_owned);
-    let found = find_models(&names, &home);
+    let found = found(&names, &home);
     let settings = LlamaSettings::default();
     let here = machine(Vec::new());
     let engines = engines(found, &[], (&settings, &here), &home).unwrap();
@@ -220,7 +224,7 @@ fn a_models_own_layers_decide_what_the_gpu_has_left() {
 }
 
 #[test]
-fn of_models_that_have_no_room_together_the_last_ones_go() {
+fn models_that_have_no_room_together_are_all_served() {
     let home = std::env::temp_dir().join(format!("room-{}", std::process::id()));
     let builtin = driver_llama::resolve("builtin", &home).unwrap();
     let mut bytes = std::fs::read(&builtin.path).unwrap();
@@ -233,20 +237,13 @@ fn of_models_that_have_no_room_together_the_last_ones_go() {
     let here = machine(Vec::new());
     let engine = |memory| {
         let settings = for_all(|it| it.memory = Some(memory));
-        let found = find_models(&names, &home);
+        let found = found(&names, &home);
         let engines = engines(found, &[], (&settings, &here), &home);
         engines.unwrap().remove(0)
     };
     let all = engine(1 << 30);
-    assert_eq!((all.models.len(), all.unserved.len()), (3, 0));
-    let two = engine(2 * all.least(&all.models[0]) + (64 << 10));
-    let served: Vec<&str> = two.models.iter().map(|model| &*model.name).collect();
-    assert_eq!(served, ["builtin", "two"]);
-    let why = &two.unserved[0];
-    assert!(
-        why.name == "three" && why.why.contains("before it"),
-        "{why:?}"
-    );
+    let one = engine(all.least(&all.models[0]));
+    assert_eq!((one.models.len(), one.unserved.len()), (3, 0));
     std::fs::remove_dir_all(&home).unwrap();
 }
 
@@ -267,4 +264,28 @@ fn this_machine_has_cores_and_memory() {
     let threads = available_parallelism().unwrap().get();
     assert!(here.cores >= 1 && here.cores as usize <= threads);
     assert!(here.memory > 1 << 20);
+}
+
+#[test]
+fn large_new_files_are_planned_at_once_and_digested_later() {
+    let home = std::env::temp_dir().join(format!("later-{}", std::process::id()));
+    let names = ["builtin".to_owned()];
+    let (mut found, unchecked) = find_models(&names, &home, 0);
+    let (settings, here) = (LlamaSettings::default(), machine(Vec::new()));
+    let plan = |found: &Found| engines(found.clone(), &[], (&settings, &here), &home).unwrap();
+    let before = plan(&found).remove(0);
+    assert!(before.checked.is_some());
+    found.settle(unchecked.unwrap().digest(&home));
+    let after = plan(&found).remove(0);
+    assert!(after.checked.is_none());
+    assert_eq!(
+        after.models,
+        [driver_llama::resolve("builtin", &home).unwrap()]
+    );
+    assert_ne!(before.models[0].id(), after.models[0].id());
+    assert!(
+        find_models(&names, &home, 0).1.is_none(),
+        "the home remembers it"
+    );
+    std::fs::remove_dir_all(&home).unwrap();
 }

@@ -366,6 +366,30 @@ async fn who_asks_for_a_model_whose_provider_left_hears_that() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_asks_for_a_model_that_a_member_loads_hears_how_far_it_is() {
+    let stage = Stage::new().await;
+    let coming = |name, percent| ModelAdvert {
+        compute: Compute::coming(percent),
+        ..advert(name)
+    };
+    let models = [
+        advert("other"),
+        coming("builtin", 10),
+        coming("builtin", 40),
+    ];
+    stage.tell(Command::Models(List::truncated(models)));
+    stage.lists(1).await;
+    for why in [Failure::Busy { retry_after_ms: 1 }, Failure::UnknownModel] {
+        let (mut client, request) = stage.asked(&script("silent")).await;
+        stage.tell(Command::Failed { request, why });
+        let answer = client.response(false).await;
+        answer.is("503 service_unavailable");
+        assert!(answer.body.contains("40 % are read"), "{}", answer.body);
+        assert_eq!(answer.header("retry-after"), Some("10"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_options_of_ollamas_own_example_are_taken() {
     let stage = Stage::new().await;
     let mut body = script("say x");

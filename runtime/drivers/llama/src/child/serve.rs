@@ -50,7 +50,7 @@ pub(super) struct Engine {
     templates: Sender<Unrendered>,
     /// Has models read, by their indexes in the setup.
     reads: Sender<u16>,
-    /// The models that are being read for requests.
+    /// The models that are being read.
     reading: BTreeSet<u16>,
     /// The jobs of models that are read for them, with the indexes of those in the setup.
     held: BTreeMap<JobId, (Box<Job>, u16)>,
@@ -75,13 +75,15 @@ impl Engine {
         chat: Chat,
         (templates, reads): (Sender<Unrendered>, Sender<u16>),
     ) -> Self {
-        for (index, _) in (0..).zip(&setup.models).filter(|(_, model)| !model.waits) {
+        let at_once = (0..).zip(&setup.models).filter(|(_, model)| !model.waits);
+        let reading: BTreeSet<u16> = at_once.map(|(index, _)| index).collect();
+        for index in &reading {
             // The thread that reads them lives as long as this one.
-            let _ = reads.send(index);
+            let _ = reads.send(*index);
         }
         Self {
             reads,
-            reading: BTreeSet::new(),
+            reading,
             held: BTreeMap::new(),
             build: native::build(&setup.gpus),
             setup,
@@ -200,10 +202,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Keeps a job until its model is read, if that waits for a request.
+    /// Keeps a job until its model is read.
     fn hold(&mut self, job: Box<Job>) -> Result<(), Refusal> {
         let mut models = (0..).zip(&self.setup.models);
-        let found = models.find(|(_, model)| model.id == job.model && model.waits);
+        let found = models.find(|(_, model)| model.id == job.model);
         let (index, _) = found.ok_or(Refusal::NoModel)?;
         if self.reading.insert(index) {
             let _ = self.reads.send(index);

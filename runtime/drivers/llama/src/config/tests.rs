@@ -2,7 +2,7 @@ use super::*;
 use crate::gguf::forge::{Forge, Value};
 use crate::models::{resolve, tests::Home};
 use crate::process::DeviceKind;
-use messages::Label;
+use messages::{Digest, Label};
 
 /// A configuration with a tiny model under each of these names, on GPUs of these sizes.
 pub(crate) fn config(names: &[&str], gpus: &[u64]) -> LlamaConfig {
@@ -11,9 +11,10 @@ pub(crate) fn config(names: &[&str], gpus: &[u64]) -> LlamaConfig {
     forge.set("llama.context_length", Value::U32(8_192));
     std::fs::write(home.0.join("models/tiny.gguf"), forge.bytes()).unwrap();
     let tiny = resolve("tiny", &home.0).unwrap();
-    let models = names.iter().map(|name| {
+    let models = (0..).zip(names).map(|(at, name)| {
         let mut model = tiny.clone();
         model.name = (*name).to_owned();
+        model.digest = Digest([at; 32]);
         model
     });
     let mut config = LlamaConfig::new(DeviceId(0), models.collect(), vec!["engine".to_owned()]);
@@ -89,7 +90,7 @@ fn each_model_on_a_gpu_leaves_room_for_those_behind_it() {
     config.gpus.truncate(1);
     config.gpus[0].free = 4 << 30;
     assert_eq!(config.spares()[1], 512 << 20, "less of a small one");
-    config.gpu_memory = 1 << 30;
+    config.memory_max = 1 << 30;
     assert_eq!(config.spares()[1], 3 << 30, "what may not be used");
 }
 

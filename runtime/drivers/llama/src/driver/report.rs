@@ -1,30 +1,16 @@
 //! What became of the models of a child, as it is reported to other nodes and to users.
 
 use super::Shared;
-use crate::config::{CONTEXT_MAX, LlamaConfig, Unfit};
+use super::models::Models;
+use crate::config::{CONTEXT_MAX, LlamaConfig};
 use crate::models::ModelFile;
 use crate::protocol::Placed;
 use host::Locked;
 use messages::limits::{ENGINE_MODELS_MAX, REASON_BYTES_MAX};
 use messages::observer::{Fact, FactKey, Input, ModelFact, ModelState};
-use messages::{Compute, Digest, Label, List, Message, ModelAdvert, ModelId};
-use std::collections::{BTreeMap, BTreeSet};
+use messages::ports::engine::Event;
+use messages::{Compute, Digest, Label, List, Message, ModelAdvert};
 use std::time::Duration;
-
-/// The models of a child, by their indexes in the configuration.
-#[derive(Debug, Default)]
-pub(super) struct Models {
-    /// The model that is being loaded, and how much of it is in memory, in permille.
-    pub(super) loading: Option<(usize, u16)>,
-    /// The models that are not served, also those that were left out from the start.
-    pub(super) unfit: Unfit,
-    /// Where the loaded models are.
-    pub(super) placed: BTreeMap<usize, Placed>,
-    /// The models that their next request loads, each with its context.
-    pub(super) resting: BTreeMap<usize, u32>,
-    /// The models that an earlier child served. Members wait a moment for them when it is lost.
-    pub(super) known: BTreeSet<usize>,
-}
 
 /// The state of each model of an engine, as the node's status shows it.
 pub(super) type Reported = List<ModelFact, ENGINE_MODELS_MAX>;
@@ -32,7 +18,7 @@ pub(super) type Reported = List<ModelFact, ENGINE_MODELS_MAX>;
 impl Shared {
     /// Reports the current state to the node's status if it has changed.
     pub(super) fn report(&self, models: &Models) {
-        let facts = List::truncated(models.facts(&self.config));
+        let facts = List::truncated(models.facts(&self.config()));
         let mut reported = self.reported.locked();
         if *reported != facts {
             *reported = facts;
@@ -51,7 +37,7 @@ impl Shared {
 
     fn tell_status(&self, reported: &Reported) {
         let fact = Box::new(Fact::Engine(reported.clone()));
-        let input = Input::Fact(FactKey::Engine(self.config.device), fact);
+        let input = Input::Fact(FactKey::Engine(self.device), fact);
         self.port.tell(Message::Observer(input));
     }
 }
@@ -60,43 +46,43 @@ impl Models {
     /// The models that are not served, with the reasons.
     fn unserved(&self, config: &LlamaConfig) -> Vec<String> {
         let unserved = config.unserved.iter().map(|of| (&of.name, &of.why));
-        let unfit = self.unfit.iter();
-        let unfit = unfit.map(|(at, (_, why))| (&config.models[*at].name, why));
+        let unfit = config.models.iter().filter_map(|model| {
+            let (_, why) = self.unfit.get(&model.id())?;
+            Some((&model.name, why))
+        });
         let sentence = |(name, why)| format!("{name} is not served: {why}");
         unserved.chain(unfit).map(sentence).collect()
     }
 
     /// Why no model is served; nothing if one may be.
     pub(super) fn why_none(&self, config: &LlamaConfig) -> Option<String> {
-        let is_none = self.unfit.len() >= config.models.len();
+        let mut models = config.models.iter();
+        let is_none = models.all(|model| self.unfit.contains_key(&model.id()));
         is_none.then(|| self.unserved(config).join("; "))
     }
 
-    /// The child ends: all that it has in memory waits for another request.
-    pub(super) fn rest(&mut self) {
-        let placed = std::mem::take(&mut self.placed).into_iter();
-        self.resting
-            .extend(placed.map(|(at, placed)| (at, placed.context)));
-    }
-
-    /// Whether all models that can be served wait for a request.
-    pub(super) fn all_rest(&self, config: &LlamaConfig) -> bool {
-        let mut fit = (0..config.models.len()).filter(|at| !self.unfit.contains_key(at));
-        !self.resting.is_empty() && fit.all(|at| self.resting.contains_key(&at))
-    }
-
-    /// The models that are in memory.
-    pub(super) fn placed_ids(&self, config: &LlamaConfig) -> Vec<ModelId> {
-        let placed = self.placed.keys();
-        placed.map(|at| config.models[*at].id()).collect()
+    /// The events that tell a worker what the engine serves, and what it will.
+    pub(super) fn offer(&self, config: &LlamaConfig) -> Vec<Event> {
+        let mut events = vec![Event::Ready {
+            models: List::truncated(self.adverts(config)),
+        }];
+        let note = self.note(config);
+        if !note.is_empty() {
+            let text = Label::truncated(&note);
+            events.push(Event::Note { text });
+        }
+        let models = List::truncated(self.coming(config));
+        if !models.is_empty() {
+            events.push(Event::Loading { models });
+        }
+        events
     }
 
     /// The note that users see about a child that serves: restrictions come first.
-    pub(super) fn note(&self, config: &LlamaConfig) -> String {
-        let places = self.placed.iter().map(|(at, placed)| {
-            let model = &config.models[*at];
-            let (is_whole, text) = place(config, model, *placed);
-            (is_whole, format!("{} {text}", model.name))
+    fn note(&self, config: &LlamaConfig) -> String {
+        let places = config.models.iter().filter_map(|model| {
+            let (is_whole, text) = place(config, model, *self.placed.get(&model.id())?);
+            Some((is_whole, format!("{} {text}", model.name)))
         });
         let mut places: Vec<(bool, String)> = places.collect();
         places.sort_by_key(|(is_whole, _)| *is_whole);
@@ -105,22 +91,18 @@ impl Models {
         shortened(lines)
     }
 
-    /// The records of the models that are served by a child of this build. No other child has the
-    /// same numbers.
-    pub(super) fn adverts(
-        &self,
-        config: &LlamaConfig,
-        build: &str,
-        child: [u64; 3],
-    ) -> Vec<ModelAdvert> {
+    /// The records of the models that are in memory, and of those that a request loads.
+    fn adverts(&self, config: &LlamaConfig) -> Vec<ModelAdvert> {
+        let (build, child) = &self.child;
         let compute = |model: &ModelFile, placed: &Placed| {
             let run = config.run(model);
             let exact = u32::from(run.exact);
             let settings = [run.threads, config.chunk, placed.layers, exact];
             // Inexact results equal those of no other child.
-            let unique = match run.exact {
-                true => Vec::new(),
-                false => child.map(u64::to_le_bytes).concat(),
+            let unique = if run.exact {
+                Vec::new()
+            } else {
+                child.map(u64::to_le_bytes).concat()
             };
             let parts: [&[u8]; 5] = [
                 &model.digest.0,
@@ -134,35 +116,56 @@ impl Models {
                 resumable: true,
             }
         };
-        let adverts = self.placed.iter().flat_map(|(at, placed)| {
-            let model = &config.models[*at];
-            let names = model.adverts(placed.context, compute(model, placed));
-            names.into_iter().enumerate()
+        let names = config.models.iter().filter_map(|model| {
+            let id = model.id();
+            Some(match self.placed.get(&id) {
+                Some(placed) => model.adverts(placed.context, compute(model, placed)),
+                None => model.adverts(*self.resting.get(&id)?, Compute::NOT_LOADED),
+            })
         });
-        let resting = self.resting.iter().flat_map(|(at, context)| {
-            let names = config.models[*at].adverts(*context, Compute::NOT_LOADED);
-            names.into_iter().enumerate()
-        });
-        let mut adverts: Vec<(usize, ModelAdvert)> = adverts.chain(resting).collect();
+        let mut adverts: Vec<_> = names.flat_map(|it| it.into_iter().enumerate()).collect();
         // If there are too many, second names are left out, but no model is.
-        adverts.sort_by_key(|(name, _)| *name > 0);
+        adverts.sort_by_key(|(name, advert)| (*name > 0, !advert.compute.is_loaded()));
         adverts.into_iter().map(|(_, advert)| advert).collect()
     }
 
     /// The models that are read for the first time, or will be, with the context that they should
     /// have.
     pub(super) fn coming(&self, config: &LlamaConfig) -> Vec<ModelAdvert> {
-        let is_known = |at: usize| {
-            let is_at_hand = self.placed.contains_key(&at) || self.resting.contains_key(&at);
-            is_at_hand || self.unfit.contains_key(&at) || self.known.contains(&at)
+        let is_known = |model: &ModelFile| {
+            let id = model.id();
+            let is_at_hand = self.placed.contains_key(&id) || self.resting.contains_key(&id);
+            is_at_hand || self.unfit.contains_key(&id) || self.known.contains(&id)
         };
-        let models = config.models.iter().enumerate();
-        let coming = models.filter(|(at, _)| !is_known(*at));
-        let adverts = coming.flat_map(|(_, model)| {
-            let context = config.longest(model);
-            model.adverts(context, Compute::COMING)
+        let coming = config.models.iter().filter(|model| !is_known(model));
+        let adverts = coming.flat_map(|model| {
+            let loading = self.loading.filter(|(id, _)| *id == model.id());
+            // Each change is a record for every member, so there are ten at most.
+            let tenths = loading.map_or(0, |(_, permille)| permille / 100).min(9);
+            let percent = u8::try_from(tenths * 10).unwrap_or_default();
+            model.adverts(config.longest(model), Compute::coming(percent))
         });
         adverts.collect()
+    }
+
+    /// The state of a model, and the words for it.
+    fn state(&self, config: &LlamaConfig, model: &ModelFile) -> (ModelState, String) {
+        let id = model.id();
+        let loading = |text: String| (ModelState::Loading, text);
+        if let Some(checked) = &config.checked {
+            loading(format!("{} % of the files are checked", checked.percent()))
+        } else if let Some(unfit) = self.unfit.get(&id) {
+            unfit.clone()
+        } else if let Some(placed) = self.placed.get(&id) {
+            (ModelState::Loaded, place(config, model, *placed).1)
+        } else if let Some((_, permille)) = self.loading.filter(|(which, _)| *which == id) {
+            loading(format!("{} % are read", permille / 10))
+        } else if self.waits(id) {
+            let text = "it is not in memory: its next request loads it";
+            (ModelState::Unloaded, text.to_owned())
+        } else {
+            loading("it waits for others".to_owned())
+        }
     }
 
     /// Models that are not served come first: users look for them if not all can be shown.
@@ -174,21 +177,8 @@ impl Models {
         };
         let unserved = config.unserved.iter();
         let unserved = unserved.map(|of| fact(&of.name, ModelState::Failed, &of.why));
-        let models = config.models.iter().enumerate().map(|(at, model)| {
-            let (state, mut text) = match (self.unfit.get(&at), self.placed.get(&at), self.loading)
-            {
-                (Some((state, why)), ..) => (*state, why.clone()),
-                (None, Some(placed), _) => (ModelState::Loaded, place(config, model, *placed).1),
-                (None, None, Some((which, permille))) if which == at => {
-                    let text = format!("{} % are read", permille / 10);
-                    (ModelState::Loading, text)
-                }
-                (None, None, _) if self.resting.contains_key(&at) => {
-                    let text = "nobody has asked for it lately: its next request loads it";
-                    (ModelState::Unloaded, text.to_owned())
-                }
-                (None, None, _) => (ModelState::Loading, "it waits for others".to_owned()),
-            };
+        let models = config.models.iter().map(|model| {
+            let (state, mut text) = self.state(config, model);
             let same = config.models.iter().filter(|it| it.name == model.name);
             if same.count() > 1 {
                 // The name under which each of them can be requested.
@@ -300,13 +290,11 @@ mod tests {
             layers_all: 3,
             memory: None,
         };
-        let models = Models {
-            loading: Some((2, 457)),
-            unfit: [(1, (ModelState::Failed, "it is odd".to_owned()))].into(),
-            placed: [(0, placed)].into(),
-            resting: BTreeMap::new(),
-            known: BTreeSet::new(),
-        };
+        let ids: Vec<_> = config.models.iter().map(ModelFile::id).collect();
+        let mut models = Models::default();
+        models.on_not_placed(ids[1], "it is odd".to_owned());
+        models.on_placed(ids[0], placed);
+        models.loading = Some((ids[2], 457));
         let reported = models.facts(&config);
         let reported = reported.iter().map(|it| (&*it.name, it.state, &*it.text));
         let reported: Vec<_> = reported.collect();
@@ -317,14 +305,12 @@ mod tests {
         assert_eq!(reported[3], ("three", ModelState::Loading, "45 % are read"));
         // The fourth and the fifth are two files of one name.
         let coming = models.coming(&config);
-        let names: BTreeSet<&str> = coming.iter().map(|it| &*it.name).collect();
-        assert_eq!(names, ["four", "three"].into());
-        assert!(coming.iter().all(|it| !it.compute.is_loaded()));
-        let known = Models {
-            known: [2, 3, 4].into(),
-            ..models
-        };
-        assert_eq!(known.coming(&config), []);
+        let coming = coming.iter();
+        let coming = coming.map(|it| (&*it.name, it.compute.percent_read()));
+        let expected = [("three", Some(40)), ("four", Some(0)), ("four", Some(0))];
+        assert_eq!(coming.collect::<Vec<_>>(), expected);
+        models.known.extend(&ids[2..]);
+        assert_eq!(models.coming(&config), []);
         let path = config.models[0].path.display().to_string();
         assert_eq!(
             (reported[4].0, reported[4].1),

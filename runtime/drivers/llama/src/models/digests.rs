@@ -66,6 +66,13 @@ impl Digests {
         }
     }
 
+    /// The remembered digest of a file in this state.
+    pub(super) fn find(&self, path: &Path, stamp: Stamp) -> Option<Digest> {
+        let path = files::whole(path).ok()?;
+        let known = self.rows.iter().find(|row| row.path == path)?;
+        (known.stamp == stamp).then_some(known.digest)
+    }
+
     /// The digest of a file in this state, which `read` computes if it is not remembered.
     pub(super) fn get(
         &mut self,
@@ -73,11 +80,10 @@ impl Digests {
         stamp: Stamp,
         read: impl FnOnce() -> io::Result<Digest>,
     ) -> io::Result<Digest> {
-        let path = files::whole(path)?;
-        let known = self.rows.iter().find(|row| row.path == path);
-        if let Some(known) = known.filter(|row| row.stamp == stamp) {
-            return Ok(known.digest);
+        if let Some(known) = self.find(path, stamp) {
+            return Ok(known);
         }
+        let path = files::whole(path)?;
         let digest = read()?;
         // A file that is written while it is read has no digest of its own.
         if Stamp::of(&path)? == stamp {

@@ -50,21 +50,30 @@ pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
 /// Nothing else is looked at, whatever the name says.
 #[must_use]
 pub fn in_home(name: &str, home: &Path) -> Option<PathBuf> {
-    let mut folders = vec![(home.join("models"), 0)];
+    let mut models = models_below(home.join("models"), DEPTH_MAX).into_iter();
+    models.find(|path| super::means(name, &model_name(path)))
+}
+
+/// The models that were downloaded into the home, each by its first file.
+#[must_use]
+pub fn downloads(home: &Path) -> Vec<PathBuf> {
+    models_below(home.join("models").join("hub"), DEPTH_MAX - 1)
+}
+
+/// The complete models in a folder and down to this depth below it, the nearest first.
+fn models_below(folder: PathBuf, depth_max: u32) -> Vec<PathBuf> {
+    let (mut found, mut folders) = (BTreeSet::new(), vec![(folder, 0)]);
     while let Some((folder, depth)) = folders.pop() {
         let entries = fs::read_dir(&folder).into_iter().flatten().flatten();
         for path in entries.take(ENTRIES_MAX).map(|entry| entry.path()) {
-            let is_it = path.extension().is_some_and(|ending| ending == "gguf")
-                && super::means(name, &model_name(&path));
-            if is_it && let Ok(found) = whole(&path) {
-                return Some(found);
-            }
-            if depth < DEPTH_MAX && path.is_dir() && !path.is_symlink() {
+            if path.extension().is_some_and(|ending| ending == "gguf") {
+                found.extend(whole(&path).map(|first| (depth, first)));
+            } else if depth < depth_max && path.is_dir() && !path.is_symlink() {
                 folders.push((path, depth + 1));
             }
         }
     }
-    None
+    found.into_iter().map(|(_, path)| path).collect()
 }
 
 /// Folders below `models`: `hub/ORG/REPO/FOLDER`.

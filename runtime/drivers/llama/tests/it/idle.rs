@@ -1,9 +1,9 @@
-//! An engine that nobody asks, and its next request.
+//! Models that are not in memory, and their next request.
 
 use crate::child::{child, gone};
 use crate::forge::Forge;
 use crate::home::{config, put};
-use crate::world::{World, says};
+use crate::world::{Seen, World, says};
 use driver_llama::KeepLoaded;
 use messages::ports::engine::{Command, Event};
 use messages::{Micros, ModelAdvert};
@@ -74,4 +74,59 @@ async fn a_request_whose_model_does_not_load_costs_no_later_one() {
     assert!(offered(&mut world).await[0].compute.is_loaded());
     let begun = world.event().await;
     assert!(matches!(begun, Event::Began { .. }), "{begun:?}");
+}
+
+/// Which of the offered models are in memory.
+fn loaded(models: &[ModelAdvert]) -> Vec<&str> {
+    let loaded = models.iter().filter(|model| model.compute.is_loaded());
+    loaded.map(|model| &*model.name).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn models_without_room_together_take_turns_and_no_answer_is_cut_for_that() {
+    let (home, mut config) = config("tiny", |_| {});
+    let other = put(&home, "other", |forge| *forge = Forge::tiny(5));
+    config.memory_max = config.least(&other) * 3 / 2;
+    config.models.push(other);
+    config.divide_memory(u64::MAX);
+    let mut world = World::start(home, config).await;
+    let models = world.attach_all(2).await;
+    assert_eq!(loaded(&models), ["tiny"]);
+    let whole = world.ask(says("hello"), 8).await;
+    let (running, mut waiting) = (world.job(says("hello")), world.job(says("hello")));
+    waiting.model = models[1].model;
+    world.begun(&running).await;
+    let process = child(&world).unwrap();
+    world.tell(Command::Begin(Box::new(waiting.clone())));
+    // Only the driver sends signs of life while the child has nothing to compute.
+    for _ in 0..3 {
+        while !matches!(world.any().await, Seen::Event(Event::Beacon { .. })) {}
+    }
+    assert_eq!(world.finish(running.id, 8).await.ids, whole.ids);
+    assert_eq!(loaded(&offered(&mut world).await), [""; 0]);
+    gone(process).await;
+    assert_eq!(loaded(&offered(&mut world).await), ["other"]);
+    let begun = world.event().await;
+    assert!(
+        matches!(begun, Event::Began { job, .. } if job == waiting.id),
+        "{begun:?}"
+    );
+    assert_ne!(world.finish(waiting.id, 8).await.ids, whole.ids);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_download_is_offered_without_another_process() {
+    let (home, config) = config("tiny", |_| {});
+    let other = put(&home, "other", |forge| *forge = Forge::tiny(5));
+    let mut next = config.clone();
+    let replaced = std::mem::take(&mut next.replaced);
+    next.on_demand.insert(other.id());
+    next.models.push(other);
+    let mut world = World::attached(home, config).await;
+    let process = child(&world);
+    replaced.by(next);
+    let models = offered(&mut world).await;
+    assert_eq!((models.len(), loaded(&models)), (2, vec!["tiny"]));
+    world.ask(says("hello"), 8).await;
+    assert_eq!(child(&world), process);
 }

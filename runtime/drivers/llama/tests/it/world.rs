@@ -102,6 +102,8 @@ impl World {
                 Seen::Event(Event::Loading { models }) => {
                     let names = models.iter().map(|advert| advert.name.to_string());
                     self.coming.push(names.collect());
+                    // Reports of progress name the same models.
+                    self.coming.dedup();
                 }
                 seen @ (Seen::Event(_) | Seen::Down(_)) => return seen,
             }

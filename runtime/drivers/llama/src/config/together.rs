@@ -1,0 +1,192 @@
+//! Which models of an engine have room in memory together. The others take turns with them.
+
+use super::{LlamaConfig, own_cells, sum};
+use crate::models::ModelFile;
+use messages::ModelId;
+
+/// Tokens with which a chat about a document goes well.
+pub const CONTEXT_USUAL: u32 = 8_192;
+/// The memory in which llama.cpp computes, with a large vocabulary.
+pub const COMPUTING: u64 = 512 << 20;
+
+impl LlamaConfig {
+    /// Gives the caches what the weights leave. On the processor without a limit, other programs
+    /// keep half of that. `free` is the free main memory.
+    pub fn divide_memory(&mut self, free: u64) {
+        self.memory_free = Some(free);
+        let left = self.memory(free).saturating_sub(self.weights());
+        self.cache_bytes = if self.gpus.is_empty() && !self.is_limited() {
+            (left / 2).max(CACHE_LEAST)
+        } else {
+            left
+        };
+    }
+
+    /// The same engine with these models alone, in this order.
+    #[must_use]
+    pub fn with_only(&self, models: &[ModelId]) -> Self {
+        let models = models.iter().filter_map(|id| self.model(*id));
+        let mut only = Self {
+            models: models.cloned().collect(),
+            ..self.clone()
+        };
+        if let Some(free) = self.memory_free {
+            only.divide_memory(free);
+        }
+        only
+    }
+
+    /// The first of these models, and each further one that has room beside those before it.
+    pub(crate) fn together(&self, models: impl IntoIterator<Item = ModelId>) -> Vec<ModelId> {
+        let mut together = Vec::new();
+        for model in models {
+            if together.contains(&model) {
+                continue;
+            }
+            together.push(model);
+            if together.len() > 1 && !self.with_only(&together).holds_all() {
+                together.pop();
+            }
+        }
+        together
+    }
+
+    /// Whether each model has room for a usual conversation. Small models stay beside a large one
+    /// that has less: an embedding model would otherwise cost a chat its model at each search.
+    fn holds_all(&self) -> bool {
+        let Some(free) = self.memory_free else {
+            return true;
+        };
+        let caches = sum(self.models.iter().map(|model| self.usual_cache(model)));
+        if caches <= self.cache_bytes
+            && sum([self.weights(), caches].into_iter()) <= self.memory(free)
+        {
+            return true;
+        }
+        let is_over_limit = self.gpus.is_empty()
+            && self.is_limited()
+            && (0..self.models.len()).any(|at| self.lacks_memory(at));
+        let needs = self.models.iter();
+        let needs = needs.map(|model| model.bytes().saturating_add(self.usual_cache(model)));
+        let largest = needs.clone().max().unwrap_or_default();
+        !is_over_limit && sum(needs) - largest <= largest / SMALL_PART
+    }
+
+    /// Bytes that a model takes beside its weights, for a usual conversation or for the context
+    /// that its user has chosen.
+    fn usual_cache(&self, model: &ModelFile) -> u64 {
+        if let Some(memory) = self.own(model).memory {
+            return memory.saturating_sub(model.bytes());
+        }
+        let run = self.run(model);
+        let mut context = self.longest(model);
+        if !run.keeps_context {
+            context = context.min(CONTEXT_USUAL);
+        }
+        let cells = u64::from(context) * u64::from(own_cells(run));
+        let running = cells.saturating_mul(model.header.shape.cache_bytes_per_token());
+        // On a GPU the computation takes memory too, and ended requests are in main memory.
+        running.saturating_add(if self.gpus.is_empty() {
+            running / 3
+        } else {
+            model.bytes().min(COMPUTING)
+        })
+    }
+
+    /// Bytes for weights and caches together.
+    fn memory(&self, free: u64) -> u64 {
+        if !self.gpus.is_empty() {
+            self.gpu_room()
+        } else if self.is_limited() {
+            self.memory_max
+        } else {
+            free
+        }
+    }
+
+    const fn is_limited(&self) -> bool {
+        self.memory_max != u64::MAX
+    }
+}
+
+/// Some thousand tokens of a model of a few billion parameters. Where even that is not free, the
+/// model fails to load and reports it.
+const CACHE_LEAST: u64 = 256 << 20;
+/// Models are small beside one that takes so many times their memory: they cost it a few layers on
+/// a GPU, or a part of its context.
+const SMALL_PART: u64 = 8;
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::config::tests::config;
+
+    /// Models with so many gibibytes of weights, and a GPU of this size or as much main memory.
+    pub(crate) fn sized(weights: &[u64], has_gpu: bool, gibibytes: u64) -> LlamaConfig {
+        let names = &["a", "b", "c", "d"][..weights.len()];
+        let gpus = [gibibytes << 30];
+        let mut config = config(names, &gpus[..usize::from(has_gpu)]);
+        for (model, weights) in config.models.iter_mut().zip(weights) {
+            let (name, digest) = (model.name.clone(), model.digest);
+            *model = ModelFile::planned(model.header.clone(), weights << 30);
+            (model.name, model.digest) = (name, digest);
+        }
+        config.divide_memory(gibibytes << 30);
+        config
+    }
+
+    /// The models that are in memory together, if they are wanted in this order.
+    fn together(config: &LlamaConfig, order: &[usize]) -> Vec<usize> {
+        let ids: Vec<ModelId> = config.models.iter().map(ModelFile::id).collect();
+        let together = config.together(order.iter().map(|at| ids[*at]));
+        let at = |id| ids.iter().position(|known| *known == id).unwrap();
+        together.into_iter().map(at).collect()
+    }
+
+    #[test]
+    fn the_first_model_and_those_that_fit_beside_it_are_together() {
+        for has_gpu in [false, true] {
+            let config = sized(&[8, 9, 4], has_gpu, 16);
+            assert_eq!(together(&config, &[0, 1, 2]), [0, 2]);
+            assert_eq!(together(&config, &[1, 0, 1, 2]), [1, 2]);
+            let config = sized(&[8, 9, 4], has_gpu, 32);
+            assert_eq!(together(&config, &[2, 1, 0]), [2, 1, 0]);
+        }
+    }
+
+    #[test]
+    fn a_small_model_stays_beside_one_that_fills_the_gpu() {
+        let config = sized(&[20, 1, 5], true, 16);
+        assert_eq!(together(&config, &[0, 2, 1]), [0, 1]);
+        assert_eq!(together(&config, &[1, 0]), [1, 0]);
+    }
+
+    #[test]
+    fn the_users_limit_holds_for_small_models_too() {
+        let mut config = sized(&[20, 1], false, 64);
+        assert_eq!(together(&config, &[0, 1]), [0, 1]);
+        config.memory_max = 21 << 30;
+        assert_eq!(together(&config, &[0, 1]), [0]);
+    }
+
+    #[test]
+    fn a_context_that_its_user_chose_takes_room_from_other_models() {
+        let mut config = sized(&[1, 1], false, 64);
+        for model in &mut config.models {
+            model.header.context_length = 131_072;
+        }
+        let usual = config.usual_cache(&config.models[0]);
+        config.memory_max = 2 * ((1 << 30) + usual);
+        assert_eq!(together(&config, &[0, 1]), [0, 1]);
+        config.all.keeps_context = true;
+        assert_eq!(together(&config, &[0, 1]), [0]);
+    }
+
+    #[test]
+    fn a_model_alone_has_the_memory_that_the_others_leave() {
+        let config = sized(&[8, 9], false, 20);
+        assert_eq!(config.cache_bytes, (3 << 30) / 2);
+        let alone = config.with_only(&[config.models[0].id()]);
+        assert_eq!(alone.cache_bytes, 6 << 30);
+    }
+}
