@@ -478,7 +478,8 @@ def lose_spare(lab, net, programs, relay, number, is_replaced):
 
 
 def return_relay(lab, net, programs, number):
-    """Seconds from the return of the only relay to the next answer through it."""
+    """Seconds from the return of the only relay to the next answer through it, and to the next one
+    for a neighbour of the server, which keeps its direct connection while the relay is away."""
     place = lab.space(f"back{number}")
     lab.join(place, f"{INTERNET}.{number - 78}/24", net, "inet")
     lab.run(f"-n {place} route add default via {INTERNET}.1")
@@ -488,16 +489,23 @@ def return_relay(lab, net, programs, number):
     nodes = [home(lab, net, 2 * number + at, KINDS["symmetric"]) for at in (0, 1)]
     took, path = meet(lab, programs, address, *nodes)
     assert took is not None and path == "relayed", path
+    beside = neighbour(lab, 2 * number, f"{lab.prefix}-r{2 * number}x0")
+    made = [programs / "mesh-node", "--home", lab.folder / nodes[0], "ticket", "new"]
+    start(lab, programs, beside, "beside", "--join", lab.output(nodes[0], *made).strip())
+    while not lab.output(beside, *ask(1, "-m", "5")):
+        time.sleep(0.2)
     relay.terminate()
     relay.wait()
     time.sleep(RELAY_AWAY)
+    assert lab.output(beside, *ask(1, "-m", "5")), "the neighbour needs no relay"
     relay = lab.serve(place, lab.folder / f"{place}.log", *command)
     relay.stdout.readline()
     begin = time.monotonic()
-    while not lab.output(nodes[1], *ask(1, "-m", "2")):
-        if time.monotonic() - begin > PATIENCE:
-            return None
-        time.sleep(0.1)
+    for node in (nodes[1], beside):
+        while not lab.output(node, *ask(1, "-m", "2")):
+            if time.monotonic() - begin > PATIENCE:
+                return None
+            time.sleep(0.1)
     return time.monotonic() - begin
 
 

@@ -1,7 +1,8 @@
 //! The return of the relays, after none was connected.
 //!
-//! The endpoint tries a relay that is away less and less often, in the end twice a minute. Where
-//! nothing depends on the endpoint, another one takes its place as soon as a relay serves again.
+//! The endpoint tries a relay that is away less and less often, in the end twice a minute. As soon
+//! as a relay serves again and no answer or file is on its way, another endpoint takes its place.
+//! Members with direct paths connect again within a moment.
 
 use crate::away::takes_connections;
 use crate::relays::connect;
@@ -9,7 +10,7 @@ use crate::shared::Shared;
 use host::Locked;
 use iroh::endpoint::RelayStatus;
 use iroh::{SecretKey, Watcher};
-use messages::{Micros, Mono, roster};
+use messages::{Address, Micros, Mono, roster};
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,25 +21,28 @@ impl Shared {
     pub(crate) async fn follow_home_relay(self: Arc<Self>) {
         let mut home = self.endpoint.wait().await.home_relay_status();
         let mut away = Some(self.port.now().mono);
+        // Whether this node has seen that no relay serves anybody.
+        let mut was_down = false;
         loop {
             let status = home.get();
             let now = self.port.now().mono;
             if status.iter().any(RelayStatus::is_connected) {
+                was_down = false;
                 if away.take().is_some() {
                     self.tell_relayed();
                 }
             } else {
                 let since = *away.get_or_insert(now);
                 let is_refused = status.iter().any(|it| it.auth_denied_reason().is_some());
-                let may_restart = !is_refused && self.may_restart(since, now);
-                // Somebody may have connected while the relays were asked.
-                if may_restart
-                    && self.is_any_relay_back().await
-                    && self.may_restart(since, self.port.now().mono)
-                {
-                    *self.config.saved.restarted.locked() = Some(now);
-                    let why = "a relay is back, and the transport begins anew to use it at once";
-                    return self.port.fail(why.to_owned());
+                if !is_refused && self.is_restart_due(since, now) {
+                    let is_back = self.is_any_relay_back().await;
+                    was_down |= !is_back;
+                    if is_back && self.may_restart(was_down) {
+                        *self.config.saved.restarted.locked() = Some(now);
+                        let why =
+                            "a relay is back, and the transport starts again to use it at once";
+                        return self.port.fail(why.to_owned());
+                    }
                 }
             }
             let changed = async {
@@ -60,12 +64,22 @@ impl Shared {
         }
     }
 
-    /// Whether another endpoint may take this one's place, where no relay is connected since then.
-    fn may_restart(&self, since: Mono, now: Mono) -> bool {
+    /// Whether another endpoint would be sooner than this one, where no relay is connected since then.
+    fn is_restart_due(&self, since: Mono, now: Mono) -> bool {
         let last = *self.config.saved.restarted.locked();
         let is_over = |last: Mono| now.since(last) >= RESTARTS_APART;
-        let is_idle = self.links().links.is_empty();
-        is_idle && now.since(since) >= PATIENCE && last.is_none_or(is_over)
+        now.since(since) >= PATIENCE && last.is_none_or(is_over)
+    }
+
+    /// Whether a restart costs nobody anything. Direct connections are given up only after an
+    /// outage: a relay that never serves this node must not end them again and again.
+    fn may_restart(&self, was_down: bool) -> bool {
+        if self.links().links.is_empty() {
+            return true;
+        }
+        let mut actors = self.port.directory().addresses().into_iter();
+        let has_answers = actors.any(|who| matches!(who, Address::Stream(_) | Address::Proxy(_)));
+        was_down && !has_answers && self.files.are_idle()
     }
 
     async fn is_any_relay_back(&self) -> bool {
