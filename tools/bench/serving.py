@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """Compares a mesh-node, through one hop of the mesh, with llama.cpp's own server.
 
-    tools/bench/serving.py MODEL.gguf [--node target/release/mesh-node] [--json FILE]
+    tools/bench/serving.py MODEL.gguf [--node target/release/mesh-node] [--memory] [--json FILE]
 
 Both load the same file with the same number of threads and answer the same questions, one after the
 other in the same run. llama-server is the program that LLAMA_SERVER names, or that of the Python
 package xllamacpp. Prints tokens per second of all requests together, and the time to the first
-token, with the ratio of the two: above 1.00 the node is better.
+token, with the ratio of the two: above 1.00 the node is better. With --memory it prints the resident
+memory instead, on Linux: of the server with its default context, and of the node with its engine.
 """
 
 import argparse
@@ -123,14 +124,16 @@ time.sleep(10**6)
 """
 
 
-def llama_server(model, threads, port, children):
-    """32 requests at once, as the node has."""
+def llama_server(model, threads, port, children, parallel, context):
+    """A context of 0 is the model's own."""
+    parallel, context = str(parallel), str(context)
     program = os.environ.get("LLAMA_SERVER")
     if program:
-        command = [program, "-m", model, "-t", str(threads), "-np", "32", "-c", "32768"]
+        command = [program, "-m", model, "-t", str(threads), "-np", parallel, "-c", context]
         command += ["--host", "127.0.0.1", "--port", str(port), "-kvu"]
     else:
-        command = [sys.executable, "-c", EMBEDDED, model, str(threads), "32", "32768", str(port)]
+        command = [sys.executable, "-c", EMBEDDED, model, str(threads), parallel, context]
+        command.append(str(port))
     quiet = subprocess.DEVNULL
     children.append(subprocess.Popen(command, stdout=quiet, stderr=quiet, stdin=quiet))
     until_ready(port, "/v1/models", b"data")
@@ -162,19 +165,25 @@ def main():
     parser.add_argument("--node", default="target/release/mesh-node")
     parser.add_argument("--threads", type=int, default=len(os.sched_getaffinity(0)))
     parser.add_argument("--parallel", type=int, nargs="*", default=[1, 8, 32])
+    parser.add_argument("--memory", action="store_true")
     parser.add_argument("--json")
     given = parser.parse_args()
     model = str(Path(given.model).resolve())
     children = []
     with tempfile.TemporaryDirectory() as folder:
         try:
-            llama_server(model, given.threads, 19401, children)
+            # For speed it takes 32 requests at once, as the node does.
+            room = (8, 0) if given.memory else (32, 32768)
+            llama_server(model, given.threads, 19401, children, *room)
             nodes(given.node, model, given.threads, folder, (19402, 19403), children)
-            rows = compare(
-                given,
+            targets = (
                 Target("llama-server", 19401, Path(model).stem),
                 Target("mesh-node", 19403, Path(model).stem),
             )
+            if given.memory:
+                rows = compare_memory(targets, [child.pid for child in children[:2]])
+            else:
+                rows = compare(given, *targets)
         finally:
             for child in children:
                 child.kill()
@@ -184,6 +193,25 @@ def main():
         print(f"{name:44}{theirs:>14.2f}{ours:>12.2f}{ratio:>8.2f}")
     if given.json:
         Path(given.json).write_text(json.dumps(rows))
+
+
+def resident(pid):
+    """Gigabytes that a process and its descendants have in memory, mapped files included."""
+    rollup = Path(f"/proc/{pid}/smaps_rollup").read_text()
+    own = int(rollup.split("Rss:")[1].split()[0]) * 1024 / 1e9
+    tasks = Path(f"/proc/{pid}/task").iterdir()
+    children = [child for task in tasks for child in (task / "children").read_text().split()]
+    return own + sum(map(resident, children))
+
+
+def compare_memory(targets, pids):
+    rows = []
+    for name, count, length in [("one request", 1, 12), ("8 requests at once", 8, 150)]:
+        for target in targets:
+            target.together([words(length, seed) for seed in range(1, count + 1)], ANSWER)
+        theirs, ours = map(resident, pids)
+        rows.append((f"memory after {name}, GB", theirs, ours, theirs / ours))
+    return rows
 
 
 def compare(given, theirs, ours):
