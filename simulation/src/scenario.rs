@@ -141,7 +141,15 @@ impl Scenario {
         caught(|| self.run(seed))
     }
 
-    /// The same, with a watcher that gets the mesh after each moment in which something happened.
+    /// The report of a run without the checkers, which has the same trace and takes less time.
+    ///
+    /// # Errors
+    /// The world panicked.
+    pub fn report(&self, seed: u64) -> Result<Report, String> {
+        caught(|| self.run_with(seed, |world| world).report)
+    }
+
+    /// Runs a seed with a watcher that gets the mesh after each moment with an item of the plan.
     pub(crate) fn run_watched(&self, seed: u64, watch: &mut dyn FnMut(&mut Mesh)) -> Outcome {
         let plan = self.plan(seed);
         Run::new(plan, seed, plan.builder(Mesh::seed(seed)).checked()).go(watch)

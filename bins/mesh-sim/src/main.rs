@@ -3,6 +3,7 @@
 #[macro_use]
 mod print;
 mod bench;
+mod digests;
 mod marks;
 mod meta;
 mod rewind;
@@ -48,6 +49,11 @@ enum Command {
     ///
     /// Example: mesh-sim marks
     Marks(marks::Search),
+    /// Prints the trace digest of each scenario file's first seed, and of some swarm seeds. A
+    /// commit that only moves code changes no line.
+    ///
+    /// Example: mesh-sim digests --seeds 0..200
+    Digests(digests::Runs),
     /// Shortens a failing run, and writes it as a scenario, which does not depend on later draws.
     ///
     /// Examples: mesh-sim shrink --seed 58 --out short.toml,
@@ -263,6 +269,7 @@ fn execute(command: Command) -> Result<()> {
         },
         Command::Swarm(campaign) => swarm::run(&campaign, simulation::swarm::Plan::draw),
         Command::Marks(search) => marks::run(&search),
+        Command::Digests(runs) => digests::run(&runs),
         Command::Shrink {
             file,
             seed,
@@ -317,11 +324,10 @@ fn run(args: &Run) -> Result<()> {
         "a mesh of {nodes} nodes has no second provider: use --nodes 3 or more"
     );
     let engines: Vec<usize> = (0..nodes).filter(|node| *node != 1).collect();
-    let builder = Mesh::seed(seed).nodes(nodes).engines(&engines);
-    let builder = match args.checked {
-        true => builder.checked(),
-        false => builder,
-    };
+    let mut builder = Mesh::seed(seed).nodes(nodes).engines(&engines);
+    if args.checked {
+        builder = builder.checked();
+    }
     let mut mesh = builder.build();
     mesh.run_for(secs(2) + millis(20).times(nodes as u64));
     let client = mesh.ask(1, Ask::new(seed).max_tokens(tokens));

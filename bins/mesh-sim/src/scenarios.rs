@@ -40,9 +40,10 @@ pub(crate) fn one(file: &Path, seeds: Option<Seeds>, jobs: usize) -> Result<()> 
             failed += 1;
         }
     });
-    let idle = match is_whole {
-        true => Scenario::idle(&outcomes),
-        false => Vec::new(),
+    let idle = if is_whole {
+        Scenario::idle(&outcomes)
+    } else {
+        Vec::new()
     };
     for failure in &idle {
         say!("FAILED {failure}");
@@ -117,7 +118,7 @@ pub(crate) fn all(dir: &Path, jobs: usize) -> Result<()> {
 
 /// Runs this for each of these items, on so many threads, and tells the results in the order of the
 /// items, each as soon as those before it are there.
-fn in_order<T, R: Send>(
+pub(crate) fn in_order<T, R: Send>(
     jobs: usize,
     items: impl Iterator<Item = T> + Send,
     run: impl Fn(T) -> R + Sync,

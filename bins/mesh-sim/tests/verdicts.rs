@@ -137,3 +137,27 @@ fn a_figure_that_has_changed_fails_the_command() -> Result<()> {
     let missing = "failover.whole_answers: 20, not in the baseline";
     bench(&other, 1, &[missing, "gone: in the baseline alone"])
 }
+
+#[test]
+fn digests_are_those_of_checked_runs_in_a_fixed_order() -> Result<()> {
+    let dir = folder("digests", &[("second", 1), ("first", 0)])?;
+    let file = dir.join("first.toml");
+    let dir = dir.to_string_lossy();
+    let digests = |jobs| mesh_sim(&["digests", "--dir", &dir, "--seeds", "3..5", "--jobs", jobs]);
+    let (code, output) = digests("1")?;
+    assert_eq!(code, Some(0), "a file that fails has a digest too");
+    assert_eq!(digests("3")?.1, output);
+
+    let lines = output
+        .lines()
+        .filter_map(|line| line.split_once(": trace "));
+    let (runs, traces): (Vec<_>, Vec<_>) = lines.unzip();
+    let files = ["first seed 1", "second seed 1"];
+    assert_eq!(runs, [files, ["swarm seed 3", "swarm seed 4"]].concat());
+    assert_ne!(traces[2], traces[3]);
+    let digest = |run: usize| traces[run].split(' ').next().context("a digest");
+    check(&["scenario", &file.to_string_lossy()], 0, &[digest(0)?])?;
+    let checked = simulation::swarm::Plan::draw(3).run().report;
+    assert_eq!(checked.context("a run")?.trace.to_string(), digest(2)?);
+    Ok(())
+}
