@@ -1,6 +1,10 @@
 //! An actor alone on a bench, for its tests: they give it one input at a time and move its clocks.
 
-use crate::{Effect, Failure, Machine, Micros, Mono, Now, Outbox, Signal, Wall};
+use crate::{
+    Effect, Exit, Failure, Incarnation, Machine, Micros, Mono, Now, Outbox, ReturnReason, Signal,
+    Wall,
+};
+use messages::{Address, Message};
 
 /// A machine and its clocks.
 #[derive(Debug)]
@@ -78,5 +82,89 @@ impl<M: Machine> Bench<M> {
         assert_eq!(step(&mut self.actor, self.now, &mut out), Ok(()));
         self.actor.invariants();
         std::mem::take(out.effects_mut())
+    }
+}
+
+/// Drives a [`Bench`]. A bench alone returns the effects as they are. A fixture that owns a bench
+/// implements the two required methods, to check something after every step or to return its own
+/// typed view of the effects.
+pub trait Harness {
+    /// The machine under test.
+    type Actor: Machine;
+    /// What tests compare: [`Effect`], or a type that leaves out what they do not care about.
+    type Seen;
+
+    /// The bench that takes the steps.
+    fn bench(&mut self) -> &mut Bench<Self::Actor>;
+
+    /// Receives the effects of every step, and returns what the test sees of them.
+    fn observe(&mut self, effects: Vec<Effect>) -> Vec<Self::Seen>;
+
+    /// Delivers a message.
+    fn tell(&mut self, input: <Self::Actor as Machine>::Input) -> Vec<Self::Seen> {
+        let effects = self.bench().tell(input);
+        self.observe(effects)
+    }
+
+    /// Delivers a signal.
+    fn signal(&mut self, signal: Signal) -> Vec<Self::Seen> {
+        let effects = self.bench().signal(signal);
+        self.observe(effects)
+    }
+
+    /// Starts the first incarnation.
+    fn start(&mut self) -> Vec<Self::Seen> {
+        self.signal(Signal::Started(Incarnation { boot: 1, n: 1 }))
+    }
+
+    /// Reports that a watched actor went down.
+    fn down(&mut self, who: Address, why: Exit) -> Vec<Self::Seen> {
+        self.signal(Signal::down(who, why))
+    }
+
+    /// Returns a message that could not be delivered.
+    fn returned(&mut self, message: Message, why: ReturnReason) -> Vec<Self::Seen> {
+        self.signal(Signal::returned(message, why))
+    }
+
+    /// Advances to the next deadline and takes its step.
+    ///
+    /// # Panics
+    /// The machine has no deadline.
+    fn next_deadline(&mut self) -> Vec<Self::Seen> {
+        let bench = self.bench();
+        let due = bench.actor.deadline();
+        assert!(due.is_some(), "there is no deadline");
+        bench.go(due.map_or(bench.now.mono, |due| due.at));
+        let effects = bench.wake();
+        self.observe(effects)
+    }
+
+    /// Lets time pass and runs every deadline on the way. Returns one list for each step.
+    fn steps(&mut self, span: Micros) -> Vec<Vec<Self::Seen>> {
+        let end = self.bench().now.mono + span;
+        let mut steps = Vec::new();
+        while self.bench().comes_due(end) {
+            steps.push(self.next_deadline());
+        }
+        steps
+    }
+
+    /// Like [`Harness::steps`], but returns one list for the whole span.
+    fn wait(&mut self, span: Micros) -> Vec<Self::Seen> {
+        self.steps(span).into_iter().flatten().collect()
+    }
+}
+
+impl<M: Machine> Harness for Bench<M> {
+    type Actor = M;
+    type Seen = Effect;
+
+    fn bench(&mut self) -> &mut Self {
+        self
+    }
+
+    fn observe(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
+        effects
     }
 }

@@ -14,7 +14,8 @@
 //! - [`Micros::doubled`] is a back-off;
 //! - [`Deadline::earliest`] is the next of an actor's time limits, with its reason;
 //! - [`Reasons`] counts what it refuses, and has the last reason for consoles;
-//! - [`Bench`], [`told!`], [`page_rows!`] and [`check_page`] are for their tests.
+//! - [`Bench`], [`Harness`], [`told!`], [`check_transitions`], [`page_rows!`] and [`check_page`]
+//!   are for their tests.
 
 mod awaited;
 mod bench;
@@ -36,7 +37,7 @@ pub mod marks;
 pub mod scripted;
 
 pub use awaited::Awaited;
-pub use bench::Bench;
+pub use bench::{Bench, Harness};
 pub use broadcast::{BroadcastTree, NewTree};
 pub use directory::Directory;
 pub use effect::{Child, Effect, Exit, How, Incarnation, Outbox, ReturnReason, Signal, Source};
@@ -46,7 +47,7 @@ pub use machine::{
 };
 pub use mailbox::{Depth, Shed, admit};
 pub use messages::{Micros, Mono, Now, Wall};
-pub use page::{cell, check_page};
+pub use page::{cell, check_page, check_transitions};
 pub use reasons::Reasons;
 pub use recording::{Origin, Recorded, Recording};
 pub use restart::{Decision, History, decide};

@@ -1,7 +1,56 @@
-//! Ties the table of an actor's spec page to all inputs of the actor.
+//! Ties the table of an actor's spec page to what the actor does.
 
 use std::borrow::Borrow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+
+/// Compares a table `| input | in phase | next phase |` with what the actor does. `next` gives an
+/// input to an actor in a phase, and returns the phase after the step. The table must have exactly
+/// the rows that change the phase, in any order. It names a phase by its `Debug` text in lower
+/// case, and lists in one row the phases that an input leads to the same next phase.
+///
+/// # Panics
+/// The table has other rows. The message has the rows as they should be.
+pub fn check_transitions<P: Copy + PartialEq + Debug, I>(
+    page: &str,
+    phases: &[P],
+    inputs: &[(&str, I)],
+    mut next: impl FnMut(P, &I) -> P,
+) {
+    let name = |phase: P| format!("{phase:?}").trim_matches('"').to_lowercase();
+    let mut expected = Vec::new();
+    for (label, input) in inputs {
+        let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for &from in phases {
+            let to = next(from, input);
+            if to != from {
+                sources.entry(name(to)).or_default().push(name(from));
+            }
+        }
+        for (to, from) in sources {
+            expected.push(format!("//! | {label} | {} | {to} |", from.join(", ")));
+        }
+    }
+    let should_be = expected.join("\n");
+    let mut found: Vec<String> = rows(page)
+        .skip(1)
+        .map(|row| format!("//! | {} |", row.join(" | ")))
+        .collect();
+    found.sort();
+    expected.sort();
+    assert!(found == expected, "the page's rows should be:\n{should_be}");
+}
+
+/// The cells of each row of a page's table, with its head.
+fn rows(page: &str) -> impl Iterator<Item = Vec<&str>> {
+    let table = page.lines().filter_map(|line| line.strip_prefix("//! | "));
+    table.map(|row| {
+        row.trim_end_matches('|')
+            .split('|')
+            .map(str::trim)
+            .collect()
+    })
+}
 
 /// Compares the table of a spec page with what the actor does. `all` are the rows that it must
 /// have, and `done` gives the cell of a row for the phase of this number.
@@ -21,9 +70,10 @@ pub fn check_page(
 /// The cell for what an actor did, in words: a dot where it did nothing.
 #[must_use]
 pub fn cell(did: &[impl Borrow<str>]) -> String {
-    match did.is_empty() {
-        true => "·".to_owned(),
-        false => did.join(", "),
+    if did.is_empty() {
+        "·".to_owned()
+    } else {
+        did.join(", ")
     }
 }
 
@@ -34,9 +84,7 @@ fn differences(
     all: &[&str],
     mut done: impl FnMut(usize, &'static str) -> String,
 ) -> String {
-    let table = page.lines().filter_map(|line| line.strip_prefix("//! | "));
-    let cells = |row: &'static str| row.trim_end_matches('|').split('|').map(str::trim);
-    let mut rows = table.map(|row| cells(row).collect::<Vec<_>>());
+    let mut rows = rows(page);
     let head = rows.next().unwrap_or_default();
     if head.get(1..) != Some(phases) {
         return format!("the phases are {phases:?}");
@@ -107,7 +155,7 @@ macro_rules! told {
 
 #[cfg(test)]
 mod tests {
-    use super::differences;
+    use super::{check_transitions, differences};
 
     const PAGE: &str = "//! | input | idle | busy |\n//! |---|---|---|\n//! | Job | begin | · |";
 
@@ -128,5 +176,29 @@ mod tests {
         let too_many = found(&phases, &[], "·");
         assert_eq!(too_many, "no input, or there twice: Job\n");
         assert_eq!(found(&["idle"], &["Job"], "·"), "the phases are [\"idle\"]");
+    }
+
+    /// Checks a table against an actor whose phase is a number, which "Raise" makes at least 2.
+    fn check_rows(rows: &str) {
+        let page = format!("//! | input | in phase | next phase |\n//! |---|---|---|\n{rows}");
+        let inputs = [("Raise", 2), ("Ping", 0)];
+        check_transitions(&page, &[0, 1, 2], &inputs, |phase, least| phase.max(*least));
+    }
+
+    #[test]
+    fn a_table_has_the_rows_that_change_the_phase() {
+        check_rows("//! | Raise | 0, 1   | 2 |");
+    }
+
+    #[test]
+    #[should_panic(expected = "//! | Raise | 0, 1 | 2 |")]
+    fn a_missing_transition_is_found() {
+        check_rows("//! | Raise | 0 | 2 |");
+    }
+
+    #[test]
+    #[should_panic(expected = "should be")]
+    fn a_row_that_changes_no_phase_is_found() {
+        check_rows("//! | Raise | 0, 1 | 2 |\n//! | Ping | 0 | 0 |");
     }
 }
