@@ -130,60 +130,56 @@
 //!
 //! [`Hello::ANSWER`]: messages::wire::latest::Hello::ANSWER
 
-mod ending;
+mod backlog;
+mod effects;
 mod handshake;
+mod leave;
 mod links;
 mod liveness;
 mod report;
 mod streams;
-mod watched;
 
-use ending::Leave;
-use handshake::{HANDSHAKE, HelloBudget, Phase};
-use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Reasons, Signal, View};
-use links::{Link, Links};
-use liveness::Liveness;
+use backlog::{Backlog, retry_after};
+use effects::not_opened;
+use handshake::{Admission, HANDSHAKE, Phase};
+use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched};
+use leave::{Leave, Leaver};
+use links::Links;
+use liveness::{Liveness, Tick};
+use messages::gossip_store::Input as Records;
+use messages::inference_worker::{self, Sink};
 use messages::limits::JOBS_PER_PEER_MAX;
-use messages::peer_session::{Ended, Input, Seed};
-use messages::ports::transport;
-use messages::request_proxy::NotOpened;
-use messages::wire::latest::{ControlFrame, Deny, Introduction, Load};
+use messages::peer_session::{Ended, Input, LinkLoss, Seed, Verdict};
+use messages::ports::{stream, transport};
+use messages::request_proxy::{self, NotOpened};
+use messages::wire::latest::{ControlFrame, Deny, Hello, Load};
 use messages::{
-    Accepting, DeviceId, Label, LinkId, List, Message, ModelId, Mono, Now, Wall, gossip_store,
-    limits::INTRODUCTIONS_MAX, roster, router,
+    Address, Job, Label, LinkId, Message, Mono, NetworkId, Now, Refusal, StreamId, Wall, roster,
+    router,
 };
 use report::{Advertised, Report};
 use serde::{Deserialize, Serialize};
-use streams::Streams;
-use watched::Pending;
+use streams::{Attempt, BUSY, Gate, Streams};
 
 /// The protocol with one peer in one network.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PeerSession {
     seed: Seed,
-    links: Links,
-    hellos: HelloBudget,
-    /// When to ask the roster for its verdict again.
-    ask_at: Option<Mono>,
+    state: State,
     /// When the peer's membership ends by itself.
     until: Option<Wall>,
-    state: State,
-    live: Liveness,
-    streams: Streams,
-    /// What this node serves, and where.
-    serves: Vec<(ModelId, DeviceId)>,
-    /// Whether its owner lets members use this node.
-    accepting: Accepting,
     /// How busy this node is.
     load: Option<Load>,
-    peer: Advertised,
-    report: Report,
-    pending: Pending,
-    leave: Leave,
     /// Frames that came before admission, or out of order.
     dropped: u64,
-    /// Jobs of the peer that this session refused.
-    refusals: Reasons,
+    links: Links,
+    live: Liveness,
+    streams: Streams,
+    leave: Leave,
+    peer: Advertised,
+    report: Report,
+    backlog: Backlog,
+    watched: Watched,
 }
 
 /// What the other actors were told of the session.
@@ -200,32 +196,27 @@ impl PeerSession {
     /// The session of a connection that came up.
     #[must_use]
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
-        let primary = Link::new(seed.link, Some(seed.dialled), Mono::default());
         Self {
-            links: Links::new(primary),
+            links: Links::new(&seed),
             seed,
-            hellos: HelloBudget::default(),
-            ask_at: None,
-            until: None,
             state: State::Handshake(Mono::default()),
+            until: None,
+            load: None,
+            dropped: 0,
             live: Liveness::default(),
             streams: Streams::default(),
-            serves: Vec::new(),
-            accepting: Accepting::Available,
-            load: None,
+            leave: Leave::default(),
             peer: Advertised::default(),
             report: Report::default(),
-            pending: Pending::default(),
-            leave: Leave::default(),
-            dropped: 0,
-            refusals: Reasons::default(),
+            backlog: Backlog::default(),
+            watched: Watched::default(),
         }
     }
 
-    fn phase(&self) -> Phase {
+    const fn phase(&self) -> Phase {
         match self.ended() {
             Some(_) => Phase::Closing,
-            None => self.links.primary.handshake.phase(),
+            None => self.links.handshake().phase(),
         }
     }
 
@@ -233,7 +224,7 @@ impl PeerSession {
         matches!(self.state, State::Active)
     }
 
-    /// Why it is over; nothing while it is not.
+    /// Why the session is over, if it is.
     const fn ended(&self) -> Option<&Ended> {
         match &self.state {
             State::Ended(why) => Some(why),
@@ -241,78 +232,249 @@ impl PeerSession {
         }
     }
 
-    fn on_started(&mut self, now: Now, out: &mut Outbox) {
-        self.state = State::Handshake(now.mono + HANDSHAKE);
-        self.live.heard(now.mono);
-        for who in self.watched() {
+    fn gate(&self, is_admitted: bool) -> Gate {
+        Gate {
+            is_admitted,
+            is_leaving: self.leave.is_leaving(),
+            is_fresh: self.live.is_fresh(),
+            takes_options: self.links.handshake().peer_has(Hello::OPTIONS),
+        }
+    }
+
+    fn on_started(&mut self, now: Mono, out: &mut Outbox) {
+        self.state = State::Handshake(now + HANDSHAKE);
+        self.live.heard(now);
+        for who in watched(self.seed.network) {
             out.watch(who);
         }
         if self.seed.peer == self.seed.me {
             let why = Deny::Protocol(Label::truncated("a node has no session with itself"));
             return self.refuse(why, out);
         }
-        self.send_hello(now, self.links.primary.id, out);
+        let hello = self.links.greet(now, self.links.in_use());
+        self.apply(now, Vec::from_iter(hello), out);
+    }
+
+    fn on_link(&mut self, now: Mono, link: LinkId, dialled: bool, out: &mut Outbox) {
+        let Some(ended) = self.ended() else {
+            let action = self.links.on_up(now, link, dialled);
+            return self.apply(now, Vec::from_iter(action), out);
+        };
+        kernel::sometimes!(true, "session: a link comes when it has ended");
+        if let Ended::LinkLost(_) = ended {
+            // A link that came up as this session lost its own belongs to the next session.
+            let peer = self.seed.peer;
+            let up = roster::Input::LinkUp {
+                peer,
+                link,
+                dialled,
+            };
+            self.tell_roster(up, out);
+        } else {
+            self.close(link, "the session is over", out);
+        }
     }
 
     fn on_frame(&mut self, now: Now, id: LinkId, frame: ControlFrame, out: &mut Outbox) {
-        let is_hello = matches!(frame, ControlFrame::Hello(_));
-        if let Some(link) = self.links.get_mut(id) {
-            link.heard = now.mono;
-        } else if is_hello && !self.links.is_gone(id) && self.links.has_room() {
-            // The peer's Hello arrived before the roster announced the new link.
-            self.links.others.push(Link::new(id, None, now.mono));
-        } else {
+        if !self.links.receive(now.mono, id, &frame) {
             self.dropped += 1;
             return;
         }
-        let is_primary = id == self.links.primary.id;
-        if is_primary {
+        let (is_in_use, is_active) = (id == self.links.in_use(), self.is_active());
+        if is_in_use {
             self.live.heard(now.mono);
         }
+        let Seed { network, peer, .. } = self.seed;
+        let mut actions = Vec::new();
         match frame {
-            ControlFrame::Hello(hello) => self.on_hello(now, id, hello, out),
-            ControlFrame::Proof(proof) => self.on_proof(now, id, proof, out),
-            ControlFrame::Admit(()) => self.on_admit(id),
-            ControlFrame::Deny(why) => self.on_deny(id, why, out),
-            ControlFrame::Duplicate(()) => self.on_duplicate(id, out),
+            ControlFrame::Hello(it) => actions = self.links.on_hello(now.mono, id, it, is_active),
+            ControlFrame::Proof(proof) => actions = self.links.on_proof(now.mono, id, proof),
+            ControlFrame::Admit(()) => actions = self.links.on_admit(id),
+            ControlFrame::Deny(why) => {
+                let ended = Ended::DeniedByPeer(why);
+                actions = self.links.give_up(id, ended, "the peer refused it");
+            }
+            ControlFrame::Duplicate(()) => actions = self.links.on_duplicate(id, is_active),
             // Only an admitted peer may send the rest.
-            _ if !is_primary || !self.is_active() => self.dropped += 1,
-            ControlFrame::Ping(number) => self.on_ping(now, number, out),
+            _ if !is_in_use || !is_active => self.dropped += 1,
+            ControlFrame::Ping(number) => {
+                if peer < self.seed.me {
+                    self.live.asked(now.mono, number);
+                }
+                self.send(ControlFrame::Pong(number), out);
+                self.check_expiry(now, out);
+            }
             ControlFrame::Pong(number) => self.live.pong(now.mono, number),
-            ControlFrame::Introductions(entries) => self.on_introductions(entries, out),
-            ControlFrame::Load(load) => self.peer.load = load,
-            ControlFrame::Revoke(record) => self.on_revoke(record, out),
-            ControlFrame::Leave(at_once) => self.on_peer_leaves(now, at_once, out),
-            ControlFrame::Room(room) => {
-                let room = router::Input::Room(self.seed.network, room);
-                out.tell(Message::Router(room));
+            ControlFrame::Introductions(entries) => {
+                if let Some(own) = entries.iter().find(|it| it.record.record.author == peer) {
+                    self.peer.on_own_record(network, own);
+                }
+                let from = peer;
+                self.tell_roster(roster::Input::Introduced { from, entries }, out);
             }
-            ControlFrame::Gossip(gossip) => {
-                let heard = gossip_store::Input::Heard(self.seed.peer, gossip);
-                out.tell(Message::GossipStore(self.seed.network, heard));
+            ControlFrame::Load(load) => self.peer.on_load(load),
+            ControlFrame::Revoke(record) => {
+                self.backlog.remember((*record).clone());
+                self.tell_revoked(record, out);
+            }
+            ControlFrame::Leave(true) => self.end(Ended::Left, out),
+            ControlFrame::Leave(false) => {
+                let boot = self.links.handshake().peer_boot().map(|(boot, _)| boot);
+                self.leave.begin(now.mono, Leaver::Peer(boot));
+            }
+            ControlFrame::Room(it) => out.tell(Message::Router(router::Input::Room(network, it))),
+            ControlFrame::Gossip(it) => self.tell_records(|peer| Records::Heard(peer, it), out),
+        }
+        self.apply(now.mono, actions, out);
+    }
+
+    fn on_verdict(&mut self, now: Now, verdict: Verdict, out: &mut Outbox) {
+        match self.links.handshake_mut().on_verdict(now, verdict) {
+            Some(Admission::Granted(until)) => {
+                self.until = until;
+                self.send(ControlFrame::Admit(()), out);
+            }
+            Some(Admission::Renewed(until)) => self.until = until,
+            Some(Admission::Refused(why)) => self.refuse(why, out),
+            None => {}
+        }
+    }
+
+    /// A request asks for a job stream to the peer.
+    fn on_open(&mut self, now: Mono, mut job: Box<Job>, out: &mut Outbox) {
+        let gate = self.gate(self.is_active());
+        out.tell(match self.streams.request(now, &mut job, gate) {
+            Err(why) => not_opened((job.id.request, job.id.attempt), why),
+            Ok(()) => Message::Transport(transport::Command::Open {
+                link: self.links.in_use(),
+                network: self.seed.network,
+                peer: self.seed.peer,
+                request: job.id.request,
+                job,
+            }),
+        });
+    }
+
+    fn on_opened(&mut self, now: Mono, stream: StreamId, of: Attempt, out: &mut Outbox) {
+        if self.ended().is_some() {
+            kernel::sometimes!(true, "session: a stream opens when it has ended");
+            out.tell(Message::Stream(stream, stream::Command::Cancel));
+            return out.tell(not_opened(of, NotOpened::Refused(Refusal::NotAdmitted)));
+        }
+        self.streams.on_opened(stream, of);
+        self.live.ping_fast(now);
+        out.watch(Address::Stream(stream));
+        let (request, attempt) = of;
+        let opened = request_proxy::Input::Opened { attempt, stream };
+        out.tell(Message::Proxy(request, opened));
+    }
+
+    /// The peer asks for a job. Only this side's Admit is required: the peer's own may still be on
+    /// its way, because it travels on another stream.
+    fn on_inbound(&mut self, stream: StreamId, link: LinkId, job: Box<Job>, out: &mut Outbox) {
+        let (origin, model) = (self.seed.peer, job.model);
+        let admits = matches!(self.phase(), Phase::Admitting | Phase::Active);
+        // A job travels one hop: its origin is the peer itself.
+        let gate = self.gate(admits && link == self.links.in_use() && job.id.origin == origin);
+        match self.streams.accept(stream, model, gate) {
+            Err(refusal) => {
+                let is_busy = matches!(refusal, Refusal::Busy { .. });
+                out.tell(Message::Stream(stream, stream::Command::Refuse(refusal)));
+                if is_busy {
+                    out.tell(Message::Router(router::Input::NoRoom { origin, model }));
+                }
+            }
+            Ok(device) => {
+                let (sink, limited) = (Sink::Stream(stream), self.streams.is_limited());
+                let job = inference_worker::Input::Job { sink, job, limited };
+                out.tell(Message::Worker(device, job));
+                // `Serve` comes after the job: a stream that knows its worker waits for replies
+                // without end, and this session may die between any two effects.
+                out.tell(Message::Stream(stream, stream::Command::Serve(device)));
+                out.watch(Address::Stream(stream));
             }
         }
     }
 
-    fn on_introductions(
-        &mut self,
-        entries: List<Introduction, INTRODUCTIONS_MAX>,
-        out: &mut Outbox,
-    ) {
-        let own = |entry: &&Introduction| entry.record.record.author == self.seed.peer;
-        if let Some(own) = entries.iter().find(own).cloned() {
-            self.on_own_record(&own);
+    fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
+        if let Address::Stream(stream) = who {
+            self.streams.on_closed(stream);
+        } else if who == Address::Transport {
+            // The transport's connections died with it.
+            self.end(Ended::LinkLost(LinkLoss::Reset), out);
+        } else if watched(self.seed.network).contains(&who) {
+            kernel::sometimes!(!why.is_crash(), "session: a watched actor is absent");
+            if self.watched.on_down(now, who, why) {
+                self.resync(now, who, out);
+            }
         }
-        let from = self.seed.peer;
-        out.tell(self.to_roster(roster::Input::Introduced { from, entries }));
     }
 
-    fn on_bad_frame(&mut self, id: LinkId, why: &str, out: &mut Outbox) {
-        if id == self.links.primary.id {
-            self.refuse(Deny::Protocol(Label::truncated(why)), out);
-        } else if self.links.get_mut(id).is_some() {
-            self.close_link(id, why, out);
+    /// The loss of a message that is not named here is made up for by a newer message, or by the
+    /// receiver's `Down`.
+    fn on_returned(&mut self, now: Mono, message: Message, why: ReturnReason, out: &mut Outbox) {
+        let (who, retry_at) = (message.to(), now + retry_after(why));
+        if let Message::Transport(transport::Command::Send { frame, .. }) = message {
+            kernel::sometimes!(true, "session: a frame is returned");
+            if !may_be_lost(&frame) {
+                self.end(Ended::LinkLost(LinkLoss::Reset), out);
+            }
+        } else if let Message::Transport(transport::Command::Open { job, .. }) = message {
+            let of = (job.id.request, job.id.attempt);
+            out.tell(not_opened(of, self.streams.on_open_failed(of, false)));
+        } else if let Message::Worker(_, inference_worker::Input::Job { sink, .. }) = message
+            && let Sink::Stream(stream) = sink
+        {
+            kernel::sometimes!(true, "session: a worker has no room for a job");
+            out.tell(Message::Stream(stream, stream::Command::Refuse(BUSY)));
+        } else if let Message::Proxy(_, request_proxy::Input::Opened { stream, .. }) = message {
+            kernel::sometimes!(true, "session: a stream opens for a request that is over");
+            out.tell(Message::Stream(stream, stream::Command::Cancel));
+        } else if let Message::Router(_) = message {
+            self.report.resync_router(Some(retry_at));
+        } else if let Message::Roster(_, roster::Input::Judge { .. }) = message {
+            self.links.handshake_mut().ask_again_at(retry_at);
+        } else if let Message::Roster(_, input) = message {
+            self.backlog.on_returned(now, input, why);
+        } else if let Message::GossipStore(_, Records::Active(_) | Records::InTree(_)) = message {
+            let is_full = self.watched.on_returned(now, who, why);
+            kernel::sometimes!(is_full, "session: the gossip store is told again");
+        } else if let Message::Observer(_) = message {
+            let is_full = self.watched.on_returned(now, who, why);
+            kernel::sometimes!(is_full, "session: the observer is told again");
         }
+    }
+
+    /// Handles a deadline of an active session.
+    fn on_tick(&mut self, now: Now, out: &mut Outbox) {
+        let Tick::Alive { warn, ping } = self.live.on_deadline(now.mono) else {
+            // The connection is given up, so that a new one is dialled.
+            return self.end(Ended::LinkLost(LinkLoss::TimedOut), out);
+        };
+        if warn {
+            for (request, attempt) in self.streams.running() {
+                let silent = request_proxy::Input::Silent { attempt };
+                out.tell(Message::Proxy(request, silent));
+            }
+        }
+        if ping && self.check_expiry(now, out) {
+            self.ping(now.mono, out);
+        }
+    }
+
+    /// Checks with each ping, of either side, whether the membership lasts, and which stream
+    /// requests got no answer. The wall clock may jump, so expiry has no deadline of its own.
+    /// Returns false if the session is over.
+    fn check_expiry(&mut self, now: Now, out: &mut Outbox) -> bool {
+        if self.until.is_some_and(|until| until <= now.wall) {
+            kernel::sometimes!(true, "session: a membership expires");
+            self.refuse(Deny::Expired, out);
+            return false;
+        }
+        for attempt in self.streams.take_late(now.mono) {
+            out.tell(not_opened(attempt, NotOpened::Unanswered));
+        }
+        true
     }
 
     /// Runs after each input: chooses the link, advances its handshake, and reports what changed.
@@ -320,42 +482,58 @@ impl PeerSession {
         if self.ended().is_some() {
             return;
         }
-        self.look_at_clocks(now, out);
-        self.choose(now, out);
-        self.advance(now, out);
+        if self.live.has_slept(now) && self.is_active() {
+            kernel::sometimes!(true, "session: the machine has slept");
+            self.probe(now.mono, out);
+        }
+        let actions = self.links.advance(now.mono, self.is_active());
+        self.apply(now.mono, actions, out);
+        if let Some((boot, _)) = self.links.handshake().peer_boot() {
+            self.leave.on_peer_boot(boot);
+        }
+        self.follow_handshake(now.mono, out);
         if self.is_active() {
             self.live.refresh(now.mono);
         }
-        self.leave_if_idle(now, out);
-        if self.ended().is_none() {
-            self.report_router(now, out);
-            self.report_fact(now, out);
+        let Some(who) = self.leave.completed(now.mono, self.streams.count() > 0) else {
+            return self.report(now.mono, out);
+        };
+        if who == Leaver::ThisNode {
+            self.send(ControlFrame::Leave(true), out);
+        }
+        self.end(Ended::Left, out);
+    }
+
+    /// The session is active exactly while both sides admit each other over the link in use.
+    fn follow_handshake(&mut self, now: Mono, out: &mut Outbox) {
+        let (is_admitted, peer) = (self.phase() == Phase::Active, self.seed.peer);
+        if is_admitted && !self.is_active() {
+            self.state = State::Active;
+            self.live.begin(now);
+            self.tell_roster(roster::Input::Active { peer }, out);
+            self.tell_records_active(out);
+            if let Some(load) = self.load {
+                self.send(ControlFrame::Load(load), out);
+            }
+            self.ping(now, out);
+        } else if !is_admitted && self.is_active() {
+            kernel::sometimes!(
+                true,
+                "session: a handshake begins again under an active session"
+            );
+            self.state = State::Handshake(now + HANDSHAKE);
+            self.tell_records(Records::Gone, out);
         }
     }
 
-    /// Sends what only an admitted peer may read. One that becomes active gets it from its roster,
-    /// or compares records.
-    fn pass_on(&self, frame: ControlFrame, out: &mut Outbox) {
-        if self.is_active() {
-            self.send(frame, out);
+    /// This node leaves: no new jobs either way; the session ends with the last running one.
+    fn on_leave(&mut self, now: Mono, out: &mut Outbox) {
+        if !self.is_active() {
+            self.end(Ended::Left, out);
+        } else if self.leave.begin(now, Leaver::ThisNode) && self.streams.count() > 0 {
+            kernel::sometimes!(true, "session: the node leaves while jobs run");
+            self.send(ControlFrame::Leave(false), out);
         }
-    }
-
-    fn send(&self, frame: ControlFrame, out: &mut Outbox) {
-        self.send_on(self.links.primary.id, frame, out);
-    }
-
-    fn send_on(&self, link: LinkId, frame: ControlFrame, out: &mut Outbox) {
-        let (network, frame) = (self.seed.network, Box::new(frame));
-        out.tell(Message::Transport(transport::Command::Send {
-            link,
-            network,
-            frame,
-        }));
-    }
-
-    const fn to_roster(&self, input: roster::Input) -> Message {
-        Message::Roster(self.seed.network, input)
     }
 }
 
@@ -363,40 +541,37 @@ impl Machine for PeerSession {
     type Input = Input;
 
     fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
-        let over = self.ended().is_some();
+        let peer = self.seed.peer;
+        let mut actions = Vec::new();
         match input {
-            Input::Link { link, dialled } => self.on_link(now, link, dialled, out),
+            Input::Link { link, dialled } => self.on_link(now.mono, link, dialled, out),
             Input::Inbound { stream, link, job } => self.on_inbound(stream, link, job, out),
             Input::Opened {
                 stream,
                 request,
                 attempt,
-            } => self.on_opened(now, stream, (request, attempt), out),
+            } => self.on_opened(now.mono, stream, (request, attempt), out),
             Input::OpenFailed {
                 request,
                 attempt,
                 is_full,
             } => {
-                let why = match is_full {
-                    true => NotOpened::Full,
-                    false => NotOpened::Unanswered,
-                };
-                self.on_open_failed((request, attempt), why, out);
+                let why = self.streams.on_open_failed((request, attempt), is_full);
+                out.tell(not_opened((request, attempt), why));
             }
-            Input::Open { job, .. } => self.on_open(now, job, out),
-            _ if over => {}
-            Input::LinkDown { link, why } => self.on_link_down(now, link, why, out),
+            Input::Open { job, .. } => self.on_open(now.mono, job, out),
+            _ if self.ended().is_some() => {}
+            Input::LinkDown { link, why } => actions = self.links.on_down(now.mono, link, why),
             Input::Frame { link, frame } => self.on_frame(now, link, frame, out),
-            Input::BadFrame { link, why } => self.on_bad_frame(link, &why, out),
+            Input::BadFrame { link, why } => {
+                let ended = Ended::DeniedHere(Deny::Protocol(Label::truncated(&why)));
+                actions = self.links.give_up(link, ended, &why);
+            }
             Input::Path {
                 link,
                 path,
                 traffic,
-            } => {
-                if let Some(link) = self.links.get_mut(link) {
-                    (link.path, link.traffic) = (path, traffic);
-                }
-            }
+            } => self.links.on_path(link, path, traffic),
             Input::Verdict(verdict) => self.on_verdict(now, verdict, out),
             Input::Introduce(entries) => self.pass_on(ControlFrame::Introductions(entries), out),
             Input::Revoke(record) => self.pass_on(ControlFrame::Revoke(record), out),
@@ -406,32 +581,35 @@ impl Machine for PeerSession {
                     self.pass_on(ControlFrame::Load(load), out);
                 }
             }
-            Input::Serves(serves, accepting) => {
-                (self.serves, self.accepting) = (serves, accepting);
-            }
-            Input::Offers(offers) => self.on_offers(offers),
+            Input::Serves(serves, accepting) => self.streams.on_serves(serves, accepting),
+            Input::Offers(offers) => self.peer.on_offers(offers),
             Input::Room(room) => self.pass_on(ControlFrame::Room(room), out),
             Input::Cut(why) => self.refuse(why, out),
             // A link that this side dialled survives a new address (RFC 9000, 9), and outages of
             // some seconds.
-            Input::Moved if self.is_active() && self.links.primary.dialled != Some(true) => {
+            Input::Moved if self.is_active() && !self.links.is_dialled() => {
                 kernel::sometimes!(true, "session: this node is somewhere else");
-                self.ask_again(now, out);
+                self.probe(now.mono, out);
             }
             // A handshake has its own time limit.
             Input::Moved => {}
-            Input::Release => self.on_release(out),
-            Input::Leave => self.on_leave(now, out),
+            Input::Release if !self.is_active() => {}
+            // The roster asks the session to release the peer, because the roster sees no streams.
+            Input::Release if self.streams.count() == 0 => self.refuse(Deny::Enough, out),
+            Input::Release => self.tell_roster(roster::Input::InUse { peer }, out),
+            Input::Leave => self.on_leave(now.mono, out),
         }
+        self.apply(now.mono, actions, out);
         self.settle(now, out);
         Ok(())
     }
 
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
         match signal {
-            Signal::Started(_) => self.on_started(now, out),
-            Signal::Down { who, why, .. } => self.on_down(now, who, &why, out),
-            Signal::Returned { message, why } => self.on_returned(now, *message, why, out),
+            Signal::Started(_) => self.on_started(now.mono, out),
+            Signal::Down { .. } if self.ended().is_some() => {}
+            Signal::Down { who, why, .. } => self.on_down(now.mono, who, &why, out),
+            Signal::Returned { message, why } => self.on_returned(now.mono, *message, why, out),
         }
         self.settle(now, out);
         Ok(())
@@ -443,15 +621,12 @@ impl Machine for PeerSession {
             State::Active => self.live.deadline(),
             State::Ended(_) => return None,
         };
-        let greetings = std::iter::once(&self.links.primary).chain(&self.links.others);
-        let greet = greetings.filter_map(|link| link.handshake.greet_at()).min();
         Deadline::earliest([
             next,
-            Deadline::at(greet, "greet again"),
-            Deadline::at(self.ask_at, "ask the roster again"),
             self.links.deadline(),
             self.report.deadline(),
-            self.pending.deadline(),
+            self.watched.deadline(),
+            self.backlog.deadline(),
             self.leave.deadline(),
         ])
     }
@@ -464,29 +639,32 @@ impl Machine for PeerSession {
             State::Ended(_) => return Ok(()),
         }
         if self.ended().is_none() {
-            self.greet_again(now, out);
-            if self.ask_at.is_some_and(|at| now.mono >= at) {
-                self.judge(now, out);
+            let actions = self.links.on_deadline(now.mono);
+            self.apply(now.mono, actions, out);
+            for who in self.watched.take_due(now.mono) {
+                self.resync(now.mono, who, out);
             }
-            self.catch_up(now, out);
+            for input in self.backlog.take_due(now.mono) {
+                self.tell_roster(input, out);
+            }
         }
         self.settle(now, out);
         Ok(())
     }
 
     fn view(&self) -> View {
-        let traffic = self.links.primary.traffic;
+        let (_, traffic) = self.links.path();
         let is_fresh = self.is_active() && self.live.is_fresh();
         View {
             phase: self.phase().name(),
             facts: vec![
-                ("link", self.links.primary.id.0.to_string()),
-                ("links", self.links.all().count().to_string()),
+                ("link", self.links.in_use().0.to_string()),
+                ("links", self.links.ids().count().to_string()),
                 ("fresh", is_fresh.to_string()),
                 ("jobs there", self.streams.ours().to_string()),
                 ("jobs here", self.streams.peers().to_string()),
                 ("dropped", self.dropped.to_string()),
-                ("jobs refused", self.refusals.to_string()),
+                ("jobs refused", self.streams.refusals().to_string()),
                 ("bytes sent", traffic.sent.to_string()),
                 ("bytes received", traffic.received.to_string()),
             ],
@@ -495,14 +673,36 @@ impl Machine for PeerSession {
 
     fn invariants(&self) {
         let phase = self.phase();
-        let has_proof = self.links.primary.handshake.credential().is_some();
         assert_eq!(self.is_active(), phase == Phase::Active, "{phase:?}");
         assert!(self.streams.peers() <= JOBS_PER_PEER_MAX, "too many jobs");
-        assert!(self.ask_at.is_none() || has_proof, "a verdict on nothing");
+        assert!(self.watched.len() <= WATCHED_MAX, "too many watched actors");
         self.links.invariants();
-        self.pending.invariants();
+        self.backlog.invariants();
     }
 }
+
+/// The actors that every session watches, besides its streams.
+const fn watched(network: NetworkId) -> [Address; WATCHED_MAX] {
+    [
+        Address::Router,
+        Address::Roster(network),
+        Address::Transport,
+        Address::Observer,
+        Address::GossipStore(network),
+    ]
+}
+
+/// Whether the session survives the loss of a frame. Pings, loads and warnings are repeated anyway,
+/// and digests reveal which records are missing.
+const fn may_be_lost(frame: &ControlFrame) -> bool {
+    use ControlFrame::{Duplicate, Gossip, Load, Ping, Pong, Room};
+    matches!(
+        frame,
+        Ping(_) | Pong(_) | Load(_) | Gossip(_) | Duplicate(()) | Room(_)
+    )
+}
+
+const WATCHED_MAX: usize = 5;
 
 #[cfg(test)]
 mod tests;

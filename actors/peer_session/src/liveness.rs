@@ -5,17 +5,13 @@
 //! last answer arrived. Both sides know that both directions work, by one ping and one answer a
 //! second.
 //!
-//! It notices that this machine slept: the wall clock ran on while the monotonic clock stood still.
-//!
+//! This machine has slept if the wall clock ran on while the monotonic clock stood still.
 //! Timeouts of the monotonic clock do not notice a sleep, but the peer may have given the
 //! connection up minutes ago. So a node that wakes pings at once, and waits for an answer to that
 //! very ping: frames received before the sleep prove nothing. A wall clock that is set ahead looks
 //! the same. That costs a ping, and for one round trip no request chooses this peer.
 
-use crate::PeerSession;
-use kernel::{Deadline, Outbox};
-use messages::peer_session::{Ended, LinkLoss};
-use messages::wire::latest::{ControlFrame, Deny};
+use kernel::Deadline;
 use messages::{Micros, Mono, Now};
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +21,7 @@ pub(crate) struct Liveness {
     heard: Mono,
     answered: Mono,
     /// The last number pinged, and the last one answered.
-    pub(crate) ping: u64,
+    ping: u64,
     pong: u64,
     /// The last number that the peer has pinged, and when it was answered first.
     asked: Option<(u64, Mono)>,
@@ -50,6 +46,15 @@ struct Silence {
     since: Mono,
     /// Whether requests and the router were told of it.
     warned: bool,
+}
+
+/// What is due at a deadline of an active session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tick {
+    /// The peer is given up.
+    Lost,
+    /// Whether to warn the requests at the peer of its silence, and whether to ping.
+    Alive { warn: bool, ping: bool },
 }
 
 impl Liveness {
@@ -102,7 +107,7 @@ impl Liveness {
 
     /// The peer has the smaller node id; its ping is answered now. A greater number than before
     /// shows that the last answer arrived, and that this side need not ping for a while.
-    fn asked(&mut self, now: Mono, number: u64) {
+    pub(crate) fn asked(&mut self, now: Mono, number: u64) {
         match self.asked {
             Some((before, _)) if number == before => return,
             Some((before, since)) if number > before => {
@@ -128,9 +133,6 @@ impl Liveness {
 
     pub(crate) fn deadline(&self) -> Option<Deadline> {
         let woken = self.wake_probe.map(|(_, until)| until);
-        let quiet = self
-            .silence
-            .filter(|silence| self.pings_fast && !silence.warned);
         Deadline::earliest([
             Deadline::at(self.ping_at, "ping"),
             match self.stale {
@@ -138,92 +140,61 @@ impl Liveness {
                 Some(since) => Deadline::at(since + SILENT, "the peer is lost"),
             },
             Deadline::at(woken, "the peer is gone since this machine slept"),
-            Deadline::at(quiet.map(|it| it.since + QUIET), "the peer is quiet"),
+            Deadline::at(self.warn_at(), "the peer is quiet"),
         ])
     }
-}
 
-impl PeerSession {
-    /// Pings the peer at once if the machine slept.
-    pub(crate) fn look_at_clocks(&mut self, now: Now, out: &mut Outbox) {
+    /// Whether this machine has slept since the last call.
+    pub(crate) fn has_slept(&mut self, now: Now) -> bool {
         let ahead = now.wall.0.saturating_sub(now.mono.0);
-        let before = self.live.ahead.replace(ahead).unwrap_or(ahead);
-        if ahead.saturating_sub(before) >= ASLEEP.0 && self.is_active() {
-            kernel::sometimes!(true, "session: the machine has slept");
-            self.ask_again(now, out);
-        }
+        let before = self.ahead.replace(ahead).unwrap_or(ahead);
+        ahead.saturating_sub(before) >= ASLEEP.0
     }
 
-    /// Pings the peer and waits for the answer: earlier answers prove nothing any more.
-    pub(crate) fn ask_again(&mut self, now: Now, out: &mut Outbox) {
-        self.live.pong = self.live.ping;
-        self.ping(now, out);
-        self.live.wake_probe = Some((self.live.ping, now.mono + AWAKE));
-    }
-
-    pub(crate) fn ping(&mut self, now: Now, out: &mut Outbox) {
-        if self.live.pong == self.live.ping {
-            self.live.ping += 1;
+    /// The number of a ping that is sent now. `has_jobs`: jobs of this node run at the peer.
+    pub(crate) fn ping(&mut self, now: Mono, has_jobs: bool) -> u64 {
+        if self.pong == self.ping {
+            self.ping += 1;
         }
-        self.live.pings_fast &= self.streams.ours() > 0 || self.live.silence.is_some();
-        self.live.ping_at = now.mono
-            + match self.live.pings_fast {
-                false => PING,
-                true => PING_IN_USE,
-            };
-        self.live.silence.get_or_insert(Silence {
-            since: now.mono,
+        self.pings_fast &= has_jobs || self.silence.is_some();
+        self.ping_at = now + if self.pings_fast { PING_IN_USE } else { PING };
+        self.silence.get_or_insert(Silence {
+            since: now,
             warned: false,
         });
-        self.send(ControlFrame::Ping(self.live.ping), out);
+        self.ping
     }
 
-    /// Answers a ping, and checks what has no deadline of its own.
-    pub(crate) fn on_ping(&mut self, now: Now, number: u64, out: &mut Outbox) {
-        if self.seed.peer < self.seed.me {
-            self.live.asked(now.mono, number);
-        }
-        self.send(ControlFrame::Pong(number), out);
-        self.look_after(now, out);
+    /// Like [`Self::ping`], but the peer must answer this very ping: earlier answers prove nothing.
+    pub(crate) fn probe(&mut self, now: Mono, has_jobs: bool) -> u64 {
+        self.pong = self.ping;
+        let number = self.ping(now, has_jobs);
+        self.wake_probe = Some((number, now + AWAKE));
+        number
     }
 
-    /// Handles a deadline of an active session.
-    pub(crate) fn on_tick(&mut self, now: Now, out: &mut Outbox) {
-        self.live.refresh(now.mono);
-        let live = &self.live;
-        let gone = live.wake_probe.is_some_and(|(_, until)| until <= now.mono);
-        let lost = live.stale.is_some_and(|since| now.mono >= since + SILENT);
+    pub(crate) fn on_deadline(&mut self, now: Mono) -> Tick {
+        self.refresh(now);
+        let gone = self.wake_probe.is_some_and(|(_, until)| until <= now);
+        let lost = self.stale.is_some_and(|since| now >= since + SILENT);
         kernel::sometimes!(gone, "session: a peer is gone since this machine slept");
         kernel::sometimes!(lost, "session: a silent peer is lost");
         if gone || lost {
-            // The connection is given up, so that a new one is dialled.
-            return self.end(Ended::LinkLost(LinkLoss::TimedOut), out);
+            return Tick::Lost;
         }
-        let pings_fast = live.pings_fast;
-        let is_new = |silence: &&mut Silence| {
-            pings_fast && !silence.warned && now.mono >= silence.since + QUIET
-        };
-        if let Some(silence) = self.live.silence.as_mut().filter(is_new) {
-            silence.warned = true;
+        let warn = self.warn_at().is_some_and(|at| now >= at);
+        if warn && let Some(silence) = &mut self.silence {
             kernel::sometimes!(true, "session: requests are warned of silence");
-            self.warn_requests(out);
+            silence.warned = true;
         }
-        if now.mono >= self.live.ping_at && self.look_after(now, out) {
-            self.ping(now, out);
-        }
+        let ping = now >= self.ping_at;
+        Tick::Alive { warn, ping }
     }
 
-    /// Checks with each ping, of either side, whether the membership lasts, and which stream
-    /// requests got no answer. The wall clock may jump, so expiry has no deadline of its own.
-    /// Returns false if the session is over.
-    fn look_after(&mut self, now: Now, out: &mut Outbox) -> bool {
-        if self.until.is_some_and(|until| until <= now.wall) {
-            kernel::sometimes!(true, "session: a membership expires");
-            self.refuse(Deny::Expired, out);
-            return false;
-        }
-        self.give_up_openings(now, out);
-        true
+    /// When the requests at the peer are warned of its silence.
+    fn warn_at(&self) -> Option<Mono> {
+        let silence = self.silence.filter(|it| self.pings_fast && !it.warned);
+        silence.map(|silence| silence.since + QUIET)
     }
 }
 

@@ -1,16 +1,15 @@
 //! Reports about the peer to the router and the observer: on change, and not too often.
 
-use crate::PeerSession;
 use crate::handshake::Phase;
-use kernel::{Deadline, Outbox};
+use kernel::Deadline;
 use messages::limits::{MODELS_MAX, NAME_BYTES_MAX};
-use messages::observer::{self, Fact, FactKey, PeerFact};
+use messages::observer::PeerFact;
 use messages::ports::transport::PathInfo;
-use messages::router::{self, Contact, PeerState};
-use messages::wire::latest::{Hello, Introduction, Load};
+use messages::router::PeerState;
+use messages::wire::latest::{Introduction, Load};
 use messages::{
-    Accepting, Capabilities, Compute, Kind, Label, Lineage, List, Message, Micros, ModelAdvert,
-    Mono, Now, Paces,
+    Accepting, Capabilities, Compute, Kind, Label, Lineage, List, Micros, ModelAdvert, Mono,
+    NetworkId, Paces,
 };
 use serde::{Deserialize, Serialize};
 
@@ -26,12 +25,64 @@ pub(crate) struct Advertised {
     capabilities: Capabilities,
     /// Counts changes of both, so that no list is compared after each input.
     edition: u64,
-    pub(crate) load: Load,
+    load: Load,
     /// Its own record, for a roster that lost it.
-    pub(crate) own: Option<Introduction>,
+    own: Option<Introduction>,
 }
 
 impl Advertised {
+    /// The peer's own record, received from the peer: a signature would prove no more than the
+    /// session.
+    pub(crate) fn on_own_record(&mut self, network: NetworkId, own: &Introduction) {
+        let record = &own.record.record;
+        if record.network != network || record.kind != Kind::CAPABILITIES {
+            return;
+        }
+        let read = record.value.as_deref().map(Capabilities::decode);
+        let mut capabilities = match read {
+            Some(Ok(capabilities)) => capabilities,
+            None => Capabilities::default(),
+            Some(Err(_)) => return,
+        };
+        let llms = std::mem::take(&mut capabilities.llms);
+        let paces = std::mem::take(&mut capabilities.paces).into_iter();
+        let paces = llms.iter().map(|advert| advert.model).zip(paces);
+        let paces = Paces::truncated(paces);
+        capabilities.addrs = List::new();
+        // A saved session and a node's status are without these.
+        (capabilities.relays, capabilities.nostr) = (List::new(), None);
+        let models = match capabilities.accepting {
+            Accepting::Available | Accepting::Limited => llms,
+            Accepting::Busy => List::new(),
+        };
+        self.own = Some(own.clone());
+        if (&models, &paces, &capabilities) != (&self.models, &self.paces, &self.capabilities) {
+            (self.models, self.paces, self.capabilities) = (models, paces, capabilities);
+            self.edition += 1;
+        }
+    }
+
+    /// The roster reports what the peer's records offer.
+    pub(crate) fn on_offers(&mut self, offers: List<ModelAdvert, MODELS_MAX>) {
+        if offers != self.offers {
+            self.offers = offers;
+            self.edition += 1;
+        }
+    }
+
+    pub(crate) const fn on_load(&mut self, load: Load) {
+        self.load = load;
+    }
+
+    /// Whether the peer's owner takes jobs of members, and how busy the peer is.
+    pub(crate) const fn availability(&self) -> (Accepting, Load) {
+        (self.capabilities.accepting, self.load)
+    }
+
+    pub(crate) const fn own_record(&self) -> Option<&Introduction> {
+        self.own.as_ref()
+    }
+
     /// All models that a job may be sent for. The peer's own message is newer than its records, so
     /// these count only for what had no room in the message. A message without room drops hardware
     /// first, and models last.
@@ -60,44 +111,40 @@ impl Advertised {
     }
 }
 
+/// What users are shown of the session itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Status {
+    pub(crate) phase: Phase,
+    pub(crate) fresh: bool,
+    pub(crate) path: PathInfo,
+    pub(crate) streams: usize,
+    pub(crate) dropped: u64,
+}
+
 /// The last reports, and when they were sent.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
     /// The last state without its models, and their edition.
-    pub(crate) router: Reports<(PeerState, u64)>,
-    pub(crate) fact: Reports<FactMark>,
-    shown: Shown,
+    router: Throttle<Option<(PeerState, u64)>>,
+    /// The last status, the edition of the shown models, and whether the peer takes jobs.
+    fact: Throttle<Option<(Status, u64, Accepting)>>,
+    /// The models that the router was told of: users see no other, because no request would find
+    /// them.
+    shown: List<Label<NAME_BYTES_MAX>, MODELS_MAX>,
+    shown_edition: u64,
 }
 
-/// The models that the router was told of: users see no other, because no request would find them.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Shown {
-    edition: u64,
-    names: List<Label<NAME_BYTES_MAX>, MODELS_MAX>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Reports<K> {
+struct Throttle<Last> {
     /// The last report. Without one, the receiver is told again.
-    pub(crate) what: Option<K>,
+    what: Last,
     at: Mono,
     due: Option<Mono>,
     /// No report is sent before this: the receiver had no room.
-    pub(crate) hold: Option<Mono>,
+    hold: Option<Mono>,
 }
 
-impl<K> Default for Reports<K> {
-    fn default() -> Self {
-        Self {
-            what: None,
-            at: Mono::default(),
-            due: None,
-            hold: None,
-        }
-    }
-}
-
-impl<K: PartialEq> Reports<K> {
+impl<K: PartialEq> Throttle<Option<K>> {
     /// Whether to report `key` at once; otherwise it is remembered as due, if it has changed.
     fn is_due(&mut self, now: Mono, key: K, urgent: bool, pause: Micros) -> bool {
         let next = self.at + pause;
@@ -116,147 +163,71 @@ impl<K: PartialEq> Reports<K> {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct FactMark {
-    phase: Phase,
-    fresh: bool,
-    edition: u64,
-    path: PathInfo,
-    streams: usize,
-    dropped: u64,
-    accepting: Accepting,
-}
-
 impl Report {
+    /// Completes `state` with the peer's models, if the router is to be told now.
+    pub(crate) fn for_router(
+        &mut self,
+        now: Mono,
+        mut state: PeerState,
+        peer: &Advertised,
+        is_active: bool,
+    ) -> Option<Box<PeerState>> {
+        // A router that knows nothing of the peer is told nothing before the peer is active.
+        if self.router.what.is_none() && !is_active {
+            self.router.due = None;
+            return None;
+        }
+        let last = self.router.what.as_ref();
+        let urgent = last.is_some_and(|(last, _)| last.contact != state.contact);
+        let key = (state.clone(), peer.edition);
+        if !self.router.is_due(now, key, urgent, REPORT_PAUSE) {
+            return None;
+        }
+        (state.models, state.paces) = (peer.serves(), peer.paces.clone());
+        // A request for a model that is read for the first time is only told to ask again.
+        let is_ready = |model: &&ModelAdvert| model.compute != Compute::COMING;
+        let ready = state.models.iter().filter(is_ready);
+        self.shown = List::truncated(ready.map(|model| model.name.clone()));
+        self.shown_edition = peer.edition;
+        Some(Box::new(state))
+    }
+
+    /// The fact that the observer is told now, if any.
+    pub(crate) fn fact(&mut self, now: Mono, of: Status, peer: &Advertised) -> Option<PeerFact> {
+        let accepting = peer.capabilities.accepting.under(peer.load);
+        let urgent = self.fact.what.is_some_and(|(last, edition, _)| {
+            (last.phase, last.fresh, edition) != (of.phase, of.fresh, self.shown_edition)
+        });
+        let key = (of, self.shown_edition, accepting);
+        let is_due = self.fact.is_due(now, key, urgent, FACT_PAUSE);
+        is_due.then(|| PeerFact {
+            phase: Label::truncated(of.phase.name()),
+            fresh: of.fresh,
+            path: of.path,
+            models: self.shown.clone(),
+            capabilities: Box::new(peer.capabilities.clone()),
+            accepting,
+            streams: u32::try_from(of.streams).unwrap_or(u32::MAX),
+            dropped: of.dropped,
+        })
+    }
+
+    /// The router has lost the last report, and gets another: not before `hold`, if there is one.
+    pub(crate) fn resync_router(&mut self, hold: Option<Mono>) {
+        self.router.what = None;
+        self.router.hold = hold.or(self.router.hold);
+    }
+
+    /// The observer has lost the last fact, and gets another.
+    pub(crate) const fn resync_observer(&mut self) {
+        self.fact.what = None;
+    }
+
     pub(crate) fn deadline(&self) -> Option<Deadline> {
         Deadline::earliest([
             Deadline::at(self.router.due, "tell the router"),
             Deadline::at(self.fact.due, "tell the observer"),
         ])
-    }
-}
-
-impl PeerSession {
-    /// The peer's own record, received from the peer: a signature would prove no more than the
-    /// session.
-    pub(crate) fn on_own_record(&mut self, own: &Introduction) {
-        let record = &own.record.record;
-        if record.network != self.seed.network || record.kind != Kind::CAPABILITIES {
-            return;
-        }
-        let read = record.value.as_deref().map(Capabilities::decode);
-        let mut capabilities = match read {
-            Some(Ok(capabilities)) => capabilities,
-            None => Capabilities::default(),
-            Some(Err(_)) => return,
-        };
-        let llms = std::mem::take(&mut capabilities.llms);
-        let paces = std::mem::take(&mut capabilities.paces).into_iter();
-        let paces = llms.iter().map(|advert| advert.model).zip(paces);
-        let paces = Paces::truncated(paces);
-        capabilities.addrs = List::new();
-        // A saved session and a node's status are without these.
-        (capabilities.relays, capabilities.nostr) = (List::new(), None);
-        let models = match capabilities.accepting {
-            Accepting::Available | Accepting::Limited => llms,
-            Accepting::Busy => List::new(),
-        };
-        self.peer.own = Some(own.clone());
-        let known = &self.peer;
-        if (&models, &paces, &capabilities) != (&known.models, &known.paces, &known.capabilities) {
-            (self.peer.models, self.peer.capabilities) = (models, capabilities);
-            self.peer.paces = paces;
-            self.peer.edition += 1;
-        }
-    }
-
-    /// The roster reports what the peer's records offer.
-    pub(crate) fn on_offers(&mut self, offers: List<ModelAdvert, MODELS_MAX>) {
-        if offers != self.peer.offers {
-            self.peer.offers = offers;
-            self.peer.edition += 1;
-        }
-    }
-
-    pub(crate) fn report_router(&mut self, now: Now, out: &mut Outbox) {
-        let is_fresh = self.is_active() && self.live.is_fresh() && !self.leave.is_leaving();
-        let state = PeerState {
-            network: self.seed.network,
-            peer: self.seed.peer,
-            contact: match (is_fresh, self.live.has_warned()) {
-                (true, false) => Contact::Fresh,
-                (true, true) => Contact::Quiet,
-                (false, _) => Contact::Silent,
-            },
-            models: List::new(),
-            paces: List::new(),
-            accepting: self.peer.capabilities.accepting,
-            options: self.peer_has(Hello::OPTIONS),
-            load: self.peer.load,
-            in_flight: u32::try_from(self.streams.ours()).unwrap_or(u32::MAX),
-            rtt: self.links.primary.path.rtt,
-        };
-        let is_active = self.is_active();
-        let reports = &mut self.report.router;
-        // A router that knows nothing of the peer is told nothing before the peer is active.
-        if reports.what.is_none() && !is_active {
-            reports.due = None;
-            return;
-        }
-        let last = reports.what.as_ref();
-        let urgent = last.is_some_and(|(last, _)| last.contact != state.contact);
-        let edition = self.peer.edition;
-        if reports.is_due(now.mono, (state.clone(), edition), urgent, REPORT_PAUSE) {
-            let models = self.peer.serves();
-            // A request for one that is read for the first time is only told to ask again.
-            let there = models.iter().filter(|it| it.compute != Compute::COMING);
-            let names = List::truncated(there.map(|model| model.name.clone()));
-            self.report.shown = Shown { edition, names };
-            let paces = self.peer.paces.clone();
-            let state = Box::new(PeerState {
-                models,
-                paces,
-                ..state
-            });
-            out.tell(Message::Router(router::Input::Peer(state)));
-        }
-    }
-
-    pub(crate) fn report_fact(&mut self, now: Now, out: &mut Outbox) {
-        let key = FactMark {
-            phase: self.phase(),
-            fresh: self.is_active() && self.live.is_fresh() && !self.live.seems_silent(now.mono),
-            edition: self.report.shown.edition,
-            path: self.links.primary.path,
-            streams: self.streams.count(),
-            dropped: self.dropped,
-            accepting: self.peer.capabilities.accepting.under(self.peer.load),
-        };
-        let reports = &mut self.report.fact;
-        let urgent = reports.what.is_some_and(|last| {
-            (last.phase, last.fresh, last.edition) != (key.phase, key.fresh, key.edition)
-        });
-        if reports.is_due(now.mono, key, urgent, FACT_PAUSE) {
-            let fact = PeerFact {
-                phase: Label::truncated(key.phase.name()),
-                fresh: key.fresh,
-                path: key.path,
-                models: self.report.shown.names.clone(),
-                capabilities: Box::new(self.peer.capabilities.clone()),
-                accepting: key.accepting,
-                streams: u32::try_from(key.streams).unwrap_or(u32::MAX),
-                dropped: key.dropped,
-            };
-            let fact = Box::new(Fact::Peer(fact));
-            out.tell(Message::Observer(observer::Input::Fact(
-                self.fact_key(),
-                fact,
-            )));
-        }
-    }
-
-    pub(crate) const fn fact_key(&self) -> FactKey {
-        FactKey::Peer(self.seed.network, self.seed.peer)
     }
 }
 

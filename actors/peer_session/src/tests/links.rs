@@ -16,7 +16,7 @@ fn two_links(phase: Phase, first: bool, then: bool) -> Bench {
 /// The link in use, and how many there are besides.
 fn kept(bench: &Bench) -> (LinkId, usize) {
     let links = &bench.on.actor.links;
-    (links.primary.id, links.others.len())
+    (links.in_use(), links.ids().count() - 1)
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn two_nodes_with_one_identity_are_both_told() {
 fn nobody_who_dials_this_node_has_it_warn_its_user_before_it_is_admitted() {
     for (phase, expected) in [(Phase::Judging, "·"), (Phase::Active, "duplicate")] {
         let mut bench = Bench::in_phase(phase);
-        bench.on.actor.links.primary.dialled = Some(false);
+        bench.tell(link_up(LINK, false));
         assert_eq!(bench.hear(ControlFrame::Duplicate(())), expected);
     }
 }

@@ -53,9 +53,9 @@ fn a_ping_keeps_its_number_until_it_is_answered() {
     let mut numbers = Vec::new();
     for answered in [false, false, true, true, false] {
         bench.wait(Micros::from_secs(1));
-        numbers.push(bench.on.actor.live.ping);
+        numbers.push(bench.pinged);
         if answered {
-            bench.hear(ControlFrame::Pong(bench.on.actor.live.ping));
+            bench.hear(ControlFrame::Pong(bench.pinged));
         }
     }
     assert_eq!(numbers, [1, 1, 1, 2, 3]);
@@ -239,7 +239,7 @@ fn an_answer_to_the_ping_after_the_sleep_keeps_the_session() {
     assert_eq!(bench.hear(ControlFrame::Pong(2)), "fresh");
     for _ in 0..5 {
         bench.wait(Micros::from_secs(1));
-        let last = bench.on.actor.live.ping;
+        let last = bench.pinged;
         bench.hear(ControlFrame::Pong(last));
     }
     assert_eq!(bench.on.actor.ended(), None);

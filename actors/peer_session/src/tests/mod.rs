@@ -38,6 +38,8 @@ struct Bench {
     on: kernel::Bench<PeerSession>,
     /// Whether the gossip store has the peer as a neighbour.
     neighbour: bool,
+    /// The number of the last ping.
+    pinged: u64,
     /// The effects of the last input.
     did: Vec<Effect>,
     /// The rows of the page for the last message or signal.
@@ -51,6 +53,7 @@ impl Bench {
         Self {
             on: kernel::Bench::new(actor, WALL),
             neighbour: false,
+            pinged: 0,
             did: Vec::new(),
             rows: &[],
         }
@@ -163,6 +166,13 @@ impl Bench {
 
     fn finish(&mut self, did: Vec<Effect>) -> String {
         self.did = did;
+        for message in kernel::told!(&self.did, message => message) {
+            if let Message::Transport(transport::Command::Send { frame, .. }) = message
+                && let ControlFrame::Ping(number) = **frame
+            {
+                self.pinged = number;
+            }
+        }
         let peer = self.on.actor.seed.peer;
         for input in self.to_store() {
             if input == gossip_store::Input::Active(peer) {

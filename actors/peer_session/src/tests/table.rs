@@ -108,7 +108,7 @@ fn give(bench: &mut Bench, row: &str) -> String {
         "Cut" => Input::Cut(Deny::Revoked),
         "Moved, had dialled" => Input::Moved,
         "Moved, dialled to" => {
-            bench.on.actor.links.primary.dialled = Some(false);
+            bench.tell(link_up(LINK, false));
             Input::Moved
         }
         "Release" => Input::Release,
@@ -203,7 +203,7 @@ fn give_returned(bench: &mut Bench, row: &str) -> String {
             later(bench, active, 1_000, "records")
         }
         "fact Returned" => {
-            let forget = observer::Input::Forget(bench.on.actor.fact_key());
+            let forget = observer::Input::Forget(observer::FactKey::Peer(NETWORK, PEER));
             later(bench, Message::Observer(forget), 1_000, "watch")
         }
         "Another Returned" => others_return(bench),
@@ -229,7 +229,7 @@ fn then(bench: &mut Bench, millis: u64, what: &str) -> bool {
 
 /// An absent actor is told later what it is told at once after a crash.
 fn absent(bench: &mut Bench) -> String {
-    let others = bench.on.actor.watched().into_iter();
+    let others = crate::watched(NETWORK).into_iter();
     let others = others.filter(|who| *who != Address::Transport);
     distinct(others.map(|who| {
         let resync = bench.down(who, Exit::Killed);
@@ -263,7 +263,9 @@ fn others_return(bench: &mut Bench) -> String {
         Message::Transport(transport::Command::Close { link, network, why }),
         Message::Proxy(request(1), request_proxy::Input::Silent { attempt }),
         Message::Stream(StreamId(1), stream::Command::Cancel),
-        Message::Observer(observer::Input::Forget(bench.on.actor.fact_key())),
+        Message::Observer(observer::Input::Forget(observer::FactKey::Peer(
+            NETWORK, PEER,
+        ))),
         to_store(gossip_store::Input::Active(PEER)),
         to_store(gossip_store::Input::Gone(PEER)),
         to_store(gossip_store::Input::Heard(PEER, gossip())),

@@ -109,7 +109,7 @@ fn whatever_a_peer_and_other_actors_do_the_session_stays_whole() {
                 }
                 1 => bench.on.pass(Micros(entropy.below(3_000_000))),
                 2 => {
-                    let watched = bench.on.actor.watched();
+                    let watched = crate::watched(NETWORK);
                     let who = watched[usize::try_from(entropy.below(5)).unwrap()];
                     let why = if entropy.chance(500_000) {
                         Exit::Killed

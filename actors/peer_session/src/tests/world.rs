@@ -142,7 +142,7 @@ impl World {
             let session = self.sides[side].session.as_ref().ok_or("no session")?;
             let session = &session.actor;
             match session.is_active() && session.live.is_fresh() {
-                true => Ok(Self::wire(session.links.primary.id)),
+                true => Ok(Self::wire(session.links.in_use())),
                 false => Err(format!("side {side} is {}", session.phase().name())),
             }
         };
