@@ -1,24 +1,23 @@
 //! What users ask of the records of a network, and choose for it.
 
-use crate::GossipStore;
-use crate::registers::{AUTHOR_RECORDS_MAX, class_of, horizon, is_ahead};
-use crate::writing::{Batch, encoded, row_of};
+use crate::own::Own;
+use crate::registers::{AUTHOR_RECORDS_MAX, Registers, class_of, horizon, is_ahead};
+use crate::writing::{Write, row};
 use bytes::Bytes;
-use kernel::{Failure, Outbox};
+use kernel::Signer;
 use messages::gossip_store::{
     AdminRequest, Fact, PromptPolicy, Setting, Settings, Shared, Trusted,
 };
 use messages::limits::RECORD_BYTES_MAX;
 use messages::observer::Asker;
-use messages::ports::store::{Item, Key, Table};
-use messages::ports::{control, gateway};
+use messages::ports::control::Answer;
+use messages::ports::store::{Key, Table};
 use messages::{
-    Accepting, Kind, Label, Message, NetworkId, Now, QueryId, RecordClass, RecordKey, SignedRecord,
-    Stamp, catalog_publisher,
+    Accepting, Kind, Label, NetworkId, QueryId, RecordKey, SignedRecord, Stamp, Token, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Requests of users that wait for the disk: more than people and scripts make at once.
 const WAITING_MAX: usize = 64;
@@ -37,17 +36,16 @@ pub(crate) const NOT_WRITTEN: &str =
 /// Names an answer, and where it goes.
 pub(crate) type Reply = (QueryId, Asker);
 
-/// What waits for the disk, and the settings.
+/// The settings, and the requests that wait for the disk.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Admin {
-    pub(crate) settings: Settings,
-    /// Requests that came before the rows were loaded: the rows answer them.
-    pub(crate) early: Vec<(Reply, AdminRequest)>,
+    settings: Settings,
     /// Requests whose values are not durable yet, each with the registers and stamps that it waits
     /// for.
     publishing: Vec<(Reply, BTreeMap<RecordKey, Stamp>)>,
-    /// Settings that are to be written.
-    pub(crate) set: Vec<(Reply, Vec<Setting>)>,
+    /// Settings that no commit holds yet.
+    waiting: VecDeque<(Reply, Vec<Setting>)>,
+    writing: BTreeMap<Token, (Reply, Vec<Setting>)>,
 }
 
 impl Admin {
@@ -59,34 +57,210 @@ impl Admin {
                 prompts: PromptPolicy::Newest,
                 accepting: Accepting::Available,
             },
-            early: Vec::new(),
             publishing: Vec::new(),
-            set: Vec::new(),
+            waiting: VecDeque::new(),
+            writing: BTreeMap::new(),
         }
     }
 
-    /// A record of this register is durable, or never will be. Answers the requests that wait for
-    /// nothing else, or that fail. Returns whether there are any.
-    pub(crate) fn answer_edits(
+    /// Whether opt-in records are exchanged.
+    pub(crate) const fn shares(&self) -> bool {
+        self.settings.auto_gossip
+    }
+
+    pub(crate) const fn accepting(&self) -> Accepting {
+        self.settings.accepting
+    }
+
+    /// Takes a user's request. Returns the answer, unless the request waits for the disk.
+    pub(crate) fn request(
         &mut self,
-        (key, stamp): (RecordKey, Stamp),
-        result: Result<(), &str>,
-        out: &mut Outbox,
-    ) -> bool {
-        let is_over = |(_, waits_for): &mut (Reply, BTreeMap<RecordKey, Stamp>)| {
-            let waited = waits_for.get(&key).is_some_and(|for_it| *for_it <= stamp);
-            if waited && result.is_ok() {
+        now: Wall,
+        reply: Reply,
+        request: AdminRequest,
+        own: &mut Own,
+        registers: &Registers,
+        signer: &dyn Signer,
+    ) -> Option<Answer> {
+        let crowded = refuse_crowd(self.publishing.len() + self.waiting.len() + self.writing.len());
+        match request {
+            AdminRequest::Read(kind) => {
+                return Some(Answer::Shared(Box::new(self.shared(now, kind, registers))));
+            }
+            _ if crowded.is_some() => return crowded,
+            AdminRequest::Set(settings) => self.waiting.push_back((reply, settings)),
+            AdminRequest::Publish(mut facts) => {
+                let refusal = refuse_invalid(&facts, own, registers)
+                    .or_else(|| outdo_prompts(now, &mut facts, own, registers));
+                if refusal.is_some() {
+                    return refusal;
+                }
+                let publish = |fact| own.publish(now, fact, registers, signer);
+                let waits_for: BTreeMap<_, _> = facts.into_iter().filter_map(publish).collect();
+                if waits_for.is_empty() {
+                    return Some(Answer::Done);
+                }
+                self.publishing.push((reply, waits_for));
+            }
+        }
+        None
+    }
+
+    /// The records of a kind that count on this node: none of authors that are not trusted. If
+    /// there are too many, this node's own come first, then the newest of each author, so that an
+    /// author with many records does not crowd out others.
+    fn shared(&self, now: Wall, kind: Kind, registers: &Registers) -> Shared {
+        let me = registers.me();
+        let counts = |signed: &&SignedRecord| {
+            let author = signed.record.author;
+            signed.record.kind == kind && self.settings.trusts(me, author)
+        };
+        let mut found: Vec<&SignedRecord> = registers.all().filter(counts).collect();
+        found.sort_by_key(|signed| (Reverse(signed.record.stamp), signed.record.key()));
+        let mut of_author: BTreeMap<_, usize> = BTreeMap::new();
+        let mut ranked = Vec::new();
+        for signed in found {
+            let rank = of_author.entry(signed.record.author).or_default();
+            *rank += 1;
+            ranked.push((signed, *rank));
+        }
+        ranked.sort_by_key(|(signed, rank)| (signed.record.author != me, *rank));
+        let mut bytes = 0;
+        let fits = |signed: &&SignedRecord| {
+            let value = signed.record.value.as_ref().map_or(0, Bytes::len);
+            bytes += RECORD_REST_BYTES + value;
+            bytes <= READ_BYTES_MAX
+        };
+        let in_order = ranked.iter().map(|(signed, _)| *signed);
+        let records: Vec<_> = in_order.take_while(fits).cloned().collect();
+        Shared {
+            me,
+            network: registers.network(),
+            settings: self.settings.clone(),
+            horizon: horizon(now),
+            left_out: (ranked.len() - records.len()) as u64,
+            records,
+        }
+    }
+
+    /// A record is durable. Returns the requests that wait for nothing else.
+    pub(crate) fn on_durable(&mut self, key: RecordKey, stamp: Stamp) -> Vec<Reply> {
+        let done = self.publishing.extract_if(.., |(_, waits_for)| {
+            if waits_for.get(&key).is_some_and(|awaited| *awaited <= stamp) {
                 waits_for.remove(&key);
             }
-            waited && (result.is_err() || waits_for.is_empty())
-        };
-        let over: Vec<_> = self.publishing.extract_if(.., is_over).collect();
-        for (reply, _) in &over {
-            let done = result.map_or_else(refused, |()| control::Answer::Done);
-            answer(*reply, done, out);
-        }
-        !over.is_empty()
+            waits_for.is_empty()
+        });
+        done.map(|(reply, _)| reply).collect()
     }
+
+    /// A record will never be kept. Returns the requests that fail with it.
+    pub(crate) fn on_lost(&mut self, key: RecordKey, stamp: Stamp) -> Vec<Reply> {
+        let failed = self.publishing.extract_if(.., |(_, waits_for)| {
+            waits_for.get(&key).is_some_and(|awaited| *awaited <= stamp)
+        });
+        failed.map(|(reply, _)| reply).collect()
+    }
+
+    /// Returns the rows of the next request for settings, for the commit with this token.
+    pub(crate) fn begin_commit(&mut self, token: Token, network: NetworkId) -> Option<Vec<Write>> {
+        let (reply, settings) = self.waiting.pop_front()?;
+        let rows = settings.iter().map(|it| setting_row(network, it)).collect();
+        self.writing.insert(token, (reply, settings));
+        Some(rows)
+    }
+
+    /// Returns the request of a commit that the database has answered.
+    pub(crate) fn end_commit(&mut self, token: Token) -> Option<(Reply, Vec<Setting>)> {
+        self.writing.remove(&token)
+    }
+
+    /// Queues the settings of all unanswered commits again, ahead of later ones.
+    pub(crate) fn store_down(&mut self) {
+        for lost in std::mem::take(&mut self.writing).into_values().rev() {
+            self.waiting.push_front(lost);
+        }
+    }
+
+    /// Applies durable settings. Returns whether this node begins to share opt-in records.
+    pub(crate) fn apply(&mut self, settings: Vec<Setting>) -> bool {
+        let mut begins_to_share = false;
+        for setting in settings {
+            match setting {
+                Setting::AutoGossip(on) => {
+                    begins_to_share |= on && !self.settings.auto_gossip;
+                    self.settings.auto_gossip = on;
+                }
+                Setting::Trusted(trusted) => self.settings.trusted = trusted,
+                Setting::Prompts(policy) => self.settings.prompts = policy,
+                Setting::Accepting(accepting) => self.settings.accepting = accepting,
+                // The part of the node that serves files reads this row itself.
+                Setting::ShareFiles(_) => {}
+            }
+        }
+        begins_to_share
+    }
+}
+
+/// Makes each edited prompt newer than the records of all other authors, trusted here or not.
+/// Returns a refusal if an edit would have no effect: this node's earlier record is from the
+/// future, the edit must be newer still, and another author's record counts until then.
+fn outdo_prompts(now: Wall, facts: &mut [Fact], own: &Own, all: &Registers) -> Option<Answer> {
+    for fact in facts.iter_mut().filter(|fact| fact.kind == Kind::PROMPT) {
+        let of_others = all.newest_of_others(now, fact.kind, &fact.id);
+        fact.after = fact.after.max(of_others);
+        let known = own.newest(&all.own_key(fact), all);
+        if known.is_some_and(|known| is_ahead(now, known))
+            && fact.after > Stamp(0)
+            && fact.after <= horizon(now)
+        {
+            kernel::sometimes!(true, "gossip store: a record of the future is in the way");
+            return Some(refused(OVERRULED));
+        }
+    }
+    None
+}
+
+/// Returns a refusal if the values cannot be published.
+fn refuse_invalid(facts: &[Fact], own: &Own, registers: &Registers) -> Option<Answer> {
+    let lengths = facts.iter().flat_map(|fact| &fact.value).map(Bytes::len);
+    if lengths.max() > Some(RECORD_BYTES_MAX) {
+        let why = format!("a value has at most {RECORD_BYTES_MAX} bytes");
+        return Some(refused(&why));
+    }
+    let is_of_other = |fact: &Fact| class_of(fact.kind).is_some_and(|of| of != fact.class);
+    if facts.iter().any(is_of_other) {
+        return Some(refused("its kind is of the other class"));
+    }
+    let key_of = |fact: &Fact| registers.own_key(fact);
+    let is_changed = |fact: &Fact| {
+        let newest = own.newest(&key_of(fact), registers);
+        let stamp = newest.map_or(Stamp(0), |signed| signed.record.stamp);
+        fact.expects.is_some_and(|expected| expected != stamp)
+    };
+    if facts.iter().any(is_changed) {
+        kernel::sometimes!(true, "gossip store: two users change the same");
+        return Some(Answer::Changed);
+    }
+    let mut new: BTreeSet<RecordKey> = own.pending().map(|(key, _)| *key).collect();
+    new.extend(facts.iter().filter(|fact| fact.value.is_some()).map(key_of));
+    new.retain(|key| registers.get(key).is_none());
+    if registers.count_of(registers.me()) + new.len() > AUTHOR_RECORDS_MAX {
+        kernel::sometimes!(true, "gossip store: a user publishes too much");
+        let why = format!("a node publishes at most {AUTHOR_RECORDS_MAX} records in a network");
+        return Some(refused(&why));
+    }
+    None
+}
+
+/// Returns a refusal if no more requests may wait.
+pub(crate) fn refuse_crowd(waiting: usize) -> Option<Answer> {
+    kernel::sometimes!(waiting >= WAITING_MAX, "gossip store: too many users wait");
+    (waiting >= WAITING_MAX).then(|| refused(CROWDED))
+}
+
+pub(crate) fn refused(why: &str) -> Answer {
+    Answer::Refused(Label::truncated(why))
 }
 
 /// The row of a setting. A network may have some before its actors begin.
@@ -99,220 +273,5 @@ pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<Bytes>
         Setting::Accepting(_) => "accepting",
         Setting::ShareFiles(_) => "share_files",
     };
-    let key = row_of(Table::Settings, network, name.as_bytes());
-    (key, Some(encoded(postcard::to_stdvec(setting))))
-}
-
-impl GossipStore {
-    pub(crate) fn on_admin(
-        &mut self,
-        now: Now,
-        reply: Reply,
-        request: AdminRequest,
-        out: &mut Outbox,
-    ) {
-        let under_way = self.writing.under_way.values();
-        let set = under_way.filter(|batch| matches!(batch, Batch::Settings(..)));
-        let set = set.count() + self.admin.set.len();
-        let others = self.admin.early.len() + self.admin.publishing.len();
-        let is_full = set + others >= WAITING_MAX;
-        kernel::sometimes!(is_full, "gossip store: too many users wait");
-        match request {
-            AdminRequest::Read(kind) if self.writing.is_loaded() => {
-                let shared = control::Answer::Shared(Box::new(self.shared(now, kind)));
-                answer(reply, shared, out);
-            }
-            _ if is_full => refuse(reply, CROWDED, out),
-            AdminRequest::Publish(facts) if self.writing.is_loaded() => {
-                self.on_publish_request(now, reply, facts, out);
-            }
-            AdminRequest::Set(settings) if self.writing.is_loaded() => {
-                self.admin.set.push((reply, settings));
-            }
-            early @ (AdminRequest::Read(_) | AdminRequest::Publish(_) | AdminRequest::Set(_)) => {
-                kernel::sometimes!(true, "gossip store: a user asks before the rows are here");
-                self.admin.early.push((reply, early));
-            }
-        }
-    }
-
-    /// The records of a kind that count on this node: none of authors that are not trusted. If
-    /// there are too many, this node's own come first, then the newest of each author, so that an
-    /// author with many records does not crowd out others.
-    fn shared(&self, now: Now, kind: Kind) -> Shared {
-        let me = self.seed.me;
-        let settings = &self.admin.settings;
-        let counts = |signed: &&SignedRecord| {
-            let author = signed.record.author;
-            signed.record.kind == kind && settings.trusts(me, author)
-        };
-        let mut found: Vec<&SignedRecord> = self.registers.all().filter(counts).collect();
-        found.sort_by_key(|signed| (Reverse(signed.record.stamp), signed.record.key()));
-        let mut shown: BTreeMap<_, usize> = BTreeMap::new();
-        let ranked = found.into_iter().map(|signed| {
-            let rank = shown.entry(signed.record.author).or_default();
-            *rank += 1;
-            (*rank, signed)
-        });
-        let mut found: Vec<(usize, &SignedRecord)> = ranked.collect();
-        found.sort_by_key(|(rank, signed)| (signed.record.author != me, *rank));
-        let found = found.into_iter().map(|(_, signed)| signed);
-        let mut bytes = 0;
-        let fits = |signed: &&SignedRecord| {
-            let value = signed.record.value.as_ref().map_or(0, Bytes::len);
-            bytes += RECORD_REST_BYTES + value;
-            bytes <= READ_BYTES_MAX
-        };
-        let count = found.len();
-        let records: Vec<_> = found.take_while(fits).cloned().collect();
-        Shared {
-            me,
-            network: self.seed.network,
-            settings: settings.clone(),
-            horizon: horizon(now.wall),
-            left_out: (count - records.len()) as u64,
-            records,
-        }
-    }
-
-    fn on_publish_request(
-        &mut self,
-        now: Now,
-        reply: Reply,
-        mut facts: Vec<Fact>,
-        out: &mut Outbox,
-    ) {
-        if let Some(why) = self.unfit(&facts) {
-            return answer(reply, why, out);
-        }
-        for fact in &mut facts {
-            // An edit replaces a prompt of other authors for everybody, whether they are trusted
-            // here or not.
-            if fact.kind == Kind::PROMPT {
-                let registers = &self.registers;
-                let of_others = registers.newest_of_others(now.wall, fact.kind, &fact.id);
-                fact.after = fact.after.max(of_others);
-                if self.is_overruled(now, fact) {
-                    kernel::sometimes!(true, "gossip store: a record of the future is in the way");
-                    return refuse(reply, OVERRULED, out);
-                }
-            }
-        }
-        let publish = |fact| self.publish_own(now, fact);
-        let waits_for: BTreeMap<_, _> = facts.into_iter().filter_map(publish).collect();
-        match waits_for.is_empty() {
-            true => answer(reply, control::Answer::Done, out),
-            false => self.admin.publishing.push((reply, waits_for)),
-        }
-    }
-
-    /// Whether a new record of this node would have no effect. It has to be newer than the one that
-    /// this node published when its clock was ahead, and others have since published one that is
-    /// not from the future.
-    fn is_overruled(&self, now: Now, fact: &Fact) -> bool {
-        let key = RecordKey::of(fact.kind, self.seed.me, &fact.id);
-        let known = self.newest(&key);
-        known.is_some_and(|known| is_ahead(now.wall, known))
-            && fact.after > Stamp(0)
-            && fact.after <= horizon(now.wall)
-    }
-
-    /// Returns why values cannot be published, if there is a reason.
-    fn unfit(&self, facts: &[Fact]) -> Option<control::Answer> {
-        let longest = facts.iter().flat_map(|fact| &fact.value).map(Bytes::len);
-        if longest.max() > Some(RECORD_BYTES_MAX) {
-            let why = format!("a value has at most {RECORD_BYTES_MAX} bytes");
-            return Some(refused(&why));
-        }
-        let is_of_other = |fact: &Fact| class_of(fact.kind).is_some_and(|of| of != fact.class);
-        if facts.iter().any(is_of_other) {
-            return Some(refused("its kind is of the other class"));
-        }
-        let key_of = |fact: &Fact| RecordKey::of(fact.kind, self.seed.me, &fact.id);
-        let is_changed = |fact: &Fact| {
-            let newest = self.newest(&key_of(fact));
-            let stamp = newest.map_or(Stamp(0), |signed| signed.record.stamp);
-            fact.expects.is_some_and(|expected| expected != stamp)
-        };
-        if facts.iter().any(is_changed) {
-            kernel::sometimes!(true, "gossip store: two users change the same");
-            return Some(control::Answer::Changed);
-        }
-        let pending = self.on_its_way().flat_map(BTreeMap::keys);
-        let mut new: BTreeSet<RecordKey> = pending.copied().collect();
-        new.extend(facts.iter().filter(|fact| fact.value.is_some()).map(key_of));
-        new.retain(|key| self.registers.get(key).is_none());
-        if self.registers.count_of(self.seed.me) + new.len() > AUTHOR_RECORDS_MAX {
-            kernel::sometimes!(true, "gossip store: a user publishes too much");
-            let why = format!("a node publishes at most {AUTHOR_RECORDS_MAX} records in a network");
-            return Some(refused(&why));
-        }
-        None
-    }
-
-    /// Settings are durable: they take effect together.
-    pub(crate) fn are_set(&mut self, reply: Reply, settings: Vec<Setting>, out: &mut Outbox) {
-        for setting in settings {
-            self.apply(setting);
-        }
-        self.tell_accepting(out);
-        answer(reply, control::Answer::Done, out);
-    }
-
-    /// Tells the catalog publisher whether members may use this node. This is not known before the
-    /// rows are loaded.
-    pub(crate) fn tell_accepting(&mut self, out: &mut Outbox) {
-        let accepting = catalog_publisher::Input::Accepting(self.admin.settings.accepting);
-        let message = Message::Publisher(self.seed.network, accepting);
-        self.watched.forget(message.to());
-        if self.writing.is_loaded() {
-            out.tell(message);
-        }
-    }
-
-    pub(crate) fn on_settings_loaded(&mut self, items: Vec<Item>) -> Result<(), Failure> {
-        for (key, value) in items {
-            let setting: Setting = postcard::from_bytes(&value)
-                .map_err(|_| Failure(format!("the row {:?} is no setting", key.row)))?;
-            self.apply(setting);
-        }
-        Ok(())
-    }
-
-    fn apply(&mut self, setting: Setting) {
-        let settings = &mut self.admin.settings;
-        match setting {
-            Setting::AutoGossip(on) => {
-                let was = std::mem::replace(&mut settings.auto_gossip, on);
-                // What was not exchanged meanwhile is synced, both ways.
-                if on && !was {
-                    for neighbour in self.neighbours.values_mut() {
-                        neighbour.sync_due[RecordClass::OptIn as usize] = true;
-                        neighbour.behind = true;
-                    }
-                }
-            }
-            Setting::Trusted(trusted) => settings.trusted = trusted,
-            Setting::Prompts(policy) => settings.prompts = policy,
-            Setting::Accepting(accepting) => settings.accepting = accepting,
-            // Who gives files reads its row.
-            Setting::ShareFiles(_) => {}
-        }
-    }
-}
-
-pub(crate) fn refuse(reply: Reply, why: &str, out: &mut Outbox) {
-    answer(reply, refused(why), out);
-}
-
-fn refused(why: &str) -> control::Answer {
-    control::Answer::Refused(Label::truncated(why))
-}
-
-fn answer((query, asker): Reply, answer: control::Answer, out: &mut Outbox) {
-    let answer = Box::new(answer);
-    out.tell(match asker {
-        Asker::Control => Message::Control(control::Command::Answer { query, answer }),
-        Asker::Gateway => Message::Gateway(gateway::Command::Answer { query, answer }),
-    });
+    row(Table::Settings, network, name.as_bytes(), Some(setting))
 }

@@ -6,6 +6,8 @@
 //! places from authors of the same ticket, because it can make ids that are smaller than theirs:
 //! the ticket's owner has to revoke it.
 
+use crate::neighbours::Resync;
+use crate::registers::{Ground, Registers};
 use crate::shares::Shares;
 use messages::limits::MEMBERS_MAX;
 use messages::{Credential, NodeId, TicketKey, Wall};
@@ -30,7 +32,7 @@ pub(crate) struct Confirmed {
     /// Revoked tickets: as many as the roster keeps.
     revoked: BTreeSet<TicketKey>,
     /// Authors whose row is out of date.
-    pub(crate) changed: BTreeSet<NodeId>,
+    changed: BTreeSet<NodeId>,
 }
 
 impl Confirmed {
@@ -47,6 +49,44 @@ impl Confirmed {
 
     pub(crate) fn get(&self, author: NodeId) -> Option<&Credential> {
         self.authors.get(&author)
+    }
+
+    /// Loads the authors of an earlier incarnation. The row of an author that is rejected, or
+    /// evicted for another one, is deleted.
+    pub(crate) fn load(&mut self, rows: Vec<(NodeId, Credential)>, registers: &mut Registers) {
+        let written: Vec<NodeId> = rows.iter().map(|(author, _)| *author).collect();
+        for (author, credential) in rows {
+            self.confirm(author, credential, registers);
+        }
+        for author in written {
+            if self.authors.contains_key(&author) {
+                self.changed.remove(&author);
+            } else {
+                self.changed.insert(author);
+            }
+        }
+    }
+
+    /// The roster has no room for a member any more. The member's records still count.
+    pub(crate) fn evict(&mut self, member: NodeId, proof: Credential, from: &mut Registers) {
+        if from.count_of(member) > 0 {
+            self.confirm(member, proof, from);
+        }
+        from.withdraw(member, Ground::Member);
+    }
+
+    /// Admits an author to the registers if there is room. Returns whether the author is admitted.
+    pub(crate) fn confirm(&mut self, id: NodeId, proof: Credential, to: &mut Registers) -> bool {
+        let ticket = proof.ticket();
+        let Ok(evicted) = self.add(id, proof) else {
+            return false;
+        };
+        if let Some(evicted) = evicted {
+            kernel::sometimes!(true, "gossip store: an author is evicted for another");
+            to.withdraw(evicted, Ground::Confirmed);
+        }
+        to.admit(id, Ground::Confirmed, ticket);
+        true
     }
 
     /// Adds an author; returns the one that is evicted for it.
@@ -68,9 +108,10 @@ impl Confirmed {
             self.remove(author);
         }
         let ticket = credential.ticket();
-        let evicted = match self.authors.len() < self.most {
-            true => None,
-            false => Some(self.whom_to_evict(author, ticket).ok_or(NoPlace)?),
+        let evicted = if self.authors.len() < self.most {
+            None
+        } else {
+            Some(self.whom_to_evict(author, ticket).ok_or(NoPlace)?)
         };
         if let Some(evicted) = evicted {
             self.remove(evicted);
@@ -111,43 +152,47 @@ impl Confirmed {
         }
     }
 
-    /// Notes revoked tickets; removes and returns the authors that joined by them. Each
-    /// incarnation of the roster sends them again: only new ones cost a look at all authors.
-    pub(crate) fn revoke(&mut self, tickets: Vec<TicketKey>) -> Vec<NodeId> {
+    /// Notes revoked tickets, and withdraws the authors that joined by them. Each incarnation of
+    /// the roster sends the tickets again: only new ones cost a look at all authors.
+    pub(crate) fn revoke(&mut self, tickets: Vec<TicketKey>, from: &mut Registers) -> Resync {
         let known = self.revoked.len();
         self.revoked.extend(tickets);
         if self.revoked.len() == known {
-            return Vec::new();
+            return Resync::NONE;
         }
         let gone = self.authors.iter().filter(|(_, of)| self.is_revoked(of));
         let gone: Vec<NodeId> = gone.map(|(author, _)| *author).collect();
         for author in &gone {
+            kernel::sometimes!(true, "gossip store: a confirmed author is revoked");
             self.remove(*author);
+            from.withdraw(*author, Ground::Confirmed);
         }
-        gone
+        // An author may belong by another ticket.
+        Resync::all_if(!gone.is_empty())
     }
 
-    /// Removes and returns authors whose membership has expired.
-    pub(crate) fn take_over(&mut self, now: Wall) -> Vec<NodeId> {
-        let ended = self.by_end.iter().take_while(|(end, _)| *end <= now);
-        let ended: Vec<NodeId> = ended.map(|(_, author)| *author).collect();
-        for author in &ended {
-            self.remove(*author);
+    /// Withdraws the authors whose membership has expired. They may belong by newer tickets.
+    pub(crate) fn expire(&mut self, now: Wall, from: &mut Registers) -> Resync {
+        let mut resync = Resync::NONE;
+        while let Some(&(_, author)) = self.by_end.first().filter(|(end, _)| *end <= now) {
+            kernel::sometimes!(true, "gossip store: a membership that was confirmed ends");
+            self.remove(author);
+            from.withdraw(author, Ground::Confirmed);
+            resync = Resync::All;
         }
-        ended
+        resync
     }
 
     pub(crate) fn next_end(&self) -> Option<Wall> {
         self.by_end.first().map(|(end, _)| *end)
     }
 
-    /// These authors have rows: only rows of authors that are not kept are out of date.
-    pub(crate) fn are_rows(&mut self, rows: &BTreeSet<NodeId>) {
-        let known = &self.authors;
-        self.changed
-            .retain(|author| !(rows.contains(author) && known.contains_key(author)));
-        let gone = rows.iter().filter(|author| !known.contains_key(author));
-        self.changed.extend(gone);
+    pub(crate) fn take_changed(&mut self, most: usize) -> BTreeSet<NodeId> {
+        self.changed.extract_if(.., |_| true).take(most).collect()
+    }
+
+    pub(crate) fn mark_changed(&mut self, authors: BTreeSet<NodeId>) {
+        self.changed.extend(authors);
     }
 
     pub(crate) fn invariants(&self) {

@@ -104,9 +104,10 @@
 //! written come back by sync with neighbours.
 
 mod admin;
-mod authors;
 mod broadcast;
 mod confirmed;
+mod effects;
+mod loading;
 mod neighbours;
 mod offers;
 mod own;
@@ -118,25 +119,32 @@ mod taking;
 mod tests;
 mod tree;
 mod unknown;
-mod watched;
 mod writing;
 
-use admin::Admin;
 pub use admin::setting_row;
+use admin::{Admin, NO_ROOM, NOT_WRITTEN, Reply, refused};
 use broadcast::Trees;
 use confirmed::{CONFIRMED_MAX, Confirmed};
-use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, Signer, View, Watched};
-use messages::gossip_store::{Input, Seed};
-use messages::peer_session;
+use effects::answer;
+use kernel::{
+    Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, Signer, View, Watched,
+};
+use loading::{Loading, Rows};
+use messages::gossip_store::{AdminRequest, Fact, Input, Seed, Setting};
+use messages::ports::control::Answer;
+use messages::ports::store::{Command, Item};
 use messages::wire::latest::{Gossip, RootDigests};
-use messages::{Address, Message, Micros, Mono, NodeId, Now, RecordClass, Wall};
-use neighbours::{NEIGHBOURS_MAX, Neighbour, Neighbours};
+use messages::{
+    Address, Credential, Message, Mono, NodeId, Now, TicketKey, Token, catalog_publisher,
+    peer_session, roster,
+};
+use neighbours::{NEIGHBOURS_MAX, Neighbours};
 use offers::Offers;
 use own::Own;
 use registers::{Ground, Registers};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use sync::{Refusals, Syncs};
+use sync::Syncs;
 use taking::{Counts, Dropped};
 use unknown::UnknownAuthors;
 use writing::Writing;
@@ -144,20 +152,18 @@ use writing::Writing;
 /// The records of a network. See the crate's page.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct GossipStore {
-    seed: Seed,
     #[serde(skip, default = "kernel::no_signer")]
     signer: Arc<dyn Signer>,
+    /// Absent once the durable rows are loaded.
+    loading: Option<Loading>,
     registers: Registers,
-    refusals: Refusals,
-    unknown: UnknownAuthors,
     confirmed: Confirmed,
+    unknown: UnknownAuthors,
     neighbours: Neighbours,
     /// A library's state, which cannot be saved.
     #[serde(skip)]
     trees: Trees,
     sync: Syncs,
-    /// Whether the roster has sent the list of members.
-    knows_members: bool,
     own: Own,
     offers: Offers,
     admin: Admin,
@@ -168,7 +174,6 @@ pub struct GossipStore {
     due_at: Option<Mono>,
     /// The root digests after the last step, shown to users.
     digests: Option<RootDigests>,
-    entropy: kernel::Entropy,
     counts: Counts,
 }
 
@@ -177,157 +182,209 @@ impl GossipStore {
     #[must_use]
     pub fn new(seed: Seed, mut ctx: Ctx) -> Self {
         let trees = Trees::new(seed.me, &mut ctx);
-        let mut entropy = ctx.entropy;
         let mut registers = Registers::new(seed.network, seed.me);
         // The roster lists only the other members.
         registers.admit(seed.me, Ground::Member, None);
         Self {
-            registers,
+            own: Own::default(),
             signer: ctx.signer,
-            // Tokens start at a random number: an answer to an earlier incarnation must not answer
-            // this one.
-            writing: Writing::new(entropy.number()),
+            loading: Some(Loading::default()),
+            registers,
+            confirmed: Confirmed::new(CONFIRMED_MAX),
+            unknown: UnknownAuthors::default(),
+            trees,
+            sync: Syncs::default(),
+            offers: Offers::default(),
+            admin: Admin::new(seed.shares),
+            writing: Writing::new(ctx.entropy.number()),
+            neighbours: Neighbours::new(ctx.entropy),
             watched: Watched::default(),
             due_at: None,
             digests: None,
-            entropy,
-            refusals: Refusals::default(),
-            unknown: UnknownAuthors::default(),
-            confirmed: Confirmed::new(CONFIRMED_MAX),
-            neighbours: Neighbours::new(),
-            trees,
-            sync: Syncs::default(),
-            knows_members: false,
-            own: Own::default(),
-            offers: Offers::default(),
-            admin: Admin::new(seed.shares),
             counts: Counts::default(),
-            seed,
         }
     }
 
-    /// Whether opt-in records are exchanged.
-    const fn shares(&self) -> bool {
-        self.admin.settings.auto_gossip
+    fn on_loaded(&mut self, now: Now, items: Vec<Item>, out: &mut Outbox) -> Result<(), Failure> {
+        let Some(loading) = self.loading.take() else {
+            self.tell_accepting(out);
+            return Ok(());
+        };
+        let rows = Rows::decode(items)?;
+        self.apply(rows.settings);
+        self.confirmed.load(rows.authors, &mut self.registers);
+        self.registers.load(now.wall, rows.records);
+        self.send(Trees::announce(&self.neighbours), out);
+        self.tell_accepting(out);
+        let (facts, offer, requests) = loading.finish();
+        self.publish(now, facts);
+        if let Some(offer) = offer {
+            self.on_offer(now, offer);
+        }
+        for (reply, request) in requests {
+            self.on_admin(now, reply, request, out);
+        }
+        Ok(())
     }
 
-    fn on_started(&mut self, now: Now, out: &mut Outbox) {
-        self.sync.refresh_at = now.mono + self.refresh_wait();
-        out.watch(Address::Store);
-        self.load(now.mono, out);
+    fn apply(&mut self, settings: Vec<Setting>) {
+        if self.admin.apply(settings) {
+            self.neighbours.exchange_opt_in();
+        }
+    }
+
+    fn on_member(&mut self, now: Now, member: NodeId, ticket: Option<TicketKey>) {
+        self.registers.admit(member, Ground::Member, ticket);
+        if let Some((from, held)) = self.unknown.take(member) {
+            self.take_all(now, from, &held);
+        }
+    }
+
+    fn on_confirmed(&mut self, now: Now, confirmed: Vec<(NodeId, Credential)>) {
+        for (author, proof) in confirmed {
+            let is_admitted = self.confirmed.confirm(author, proof, &mut self.registers);
+            kernel::sometimes!(!is_admitted, "gossip store: an author is rejected");
+            let held = self.unknown.take(author);
+            if is_admitted && let Some((from, held)) = held {
+                self.take_all(now, from, &held);
+            }
+        }
     }
 
     fn on_gone(&mut self, now: Mono, peer: NodeId) {
-        self.neighbours.remove(&peer);
+        self.neighbours.remove(peer);
         self.trees.gone(now, peer);
         self.unknown.gone(peer);
-        let ended = self.sync.pull.take_if(|pull| pull.peer == peer);
-        kernel::sometimes!(
-            ended.is_some(),
-            "gossip store: a neighbour goes during a sync"
-        );
+        self.sync.gone(peer);
     }
 
-    fn on_heard(&mut self, now: Now, peer: NodeId, gossip: Gossip, out: &mut Outbox) {
-        let shares = self.shares();
-        let Some(neighbour) = self.neighbours.get_mut(&peer) else {
-            kernel::sometimes!(true, "gossip store: an unauthenticated peer speaks");
-            self.counts.dropped.add(Dropped::NoNeighbour);
-            return;
+    fn publish(&mut self, now: Now, facts: Vec<Fact>) {
+        for fact in facts {
+            self.own
+                .publish(now.wall, fact, &self.registers, &*self.signer);
+        }
+    }
+
+    fn on_offer(&mut self, now: Now, mut facts: Vec<Fact>) {
+        if let Some(loading) = &mut self.loading {
+            return loading.defer_offer(facts);
+        }
+        self.offers
+            .replace(now, &mut facts, &self.own, &self.registers);
+        self.publish(now, facts);
+    }
+
+    fn withdraw_offers(&mut self, now: Now) {
+        let withdrawals = self.offers.take_due(now.mono, &self.own, &self.registers);
+        self.publish(now, withdrawals);
+    }
+
+    fn on_admin(&mut self, now: Now, to: Reply, request: AdminRequest, out: &mut Outbox) {
+        let (own, registers, signer) = (&mut self.own, &self.registers, &*self.signer);
+        let at_once = match &mut self.loading {
+            Some(loading) => loading.defer_request(to, request),
+            None => self
+                .admin
+                .request(now.wall, to, request, own, registers, signer),
         };
-        match gossip {
-            Gossip::Update(records) => self.on_update(now, peer, &records),
-            Gossip::RootDigests(theirs) => {
-                neighbour.differs(&theirs, &root_digests_of(&mut self.registers, shares));
+        if let Some(at_once) = at_once {
+            answer(vec![to], &at_once, out);
+        }
+    }
+
+    fn on_committed(&mut self, now: Now, token: Token, out: &mut Outbox) {
+        self.writing.committed(token);
+        if let Some((reply, settings)) = self.admin.end_commit(token) {
+            self.apply(settings);
+            self.tell_accepting(out);
+            answer(vec![reply], &Answer::Done, out);
+        }
+        for (key, signed) in self.own.end_commit(token) {
+            let merged = self.merge(now.wall, &signed);
+            if merged == Ok(true) {
+                self.own.on_durable(now.mono, key);
             }
-            question @ (Gossip::Compare { .. } | Gossip::Want { .. } | Gossip::Who(_)) => {
-                neighbour.asks(question);
+            let stamp = signed.record.stamp;
+            if merged.is_ok() {
+                self.registers.mark_written(&key);
+                answer(self.admin.on_durable(key, stamp), &Answer::Done, out);
+            } else {
+                kernel::sometimes!(true, "gossip store: an own record is rejected");
+                // The record's row is deleted.
+                self.registers.mark_changed([key]);
+                answer(self.admin.on_lost(key, stamp), &refused(NO_ROOM), out);
             }
-            Gossip::Credentials(shown) => self.on_credentials(peer, shown, out),
-            Gossip::Differ { ask, parts } => self.on_differ(now.mono, peer, ask, &parts),
-            Gossip::Have { ask, records } => self.on_have(now, peer, ask, records),
-            Gossip::Tree(class, message) => self.on_tree(now, peer, (class, message), out),
         }
     }
 
-    /// The neighbours whose records are compared with this node's next, for consoles.
-    fn to_compare(&self) -> String {
-        /// As many as fit a line.
-        const SHOWN: usize = 8;
-        let all = self.neighbours.iter();
-        let due = all.filter(|(_, of)| of.sync_due != [false; 2]);
-        let due: Vec<String> = due.take(SHOWN).map(|(peer, _)| peer.short()).collect();
-        due.join(" ")
+    /// Refuses what a user waits for, and queues the rest to be written again.
+    fn on_commit_failed(&mut self, now: Mono, token: Token, out: &mut Outbox) {
+        if let Some((reply, _)) = self.admin.end_commit(token) {
+            return answer(vec![reply], &refused(NOT_WRITTEN), out);
+        }
+        for (key, signed) in self.own.end_commit(token) {
+            let stamp = signed.record.stamp;
+            let newest = self.own.newest_pending(&key);
+            if newest.is_some_and(|newest| newest.record.stamp > stamp) {
+                // Users that wait for this record wait for the newer one now.
+                continue;
+            }
+            let waiting = self.admin.on_lost(key, stamp);
+            if waiting.is_empty() {
+                self.own.retry(key, signed);
+            }
+            answer(waiting, &refused(NOT_WRITTEN), out);
+        }
+        if self.writing.failed(now, token) {
+            self.writing.retry(&mut self.registers, &mut self.confirmed);
+        }
     }
 
-    /// Does the work that is due after every step.
-    fn settle(&mut self, now: Now, out: &mut Outbox) {
-        for neighbour in self.neighbours.values_mut() {
-            neighbour.wait_is_over(now.mono);
+    /// The database lost the requests that it had not answered: they are sent again after a while.
+    fn on_store_down(&mut self, now: Mono, why: &Exit, out: &mut Outbox) {
+        let is_near = self.watched.on_down(now, Address::Store, why);
+        kernel::sometimes!(!is_near, "gossip store: the store is away");
+        if is_near {
+            out.watch(Address::Store);
         }
-        if !self.writing.is_loaded() {
-            return;
+        self.own.store_down();
+        self.admin.store_down();
+        self.writing.store_down(now);
+        self.writing.retry(&mut self.registers, &mut self.confirmed);
+        if let Some(loading) = &mut self.loading {
+            loading.ask_later(now);
         }
-        let early = std::mem::take(&mut self.own.early);
-        self.on_publish(now, early);
-        if let Some(offer) = self.offers.early.take() {
-            self.on_offer(now, offer);
-        }
-        for (reply, request) in std::mem::take(&mut self.admin.early) {
-            self.on_admin(now, reply, request, out);
-        }
-        let (may_have_room, renewals) = self.registers.advance(now.wall);
-        if may_have_room {
-            // Records that were refused may be taken now: a clock that was ahead made them look
-            // expired, or there was no room.
-            self.refusals.clear();
-            self.sync_all_but(None);
-        }
-        self.renew_own(now, &renewals);
-        self.advance_authors(now);
-        let until = |at: Wall| now.mono + Micros(at.0.saturating_sub(now.wall.0));
-        let due = [self.registers.next_change(), self.confirmed.next_end()];
-        self.due_at = due.into_iter().flatten().min().map(until);
-        self.publish_changes(now.mono, out);
-        self.review_parts(now.mono, out);
-        self.send_tree(now.mono, out);
-        self.tell_offers(now, out);
-        self.answer(now.mono, out);
-        self.ask_who(now, out);
-        self.sync_neighbours(now.mono, out);
-        self.write(out);
-        self.digests = Some(root_digests_of(&mut self.registers, true));
     }
 
-    /// Answers questions and sends pending root digests, within each neighbour's limits.
-    fn answer(&mut self, now: Mono, out: &mut Outbox) {
-        let shares = self.shares();
-        for (peer, neighbour) in &mut self.neighbours {
-            while let Some(question) = neighbour.next_question(now) {
-                if let Gossip::Who(authors) = &question {
-                    let known = (&self.registers, &self.confirmed);
-                    authors::prove((&self.seed, *peer), known, authors, out);
+    /// A `Down` or the next try makes up for the messages that are not handled here.
+    fn on_returned(&mut self, now: Mono, message: &Message, why: ReturnReason, out: &mut Outbox) {
+        if let Message::Store(Command::Commit { token, .. }) = message {
+            kernel::sometimes!(true, "gossip store: the store has no room for a write");
+            self.on_commit_failed(now, *token, out);
+        } else if let Message::Session(_, peer, input) = message {
+            if why == ReturnReason::NoActor {
+                // The session died, and cannot report that the neighbour is gone.
+                self.on_gone(now, *peer);
+            } else if let peer_session::Input::Gossip(gossip) = input
+                && matches!(**gossip, Gossip::Update(_) | Gossip::Tree(..))
+            {
+                kernel::sometimes!(true, "gossip store: a session rejects an update");
+                if let Some(neighbour) = self.neighbours.get_mut(*peer) {
+                    neighbour.set_behind();
                 }
-                let gossip = sync::answer(&question, &mut self.registers, shares);
-                if let Some(gossip) = gossip {
-                    out.tell(to_peer(&self.seed, *peer, gossip));
-                }
             }
-            if neighbour.take_behind(now) {
-                kernel::sometimes!(true, "gossip store: a neighbour is told that there is more");
-                let digests = Gossip::RootDigests(root_digests_of(&mut self.registers, shares));
-                out.tell(to_peer(&self.seed, *peer, digests));
-            }
+        } else if let Message::Publisher(_, catalog_publisher::Input::Accepting(_)) = message {
+            // An absent publisher asks when it is back.
+            let is_full = self.watched.on_returned(now, message.to(), why);
+            kernel::sometimes!(
+                is_full,
+                "gossip store: the publisher has no room for the owner's choice"
+            );
+        } else if let Message::Roster(_, roster::Input::Offers(offers)) = message
+            && why.is_full()
+        {
+            self.offers.returned(now, offers);
         }
-    }
-}
-
-/// The root digests of the classes that this node shares.
-fn root_digests_of(registers: &mut Registers, shares: bool) -> RootDigests {
-    let mut root = |class| registers.tree(class).digest(messages::Prefix::ROOT);
-    RootDigests {
-        public: root(RecordClass::Public),
-        opt_in: shares.then(|| root(RecordClass::OptIn)),
     }
 }
 
@@ -337,49 +394,62 @@ fn short(digests: &RootDigests) -> String {
     format!("{:016x} {:016x}", digests.public.short(), opt_in.short())
 }
 
-/// A frame for a neighbour, by its session.
-fn to_peer(seed: &Seed, peer: NodeId, gossip: Gossip) -> Message {
-    let input = peer_session::Input::Gossip(Box::new(gossip));
-    Message::Session(seed.network, peer, input)
-}
-
 impl Machine for GossipStore {
     type Input = Input;
 
     fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
         match input {
-            Input::Loaded(items) => {
-                if !self.writing.is_loaded() {
-                    self.on_loaded(now.wall, items)?;
-                    self.tell_parts(out);
-                }
-                self.tell_accepting(out);
-            }
+            Input::Loaded(items) => self.on_loaded(now, items, out)?,
             Input::Committed(token) => self.on_committed(now, token, out),
             Input::CommitFailed(token) => self.on_commit_failed(now.mono, token, out),
             Input::Members(members) => {
-                self.on_members(now, &members);
-                self.registers.offer_again();
+                let ids = members.iter().map(|(member, _)| *member).collect();
+                self.registers.retain_members(&ids);
+                for (member, ticket) in members {
+                    self.on_member(now, member, ticket);
+                }
             }
             Input::Member(member, ticket) => self.on_member(now, member, ticket),
-            Input::NotMember(member) => self.withdraw(member, Ground::Member),
-            Input::Evicted(member, credential) => self.on_evicted(member, credential),
+            Input::NotMember(member) => self.registers.withdraw(member, Ground::Member),
+            Input::Evicted(id, proof) => self.confirmed.evict(id, proof, &mut self.registers),
             Input::Confirmed(confirmed) => self.on_confirmed(now, confirmed),
-            Input::NotConfirmed { from, authors } => self.on_not_confirmed(now, from, &authors),
-            Input::Revoked(tickets) => self.on_revoked(tickets),
-            Input::Active(peer) => self.on_active(now, peer),
-            Input::InTree(peer) => self.on_in_tree(now.mono, peer, out),
-            Input::Gone(peer) => self.on_gone(now.mono, peer),
-            Input::Heard(peer, gossip) if self.writing.is_loaded() => {
-                self.on_heard(now, peer, *gossip, out);
+            Input::NotConfirmed { from, authors } => {
+                let resync = self.unknown.not_confirmed(now.mono, from, &authors);
+                self.neighbours.resync(resync);
             }
-            // A neighbour that asked asks again; this incarnation finds lost updates when it syncs
-            // with its neighbours.
-            Input::Heard(..) => self.counts.dropped.add(Dropped::NotLoaded),
-            Input::Publish(facts) => self.on_publish(now, facts),
+            Input::Revoked(tickets) => {
+                let resync = self.confirmed.revoke(tickets, &mut self.registers);
+                self.neighbours.resync(resync);
+            }
+            Input::Active(peer) => {
+                if self.neighbours.add(now.mono, peer) {
+                    // The peer's session may have begun again, and its store with it.
+                    self.trees.gone(now.mono, peer);
+                }
+            }
+            Input::InTree(peer) => {
+                let frames = self.trees.add(now.mono, peer, &mut self.neighbours);
+                if self.loading.is_none() {
+                    self.send(frames, out);
+                }
+            }
+            Input::Gone(peer) => self.on_gone(now.mono, peer),
+            // A neighbour that asked asks again, and the first sync finds lost updates.
+            Input::Heard(..) if self.loading.is_some() => {
+                self.counts.dropped.add(Dropped::NotLoaded);
+            }
+            Input::Heard(peer, gossip) => self.on_heard(now, peer, *gossip, out),
+            Input::Publish(facts) => match &mut self.loading {
+                Some(loading) => loading.defer_facts(facts),
+                None => self.publish(now, facts),
+            },
             Input::Offer(facts) => self.on_offer(now, facts),
             Input::Attach => self.tell_accepting(out),
-            Input::Withdraw => self.on_withdraw(now),
+            Input::Withdraw => {
+                self.own.leave();
+                self.offers.leave(now.mono);
+                self.withdraw_offers(now);
+            }
             Input::Admin {
                 query,
                 asker,
@@ -392,27 +462,31 @@ impl Machine for GossipStore {
 
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
         match signal {
-            Signal::Started(_) => self.on_started(now, out),
+            Signal::Started(_) => {
+                self.sync.plan_refresh(now.mono, &mut self.neighbours);
+                out.watch(Address::Store);
+                self.load(now.mono, out);
+            }
             Signal::Down { why, .. } => self.on_store_down(now.mono, &why, out),
-            Signal::Returned { message, why } => self.on_returned(now, &message, why, out),
+            Signal::Returned { message, why } => self.on_returned(now.mono, &message, why, out),
         }
         self.settle(now, out);
         Ok(())
     }
 
     fn deadline(&self) -> Option<Deadline> {
-        let neighbours = self.neighbours.values().filter_map(Neighbour::deadline);
+        let load = self.loading.as_ref().map(Loading::ask_at);
         // Before the rows are loaded, the store sends neighbours nothing.
-        let neighbours = neighbours.min().filter(|_| self.writing.is_loaded());
-        let answer = self.sync.pull.as_ref().map(sync::Pull::answer_until);
-        let refresh = (!self.neighbours.is_empty()).then_some(self.sync.refresh_at);
+        let neighbours = self.neighbours.deadline().filter(|_| load.is_none());
+        let refresh = (self.neighbours.len() > 0).then_some(self.sync.refresh_at());
         let offers = "withdraw an offer, or tell the roster of others";
         Deadline::earliest([
-            self.writing.deadline(),
+            Deadline::at(load, "ask the store again"),
+            Deadline::at(self.writing.deadline(), "write again"),
             self.watched.deadline(),
-            Deadline::at(answer, "an answer is late"),
+            Deadline::at(self.sync.answer_until(), "an answer is late"),
             Deadline::at(neighbours, "a neighbour may be told more, or a sync is due"),
-            Deadline::at(self.own.publish_at, "publish what changed"),
+            Deadline::at(self.own.deadline(), "publish what changed"),
             Deadline::at(self.offers.deadline(), offers),
             Deadline::at(self.unknown.deadline(), "ask why an author belongs"),
             Deadline::at(self.trees.deadline(), "a broadcast's time comes"),
@@ -422,12 +496,20 @@ impl Machine for GossipStore {
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        self.resync(now.mono, out);
-        self.on_write_deadline(now.mono, out);
-        self.on_tree_deadline(now.mono);
-        self.give_up_late(now.mono);
+        for who in self.watched.take_due(now.mono) {
+            if who == Address::Store {
+                out.watch(who);
+            } else {
+                self.tell_accepting(out);
+            }
+        }
+        self.writing.on_deadline(now.mono);
+        if matches!(&self.loading, Some(loading) if loading.ask_at() <= now.mono) {
+            self.load(now.mono, out);
+        }
+        self.trees.on_deadline(now.mono, &mut self.neighbours);
+        self.sync.on_deadline(now.mono, &mut self.neighbours);
         self.withdraw_offers(now);
-        self.refresh(now.mono);
         self.settle(now, out);
         Ok(())
     }
@@ -439,16 +521,13 @@ impl Machine for GossipStore {
     fn view(&self) -> View {
         let root = self.digests.as_ref().map_or_else(String::new, short);
         View {
-            phase: match self.writing.is_loaded() {
-                true => "open",
-                false => "loading",
-            },
+            phase: self.loading.as_ref().map_or("open", |_| "loading"),
             facts: vec![
                 ("records", self.registers.len().to_string()),
                 ("root", root),
                 ("neighbours", self.neighbours.len().to_string()),
                 ("in the tree", self.trees.neighbours().to_string()),
-                ("to compare with", self.to_compare()),
+                ("to compare with", self.neighbours.to_compare()),
                 ("confirmed", self.confirmed.len().to_string()),
                 ("not heard of", self.unknown.len().to_string()),
                 ("taken", self.counts.taken.to_string()),

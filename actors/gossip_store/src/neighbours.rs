@@ -2,10 +2,12 @@
 //! many of its questions are answered.
 
 use crate::sync::Pace;
-use messages::wire::latest::{Gossip, RootDigests};
-use messages::{Micros, Mono, NodeId, RecordClass};
+use kernel::Entropy;
+use messages::wire::latest::{Gossip, RootDigests, batch};
+use messages::{Micros, Mono, NodeId, RecordClass, SignedRecord};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 
 /// Neighbours at once: more than a bounded neighbourhood keeps, and more than a full mesh of this
 /// version has.
@@ -40,34 +42,236 @@ const DIGESTS_WAIT: Micros = Micros::from_millis(200);
 /// How long a store that has had neighbours for a while waits before it syncs with a new one. The
 /// new one syncs meanwhile, and where little differed, nothing does any more. The wait is random:
 /// at least this long, and at most twice as long.
-pub(crate) const NEWCOMER_WAIT: Micros = Micros::from_secs(1);
+const NEWCOMER_WAIT: Micros = Micros::from_secs(1);
 /// How long a store counts as new after its first neighbour came, and syncs with each neighbour at
 /// once.
 pub(crate) const NEW_FOR: Micros = Micros::from_secs(5);
 
-pub(crate) type Neighbours = BTreeMap<NodeId, Neighbour>;
+/// A message for a neighbour.
+pub(crate) type Frame = (NodeId, Gossip);
+
+/// The neighbours with which a sync in both classes becomes due.
+#[derive(Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) enum Resync {
+    All,
+    AllBut(NodeId),
+    Only(BTreeSet<NodeId>),
+}
+
+impl Resync {
+    pub(crate) const NONE: Self = Self::Only(BTreeSet::new());
+
+    pub(crate) const fn all_if(is_due: bool) -> Self {
+        if is_due { Self::All } else { Self::NONE }
+    }
+}
+
+/// What a neighbour is owed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Due {
+    /// The answer to this question.
+    Answer(Gossip),
+    /// The root digests, which show the neighbour that this node has more.
+    RootDigests,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Neighbours {
+    all: BTreeMap<NodeId, Neighbour>,
+    /// Until when this store counts as new among its neighbours.
+    new_until: Mono,
+    /// The store draws only which neighbour to address, and when.
+    entropy: Entropy,
+}
+
+impl Neighbours {
+    pub(crate) const fn new(entropy: Entropy) -> Self {
+        Self {
+            all: BTreeMap::new(),
+            new_until: Mono(0),
+            entropy,
+        }
+    }
+
+    /// A random span below `most`, which keeps nodes from acting at the same time.
+    pub(crate) fn jitter(&mut self, most: Micros) -> Micros {
+        Micros(self.entropy.below(most.0))
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(crate) fn get_mut(&mut self, peer: NodeId) -> Option<&mut Neighbour> {
+        self.all.get_mut(&peer)
+    }
+
+    /// Adds a neighbour, and returns whether there is room for it. A new store syncs with each
+    /// neighbour at once. An older store lets the newcomer sync first: otherwise all neighbours of
+    /// the newcomer find the same difference, each for itself.
+    pub(crate) fn add(&mut self, now: Mono, peer: NodeId) -> bool {
+        let room = self.all.len() < NEIGHBOURS_MAX;
+        kernel::sometimes!(!room, "gossip store: too many neighbours");
+        if !room && !self.all.contains_key(&peer) {
+            return false;
+        }
+        if self.all.is_empty() {
+            self.new_until = now + NEW_FOR;
+        }
+        let is_old = now >= self.new_until;
+        let sync_from = is_old.then(|| now + NEWCOMER_WAIT + self.jitter(NEWCOMER_WAIT));
+        self.all.insert(peer, Neighbour::new(now, sync_from));
+        true
+    }
+
+    pub(crate) fn remove(&mut self, peer: NodeId) {
+        self.all.remove(&peer);
+    }
+
+    /// All neighbours, those after `last` first. They take turns, so that a neighbour that does not
+    /// answer does not block the others for ever.
+    pub(crate) fn in_turn(
+        &self,
+        last: Option<NodeId>,
+    ) -> impl Iterator<Item = (&NodeId, &Neighbour)> {
+        let after = last.map_or(Bound::Unbounded, Bound::Excluded);
+        self.all.range((after, Bound::Unbounded)).chain(&self.all)
+    }
+
+    /// The neighbours that can take part in broadcasts.
+    pub(crate) fn able(&self) -> impl Iterator<Item = (&NodeId, &Neighbour)> {
+        self.all.iter().filter(|(_, neighbour)| neighbour.able)
+    }
+
+    pub(crate) fn random(&mut self) -> Option<&mut Neighbour> {
+        let nth = usize::try_from(self.entropy.below(self.all.len() as u64));
+        self.all.values_mut().nth(nth.unwrap_or_default())
+    }
+
+    pub(crate) fn resync(&mut self, with: Resync) {
+        if with == Resync::NONE {
+            return;
+        }
+        for (peer, neighbour) in &mut self.all {
+            let is_named = match &with {
+                Resync::All => true,
+                Resync::AllBut(other) => peer != other,
+                Resync::Only(peers) => peers.contains(peer),
+            };
+            if is_named {
+                neighbour.sync_due = [true; 2];
+            }
+        }
+    }
+
+    /// Syncs opt-in records both ways, because they were not exchanged until now.
+    pub(crate) fn exchange_opt_in(&mut self) {
+        for neighbour in self.all.values_mut() {
+            neighbour.set_sync_due(RecordClass::OptIn, true);
+            neighbour.behind = true;
+        }
+    }
+
+    /// Ends the waits before first syncs, where their time has come.
+    pub(crate) fn end_waits(&mut self, now: Mono) {
+        for neighbour in self.all.values_mut() {
+            neighbour.sync_from.take_if(|from| *from <= now);
+        }
+    }
+
+    /// A neighbour sent a new record. The others are told that there is more, unless the trees of
+    /// these classes bring them the record.
+    pub(crate) fn pass_on(&mut self, from: NodeId, classes: &[RecordClass]) {
+        for (peer, neighbour) in &mut self.all {
+            neighbour.behind |= *peer != from && !neighbour.is_served(classes);
+        }
+    }
+
+    /// Returns updates with this node's new records, for the neighbours that the trees of these
+    /// classes do not serve. A neighbour that came after `durable_at` fetches the records in its
+    /// first sync, and is only told that there is more.
+    pub(crate) fn push(
+        &mut self,
+        now: Mono,
+        mut records: &[&SignedRecord],
+        classes: &[RecordClass],
+        durable_at: Mono,
+    ) -> Vec<Frame> {
+        let (mut updates, mut frames) = (Vec::new(), Vec::new());
+        while !records.is_empty() {
+            let some = batch(records.iter().copied().cloned());
+            records = &records[some.len()..];
+            updates.push(Gossip::Update(some));
+        }
+        for (peer, neighbour) in &mut self.all {
+            if durable_at < neighbour.since {
+                kernel::sometimes!(true, "gossip store: a newcomer syncs what it is not sent");
+                neighbour.behind = true;
+            } else if !neighbour.is_served(classes) {
+                for update in &updates {
+                    if neighbour.may_hear(now, update.weight().div_ceil(1_024) as u64) {
+                        frames.push((*peer, update.clone()));
+                    }
+                }
+            }
+        }
+        frames
+    }
+
+    /// Returns what neighbours are owed now, within the limits of each.
+    pub(crate) fn take_due(&mut self, now: Mono) -> Vec<(NodeId, Due)> {
+        let mut due = Vec::new();
+        for (peer, neighbour) in &mut self.all {
+            while !neighbour.questions.is_empty()
+                && neighbour.answers.take(now, 1)
+                && let Some(question) = neighbour.questions.pop_front()
+            {
+                due.push((*peer, Due::Answer(question)));
+            }
+            if neighbour.behind && neighbour.digests_from <= now {
+                kernel::sometimes!(true, "gossip store: a neighbour is told that there is more");
+                (neighbour.behind, neighbour.digests_from) = (false, now + DIGESTS_WAIT);
+                due.push((*peer, Due::RootDigests));
+            }
+        }
+        due
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.all.values().filter_map(Neighbour::deadline).min()
+    }
+
+    /// The neighbours with which a sync is due, for consoles.
+    pub(crate) fn to_compare(&self) -> String {
+        /// As many as fit a line.
+        const SHOWN: usize = 8;
+        let due = self.all.iter().filter(|(_, of)| of.sync_due != [false; 2]);
+        let due: Vec<String> = due.take(SHOWN).map(|(peer, _)| peer.short()).collect();
+        due.join(" ")
+    }
+}
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Neighbour {
-    /// When it became a neighbour: it syncs what this node had by then.
+    /// When the peer became a neighbour: its first sync fetches what this node had by then.
     since: Mono,
     update: Allowance,
     broadcasts: Allowance,
-    /// Whether it can take part in broadcast trees, and whether it does, by class.
-    pub(crate) able: bool,
-    pub(crate) in_tree: [bool; 2],
+    /// Whether the neighbour can take part in broadcast trees, and whether it does, by class.
+    able: bool,
+    in_tree: [bool; 2],
     answers: Allowance,
     questions: VecDeque<Gossip>,
-    /// Whether something new was not sent to it.
-    pub(crate) behind: bool,
-    /// It is not told so before this.
+    /// Whether something new was not sent to the neighbour.
+    behind: bool,
+    /// The neighbour is sent no root digests before this.
     digests_from: Mono,
-    /// Whether a sync with it is due, by class.
-    pub(crate) sync_due: [bool; 2],
-    /// No sync with it starts before this.
+    /// Whether a sync is due, by class.
+    sync_due: [bool; 2],
+    /// No sync starts before this.
     sync_from: Option<Mono>,
-    /// How much one question asks it for.
-    pub(crate) pace: Pace,
+    pace: Pace,
 }
 
 impl Neighbour {
@@ -89,8 +293,8 @@ impl Neighbour {
         }
     }
 
-    /// Whether an update of so many KiB may be sent to it now. If not, it is told later that there
-    /// is more.
+    /// Whether an update of so many KiB may be sent now. If not, the neighbour is told later that
+    /// there is more.
     pub(crate) fn may_hear(&mut self, now: Mono, kib: u64) -> bool {
         let may = self.update.take(now, kib);
         kernel::sometimes!(!may, "gossip store: a neighbour gets an update later");
@@ -98,28 +302,32 @@ impl Neighbour {
         may
     }
 
-    /// Whether this node takes a message of a broadcast tree from it now.
+    /// Whether this node takes the neighbour's message of a broadcast tree now.
     pub(crate) fn may_broadcast(&mut self, now: Mono, cost: u64) -> bool {
         self.broadcasts.take(now, cost)
     }
 
-    /// Whether it has come so lately that its first sync may still go on.
-    pub(crate) fn is_newcomer(&self, now: Mono) -> bool {
-        now < self.since + NEW_FOR
+    /// The neighbour may lack records: it is told that there is more.
+    pub(crate) const fn set_behind(&mut self) {
+        self.behind = true;
     }
 
-    /// Whether trees bring it records of these classes; of none, they bring it nothing.
+    /// The neighbour can take part in broadcasts, and does until it reports otherwise.
+    pub(crate) const fn set_able(&mut self) {
+        (self.able, self.in_tree) = (true, [true; 2]);
+    }
+
+    /// Notes whether the neighbour takes part in a tree, and returns whether that is a change.
+    pub(crate) fn set_in_tree(&mut self, now: Mono, class: RecordClass, is_in: bool) -> bool {
+        let is_change = std::mem::replace(&mut self.in_tree[class as usize], is_in) != is_in;
+        // The neighbour may lack what was broadcast meanwhile, unless its first sync still goes on.
+        self.behind |= is_change && now >= self.since + NEW_FOR;
+        is_change
+    }
+
+    /// Whether trees bring the neighbour records of these classes; false for no class.
     pub(crate) fn is_served(&self, classes: &[RecordClass]) -> bool {
         !classes.is_empty() && classes.iter().all(|class| self.in_tree[*class as usize])
-    }
-
-    /// Whether its own sync covers what this node has held since then. If so, it is only told that
-    /// there is more, and is not sent the same records a second time.
-    pub(crate) fn syncs_anyway(&mut self, held_since: Mono) -> bool {
-        let syncs = held_since < self.since;
-        kernel::sometimes!(syncs, "gossip store: a newcomer syncs what it is not sent");
-        self.behind |= syncs;
-        syncs
     }
 
     pub(crate) fn asks(&mut self, question: Gossip) {
@@ -130,35 +338,14 @@ impl Neighbour {
         self.questions.push_back(question);
     }
 
-    /// A question that may be answered now.
-    pub(crate) fn next_question(&mut self, now: Mono) -> Option<Gossip> {
-        if self.questions.is_empty() || !self.answers.take(now, 1) {
-            return None;
-        }
-        self.questions.pop_front()
-    }
-
-    /// Whether it is to be told that there is more.
-    pub(crate) fn take_behind(&mut self, now: Mono) -> bool {
-        let is_time = self.digests_at().is_some_and(|at| at <= now);
-        if is_time {
-            (self.behind, self.digests_from) = (false, now + DIGESTS_WAIT);
-        }
-        is_time
-    }
-
-    fn digests_at(&self) -> Option<Mono> {
-        self.behind.then_some(self.digests_from)
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Mono> {
+    fn deadline(&self) -> Option<Mono> {
         let answer = (!self.questions.is_empty()).then(|| self.answers.next());
+        let digests = self.behind.then_some(self.digests_from);
         let sync = self.sync_from.filter(|_| self.sync_due != [false; 2]);
-        let all = [answer, self.digests_at(), sync];
-        all.into_iter().flatten().min()
+        [answer, digests, sync].into_iter().flatten().min()
     }
 
-    /// Compares its root digests with this node's, and notes in which classes a sync is due.
+    /// Compares the root digests of both nodes, and notes in which classes a sync is due.
     pub(crate) fn differs(&mut self, theirs: &RootDigests, mine: &RootDigests) {
         let was = self.sync_due;
         self.sync_due[0] = theirs.public != mine.public;
@@ -169,12 +356,15 @@ impl Neighbour {
         kernel::sometimes!(spared, "gossip store: a newcomer has synced what differed");
     }
 
-    /// Ends the wait before the first sync with it, if the time has come.
-    pub(crate) fn wait_is_over(&mut self, now: Mono) {
-        self.sync_from = self.sync_from.filter(|from| *from > now);
+    pub(crate) const fn is_sync_due(&self, class: RecordClass) -> bool {
+        self.sync_due[class as usize]
     }
 
-    /// The next class in which a sync with it is due.
+    pub(crate) const fn set_sync_due(&mut self, class: RecordClass, is_due: bool) {
+        self.sync_due[class as usize] = is_due;
+    }
+
+    /// The next class in which a sync may begin.
     pub(crate) const fn class_to_sync(&self, shares_opt_in: bool) -> Option<RecordClass> {
         match self.sync_due {
             _ if self.sync_from.is_some() => None,
@@ -182,6 +372,11 @@ impl Neighbour {
             [false, true] if shares_opt_in => Some(RecordClass::OptIn),
             [false, _] => None,
         }
+    }
+
+    /// How much one question asks the neighbour for.
+    pub(crate) const fn pace(&mut self) -> &mut Pace {
+        &mut self.pace
     }
 }
 
@@ -219,9 +414,10 @@ impl Allowance {
         let each = self.rate.each().0;
         let earned = now.since(self.since).0 / each;
         self.left = self.left.saturating_add(earned).min(self.rate.burst);
-        self.since = match self.left == self.rate.burst {
-            true => now,
-            false => self.since + Micros(earned * each),
+        self.since = if self.left == self.rate.burst {
+            now
+        } else {
+            self.since + Micros(earned * each)
         };
         let may = self.left >= cost;
         self.left -= if may { cost } else { 0 };

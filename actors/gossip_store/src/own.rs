@@ -1,11 +1,12 @@
 //! This node's own records: they are durable before they are published, and are published together.
 
-use crate::GossipStore;
-use crate::admin::{NO_ROOM, NOT_WRITTEN};
 use crate::offers::withdrawal;
-use kernel::Outbox;
+use crate::registers::Registers;
+use crate::writing::{Write, row};
+use kernel::Signer;
 use messages::gossip_store::Fact;
-use messages::{Micros, Mono, Now, Record, RecordKey, SignedRecord, Stamp};
+use messages::ports::store::Table;
+use messages::{Micros, Mono, NetworkId, Record, RecordKey, SignedRecord, Stamp, Token, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -18,164 +19,155 @@ const PUBLISH_WAIT: Micros = Micros::from_millis(500);
 /// Records of this node, the newest of each register.
 pub(crate) type OwnRecords = BTreeMap<RecordKey, SignedRecord>;
 
-/// Own records that are to be written, and those that are durable and not published.
+/// Own records from their signing to their publication.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Own {
-    pub(crate) waiting: OwnRecords,
-    /// Values that came before the rows were loaded: their stamps depend on those of the rows.
-    pub(crate) early: Vec<Fact>,
+    /// Records that no commit holds yet.
+    waiting: OwnRecords,
+    writing: BTreeMap<Token, OwnRecords>,
     /// Registers that are durable and not yet published to neighbours.
     unpublished: BTreeSet<RecordKey>,
-    pub(crate) publish_at: Option<Mono>,
-    /// When the last record became durable that was published, or is to be.
-    pub(crate) durable_at: Mono,
+    publish_at: Option<Mono>,
+    /// When the last record became durable.
+    durable_at: Mono,
+    /// A node that is leaving publishes at once, and does not wait for more changes.
+    is_leaving: bool,
 }
 
 impl Own {
-    /// Has a record written, unless a newer one of its register waits already.
-    pub(crate) fn wait(&mut self, (key, signed): (RecordKey, SignedRecord)) {
+    fn batches(&self) -> impl Iterator<Item = &OwnRecords> {
+        iter::once(&self.waiting).chain(self.writing.values())
+    }
+
+    /// The records that are not durable yet.
+    pub(crate) fn pending(&self) -> impl Iterator<Item = (&RecordKey, &SignedRecord)> {
+        self.batches().flatten()
+    }
+
+    /// The newest record of a register that is not durable yet.
+    pub(crate) fn newest_pending(&self, key: &RecordKey) -> Option<&SignedRecord> {
+        let found = self.batches().filter_map(|batch| batch.get(key));
+        found.max_by_key(|signed| signed.record.stamp)
+    }
+
+    /// The newest record of a register of this node, whether it is durable or not.
+    pub(crate) fn newest<'a>(
+        &'a self,
+        key: &RecordKey,
+        registers: &'a Registers,
+    ) -> Option<&'a SignedRecord> {
+        self.newest_pending(key).or_else(|| registers.get(key))
+    }
+
+    pub(crate) fn is_writing(&self, key: &RecordKey) -> bool {
+        self.writing.values().any(|batch| batch.contains_key(key))
+    }
+
+    /// Signs a value, unless the value is current, and queues the record to be written. Returns the
+    /// register and the stamp that must become durable; nothing if the value is durable already.
+    pub(crate) fn publish(
+        &mut self,
+        now: Wall,
+        fact: Fact,
+        registers: &Registers,
+        signer: &dyn Signer,
+    ) -> Option<(RecordKey, Stamp)> {
+        let key = registers.own_key(&fact);
+        let known = self.newest(&key, registers).map(|known| &known.record);
+        let is_current = match known {
+            Some(it) => it.value == fact.value && it.class == fact.class && it.stamp > fact.after,
+            None => fact.value.is_none(),
+        };
+        if is_current {
+            return Some((key, self.newest_pending(&key)?.record.stamp));
+        }
+        let last = known.map_or(0, |known| known.stamp.0.saturating_add(1));
+        let after = u64::from(fact.after > Stamp(0)).saturating_add(fact.after.0);
+        let stamp = Stamp(now.0.max(last).max(after));
+        let record = Record {
+            network: registers.network(),
+            class: fact.class,
+            kind: fact.kind,
+            author: registers.me(),
+            id: fact.id,
+            stamp,
+            value: fact.value,
+        };
+        let signature = signer.sign(&record.signing_bytes());
+        let room = self.waiting.len() < OWN_WAITING_MAX;
+        kernel::sometimes!(!room, "gossip store: too many own records wait");
+        if room || self.waiting.contains_key(&key) {
+            self.waiting
+                .insert(key, SignedRecord::new(record, signature));
+        }
+        Some((key, stamp))
+    }
+
+    /// The value that renews a record before others forget it, unless a newer record is pending.
+    pub(crate) fn renewal(&self, signed: &SignedRecord) -> Option<Fact> {
+        let is_newest = self.newest_pending(&signed.record.key()).is_none();
+        is_newest.then(|| Fact {
+            value: signed.record.value.clone(),
+            after: signed.record.stamp,
+            ..withdrawal(signed)
+        })
+    }
+
+    /// Returns the rows of all waiting records, for the commit with this token.
+    pub(crate) fn begin_commit(&mut self, token: Token, network: NetworkId) -> Option<Vec<Write>> {
+        if self.waiting.is_empty() {
+            return None;
+        }
+        let records = std::mem::take(&mut self.waiting);
+        let write = |(key, it): (&RecordKey, _)| row(Table::Records, network, &key.0, Some(it));
+        let rows = records.iter().map(write).collect();
+        self.writing.insert(token, records);
+        Some(rows)
+    }
+
+    /// Returns the records of a commit that the database has answered.
+    pub(crate) fn end_commit(&mut self, token: Token) -> OwnRecords {
+        self.writing.remove(&token).unwrap_or_default()
+    }
+
+    /// Queues a record to be written again, unless a newer one of its register waits already.
+    pub(crate) fn retry(&mut self, key: RecordKey, signed: SignedRecord) {
         let waits = self.waiting.get(&key);
         if waits.is_none_or(|other| other.record.stamp < signed.record.stamp) {
             self.waiting.insert(key, signed);
         }
     }
-}
 
-impl GossipStore {
-    /// Own records that are not durable yet, by commits.
-    pub(crate) fn on_its_way(&self) -> impl Iterator<Item = &OwnRecords> {
-        iter::once(&self.own.waiting).chain(self.writing.own())
-    }
-
-    /// The newest record of a register that is on its way to the disk.
-    fn newest_on_its_way(&self, key: &RecordKey) -> Option<&SignedRecord> {
-        let found = self.on_its_way().filter_map(|own| own.get(key));
-        found.max_by_key(|signed| signed.record.stamp)
-    }
-
-    /// The newest record of a register of this node, whether it is durable or not.
-    pub(crate) fn newest(&self, key: &RecordKey) -> Option<&SignedRecord> {
-        let known = || self.registers.get(key);
-        self.newest_on_its_way(key).or_else(known)
-    }
-
-    /// Publishes values of this node. A value that is current already is not published again.
-    pub(crate) fn on_publish(&mut self, now: Now, facts: Vec<Fact>) {
-        if !self.writing.is_loaded() {
-            kernel::sometimes!(true, "gossip store: own values come before the rows");
-            self.own.early.extend(facts);
-            return self.own.early.truncate(OWN_WAITING_MAX);
-        }
-        for fact in facts {
-            self.publish_own(now, fact);
+    /// Queues the records of all unanswered commits to be written again.
+    pub(crate) fn store_down(&mut self) {
+        for (key, signed) in std::mem::take(&mut self.writing).into_values().flatten() {
+            self.retry(key, signed);
         }
     }
 
-    /// Publishes records again that others would forget otherwise.
-    pub(crate) fn renew_own(&mut self, now: Now, records: &[SignedRecord]) {
-        for signed in records {
-            let record = &signed.record;
-            if self.newest_on_its_way(&record.key()).is_some() {
-                // A newer record is on its way to the disk.
-                continue;
-            }
-            let again = Fact {
-                value: record.value.clone(),
-                after: record.stamp,
-                ..withdrawal(signed)
-            };
-            self.publish_own(now, again);
-        }
-    }
-
-    /// Signs a value of this node, and queues it to be written. Returns the register and the stamp
-    /// that have to become durable for it; nothing if the value is durable already.
-    pub(crate) fn publish_own(&mut self, now: Now, fact: Fact) -> Option<(RecordKey, Stamp)> {
-        let key = RecordKey::of(fact.kind, self.seed.me, &fact.id);
-        let known = self.newest(&key);
-        let stands = match known.map(|known| &known.record) {
-            Some(record) => {
-                let is_same = record.value == fact.value && record.class == fact.class;
-                is_same && record.stamp > fact.after
-            }
-            None => fact.value.is_none(),
+    /// Plans the publication of a record that has become durable.
+    pub(crate) fn on_durable(&mut self, now: Mono, key: RecordKey) {
+        self.unpublished.insert(key);
+        self.durable_at = now;
+        let wait = if self.is_leaving {
+            Micros(0)
+        } else {
+            PUBLISH_WAIT
         };
-        if stands {
-            let waiting = self.newest_on_its_way(&key);
-            return waiting.map(|signed| (key, signed.record.stamp));
-        }
-        let last = known.map_or(0, |known| known.record.stamp.0.saturating_add(1));
-        let after = u64::from(fact.after > Stamp(0)).saturating_add(fact.after.0);
-        let stamp = Stamp(now.wall.0.max(last).max(after));
-        let record = Record {
-            network: self.seed.network,
-            class: fact.class,
-            kind: fact.kind,
-            author: self.seed.me,
-            id: fact.id,
-            stamp,
-            value: fact.value,
-        };
-        let signature = self.signer.sign(&record.signing_bytes());
-        let room = self.own.waiting.len() < OWN_WAITING_MAX;
-        kernel::sometimes!(!room, "gossip store: too many own records wait");
-        if room || self.own.waiting.contains_key(&key) {
-            let signed = SignedRecord::new(record, signature);
-            self.own.waiting.insert(key, signed);
-        }
-        Some((key, stamp))
+        self.publish_at.get_or_insert(now + wait);
     }
 
-    /// Own records are durable: now they may be published.
-    pub(crate) fn are_durable(&mut self, now: Now, records: OwnRecords, out: &mut Outbox) {
-        for (key, signed) in records {
-            let merged = self.merge(now.wall, &signed);
-            if merged.is_ok() {
-                self.registers.changed.remove(&key);
-            } else {
-                kernel::sometimes!(true, "gossip store: an own record is rejected");
-                // Its row is deleted.
-                self.registers.changed.insert(key);
-            }
-            if merged == Ok(true) {
-                self.own.unpublished.insert(key);
-                self.own.durable_at = now.mono;
-                let wait = match self.offers.leaves {
-                    true => Micros(0),
-                    false => PUBLISH_WAIT,
-                };
-                self.own.publish_at.get_or_insert(now.mono + wait);
-            }
-            let result = merged.map(drop).map_err(|_| NO_ROOM);
-            let stamp = signed.record.stamp;
-            self.admin.answer_edits((key, stamp), result, out);
-        }
+    pub(crate) const fn leave(&mut self) {
+        self.is_leaving = true;
     }
 
-    /// The disk did not take own records: those that no user waits for are written again.
-    pub(crate) fn are_not_written(&mut self, records: OwnRecords, out: &mut Outbox) {
-        for (key, signed) in records {
-            let stamp = signed.record.stamp;
-            let newer = self.newest_on_its_way(&key);
-            if newer.is_some_and(|newer| newer.record.stamp > stamp) {
-                // Users that wait for this record wait for the newer one now.
-                continue;
-            }
-            let is_refused = self.admin.answer_edits((key, stamp), Err(NOT_WRITTEN), out);
-            if !is_refused {
-                self.own.wait((key, signed));
-            }
-        }
+    pub(crate) const fn deadline(&self) -> Option<Mono> {
+        self.publish_at
     }
 
-    /// Publishes what changed, the newest record of each register once.
-    pub(crate) fn publish_changes(&mut self, now: Mono, out: &mut Outbox) {
-        if self.own.publish_at.take_if(|at| *at <= now).is_none() {
-            return;
-        }
-        let unpublished = std::mem::take(&mut self.own.unpublished);
-        let update = unpublished.iter().filter_map(|key| self.registers.get(key));
-        let update: Vec<SignedRecord> = update.cloned().collect();
-        self.send_new(now, &update, out);
+    /// If a publication is due, returns its registers and when the last of them became durable.
+    pub(crate) fn take_due(&mut self, now: Mono) -> Option<(BTreeSet<RecordKey>, Mono)> {
+        self.publish_at.take_if(|at| *at <= now)?;
+        Some((std::mem::take(&mut self.unpublished), self.durable_at))
     }
 }

@@ -10,10 +10,11 @@
 
 use crate::shares::{Share, Shares};
 use crate::tree::{Tree, Version, version_of};
-use messages::gossip_store::to_outdo;
+use messages::gossip_store::{Fact, to_outdo};
 use messages::limits::{AHEAD_MAX, RECORD_BYTES_MAX};
+use messages::wire::latest::{Entry, RootDigests};
 use messages::{
-    Kind, NetworkId, NodeId, RecordClass, RecordKey, SignedRecord, Stamp, TicketKey, Wall,
+    Kind, NetworkId, NodeId, Prefix, RecordClass, RecordKey, SignedRecord, Stamp, TicketKey, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +51,8 @@ const OFFER_VALID: u64 = 30 * HOUR;
 /// How often all registers are checked for expired records, in microseconds: at full hours, when
 /// other nodes check theirs.
 const SWEEP_EVERY: u64 = HOUR;
+/// The most refusals that are remembered: beyond this, some records are asked for once more.
+const REFUSALS_MAX: usize = 1_024;
 
 /// Why a record is not kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -114,9 +117,13 @@ pub(crate) struct Registers {
     /// When all registers are next checked for expired records.
     sweep_at: Wall,
     /// Registers that changed since they were last written to the database.
-    pub(crate) changed: BTreeSet<RecordKey>,
+    changed: BTreeSet<RecordKey>,
     /// Other nodes whose offers changed since the roster was told.
-    pub(crate) offers: BTreeSet<NodeId>,
+    offers: BTreeSet<NodeId>,
+    /// Versions that were refused, so that syncs do not ask for them again and again.
+    refusals: BTreeSet<(RecordKey, Version)>,
+    /// Whether the roster has sent the list of members.
+    knows_members: bool,
 }
 
 impl Registers {
@@ -132,7 +139,22 @@ impl Registers {
             sweep_at: Wall(0),
             changed: BTreeSet::new(),
             offers: BTreeSet::new(),
+            refusals: BTreeSet::new(),
+            knows_members: false,
         }
+    }
+
+    pub(crate) const fn network(&self) -> NetworkId {
+        self.network
+    }
+
+    pub(crate) const fn me(&self) -> NodeId {
+        self.me
+    }
+
+    /// The register in which this node publishes a value.
+    pub(crate) fn own_key(&self, fact: &Fact) -> RecordKey {
+        RecordKey::of(fact.kind, self.me, &fact.id)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -141,6 +163,15 @@ impl Registers {
 
     pub(crate) const fn tree(&mut self, class: RecordClass) -> &mut Tree {
         &mut self.trees[class as usize]
+    }
+
+    /// The root digests of the classes that this node shares.
+    pub(crate) fn root_digests(&mut self, shares_opt_in: bool) -> RootDigests {
+        let mut root = |class| self.tree(class).digest(Prefix::ROOT);
+        RootDigests {
+            public: root(RecordClass::Public),
+            opt_in: shares_opt_in.then(|| root(RecordClass::OptIn)),
+        }
     }
 
     pub(crate) fn get(&self, key: &RecordKey) -> Option<&SignedRecord> {
@@ -153,9 +184,60 @@ impl Registers {
     }
 
     /// Whether a version of a register is newer than what is known of it.
-    pub(crate) fn is_new(&self, key: &RecordKey, version: Version) -> bool {
+    fn is_new(&self, key: &RecordKey, version: Version) -> bool {
         let known = self.trees.iter().find_map(|tree| tree.versions.get(key));
         known.is_none_or(|known| *known < version)
+    }
+
+    /// Whether a sync should fetch the record of this entry: it is new, and was not refused.
+    pub(crate) fn wants(&self, entry: &Entry) -> bool {
+        let version = (entry.stamp, entry.digest);
+        self.is_new(&entry.key, version) && !self.refusals.contains(&(entry.key, version))
+    }
+
+    /// Remembers a refusal until records are removed or the clock is set back.
+    pub(crate) fn note_refusal(&mut self, signed: &SignedRecord) {
+        if self.refusals.len() >= REFUSALS_MAX {
+            kernel::sometimes!(true, "gossip store: too many refusals");
+            self.refusals.clear();
+        }
+        self.refusals
+            .insert((signed.record.key(), version_of(signed)));
+    }
+
+    /// Takes the records of the database, which were verified before they were written. Their
+    /// authors count as members until the roster sends its list. The row of a rejected record is
+    /// deleted.
+    pub(crate) fn load(&mut self, now: Wall, records: Vec<SignedRecord>) {
+        let mut gone = BTreeSet::new();
+        for signed in records {
+            let (key, author) = (signed.record.key(), signed.record.author);
+            if !self.knows_members && !self.has_ground(author, Ground::Confirmed) {
+                self.admit(author, Ground::Member, None);
+            }
+            if self.merge(now, signed, |_| true).is_err() {
+                kernel::sometimes!(true, "gossip store: a row is not kept");
+                gone.insert(key);
+            }
+        }
+        self.changed = gone;
+    }
+
+    /// Takes registers whose rows are out of date, of those that `is_free` accepts.
+    pub(crate) fn take_changed(
+        &mut self,
+        most: usize,
+        is_free: impl FnMut(&RecordKey) -> bool,
+    ) -> BTreeSet<RecordKey> {
+        self.changed.extract_if(.., is_free).take(most).collect()
+    }
+
+    pub(crate) fn mark_changed(&mut self, keys: impl IntoIterator<Item = RecordKey>) {
+        self.changed.extend(keys);
+    }
+
+    pub(crate) fn mark_written(&mut self, key: &RecordKey) {
+        self.changed.remove(key);
     }
 
     /// Takes a record. `is_signed` returns whether its author signed it, and is called last,
@@ -200,10 +282,7 @@ impl Registers {
         }
         self.put(now, key, version, signed);
         self.crowd_out(author);
-        match self.registers.contains_key(&key) {
-            true => Ok(true),
-            false => Err(Refused::NoRoom),
-        }
+        self.get(&key).map(|_| true).ok_or(Refused::NoRoom)
     }
 
     fn has_room(&self, signed: &SignedRecord, key: RecordKey) -> Result<(), Refused> {
@@ -305,11 +384,9 @@ impl Registers {
         }
     }
 
-    /// The roster knows no offer: all are sent again.
-    pub(crate) fn offer_again(&mut self) {
-        let all = self.registers.values().map(|of| &of.newest.record);
-        let offers = all.filter(|record| record.kind.is_offer() && record.author != self.me);
-        self.offers.extend(offers.map(|record| record.author));
+    /// Takes the nodes whose offers changed.
+    pub(crate) fn take_offers(&mut self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut self.offers)
     }
 
     /// The records of a node's offer, the newest first, withdrawals included.
@@ -358,13 +435,15 @@ impl Registers {
         self.authors.get(&author).map_or(0, |of| of.registers)
     }
 
-    pub(crate) fn is_member(&self, author: NodeId) -> bool {
+    pub(crate) fn has_ground(&self, author: NodeId, ground: Ground) -> bool {
         let of = self.authors.get(&author);
-        of.is_some_and(|of| of.grounds[Ground::Member as usize])
+        of.is_some_and(|of| of.grounds[ground as usize])
     }
 
     /// Removes a ground. An author without any ground is removed, with all its records.
     pub(crate) fn withdraw(&mut self, author: NodeId, ground: Ground) {
+        // Records that were refused for lack of room may fit now.
+        self.refusals.clear();
         let Some(of) = self.authors.get_mut(&author) else {
             return;
         };
@@ -377,8 +456,19 @@ impl Registers {
         }
     }
 
-    pub(crate) fn authors(&self) -> Vec<NodeId> {
-        self.authors.keys().copied().collect()
+    /// Withdraws the members that the roster's list does not have. A roster that sends its list
+    /// knows no offer, so all offers are sent again.
+    pub(crate) fn retain_members(&mut self, members: &BTreeSet<NodeId>) {
+        self.knows_members = true;
+        for author in self.authors.keys().copied().collect::<Vec<_>>() {
+            if author != self.me && !members.contains(&author) {
+                kernel::sometimes!(true, "gossip store: an author is no member any more");
+                self.withdraw(author, Ground::Member);
+            }
+        }
+        let all = self.registers.values().map(|of| &of.newest.record);
+        let offers = all.filter(|record| record.kind.is_offer() && record.author != self.me);
+        self.offers.extend(offers.map(|record| record.author));
     }
 
     /// Whether a record has expired, so that no node holds it any more.
@@ -400,7 +490,11 @@ impl Registers {
         let before = self.registers.len();
         self.sweep_at = Wall((now.0 / SWEEP_EVERY + 1) * SWEEP_EVERY);
         let own = self.sweep(now, is_on_time);
-        (is_set_back || before != self.registers.len(), own)
+        let may_have_room = is_set_back || before != self.registers.len();
+        if may_have_room {
+            self.refusals.clear();
+        }
+        (may_have_room, own)
     }
 
     /// Removes expired records, and returns those that this node has to publish again.

@@ -1,12 +1,12 @@
-//! Takes records from neighbours, and announces new ones to the others.
+//! Passes the frames of neighbours to the parts that they concern, and counts what becomes of them.
 
 use crate::GossipStore;
+use crate::broadcast::kib_of;
 use crate::registers::{Refused, has_lapsed};
-use crate::tree::version_of;
 use ed25519_dalek::{Signature, VerifyingKey};
 use kernel::{Outbox, Reasons, Signed, Signer};
-use messages::wire::latest::{Gossip, batch};
-use messages::{Mono, NodeId, Now, RecordClass, SignedRecord, Wall};
+use messages::wire::latest::{Gossip, PAYLOAD_BYTES_MAX, TreeMessage, payload_bytes};
+use messages::{Mono, NodeId, Now, RecordClass, SignedRecord, Wall, roster};
 use serde::{Deserialize, Serialize};
 
 /// Counts of what became of records, shown to users.
@@ -40,60 +40,147 @@ pub(crate) enum Dropped {
 }
 
 impl GossipStore {
-    /// Takes records that a sync fetched or that were held, and tells the other neighbours if any
-    /// of them is new.
-    pub(crate) fn take_all(&mut self, now: Now, from: NodeId, mut records: Vec<SignedRecord>) {
-        records.retain(|signed| self.take(now, from, signed));
-        if records.is_empty() {
-            return;
-        }
-        for signed in &records {
-            self.trees.know(signed);
-        }
-        self.pass_on(from, &[]);
-        if let Some(pull) = self.sync.pull.as_mut().filter(|pull| pull.peer == from) {
-            pull.has_new = true;
+    pub(crate) fn on_heard(&mut self, now: Now, peer: NodeId, gossip: Gossip, out: &mut Outbox) {
+        let (dropped, registers) = (&mut self.counts.dropped, &mut self.registers);
+        let Some(neighbour) = self.neighbours.get_mut(peer) else {
+            kernel::sometimes!(true, "gossip store: an unauthenticated peer speaks");
+            return dropped.add(Dropped::NoNeighbour);
+        };
+        match gossip {
+            // The sender takes no part in broadcasts, so this node broadcasts for it.
+            Gossip::Update(records) => {
+                let new: Vec<_> = records
+                    .iter()
+                    .filter(|it| self.take(now, peer, it))
+                    .collect();
+                if !new.is_empty() {
+                    let classes = self.trees.broadcast(now.mono, &new, &mut self.neighbours);
+                    self.neighbours.pass_on(peer, &classes);
+                }
+            }
+            Gossip::RootDigests(theirs) => {
+                neighbour.differs(&theirs, &registers.root_digests(self.admin.shares()));
+            }
+            Gossip::Compare { .. } | Gossip::Want { .. } | Gossip::Who(_) => neighbour.asks(gossip),
+            Gossip::Credentials(shown) => {
+                let is_asked = |(author, _): &(NodeId, _)| self.unknown.is_sender(peer, *author);
+                let (shown, unasked): (Vec<_>, Vec<_>) = shown.into_iter().partition(is_asked);
+                for _ in unasked {
+                    kernel::sometimes!(true, "gossip store: a proof that nobody asked for");
+                    dropped.add(Dropped::UnaskedProof);
+                }
+                if !shown.is_empty() {
+                    self.tell_roster(roster::Input::Confirm { from: peer, shown }, out);
+                }
+            }
+            Gossip::Differ { ask, parts } => {
+                let needless = |entry: &_| self.unknown.needs_no(now.mono, peer, entry);
+                match self.sync.on_differ(peer, ask, &parts, registers, needless) {
+                    Ok(asked_at) => neighbour.pace().answered(now.mono.since(asked_at), 0),
+                    Err(why) => dropped.add(why),
+                }
+            }
+            Gossip::Have { ask, records } => match self.sync.on_have(peer, ask, &records) {
+                Ok(asked_at) => {
+                    let took = now.mono.since(asked_at);
+                    neighbour.pace().answered(took, records.len());
+                    self.take_all(now, peer, &records);
+                }
+                Err(why) => dropped.add(why),
+            },
+            Gossip::Tree(class, message) => {
+                if !neighbour.may_broadcast(now.mono, kib_of(&message) + 1) {
+                    kernel::sometimes!(true, "gossip store: a neighbour broadcasts too much");
+                    return dropped.add(Dropped::TooMuch);
+                }
+                let is_change = matches!(message, TreeMessage::Disconnect { stays }
+                    if neighbour.set_in_tree(now.mono, class, stays));
+                if let TreeMessage::Payload { records, .. } = &message
+                    && !self.take_payload(now, peer, class, records)
+                {
+                    return;
+                }
+                let notice = self
+                    .trees
+                    .receive(now.mono, peer, class, &message, is_change);
+                self.send(notice, out);
+            }
         }
     }
 
-    /// Takes an update of a neighbour that takes no part in broadcasts, and broadcasts it.
-    pub(crate) fn on_update(&mut self, now: Now, from: NodeId, records: &[SignedRecord]) {
-        let new = records.iter().filter(|signed| self.take(now, from, signed));
-        let new: Vec<&SignedRecord> = new.collect();
-        if !new.is_empty() {
-            let classes = self.broadcast(now.mono, &new);
-            self.pass_on(from, &classes);
+    /// Takes the records of a payload. Returns whether all of them are kept here: only then may the
+    /// payload be passed on.
+    fn take_payload(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        class: RecordClass,
+        records: &[SignedRecord],
+    ) -> bool {
+        let mut is_kept = payload_bytes(records) <= PAYLOAD_BYTES_MAX;
+        let mut has_new = false;
+        for signed in records.iter().filter(|_| is_kept) {
+            has_new |= self.take(now, from, signed);
+        }
+        for signed in records {
+            // A record that is older than the known one was not verified.
+            let known = self.registers.get(&signed.record.key());
+            is_kept &= signed.record.class == class && known == Some(signed);
+        }
+        kernel::sometimes!(!is_kept, "gossip store: a payload is not passed on");
+        if has_new {
+            let by_tree = (is_kept && self.trees.taken(class).is_some()).then_some(class);
+            self.neighbours.pass_on(from, by_tree.as_slice());
+            self.trees.check_later(now.mono, &mut self.neighbours);
+        }
+        is_kept
+    }
+
+    /// Takes records that a sync fetched or that were held. If a record is new, the other
+    /// neighbours are told that there is more.
+    pub(crate) fn take_all(&mut self, now: Now, from: NodeId, records: &[SignedRecord]) {
+        let mut has_new = false;
+        for signed in records {
+            if self.take(now, from, signed) {
+                self.trees.know(signed);
+                has_new = true;
+            }
+        }
+        if has_new {
+            self.neighbours.pass_on(from, &[]);
+            self.sync.brought_new(from);
         }
     }
 
-    /// Takes one record of a neighbour. Returns whether it is kept and was not known.
-    pub(crate) fn take(&mut self, now: Now, from: NodeId, signed: &SignedRecord) -> bool {
-        if !self.shares() && signed.record.class == RecordClass::OptIn {
+    /// Takes one record of a neighbour. Returns whether the record is kept and was not known.
+    fn take(&mut self, now: Now, from: NodeId, signed: &SignedRecord) -> bool {
+        if !self.admin.shares() && signed.record.class == RecordClass::OptIn {
             kernel::sometimes!(true, "gossip store: a record is not shared");
             self.counts.dropped.add(Dropped::NotShared);
             return false;
         }
-        if signed.record.author == self.seed.me && has_lapsed(now.wall, signed) {
-            // It may have been deleted here, and the deletion may be forgotten.
+        let why = if signed.record.author == self.registers.me() && has_lapsed(now.wall, signed) {
+            // This node may have deleted the record, and forgotten the deletion.
             kernel::sometimes!(true, "gossip store: an own record of long ago comes back");
-            self.counts.refused.add(Refused::Expired);
-            self.refusals.add(signed.record.key(), version_of(signed));
+            Refused::Expired
+        } else {
+            match self.merge(now.wall, signed) {
+                Ok(is_new) => return is_new,
+                Err(why) => why,
+            }
+        };
+        if why == Refused::NotAMember {
+            self.hold(now.mono, from, signed);
             return false;
         }
-        match self.merge(now.wall, signed) {
-            Ok(is_new) => return is_new,
-            Err(Refused::NotAMember) => self.hold(now, from, signed),
-            Err(why) => {
-                kernel::sometimes!(true, "gossip store: a record is refused");
-                self.counts.refused.add(why);
-                let key = signed.record.key();
-                if why == Refused::Forged {
-                    // Another neighbour may have the record as its author signed it.
-                    self.unknown.set_useless(now.mono, from, key);
-                } else if why != Refused::OtherNetwork {
-                    self.refusals.add(key, version_of(signed));
-                }
-            }
+        kernel::sometimes!(true, "gossip store: a record is refused");
+        self.counts.refused.add(why);
+        if why == Refused::Forged {
+            // Another neighbour may have the record as its author signed it.
+            self.unknown
+                .set_useless(now.mono, from, signed.record.key());
+        } else if why != Refused::OtherNetwork {
+            self.registers.note_refusal(signed);
         }
         false
     }
@@ -107,41 +194,19 @@ impl GossipStore {
         Ok(is_new)
     }
 
-    /// Sends new records of this node to all nodes of the network by the broadcast trees, and to
-    /// neighbours that take no part in them. Where the trees cannot take them, all neighbours are
-    /// sent the records. A neighbour without room now is told later that there is more.
-    pub(crate) fn send_new(&mut self, now: Mono, records: &[SignedRecord], out: &mut Outbox) {
-        let shares = self.shares();
-        let shared = |signed: &&SignedRecord| shares || signed.record.class == RecordClass::Public;
-        let shared: Vec<&SignedRecord> = records.iter().filter(shared).collect();
-        let classes = self.broadcast(now, &shared);
-        let mut left = &shared[..];
-        let mut frames = Vec::new();
-        while !left.is_empty() {
-            let some = batch(left.iter().copied().cloned());
-            left = &left[some.len()..];
-            frames.push(Gossip::Update(some));
-        }
-        let durable_at = self.own.durable_at;
-        for (peer, neighbour) in &mut self.neighbours {
-            if neighbour.syncs_anyway(durable_at) || neighbour.is_served(&classes) {
-                continue;
-            }
-            for frame in &frames {
-                if neighbour.may_hear(now, frame.weight().div_ceil(1_024) as u64) {
-                    out.tell(crate::to_peer(&self.seed, *peer, frame.clone()));
-                }
-            }
-        }
-    }
-
-    /// Tells all neighbours but the sender that there is more. They may lack the new record,
-    /// although most have it already. Those whom the trees of these classes bring it are left out.
-    pub(crate) fn pass_on(&mut self, from: NodeId, classes: &[RecordClass]) {
-        for (peer, neighbour) in &mut self.neighbours {
-            if *peer != from && !neighbour.is_served(classes) {
-                neighbour.behind = true;
-            }
+    /// Holds a record of an unknown author, if that author signed it.
+    fn hold(&mut self, now: Mono, from: NodeId, signed: &SignedRecord) {
+        if self.unknown.is_useless(now, from, signed.record.key()) {
+            self.counts.dropped.add(Dropped::Unproved);
+        } else if !self.unknown.has_room(from, signed) {
+            kernel::sometimes!(true, "gossip store: too many unknown authors");
+            self.counts.dropped.add(Dropped::TooManyUnknown);
+        } else if is_signed(&*self.signer, signed) {
+            kernel::sometimes!(true, "gossip store: an author is not heard of");
+            self.unknown.hold(now, from, signed.clone());
+        } else {
+            self.counts.refused.add(Refused::Forged);
+            self.unknown.set_useless(now, from, signed.record.key());
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Records of unknown authors. The store holds them while it asks their senders, one after the
 //! other, why the authors belong. The roster checks what they show.
 
+use crate::neighbours::{Frame, Resync};
 use crate::tree::{Version, version_of};
-use messages::wire::latest::Entry;
-use messages::{Micros, Mono, NodeId, RecordKey, SignedRecord};
+use messages::wire::latest::{AUTHORS_MAX, Entry, Gossip};
+use messages::{List, Micros, Mono, NodeId, RecordKey, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +48,7 @@ impl UnknownAuthor {
 
 /// A held record, and the neighbour in whose part it counts.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Held {
+struct Held {
     version: Version,
     signed: SignedRecord,
     part: NodeId,
@@ -56,7 +57,7 @@ pub(crate) struct Held {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct UnknownAuthors {
     authors: BTreeMap<NodeId, UnknownAuthor>,
-    pub(crate) records: BTreeMap<RecordKey, Held>,
+    records: BTreeMap<RecordKey, Held>,
     /// How many records are held in each neighbour's part.
     parts: BTreeMap<NodeId, usize>,
     /// Neighbours whose records were rejected for lack of room: a sync with them follows.
@@ -163,10 +164,10 @@ impl UnknownAuthors {
         Some((unknown.senders.first().copied()?, records))
     }
 
-    /// Returns which neighbours to ask now, and about which authors. Also returns whether to sync
-    /// with other neighbours, because the only sender of a record does not prove its author.
-    pub(crate) fn questions(&mut self, now: Mono) -> (Vec<(NodeId, NodeId)>, bool) {
-        let (mut due, mut is_alone) = (Vec::new(), false);
+    /// Returns the questions that are due. If the only sender of a record does not prove its
+    /// author, a sync with the other neighbours is due too.
+    pub(crate) fn questions(&mut self, now: Mono) -> (Vec<Frame>, Resync) {
+        let (mut due, mut is_alone) = (BTreeMap::<NodeId, Vec<NodeId>>::new(), false);
         for (author, unknown) in &mut self.authors {
             if unknown.ask_at > now {
                 continue;
@@ -177,11 +178,15 @@ impl UnknownAuthors {
             }
             unknown.ask_at = now + ASK_AGAIN;
             if let Some(peer) = unknown.senders.first() {
-                due.push((*peer, *author));
+                due.entry(*peer).or_default().push(*author);
             }
         }
-        due.sort_unstable();
-        (due, is_alone)
+        kernel::sometimes!(is_alone, "gossip store: others may prove an author");
+        let who = |some: &[NodeId]| Gossip::Who(List::truncated(some.iter().copied()));
+        let questions = due
+            .iter()
+            .flat_map(|(peer, authors)| authors.chunks(AUTHORS_MAX).map(|some| (*peer, who(some))));
+        (questions.collect(), Resync::all_if(is_alone))
     }
 
     /// Whether a neighbour sent records of an author, and so may show why it belongs.
@@ -190,9 +195,21 @@ impl UnknownAuthors {
         unknown.is_some_and(|of| of.is_asked && of.senders.contains(&peer))
     }
 
+    /// The roster rejects the credentials that a neighbour showed. Others may have valid ones.
+    pub(crate) fn not_confirmed(&mut self, now: Mono, from: NodeId, authors: &[NodeId]) -> Resync {
+        let mut resync = Resync::NONE;
+        for author in authors {
+            if self.drop_sender(now, from, *author) {
+                kernel::sometimes!(true, "gossip store: nobody who sent a record can prove it");
+                resync = Resync::AllBut(from);
+            }
+        }
+        resync
+    }
+
     /// Notes that a neighbour cannot prove an author. Returns whether nobody else is left to be
     /// asked.
-    pub(crate) fn drop_sender(&mut self, now: Mono, peer: NodeId, author: NodeId) -> bool {
+    fn drop_sender(&mut self, now: Mono, peer: NodeId, author: NodeId) -> bool {
         let Some(unknown) = self.authors.get_mut(&author) else {
             return false;
         };
@@ -227,41 +244,37 @@ impl UnknownAuthors {
         }
     }
 
-    /// Neighbours that may be asked again for records that were useless.
-    pub(crate) fn take_spared(&mut self, now: Mono) -> BTreeSet<NodeId> {
-        if self.spare_at.is_none_or(|at| at > now) {
-            return BTreeSet::new();
-        }
-        let over = self.useless.extract_if(.., |_, until| *until <= now);
-        let spared = over.map(|((peer, _), _)| peer).collect();
-        self.spare_at = self.useless.values().min().copied();
-        spared
-    }
-
-    /// Removes authors whose records were held for long enough, and returns how many.
-    pub(crate) fn take_late(&mut self, now: Mono) -> usize {
-        let authors = self.authors.iter();
-        let late = authors.filter(|(_, of)| of.since + HELD_FOR <= now);
-        let late = late.map(|(author, of)| (*author, of.senders.clone()));
-        let late: Vec<(NodeId, Vec<NodeId>)> = late.collect();
+    /// Drops the records that were held for too long: other neighbours may prove their authors.
+    /// A sync is also due with neighbours whose useless or rejected records may be taken again.
+    pub(crate) fn expire(&mut self, now: Mono) -> Resync {
+        let late: Vec<(NodeId, Vec<NodeId>)> = self
+            .authors
+            .iter()
+            .filter(|(_, of)| of.since + HELD_FOR <= now)
+            .map(|(author, of)| (*author, of.senders.clone()))
+            .collect();
         for (author, senders) in &late {
+            kernel::sometimes!(true, "gossip store: nobody proves that an author belongs");
             for sender in senders {
                 self.drop_sender(now, *sender, *author);
             }
         }
-        late.len()
-    }
-
-    /// Neighbours whose rejected records have room again.
-    pub(crate) fn take_missed(&mut self) -> Vec<NodeId> {
-        if self.authors.len() > UNKNOWN_MAX / 2 || self.records.len() > HELD_MAX / 2 {
-            return Vec::new();
+        let mut again = BTreeSet::new();
+        if self.spare_at.is_some_and(|at| at <= now) {
+            let over = self.useless.extract_if(.., |_, until| *until <= now);
+            again.extend(over.map(|((peer, _), _)| peer));
+            self.spare_at = self.useless.values().min().copied();
         }
-        let has_room = |peer: &NodeId| {
-            let part = self.parts.get(peer).copied();
-            part.unwrap_or_default() <= UNKNOWN_MAX / PARTS / 2
-        };
-        self.missed.extract_if(.., has_room).collect()
+        if self.authors.len() <= UNKNOWN_MAX / 2 && self.records.len() <= HELD_MAX / 2 {
+            let part = |peer: &NodeId| self.parts.get(peer).copied().unwrap_or_default();
+            let has_room = |peer: &NodeId| part(peer) <= UNKNOWN_MAX / PARTS / 2;
+            again.extend(self.missed.extract_if(.., has_room));
+        }
+        if late.is_empty() {
+            Resync::Only(again)
+        } else {
+            Resync::All
+        }
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {

@@ -109,7 +109,7 @@ fn settings_are_durable_before_they_hold_and_known_to_the_next_incarnation() {
     world.nodes[0].disk = Some(false);
     world.share(0, false);
     check_refused(&world, 0, 0, "nothing is changed");
-    assert!(world.nodes[0].on.actor.shares());
+    assert!(world.nodes[0].on.actor.admin.shares());
     world.nodes[0].disk = Some(true);
     world.run_for(Micros::from_secs(6));
     world.share(0, false);
@@ -119,11 +119,11 @@ fn settings_are_durable_before_they_hold_and_known_to_the_next_incarnation() {
     world.set(0, 3, Setting::Accepting(Accepting::Limited));
     let told = std::mem::take(&mut world.nodes[0].accepting);
     assert_eq!(told.last(), Some(&Accepting::Limited), "the publisher");
-    assert!(!world.nodes[0].on.actor.shares());
+    assert!(!world.nodes[0].on.actor.admin.shares());
     // A new incarnation is built as one that shares.
     world.nodes[0].on = store(0, true);
     world.start(0);
-    assert!(!world.nodes[0].on.actor.shares());
+    assert!(!world.nodes[0].on.actor.admin.shares());
     let told = world.nodes[0].accepting.last();
     assert_eq!(told, Some(&Accepting::Limited), "the next one tells it too");
     let settings = Settings {

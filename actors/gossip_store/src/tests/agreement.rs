@@ -224,7 +224,7 @@ fn root_digests_decide_for_each_class_that_they_name_whether_a_sync_is_due() {
             neighbour.differs(theirs, &digests(1, Some(1)));
         }
         let public = neighbour.class_to_sync(true) == Some(RecordClass::Public);
-        neighbour.sync_due[RecordClass::Public as usize] = false;
+        neighbour.set_sync_due(RecordClass::Public, false);
         let opt_in = neighbour.class_to_sync(true) == Some(RecordClass::OptIn);
         (public, opt_in)
     };

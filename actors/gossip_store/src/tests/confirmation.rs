@@ -4,6 +4,7 @@ use super::admin::SECOND;
 use super::agreement::cost;
 use super::*;
 use crate::confirmed::{Confirmed, NoPlace};
+use crate::neighbours::Resync;
 use crate::unknown::UNKNOWN_MAX;
 use messages::wire::latest::BATCH_RECORDS_MAX;
 
@@ -319,14 +320,15 @@ fn one_author_of_many_records_leaves_room_for_others() {
         .map(|n| record(9, &n.to_string(), WALL, Some("x")))
         .collect();
     updates(&mut world, &of_one);
-    let held = world.nodes[0].on.actor.unknown.records.len();
-    assert_eq!(held, crate::unknown::OF_AUTHOR_MAX);
+    let dropped = world.nodes[0].on.actor.counts.dropped.count();
+    assert_eq!(100 - dropped, crate::unknown::OF_AUTHOR_MAX as u64, "held");
     // A newer version of a record that is held is held too.
     let newer = record(9, "0", WALL + 1, Some("newer"));
     updates(&mut world, &[newer]);
     world.tickets.insert(id(9), 1);
     world.hear(0, 1, shown(1, 9));
     assert_eq!(world.value(0, 9, "0").as_deref(), Some("newer"));
+    assert_eq!(world.registers(0).len(), crate::unknown::OF_AUTHOR_MAX);
 }
 
 #[test]
@@ -478,6 +480,10 @@ fn of_two_proofs_the_one_that_lasts_longer_counts() {
     confirmed.add(author, by(2, None)).unwrap();
     confirmed.invariants();
     assert_eq!((confirmed.len(), confirmed.next_end()), (1, None));
-    assert_eq!(confirmed.revoke(vec![TicketKey([1; 32])]), []);
-    assert_eq!(confirmed.revoke(vec![TicketKey([2; 32])]), [author]);
+    let mut registers = Registers::new(NETWORK, id(0));
+    for (ticket, resync, left) in [(1, Resync::NONE, 1), (2, Resync::All, 0)] {
+        let tickets = vec![TicketKey([ticket; 32])];
+        assert_eq!(confirmed.revoke(tickets, &mut registers), resync);
+        assert_eq!(confirmed.len(), left);
+    }
 }

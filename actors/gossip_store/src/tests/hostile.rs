@@ -1,7 +1,6 @@
 //! Neighbours that are admitted, and hostile. Records in any order, and arbitrary bytes.
 
 use super::*;
-use crate::sync::Refusals;
 use crate::unknown::UnknownAuthors;
 use messages::wire::latest::{
     AskId, BATCH_RECORDS_MAX, ControlFrame, Entry, Frame, HEADER_BYTES, Part, batch,
@@ -347,21 +346,19 @@ fn whatever_bytes_a_neighbour_sends_the_store_survives_and_keeps_its_invariants(
 
 #[test]
 fn what_is_remembered_of_useless_records_has_a_limit() {
-    let version = (Stamp(1), Digest([0; 32]));
-    let key = |n: usize| RecordKey::of(Kind::PROMPT, id(0), &n.to_string());
-    let is_refused = |refusals: &Refusals, n| {
-        let (stamp, digest) = version;
-        let key = key(n);
-        refusals.contains(&Entry { key, stamp, digest })
-    };
-    let mut refusals = Refusals::default();
+    let mut signed = record(0, "", 1, Some("x"));
+    let mut registers = Registers::new(NETWORK, id(0));
     let mut unknown = UnknownAuthors::default();
+    let mut entries = Vec::new();
     for n in 0..=4_096 {
-        refusals.add(key(n), version);
-        unknown.set_useless(Mono(1), id(1), key(n));
+        signed.record.id = Label::truncated(&n.to_string());
+        let (key, (stamp, digest)) = (signed.record.key(), crate::tree::version_of(&signed));
+        entries.push(Entry { key, stamp, digest });
+        registers.note_refusal(&signed);
+        unknown.set_useless(Mono(1), id(1), key);
     }
-    assert!(is_refused(&refusals, 4_096) && !is_refused(&refusals, 1));
-    let is_useless = |n| unknown.is_useless(Mono(1), id(1), key(n));
+    assert!(!registers.wants(&entries[4_096]) && registers.wants(&entries[1]));
+    let is_useless = |n: usize| unknown.is_useless(Mono(1), id(1), entries[n].key);
     assert!(is_useless(4_096) && !is_useless(1));
 }
 

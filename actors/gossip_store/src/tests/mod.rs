@@ -111,8 +111,9 @@ fn fact(id: &str, value: Option<&str>) -> Fact {
 }
 
 fn row(signed: &SignedRecord) -> Item {
-    let key = crate::writing::row_of(Table::Records, NETWORK, &signed.record.key().0);
-    (key, crate::writing::encoded(postcard::to_stdvec(signed)))
+    let name = signed.record.key().0;
+    let (key, value) = crate::writing::row(Table::Records, NETWORK, &name, Some(signed));
+    (key, value.unwrap())
 }
 
 const fn store_is_down(why: Exit) -> Signal {
@@ -217,7 +218,7 @@ impl World {
 
     fn restart(&mut self, n: u8) {
         let node = &mut self.nodes[usize::from(n)];
-        node.on = store(n, node.on.actor.shares());
+        node.on = store(n, node.on.actor.admin.shares());
         node.commits.clear();
         self.start(n);
         self.tell_members(n);
@@ -415,7 +416,11 @@ impl World {
     }
 
     fn root_digests(&mut self, n: u8) -> RootDigests {
-        crate::root_digests_of(&mut self.nodes[usize::from(n)].on.actor.registers, true)
+        self.nodes[usize::from(n)]
+            .on
+            .actor
+            .registers
+            .root_digests(true)
     }
 
     fn agree(&mut self) -> bool {

@@ -167,8 +167,7 @@ impl Stage {
 
     /// Answers until nothing is asked any more.
     fn finish_sync(&mut self) {
-        for _ in 0..4 {
-            let ask = AskId(self.world.nodes[0].on.actor.sync.asks);
+        for ask in (1..=8).map(AskId) {
             let parts = List::truncated([Part::Same]);
             self.hear(1, Gossip::Differ { ask, parts });
         }
@@ -190,7 +189,7 @@ const ACTS: &[(&str, Act)] = &[
         let token = it.publish();
         let effects = it.tell(Input::Committed(token));
         assert_eq!(effects, []);
-        match it.world.nodes[0].on.actor.own.publish_at {
+        match it.world.nodes[0].on.actor.own.deadline() {
             Some(_) => it.later(Micros::from_millis(500)),
             None => effects,
         }

@@ -84,7 +84,7 @@ fn own_records_are_kept_in_a_network_that_is_full() {
     let mut world = World::new(1);
     let registers = &mut world.nodes[0].on.actor.registers;
     super::merging::crowd(registers, ROOM / AUTHOR_RECORDS_MAX + 1, None);
-    registers.changed.clear();
+    registers.take_changed(usize::MAX, |_| true);
     for n in 0..100 {
         publish(&mut world, n, &n.to_string(), Some("x"));
     }
@@ -249,7 +249,7 @@ fn what_was_written_is_there_in_the_next_incarnation() {
 #[test]
 fn a_row_that_cannot_be_read_is_a_failure() {
     let loads = |table: Table| {
-        let key = crate::writing::row_of(table, NETWORK, &[7; 32]);
+        let (key, _) = crate::writing::row::<()>(table, NETWORK, &[7; 32], None);
         let loaded = Input::Loaded(vec![(key, Bytes::new())]);
         let mut bench = store(0, true);
         let read = bench.actor.handle(bench.now, loaded, &mut Outbox::new());
