@@ -13,95 +13,36 @@
 //! the observer; these four are sent again what they knew.
 //!
 //! # Output
-//! On the link: `Hello`; `Proof` once the peer's Hello has arrived; `Admit` once the roster admits
-//! the peer; `Deny` last. When both sides have admitted each other, in this order:
-//! `Roster::Active`, `GossipStore::Active`, the load, a ping, `Router::Peer`. The *end* is, in this
-//! order: `GossipStore::Gone` where the session was active, `Deny` where this side refuses,
-//! `Transport::Close` of every link, `NotOpened` for requested streams, `PeerGone`, `Ended`,
-//! `Forget`, and the session's own stop. An incarnation begins with Started, and with it alone: it
-//! watches the five actors and sends Hello.
+//! A session begins by watching those five actors and sending `Hello`. It sends `Proof` once the
+//! peer's Hello has arrived, and `Admit` once the roster admits the peer. When both sides have
+//! admitted each other, the roster, the gossip store and the router are told, in this order. At
+//! the end the session closes every link, tells the same actors, and stops itself. Changes of the
+//! peer's adverts, load and path reach the router within 100 ms. Users are shown only the models
+//! that the router was told of, so a request finds each of them.
 //!
-//! Phases are those of the link in use. A greeting is a Hello without [`Hello::ANSWER`], an answer
-//! one with it; "again" is an answer and a Proof; "up" is `Roster::Active`, "records", a ping and
-//! "fresh"; "records" and "parted" are `Active` and `Gone` to the gossip store, "heard" passes it
-//! the peer's gossip, and "gossip" sends its gossip to the peer; "fresh" and "stale" are
-//! `Router::Peer`, which also reports when the pings of running jobs stay unanswered; "serve" is
-//! `Stream::Serve`, `Worker::Job` and a watch; "opened" is a watch and `Proxy::Opened`; "no" is
-//! `NotOpened` for a reason of this side, and "unanswered" where the peer does not answer;
-//! "duplicate" tells the roster that the peer knows of another node with this one's identity; "all"
-//! is a watch on each of the five actors; "·" is nothing, and "later" marks what a later deadline
-//! does. An absent actor is looked for, and its "resync" is what it is told when it is down. A
-//! "ping" is any frame whose loss is repaired anyway, and "update" is what the peer sends about
-//! members. Facts for users are left out. Changes of the peer's adverts, load and path reach the
-//! router within 100 ms. Users are shown the models that the router was told of, in the same step:
-//! never one that no request would find.
+//! Phases are those of the link in use. A greeting is a Hello without [`Hello::ANSWER`], and an
+//! answer is one with it. `tests/table.rs` has the effects of every input in every phase.
 //!
-//! | input      | greeting | judging | admitting | active | closing |
-//! |------------|---|---|---|------|---|
-//! | Started    | all, hello | all, answer | all, answer | all, answer, up | all, answer, up |
-//! | Link, new  | hello | hello | hello | hello | link up |
-//! | Link, known | · | · | · | ·    | link up |
-//! | LinkDown   | end | end | end | end  | · |
-//! | LinkDown other | · | · | · | ·    | · |
-//! | greeting   | proof | again | again | again, parted, stale | · |
-//! | answer     | proof | · | · | parted, stale | · |
-//! | Hello, foreign | deny, end | deny, end | deny, end | deny, end | · |
-//! | Proof      | hello | judge | · | ·    | · |
-//! | Admit      | · | · | up | ·    | · |
-//! | Deny       | end | end | end | end  | · |
-//! | Duplicate  | duplicate | duplicate | duplicate | duplicate | · |
-//! | Ping       | · | · | · | pong | · |
-//! | Pong       | · | · | · | ·    | · |
-//! | Introductions | · | · | · | introduced | · |
-//! | Load of peer | · | · | · | ·    | · |
-//! | Revoke of peer | · | · | · | revoked | · |
-//! | Gossip of peer | · | · | · | heard | · |
-//! | Room of peer | · | · | · | named | · |
-//! | Leave(false) | · | · | · | stale | · |
-//! | Leave(true) | · | · | · | end  | · |
-//! | BadFrame   | deny, end | deny, end | deny, end | deny, end | · |
-//! | Path       | · | · | · | ·    | · |
-//! | Inbound    | refuse | refuse | serve | serve | refuse |
-//! | Opened     | opened | opened | opened | opened | cancel, no |
-//! | OpenFailed | unanswered | unanswered | unanswered | unanswered | unanswered |
-//! | Verdict Admit | · | admit | · | ·    | · |
-//! | Verdict Deny | · | deny, end | deny, end | deny, end | · |
-//! | Unknown    | · | · | · | ·    | · |
-//! | Introduce  | · | · | · | members | · |
-//! | Revoke     | · | · | · | revoke | · |
-//! | Gossip     | · | · | · | gossip | · |
-//! | Room       | · | · | · | room | · |
-//! | Load       | · | · | · | load | · |
-//! | Serves     | · | · | · | ·    | · |
-//! | Offers     | · | · | · | ·    | · |
-//! | Cut        | deny, end | deny, end | deny, end | deny, end | · |
-//! | Moved, had dialled | · | · | · | ·    | · |
-//! | Moved, dialled to | · | · | · | ping, stale | · |
-//! | Release    | · | · | · | deny, end | · |
-//! | Release, busy | · | · | · | in use | · |
-//! | Open       | no | no | no | open | no |
-//! | Leave      | end | end | end | leave, end | · |
-//! | Transport down | end | end | end | end  | · |
-//! | Router down | watch | watch | watch | watch, fresh | · |
-//! | Roster down | watch | watch, judge | watch, judge | watch, judge, active | · |
-//! | Observer down | watch | watch | watch | watch | · |
-//! | Records down | watch | watch | watch | watch, records | · |
-//! | Actor absent | later resync | later resync | later resync | later resync | · |
-//! | Stream down | · | · | · | ·    | · |
-//! | Another down | · | · | · | ·    | · |
-//! | frame Returned | end | end | end | end  | · |
-//! | ping Returned | · | · | · | ·    | · |
-//! | job Returned | refuse | refuse | refuse | refuse | refuse |
-//! | open Returned | unanswered | unanswered | unanswered | unanswered | unanswered |
-//! | opened Returned | cancel | cancel | cancel | cancel | cancel |
-//! | router Returned | · | · | · | later fresh | · |
-//! | judge Returned | · | later judge | · | ·    | · |
-//! | active Returned | later active | later active | later active | later active | · |
-//! | records Returned | · | · | · | later records | · |
-//! | fact Returned | later watch | later watch | later watch | later watch | · |
-//! | update Returned | later revoked | later revoked | later revoked | later revoked | · |
-//! | Another Returned | · | · | · | ·    | · |
-//! | Deadline   | hello | judge | deny, end | ping | · |
+//! | input | in phase | next phase |
+//! |---|---|---|
+//! | greeting | greeting, admitting, active | judging |
+//! | answer | greeting | judging |
+//! | answer | active | admitting |
+//! | Verdict Admit | judging | admitting |
+//! | Admit | admitting | active |
+//! | Verdict Deny | judging, admitting, active | closing |
+//! | Deny | greeting, judging, admitting, active | closing |
+//! | Hello, foreign | greeting, judging, admitting, active | closing |
+//! | BadFrame | greeting, judging, admitting, active | closing |
+//! | Cut | greeting, judging, admitting, active | closing |
+//! | LinkDown | greeting, judging, admitting, active | closing |
+//! | Transport down | greeting, judging, admitting, active | closing |
+//! | Admit Returned | greeting, judging, admitting, active | closing |
+//! | Leave | greeting, judging, admitting, active | closing |
+//! | Leave(true) | active | closing |
+//! | Release | active | closing |
+//! | 5 s of silence | greeting, judging, admitting | closing |
+//! | 17.5 s of silence | greeting, judging, admitting, active | closing |
 //!
 //! # Invariants
 //! If the wall clock shows that this machine slept, or if this machine has another address and the
@@ -127,8 +68,6 @@
 //! reports `LinkDown`, and the session continues over the links that the roster announces again, or
 //! ends. `Serves` and the load are resent by the roster; streams of the earlier incarnation are not
 //! counted.
-//!
-//! [`Hello::ANSWER`]: messages::wire::latest::Hello::ANSWER
 
 mod backlog;
 mod effects;

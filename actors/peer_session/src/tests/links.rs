@@ -6,15 +6,15 @@ const OTHER: LinkId = LinkId(11);
 
 /// A session in `phase` over a link that this side dialled if `first`, with a second link
 /// announced.
-fn two_links(phase: Phase, first: bool, then: bool) -> Bench {
-    let mut bench = Bench::in_phase(phase);
+fn two_links(phase: Phase, first: bool, then: bool) -> Fixture {
+    let mut bench = Fixture::in_phase(phase);
     bench.tell(link_up(LINK, first));
-    assert_eq!(bench.tell(link_up(OTHER, then)), "hello");
+    assert_eq!(bench.tell(link_up(OTHER, then)), [SendGreeting]);
     bench
 }
 
 /// The link in use, and how many there are besides.
-fn kept(bench: &Bench) -> (LinkId, usize) {
+fn kept(bench: &Fixture) -> (LinkId, usize) {
     let links = &bench.on.actor.links;
     (links.in_use(), links.ids().count() - 1)
 }
@@ -23,10 +23,13 @@ fn kept(bench: &Bench) -> (LinkId, usize) {
 fn at_the_same_boot_the_link_dialled_by_the_smaller_node_stays() {
     // This node is the smaller one.
     let mut bench = two_links(Phase::Judging, true, false);
-    assert_eq!(bench.tell(on(OTHER, hello(false, 1))), "close");
+    assert_eq!(bench.tell(on(OTHER, hello(false, 1))), [CloseLink]);
     assert_eq!(kept(&bench), (LINK, 0));
     let mut bench = two_links(Phase::Judging, false, true);
-    assert_eq!(bench.tell(on(OTHER, hello(false, 1))), "close, proof");
+    assert_eq!(
+        bench.tell(on(OTHER, hello(false, 1))),
+        [CloseLink, SendProof]
+    );
     assert_eq!(kept(&bench), (OTHER, 0));
 }
 
@@ -35,7 +38,16 @@ fn of_two_links_dialled_by_the_same_side_the_newer_stays() {
     for dialled in [true, false] {
         let mut bench = two_links(Phase::Active, dialled, dialled);
         let did = bench.tell(on(OTHER, hello(false, 1)));
-        assert_eq!(did, "ping, close, proof, parted, stale");
+        assert_eq!(
+            did,
+            [
+                SendPing,
+                CloseLink,
+                SendProof,
+                StoreGone,
+                RouterPeer(Silent)
+            ]
+        );
         assert_eq!(kept(&bench), (OTHER, 0));
     }
 }
@@ -44,25 +56,41 @@ fn of_two_links_dialled_by_the_same_side_the_newer_stays() {
 fn a_newer_boot_of_the_peer_wins_and_an_older_one_loses() {
     let mut bench = two_links(Phase::Active, true, false);
     let did = bench.tell(on(OTHER, hello(false, 2)));
-    assert_eq!(did, "ping, warn, close, proof, parted, stale");
+    assert_eq!(
+        did,
+        [
+            SendPing,
+            SendDuplicate,
+            CloseLink,
+            SendProof,
+            StoreGone,
+            RouterPeer(Silent)
+        ]
+    );
     assert_eq!(kept(&bench), (OTHER, 0));
     let mut bench = two_links(Phase::Active, false, true);
-    assert_eq!(bench.tell(on(OTHER, hello(false, 0))), "ping, warn, close");
+    assert_eq!(
+        bench.tell(on(OTHER, hello(false, 0))),
+        [SendPing, SendDuplicate, CloseLink]
+    );
     assert_eq!(kept(&bench), (LINK, 0));
 }
 
 #[test]
 fn two_nodes_with_one_identity_are_both_told() {
-    let mut bench = Bench::in_phase(Phase::Active);
-    bench.wait(Micros::from_millis(1_499));
-    assert_eq!(bench.tell(link_up(OTHER, false)), "hello");
+    let mut bench = Fixture::in_phase(Phase::Active);
+    bench.steps(Micros::from_millis(1_499));
+    assert_eq!(bench.tell(link_up(OTHER, false)), [SendGreeting]);
     let older = on(OTHER, hello(false, 0));
-    assert_eq!(bench.tell(older.clone()), "ping, warn, close");
+    assert_eq!(
+        bench.tell(older.clone()),
+        [SendPing, SendDuplicate, CloseLink]
+    );
     bench.on.pass(Micros::from_millis(1));
     let third = LinkId(12);
     bench.tell(link_up(third, false));
     let steps = bench.tell(on(third, hello(false, 0)));
-    assert_eq!(steps, "ping, warn, warn, close");
+    assert_eq!(steps, [SendPing, SendDuplicate, SendDuplicate, CloseLink]);
     let sent = kernel::told!(
         &bench.did,
         Message::Transport(transport::Command::Send { link, frame, .. }) => (*link, frame)
@@ -74,8 +102,11 @@ fn two_nodes_with_one_identity_are_both_told() {
 
 #[test]
 fn nobody_who_dials_this_node_has_it_warn_its_user_before_it_is_admitted() {
-    for (phase, expected) in [(Phase::Judging, "·"), (Phase::Active, "duplicate")] {
-        let mut bench = Bench::in_phase(phase);
+    for (phase, expected) in [
+        (Phase::Judging, vec![]),
+        (Phase::Active, vec![RosterDuplicate]),
+    ] {
+        let mut bench = Fixture::in_phase(phase);
         bench.tell(link_up(LINK, false));
         assert_eq!(bench.hear(ControlFrame::Duplicate(())), expected);
     }
@@ -84,30 +115,36 @@ fn nobody_who_dials_this_node_has_it_warn_its_user_before_it_is_admitted() {
 #[test]
 fn a_link_in_use_stays_if_it_carries_something() {
     let mut bench = two_links(Phase::Active, true, false);
-    assert_eq!(bench.tell(on(OTHER, hello(false, 1))), "ping");
+    assert_eq!(bench.tell(on(OTHER, hello(false, 1))), [SendPing]);
     assert_eq!(kept(&bench), (LINK, 1));
     bench.on.pass(Micros::from_millis(40));
-    assert_eq!(bench.hear(ControlFrame::Pong(2)), "close");
+    assert_eq!(bench.hear(ControlFrame::Pong(2)), [CloseLink]);
     assert_eq!(kept(&bench), (LINK, 0));
 }
 
 #[test]
-fn a_link_in_use_that_carries_nothing_gives_way_in_1500_ms() {
+fn a_link_in_use_that_carries_nothing_is_replaced_in_1500_ms() {
     let mut bench = two_links(Phase::Active, true, false);
-    assert_eq!(bench.tell(on(OTHER, hello(false, 1))), "ping");
-    let steps = bench.wait(Micros::from_millis(1_500));
-    assert_eq!(steps.last().unwrap(), "close, proof, parted, stale");
+    assert_eq!(bench.tell(on(OTHER, hello(false, 1))), [SendPing]);
+    let steps = bench.steps(Micros::from_millis(1_500));
+    assert_eq!(
+        *steps.last().unwrap(),
+        [CloseLink, SendProof, StoreGone, RouterPeer(Silent)]
+    );
     assert_eq!(kept(&bench), (OTHER, 0));
 }
 
 #[test]
 fn a_hello_that_is_faster_than_the_rosters_verdict_is_kept_for_it() {
-    let mut bench = Bench::in_phase(Phase::Judging);
-    assert_eq!(bench.tell(on(OTHER, hello(false, 2))), "·");
+    let mut bench = Fixture::in_phase(Phase::Judging);
+    assert_eq!(bench.tell(on(OTHER, hello(false, 2))), []);
     let proof = ControlFrame::Proof(credential("peer").into());
-    assert_eq!(bench.tell(on(OTHER, proof)), "·");
+    assert_eq!(bench.tell(on(OTHER, proof)), []);
     let did = bench.tell(link_up(OTHER, false));
-    assert_eq!(did, "answer, warn, close, proof, judge");
+    assert_eq!(
+        did,
+        [SendAnswer, SendDuplicate, CloseLink, SendProof, RosterJudge]
+    );
     assert_eq!(kept(&bench), (OTHER, 0));
 }
 
@@ -115,29 +152,32 @@ fn a_hello_that_is_faster_than_the_rosters_verdict_is_kept_for_it() {
 fn a_second_link_that_stays_silent_is_closed_with_the_handshakes_time() {
     let mut bench = two_links(Phase::Active, true, false);
     let steps = bench.live(6);
-    assert!(steps.iter().any(|step| step.contains("close")), "{steps:?}");
+    assert!(steps.concat().contains(&CloseLink), "{steps:?}");
     assert_eq!(kept(&bench), (LINK, 0));
 }
 
 #[test]
 fn when_the_link_in_use_is_lost_the_other_one_takes_over() {
     let mut bench = two_links(Phase::Active, true, false);
-    assert_eq!(bench.tell(link_down(LINK)), "parted, stale");
+    assert_eq!(bench.tell(link_down(LINK)), [StoreGone, RouterPeer(Silent)]);
     assert_eq!(kept(&bench), (OTHER, 0));
-    assert_eq!(bench.tell(on(OTHER, hello(false, 1))), "proof");
+    assert_eq!(bench.tell(on(OTHER, hello(false, 1))), [SendProof]);
     // Frames that the lost link still delivers are ignored.
-    assert_eq!(bench.tell(on(LINK, ControlFrame::Deny(Deny::Revoked))), "·");
+    assert_eq!(bench.tell(on(LINK, ControlFrame::Deny(Deny::Revoked))), []);
     assert_eq!(bench.on.actor.phase(), Phase::Judging);
 }
 
 #[test]
 fn a_fifth_link_is_closed_at_once() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     let steps = [20, 21, 22, 23].map(|link| bench.tell(link_up(LinkId(link), false)));
-    assert_eq!(steps, ["hello", "hello", "hello", "close"]);
+    assert_eq!(
+        steps,
+        [[SendGreeting], [SendGreeting], [SendGreeting], [CloseLink]]
+    );
     for link in 30..40 {
         let steps = bench.tell(on(LinkId(link), hello(false, 1)));
-        assert_eq!(steps, "·", "no room for a Hello");
+        assert_eq!(steps, [], "no room for a Hello");
     }
 }
 
@@ -150,16 +190,16 @@ fn faults_on_a_second_link_cost_only_that_link() {
         on(OTHER, foreign_hello()),
     ] {
         let mut bench = two_links(Phase::Active, true, false);
-        assert_eq!(bench.tell(fault), "close");
+        assert_eq!(bench.tell(fault), [CloseLink]);
         assert_eq!(bench.on.actor.phase(), Phase::Active);
     }
 }
 
 #[test]
 fn a_link_for_a_session_that_refused_the_peer_is_closed() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(Input::Cut(Deny::Revoked));
-    assert_eq!(bench.tell(link_up(OTHER, false)), "close");
+    assert_eq!(bench.tell(link_up(OTHER, false)), [CloseLink]);
 }
 
 #[test]
@@ -172,27 +212,24 @@ fn the_router_learns_whether_the_peer_may_come_back() {
         (on(LINK, ControlFrame::Deny(Deny::Enough)), false),
         (on(LINK, ControlFrame::Leave(true)), false),
     ] {
-        let mut bench = Bench::in_phase(Phase::Active);
+        let mut bench = Fixture::in_phase(Phase::Active);
         bench.tell(input.clone());
-        let told = bench.did.iter().find_map(|effect| match effect {
-            Effect::Tell(Message::Router(router::Input::PeerGone { is_final, .. })) => {
-                Some(*is_final)
-            }
-            Effect::Tell(_)
-            | Effect::Start(_)
-            | Effect::Stop(..)
-            | Effect::Watch(_)
-            | Effect::Unwatch(_) => None,
-        });
-        assert_eq!(told, Some(expected), "{input:?}");
+        let mut told = kernel::told!(
+            &bench.did,
+            Message::Router(router::Input::PeerGone { is_final, .. }) => *is_final
+        );
+        assert_eq!(told.next(), Some(expected), "{input:?}");
     }
 }
 
 #[test]
 fn a_node_has_no_session_with_itself() {
-    let mut bench = Bench::unborn();
-    bench.on.actor = PeerSession::new(seed(ME, ME, LINK, true), ctx());
-    assert_eq!(bench.start(), "all, deny, end");
+    let why = Deny::Protocol(Label::truncated("a node has no session with itself"));
+    let end = ending(Phase::Greeting, Ended::DeniedHere(why));
+    assert_eq!(
+        Fixture::unstarted(ME, ME).start(),
+        [vec![Watch; 5], end].concat()
+    );
 }
 
 #[test]

@@ -5,8 +5,25 @@ use super::*;
 use messages::router::PeerState;
 
 /// What the router was told after the last input.
-fn states(bench: &Bench) -> Vec<PeerState> {
+fn states(bench: &Fixture) -> Vec<PeerState> {
     kernel::told!(&bench.did, Message::Router(router::Input::Peer(it)) => (**it).clone()).collect()
+}
+
+/// The number of the ping of the last step.
+fn pinged(bench: &Fixture) -> u64 {
+    let sent = kernel::told!(
+        &bench.did,
+        Message::Transport(transport::Command::Send { frame, .. }) => &**frame
+    );
+    let [ControlFrame::Ping(number)] = sent.collect::<Vec<_>>()[..] else {
+        panic!("not one ping: {:?}", bench.did);
+    };
+    *number
+}
+
+/// The effects with which an active session gives its peer up.
+fn timed_out() -> Vec<Seen> {
+    ending(Phase::Active, Ended::LinkLost(LinkLoss::TimedOut))
 }
 
 #[test]
@@ -21,41 +38,52 @@ fn an_idle_session_pings_from_one_side() {
 }
 
 #[test]
-fn who_is_asked_each_second_asks_when_the_peer_is_late() {
-    let mut bench = Bench::between(PEER, ME).led_to(Phase::Active);
+fn a_side_that_is_pinged_each_second_pings_when_the_peer_is_late() {
+    let mut bench = Fixture::between(PEER, ME, Phase::Active);
     let mut steps = Vec::new();
     for number in 1..10 {
         bench.hear(ControlFrame::Ping(number));
-        steps.extend(bench.wait(Micros::from_secs(1)));
+        steps.extend(bench.steps(Micros::from_secs(1)));
     }
-    assert_eq!(steps, ["ping"], "before it knew that its answers arrive");
-    assert_eq!(bench.wait(Micros::from_millis(250)), ["ping"]);
+    assert_eq!(
+        steps,
+        [[SendPing]],
+        "before it knew that its answers arrive"
+    );
+    assert_eq!(bench.steps(Micros::from_millis(250)), [[SendPing]]);
 }
 
 #[test]
 fn a_ping_that_is_repeated_says_that_its_answer_does_not_arrive() {
-    let mut bench = Bench::between(PEER, ME).led_to(Phase::Active);
+    let mut bench = Fixture::between(PEER, ME, Phase::Active);
     let mut steps = Vec::new();
     for number in [1, 2, 3, 3, 3, 3] {
         bench.hear(ControlFrame::Ping(number));
-        steps.extend(bench.wait(Micros::from_secs(1)));
+        steps.extend(bench.steps(Micros::from_secs(1)));
     }
-    let stale = steps.iter().filter(|step| *step == "stale").count();
+    let stale = steps
+        .iter()
+        .filter(|step| **step == [RouterPeer(Silent)])
+        .count();
     assert_eq!(stale, 1, "{steps:?}");
     // The next ping shows that one of the answers arrived, and the one after it when.
-    assert_eq!(bench.hear(ControlFrame::Ping(4)), "pong");
-    assert_eq!(bench.hear(ControlFrame::Ping(5)), "pong, fresh");
+    assert_eq!(bench.hear(ControlFrame::Ping(4)), [SendPong]);
+    assert_eq!(
+        bench.hear(ControlFrame::Ping(5)),
+        [SendPong, RouterPeer(Fresh)]
+    );
 }
 
 #[test]
 fn a_ping_keeps_its_number_until_it_is_answered() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     let mut numbers = Vec::new();
     for answered in [false, false, true, true, false] {
-        bench.wait(Micros::from_secs(1));
-        numbers.push(bench.pinged);
+        bench.steps(Micros::from_secs(1));
+        let number = pinged(&bench);
+        numbers.push(number);
         if answered {
-            bench.hear(ControlFrame::Pong(bench.pinged));
+            bench.hear(ControlFrame::Pong(number));
         }
     }
     assert_eq!(numbers, [1, 1, 1, 2, 3]);
@@ -63,75 +91,86 @@ fn a_ping_keeps_its_number_until_it_is_answered() {
 
 #[test]
 fn silence_makes_the_peer_stale_in_2500_ms_and_ends_the_session_15_s_later() {
-    let mut bench = Bench::in_phase(Phase::Active);
-    let steps = bench.wait(Micros::from_millis(2_499));
-    assert!(!steps.contains(&"stale".to_owned()), "{steps:?}");
-    assert_eq!(bench.wait(Micros::from_millis(1)), ["stale"]);
-    let steps = bench.wait(Micros::from_millis(14_999));
-    assert!(steps.iter().all(|step| step == "ping"), "{steps:?}");
-    assert_eq!(bench.wait(Micros::from_millis(1)), ["end"]);
+    let mut bench = Fixture::in_phase(Phase::Active);
+    let steps = bench.steps(Micros::from_millis(2_499));
+    assert!(!steps.concat().contains(&RouterPeer(Silent)), "{steps:?}");
+    assert_eq!(bench.steps(Micros::from_millis(1)), [[RouterPeer(Silent)]]);
+    let steps = bench.steps(Micros::from_millis(14_999));
+    assert!(steps.iter().all(|step| *step == [SendPing]), "{steps:?}");
+    assert_eq!(bench.steps(Micros::from_millis(1)), [timed_out()]);
     let lost = Ended::LinkLost(LinkLoss::TimedOut);
     assert_eq!(bench.on.actor.ended(), Some(&lost));
 }
 
 #[test]
 fn a_peer_that_speaks_but_does_not_hear_is_stale_too() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     let mut steps = Vec::new();
     for number in 0..40 {
-        steps.extend(bench.wait(Micros::from_millis(100)));
+        steps.extend(bench.steps(Micros::from_millis(100)));
         steps.push(bench.hear(ControlFrame::Ping(number)));
     }
-    let stale = steps.iter().filter(|step| *step == "stale").count();
+    let stale = steps
+        .iter()
+        .filter(|step| **step == [RouterPeer(Silent)])
+        .count();
     assert_eq!(stale, 1, "{steps:?}");
     // A Pong with a number that was never pinged is ignored.
-    assert_eq!(bench.hear(ControlFrame::Pong(1_000)), "·");
-    assert_eq!(bench.hear(ControlFrame::Pong(1)), "fresh");
+    assert_eq!(bench.hear(ControlFrame::Pong(1_000)), []);
+    assert_eq!(bench.hear(ControlFrame::Pong(1)), [RouterPeer(Fresh)]);
 }
 
 #[test]
 fn a_membership_that_ends_while_the_session_lives_ends_the_session() {
-    let mut bench = Bench::in_phase(Phase::Judging);
+    let mut bench = Fixture::in_phase(Phase::Judging);
     let until = Some(WALL + Micros::from_millis(2_500));
     bench.tell(Input::Verdict(Verdict::Admit { until }));
-    assert_eq!(bench.hear(ControlFrame::Admit(())), "up");
+    assert_eq!(
+        bench.hear(ControlFrame::Admit(())),
+        [RosterActive, StoreActive, SendPing, RouterPeer(Fresh)]
+    );
     let steps = bench.live(4);
-    assert_eq!(steps, ["ping", "ping", "deny, end"]);
     let expired = Ended::DeniedHere(Deny::Expired);
+    let end = ending(Phase::Active, expired.clone());
+    assert_eq!(steps, [vec![SendPing], vec![SendPing], end]);
     assert_eq!(bench.on.actor.ended(), Some(&expired));
     // An admission that is over already is none.
     let over = Input::Verdict(Verdict::Admit { until: Some(WALL) });
-    assert_eq!(Bench::in_phase(Phase::Judging).tell(over), "deny, end");
+    let did = Fixture::in_phase(Phase::Judging).tell(over);
+    assert_eq!(did, ending(Phase::Judging, expired));
 }
 
 #[test]
 fn the_handshake_has_five_seconds_in_all_however_often_it_begins_again() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::in_phase(Phase::Greeting);
     let mut steps = Vec::new();
     for _ in 0..9 {
         steps.push(bench.hear(hello(false, 1)));
-        steps.extend(bench.wait(Micros::from_millis(600)));
+        steps.extend(bench.steps(Micros::from_millis(600)));
     }
-    assert!(steps.contains(&"deny, end".to_owned()), "{steps:?}");
+    let too_slow = ending(Phase::Judging, Ended::DeniedHere(Deny::TooSlow));
+    assert!(steps.contains(&too_slow), "{steps:?}");
 }
 
 #[test]
 fn a_peer_that_says_hello_without_end_is_refused() {
-    let mut bench = Bench::in_phase(Phase::Active);
-    let steps: Vec<String> = (0..16).map(|_| bench.hear(hello(false, 1))).collect();
+    let mut bench = Fixture::in_phase(Phase::Active);
+    let steps: Vec<_> = (0..16).map(|_| bench.hear(hello(false, 1))).collect();
     // One more Hello began the session.
-    assert_eq!(steps[14..], ["again", "deny, end"], "{steps:?}");
-    assert_eq!(bench.hear(hello(false, 1)), "·");
+    assert_eq!(steps[14], [SendAnswer, SendProof]);
+    let why = Deny::Protocol(Label::truncated("too many Hellos"));
+    assert_eq!(steps[15], ending(Phase::Judging, Ended::DeniedHere(why)));
+    assert_eq!(bench.hear(hello(false, 1)), []);
 }
 
 #[test]
 fn the_router_hears_of_adverts_within_100_ms_and_of_many_changes_once() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     for active in 1..5 {
-        assert_eq!(bench.hear(ControlFrame::Load(load(active))), "·");
+        assert_eq!(bench.hear(ControlFrame::Load(load(active))), []);
     }
-    assert_eq!(bench.hear(introductions(PEER, &["m"])), "introduced");
-    bench.step();
+    assert_eq!(bench.hear(introductions(PEER, &["m"])), [RosterIntroduced]);
+    bench.next_deadline();
     let states = states(&bench);
     assert_eq!(states.len(), 1);
     assert_eq!((states[0].load, states[0].models.len()), (load(4), 1));
@@ -141,9 +180,9 @@ fn the_router_hears_of_adverts_within_100_ms_and_of_many_changes_once() {
 
 #[test]
 fn adverts_of_others_are_no_adverts_of_the_peer() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     let of_another = introductions(NodeId([5; 32]), &["m"]);
-    assert_eq!(bench.hear(of_another), "introduced");
+    assert_eq!(bench.hear(of_another), [RosterIntroduced]);
     bench.on.pass(Micros::from_millis(200));
     bench.tell(Input::Serves(Vec::new(), Accepting::Available));
     assert_eq!(states(&bench), []);
@@ -151,24 +190,31 @@ fn adverts_of_others_are_no_adverts_of_the_peer() {
 
 #[test]
 fn requests_at_a_silent_peer_are_told_within_650_ms_and_once() {
-    let mut bench = Bench::in_phase(Phase::Active);
-    bench.wait(Micros::from_millis(300));
+    let mut bench = Fixture::in_phase(Phase::Active);
+    bench.steps(Micros::from_millis(300));
     bench.hear(ControlFrame::Pong(1));
     bench.tell(opened(9, 1));
-    let steps = bench.wait(Micros::from_millis(449));
-    assert_eq!(steps, ["ping", "ping", "ping"], "at once, then each 200 ms");
-    assert_eq!(bench.wait(Micros::from_millis(1)), ["silent, quiet"]);
-    let steps = bench.wait(Micros::from_millis(1_000));
-    assert!(!steps.contains(&"silent".to_owned()), "{steps:?}");
+    let steps = bench.steps(Micros::from_millis(449));
+    assert_eq!(
+        steps,
+        [[SendPing], [SendPing], [SendPing]],
+        "at once, then each 200 ms"
+    );
+    assert_eq!(
+        bench.steps(Micros::from_millis(1)),
+        [[ProxySilent, RouterPeer(Quiet)]]
+    );
+    let steps = bench.steps(Micros::from_millis(1_000));
+    assert!(!steps.concat().contains(&ProxySilent), "{steps:?}");
 }
 
 #[test]
 fn requests_at_a_peer_that_answers_are_told_nothing() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(opened(9, 1));
     for number in 0..40 {
-        let steps = bench.wait(Micros::from_millis(100));
-        assert!(!steps.contains(&"silent".to_owned()), "{steps:?}");
+        let steps = bench.steps(Micros::from_millis(100));
+        assert!(!steps.concat().contains(&ProxySilent), "{steps:?}");
         bench.hear(ControlFrame::Pong(number));
     }
 }
@@ -178,7 +224,7 @@ fn what_had_no_room_in_its_introduction_a_peer_serves_by_its_records() {
     let offer = |name: &str| scripted::plain(200, name);
     // With few models nothing was cut: the record may be older than the peer's own message.
     for (names, counts) in [(&["a", "b"][..], false), (&["a", "b", "c", "d", "e"], true)] {
-        let mut bench = Bench::in_phase(Phase::Active);
+        let mut bench = Fixture::in_phase(Phase::Active);
         bench.hear(introductions(PEER, names));
         bench.on.pass(Micros::from_millis(200));
         let lineage = messages::Lineage {
@@ -204,42 +250,45 @@ fn what_had_no_room_in_its_introduction_a_peer_serves_by_its_records() {
 }
 
 /// A session that has pinged twice and was answered, on a machine that sleeps and wakes.
-fn woken(slept: Micros) -> Bench {
-    let mut bench = Bench::in_phase(Phase::Active);
-    assert_eq!(bench.wait(Micros::from_secs(1)), ["ping"]);
+fn woken(slept: Micros) -> Fixture {
+    let mut bench = Fixture::in_phase(Phase::Active);
+    assert_eq!(bench.steps(Micros::from_secs(1)), [[SendPing]]);
     bench.hear(ControlFrame::Pong(1));
     bench.on.now.wall = bench.on.now.wall + slept;
     bench
 }
 
 #[test]
-fn who_wakes_asks_at_once_and_gives_up_a_peer_that_does_not_answer_in_two_seconds() {
+fn a_node_that_wakes_pings_at_once_and_gives_the_peer_two_seconds() {
     let mut bench = woken(Micros::from_secs(5));
     // The first input may be of any kind.
-    assert_eq!(bench.hear(ControlFrame::Ping(9)), "pong, ping, stale");
-    let steps = bench.wait(Micros::from_millis(1_999));
-    assert!(steps.iter().all(|step| step == "ping"), "{steps:?}");
-    assert_eq!(bench.wait(Micros::from_millis(1)), ["end"]);
+    assert_eq!(
+        bench.hear(ControlFrame::Ping(9)),
+        [SendPong, SendPing, RouterPeer(Silent)]
+    );
+    let steps = bench.steps(Micros::from_millis(1_999));
+    assert!(steps.iter().all(|step| *step == [SendPing]), "{steps:?}");
+    assert_eq!(bench.steps(Micros::from_millis(1)), [timed_out()]);
     let lost = Ended::LinkLost(LinkLoss::TimedOut);
     assert_eq!(bench.on.actor.ended(), Some(&lost));
 }
 
 #[test]
-fn who_wakes_by_its_clock_alone_asks_within_a_second() {
+fn a_node_that_wakes_without_an_input_pings_within_a_second() {
     let mut bench = woken(Micros::from_secs(300));
-    let steps = bench.wait(Micros::from_secs(3));
-    assert_eq!(steps.last().map(String::as_str), Some("end"), "{steps:?}");
+    let steps = bench.steps(Micros::from_secs(3));
+    assert_eq!(steps.last(), Some(&timed_out()), "{steps:?}");
 }
 
 #[test]
 fn an_answer_to_the_ping_after_the_sleep_keeps_the_session() {
     let mut bench = woken(Micros::from_secs(60));
     bench.hear(ControlFrame::Ping(9));
-    assert_eq!(bench.hear(ControlFrame::Pong(1)), "·");
-    assert_eq!(bench.hear(ControlFrame::Pong(2)), "fresh");
+    assert_eq!(bench.hear(ControlFrame::Pong(1)), []);
+    assert_eq!(bench.hear(ControlFrame::Pong(2)), [RouterPeer(Fresh)]);
     for _ in 0..5 {
-        bench.wait(Micros::from_secs(1));
-        let last = bench.pinged;
+        bench.steps(Micros::from_secs(1));
+        let last = pinged(&bench);
         bench.hear(ControlFrame::Pong(last));
     }
     assert_eq!(bench.on.actor.ended(), None);
@@ -247,24 +296,27 @@ fn an_answer_to_the_ping_after_the_sleep_keeps_the_session() {
 
 #[test]
 fn an_answer_from_before_the_sleep_shows_nothing() {
-    let mut bench = Bench::in_phase(Phase::Active);
-    assert_eq!(bench.wait(Micros::from_secs(1)), ["ping"]);
+    let mut bench = Fixture::in_phase(Phase::Active);
+    assert_eq!(bench.steps(Micros::from_secs(1)), [[SendPing]]);
     bench.on.now.wall = bench.on.now.wall + Micros::from_secs(60);
-    assert_eq!(bench.hear(ControlFrame::Pong(1)), "ping, stale");
-    let steps = bench.wait(Micros::from_secs(2));
-    assert_eq!(steps.last().map(String::as_str), Some("end"), "{steps:?}");
+    assert_eq!(
+        bench.hear(ControlFrame::Pong(1)),
+        [SendPing, RouterPeer(Silent)]
+    );
+    let steps = bench.steps(Micros::from_secs(2));
+    assert_eq!(steps.last(), Some(&timed_out()), "{steps:?}");
 }
 
 #[test]
 fn a_clock_that_is_set_a_little_ahead_or_back_is_no_sleep() {
     for set in [Micros::from_millis(4_999), Micros(0)] {
         let mut bench = woken(set);
-        assert_eq!(bench.hear(ControlFrame::Ping(9)), "pong");
+        assert_eq!(bench.hear(ControlFrame::Ping(9)), [SendPong]);
     }
     let mut bench = woken(Micros(0));
     bench.on.now.wall = Wall(bench.on.now.wall.0 - 3_600_000_000);
-    assert_eq!(bench.hear(ControlFrame::Ping(9)), "pong");
+    assert_eq!(bench.hear(ControlFrame::Ping(9)), [SendPong]);
     // A wall clock that is set back is no sleep either, once it runs on from there.
-    bench.wait(Micros::from_millis(900));
-    assert_eq!(bench.hear(ControlFrame::Ping(10)), "pong");
+    bench.steps(Micros::from_millis(900));
+    assert_eq!(bench.hear(ControlFrame::Ping(10)), [SendPong]);
 }

@@ -1,8 +1,10 @@
-//! One session on a bench: messages in, the names of its effects out.
+//! Fixtures. The tests in `parts` call each part directly; the others drive a whole session.
 
 mod links;
 mod liveness;
+mod parts;
 mod report;
+mod seen;
 mod streams;
 mod table;
 mod watched;
@@ -11,13 +13,13 @@ mod world;
 use crate::PeerSession;
 use crate::handshake::Phase;
 use kernel::{
-    Ctx, Effect, Entropy, Exit, Incarnation, Machine, Micros, Mono, ReturnReason, Signal, Wall,
-    scripted,
+    Ctx, Effect, Entropy, Exit, Harness, Incarnation, Machine, Micros, Mono, ReturnReason, Signal,
+    Wall, scripted,
 };
 use messages::peer_session::{Ended, Input, LinkLoss, Seed, Verdict};
 use messages::ports::{stream, transport};
 use messages::request_proxy::NotOpened;
-use messages::router::Contact;
+use messages::router::Contact::{self, Fresh, Quiet, Silent};
 use messages::wire::latest::{ControlFrame, Deny, Gossip, Hello, Introduction, Load, Room};
 use messages::{
     Accepting, Address, Capabilities, Credential, DeviceId, Digest, Job, JobId, Kind, Label,
@@ -25,6 +27,8 @@ use messages::{
     RequestId, Signature, SignedRecord, Stamp, StreamId, Text, gossip_store, inference_worker,
     observer, request_proxy, roster, router,
 };
+use seen::Seen::{self, *};
+use seen::ending;
 
 const NETWORK: NetworkId = NetworkId([9; 32]);
 const ME: NodeId = NodeId([1; 32]);
@@ -33,57 +37,70 @@ const LINK: LinkId = LinkId(10);
 const MODEL: ModelId = ModelId([7; 32]);
 const WALL: Wall = Wall(1_000_000_000_000);
 
-/// One session, its clock, and the link that frames come on.
-struct Bench {
+/// One session, and what it has told others.
+struct Fixture {
     on: kernel::Bench<PeerSession>,
     /// Whether the gossip store has the peer as a neighbour.
     neighbour: bool,
-    /// The number of the last ping.
-    pinged: u64,
-    /// The effects of the last input.
+    /// The effects of the last step.
     did: Vec<Effect>,
-    /// The rows of the page for the last message or signal.
-    rows: &'static [&'static str],
 }
 
-impl Bench {
+impl Harness for Fixture {
+    type Actor = PeerSession;
+    type Seen = Seen;
+
+    fn bench(&mut self) -> &mut kernel::Bench<PeerSession> {
+        &mut self.on
+    }
+
+    /// Checks that the gossip store has the peer as a neighbour exactly while the session is
+    /// active.
+    fn observe(&mut self, effects: Vec<Effect>) -> Vec<Seen> {
+        self.did = effects;
+        let peer = self.on.actor.seed.peer;
+        for input in self.to_store() {
+            if input == gossip_store::Input::Active(peer) {
+                self.neighbour = true;
+            } else if input == gossip_store::Input::Gone(peer) {
+                assert!(self.neighbour, "a peer is gone that was no neighbour");
+                self.neighbour = false;
+            } else {
+                assert!(matches!(input, gossip_store::Input::Heard(who, _) if who == peer));
+            }
+        }
+        assert_eq!(self.neighbour, self.on.actor.is_active());
+        self.did.iter().filter_map(Seen::of).collect()
+    }
+}
+
+impl Fixture {
     /// A session that has not started.
-    fn unborn() -> Self {
-        let actor = PeerSession::new(seed(ME, PEER, LINK, true), ctx());
+    fn unstarted(me: NodeId, peer: NodeId) -> Self {
+        let actor = PeerSession::new(seed(me, peer, LINK, true), ctx());
         Self {
             on: kernel::Bench::new(actor, WALL),
             neighbour: false,
-            pinged: 0,
             did: Vec::new(),
-            rows: &[],
         }
-    }
-
-    fn start(&mut self) -> String {
-        self.signal(Signal::Started(Incarnation { boot: 1, n: 1 }))
-    }
-
-    fn new() -> Self {
-        let mut bench = Self::unborn();
-        bench.start();
-        bench
     }
 
     /// A session in this phase, reached in the fewest inputs.
     fn in_phase(phase: Phase) -> Self {
-        Self::new().led_to(phase)
+        Self::between(ME, PEER, phase)
     }
 
-    /// The same between these two.
-    fn between(me: NodeId, peer: NodeId) -> Self {
-        let mut bench = Self::unborn();
-        bench.on.actor = PeerSession::new(seed(me, peer, LINK, true), ctx());
+    fn between(me: NodeId, peer: NodeId, phase: Phase) -> Self {
+        let mut bench = Self::unstarted(me, peer);
         bench.start();
-        bench
-    }
-
-    fn led_to(self, phase: Phase) -> Self {
-        let mut bench = self;
+        let admit = frame(ControlFrame::Admit(()));
+        let way = [
+            frame(hello(false, 1)),
+            proof(),
+            ADMIT,
+            admit,
+            link_down(LINK),
+        ];
         let steps = match phase {
             Phase::Greeting => 0,
             Phase::Judging => 2,
@@ -91,197 +108,32 @@ impl Bench {
             Phase::Active => 4,
             Phase::Closing => 5,
         };
-        let way = [
-            frame(hello(false, 1)),
-            proof(),
-            ADMIT,
-            frame(ControlFrame::Admit(())),
-            link_down(LINK),
-        ];
-        for input in way.into_iter().take(steps) {
+        let serves = Input::Serves(vec![(MODEL, DeviceId(3))], Accepting::Available);
+        for input in way.into_iter().take(steps).chain([serves]) {
             bench.tell(input);
         }
-        bench.tell(Input::Serves(
-            vec![(MODEL, DeviceId(3))],
-            Accepting::Available,
-        ));
-        assert_eq!(bench.on.actor.phase(), phase, "the way to it");
+        assert_eq!(bench.on.actor.phase(), phase);
         bench
     }
 
-    fn tell(&mut self, input: Input) -> String {
-        self.rows = table::rows_of(&input);
-        let did = self.on.tell(input);
-        self.finish(did)
-    }
-
     /// The peer sends a frame on the first link.
-    fn hear(&mut self, heard: ControlFrame) -> String {
+    fn hear(&mut self, heard: ControlFrame) -> Vec<Seen> {
         self.tell(frame(heard))
     }
 
-    fn signal(&mut self, signal: Signal) -> String {
-        self.rows = table::rows_of_signal(&signal);
-        let did = self.on.signal(signal);
-        self.finish(did)
-    }
-
-    fn down(&mut self, who: Address, why: Exit) -> String {
-        self.signal(Signal::down(who, why))
-    }
-
-    fn returned(&mut self, message: Message, why: ReturnReason) -> String {
-        self.signal(Signal::returned(message, why))
-    }
-
-    /// Lets time pass up to `span`, and handles every deadline on the way.
-    fn wait(&mut self, span: Micros) -> Vec<String> {
-        let end = self.on.now.mono + span;
-        let mut said = Vec::new();
-        while self.on.comes_due(end) {
-            said.push(self.step());
-        }
-        said
-    }
-
-    /// The peer answers at the end of each second.
-    fn live(&mut self, seconds: u64) -> Vec<String> {
-        let mut said = Vec::new();
+    /// The steps of some seconds, at the end of each of which the peer answers a ping.
+    fn live(&mut self, seconds: u64) -> Vec<Vec<Seen>> {
+        let mut steps = Vec::new();
         for number in 1..=seconds {
-            said.extend(self.wait(Micros::from_secs(1)));
-            self.tell(frame(ControlFrame::Pong(number)));
+            steps.extend(self.steps(Micros::from_secs(1)));
+            self.hear(ControlFrame::Pong(number));
         }
-        said
+        steps
     }
 
-    /// Goes to the next deadline and handles it.
-    fn step(&mut self) -> String {
-        let Some(due) = self.on.actor.deadline() else {
-            return "·".to_owned();
-        };
-        self.on.go(due.at);
-        let did = self.on.wake();
-        self.finish(did)
-    }
-
-    fn finish(&mut self, did: Vec<Effect>) -> String {
-        self.did = did;
-        for message in kernel::told!(&self.did, message => message) {
-            if let Message::Transport(transport::Command::Send { frame, .. }) = message
-                && let ControlFrame::Ping(number) = **frame
-            {
-                self.pinged = number;
-            }
-        }
-        let peer = self.on.actor.seed.peer;
-        for input in self.to_store() {
-            if input == gossip_store::Input::Active(peer) {
-                self.neighbour = true;
-            } else if input == gossip_store::Input::Gone(peer) {
-                assert!(self.neighbour, "gone, and was none");
-                self.neighbour = false;
-            } else {
-                assert!(matches!(input, gossip_store::Input::Heard(who, _) if who == peer));
-            }
-        }
-        let is_active = self.on.actor.is_active();
-        assert_eq!(self.neighbour, is_active, "the gossip store");
-        names(&self.did)
-    }
-
-    /// What the gossip store was told after the last input.
+    /// What the gossip store was told in the last step.
     fn to_store(&self) -> Vec<gossip_store::Input> {
         kernel::told!(&self.did, Message::GossipStore(NETWORK, input) => input.clone()).collect()
-    }
-}
-
-/// The names of effects. Facts for users are left out; the effects of an end have one name.
-fn names(effects: &[Effect]) -> String {
-    let steps: Vec<&str> = effects.iter().filter_map(name).collect();
-    let short = [
-        ("close, gone, ended, forget, stop", "end"),
-        ("parted, deny, end", "deny, end"),
-        ("parted, end", "end"),
-        ("job, serve, watch", "serve"),
-        ("watch, opened", "opened"),
-        ("watch, watch, watch, watch, watch", "all"),
-        ("answer, proof", "again"),
-        ("active, records, ping, fresh", "up"),
-        // The router knows it already.
-        ("active, records, ping", "up"),
-    ];
-    let text = kernel::cell(&steps);
-    short
-        .iter()
-        .fold(text, |text, (long, short)| text.replace(long, short))
-}
-
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "the messages that a session sends"
-)]
-fn name(effect: &Effect) -> Option<&'static str> {
-    Some(match effect {
-        Effect::Start(_) => "start",
-        Effect::Stop(..) => "stop",
-        Effect::Watch(_) => "watch",
-        Effect::Unwatch(_) => "unwatch",
-        Effect::Tell(message) => match message {
-            Message::Transport(transport::Command::Send { frame, .. }) => frame_name(frame),
-            Message::Transport(transport::Command::Close { .. }) => "close",
-            Message::Transport(transport::Command::Open { .. }) => "open",
-            Message::Router(router::Input::Peer(state)) => match state.contact {
-                Contact::Quiet => "quiet",
-                Contact::Fresh => "fresh",
-                Contact::Silent => "stale",
-            },
-            Message::Router(router::Input::PeerGone { .. }) => "gone",
-            Message::Router(router::Input::Room(..)) => "named",
-            Message::Router(router::Input::NoRoom { .. }) => "full",
-            Message::Roster(_, roster::Input::Judge { .. }) => "judge",
-            Message::Roster(_, roster::Input::InUse { .. }) => "in use",
-            Message::Roster(_, roster::Input::Active { .. }) => "active",
-            Message::Roster(_, roster::Input::Ended { .. }) => "ended",
-            Message::Roster(_, roster::Input::Introduced { .. }) => "introduced",
-            Message::Roster(_, roster::Input::Revoked { .. }) => "revoked",
-            Message::Roster(_, roster::Input::LinkUp { .. }) => "link up",
-            Message::Roster(_, roster::Input::Duplicate { .. }) => "duplicate",
-            Message::GossipStore(_, gossip_store::Input::Active(_)) => "records",
-            Message::GossipStore(_, gossip_store::Input::Gone(_)) => "parted",
-            Message::GossipStore(_, gossip_store::Input::Heard(..)) => "heard",
-            Message::Observer(observer::Input::Forget(_)) => "forget",
-            Message::Observer(_) => return None,
-            Message::Stream(_, stream::Command::Serve(_)) => "serve",
-            Message::Stream(_, stream::Command::Refuse(_)) => "refuse",
-            Message::Stream(_, stream::Command::Cancel) => "cancel",
-            Message::Worker(_, inference_worker::Input::Job { .. }) => "job",
-            Message::Proxy(_, request_proxy::Input::Opened { .. }) => "opened",
-            Message::Proxy(_, request_proxy::Input::NotOpened { why, .. }) => match why {
-                NotOpened::Refused(_) | NotOpened::Outdated | NotOpened::Full => "no",
-                NotOpened::Unanswered => "unanswered",
-            },
-            Message::Proxy(_, request_proxy::Input::Silent { .. }) => "silent",
-            other => panic!("a message that no session sends: {other:?}"),
-        },
-    })
-}
-
-fn frame_name(frame: &ControlFrame) -> &'static str {
-    match frame {
-        ControlFrame::Hello(hello) if hello.features & Hello::ANSWER != 0 => "answer",
-        ControlFrame::Hello(_) => "hello",
-        ControlFrame::Proof(_) => "proof",
-        ControlFrame::Admit(()) => "admit",
-        ControlFrame::Deny(_) => "deny",
-        ControlFrame::Ping(_) => "ping",
-        ControlFrame::Pong(_) => "pong",
-        ControlFrame::Introductions(_) => "members",
-        ControlFrame::Load(_) => "load",
-        ControlFrame::Revoke(_) => "revoke",
-        ControlFrame::Leave(_) => "leave",
-        ControlFrame::Gossip(_) => "gossip",
-        ControlFrame::Duplicate(()) => "warn",
-        ControlFrame::Room(_) => "room",
     }
 }
 

@@ -7,7 +7,7 @@ use messages::{Compute, Pace};
 
 /// A session, and what the router and the observer were told of its peer last.
 struct Known {
-    bench: Bench,
+    bench: Fixture,
     state: Option<PeerState>,
     fact: Option<PeerFact>,
     facts: usize,
@@ -17,7 +17,7 @@ impl Known {
     /// An active session whose peer serves nothing.
     fn up() -> Self {
         let mut known = Self {
-            bench: Bench::in_phase(Phase::Admitting),
+            bench: Fixture::in_phase(Phase::Admitting),
             state: None,
             fact: None,
             facts: 0,
@@ -62,7 +62,7 @@ impl Known {
     fn wait(&mut self, millis: u64) {
         let end = self.bench.on.now.mono + Micros::from_millis(millis);
         while self.bench.on.comes_due(end) {
-            self.bench.step();
+            self.bench.next_deadline();
             self.learn();
         }
     }
@@ -173,8 +173,8 @@ fn a_request_that_leaves_a_silent_peer_leaves_the_question_whether_it_lives() {
     assert!(known.is_quiet());
     known.hear(ControlFrame::Pong(2));
     assert!(!known.is_quiet());
-    let steps = known.bench.wait(Micros::from_millis(1_000));
-    let pings = steps.iter().filter(|step| *step == "ping").count();
+    let steps = known.bench.steps(Micros::from_millis(1_000));
+    let pings = steps.iter().filter(|step| **step == [SendPing]).count();
     assert_eq!(pings, 1, "there is no hurry");
 }
 

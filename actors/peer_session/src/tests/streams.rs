@@ -4,7 +4,7 @@ use super::*;
 use messages::limits::JOBS_PER_PEER_MAX;
 use messages::{Form, Refusal};
 
-fn refusal(bench: &mut Bench, input: Input) -> Option<Refusal> {
+fn refusal(bench: &mut Fixture, input: Input) -> Option<Refusal> {
     bench.tell(input);
     let mut refused = kernel::told!(
         &bench.did,
@@ -14,7 +14,7 @@ fn refusal(bench: &mut Bench, input: Input) -> Option<Refusal> {
 }
 
 /// Why a job of this node is not sent to the peer.
-fn not_opened(bench: &mut Bench, input: Input) -> Option<NotOpened> {
+fn not_opened(bench: &mut Fixture, input: Input) -> Option<NotOpened> {
     bench.tell(input);
     let mut not_opened = kernel::told!(
         &bench.did,
@@ -24,7 +24,7 @@ fn not_opened(bench: &mut Bench, input: Input) -> Option<NotOpened> {
 }
 
 /// The options of a job that is sent to a peer; a refusal where it is not.
-fn sent(bench: &mut Bench, options: &Options) -> Result<Options, NotOpened> {
+fn sent(bench: &mut Fixture, options: &Options) -> Result<Options, NotOpened> {
     let (request, mut job) = (request(1), job(ME, 1));
     job.options = options.clone();
     if let Some(why) = not_opened(bench, Input::Open { request, job }) {
@@ -51,10 +51,10 @@ fn a_peer_of_the_first_release_is_sent_no_options() {
         top_k: 5,
         ..told.clone()
     };
-    let mut older = Bench::in_phase(Phase::Active);
+    let mut older = Fixture::in_phase(Phase::Active);
     assert_eq!(sent(&mut older, &told), Ok(Options::default()));
     assert_eq!(sent(&mut older, &needed), Err(NotOpened::Outdated));
-    let mut bench = Bench::new();
+    let mut bench = Fixture::in_phase(Phase::Greeting);
     let hello = hello_with(1, Hello::OPTIONS | Hello::ANSWER, 1);
     bench.hear(hello);
     bench.tell(proof());
@@ -70,8 +70,8 @@ fn is_busy(why: Option<Refusal>) -> bool {
 
 #[test]
 fn a_job_is_refused_by_the_first_reason_that_holds() {
-    let mut bench = Bench::in_phase(Phase::Active);
-    let mut early = Bench::in_phase(Phase::Judging);
+    let mut bench = Fixture::in_phase(Phase::Active);
+    let mut early = Fixture::in_phase(Phase::Judging);
     let not_admitted = Some(Refusal::NotAdmitted);
     let of_another = inbound(1, LINK, NodeId([5; 32]));
     assert_eq!(refusal(&mut bench, of_another), not_admitted);
@@ -87,7 +87,7 @@ fn a_job_is_refused_by_the_first_reason_that_holds() {
 }
 
 /// What consoles show of the refused jobs.
-fn shown_refusals(bench: &Bench) -> String {
+fn shown_refusals(bench: &Fixture) -> String {
     let facts = bench.on.actor.view().facts.into_iter();
     let mut refused = facts.filter(|(name, _)| *name == "jobs refused");
     refused.next().unwrap().1
@@ -95,7 +95,7 @@ fn shown_refusals(bench: &Bench) -> String {
 
 #[test]
 fn an_owner_who_takes_no_jobs_of_members_refuses_each_and_one_who_limits_them_says_so() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     let serves = |accepting| Input::Serves(vec![(MODEL, DeviceId(3))], accepting);
     bench.tell(serves(Accepting::Busy));
     let busy = Refusal::Busy {
@@ -122,9 +122,12 @@ fn an_owner_who_takes_no_jobs_of_members_refuses_each_and_one_who_limits_them_sa
 
 #[test]
 fn a_peer_has_so_many_jobs_here_and_no_more_until_one_ends() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     for n in 0..JOBS_PER_PEER_MAX as u64 {
-        assert_eq!(bench.tell(inbound(n, LINK, PEER)), "serve");
+        assert_eq!(
+            bench.tell(inbound(n, LINK, PEER)),
+            [WorkerJob, StreamServe, Watch]
+        );
     }
     assert!(is_busy(refusal(&mut bench, inbound(999, LINK, PEER))));
     assert!(shown_refusals(&bench).ends_with("the peer has all the jobs that it may"));
@@ -134,7 +137,7 @@ fn a_peer_has_so_many_jobs_here_and_no_more_until_one_ends() {
 
 #[test]
 fn this_node_has_so_many_jobs_there_and_no_more_until_one_ends() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     for n in 0..JOBS_PER_PEER_MAX as u64 {
         assert_eq!(not_opened(&mut bench, open(n)), None);
     }
@@ -144,7 +147,10 @@ fn this_node_has_so_many_jobs_there_and_no_more_until_one_ends() {
     assert_eq!(not_opened(&mut bench, open(999)), Some(NotOpened::Full));
     bench.down(Address::Stream(StreamId(1)), Exit::Normal);
     assert_eq!(not_opened(&mut bench, open(999)), None);
-    assert_eq!(bench.tell(open_failed(5)), "unanswered");
+    assert_eq!(
+        bench.tell(open_failed(5)),
+        [ProxyNotOpened(NotOpened::Unanswered)]
+    );
     let is_full = Input::OpenFailed {
         request: request(6),
         attempt: 1,
@@ -156,34 +162,41 @@ fn this_node_has_so_many_jobs_there_and_no_more_until_one_ends() {
 
 #[test]
 fn nothing_is_opened_to_a_silent_peer() {
-    let mut bench = Bench::in_phase(Phase::Active);
-    bench.wait(Micros::from_secs(3));
-    assert_eq!(bench.tell(open(1)), "unanswered");
+    let mut bench = Fixture::in_phase(Phase::Active);
+    bench.steps(Micros::from_secs(3));
+    assert_eq!(bench.tell(open(1)), [ProxyNotOpened(NotOpened::Unanswered)]);
 }
 
 #[test]
 fn a_stream_that_the_transport_forgot_is_given_up() {
-    let mut bench = Bench::in_phase(Phase::Active);
-    assert_eq!(bench.tell(open(1)), "open");
+    let mut bench = Fixture::in_phase(Phase::Active);
+    assert_eq!(bench.tell(open(1)), [OpenStream]);
     let steps = bench.live(12);
-    let refused = steps.iter().filter(|step| step.contains("unanswered"));
+    let refused = steps
+        .iter()
+        .filter(|step| step.contains(&ProxyNotOpened(NotOpened::Unanswered)));
     assert_eq!(refused.count(), 1, "{steps:?}");
     assert_eq!(bench.on.actor.streams.ours(), 0);
 }
 
 #[test]
 fn streams_that_were_asked_for_are_refused_at_the_end() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(open(1));
     bench.tell(open(2));
     let did = bench.tell(Input::Cut(Deny::Revoked));
-    let end = "parted, deny, close, unanswered, unanswered, gone, ended, forget, stop";
-    assert_eq!(did, end);
+    let mut expected = ending(Phase::Active, Ended::DeniedHere(Deny::Revoked));
+    let closed = expected.iter().position(|seen| *seen == CloseLink).unwrap() + 1;
+    expected.splice(
+        closed..closed,
+        vec![ProxyNotOpened(NotOpened::Unanswered); 2],
+    );
+    assert_eq!(did, expected);
 }
 
 #[test]
 fn a_job_goes_to_the_device_with_the_fewest_jobs_of_this_peer() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(Input::Serves(
         vec![(MODEL, DeviceId(8)), (MODEL, DeviceId(4))],
         Accepting::Available,
@@ -198,41 +211,52 @@ fn a_job_goes_to_the_device_with_the_fewest_jobs_of_this_peer() {
 
 #[test]
 fn a_handshake_that_begins_again_parts_the_peer_and_leaves_running_streams_alone() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(inbound(1, LINK, PEER));
     bench.tell(opened(2, 1));
-    assert_eq!(bench.hear(hello(false, 1)), "again, parted, stale");
+    assert_eq!(
+        bench.hear(hello(false, 1)),
+        [SendAnswer, SendProof, StoreGone, RouterPeer(Silent)]
+    );
     assert_eq!(bench.on.actor.streams.count(), 2);
     let why = NotOpened::Refused(Refusal::NotAdmitted);
     assert_eq!(not_opened(&mut bench, open(2)), Some(why));
-    assert_eq!(bench.tell(Input::Gossip(gossip())), "·");
-    assert_eq!(bench.hear(ControlFrame::Gossip(gossip())), "·");
-    assert_eq!(bench.tell(proof()), "judge");
-    assert_eq!(bench.tell(ADMIT), "admit");
-    assert_eq!(bench.hear(ControlFrame::Admit(())), "up");
+    assert_eq!(bench.tell(Input::Gossip(gossip())), []);
+    assert_eq!(bench.hear(ControlFrame::Gossip(gossip())), []);
+    assert_eq!(bench.tell(proof()), [RosterJudge]);
+    assert_eq!(bench.tell(ADMIT), [SendAdmit]);
+    assert_eq!(
+        bench.hear(ControlFrame::Admit(())),
+        [RosterActive, StoreActive, SendPing, RouterPeer(Fresh)]
+    );
     assert_eq!(bench.on.actor.streams.count(), 2);
-    assert_eq!(bench.tell(Input::Gossip(gossip())), "gossip");
+    assert_eq!(bench.tell(Input::Gossip(gossip())), [SendGossip]);
 }
 
 #[test]
 fn a_node_that_leaves_takes_no_new_job_and_ends_with_the_last_one() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(inbound(1, LINK, PEER));
-    assert_eq!(bench.tell(Input::Leave), "leave, stale");
+    assert_eq!(
+        bench.tell(Input::Leave),
+        [SendLeave(false), RouterPeer(Silent)]
+    );
     let refused = refusal(&mut bench, inbound(2, LINK, PEER));
     assert_eq!(refused, Some(Refusal::Draining));
     let why = NotOpened::Refused(Refusal::Draining);
     assert_eq!(not_opened(&mut bench, open(2)), Some(why));
     let did = bench.down(Address::Stream(StreamId(1)), Exit::Normal);
-    assert_eq!(did, "leave, end");
+    let end = ending(Phase::Active, Ended::Left);
+    assert_eq!(did, [vec![SendLeave(true)], end].concat());
 }
 
 #[test]
 fn a_peer_that_leaves_gets_no_new_job_and_is_left_after_a_minute() {
-    let mut bench = Bench::in_phase(Phase::Active);
-    assert_eq!(bench.hear(ControlFrame::Leave(false)), "stale");
+    let mut bench = Fixture::in_phase(Phase::Active);
+    assert_eq!(bench.hear(ControlFrame::Leave(false)), [RouterPeer(Silent)]);
     let why = NotOpened::Refused(Refusal::Draining);
     assert_eq!(not_opened(&mut bench, open(2)), Some(why));
     let steps = bench.live(61);
-    assert!(steps.last().unwrap().contains("end"), "{steps:?}");
+    let end = ending(Phase::Active, Ended::Left);
+    assert!(steps.last().unwrap().ends_with(&end), "{steps:?}");
 }

@@ -1,6 +1,8 @@
-//! The table of the spec page, cell by cell.
+//! Every input in every phase: its effects, and the transitions that the spec page lists.
 
 use super::*;
+use crate::streams::BUSY;
+use messages::Refusal;
 use std::collections::BTreeSet;
 
 const PHASES: [Phase; 5] = [
@@ -11,7 +13,8 @@ const PHASES: [Phase; 5] = [
     Phase::Closing,
 ];
 
-kernel::page_rows!(pub(super) rows_of, TOLD, Input {
+// A new input does not compile until it has a row.
+kernel::page_rows!(rows_of, TOLD, Input {
     Input::Link { .. } => ["Link, new", "Link, known"],
     Input::LinkDown { .. } => ["LinkDown", "LinkDown other"],
     Input::Frame { frame: ControlFrame::Hello(_), .. } => ["greeting", "answer", "Hello, foreign"],
@@ -48,211 +51,432 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Open { .. } => ["Open"],
     Input::Leave => ["Leave"],
 });
-kernel::page_rows!(pub(super) rows_of_signal, SIGNALLED, Signal {
-    Signal::Started(_) => ["Started"],
-    Signal::Down { .. } => [
-        "Transport down", "Router down", "Roster down", "Observer down", "Records down",
-        "Actor absent", "Stream down", "Another down",
-    ],
-    Signal::Returned { .. } => [
-        "frame Returned", "ping Returned", "job Returned", "open Returned", "opened Returned",
-        "router Returned", "judge Returned", "active Returned", "records Returned",
-        "fact Returned", "update Returned", "Another Returned",
-    ],
-});
 
-/// What a session does in a row of the page.
-fn give(bench: &mut Bench, row: &str) -> String {
-    let (link, why) = (LINK, Label::truncated("oversize"));
-    let (path, traffic) = Default::default();
-    let input = match row {
-        "Link, new" => link_up(LinkId(11), true),
-        "Link, known" => link_up(LINK, true),
-        "LinkDown" => link_down(LINK),
-        "LinkDown other" => link_down(LinkId(77)),
-        "greeting" => frame(hello(false, 1)),
-        "answer" => frame(hello(true, 1)),
-        "Hello, foreign" => frame(foreign_hello()),
-        "Proof" => frame(ControlFrame::Proof(credential("other").into())),
-        "Admit" => frame(ControlFrame::Admit(())),
-        "Deny" => frame(ControlFrame::Deny(Deny::Revoked)),
-        "Duplicate" => frame(ControlFrame::Duplicate(())),
-        "Ping" => frame(ControlFrame::Ping(4)),
-        "Pong" => frame(ControlFrame::Pong(1)),
-        "Introductions" => frame(introductions(PEER, &["m"])),
-        "Load of peer" => frame(ControlFrame::Load(load(1))),
-        "Revoke of peer" => frame(ControlFrame::Revoke(record(PEER))),
-        "Gossip of peer" => frame(ControlFrame::Gossip(gossip())),
-        "Room of peer" => frame(ControlFrame::Room(room())),
-        "Leave(false)" => frame(ControlFrame::Leave(false)),
-        "Leave(true)" => frame(ControlFrame::Leave(true)),
-        "BadFrame" => Input::BadFrame { link, why },
-        "Path" => Input::Path {
-            link,
-            path,
-            traffic,
-        },
-        "Inbound" => inbound(1, LINK, PEER),
-        "Opened" => opened(1, 1),
-        "OpenFailed" => open_failed(1),
-        "Verdict Admit" => ADMIT,
-        "Verdict Deny" => Input::Verdict(Verdict::Deny(Deny::Revoked)),
-        "Unknown" => Input::Verdict(Verdict::Unknown),
-        "Introduce" => Input::Introduce(List::truncated([introduction(ME, &["m"])])),
-        "Revoke" => Input::Revoke(record(ME)),
-        "Gossip" => Input::Gossip(gossip()),
-        "Load" => Input::Load(load(2)),
-        "Room" => Input::Room(room()),
-        "Serves" => Input::Serves(Vec::new(), Accepting::Available),
-        "Offers" => Input::Offers(List::new()),
-        "Cut" => Input::Cut(Deny::Revoked),
-        "Moved, had dialled" => Input::Moved,
-        "Moved, dialled to" => {
-            bench.tell(link_up(LINK, false));
-            Input::Moved
+/// The effects in each of [`PHASES`].
+type Cells = [Vec<Seen>; 5];
+
+/// What a row does to a session. Returns the effects.
+type Stimulus = Box<dyn Fn(&mut Fixture) -> Vec<Seen>>;
+
+type Row = (&'static str, Stimulus, Cells);
+
+fn nothing() -> Cells {
+    Cells::default()
+}
+
+fn only(phases: &[Phase], effects: &[Seen]) -> Cells {
+    PHASES.map(|phase| {
+        if phases.contains(&phase) {
+            effects.to_vec()
+        } else {
+            Vec::new()
         }
-        "Release" => Input::Release,
-        "Release, busy" => {
-            bench.tell(opened(1, 1));
-            Input::Release
+    })
+}
+
+fn if_active(effects: &[Seen]) -> Cells {
+    only(&[Phase::Active], effects)
+}
+
+fn until_closing(effects: &[Seen]) -> Cells {
+    only(&PHASES[..4], effects)
+}
+
+fn always(effects: &[Seen]) -> Cells {
+    only(&PHASES, effects)
+}
+
+fn ends_in(phases: &[Phase], why: &Ended) -> Cells {
+    PHASES.map(|phase| {
+        if phases.contains(&phase) {
+            ending(phase, why.clone())
+        } else {
+            Vec::new()
         }
-        "Open" => open(1),
-        "Leave" => Input::Leave,
-        _ => return give_signal(bench, row),
+    })
+}
+
+fn ends(why: &Ended) -> Cells {
+    ends_in(&PHASES[..4], why)
+}
+
+/// The same cells, but for one phase.
+fn except(mut cells: Cells, phase: Phase, effects: &[Seen]) -> Cells {
+    cells[phase as usize] = effects.to_vec();
+    cells
+}
+
+fn tell(row: &'static str, input: Input, cells: Cells) -> Row {
+    assert!(rows_of(&input).contains(&row), "{row} is another input");
+    (row, Box::new(move |bench| bench.tell(input.clone())), cells)
+}
+
+fn hear(row: &'static str, heard: ControlFrame, cells: Cells) -> Row {
+    tell(row, frame(heard), cells)
+}
+
+/// The same row, after an input whose effects do not count.
+fn after(first: Input, (row, then, cells): Row) -> Row {
+    let both = move |bench: &mut Fixture| {
+        bench.tell(first.clone());
+        then(bench)
     };
-    bench.tell(input)
+    (row, Box::new(both), cells)
 }
 
-fn give_signal(bench: &mut Bench, row: &str) -> String {
-    match row {
-        "Started" => {
-            if bench.on.actor.phase() == Phase::Greeting {
-                *bench = Bench::unborn();
-            }
-            bench.start()
-        }
-        "Transport down" => bench.down(Address::Transport, Exit::Killed),
-        "Router down" => bench.down(Address::Router, Exit::Killed),
-        "Roster down" => bench.down(Address::Roster(NETWORK), Exit::Killed),
-        "Observer down" => bench.down(Address::Observer, Exit::Killed),
-        "Records down" => bench.down(Address::GossipStore(NETWORK), Exit::Killed),
-        "Actor absent" => absent(bench),
-        "Stream down" => bench.down(Address::Stream(StreamId(1)), Exit::Normal),
-        "Another down" => bench.down(Address::Gateway, Exit::Killed),
-        "Deadline" => bench.step(),
-        _ => give_returned(bench, row),
-    }
+fn down(row: &'static str, who: Address, why: Exit, cells: Cells) -> Row {
+    (row, Box::new(move |it| it.down(who, why.clone())), cells)
 }
 
-fn give_returned(bench: &mut Bench, row: &str) -> String {
-    let (network, peer, from, record) = (NETWORK, PEER, PEER, record(PEER));
-    let to_roster = |input| Message::Roster(NETWORK, input);
-    match row {
-        "frame Returned" => bench.returned(send(ControlFrame::Admit(())), ReturnReason::Busy),
-        "ping Returned" => {
-            let repeated = [
-                ControlFrame::Ping(3),
-                ControlFrame::Pong(3),
-                ControlFrame::Load(load(1)),
-                ControlFrame::Gossip(gossip()),
-            ];
-            distinct(repeated.map(|frame| bench.returned(send(frame), ReturnReason::Busy)))
-        }
-        "job Returned" => {
-            let job = inference_worker::Input::Job {
-                sink: inference_worker::Sink::Stream(StreamId(1)),
-                job: job(PEER, 1),
-                limited: false,
-            };
-            bench.returned(Message::Worker(DeviceId(3), job), ReturnReason::Busy)
-        }
-        "open Returned" => {
-            bench.tell(open(1));
-            let did = bench.returned(send_open(1), ReturnReason::Busy);
-            assert_eq!(bench.on.actor.streams.ours(), 0, "it is counted no more");
-            did
-        }
-        "opened Returned" => {
-            let (attempt, stream) = (1, StreamId(4));
-            let opened = request_proxy::Input::Opened { attempt, stream };
-            bench.returned(Message::Proxy(request(1), opened), ReturnReason::NoActor)
-        }
-        "router Returned" => {
-            let message = Message::Router(router::Input::PeerGone {
-                network,
-                peer,
-                is_final: false,
-            });
-            later(bench, message, 200, "fresh")
-        }
-        "judge Returned" => {
-            let credential = credential("peer").into();
-            let judge = to_roster(roster::Input::Judge { peer, credential });
-            later(bench, judge, 200, "judge")
-        }
-        "active Returned" => {
-            let active = to_roster(roster::Input::Active { peer });
-            later(bench, active, 200, "active")
-        }
-        "update Returned" => {
-            let revoked = to_roster(roster::Input::Revoked { from, record });
-            later(bench, revoked, 200, "revoked")
-        }
-        "records Returned" => {
-            let active = Message::GossipStore(NETWORK, gossip_store::Input::Active(PEER));
-            later(bench, active, 1_000, "records")
-        }
-        "fact Returned" => {
-            let forget = observer::Input::Forget(observer::FactKey::Peer(NETWORK, PEER));
-            later(bench, Message::Observer(forget), 1_000, "watch")
-        }
-        "Another Returned" => others_return(bench),
-        _ => panic!("no such row: {row}"),
-    }
+fn returned(row: &'static str, message: Message, cells: Cells) -> Row {
+    let busy = move |bench: &mut Fixture| bench.returned(message.clone(), ReturnReason::Busy);
+    (row, Box::new(busy), cells)
 }
 
-/// Returns a message for lack of room, and gives what the deadline after this time does in `what`.
-fn later(bench: &mut Bench, message: Message, millis: u64, what: &str) -> String {
-    let did = bench.returned(message, ReturnReason::Busy);
-    match then(bench, millis, what) {
-        true => format!("later {what}"),
-        false => did,
-    }
+/// Nothing happens when the message is returned; in these phases `repair` comes after `millis`.
+fn repaired(row: &'static str, message: Message, millis: u64, repair: Seen, of: &[Phase]) -> Row {
+    let cells = only(of, std::slice::from_ref(&repair));
+    let wait = move |bench: &mut Fixture| {
+        assert_eq!(bench.returned(message.clone(), ReturnReason::Busy), []);
+        let mut effects = effects_after(bench, millis);
+        effects.retain(|seen| *seen == repair);
+        effects
+    };
+    (row, Box::new(wait), cells)
 }
 
-/// Whether the deadline after this time does that.
-fn then(bench: &mut Bench, millis: u64, what: &str) -> bool {
+/// The effects of the deadline that comes after exactly this time.
+fn effects_after(bench: &mut Fixture, millis: u64) -> Vec<Seen> {
     bench.wait(Micros(millis * 1_000 - 1));
-    let steps = bench.wait(Micros(1));
-    steps.iter().any(|step| step.contains(what))
+    bench.wait(Micros(1))
 }
 
-/// An absent actor is told later what it is told at once after a crash.
-fn absent(bench: &mut Bench) -> String {
-    let others = crate::watched(NETWORK).into_iter();
-    let others = others.filter(|who| *who != Address::Transport);
-    distinct(others.map(|who| {
-        let resync = bench.down(who, Exit::Killed);
-        let did = bench.down(who, Exit::NoActor);
-        match did == "·" && resync != "·" && then(bench, 250, &resync) {
-            true => "later resync".to_owned(),
-            false => did,
+const LOST: Ended = Ended::LinkLost(LinkLoss::Reset);
+const REVOKED: Ended = Ended::DeniedHere(Deny::Revoked);
+
+/// The rows of links and of the handshake.
+fn handshake_rows() -> Vec<Row> {
+    use Phase::{Active, Admitting, Closing, Greeting, Judging};
+    let (link, why) = (LINK, Label::truncated("oversize"));
+    let bad_frame = ends(&Ended::DeniedHere(Deny::Protocol(why.clone())));
+    let (path, traffic) = Default::default();
+    let path = Input::Path {
+        link,
+        path,
+        traffic,
+    };
+    let new_link = except(until_closing(&[SendGreeting]), Closing, &[RosterLinkUp]);
+    let answered = except(
+        only(&[Greeting], &[SendProof]),
+        Active,
+        &[StoreGone, RouterPeer(Silent)],
+    );
+    let mut greeted = answered.clone();
+    for cell in &mut greeted[1..4] {
+        cell.splice(..0, [SendAnswer, SendProof]);
+    }
+    let proof = ControlFrame::Proof(credential("other").into());
+    let proved = except(only(&[Greeting], &[SendGreeting]), Judging, &[RosterJudge]);
+    let active = only(
+        &[Admitting],
+        &[RosterActive, StoreActive, SendPing, RouterPeer(Fresh)],
+    );
+    let denied = ends(&Ended::DeniedByPeer(Deny::Revoked));
+    let version = ends(&Ended::DeniedHere(Deny::Version));
+    let (duplicate, warned) = (
+        ControlFrame::Duplicate(()),
+        until_closing(&[RosterDuplicate]),
+    );
+    let deny = Input::Verdict(Verdict::Deny(Deny::Revoked));
+    vec![
+        tell("Link, new", link_up(LinkId(11), true), new_link),
+        tell(
+            "Link, known",
+            link_up(LINK, true),
+            only(&[Closing], &[RosterLinkUp]),
+        ),
+        tell("LinkDown", link_down(LINK), ends(&LOST)),
+        tell("LinkDown other", link_down(LinkId(77)), nothing()),
+        hear("greeting", hello(false, 1), greeted),
+        hear("answer", hello(true, 1), answered),
+        hear("Hello, foreign", foreign_hello(), version),
+        hear("Proof", proof, proved),
+        hear("Admit", ControlFrame::Admit(()), active),
+        hear("Deny", ControlFrame::Deny(Deny::Revoked), denied),
+        hear("Duplicate", duplicate, warned),
+        tell("BadFrame", Input::BadFrame { link, why }, bad_frame),
+        tell("Path", path, nothing()),
+        tell("Verdict Admit", ADMIT, only(&[Judging], &[SendAdmit])),
+        tell("Verdict Deny", deny, ends_in(&PHASES[1..4], &REVOKED)),
+        tell("Unknown", Input::Verdict(Verdict::Unknown), nothing()),
+        tell("Cut", Input::Cut(Deny::Revoked), ends(&REVOKED)),
+    ]
+}
+
+/// The rows of what only an active session sends and reads.
+fn member_rows() -> Vec<Row> {
+    use ControlFrame::{Gossip, Leave, Load, Ping, Pong, Revoke, Room};
+    let (members, stale) = (
+        List::truncated([introduction(ME, &["m"])]),
+        RouterPeer(Silent),
+    );
+    let (own, introduced) = (introductions(PEER, &["m"]), if_active(&[RosterIntroduced]));
+    let probed = if_active(&[SendPing, stale.clone()]);
+    let enough = ends_in(&[Phase::Active], &Ended::DeniedHere(Deny::Enough));
+    let in_use = tell("Release, busy", Input::Release, if_active(&[RosterInUse]));
+    let left = ends_in(&[Phase::Active], &Ended::Left);
+    let mut leaves = ends(&Ended::Left);
+    leaves[Phase::Active as usize].insert(0, SendLeave(true));
+    vec![
+        hear("Ping", Ping(4), if_active(&[SendPong])),
+        hear("Pong", Pong(1), nothing()),
+        hear("Introductions", own, introduced),
+        hear("Load of peer", Load(load(1)), nothing()),
+        hear(
+            "Revoke of peer",
+            Revoke(record(PEER)),
+            if_active(&[RosterRevoked]),
+        ),
+        hear("Gossip of peer", Gossip(gossip()), if_active(&[StoreHeard])),
+        hear("Room of peer", Room(room()), if_active(&[RouterRoom])),
+        hear("Leave(false)", Leave(false), if_active(&[stale])),
+        hear("Leave(true)", Leave(true), left),
+        tell(
+            "Introduce",
+            Input::Introduce(members),
+            if_active(&[SendIntroductions]),
+        ),
+        tell(
+            "Revoke",
+            Input::Revoke(record(ME)),
+            if_active(&[SendRevoke]),
+        ),
+        tell("Gossip", Input::Gossip(gossip()), if_active(&[SendGossip])),
+        tell("Room", Input::Room(room()), if_active(&[SendRoom])),
+        tell("Load", Input::Load(load(2)), if_active(&[SendLoad])),
+        tell("Offers", Input::Offers(List::new()), nothing()),
+        tell("Moved, had dialled", Input::Moved, nothing()),
+        after(
+            link_up(LINK, false),
+            tell("Moved, dialled to", Input::Moved, probed),
+        ),
+        tell("Release", Input::Release, enough),
+        after(opened(1, 1), in_use),
+        tell("Leave", Input::Leave, leaves),
+    ]
+}
+
+fn job_rows() -> Vec<Row> {
+    let (serve, refused) = ([WorkerJob, StreamServe, Watch], Refusal::NotAdmitted);
+    let served = except(
+        always(&[StreamRefuse(refused.clone())]),
+        Phase::Admitting,
+        &serve,
+    );
+    let not_admitted = ProxyNotOpened(NotOpened::Refused(refused));
+    let too_late = [StreamCancel, not_admitted.clone()];
+    let is_open = except(always(&[Watch, ProxyOpened]), Phase::Closing, &too_late);
+    let opens = except(always(&[not_admitted]), Phase::Active, &[OpenStream]);
+    let unanswered = always(&[ProxyNotOpened(NotOpened::Unanswered)]);
+    let serves = Input::Serves(Vec::new(), Accepting::Available);
+    let job = inference_worker::Input::Job {
+        sink: inference_worker::Sink::Stream(StreamId(1)),
+        job: job(PEER, 1),
+        limited: false,
+    };
+    let job = Message::Worker(DeviceId(3), job);
+    let open_returns = |bench: &mut Fixture| {
+        let effects = bench.returned(send_open(1), ReturnReason::Busy);
+        assert_eq!(bench.on.actor.streams.ours(), 0, "the job is not counted");
+        effects
+    };
+    let opened_returns = |bench: &mut Fixture| {
+        let (attempt, stream) = (1, StreamId(4));
+        let opened = request_proxy::Input::Opened { attempt, stream };
+        bench.returned(Message::Proxy(request(1), opened), ReturnReason::NoActor)
+    };
+    vec![
+        tell(
+            "Inbound",
+            inbound(1, LINK, PEER),
+            except(served, Phase::Active, &serve),
+        ),
+        tell("Open", open(1), opens),
+        tell("Opened", opened(1, 1), is_open),
+        tell("OpenFailed", open_failed(1), unanswered.clone()),
+        tell("Serves", serves, nothing()),
+        returned("job Returned", job, always(&[StreamRefuse(BUSY)])),
+        after(
+            open(1),
+            ("open Returned", Box::new(open_returns), unanswered),
+        ),
+        (
+            "opened Returned",
+            Box::new(opened_returns),
+            always(&[StreamCancel]),
+        ),
+    ]
+}
+
+/// The rows of other actors that go down or return a message.
+fn signal_rows() -> Vec<Row> {
+    use Exit::{Killed, Normal};
+    let (network, peer, from, record) = (NETWORK, PEER, PEER, record(PEER));
+    let (live, active) = (&PHASES[..4], &[Phase::Active]);
+    let watch_and = |effect| except(until_closing(&[Watch]), Phase::Active, &[Watch, effect]);
+    let judged = except(
+        until_closing(&[Watch, RosterJudge]),
+        Phase::Greeting,
+        &[Watch],
+    );
+    let judged = except(judged, Phase::Active, &[Watch, RosterJudge, RosterActive]);
+    let (store, stream) = (Address::GossipStore(NETWORK), Address::Stream(StreamId(1)));
+    let to_roster = |input| Message::Roster(NETWORK, input);
+    let credential = credential("peer").into();
+    let judge = to_roster(roster::Input::Judge { peer, credential });
+    let is_active = to_roster(roster::Input::Active { peer });
+    let revoked = to_roster(roster::Input::Revoked { from, record });
+    let gone = Message::Router(router::Input::PeerGone {
+        network,
+        peer,
+        is_final: false,
+    });
+    let neighbour = Message::GossipStore(NETWORK, gossip_store::Input::Active(PEER));
+    let routed = watch_and(RouterPeer(Fresh));
+    vec![
+        down("Transport down", Address::Transport, Killed, ends(&LOST)),
+        down("Router down", Address::Router, Killed, routed),
+        down("Roster down", Address::Roster(NETWORK), Killed, judged),
+        down(
+            "Observer down",
+            Address::Observer,
+            Killed,
+            until_closing(&[Watch]),
+        ),
+        down("Store down", store, Killed, watch_and(StoreActive)),
+        down("Stream down", stream, Normal, nothing()),
+        down("Another down", Address::Gateway, Killed, nothing()),
+        returned("Admit Returned", send(ControlFrame::Admit(())), ends(&LOST)),
+        repaired("router Returned", gone, 200, RouterPeer(Fresh), active),
+        repaired("judge Returned", judge, 200, RosterJudge, &[Phase::Judging]),
+        repaired("active Returned", is_active, 200, RosterActive, live),
+        repaired("revoked Returned", revoked, 200, RosterRevoked, live),
+        repaired("store Returned", neighbour, 1_000, StoreActive, active),
+        repaired("fact Returned", forget(), 1_000, Watch, live),
+    ]
+}
+
+fn forget() -> Message {
+    Message::Observer(observer::Input::Forget(observer::FactKey::Peer(
+        NETWORK, PEER,
+    )))
+}
+
+fn rows() -> impl Iterator<Item = Row> {
+    [handshake_rows(), member_rows(), job_rows(), signal_rows()]
+        .into_iter()
+        .flatten()
+}
+
+#[test]
+fn every_input_has_these_effects_in_each_phase() {
+    let mut missing = BTreeSet::from_iter(TOLD);
+    for (row, stimulus, cells) in rows() {
+        missing.remove(&row);
+        for (phase, expected) in PHASES.into_iter().zip(cells) {
+            let effects = stimulus(&mut Fixture::in_phase(phase));
+            assert_eq!(effects, expected, "{row} in {phase:?}");
         }
-    }))
+    }
+    assert!(missing.is_empty(), "inputs without a row: {missing:?}");
 }
 
-fn distinct(did: impl IntoIterator<Item = String>) -> String {
-    let did: BTreeSet<String> = did.into_iter().collect();
-    Vec::from_iter(did).join(" or ")
+#[test]
+fn the_spec_page_lists_the_inputs_that_change_the_phase() {
+    let mut inputs: Vec<_> = rows().map(|(row, stimulus, _)| (row, stimulus)).collect();
+    for (row, millis) in [("5 s of silence", 5_000), ("17.5 s of silence", 17_500)] {
+        inputs.push((
+            row,
+            Box::new(move |it| it.wait(Micros::from_millis(millis))),
+        ));
+    }
+    let page = include_str!("../lib.rs");
+    kernel::check_transitions(page, &PHASES, &inputs, |phase, stimulus| {
+        let mut bench = Fixture::in_phase(phase);
+        stimulus(&mut bench);
+        bench.on.actor.phase()
+    });
 }
 
-/// Returns messages whose loss needs no reaction.
-fn others_return(bench: &mut Bench) -> String {
+#[test]
+fn a_start_watches_five_actors_and_sends_hello() {
+    let watches_and = |effects: &[Seen]| [&vec![Watch; 5], effects].concat();
+    assert_eq!(
+        Fixture::unstarted(ME, PEER).start(),
+        watches_and(&[SendGreeting])
+    );
+    let active = [SendAnswer, RosterActive, StoreActive, SendPing];
+    for (phase, effects) in PHASES[1..]
+        .iter()
+        .zip([&active[..1], &active[..1], &active, &active])
+    {
+        assert_eq!(
+            Fixture::in_phase(*phase).start(),
+            watches_and(effects),
+            "{phase:?}"
+        );
+    }
+}
+
+#[test]
+fn the_first_deadline_of_each_phase_repeats_what_got_no_answer() {
+    let too_slow = ending(Phase::Admitting, Ended::DeniedHere(Deny::TooSlow));
+    let expected = [
+        vec![SendGreeting],
+        vec![RosterJudge],
+        too_slow,
+        vec![SendPing],
+    ];
+    for (phase, effects) in PHASES.into_iter().zip(expected) {
+        assert_eq!(
+            Fixture::in_phase(phase).next_deadline(),
+            effects,
+            "{phase:?}"
+        );
+    }
+    assert_eq!(Fixture::in_phase(Phase::Closing).on.actor.deadline(), None);
+}
+
+#[test]
+fn an_absent_actor_is_told_after_250_ms_what_a_crashed_one_is_told_at_once() {
+    for phase in PHASES {
+        let mut bench = Fixture::in_phase(phase);
+        let actors = crate::watched(NETWORK).into_iter();
+        for who in actors.filter(|who| *who != Address::Transport) {
+            let resync = bench.down(who, Exit::Killed);
+            assert_eq!(bench.down(who, Exit::NoActor), [], "{who} in {phase:?}");
+            assert_eq!(resync.is_empty(), phase == Phase::Closing);
+            let later = effects_after(&mut bench, 250);
+            let is_told = (0..=later.len()).any(|at| later[at..].starts_with(&resync));
+            assert!(is_told, "{who} in {phase:?}: {later:?}, not {resync:?}");
+        }
+    }
+}
+
+#[test]
+fn a_returned_message_whose_loss_is_repaired_anyway_has_no_effect() {
     let (attempt, peer, link, dialled) = (1, PEER, LinkId(11), false);
     let (network, why) = (NETWORK, Label::default());
     let to_roster = |input| Message::Roster(NETWORK, input);
     let to_store = |input| Message::GossipStore(NETWORK, input);
-    let messages = [
+    let busy = [
+        send(ControlFrame::Ping(3)),
+        send(ControlFrame::Pong(3)),
+        send(ControlFrame::Load(load(1))),
+        send(ControlFrame::Gossip(gossip())),
+        to_store(gossip_store::Input::Heard(PEER, gossip())),
+    ];
+    let absent = [
         to_roster(roster::Input::LinkUp {
             peer,
             link,
@@ -263,30 +487,20 @@ fn others_return(bench: &mut Bench) -> String {
         Message::Transport(transport::Command::Close { link, network, why }),
         Message::Proxy(request(1), request_proxy::Input::Silent { attempt }),
         Message::Stream(StreamId(1), stream::Command::Cancel),
-        Message::Observer(observer::Input::Forget(observer::FactKey::Peer(
-            NETWORK, PEER,
-        ))),
+        forget(),
         to_store(gossip_store::Input::Active(PEER)),
         to_store(gossip_store::Input::Gone(PEER)),
         to_store(gossip_store::Input::Heard(PEER, gossip())),
     ];
-    let busy = bench.returned(
-        to_store(gossip_store::Input::Heard(PEER, gossip())),
-        ReturnReason::Busy,
-    );
-    let gone = messages.map(|message| bench.returned(message, ReturnReason::NoActor));
-    distinct(gone.into_iter().chain([busy]))
-}
-
-#[test]
-fn every_cell_of_the_spec_page_is_what_the_session_does() {
-    let all = [TOLD, SIGNALLED, &["Deadline"]].concat();
-    let (page, phases) = (include_str!("../lib.rs"), PHASES.map(Phase::name));
-    kernel::check_page(page, &phases, &all, |phase, row| {
-        let mut bench = Bench::in_phase(PHASES[phase]);
-        let did = give(&mut bench, row);
-        let is_its = row == "Deadline" || bench.rows.contains(&row);
-        assert!(is_its, "{row} is another input");
-        did
-    });
+    for phase in PHASES {
+        let mut bench = Fixture::in_phase(phase);
+        let busy = busy.iter().map(|it| (it, ReturnReason::Busy));
+        for (message, why) in busy.chain(absent.iter().map(|it| (it, ReturnReason::NoActor))) {
+            assert_eq!(
+                bench.returned(message.clone(), why),
+                [],
+                "{message:?} in {phase:?}"
+            );
+        }
+    }
 }

@@ -12,16 +12,25 @@ fn root_digests(n: u8) -> Box<Gossip> {
 
 #[test]
 fn the_store_hears_of_a_neighbour_once_and_after_the_roster() {
-    let mut bench = Bench::in_phase(Phase::Admitting);
+    let mut bench = Fixture::in_phase(Phase::Admitting);
     bench.tell(Input::Load(load(1)));
     let up = bench.hear(ControlFrame::Admit(()));
-    assert_eq!(up, "active, records, load, ping, fresh");
-    assert_eq!(bench.hear(ControlFrame::Admit(())), "·");
+    assert_eq!(
+        up,
+        [
+            RosterActive,
+            StoreActive,
+            SendLoad,
+            SendPing,
+            RouterPeer(Fresh)
+        ]
+    );
+    assert_eq!(bench.hear(ControlFrame::Admit(())), []);
 }
 
 #[test]
 fn what_store_and_peer_send_about_records_reaches_the_other_as_it_is() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     for n in 0..3 {
         bench.hear(ControlFrame::Gossip(root_digests(n)));
         assert_eq!(bench.to_store(), [Records::Heard(PEER, root_digests(n))]);
@@ -34,7 +43,7 @@ fn what_store_and_peer_send_about_records_reaches_the_other_as_it_is() {
 
 #[test]
 fn what_is_sent_about_records_on_another_link_is_dropped() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     let other = LinkId(11);
     bench.tell(link_up(other, false));
     bench.tell(on(other, ControlFrame::Gossip(root_digests(1))));
@@ -43,56 +52,67 @@ fn what_is_sent_about_records_on_another_link_is_dropped() {
 
 #[test]
 fn a_standing_admission_holds_while_the_roster_restarts() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     let roster = Address::Roster(NETWORK);
-    assert_eq!(bench.down(roster, Exit::Killed), "watch, judge, active");
+    assert_eq!(
+        bench.down(roster, Exit::Killed),
+        [Watch, RosterJudge, RosterActive]
+    );
     for _ in 0..4 {
-        assert_eq!(bench.tell(Input::Verdict(Verdict::Unknown)), "·");
-        assert_eq!(bench.wait(Micros::from_millis(200)), ["judge"]);
+        assert_eq!(bench.tell(Input::Verdict(Verdict::Unknown)), []);
+        assert_eq!(bench.steps(Micros::from_millis(200)), [[RosterJudge]]);
     }
     assert_eq!(bench.on.actor.phase(), Phase::Active);
-    assert_eq!(bench.tell(ADMIT), "·");
-    assert_eq!(bench.wait(Micros::from_millis(150)), Vec::<String>::new());
+    assert_eq!(bench.tell(ADMIT), []);
+    assert_eq!(bench.steps(Micros::from_millis(150)).len(), 0);
 }
 
 #[test]
 fn a_roster_that_restarts_is_told_the_peers_record_again() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     bench.hear(introductions(PEER, &["m"]));
-    bench.wait(Micros::from_millis(100));
+    bench.steps(Micros::from_millis(100));
     bench.down(Address::Roster(NETWORK), Exit::Killed);
     bench.tell(ADMIT);
-    assert_eq!(bench.wait(Micros::from_millis(200)), ["introduced"]);
+    assert_eq!(bench.steps(Micros::from_millis(200)), [[RosterIntroduced]]);
 }
 
 #[test]
 fn a_roster_that_restarts_is_told_who_was_revoked_before_it_judges() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     let revoke = |n: u8| frame(ControlFrame::Revoke(record(NodeId([n; 32]))));
     for n in 0..70 {
-        assert_eq!(bench.tell(revoke(n)), "revoked");
-        assert_eq!(bench.tell(revoke(n)), "revoked", "the roster knows better");
+        assert_eq!(bench.tell(revoke(n)), [RosterRevoked]);
+        assert_eq!(
+            bench.tell(revoke(n)),
+            [RosterRevoked],
+            "the roster knows better"
+        );
     }
     let roster = Address::Roster(NETWORK);
     let told = bench.down(roster, Exit::Killed);
-    assert_eq!(told.matches("revoked").count(), 64);
-    assert!(told.starts_with("watch, revoked") && told.ends_with("judge, active"));
+    let expected = [
+        vec![Watch],
+        vec![RosterRevoked; 64],
+        vec![RosterJudge, RosterActive],
+    ];
+    assert_eq!(told, expected.concat());
 }
 
 #[test]
-fn a_roster_that_found_no_room_for_it_hears_again_that_the_session_is_active() {
+fn a_roster_that_had_no_room_hears_again_that_the_session_is_active() {
     let returned = |why| {
-        let mut bench = Bench::in_phase(Phase::Active);
+        let mut bench = Fixture::in_phase(Phase::Active);
         let active = roster::Input::Active { peer: PEER };
-        assert_eq!(bench.returned(Message::Roster(NETWORK, active), why), "·");
-        bench.wait(Micros::from_millis(200)).concat()
+        assert_eq!(bench.returned(Message::Roster(NETWORK, active), why), []);
+        bench.steps(Micros::from_millis(200))
     };
     for why in [ReturnReason::Busy, ReturnReason::ParkFull] {
-        assert_eq!(returned(why), "active", "{why:?}");
+        assert_eq!(returned(why), [[RosterActive]], "{why:?}");
     }
     // The `Down` of the roster makes the session tell its next incarnation.
     for why in [ReturnReason::NoActor, ReturnReason::StartFailed] {
-        assert_eq!(returned(why), "", "{why:?}");
+        assert_eq!(returned(why).len(), 0, "{why:?}");
     }
 }
 
@@ -101,12 +121,11 @@ fn a_roster_that_found_no_room_for_it_hears_again_that_the_session_is_active() {
 fn whatever_a_peer_and_other_actors_do_the_session_stays_whole() {
     for number in 0..300 {
         let mut entropy = Entropy::from_number(number);
-        let mut bench = Bench::new();
+        let mut bench = Fixture::in_phase(Phase::Greeting);
         for _ in 0..200 {
             match entropy.below(12) {
-                0 => {
-                    bench.step();
-                }
+                0 if bench.on.actor.deadline().is_none() => {}
+                0 => drop(bench.next_deadline()),
                 1 => bench.on.pass(Micros(entropy.below(3_000_000))),
                 2 => {
                     let watched = crate::watched(NETWORK);
@@ -177,13 +196,14 @@ fn any_input(entropy: &mut Entropy) -> Input {
 
 #[test]
 fn only_so_much_waits_for_a_roster_that_has_no_room() {
-    let mut bench = Bench::in_phase(Phase::Active);
+    let mut bench = Fixture::in_phase(Phase::Active);
     for n in 0..20 {
         let entries = List::truncated([introduction(PEER, &[["a", "b"][n % 2]])]);
         let from = PEER;
         let input = roster::Input::Introduced { from, entries };
         bench.returned(Message::Roster(NETWORK, input), ReturnReason::Busy);
     }
-    let told = bench.wait(Micros::from_secs(1)).join(", ");
-    assert_eq!(told.matches("introduced").count(), 16, "{told}");
+    let told = bench.wait(Micros::from_secs(1));
+    let introduced = told.iter().filter(|seen| **seen == RosterIntroduced);
+    assert_eq!(introduced.count(), 16, "{told:?}");
 }

@@ -141,9 +141,10 @@ impl World {
         let used = |side: usize| {
             let session = self.sides[side].session.as_ref().ok_or("no session")?;
             let session = &session.actor;
-            match session.is_active() && session.live.is_fresh() {
-                true => Ok(Self::wire(session.links.in_use())),
-                false => Err(format!("side {side} is {}", session.phase().name())),
+            if session.is_active() && session.live.is_fresh() {
+                Ok(Self::wire(session.links.in_use()))
+            } else {
+                Err(format!("side {side} is {}", session.phase().name()))
             }
         };
         let (one, other) = (used(0)?, used(1)?);
@@ -152,9 +153,10 @@ impl World {
             .iter()
             .filter(|wire| wire.up == [true; 2])
             .count();
-        match one == other && up == 1 {
-            true => Ok(one),
-            false => Err(format!("wires {one} and {other}, {up} up")),
+        if one == other && up == 1 {
+            Ok(one)
+        } else {
+            Err(format!("wires {one} and {other}, {up} up"))
         }
     }
 

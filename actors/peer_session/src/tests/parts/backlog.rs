@@ -1,0 +1,45 @@
+use super::ms;
+use crate::backlog::Backlog;
+use crate::tests::{PEER, record};
+use kernel::ReturnReason::{Busy, NoActor};
+use messages::NodeId;
+use messages::roster::Input;
+
+fn revoked(n: u8) -> Input {
+    let (from, record) = (PEER, record(NodeId([n; 32])));
+    Input::Revoked { from, record }
+}
+
+#[test]
+fn the_newest_sixteen_returned_messages_are_sent_again_once() {
+    let mut backlog = Backlog::default();
+    for n in 0..20 {
+        backlog.on_returned(ms(0), revoked(n), Busy);
+    }
+    assert_eq!(backlog.take_due(ms(199)), []);
+    assert_eq!(
+        backlog.take_due(ms(200)),
+        Vec::from_iter((4..20).map(revoked))
+    );
+    assert_eq!(backlog.deadline(), None);
+}
+
+#[test]
+fn only_updates_of_the_peer_wait_for_an_absent_roster() {
+    let mut backlog = Backlog::default();
+    backlog.on_returned(ms(0), Input::InUse { peer: PEER }, Busy);
+    backlog.on_returned(ms(0), Input::Active { peer: PEER }, NoActor);
+    backlog.on_returned(ms(0), revoked(1), NoActor);
+    assert_eq!(backlog.take_due(ms(9_999)), []);
+    assert_eq!(backlog.take_due(ms(10_000)), [revoked(1)]);
+}
+
+#[test]
+fn the_newest_revocations_are_remembered_once_each() {
+    let mut backlog = Backlog::default();
+    for n in (0..70).chain(60..70) {
+        backlog.remember(*record(NodeId([n; 32])));
+    }
+    let authors = backlog.revocations().map(|it| it.record.author.0[0]);
+    assert_eq!(Vec::from_iter(authors), Vec::from_iter(6..70));
+}
