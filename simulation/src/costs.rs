@@ -6,26 +6,38 @@ use messages::{Address, Class, Micros};
 use serde::{Deserialize, Serialize};
 
 /// Kinds of actors and drivers, each with costs of its own.
-#[expect(missing_docs, reason = "each is the address of that name")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "actor_type")]
 pub enum Kind {
+    /// The disk's driver.
     Store,
+    /// The network's driver.
     Transport,
+    /// The ends of job streams.
     #[serde(skip)]
     Stream,
+    /// Engines.
     Engine,
+    /// Each `InferenceWorker`.
     Worker,
+    /// Each `Roster`.
     Roster,
+    /// Each `PeerSession`.
     Session,
+    /// The `Router`.
     Router,
+    /// Each `RequestProxy`.
     #[serde(rename = "request")]
     Proxy,
+    /// The driver that clients talk to.
     Gateway,
+    /// The control socket.
     #[serde(skip)]
     Control,
+    /// The `Observer`.
     Observer,
-    /// All actors of a network that no other kind has.
+    /// All other actors of a network. `"publisher"`, `"signaler"` and `"nostr"` mean the same.
     #[serde(alias = "publisher", alias = "signaler", alias = "nostr")]
     Records,
 }

@@ -1,6 +1,6 @@
 //! Scenarios: a mesh, its clients, its faults and what must hold, in a file.
 //!
-//! `docs/SIMULATION.md` shows how to write one.
+//! `docs/SIMULATION.md` shows how to write one, and `docs/SCENARIOS.md` lists all keys.
 
 /// The examples of the page that explains scenarios.
 #[cfg(doctest)]

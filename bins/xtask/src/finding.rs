@@ -55,14 +55,19 @@ pub(crate) struct Report {
     pub(crate) record: Option<(&'static str, String)>,
 }
 
-/// The lines that a recorded file has too many or too few.
+/// The lines that a recorded file has too many or too few, or else that their order differs.
 pub(crate) fn differences(path: &str, text: &str, wanted: &str) -> Vec<Finding> {
+    let is_equal = text.lines().eq(wanted.lines());
     let [found, wanted] = [text, wanted].map(|text| text.lines().collect::<BTreeSet<&str>>());
     let missing = wanted.difference(&found).map(|line| ("lacks", line));
     let outdated = found
         .difference(&wanted)
         .map(|line| ("should not have", line));
     let advice = "read what changed, then run this check with --write";
+    if found == wanted && !is_equal {
+        let what = format!("its lines are repeated or in another order: {advice}");
+        return vec![Finding::on(path, what)];
+    }
     let what = |(verb, line)| Finding::on(path, format!("it {verb} `{line}`: {advice}"));
     missing.chain(outdated).map(what).collect()
 }

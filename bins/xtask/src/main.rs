@@ -8,6 +8,7 @@ mod finding;
 mod marks;
 mod metadata;
 mod protocol;
+mod scenarios;
 mod source;
 mod tidy;
 mod workspace;
@@ -26,7 +27,8 @@ const USAGE: &str = "usage: cargo run -p xtask -- COMMAND
   edges [--write]          who may depend on whom; --write records the closures of pure crates
   protocol-hash [--write]  docs/PROTOCOL.md describes the wire as it is; --write records its hash
   marks [--write]          simulation/marks.txt lists every mark; --write records them
-  all                      the four checks";
+  scenarios [--write]      docs/SCENARIOS.md describes scenario files as they are; --write makes it
+  all                      all of these checks";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -43,11 +45,12 @@ fn main() -> ExitCode {
 
 type Check = fn(&Workspace) -> Result<Report>;
 
-const CHECKS: [(&str, Check); 4] = [
+const CHECKS: [(&str, Check); 5] = [
     ("tidy", tidy::run),
     ("edges", edges::run),
     ("protocol-hash", protocol::run),
     ("marks", marks::run),
+    ("scenarios", scenarios::run),
 ];
 
 /// The checks that are asked for.

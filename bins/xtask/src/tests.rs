@@ -57,3 +57,10 @@ fn a_record_that_lacks_a_line_or_has_one_too_many_is_found() {
     let expected = ["list: it lacks `a`", "list: it should not have `c`"];
     check_said("a record", &found, &expected);
 }
+
+#[test]
+fn a_record_with_the_right_lines_in_another_order_is_found() {
+    let found = differences("page", "b\na\n", "a\nb\n");
+    check_said("another order", &found, &["page: its lines are repeated"]);
+    check_said("the same", &differences("page", "a\nb\n", "a\nb\n"), &[]);
+}

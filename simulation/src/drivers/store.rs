@@ -116,15 +116,15 @@ impl Store {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskFault {
-    /// None: earlier writes that it had only confirmed are written by now.
+    /// The disk works again, and earlier writes that it had only confirmed are written.
     #[default]
     #[serde(rename = "well")]
     None,
-    /// It has no room: every write fails, and is reported as failed.
+    /// The disk has no room: every write fails, and is reported as failed.
     Full,
     /// The node's power fails in the middle of the next write, and a part of that is on the disk.
     TornNext,
-    /// The same happens in the middle of a later write, after this many others.
+    /// The power fails in the middle of a later write, after this many others.
     TornAfter(u32),
     /// It confirms writes that are not durable: a power cut loses some of the last ones.
     #[serde(rename = "loses_syncs")]

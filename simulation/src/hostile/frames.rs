@@ -37,6 +37,7 @@ pub(crate) enum Garbage {
 /// What a forged reply contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "forged_tokens")]
 pub(crate) enum Forged {
     /// Tokens that the client already has.
     Repeated,

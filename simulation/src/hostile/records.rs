@@ -22,6 +22,7 @@ use std::net::SocketAddr;
 /// What is wrong with a record, or with messages about records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "forged_record")]
 pub(crate) enum Unfit {
     /// Its value is not the one that its author signed.
     Altered,

@@ -23,10 +23,11 @@ const NEAR: u8 = 3;
 /// The subject of a record in the simulated world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "record_kind")]
 pub enum About {
-    /// A session. Every member may hold the record.
+    /// A session. The record is public: every member may hold it.
     Session,
-    /// A prompt. Only members that share such records may hold it.
+    /// A prompt. The record is opt-in: only members that share such records may hold it.
     Prompt,
 }
 

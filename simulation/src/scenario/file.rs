@@ -1,5 +1,8 @@
 //! The schema of a scenario file. A new fault or expectation is one variant in `file/` and one arm
 //! where the compiler asks for it.
+//!
+//! `cargo run -p xtask -- scenarios --write` makes `docs/SCENARIOS.md` from these types, so their
+//! doc comments address the author of a scenario. A `doc(alias)` is a type's name on that page.
 
 pub(crate) mod expectation;
 pub(crate) mod fault;
@@ -14,35 +17,60 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
+/// The keys at the top of a file. The nodes boot at time 0, and a small mesh is connected two
+/// seconds later.
+///
+/// **Moments.** A request or a fault has exactly one of `at`, `when` and `after`. An expectation
+/// has `at`, `after` or no moment.
+///
+/// **Lists.** `do`, `that` and the `node` of a request can be lists. Such an entry stands for one
+/// entry for each item, in order, with the same other keys: `do = [{ kill = 1 }, { kill = 2 }]`.
+///
+/// **Limits.** `count`, `times` and `ids` are 100,000 at most, and so is `count` times the square
+/// of `turns`. `prompt` and `bytes` are 10,000,000 at most.
+///
+/// **Lines that guard nothing.** The test of a file fails if, with more than half of the seeds, a
+/// fault changes nothing at its moment (it has no target, the node is down or has no engine,
+/// nothing is cut) or the moment of an expectation never comes. An expectation about a request that
+/// was never sent fails at once.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct File {
-    /// One sentence that names what holds as long as this passes.
+    /// One sentence that says what holds as long as the scenario passes.
     pub(crate) guards: Spanned<String>,
+    /// The seeds of a test run. `make check` runs each combination of `each` once, and at least
+    /// four seeds; `make sim` runs all.
     pub(crate) seeds: Spanned<Seeds>,
-    /// Names of values that vary with the seed. They are read before all else, as the rest is
-    /// written with them.
+    /// The table `[each]`: values that vary with the seed, by name. `"$name"` stands for one of
+    /// them anywhere in the file, so they are read first. Each seed gets one combination, and the
+    /// seeds must reach all combinations. Values are a list, or ranges such as `"0..25"`,
+    /// `"0..=24 by 3"` or `"0ms..9ms by 1ms, 9ms..99ms by 10ms"`.
     #[serde(default, rename = "each", skip_serializing)]
     _each: IgnoredAny,
-    /// Whether it runs through real hosts as well, with equal traces.
+    /// Whether the scenario also runs through real hosts and supervisors. The traces must be equal.
     #[serde(default)]
     pub(crate) hosts: bool,
-    /// Whether a debug build takes too long for it: only a release build runs all of it.
+    /// Whether the seeds take more than some ten seconds in a debug build. Then `make check` only
+    /// reads the file (and, with `hosts`, runs one seed on real hosts), and `make sim` runs it.
     #[serde(default)]
     pub(crate) long: bool,
-    /// A bug that is not fixed yet, in a sentence: the file must fail until it is.
+    /// A known bug that is not fixed, in a sentence. The scenario must fail until the bug is fixed.
     pub(crate) open: Option<String>,
-    /// The shortest time that it runs.
+    /// The run lasts at least this long.
     #[serde(default)]
     pub(crate) lasts: Span,
-    /// The time after which an unfinished run counts as hanging.
+    /// The time after which an unfinished run counts as hanging. The default is `"2min"`.
     #[serde(default = "two_minutes")]
     pub(crate) limit: Span,
+    /// The table `[mesh]`.
     pub(crate) mesh: MeshPart,
+    /// The entries `[[ask]]`.
     #[serde(default)]
     pub(crate) ask: Vec<Spanned<AskPart>>,
+    /// The entries `[[fault]]`.
     #[serde(default)]
     pub(crate) fault: Vec<Spanned<FaultPart>>,
+    /// The entries `[[expect]]`.
     #[serde(default)]
     pub(crate) expect: Vec<Spanned<ExpectPart>>,
 }
@@ -71,58 +99,62 @@ fn two_minutes() -> Span {
     Span(Micros::from_secs(120))
 }
 
-/// The parts of the mesh.
+/// The nodes, and the paths between them. Node 0 owns the network.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MeshPart {
+    /// How many nodes there are: 1 to 10,000.
     pub(crate) nodes: usize,
-    /// The nodes that serve the scripted model.
+    /// The nodes that serve the model `scripted`.
     #[serde(default)]
     pub(crate) engines: Vec<usize>,
     /// The nodes that serve the model `second`, on a device of its own.
     #[serde(default)]
     pub(crate) second: Vec<usize>,
-    /// The nodes that are not started at the beginning.
+    /// The nodes that are off until a fault starts them.
     #[serde(default)]
     pub(crate) absent: Vec<usize>,
     /// The nodes that speak as the first release does.
     #[serde(default)]
     pub(crate) first_release: Vec<usize>,
-    /// The time of a decode step.
+    /// The time that an engine needs for a token.
     pub(crate) step: Option<Span>,
     /// The least delay of each path.
     pub(crate) latency: Option<Span>,
-    /// The greatest extra delay.
+    /// The greatest extra delay of each path.
     pub(crate) jitter: Option<Span>,
-    /// A rare longer delay on top of that.
+    /// A rare longer delay on top of the jitter.
     pub(crate) tail: Option<TailPart>,
     /// Whether simultaneous inputs are handled in any order.
     #[serde(default)]
     pub(crate) shuffled: bool,
-    /// Whether all join by one ticket.
+    /// Whether all nodes join by the same ticket. By default each has its own.
     #[serde(default)]
     pub(crate) one_ticket: bool,
-    /// Members that let others in.
+    /// Members that admit others.
     #[serde(default)]
     pub(crate) controllers: Vec<ControllerPart>,
     /// Members whose tickets expire.
     #[serde(default)]
     pub(crate) expires: Vec<ExpiresPart>,
-    /// Sessions per node, on average. By default each node uses its own setting.
+    /// Sessions per node, on average: the low watermark is half of this number, and the high one
+    /// twice it. By default the watermarks are 64 and 256.
     pub(crate) degree: Option<u16>,
-    /// How many of a thousand packets of each path are lost, duplicated and reordered.
+    /// How many of a thousand packets of each path are lost.
     #[serde(default)]
     pub(crate) loss: u16,
+    /// How many of a thousand packets arrive twice.
     #[serde(default)]
     pub(crate) duplicates: u16,
+    /// How many of a thousand packets arrive out of order.
     #[serde(default)]
     pub(crate) reordered: u16,
     /// The capacity of each path. By default it is unlimited.
     pub(crate) bytes_per_sec: Option<u64>,
-    /// The lines of nodes that have a slow one.
+    /// The nodes that have a slow line to the network.
     #[serde(default)]
     pub(crate) access: Vec<AccessPart>,
-    /// The boxes before nodes, the innermost first.
+    /// The NAT boxes before nodes. A second entry for a node puts another box before the first.
     #[serde(default)]
     pub(crate) nat: Vec<NatPart>,
     /// Whether nodes learn their outside addresses from the peers that they dial.
@@ -131,34 +163,36 @@ pub(crate) struct MeshPart {
     /// Clocks that are wrong.
     #[serde(default)]
     pub(crate) clock: Vec<ClockPart>,
-    /// Whether inputs, starts and loads take time, as much as the seed draws.
+    /// Whether inputs, starts and loads take time, which is drawn from the seed.
     #[serde(default)]
     pub(crate) costs: bool,
-    /// Actors that are slow.
+    /// Types of actors that are slow.
     #[serde(default)]
     pub(crate) slow: Vec<SlowPart>,
     /// Several networks, each with its members, its owner first. By default there is one with all
     /// nodes.
     #[serde(default)]
     pub(crate) networks: Vec<Vec<usize>>,
-    /// The delay from the relay to every node, if there is one.
+    /// The delay from the relay to every node. By default there is no relay.
     pub(crate) relay: Option<Span>,
     /// The greatest extra delay on the way to the relay.
     #[serde(default)]
     pub(crate) relay_jitter: Span,
-    /// The delay from a relay of Nostr to every node, if there is one.
+    /// The delay from a relay of Nostr to every node. By default there is none.
     pub(crate) nostr: Option<Span>,
-    /// The delay from the relay of a community, which takes its place, to every node.
+    /// The delay from the relay of a community to every node. It takes the place of `nostr`.
     pub(crate) community: Option<Span>,
 }
 
-/// The line between a node and the network, in bytes a second each way. By default it carries any
-/// amount.
+/// The line between a node and the network, which all connections of the node share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AccessPart {
+    /// The node's number.
     pub(crate) node: usize,
+    /// Bytes a second from the node. By default there is no limit.
     pub(crate) up: Option<u64>,
+    /// Bytes a second to the node. By default there is no limit.
     pub(crate) down: Option<u64>,
 }
 
@@ -166,24 +200,27 @@ pub(crate) struct AccessPart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SlowPart {
+    /// The type.
     pub(crate) actor: Kind,
     /// The time for each message and signal.
     pub(crate) takes: Span,
 }
 
-/// A member whose ticket expires so long after the beginning, by the clock of the node that checks
-/// it.
+/// A member whose ticket expires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ExpiresPart {
+    /// The member's number.
     pub(crate) node: usize,
+    /// The time from the beginning until it expires, by the clock of the node that checks it.
     pub(crate) after: Span,
 }
 
-/// A member that issues tickets too.
+/// A member that issues tickets too. The fault `revoke` comes from the member that admitted a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ControllerPart {
+    /// The member's number.
     pub(crate) node: usize,
     /// The nodes that joined by its tickets.
     pub(crate) lets_in: Vec<usize>,
@@ -192,8 +229,9 @@ pub(crate) struct ControllerPart {
 /// How requests arrive, with `every` as the mean time between two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "arrival")]
 pub(crate) enum Arrive {
-    /// At equal intervals.
+    /// At equal intervals. This is the default.
     #[default]
     Steady,
     /// Independently: the intervals are drawn.
@@ -224,11 +262,12 @@ impl Arrive {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClockPart {
+    /// The node's number.
     pub(crate) node: usize,
     /// How far the wall clock is ahead.
     #[serde(default)]
     pub(crate) ahead: Span,
-    /// How far it is behind.
+    /// How far the wall clock is behind.
     #[serde(default)]
     pub(crate) behind: Span,
     /// The drift of both clocks, in parts per million.
@@ -236,20 +275,22 @@ pub(crate) struct ClockPart {
     pub(crate) drift_ppm: i32,
 }
 
-/// A NAT box or firewall before some nodes.
+/// A NAT box or firewall before some nodes. It has either `is`, or both `mapping` and `filtering`,
+/// which are the terms of RFC 4787.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NatPart {
-    /// The nodes behind it, together.
+    /// The nodes that are behind the box together.
     pub(crate) before: Vec<usize>,
+    /// The kind of box.
     pub(crate) is: Option<NatKind>,
-    /// What the outside address of a packet depends on. Given together with `filtering`, without
-    /// `is`.
+    /// What the outside address of a packet depends on.
     pub(crate) mapping: Option<Dependence>,
     /// What the decision to let a packet in depends on.
     pub(crate) filtering: Option<Dependence>,
-    /// How long a mapping lasts without a packet from inside.
+    /// How long a mapping lasts without a packet from inside. The default is `"30s"`.
     pub(crate) expiry: Option<Span>,
+    /// Whether two nodes behind the box reach each other by their outside addresses.
     #[serde(default)]
     pub(crate) hairpin: bool,
 }
@@ -260,10 +301,15 @@ pub(crate) struct NatPart {
 pub(crate) enum NatKind {
     /// No box at all, for files that vary it.
     Open,
+    /// Anybody may send to an outside address that is in use.
     FullCone,
+    /// A host to which the node has sent may answer, from any port.
     Restricted,
+    /// A host to which the node has sent may answer, from the same port only.
     PortRestricted,
+    /// Every destination sees another address: `mapping` and `filtering` are `"address_and_port"`.
     Symmetric,
+    /// No UDP passes.
     UdpBlocked,
 }
 
@@ -278,19 +324,20 @@ pub(crate) enum Trigger {
     After(Span),
 }
 
-/// A condition of the world.
+/// A condition of the world. `of` and a text alone name a request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "condition")]
 pub(crate) enum When {
     /// The providers together have drawn so many tokens, and the request is served.
     Tokens(Count),
     /// So many pieces of text have reached the client.
     Pieces(Count),
-    /// A provider has accepted it.
+    /// A provider has accepted the request.
     Served(String),
-    /// It is over.
+    /// The request is over.
     Over(String),
-    /// So many packets were sent from one node to another.
+    /// So many packets were sent from one node to another, the first packets of dials included.
     Packets(Packets),
     /// So many messages wait on a node.
     Waiting(Waiting),
@@ -308,7 +355,7 @@ pub(crate) struct Count {
 pub(crate) struct Waiting {
     pub(crate) node: usize,
     pub(crate) number: usize,
-    /// It counts from this time on, for a second.
+    /// The condition counts for a second from this time on, and only after the previous fault.
     pub(crate) from: Span,
 }
 
@@ -320,42 +367,46 @@ pub(crate) struct Packets {
     pub(crate) number: u64,
 }
 
+/// Requests of a client.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[doc(alias = "ask_entry")]
 pub(crate) struct AskPart {
     /// The name by which faults and expectations refer to it. Several may share a name.
     pub(crate) name: String,
+    /// The moment, as a time of the world.
     pub(crate) at: Option<Span>,
+    /// The moment, as the first event after which this condition holds.
     pub(crate) when: Option<When>,
+    /// The moment, as the time after the last fault of the file.
     pub(crate) after: Option<Span>,
-    /// The node that the client asks.
+    /// The number of the node that the client asks.
     pub(crate) node: usize,
-    /// How many requests.
+    /// How many requests. The default is 1.
     #[serde(default = "one")]
     pub(crate) count: u64,
-    /// The time from one to the next.
+    /// The time from one request to the next.
     #[serde(default)]
     pub(crate) every: Span,
-    /// Whether that is the exact time or the mean one.
+    /// Whether `every` is the exact time or the mean one.
     #[serde(default)]
     pub(crate) arrive: Arrive,
-    /// Tokens of the answer. By default it ends by itself.
+    /// Tokens of the answer. By default the answer ends by itself.
     pub(crate) tokens: Option<u32>,
     /// A text that ends the answer.
     pub(crate) stop: Option<String>,
     /// Limits the choice of each token, which nodes of the first release cannot do.
     #[serde(default)]
     pub(crate) top_k: u32,
-    /// Bytes of its prompt. By default the prompt is one word.
+    /// Bytes of the prompt. By default the prompt is one word.
     pub(crate) prompt: Option<usize>,
-    /// The model to ask for, if it is not the scripted one.
+    /// The model to ask for. The default is `scripted`.
     pub(crate) model: Option<String>,
-    /// The seed of its text. By default each request has its own text, and another one with each
-    /// seed.
+    /// The seed of the answer's text. By default the text differs for each request and seed.
     pub(crate) text: Option<u64>,
-    /// How long the client waits for the end.
+    /// How long the client waits for the next token. The default is ten minutes.
     pub(crate) within: Option<Span>,
-    /// How many questions each conversation has.
+    /// Each request begins a conversation of so many questions. The default is 1.
     #[serde(default = "one_turn")]
     pub(crate) turns: u32,
     /// The time from an answer to the next question.
@@ -399,33 +450,43 @@ const fn one_turn() -> u32 {
 /// A fault or a repair.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[doc(alias = "fault_entry")]
 pub(crate) struct FaultPart {
+    /// The moment, as a time of the world.
     pub(crate) at: Option<Span>,
+    /// The moment, as the first event after which this condition holds.
     pub(crate) when: Option<When>,
+    /// The moment, as the time after the previous fault.
     pub(crate) after: Option<Span>,
-    /// How often it happens.
+    /// How often the fault happens. The default is 1.
     #[serde(default = "one")]
     pub(crate) times: u64,
-    /// The time from one to the next.
+    /// The time between two repetitions.
     #[serde(default)]
     pub(crate) every: Span,
-    /// The network it concerns, if there are several, counted from 0.
+    /// The network that the fault concerns, if there are several, counted from 0.
     #[serde(default)]
     pub(crate) network: usize,
+    /// What happens.
     #[serde(rename = "do")]
     pub(crate) what: Fault,
 }
 
+/// An expectation. Without a moment it is checked when all requests are over.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[doc(alias = "expect_entry")]
 pub(crate) struct ExpectPart {
+    /// The moment, as a time of the world.
     pub(crate) at: Option<Span>,
+    /// The moment, as the time after the last fault of the file.
     pub(crate) after: Option<Span>,
-    /// Whether it must hold after every event.
+    /// Whether the expectation must hold after every event from its moment on.
     #[serde(default)]
     pub(crate) always: bool,
-    /// The network it concerns, if there are several, counted from 0.
+    /// The network that the expectation concerns, if there are several, counted from 0.
     #[serde(default)]
     pub(crate) network: usize,
+    /// What must hold.
     pub(crate) that: Expectation,
 }

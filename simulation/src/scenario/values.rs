@@ -25,9 +25,10 @@ fn other(wanted: &str, value: &Value) -> String {
     format!("this takes {wanted}, not {} `{value}`", value.type_str())
 }
 
-/// A span of time: `"250ms"`.
+/// A time with its unit, of a year at most: `"250us"`, `"20ms"`, `"3s"`, `"5min"`, `"1h"`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "String")]
+#[doc(alias = "time")]
 pub(crate) struct Span(pub(crate) Micros);
 
 impl Span {
@@ -101,9 +102,12 @@ impl TryFrom<Value> for Span {
     }
 }
 
-/// A node of the mesh, by number or by its role at that moment.
+/// A node, by its number or by its role at that moment: `2`; `"server of a"`, the first provider of
+/// the request `a`, even if that node is down; or `"busy"`, a node that runs a job and has no
+/// client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "Value")]
+#[doc(alias = "node")]
 pub(crate) enum Who {
     Node(usize),
     /// The provider that serves this request.
@@ -146,6 +150,7 @@ fn number(number: u64) -> Value {
     Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
+/// A list of node numbers, such as `[0, 1]`, or `"all"` for all nodes that are up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "Value")]
 pub(crate) enum Nodes {
@@ -184,7 +189,7 @@ fn list<T: DeserializeOwned>(value: Value) -> Result<Vec<T>, String> {
     value.try_into().map_err(|error| error.message().to_owned())
 }
 
-/// Which seeds a file is run with: `"0..25"` or a list.
+/// A range such as `"0..25"`, or a list such as `[1, 2, 3]`. `"20"` is seed 20 alone.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub(crate) struct Seeds(pub(crate) Vec<u64>);

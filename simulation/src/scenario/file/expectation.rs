@@ -5,14 +5,21 @@ use crate::scenario::values::{Nodes, Span, Who};
 use crate::{About, Mode};
 use serde::{Deserialize, Serialize};
 
-/// What can be expected. Every request must fulfil two rules in any case: it ends once, and its
-/// client's text is the beginning of an uninterrupted run's text.
+/// What can be expected: `that = { answered = "a" }`,
+/// `that = { jobs = { node = 0, at_most = 16 } }`, `that = "connected"`. A text alone, or in `of`,
+/// names requests. A number that is counted must lie between `at_least` and `at_most`; without
+/// `at_most` it has no upper bound.
+///
+/// Every scenario also expects that each request ends exactly once within `limit` (or before nodes
+/// must recover, which end theirs), that its client's text is the beginning of an uninterrupted
+/// run's text, that an error names no defect of the node unless a mailbox had no room for text, and
+/// that no actor crashes unless a fault kills it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Expectation {
-    /// The text is that of an uninterrupted run.
+    /// The text is that of an uninterrupted run, to the last byte.
     Answered(String),
-    /// It ends with this error.
+    /// The request ends with this error.
     Failed(FailedWith),
     /// No wait is longer: from the request to the first piece of text, between two pieces, or from
     /// the last piece to the end.
@@ -23,9 +30,9 @@ pub(crate) enum Expectation {
     First(AtMost),
     /// The time from the request to the end.
     Took(AtMost),
-    /// The provider that began to serve it.
+    /// The provider that began to serve the request.
     ServedBy { of: String, node: Who },
-    /// Each has the whole text, or its client an error that names the reason.
+    /// Each client has the whole text, or an error that names the reason.
     EndsCleanly(String),
     /// How many of the requests a node began to answer.
     Serves(Serves),
@@ -33,28 +40,29 @@ pub(crate) enum Expectation {
     Providers(CountOf),
     /// How many questions went to another node than the one before in their conversation.
     Moved(CountOf),
-    /// All of these nodes (or "all" that are up) have active sessions with each other.
+    /// These nodes have active sessions with each other.
     Active(Nodes),
     /// Sessions connect all nodes that are up, directly or through others.
     Connected,
     /// Active sessions of a node.
     Sessions(NumberAt),
-    /// No session of these two groups is active.
+    /// No session between these two groups is active.
     Apart { between: Vec<Who>, and: Vec<Who> },
     /// A node that becomes active with a peer was admitted by it within the second before. Only
     /// with `always = true`.
     Admitted,
     /// Between each two of these nodes is exactly one connection, and both agree which one.
     OneLink(Nodes),
-    /// How two nodes are connected, or what prevents it.
+    /// How two nodes are really connected, or what prevents a connection.
     Path { from: usize, to: usize, is: PathIs },
-    /// The reason that a node itself got for the failure of its last dial to another.
+    /// Why the node's last dial to another failed, as the node was told.
     DialFailed {
         from: usize,
         to: usize,
         with: DialErrorKind,
     },
-    /// The peer that a node shows to users as dialled and not reached, and why.
+    /// The node shows users, as in `mesh-node status`, that it dialled the member `of` in vain, and
+    /// why the last dial failed.
     Unreached {
         node: usize,
         of: usize,
@@ -88,19 +96,19 @@ pub(crate) enum Expectation {
     Models { node: Who, are: Vec<String> },
     /// An actor is alive.
     Alive { node: Who, actor: Actor },
-    /// All of these nodes (or "all" that are up) hold the same records.
+    /// These nodes hold the same records.
     Agree(Nodes),
-    /// Records that a node holds, including deleted ones.
+    /// Registers that a node holds, deleted ones included.
     Records(NumberAt),
-    /// What a node's disk holds of another node's record.
+    /// What a node's disk holds of a record of the node `of`.
     Record(RecordIs),
-    /// A figure of a node's gossip store.
+    /// A figure of a node's gossip store, as a console shows it.
     RecordFigure(FigureAt),
     /// Every record of a node that others hold is on its own disk, in the same or a newer version.
     Durable(Who),
-    /// What a tool may do at a node.
+    /// What a tool may do at a node, by the records of all members on that node's disk.
     Permission { node: Who, tool: String, is: Mode },
-    /// The text of a prompt at a node. None if the node shows none.
+    /// The text of a prompt at a node. Without `is`, the node shows no such prompt.
     Prompt {
         node: Who,
         prompt: String,
@@ -108,14 +116,18 @@ pub(crate) enum Expectation {
     },
     /// How often users at a node got an answer with this text.
     Told(Told),
-    /// An actor has failed so often that it is tried once a minute, and users see why.
+    /// An actor has failed so often that it is retried once a minute, and users see why.
     Parked { node: Who, actor: Actor },
-    /// The version of another's program, as a node shows it.
+    /// The program version of the node `of`, as a node shows it to users.
     Version { node: usize, of: usize, is: String },
     /// No packet was ever sent from one of these groups to the other.
     Silent { between: Vec<Who>, and: Vec<Who> },
-    /// All faults of these nodes end, and nothing connects them with the others any more. Then they
-    /// agree, answer, and have nothing left of requests that are over.
+    /// All faults of these nodes end, and no path connects them with the other nodes any more. Then
+    /// their sessions, lists of models and records must agree, their clients are answered, and
+    /// nothing is left of requests that are over. The run ends with this expectation, after all
+    /// others of its moment: if it has a moment, the others need one too. It takes one network
+    /// without `controllers`, and a file without `hosts`. No node recovers from what users want:
+    /// `unload`, `relay_refuses`, `accepting`, `share`, tickets that expire.
     Recovers(Nodes),
 }
 
@@ -124,7 +136,7 @@ pub(crate) enum Expectation {
 pub(crate) struct FailedWith {
     pub(crate) of: String,
     pub(crate) with: FailureKind,
-    /// For a busy one: it names a time after which to ask again, at most this.
+    /// A busy error must name a time to retry after, and at most this one.
     pub(crate) retry_at_most: Option<Span>,
 }
 
@@ -182,6 +194,7 @@ pub(crate) struct RecordIs {
     pub(crate) about: About,
     #[serde(default)]
     pub(crate) id: u64,
+    /// The value. Without it the disk holds nothing, or a deletion.
     pub(crate) is: Option<String>,
 }
 
@@ -189,6 +202,7 @@ pub(crate) struct RecordIs {
 #[serde(deny_unknown_fields)]
 pub(crate) struct FigureAt {
     pub(crate) node: Who,
+    /// One of `"records"`, `"taken"`, `"known already"`, `"refused"` and `"dropped"`.
     pub(crate) figure: String,
     #[serde(default)]
     pub(crate) at_least: u64,
@@ -217,32 +231,53 @@ const fn is_any(number: &u64) -> bool {
     *number == any()
 }
 
+/// Why a provider refuses a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "refusal")]
 pub(crate) enum RefusalKind {
+    /// The worker is full.
     Busy,
+    /// The node does not serve the model.
     NoModel,
+    /// Prompt and answer do not fit the model's context.
     ContextExceeded,
+    /// The prompt has other tokens here than at the first provider.
     PromptMismatch,
+    /// The engine cannot do what the job asks for.
     Unsupported,
+    /// The sender is not an admitted member.
     NotAdmitted,
+    /// The engine failed or restarted during the job.
     EngineFailed,
+    /// The sender read nothing for too long.
     TooSlow,
+    /// The node is leaving.
     Draining,
 }
 
+/// The error with which a request ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "failure")]
 pub(crate) enum FailureKind {
+    /// No connected node serves the model.
     UnknownModel,
+    /// The node is not a member of the model's network any more.
     NotMember,
+    /// Prompt and answer do not fit the model's context.
     ContextExceeded,
+    /// Every provider is full.
     Busy,
+    /// The engine cannot do what the request asks for.
     Unsupported,
+    /// Providers failed, and no other one is tried.
     ProvidersLost,
+    /// No token came in time.
     DeadlineExceeded,
+    /// The node has a defect.
     Internal,
-    /// Its actor died.
+    /// The request's actor died.
     Broken,
 }
 
@@ -256,21 +291,32 @@ pub(crate) struct AtMost {
 /// How two nodes are connected, or what prevented the last dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "connection")]
 pub(crate) enum PathIs {
+    /// They are connected directly.
     Direct,
+    /// They are connected through the relay.
     Relayed,
+    /// Another node has the address that was dialled.
     SomebodyElse,
+    /// No node has the address, or it cannot be reached from there.
     Unroutable,
+    /// The box does not return packets from inside to its own outside address.
     NoHairpin,
+    /// The box has no such mapping, or the node inside has not sent to this sender.
     Filtered,
+    /// A firewall blocks all UDP.
     UdpBlocked,
 }
 
 /// Why a dial failed, as far as a node can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(alias = "dial_error")]
 pub(crate) enum DialErrorKind {
+    /// No node answered.
     TimedOut,
+    /// Another node answered.
     WrongPeer,
 }
 

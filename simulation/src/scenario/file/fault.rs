@@ -6,7 +6,8 @@ use crate::{About, DiskFault, EngineFault, Mode};
 use messages::Accepting;
 use serde::{Deserialize, Serialize};
 
-/// What can happen to a mesh.
+/// What can happen to a mesh: `do = { kill = 0 }`,
+/// `do = { cut = { between = [0, 1], and = [2] } }`, `do = "heal"`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Fault {
@@ -14,19 +15,19 @@ pub(crate) enum Fault {
     Kill(Who),
     /// The process ends gracefully: its connections are closed.
     Close(Who),
-    /// A node that is down boots.
+    /// A node that is down boots, with its disk as it was.
     Start(Who),
-    /// The process stands still.
+    /// The process stands still while its clocks go on.
     Freeze(Who),
-    /// The machine is suspended: the process stands still, and so does its monotonic clock.
+    /// The machine sleeps: the process stands still, and so does its monotonic clock, as on Linux.
     Suspend(Who),
-    /// The process goes on.
+    /// A frozen or suspended process goes on.
     Thaw(Who),
-    /// Nothing passes between two groups.
+    /// No packet passes between two groups.
     Cut { between: Vec<Who>, and: Vec<Who> },
-    /// Nothing passes from one group to another. The other direction does not change.
+    /// No packet passes from one group to another. The other direction does not change.
     CutOneWay { from: Vec<Who>, to: Vec<Who> },
-    /// Packets from one group to another wait for so long, and then arrive.
+    /// Packets from one group to another wait for so long, an hour at most, and then arrive.
     Clog {
         from: Vec<Who>,
         to: Vec<Who>,
@@ -44,33 +45,33 @@ pub(crate) enum Fault {
     Rebind(Who),
     /// Every connection between two groups is reset.
     Reset { between: Vec<Who>, and: Vec<Who> },
-    /// A node stops reading what another sends.
+    /// The node's transport acknowledges what the other node sends, and the node reads none of it.
     StopReading { node: Who, from: Who },
-    /// It reads it again.
+    /// The node reads all that the other node has sent, and goes on reading.
     ReadAgain { node: Who, from: Who },
     /// The engine takes commands and does not answer.
     Wedge(Who),
-    /// It answers again.
+    /// The engine answers again.
     Unwedge(Who),
-    /// The engine serves no model any more.
+    /// The engine stops serving its model.
     Unload(Who),
     /// An actor or driver crashes.
     KillActor { node: Who, actor: Actor },
     /// The mailboxes of an actor or driver have no room for one more message.
     Fill(Fill),
-    /// An actor or driver crashes, or the power fails, between two effects of the input that is
-    /// handled.
+    /// An actor or driver crashes, or the power fails, between two effects of a step.
     Fall(Fall),
-    /// A client goes away.
+    /// The clients of the requests with this name disconnect.
     HangUp(String),
-    /// A client reads so many bytes a second from now on, or as fast as text arrives.
+    /// The clients of the requests `of` read so many bytes a second from now on. Without a number
+    /// they read as fast as text arrives.
     SlowReader {
         of: String,
         bytes_per_sec: Option<u64>,
     },
     /// The wall clock of a node jumps ahead.
     ClockAhead { node: Who, by: Span },
-    /// It jumps back.
+    /// The wall clock of a node jumps back.
     ClockBack { node: Who, by: Span },
     /// Both clocks of a node drift so much, in parts per million.
     Drift { node: Who, ppm: i32 },
@@ -78,52 +79,57 @@ pub(crate) enum Fault {
     Disk { node: Who, is: DiskFault },
     /// The engines of a node are faulty, or work again.
     Engine { node: Who, is: EngineFault },
-    /// The network's owner revokes the ticket of this node.
+    /// The network's owner, or the controller that admitted the node, revokes the node's ticket.
     Revoke(Who),
-    /// The node handles inputs so much late. Without a time, it handles them at once again.
+    /// The node's actors run for a tenth of each round of `late`, so inputs are handled up to so
+    /// late: ten seconds at most. Without `late` they run at any time again, once this round is
+    /// over.
     Busy {
         node: Who,
         #[serde(default)]
         late: Span,
     },
-    /// The node begins to leave, as `mesh-node stop` does.
+    /// The node leaves, as by `mesh-node stop`: it takes no job, dials no peer and begins no
+    /// session. Answers have ten seconds to end; then the node stops.
     Drain(Who),
     /// A member sends bytes that are no frame.
     Garbage(Bytes),
-    /// A member opens job streams and sends nothing on them, or sends more jobs than fit.
+    /// A member opens job streams and sends nothing on them. With `tokens` it sends more jobs than
+    /// the provider has published room for.
     Streams(Streams),
     /// Every connection that a node has lost delivers late messages.
     StaleMessages(Who),
-    /// Tokens of a request arrive again, too early, or changed.
+    /// Forged token frames of the request `of` arrive, which no provider has sent.
     Tokens { of: String, how: Forged },
     /// A node publishes a record under each of some ids.
     Publish(Publish),
-    /// It deletes these records.
+    /// The node deletes its records under so many ids, counted from 0.
     Withdraw { node: Who, about: About, ids: u64 },
-    /// Whether a node shares prompts with others.
+    /// Whether the node sends and receives opt-in records.
     Share { node: Who, on: bool },
-    /// A member passes on a record against the rules, about session 0 of a third node.
+    /// A member forwards an invalid record of session 0 of the node `of`.
     Record {
         from: Who,
         to: Who,
         of: usize,
         how: Unfit,
     },
-    /// Whether all broadcasts about new records are lost, everywhere.
+    /// All broadcasts about new records are lost, until `false`.
     #[serde(alias = "lose_news")]
     LoseUpdates(bool),
-    /// Whether the relay is down.
+    /// The relay is down, until `false`.
     RelayGone(bool),
     /// The relay refuses a node from now on.
     RelayRefuses(Who),
-    /// Whether the relay of Nostr is down.
+    /// The relay of Nostr is down, until `false`.
     NostrGone(bool),
-    /// A member introduces itself as a program of another version does.
+    /// A member introduces itself as a program of another version does: one field is unknown, one
+    /// is missing, and one cannot be read.
     Introduce { from: Who, to: Who },
-    /// The holder of a ticket makes up so many members that claim to serve the network's models,
-    /// and tells a peer.
+    /// A member makes up so many other members, by its own ticket if all nodes share one, and tells
+    /// a peer. They claim to serve the network's model.
     FalseOffers { from: Who, to: Who, count: u64 },
-    /// A user at a node chooses whom it serves, as by `mesh-node network set accepting`.
+    /// A user chooses whom the node serves, as by `mesh-node network set accepting busy`.
     Accepting { node: Who, is: Accepting },
     /// A user at a node chooses what a tool may do there.
     Permit { node: Who, tool: String, mode: Mode },
@@ -133,14 +139,14 @@ pub(crate) enum Fault {
         prompt: String,
         says: String,
     },
-    /// A node that is down forgets the network, and gets a new ticket for it.
+    /// A node that is down forgets the network. When it starts, it joins again by a new ticket.
     Forget(Who),
     /// Somebody copies the folder of a node.
     Copy(Who),
     /// A node that is down gets its folder back as it was copied.
     Restore(Who),
-    /// A node publishes so many records whose keys have the same prefix as that of another's
-    /// session 0.
+    /// A node publishes so many records whose keys begin with the same three half bytes as the key
+    /// of session 0 of the node `around`.
     Crowd {
         node: Who,
         around: usize,
@@ -155,6 +161,7 @@ pub(crate) struct Publish {
     pub(crate) about: About,
     /// How many ids.
     pub(crate) ids: u64,
+    /// The first id.
     #[serde(default)]
     pub(crate) first: u64,
     pub(crate) value: String,
@@ -168,7 +175,7 @@ pub(crate) struct Publish {
 pub(crate) struct Fill {
     pub(crate) node: Who,
     pub(crate) actor: Actor,
-    /// Whether messages from the node itself have room.
+    /// Whether messages from the node itself still have room.
     #[serde(default)]
     pub(crate) leaves_reserve: bool,
 }
@@ -180,17 +187,18 @@ pub(crate) struct Bytes {
     pub(crate) from: Who,
     pub(crate) to: Who,
     pub(crate) bytes: Garbage,
-    /// The seed of noise. By default it is drawn.
+    /// The seed of the bytes. By default it is drawn.
     pub(crate) noise: Option<u64>,
 }
 
-/// An actor of a node, or none for the power of the whole node, and before which of the node's next
-/// effects it fails.
+/// A crash between two effects.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Fall {
     pub(crate) node: Who,
+    /// With `"any"`, the actor whose step it is. By default the node's power fails.
     pub(crate) actor: Option<Actor>,
+    /// So many more effects happen on the node first.
     pub(crate) effects: u64,
 }
 
@@ -213,16 +221,18 @@ pub(crate) struct PathPart {
     pub(crate) latency: Option<Span>,
     /// The greatest extra delay.
     pub(crate) jitter: Option<Span>,
-    /// A rare longer delay on top of that.
+    /// A rare longer delay on top of the jitter.
     pub(crate) tail: Option<TailPart>,
-    /// How many of a thousand packets are lost, duplicated and reordered.
+    /// How many of a thousand packets are lost.
     #[serde(default)]
     pub(crate) loss: u16,
+    /// How many of a thousand packets arrive twice.
     #[serde(default)]
     pub(crate) duplicates: u16,
+    /// How many of a thousand packets arrive out of order.
     #[serde(default)]
     pub(crate) reordered: u16,
-    /// By default it carries any amount.
+    /// The capacity. By default it is unlimited.
     pub(crate) bytes_per_sec: Option<u64>,
 }
 
@@ -230,37 +240,52 @@ pub(crate) struct PathPart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TailPart {
-    /// How many packets of a thousand.
+    /// How many of a thousand packets take longer.
     pub(crate) permille: u16,
     /// The longest extra delay.
     pub(crate) extra: Span,
 }
 
-/// All actors of a kind, or one.
+/// The actors or drivers of one type on a node, or one of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Actor {
+    /// The disk's driver.
     Store,
+    /// The network's driver.
     Transport,
+    /// An engine.
     Engine,
+    /// An `InferenceWorker`.
     Worker,
+    /// A `Roster`.
     Roster,
+    /// A `GossipStore`.
     Records,
+    /// A `CatalogPublisher`.
     Publisher,
+    /// A `RelaySignaler`.
     Signaler,
+    /// A client of Nostr.
     Nostr,
+    /// A `PeerSession`.
     Session,
+    /// The `Router`.
     Router,
+    /// A `RequestProxy`.
     Request,
+    /// The driver that clients talk to.
     Gateway,
+    /// The `Observer`.
     Observer,
-    /// Drawn from all that are alive, except streams and requests.
+    /// One that is drawn from all that are alive, except streams and requests.
     Any,
-    /// That of this device.
+    /// The engine of this device.
     EngineOf(u16),
+    /// The worker of this device.
     WorkerOf(u16),
-    /// That with this node.
+    /// The session with this node.
     SessionWith(usize),
-    /// That of this request.
+    /// The proxy of the request with this name.
     RequestOf(String),
 }
