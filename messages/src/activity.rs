@@ -365,7 +365,7 @@ impl fmt::Display for Step {
             }
             Self::Failed { why } => write!(f, "{why}"),
             Self::Refused { why } => write!(f, "{why}"),
-            Self::Abandoned => f.write_str("its client is gone, or has all that it wants"),
+            Self::Abandoned => f.write_str("the client has disconnected, or needs no more text"),
         }
     }
 }

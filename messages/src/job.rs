@@ -177,7 +177,7 @@ impl Compute {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The worker is full. Another provider may have room, and this one after the given time.
-    #[error("no other job is taken now")]
+    #[error("this node takes no more jobs at the moment")]
     Busy {
         /// Milliseconds after which a slot is likely.
         retry_after_ms: u32,
@@ -206,7 +206,7 @@ pub enum Refusal {
     #[error("the engine failed: {0}")]
     EngineFailed(Label<REASON_BYTES_MAX>),
     /// The consumer read nothing for too long.
-    #[error("the peer reads nothing")]
+    #[error("the peer has stopped reading the answer")]
     TooSlow,
     /// The node is leaving: ask another.
     #[error("this node is leaving")]

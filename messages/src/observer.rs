@@ -253,18 +253,18 @@ impl RelayFact {
     pub fn why_relayed(relay: Option<&Self>) -> &'static str {
         let known = relay.filter(|relay| relay.connected);
         match known.map(|relay| (relay.outside, relay.symmetric)) {
-            Some((None, _)) => "this network lets no UDP out: a direct path needs it",
+            Some((None, _)) => "this network lets no UDP out, and a direct path needs UDP",
             Some((Some(_), Some(true))) => {
-                "this node's router is symmetric: have it forward the UDP port, by hand or with \
+                "this node's router is symmetric: make it forward the UDP port, by hand or with \
                  mesh-node config set port_mapping true"
             }
             Some((Some(_), Some(false))) => {
                 "the other node's router is symmetric or lets no UDP out, or a firewall stands \
-                 between you: see what mesh-node doctor says there"
+                 between you: run mesh-node doctor on the other computer"
             }
             Some((Some(_), None)) | None => {
                 "a firewall or a symmetric router stands between you, or the other network lets \
-                 no UDP out: open the UDP port of one of both, or set port_mapping there"
+                 no UDP out: open the UDP port at one of the two ends, or set port_mapping there"
             }
         }
     }

@@ -112,8 +112,8 @@ pub struct RelayAccess {
 pub enum RelayError {
     /// No address of the form.
     #[error(
-        "a relay is written https://HOST:PORT/, with what mesh-relay printed behind it, or \
-         wss://HOST/ for one of Nostr; HOST is a name or an IPv4 address; `public` stands for \
+        "write a relay as mesh-relay printed it, https://HOST:PORT/ and all that follows, or as \
+         wss://HOST/ for a Nostr relay; HOST is a name or an IPv4 address; `public` stands for \
          relays that anybody may use"
     )]
     Address,
@@ -126,7 +126,10 @@ pub enum RelayError {
     )]
     Key,
     /// A form that this program does not know.
-    #[error("this relay's address is of form {0}, which this version does not know: update it")]
+    #[error(
+        "this relay's address has format {0}, which this version does not know: update this \
+         program"
+    )]
     Version(u8),
 }
 

@@ -151,7 +151,7 @@ pub enum Failure {
     #[error("this node stops")]
     Stopping,
     /// It was served in the network of this name, and this node is no member there any more.
-    #[error("this node is no member of the model's network any more")]
+    #[error("this node is not a member of the model's network any more")]
     NotMember(Label<NAME_BYTES_MAX>),
 }
 
@@ -184,7 +184,7 @@ pub enum GaveUp {
     #[error("it made no progress for too long")]
     NoProgress,
     /// Its provider was the last one, and is no member of the network any more.
-    #[error("its provider is no member of the network any more")]
+    #[error("its provider is not a member of the network any more")]
     Removed,
 }
 

@@ -443,7 +443,7 @@ pub enum WhyNot {
     #[error("refused this request, or failed it")]
     Failed,
     /// It cannot resume after the tokens that there are.
-    #[error("cannot resume after tokens of others")]
+    #[error("cannot continue another provider's answer")]
     CannotResume,
     /// Its context is too short.
     #[error("its context is too short")]
@@ -479,7 +479,7 @@ pub enum WhyNot {
     #[error("is farther away")]
     Distance,
     /// It is as good as the one that was drawn.
-    #[error("as good, not drawn")]
+    #[error("as good, but the random choice fell on another")]
     NotDrawn,
     /// Its engine is away, or has unloaded the model.
     #[error("does not offer it now")]
@@ -521,13 +521,13 @@ pub enum NoRoute {
         retry_after_ms: u32,
     },
     /// It was served in the network of this name, and this node is no member there any more.
-    #[error("this node is no member of its network any more")]
+    #[error("this node is not a member of its network any more")]
     NotMember(Label<NAME_BYTES_MAX>),
     /// The last that served it was a member of its network until a moment ago.
-    #[error("its provider is no member of the network any more")]
+    #[error("its provider is not a member of the network any more")]
     Removed,
     /// The client wants none of those that serve it.
-    #[error("no computer that the client wants serves it")]
+    #[error("none of the computers that the client chose serves the model")]
     Unwanted,
 }
 

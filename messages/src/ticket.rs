@@ -36,7 +36,10 @@ pub enum TicketError {
     #[error("this is not a whole ticket: copy the line again (it is one lowercase base32 word)")]
     Damaged,
     /// A form that this program does not know.
-    #[error("this ticket is of form {0}, which this version of mesh-node does not know: update it")]
+    #[error(
+        "this ticket has format {0}, which this version of mesh-node does not know: update \
+         mesh-node"
+    )]
     Version(u8),
 }
 

@@ -107,7 +107,9 @@ impl fmt::Display for Deny {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Version => f.write_str("no protocol version in common: update the older node"),
-            Self::BadCredential => f.write_str("the credential does not verify: ask for a ticket"),
+            Self::BadCredential => {
+                f.write_str("the proof of membership is not valid: ask for a new ticket")
+            }
             Self::Expired => f.write_str("the ticket has expired: ask for a new one"),
             Self::Revoked => f.write_str("the ticket was revoked: ask for a new one"),
             Self::Full => f.write_str("the network has no room for another member"),
