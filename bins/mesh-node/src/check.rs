@@ -31,7 +31,8 @@ pub(crate) fn check(config: &Config, flags: &Serve) -> Result<Vec<anyhow::Error>
     ] {
         ensure!(
             addr.port() != 0 || is_flag,
-            "{}: port 0 would be another one at each start, which no client could find: name one",
+            "{}: port 0 picks another port at each start, so clients could not find the node: \
+             name a fixed port",
             place(home, is_flag, key)
         );
         ensure!(
@@ -59,10 +60,10 @@ pub(crate) fn check(config: &Config, flags: &Serve) -> Result<Vec<anyhow::Error>
         match (config.engine, model == SCRIPTED) {
             (Engine::Scripted { .. }, true) => {}
             (Engine::Scripted { .. }, false) => bail!(
-                "{at} {model}: the scripted engine serves `{SCRIPTED}` alone: set {}",
+                "{at} {model}: the scripted engine serves only `{SCRIPTED}`: set {}",
                 another("llama")
             ),
-            (Engine::Llama, true) => bail!("{at} {model}: this model takes {}", another(SCRIPTED)),
+            (Engine::Llama, true) => bail!("{at} {model}: this model needs {}", another(SCRIPTED)),
             (Engine::Llama, false) => {
                 let without = "this mesh-node was built without llama.cpp: build it with `cargo \
                                build --release -p mesh-node`, or serve `scripted` with";
@@ -92,14 +93,15 @@ pub(crate) fn check_callers(config: &Config) -> Result<Option<anyhow::Error>> {
     let is_host = |name: &String| !name.is_empty() && name.bytes().all(is_of_host);
     if let Some(wrong) = config.hosts.iter().find(|name| !is_host(name)) {
         let at = place(&config.home, false, "hosts");
-        bail!("{at}: `{wrong}` is no host name: write it without a scheme and a port");
+        bail!("{at}: `{wrong}` is not a host name: write it without a scheme and a port");
     }
     let mut never_sent = None;
     let sites = config.origins.iter();
     for site in sites.filter(|site| !["*", "null"].contains(&site.as_str())) {
         let fault = anyhow!(
-            "{}: `{site}` is no origin: write it as http://localhost:3000, without a path, and \
-             names of other alphabets as browsers send them (xn--…); `*` alone allows every site",
+            "{}: `{site}` is not an origin: write it like http://localhost:3000, without a path. \
+             Write a name in another alphabet as browsers send it (xn--…); `*` alone allows every \
+             site",
             place(&config.home, false, "origins")
         );
         match site.split_once("://") {

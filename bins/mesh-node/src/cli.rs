@@ -31,25 +31,26 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  mesh-node serve --model builtin\n  \
                       mesh-node serve --join TICKET --api 127.0.0.1:9400")]
     Serve(Box<Serve>),
-    /// Chat with a model in the terminal. It is downloaded and served first if it has to be.
+    /// Chat with a model in the terminal. If necessary, the model is first downloaded and loaded.
     #[command(after_help = "Examples:\n  mesh-node run ORG/NAME\n  \
                       mesh-node run qwen3-8b 'Why is the sky blue?'")]
     Run {
-        /// A model that this node or its network serves, one on this disk, a .gguf file, or one of
-        /// huggingface.co: ORG/NAME, ORG/NAME:Q4_K_M, or the address of its page.
+        /// A model that this node or its network serves, one on this disk, a .gguf file, or a model
+        /// on huggingface.co: ORG/NAME, ORG/NAME:Q4_K_M, or the address of its page.
         #[arg(value_name = "NAME")]
         model: String,
         /// A question; without one a conversation begins.
         #[arg(value_name = "WORDS")]
         words: Vec<String>,
     },
-    /// Copy a model from members of the network, or download it from huggingface.co. The same
-    /// command goes on where it stopped.
+    /// Copy a model from members of the network, or download it from huggingface.co. Run the same
+    /// command again to continue an interrupted download.
     #[command(after_help = "Examples:\n  mesh-node pull qwen3-8b\n  \
                       mesh-node pull ORG/NAME:Q4_K_M")]
     Pull {
         /// A model that a member serves, by the name that `status` shows; or ORG/NAME, with :QUANT
-        /// for another than the best one that fits this computer, or the address of its page.
+        /// to choose a quantisation (by default the best one that fits this computer); or the
+        /// address of its page.
         #[arg(value_name = "NAME")]
         model: String,
     },
@@ -59,7 +60,7 @@ pub(crate) enum Command {
     /// List the models that the running node has in memory.
     #[command(after_help = "Example: mesh-node ps")]
     Ps,
-    /// Show what a model on this disk is.
+    /// Show the details of a model on this disk.
     #[command(after_help = "Example: mesh-node show NAME")]
     Show {
         /// Its name, as `list` and `models find` show it.
@@ -73,18 +74,19 @@ pub(crate) enum Command {
         #[arg(value_name = "NAME")]
         model: String,
     },
-    /// Make the home: key, database and a configuration to edit.
+    /// Create the node's folder: key, database and a configuration to edit.
     #[command(after_help = "Example: mesh-node init --home ./alice")]
     Init,
-    /// Take identity, prompts, permissions and settings of a MyOwnMesh or MyOwnLLM home into this
-    /// one, which no node may be running on. The old home is only read. If it is interrupted, run
-    /// it again to continue.
+    /// Import the identity, prompts, permissions and settings of a MyOwnMesh or MyOwnLLM home. Stop
+    /// this node first. The old home is not changed. If the import is interrupted, run it again to
+    /// continue.
     #[command(after_help = "Example: mesh-node import --from ~/.myownllm --dry-run")]
     Import(Import),
-    /// Invite nodes, list invitations, end them.
+    /// Invite nodes, list invitations, or revoke them.
     #[command(after_help = "Example: mesh-node ticket new --name laptop --expires-in 7d")]
     Ticket {
-        /// For which network, by its id: one that this node is a controller of [default: its own].
+        /// The id of a network in which this node is a controller [default: the node's own
+        /// network].
         #[arg(long, value_name = "ID", global = true)]
         network: Option<String>,
         #[command(subcommand)]
@@ -96,7 +98,7 @@ pub(crate) enum Command {
         /// The ticket, one lowercase word, or a code of eight digits, with or without its relay.
         ticket: String,
     },
-    /// Leave a network and delete its data; the node must not run.
+    /// Leave a network and delete its data. Stop the node first.
     #[command(after_help = "Example: mesh-node leave NETWORK")]
     Leave {
         /// The network's id, as `status` shows it.
@@ -116,14 +118,14 @@ pub(crate) enum Command {
         after_help = "Examples:\n  mesh-node chat-link --valid 2h\n  mesh-node chat-link --end"
     )]
     ChatLink {
-        /// How long it works: 90s, 30m, 12h, 7d.
+        /// How long the link works: 90s, 30m, 12h, 7d.
         #[arg(long, value_name = "TIME", default_value = "12h")]
         valid: String,
-        /// End the link that there is.
+        /// End the current link.
         #[arg(long)]
         end: bool,
     },
-    /// Record what an actor is given, for a developer: `mesh-sim step` runs the same steps again.
+    /// Record an actor's inputs for a developer: `mesh-sim step` runs the same steps again.
     #[command(after_help = "Examples:\n  mesh-node rewind router --begin\n  \
                       mesh-node rewind router router.steps")]
     Rewind(Rewind),
@@ -145,7 +147,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: Option<ModelsCommand>,
     },
-    /// List what models can be computed on: GPUs and the processor, with their memory.
+    /// List the devices that can run models: GPUs and the processor, with their memory.
     #[command(after_help = "Example: mesh-node devices")]
     Devices,
     /// Prompts that the members of a network share: add, edit, remove, list, show.
@@ -156,8 +158,8 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: Prompts,
     },
-    /// What tools may do here without being asked: the strictest of this node's setting and those
-    /// of trusted members.
+    /// Show or change what tools may do here without asking. The strictest setting of this node and
+    /// of trusted members applies.
     #[command(after_help = "Example: mesh-node permissions set shell --mode ask \
                       --always-accept 'git status'")]
     Permissions {
@@ -166,7 +168,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: Permissions,
     },
-    /// Show or change what this node does in a network, or join that of a community.
+    /// Show or change what this node does in a network, or join a community's network.
     #[command(after_help = "Examples:\n  mesh-node network set auto-gossip off\n  \
                       mesh-node network add 'wss://203.0.113.7:8443/#…'")]
     Network {
@@ -181,13 +183,14 @@ pub(crate) enum Command {
     /// Keep this node running: the system starts it at login and after a crash.
     #[command(subcommand, after_help = "Example: mesh-node service install")]
     Service(Service),
-    /// Stop the node, and remove what belongs to it: first it only says what that is.
+    /// Stop the node, and remove what belongs to it. Without --yes, only list what would be
+    /// removed.
     #[command(after_help = "Example: mesh-node uninstall")]
     Uninstall(Uninstall),
     /// Check, show or change the configuration.
     #[command(subcommand, after_help = "Example: mesh-node config check")]
     Config(Config),
-    /// Show who this node is, or move that to another home.
+    /// Show this node's identity, or move it to another home.
     #[command(subcommand, after_help = "Example: mesh-node identity show")]
     Identity(Identity),
     /// Check, back up or move what this node knows: networks, tickets, records, settings.
@@ -214,7 +217,7 @@ pub(crate) enum Command {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Service {
     /// Have the system run the node, with the settings of its `config.toml`. Run it again after an
-    /// upgrade: the node hands over its answers, and the new program goes on.
+    /// upgrade: the node hands over its answers, and the new program takes its place.
     #[command(after_help = "Example: mesh-node service install")]
     Install {
         /// On Linux: run it before anybody logs in, too.
@@ -231,7 +234,7 @@ pub(crate) enum Service {
 
 #[derive(Debug, Args)]
 pub(crate) struct Uninstall {
-    /// Do it.
+    /// Confirm the removal.
     #[arg(long)]
     pub(crate) yes: bool,
     /// Remove the node's folder too: its key, networks, conversations and settings.
@@ -241,14 +244,14 @@ pub(crate) struct Uninstall {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConversationsCommand {
-    /// List them, the newest first.
+    /// List the conversations, the newest first.
     #[command(after_help = "Example: mesh-node conversations list --node NODE")]
     List {
         /// Ask another node, which has granted this one the role of an operator.
         #[arg(long, value_name = "ID")]
         node: Option<String>,
     },
-    /// Show what was said.
+    /// Show the messages of a conversation.
     #[command(after_help = "Example: mesh-node conversations show ID")]
     Show {
         /// Its id, as `list` shows it.
@@ -257,7 +260,7 @@ pub(crate) enum ConversationsCommand {
         #[arg(long, value_name = "ID")]
         node: Option<String>,
     },
-    /// Delete one that this node keeps.
+    /// Delete a conversation that this node keeps.
     #[command(after_help = "Example: mesh-node conversations delete ID")]
     Delete {
         /// Its id, as `list` shows it.
@@ -297,10 +300,10 @@ pub(crate) enum Admin {
         #[arg(long, value_enum, default_value = "viewer")]
         role: RoleName,
     },
-    /// List them.
+    /// List the nodes that have access to this one.
     #[command(after_help = "Example: mesh-node admin list")]
     List,
-    /// End what a node may do, at once.
+    /// End a node's access at once.
     #[command(after_help = "Example: mesh-node admin revoke NODE")]
     Revoke {
         /// Its id.
@@ -321,13 +324,14 @@ pub(crate) enum RoleName {
 pub(crate) struct Rewind {
     /// Its address, as `console` shows it.
     pub(crate) actor: String,
-    /// Write the recording to this new file: that of its last failure, if it has failed.
+    /// Write the recording to this new file. If the actor has failed, the recording shows its last
+    /// failure.
     #[arg(value_parser = path())]
     pub(crate) file: Option<PathBuf>,
     /// Begin to record.
     #[arg(long, conflicts_with_all = ["file", "end"])]
     pub(crate) begin: bool,
-    /// Let the file hold prompts, answers and the secrets of tickets, which most actors are given.
+    /// Let the file hold prompts, answers and the secrets of tickets, which most actors receive.
     #[arg(long, requires = "begin")]
     pub(crate) private: bool,
     /// Stop recording, and delete the recording.
@@ -337,13 +341,13 @@ pub(crate) struct Rewind {
 
 #[derive(Debug, Args)]
 pub(crate) struct Console {
-    /// Look into another node, which has granted it: its id, or the beginning of that.
+    /// Look into another node that has given this one access: its id, or the beginning of its id.
     #[arg(long, value_name = "ID")]
     pub(crate) node: Option<String>,
     /// Only look: no key changes anything.
     #[arg(long)]
     pub(crate) read_only: bool,
-    /// With --json: print one object and end. Without it one follows each second.
+    /// With --json: print one object and end. Without --once, an object is printed each second.
     #[arg(long)]
     pub(crate) once: bool,
     /// Open the console in a browser, and log that browser in: the link that is printed works once.
@@ -367,7 +371,7 @@ pub(crate) struct Serve {
     /// A model to serve; repeat for more: `builtin`, a .gguf path, a name in the models folder.
     #[arg(long = "model", value_name = "REF")]
     pub(crate) models: Vec<String>,
-    /// A server whose models join as well, such as Ollama, LM Studio, vLLM or llama.cpp's:
+    /// A server whose models this node offers too, such as Ollama, LM Studio, vLLM or llama.cpp's:
     /// http://127.0.0.1:11434; repeat for more.
     #[arg(long = "upstream", value_name = "URL")]
     pub(crate) upstreams: Vec<String>,
@@ -390,7 +394,8 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "ADDR", value_parser = read_address)]
     pub(crate) listen: Vec<SocketAddr>,
     /// A relay for this node's own network, as mesh-relay printed it; repeat for more, four at
-    /// most. Members who do not reach each other meet there. `public`: those of iroh's makers.
+    /// most. Members who do not reach each other meet there. `public` chooses the public relays of
+    /// iroh's makers.
     #[arg(long = "relay", value_name = "URL")]
     pub(crate) relays: Vec<String>,
     /// Find members on the local network whose addresses have changed, and be found: this node
@@ -418,7 +423,8 @@ pub(crate) struct Serve {
     /// `warn,job=info`.
     #[arg(long, value_enum)]
     pub(crate) log: Option<LogForm>,
-    /// Write logs to this file and not to standard error: 8 MiB, and as much before in FILE.old.
+    /// Write logs to this file and not to standard error: the newest 8 MiB at most, and the 8 MiB
+    /// before those in FILE.old.
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub(crate) log_file: Option<PathBuf>,
     #[command(flatten)]
@@ -453,13 +459,13 @@ pub(crate) struct Import {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ticket {
-    /// Make a ticket for a network of the running node and print it alone.
+    /// Make a ticket for a network of the running node and print only the ticket.
     #[command(after_help = "Example: mesh-node ticket new --name laptop --expires-in 7d")]
     New(NewTicket),
     /// List the tickets that this node issued.
     #[command(after_help = "Example: mesh-node ticket list")]
     List,
-    /// End what a ticket grants, wherever it is in use.
+    /// Revoke a ticket: all nodes that joined by it lose their membership.
     #[command(after_help = "Example: mesh-node ticket revoke KEY")]
     Revoke {
         /// The ticket's key, as `ticket list` shows it, or the ticket itself.
@@ -469,40 +475,42 @@ pub(crate) enum Ticket {
 
 #[derive(Debug, Args)]
 pub(crate) struct NewTicket {
-    /// Let the nodes that join by it issue and revoke tickets too, in this node's own network.
+    /// Let the nodes that join by this ticket issue and revoke tickets too, in this node's own
+    /// network.
     #[arg(long)]
     pub(crate) controller: bool,
-    /// What to call it.
+    /// A name for the ticket.
     #[arg(long, default_value = "")]
     pub(crate) name: String,
-    /// When the membership that it grants ends: 90s, 30m, 12h, 7d; without it: never.
+    /// How long the ticket and its memberships last: 90s, 30m, 12h, 7d. By default they never
+    /// expire.
     #[arg(long, value_name = "TIME")]
     pub(crate) expires_in: Option<String>,
-    /// Print eight digits in its place, for a computer on the same local network or, with a
-    /// relay, anywhere: they are good for one computer and ten minutes.
+    /// Print a code of eight digits instead of the ticket, for a computer on the same local network
+    /// or, with a relay, anywhere. The code is valid for one computer and ten minutes.
     #[arg(long)]
     pub(crate) code: bool,
-    /// Let friends in other homes join: where this node has no relay, it uses those of iroh's
-    /// makers from now on, and asks your router to forward its port. The relays see who sends
-    /// how much to whom, and never what.
+    /// Let friends in other homes join: if this node has no relay, it uses the public relays of
+    /// iroh's makers from now on, and asks your router to forward its port. The relays see who
+    /// sends how much to whom, but never the content.
     #[arg(long, conflicts_with = "network")]
     pub(crate) anywhere: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct OfNetwork {
-    /// The network's id [default: the one that the node has joined, if that is exactly
-    /// one; else its own].
+    /// The network's id [default: the network that the node has joined, if it has joined exactly
+    /// one; otherwise its own].
     #[arg(long, value_name = "ID", global = true)]
     pub(crate) network: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Prompts {
-    /// Add a prompt and print its id alone.
+    /// Add a prompt and print only its id.
     #[command(after_help = "Example: mesh-node prompts add --name Tutor --system 'Explain slowly'")]
     Add {
-        /// What people call it.
+        /// The prompt's name.
         #[arg(long)]
         name: String,
         /// What the model is told first.
@@ -511,7 +519,7 @@ pub(crate) enum Prompts {
         /// What a user's first message begins with.
         #[arg(long)]
         user: Option<String>,
-        /// Its id [default: one that nobody has].
+        /// Its id [default: a new, random one].
         #[arg(long)]
         id: Option<String>,
     },
@@ -520,7 +528,7 @@ pub(crate) enum Prompts {
     Edit {
         /// Its id, as `prompts list` shows it.
         id: String,
-        /// What people call it.
+        /// The prompt's name.
         #[arg(long)]
         name: Option<String>,
         /// What the model is told first.
@@ -539,7 +547,7 @@ pub(crate) enum Prompts {
     /// List the prompts that are in force here.
     #[command(after_help = "Example: mesh-node prompts list --json")]
     List,
-    /// Show one of them whole.
+    /// Show a prompt in full.
     #[command(after_help = "Example: mesh-node prompts show ID")]
     Show {
         /// Its id.
@@ -549,7 +557,7 @@ pub(crate) enum Prompts {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Mode {
-    /// A user is asked, but for commands that are always accepted.
+    /// Ask the user, except for commands that are always accepted.
     Ask,
     /// All commands run.
     AcceptAll,
@@ -562,7 +570,7 @@ pub(crate) enum Permissions {
     /// Show what is in force, and why.
     #[command(after_help = "Example: mesh-node permissions show shell")]
     Show {
-        /// The tool's name [default: all that anybody has set].
+        /// The tool's name [default: every tool that has a setting].
         tool: Option<String>,
     },
     /// Change this node's setting; what you leave out keeps its value.
@@ -574,28 +582,28 @@ pub(crate) enum Permissions {
         /// What it may do.
         #[arg(long, value_enum)]
         mode: Option<Mode>,
-        /// A command that runs without being asked, to the letter; repeat for more. Replaces all
-        /// that were set before.
+        /// A command that runs without asking, exactly as it is typed; repeat for more. Replaces
+        /// all that were set before.
         #[arg(long, value_name = "COMMAND")]
         always_accept: Vec<String>,
-        /// Take the setting back.
+        /// Remove this node's setting.
         #[arg(long, conflicts_with_all = ["mode", "always_accept"])]
         unset: bool,
     },
-    /// Say what becomes of a command: run, ask or refuse.
+    /// Show what happens to a command: run, ask or refuse.
     #[command(after_help = "Example: mesh-node permissions check shell 'git status'")]
     Check {
         /// The tool's name.
         tool: String,
-        /// The command, to the letter.
+        /// The command, exactly as it is typed.
         command: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NetworkCommand {
-    /// Join the network of a community, whose operator has named your Nostr key as a member's. The
-    /// node has to run. It serves nobody there before you let it.
+    /// Join the network of a community whose operator has added your Nostr key. The node must be
+    /// running. It serves nobody there until you allow it.
     #[command(after_help = "Example: mesh-node network add 'wss://203.0.113.7:8443/#…'")]
     Add {
         /// The community's address, as its relay printed it.
@@ -619,14 +627,15 @@ pub(crate) enum NetworkCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
-    /// Say what is wrong with config.toml, or that nothing is.
+    /// Check config.toml for mistakes.
     #[command(after_help = "Example: mesh-node config check")]
     Check,
-    /// Show what the next start uses, unless its flags say otherwise, and the flags of the running
-    /// node.
+    /// Show the settings that the next start uses unless flags override them, and the flags of the
+    /// running node.
     #[command(after_help = "Example: mesh-node config show --json")]
     Show,
-    /// Change one key of config.toml, from the node's next start on. All else in it stays.
+    /// Change one key of config.toml, from the node's next start on. The rest of the file stays as
+    /// it is.
     #[command(
         after_help = "Examples:\n  mesh-node config set api 127.0.0.1:9400\n  \
                       mesh-node config set listen 0.0.0.0:7337,[::]:7337"
@@ -637,7 +646,7 @@ pub(crate) enum Config {
         /// As in the file; quotes may be left out, and a list is written with commas.
         value: String,
     },
-    /// Take one key out of config.toml: its default holds from the node's next start on.
+    /// Take one key out of config.toml: its default applies from the node's next start on.
     #[command(after_help = "Example: mesh-node config unset api")]
     Unset {
         /// The key to take out.
@@ -647,33 +656,33 @@ pub(crate) enum Config {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Identity {
-    /// Print the node id alone.
+    /// Print only the node id.
     #[command(after_help = "Example: mesh-node identity show")]
     Show,
-    /// Print the public Nostr key by which communities know you, and make one where this home has
+    /// Print the public Nostr key by which communities know you, and make one if this home has
     /// none.
     #[command(after_help = "Example: mesh-node identity nostr")]
     Nostr {
-        /// Take this secret key in its place: a file with an nsec; `-` is standard input.
+        /// Use this secret key instead of making one: a file with an nsec; `-` is standard input.
         #[arg(long, value_name = "FILE", value_parser = path())]
         import: Option<PathBuf>,
     },
-    /// Write the node's secret key to a new file. Who has that file can act as this node.
+    /// Write the node's secret key to a new file. Anybody who has that file can act as this node.
     #[command(after_help = "Example: mesh-node identity export node.identity")]
     Export {
-        /// Where to; `-` is standard output.
+        /// The file to write; `-` is standard output.
         #[arg(value_parser = path())]
         file: PathBuf,
     },
-    /// Give this home the identity of an exported node. Never run two nodes with one identity: that
-    /// is a fault, for peers take them for one.
+    /// Give this home the identity of an exported node. Never run two nodes with one identity,
+    /// because peers cannot tell them apart.
     #[command(after_help = "Example: mesh-node identity import node.identity --home ./new")]
     Import {
-        /// Where from; `-` is standard input.
+        /// The file to read; `-` is standard input.
         #[arg(value_parser = path())]
         file: PathBuf,
-        /// Where the home is another node's: keep that key beside the new one. Networks that the
-        /// other one joined are to be joined again.
+        /// If the home belongs to another node, replace its identity and keep the old key beside
+        /// the new one. You must join the old node's networks again.
         #[arg(long)]
         replace: bool,
     },
@@ -681,13 +690,13 @@ pub(crate) enum Identity {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum State {
-    /// Say whether the database is whole, and what is in it. Nothing is written.
+    /// Check the database for damage, and show what is in it. Nothing is written.
     #[command(after_help = "Example: mesh-node state check --json")]
     Check,
-    /// Write all that the node knows, but for its key, to a new file.
+    /// Write all that the node knows, except its key, to a new file.
     #[command(after_help = "Example: mesh-node state export node.state")]
     Export {
-        /// Where to; `-` is standard output.
+        /// The file to write; `-` is standard output.
         #[arg(value_parser = path())]
         file: PathBuf,
     },
@@ -695,7 +704,7 @@ pub(crate) enum State {
     /// the settings of this home.
     #[command(after_help = "Example: mesh-node state import node.state --home ./new")]
     Import {
-        /// Where from; `-` is standard input.
+        /// The file to read; `-` is standard input.
         #[arg(value_parser = path())]
         file: PathBuf,
     },

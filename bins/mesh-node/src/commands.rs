@@ -155,7 +155,7 @@ fn answer_if_running(home: &Path, request: &Request) -> Result<Option<Response>>
 
 /// A node of another release may misread a question.
 fn other_answer() -> Error {
-    anyhow!("the node answered another question")
+    anyhow!("the node's answer does not fit the request")
 }
 
 /// Asks the running node for something that is done or refused.
@@ -173,7 +173,7 @@ fn stop(home: &Path) -> Result<Output> {
         }
         std::thread::sleep(STOP_LOOK);
     }
-    bail!("the node was asked to stop and still runs")
+    bail!("the node was asked to stop, but is still running")
 }
 
 fn identity(path: &Path) -> Result<Output> {

@@ -30,17 +30,17 @@ const OF_MODELS: usize = KEYS.len() - 2;
 #[command(next_help_heading = "Models and hardware")]
 #[serde(default)]
 pub(crate) struct Llama {
-    /// Threads that compute [default: this machine's cores].
+    /// How many threads compute [default: this machine's cores].
     #[arg(long, value_name = "N")]
     pub(crate) threads: Option<u32>,
-    /// Tokens of a request with its answer at most [default: what the model and the memory allow].
+    /// The most tokens that a request and its answer may have together [default: what the model and
+    /// the memory allow].
     #[arg(long, value_name = "TOKENS")]
     pub(crate) context: Option<u32>,
-    /// Requests of each model that are computed at once; more wait [default: 32].
+    /// How many requests each model answers at once; further ones wait [default: 32].
     #[arg(long, value_name = "N")]
     pub(crate) parallel: Option<u32>,
-    /// Layers of each model that are put on a GPU, where the program was built for one
-    /// [default: all].
+    /// How many layers of each model go on a GPU, if the program was built for GPUs [default: all].
     #[arg(long, value_name = "N")]
     pub(crate) gpu_layers: Option<u32>,
     /// A GPU to use, by its name in `mesh-node devices`; repeat for more [default: all].
@@ -52,13 +52,13 @@ pub(crate) struct Llama {
     #[arg(long, value_name = "SIZE", value_parser = bytes)]
     #[serde(deserialize_with = "some_bytes")]
     pub(crate) memory: Option<u64>,
-    /// Make answers that go on at another node byte-identical to unbroken ones, where both have the
-    /// same build, processor and settings. Costs most of the speed where several requests run at
-    /// once.
+    /// Make an answer that another node continues byte-identical to an unbroken one, if both nodes
+    /// have the same build, processor and settings. This costs most of the speed when several
+    /// requests run at once.
     #[arg(long)]
     pub(crate) exact: bool,
-    /// Give the memory of an engine back after so long without a request, as in 10min; its next
-    /// request loads the model again [default: models stay in memory].
+    /// Free an engine's memory after so long without a request, as in 10min; the next request loads
+    /// the model again [default: models stay in memory].
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     #[serde(deserialize_with = "some_seconds")]
     pub(crate) idle_unload: Option<u64>,
@@ -166,7 +166,7 @@ fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
     let [gpu_layers, devices, memory] = match devices.is_empty() {
         true => [
             "gpu_layers = 0".to_owned(),
-            "devices: the processor, for no GPU can be used".to_owned(),
+            "devices: the processor, because no GPU can be used".to_owned(),
             format!(
                 "memory: {mib} MiB are free now, and requests take half of what the models leave \
                  of them"

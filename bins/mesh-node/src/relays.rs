@@ -73,8 +73,8 @@ pub(crate) fn log_relay_visibility(relays: &[RelayAccess]) {
     for of in relays.iter().filter(open) {
         if !known.contains(&of.relay) {
             tracing::warn!(
-                "{} is used as a relay for everybody: if one of you runs it with mesh-relay, name \
-                 it with the part behind #",
+                "{} is used as a public relay: if it is your own mesh-relay, give its whole \
+                 address, with the part after #",
                 &*of.relay.url
             );
         }
@@ -82,7 +82,7 @@ pub(crate) fn log_relay_visibility(relays: &[RelayAccess]) {
     if !names.is_empty() {
         tracing::warn!(
             "the operator of {} sees the addresses of this network's members, and when and how \
-             much they send to each other; never what",
+             much they send to each other, but never the content",
             names.join(", ")
         );
     }

@@ -143,7 +143,7 @@ impl AccessControl for Admission {
         denied(match durable {
             // A pass for another node is shown with a temporary id, which is never admitted.
             Ok(()) if is_for_others => Pass::read_at(now()),
-            Err(_) if is_for_others => "it cannot write to its disk".to_owned(),
+            Err(_) if is_for_others => "the relay cannot write to its disk".to_owned(),
             Ok(()) | Err(_) => {
                 let why = refused.to_string();
                 self.gate().refused(node, refused);

@@ -27,17 +27,17 @@ pub(crate) const NODE: &str = "node";
 /// Why a node gets no membership: what its user reads.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotAdmitted {
-    #[error("this relay has no community: ask for its members' ticket")]
+    #[error("this relay has no community: ask the network's owner for a ticket")]
     NoCommunity,
     /// Nobody signed this request for this node, at this relay and now.
     #[error(
-        "{0}: use the address that the relay printed, and look whether the clocks of this computer \
+        "{0}: use the address that the relay printed, and check that the clocks of this computer \
          and of the relay are right"
     )]
     BadRequest(String),
     #[error("the relay cannot read its list of members")]
     NoList,
-    #[error("you are no member of this community: ask its operator to add your key")]
+    #[error("you are not a member of this community: ask its operator to add your key")]
     NoMember,
     #[error(transparent)]
     BadTicket(#[from] TicketError),

@@ -31,14 +31,14 @@ const NODES_MAX: usize = 4 * CONNECTED_MAX;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotServed {
     #[error(
-        "it serves members of the networks that it knows; their owners start with its whole \
-         address, the part behind # too"
+        "the relay serves only members of networks that it knows; an owner must give its whole \
+         address, with the part after #"
     )]
     NoMember,
     /// The node has no valid proof, and this is wrong with one that it showed.
     #[error("{0}")]
     Denied(Deny),
-    #[error("it serves as many nodes as it can: try later")]
+    #[error("the relay serves as many nodes as it can: try later")]
     Full,
     #[error("this node is connected several times already")]
     ConnectedTooOften,
@@ -46,7 +46,7 @@ pub(crate) enum NotServed {
     TooManyCodes,
     #[error("too many nodes ask for codes: try again in a minute")]
     TooManyQuestions,
-    #[error("no member offers a ticket for this code: make a new one")]
+    #[error("no member offers a ticket for this code: ask for a new code")]
     NoSuchCode,
 }
 

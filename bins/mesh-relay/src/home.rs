@@ -62,7 +62,7 @@ impl Home {
         let secret = <[u8; 16]>::try_from(found);
         secret.map_err(|_| {
             anyhow!(
-                "{} is damaged: take it from a backup, or delete it, and give the new address \
+                "{} is damaged: restore it from a backup, or delete it, and give the new address \
                  to the owners of all networks",
                 path.display()
             )
@@ -78,7 +78,8 @@ impl Home {
         // The list of members may be lost, and come back from a copy.
         if let Some(found) = content_of(&self.path.join(NAME))? {
             let keys = Keys::parse(String::from_utf8_lossy(&found).trim());
-            let keys = keys.with_context(|| format!("{NAME} is damaged: take it from a backup"))?;
+            let keys =
+                keys.with_context(|| format!("{NAME} is damaged: restore it from a backup"))?;
             return Ok(Some((keys, self.path.join(NAME))));
         }
         let keys = Keys::generate();
@@ -113,14 +114,14 @@ impl Home {
                 }
             }
             Some((version, _)) if *version > NETWORKS_VERSION => bail!(
-                "{} is of a newer mesh-relay: update this one",
+                "{} was written by a newer mesh-relay: update this program",
                 path.display()
             ),
             Some(_) | None => {}
         }
         bail!(
-            "{} is damaged: take it from a backup. Without it tickets that were revoked would \
-             count again",
+            "{} is damaged: restore it from a backup. Without this file, revoked tickets would be \
+             valid again",
             path.display()
         )
     }

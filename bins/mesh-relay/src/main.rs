@@ -44,7 +44,7 @@ enum Command {
     #[command(after_help = "Examples:\n  mesh-relay serve --listen 0.0.0.0:8443\n  \
                       mesh-relay serve --acme relay.example.org")]
     Serve(Serve),
-    /// Who belongs to the relay's community: add, remove, list. The relay runs meanwhile.
+    /// Add, remove or list the members of the relay's community while the relay runs.
     #[command(after_help = "Example: mesh-relay members add npub1…")]
     Members {
         /// The relay's folder [default: the platform's data directory].
@@ -60,7 +60,7 @@ enum MembersCommand {
     /// Let somebody's nodes into the community's network.
     #[command(after_help = "Example: mesh-relay members add npub1… --name Ada")]
     Add {
-        /// The member's public key of Nostr: `mesh-node identity nostr` prints it.
+        /// The member's public Nostr key: `mesh-node identity nostr` prints it.
         #[arg(value_name = "NPUB")]
         key: String,
         /// What to call the member.
@@ -89,31 +89,33 @@ struct Serve {
     /// 0.0.0.0:8443, with --acme 0.0.0.0:443].
     #[arg(long, value_name = "ADDR")]
     listen: Option<SocketAddr>,
-    /// The name or IPv4 address under which nodes reach this machine [default: that of its way to
-    /// the internet].
+    /// The name or IPv4 address under which nodes reach this machine [default: the address by which
+    /// this machine reaches the internet].
     #[arg(long, value_name = "HOST")]
     host: Option<String>,
-    /// Get a certificate for this domain from Let's Encrypt, whose terms you accept by this. It has
-    /// to reach this machine at port 443.
+    /// Get a certificate for this domain from Let's Encrypt, whose terms you accept by using this
+    /// flag. Let's Encrypt must reach this machine at port 443.
     #[arg(long, value_name = "DOMAIN", conflicts_with = "host")]
     acme: Option<String>,
-    /// The ACME server that signs it, if not Let's Encrypt's: the address of its directory.
+    /// The ACME server that signs the certificate, if not Let's Encrypt's: the address of its
+    /// directory.
     #[arg(long, value_name = "URL", requires = "acme")]
     acme_server: Option<String>,
     /// The certificate of that server's authority, in PEM, if browsers do not know it.
     #[arg(long, value_name = "FILE", requires = "acme_server")]
     acme_root: Option<PathBuf>,
-    /// A certificate of your own for --host, in PEM, with those that signed it.
+    /// A certificate of your own for --host, in PEM, with the certificates that signed it.
     #[arg(long, value_name = "FILE", requires_all = ["key", "host"], conflicts_with = "acme")]
     certificate: Option<PathBuf>,
-    /// Its key, in PEM.
+    /// The key of that certificate, in PEM.
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
-    /// Run a community of this name: a network for all whom `mesh-relay members add` names, who
-    /// need no ticket. You decide who belongs.
+    /// Run a community of this name: a network that people join without a ticket, once you have
+    /// added them with `mesh-relay members add`.
     #[arg(long, value_name = "NAME")]
     community: Option<String>,
-    /// How names begin in the events that the community's programs read: older ones know `sprout`.
+    /// The prefix of names in the events that the community's Nostr apps read; older apps expect
+    /// `sprout`.
     #[arg(
         long,
         value_enum,
@@ -153,7 +155,7 @@ fn change_members(home: Option<PathBuf>, command: MembersCommand) -> Result<()> 
         MembersCommand::Add { key, name, role } => {
             match members.add(read_key(&key)?, name, role)? {
                 true => "added",
-                false => "this key is a member's already",
+                false => "this key belongs to a member already",
             }
         }
         MembersCommand::Remove { key } => {
@@ -164,7 +166,7 @@ fn change_members(home: Option<PathBuf>, command: MembersCommand) -> Result<()> 
             }
             match is_removed {
                 true => "removed",
-                false => "this key is no member's",
+                false => "this key does not belong to a member",
             }
         }
         MembersCommand::List => {
@@ -204,7 +206,9 @@ fn folder(given: Option<PathBuf>) -> Result<PathBuf> {
     let data = match (std::env::var_os("XDG_DATA_HOME"), std::env::var_os("HOME")) {
         (Some(data), _) if !data.is_empty() => PathBuf::from(data),
         (_, Some(home)) if !home.is_empty() => PathBuf::from(home).join(".local/share"),
-        _ => bail!("neither --home, XDG_DATA_HOME nor HOME says where the relay's folder is"),
+        _ => bail!(
+            "the relay's folder is unknown: name it with --home, or set XDG_DATA_HOME or HOME"
+        ),
     };
     Ok(data.join("mesh-relay"))
 }

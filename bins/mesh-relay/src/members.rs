@@ -167,8 +167,12 @@ impl Members {
     fn leave_to_relay(&self, path: &Path) -> Result<()> {
         let (folder, file) = (fs::metadata(&self.home)?, fs::metadata(path)?);
         if (folder.uid(), folder.gid()) != (file.uid(), file.gid()) {
-            chown(path, Some(folder.uid()), Some(folder.gid()))
-                .with_context(|| format!("{} is to belong to the relay's user", path.display()))?;
+            chown(path, Some(folder.uid()), Some(folder.gid())).with_context(|| {
+                format!(
+                    "{} cannot be given to the user who runs the relay",
+                    path.display()
+                )
+            })?;
         }
         Ok(())
     }
@@ -200,7 +204,9 @@ impl Members {
         );
         match change {
             Change::Add(..) if known.is_some() => Ok(false),
-            Change::SetRole(..) if known.is_none() => bail!("this key is no member's any more"),
+            Change::SetRole(..) if known.is_none() => {
+                bail!("this key does not belong to a member any more")
+            }
             Change::Add(_, role) | Change::SetRole(_, role) => {
                 self.put(members, key, String::new(), Some(role))
             }
@@ -232,8 +238,8 @@ impl Members {
             let ended = self.finish_removal(&mut members, at);
             if ended.is_ok() && !member.leaves {
                 tracing::warn!(
-                    "{member} is no member any more: this membership was revoked after the list \
-                     was copied. Add the key again if it should be one"
+                    "{member} is not a member any more: the membership was revoked after this \
+                     copy of the list was made. To restore the membership, add the key again"
                 );
             }
             if had_owner && !has_owner(&members) {
@@ -248,7 +254,7 @@ impl Members {
     fn tickets_that(&self, are_such: impl Fn(&TicketRow) -> bool) -> Result<Vec<TicketRow>> {
         let network = None;
         let Response::Tickets(mut rows) = self.order(&Request::TicketList { network })? else {
-            bail!("the relay answered another question");
+            bail!("the relay's answer does not fit the request");
         };
         rows.retain(are_such);
         Ok(rows)
@@ -304,7 +310,7 @@ impl Members {
             controls: false,
         };
         let Response::Ticket(ticket) = self.order(&request)? else {
-            bail!("the relay answered another question");
+            bail!("the relay's answer does not fit the request");
         };
         members.push(Member {
             key,
@@ -394,15 +400,14 @@ pub(crate) fn read_key(text: &str) -> Result<PublicKey> {
     let plain = plain.strip_prefix("nostr:").unwrap_or(&plain);
     ensure!(
         !plain.starts_with("nsec"),
-        "this is a secret key, which nobody else should see: the public one begins with npub"
+        "this is a secret key, which nobody else should see: use the public key, which begins \
+         with npub"
     );
     let key = PublicKey::parse(plain).ok();
     // Not every number is a key.
     let key = key.filter(|key| key.xonly().is_ok());
     key.with_context(|| {
-        format!(
-            "{text}: no public key of Nostr (npub1…): copy it again, because a typing error shows"
-        )
+        format!("{text} is not a public Nostr key (npub1…), or has a typing error: copy it again")
     })
 }
 

@@ -397,7 +397,7 @@ impl NostrServer {
         let is_too_long =
             text.len() > UNAUTHENTICATED_BYTES_MAX && !self.state().events.is_member(id);
         let parsed = match is_too_long {
-            true => Err("too long before you sign the challenge".to_owned()),
+            true => Err("this message is too long: sign the challenge first".to_owned()),
             false => parse(text),
         };
         if matches!(parsed, Ok(ClientMessage::Auth(_))) {

@@ -135,7 +135,10 @@ async fn address_discovery(
 /// Starts address discovery at the UDP port after the relay's: a symmetric NAT gives a node
 /// another address on the way there. It proves nothing to a node, so any certificate will do.
 async fn second_port(own: Certificate, relay: SocketAddr) -> Result<Server> {
-    let port = relay.port().checked_add(1).context("no port comes after")?;
+    let port = relay
+        .port()
+        .checked_add(1)
+        .context("the relay has the highest port, and needs the next one too")?;
     let at = SocketAddr::new(relay.ip(), port);
     let tls = Tls::fixed(own)?.config();
     let server = address_discovery(at, tls, None).await;

@@ -42,8 +42,8 @@ fn look_at(options: &mut Serve) -> Result<SocketAddr> {
     let listen = options.listen.unwrap_or(everywhere);
     if let Some(domain) = options.acme.as_ref().filter(|_| listen.port() != port) {
         tracing::warn!(
-            "the certificate comes only if port {port} of {domain} leads to {listen}: forward it, \
-             or leave out --listen"
+            "the relay gets a certificate only if port {port} of {domain} leads to {listen}: \
+             forward it, or leave out --listen"
         );
     }
     if let Some(metrics) = options.metrics {
@@ -163,8 +163,8 @@ async fn name_owner(home: PathBuf, (keys, file): (Keys, PathBuf)) -> Result<()> 
     }
     writeln!(std::io::stdout(), "{}", npub(&key)).context("the owner's key")?;
     tracing::info!(
-        "the community's owner has the key in {}: take it into your own node with `mesh-node \
-         identity nostr --import`, or into a program of Nostr",
+        "the key of the community's owner is in {}: import it into your own node with `mesh-node \
+         identity nostr --import`, or into a Nostr app",
         file.display()
     );
     Ok(())
@@ -252,8 +252,8 @@ fn own_address(listen: IpAddr) -> Result<String> {
         .ip();
     if matches!(own, IpAddr::V4(own) if own.is_private() || own.is_loopback()) {
         tracing::warn!(
-            "{own} is no public address: if nodes elsewhere reach this machine at another one, set \
-             it with --host"
+            "{own} is not a public address: if nodes elsewhere reach this machine at another one, \
+             set it with --host"
         );
     }
     Ok(own.to_string())

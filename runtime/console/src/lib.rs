@@ -209,7 +209,7 @@ fn view(place: &Place, after: Cursor) -> Result<Response, ConsoleError> {
 /// with the cursor for the next call.
 pub fn look(place: &Place, after: Cursor) -> Result<(Value, Cursor), ConsoleError> {
     let Response::View(about, snapshot, activity) = view(place, after)? else {
-        let why = "the node answered another question";
+        let why = "the node's answer does not fit the request";
         return Err(ConsoleError::Refused(why.to_owned()));
     };
     let why_not = about.why_not.as_deref();

@@ -225,7 +225,7 @@ impl Model {
                 }
             }
             Ok(Response::Refused(why)) => self.silent = Some(why),
-            Ok(_) => self.silent = Some("the node answered another question".to_owned()),
+            Ok(_) => self.silent = Some("the node's answer does not fit the request".to_owned()),
             Err(error) => self.silent = Some(error.to_string()),
         }
     }

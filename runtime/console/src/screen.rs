@@ -146,7 +146,7 @@ impl Screen {
         self.notice = Some(match answer {
             Ok(Response::Done) => "done".to_owned(),
             Ok(Response::Refused(why)) => why.clone(),
-            Ok(_) => "the node answered another question".to_owned(),
+            Ok(_) => "the node's answer does not fit the request".to_owned(),
             Err(error) => error.to_string(),
         });
     }
@@ -211,7 +211,8 @@ impl Screen {
     /// Shows which records a peer has in another version, or one of the two nodes not at all.
     fn compare(&mut self, network: NetworkId, peer: NodeId) -> Outcome {
         if self.is_remote {
-            self.notice = Some("compare in the console of this computer's own node".to_owned());
+            self.notice =
+                Some("only the console of this computer's own node can compare".to_owned());
             return Outcome::Stay;
         }
         let _ = self.show(View::Records);
@@ -221,14 +222,16 @@ impl Screen {
     /// Asks the user whether it is meant.
     fn ask(&mut self, action: Action) {
         if self.options.read_only {
-            self.notice = Some("this console only looks: start it without --read-only".to_owned());
+            self.notice = Some(
+                "this console cannot change anything: start it without --read-only".to_owned(),
+            );
         } else {
             self.mode = Mode::Confirm(action);
         }
     }
 
     fn command(&mut self, text: &str) -> Outcome {
-        let only_own = "only its own user can stop a node";
+        let only_own = "only a node's own user can stop it";
         match text {
             "q" | "quit" | "exit" => return Outcome::Quit,
             "h" | "help" => self.mode = Mode::Help,

@@ -184,7 +184,7 @@ impl Subject {
             (Self::Ticket(ticket), 'x') => {
                 let name = ticket.to_string();
                 let short = name.get(..10).unwrap_or(&name);
-                let question = format!("revoke ticket {short}: all who joined by it are out");
+                let question = format!("revoke ticket {short}: all who joined by it are removed");
                 let network = None;
                 (question, Request::TicketRevoke { network, ticket })
             }

@@ -20,11 +20,11 @@ const VERSION: u64 = 3;
 /// choice.
 const DEFAULT_API: (IpAddr, u16) = (IpAddr::V4(Ipv4Addr::LOCALHOST), 1473);
 
-const INVITE: &str = "a network here is a node's own, and others come into it by ticket: make one \
-                      for each device with `mesh-node ticket new`";
+const INVITE: &str = "in mesh-node each node owns a network, and other devices join by ticket: \
+                      make a ticket for each device with `mesh-node ticket new`";
 
 /// Why the permissions and settings of a network are left.
-const NOT_ACTIVE: &str = "this node's own network has those of the one that was active";
+const NOT_ACTIVE: &str = "this node's own network gets those of the network that was active";
 const NONE_ACTIVE: &str = "the file does not say which network was active: set them with \
                            `mesh-node permissions set` and `mesh-node network set`";
 
@@ -34,7 +34,7 @@ pub(crate) fn read(draft: &mut Draft, file: &Foreign, is_llm: bool) -> Result<()
     let value: Value = match serde_json::from_slice(&file.bytes) {
         Ok(value) => value,
         Err(error) => {
-            let why = format!("it is damaged, and nothing of it is taken: {error}");
+            let why = format!("it is damaged, and nothing of it is imported: {error}");
             draft.leave("configuration", file.path.clone(), why);
             return Ok(());
         }
@@ -84,8 +84,8 @@ impl Reader<'_> {
         match fields.object("cloud_mesh", &mut self.remarks) {
             Some(mesh) => self.mesh(mesh, &mut permissions),
             None if is_llm && is_daemons => {
-                let why = "MyOwnMesh has written over what MyOwnLLM kept in this file, a known \
-                           fault of theirs: look for them in an older copy";
+                let why = "MyOwnMesh has overwritten what MyOwnLLM kept in this file, which is a \
+                           known fault of those programs: look for the lost data in an older copy";
                 let from = self.file.to_owned();
                 self.draft
                     .leave("prompts, permissions and settings", from, why);
@@ -162,7 +162,8 @@ impl Reader<'_> {
         let accepting = network.text("accepting", &mut self.remarks);
         if let Some(why) = left {
             let why = format!(
-                "{INVITE}; its prompts are taken, its permissions and settings are not, for {why}"
+                "{INVITE}; this network's prompts are imported, but its permissions and settings \
+                 are not, because {why}"
             );
             self.name(&mut network, &why);
             return network.close(&mut self.remarks);
@@ -214,7 +215,8 @@ impl Reader<'_> {
             Some("denied") => ToolMode::Denied,
             Some("ask") => ToolMode::Ask,
             Some(_) | None => {
-                let wanted = "ask, accept_all or denied is wanted: it asks";
+                let wanted =
+                    "ask, accept_all or denied is wanted: the tool will ask before each command";
                 self.remarks.fault(&fields.way("mode"), wanted);
                 ToolMode::Ask
             }
@@ -235,8 +237,9 @@ impl Reader<'_> {
                 false => self.remarks.fault(
                     &at,
                     format!(
-                        "a text of at most {COMMAND_BYTES_MAX} bytes is wanted, {COMMANDS_MAX} of \
-                         them at most, which fit a record together: it asks for this one"
+                        "a command must be a text of at most {COMMAND_BYTES_MAX} bytes, and a \
+                         tool may have at most {COMMANDS_MAX}, which must fit into one record: \
+                         the tool will ask before this command"
                     ),
                 ),
             }
@@ -313,7 +316,7 @@ impl Reader<'_> {
             (_, None) => Err((port_at, "a port from 1 to 65535 is wanted")),
             (Some(host), _) if !host.is_loopback() && key.is_none() => Err((
                 host_at,
-                "other machines may come in with a key only: set api and api_key_file in \
+                "other machines may use the API only with a key: set api and api_key_file in \
                  config.toml",
             )),
             (Some(host), Some(port)) => Ok(SocketAddr::from((host, port))),

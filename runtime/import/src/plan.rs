@@ -138,7 +138,7 @@ impl Plan {
             }
         }
         for other in &source.others {
-            let why = "this program does not know its form, which may be a newer one";
+            let why = "this program does not know the file's format, which may be newer";
             draft.leave("a file", other.clone(), why);
         }
         draft.items.sort_by_key(|item| item.step.order());
@@ -230,7 +230,7 @@ impl Draft {
         let mut remarks = Remarks::default();
         let value = serde_json::from_slice(&file.bytes).unwrap_or(Value::Null);
         let signer = match Fields::of("", value, &mut remarks) {
-            None => Err("it is no JSON object".to_owned()),
+            None => Err("it is not a JSON object".to_owned()),
             Some(mut fields) => {
                 known(
                     file,
@@ -273,14 +273,14 @@ impl Draft {
         let network = name.trim_end_matches(".json");
         let (folder, what, note) = if folder.ends_with("rosters") {
             let note = format!(
-                "a list of devices proves nothing to other nodes: invite {} with `mesh-node \
+                "mesh-node admits devices by ticket, not by a list: invite {} with `mesh-node \
                  ticket new`",
                 devices(&file.bytes)
             );
             ("rosters", "roster", note)
         } else {
-            let note = "members of a network here are those with a ticket, and not those whom this \
-                        log names: make one for each with `mesh-node ticket new`";
+            let note = "mesh-node admits members by ticket, not by this log: make a ticket for \
+                        each member with `mesh-node ticket new`";
             ("states", "signed state", note.to_owned())
         };
         let step = Step::Keep(format!("imported/{folder}/{name}"), file.bytes.clone());

@@ -55,7 +55,7 @@ impl Source {
         let is_source = |at: &Path| fs::canonicalize(at).is_ok_and(|at| at == source);
         match home.ancestors().any(is_source) {
             true => Err(ImportError::Foreign(format!(
-                "{} is only read: name a home that is not in it with --home",
+                "the import only reads {}: name a home outside of that folder with --home",
                 from.display()
             ))),
             false => Ok(()),
@@ -70,8 +70,8 @@ impl Source {
     pub fn read(home: &Path) -> Result<Self, ImportError> {
         if home.join("state.redb").exists() || home.join(driver_store::KEY_FILE).exists() {
             return Err(ImportError::Foreign(format!(
-                "{} is a home of mesh-node, and of neither MyOwnMesh nor MyOwnLLM: use it as it \
-                 is, with --home",
+                "{} is a home of mesh-node, not of MyOwnMesh or MyOwnLLM: use it as it is, with \
+                 --home",
                 home.display()
             )));
         }
@@ -90,8 +90,8 @@ impl Source {
         }
         match source.files.is_empty() {
             true => Err(ImportError::Foreign(format!(
-                "{} is no home of MyOwnMesh or MyOwnLLM: it has neither {CONFIG} nor {IDENTITY}; \
-                 theirs are ~/.myownmesh and ~/.myownllm",
+                "{} is not a home of MyOwnMesh or MyOwnLLM: it has neither {CONFIG} nor \
+                 {IDENTITY}; theirs are ~/.myownmesh and ~/.myownllm",
                 home.display()
             ))),
             false => Ok(source),
@@ -123,7 +123,7 @@ impl Source {
         let at = home.join(root).join(elsewhere);
         let bytes = read(&at)?.ok_or_else(|| {
             ImportError::Foreign(format!(
-                "{} is missing, where {root}{CONFIG} says that the identity is: put it back",
+                "{} is missing, but {root}{CONFIG} names it as the identity: put it back",
                 at.display()
             ))
         })?;
@@ -144,7 +144,8 @@ impl Source {
         let names = names.map_err(|error| unreadable(&at, &error))?;
         if names.len() > FILES_MAX {
             return Err(ImportError::Foreign(format!(
-                "{} has more than {FILES_MAX} entries: is it a folder of theirs?",
+                "{} has more than {FILES_MAX} entries: is it really a folder of MyOwnMesh or \
+                 MyOwnLLM?",
                 at.display()
             )));
         }
@@ -168,7 +169,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, ImportError> {
     };
     match read(&mut bytes) {
         Ok(len) if len as u64 > FILE_BYTES_MAX => Err(ImportError::Foreign(format!(
-            "{} has more than {} MiB: it is none of theirs",
+            "{} has more than {} MiB: that is too large for a file of MyOwnMesh or MyOwnLLM",
             path.display(),
             FILE_BYTES_MAX >> 20
         ))),

@@ -85,7 +85,7 @@ fn identity(
     }
     foreign.ok_or_else(|| {
         ImportError::Foreign(format!(
-            "{} has no identity to take: {}; run `mesh-node init` to give this home one of its \
+            "{} has no identity to import: {}; run `mesh-node init` to give this home one of its \
              own, then import again",
             terms.from, plan.no_identity
         ))
@@ -198,7 +198,7 @@ impl<D: Disk> Hand<'_, D> {
             }
             Some((_, known)) if value.as_ref() == Some(&known) => Ok(Became::Known(aim)),
             Some(_) => Ok(Became::Left(format!(
-                "{aim} is set otherwise here, and stays so: see `mesh-node network show`"
+                "{aim} has another value in this home, which is kept: see `mesh-node network show`"
             ))),
         }
     }
@@ -218,7 +218,8 @@ impl<D: Disk> Hand<'_, D> {
             return Ok(match known.as_ref() == Some(permission) {
                 true => Became::Known(aim),
                 false => Became::Left(format!(
-                    "{aim} is set otherwise here, and stays so: see `mesh-node permissions show`"
+                    "{aim} has another value in this home, which is kept: see `mesh-node \
+                     permissions show`"
                 )),
             });
         }
@@ -247,7 +248,7 @@ impl<D: Disk> Hand<'_, D> {
             at = format!("{id}-{n}");
         }
         if is_known(&shared, &at) {
-            let why = format!("the prompt {at} was removed here, and stays so");
+            let why = format!("the prompt {at} was removed in this home, and is not added again");
             return Ok(Became::Left(why));
         }
         let edit = PromptEdit {

@@ -37,7 +37,7 @@ pub enum AdminsError {
         line: usize,
     },
     /// Too many.
-    #[error("at most {ADMINS_MAX} nodes may look into one")]
+    #[error("at most {ADMINS_MAX} nodes may have access to a node")]
     TooMany,
 }
 
@@ -92,11 +92,17 @@ impl Admins {
     pub(crate) fn changes_since(&self, before: &Self) -> Vec<String> {
         let is_new = |(node, role): &(&NodeId, &Role)| before.0.get(*node) != Some(*role);
         let granted = self.0.iter().filter(is_new);
-        let granted = granted
-            .map(|(node, role)| format!("{} may look in as {}", node.short(), name_of(*role)));
+        let granted = granted.map(|(node, role)| {
+            format!(
+                "{} has access to this node as {}",
+                node.short(),
+                name_of(*role)
+            )
+        });
         let is_gone = |node: &&NodeId| !self.0.contains_key(*node);
         let revoked = before.0.keys().filter(is_gone);
-        let revoked = revoked.map(|node| format!("{} may not look in any more", node.short()));
+        let revoked =
+            revoked.map(|node| format!("{} has no access to this node any more", node.short()));
         granted.chain(revoked).collect()
     }
 
@@ -155,9 +161,9 @@ mod tests {
         admins.grant(other, Role::Operator);
         admins.write(&home.0).unwrap();
         let short = |node: NodeId| node.short();
-        let granted = format!("{} may look in as operator", short(other));
+        let granted = format!("{} has access to this node as operator", short(other));
         assert!(admins.changes_since(&Admins::default()).contains(&granted));
-        let revoked = format!("{} may not look in any more", short(one));
+        let revoked = format!("{} has no access to this node any more", short(one));
         assert!(Admins::default().changes_since(&admins).contains(&revoked));
         assert_eq!(admins.changes_since(&admins), [""; 0]);
         let mut read = Admins::read(&home.0).unwrap();

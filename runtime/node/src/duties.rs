@@ -95,7 +95,7 @@ impl Duties for NodeDuties {
     fn guests(&self, valid: Duration) -> Result<Response, String> {
         if valid.is_zero() {
             let were_there = self.front.dismiss().then_some(Response::Done);
-            return were_there.ok_or_else(|| "there is no link".to_owned());
+            return were_there.ok_or_else(|| "there is no chat link to end".to_owned());
         }
         let key = secret()?;
         let port = self.front.invite(ApiKey::new(&key)?, valid)?;
@@ -161,7 +161,7 @@ fn secret() -> Result<String, String> {
     Ok(HEXLOWER.encode(&bytes[..16]))
 }
 
-const UNKNOWN: &str = "`mesh-node conversations list` shows the ids: there is none like this";
+const UNKNOWN: &str = "no conversation has this id: `mesh-node conversations list` shows the ids";
 
 impl fmt::Debug for NodeDuties {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

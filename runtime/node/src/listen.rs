@@ -26,9 +26,9 @@ pub(crate) fn everywhere(home: &Path) -> Result<Vec<SocketAddr>, String> {
     }
     if let Some(last) = last {
         tracing::warn!(
-            "another program has the UDP port {last}: peers find this node at {port} from now on, \
-             but for those that knew the old port alone. Tickets without a relay are to be made \
-             again"
+            "another program has the UDP port {last}: this node uses {port} from now on. Peers \
+             that know only the old port will not find it, and tickets without a relay must be \
+             made again"
         );
     }
     fs::write(&path, format!("{port}\n"))
@@ -42,8 +42,8 @@ pub(crate) fn exactly(places: &[SocketAddr]) -> Result<Vec<SocketAddr>, String> 
     for place in places {
         free(*place).map_err(|error| {
             format!(
-                "peers cannot connect at {place} ({error}): choose another --listen, or stop what \
-                 holds it"
+                "peers cannot connect at {place} ({error}): choose another --listen, or stop the \
+                 program that uses this address"
             )
         })?;
     }
@@ -66,7 +66,8 @@ fn choose(
             // with both.
             Err(error) if known.is_some() || tries == FRESH_TRIES => {
                 tracing::info!(
-                    "peers reach this node over IPv4 alone: IPv6 cannot be listened on ({error})"
+                    "peers reach this node only over IPv4: the node cannot listen on IPv6 \
+                     ({error})"
                 );
                 return Ok(vec![ipv4(port)]);
             }

@@ -22,10 +22,10 @@ pub enum JoinError {
     #[error(transparent)]
     Fault(#[from] TicketFault),
     /// It opens this node's own network.
-    #[error("this ticket opens the network of this very node: use it on another machine")]
+    #[error("this ticket is for this node's own network: use it on another machine")]
     Own,
     /// This node issued it, as a controller.
-    #[error("this very node issued this ticket: use it on another machine")]
+    #[error("this node issued this ticket itself: use it on another machine")]
     Issued,
 }
 
@@ -129,7 +129,10 @@ pub(crate) fn opened_by(
         match membership_of(text, me, now) {
             Ok(membership) => opened.push(membership),
             Err(JoinError::Fault(TicketFault::Expired)) if is_known(text, stored) => {
-                tracing::warn!("a ticket of this start has expired; its network is known");
+                tracing::warn!(
+                    "a ticket that the node was started with has expired; the node has joined \
+                     that network before"
+                );
             }
             Err(why) => return Err(why),
         }

@@ -41,7 +41,7 @@ impl NostrKeys {
         let why = match fs::read_to_string(&self.file).map(|text| Identity::read(&text)) {
             Ok(Some(found)) => return Some(found),
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
-            Ok(None) => " is damaged: take it from a backup".to_owned(),
+            Ok(None) => " is damaged: restore it from a backup".to_owned(),
             Err(error) => format!(": {error}"),
         };
         tracing::warn!("{}{why}", self.file.display());
@@ -56,8 +56,8 @@ impl NostrKeys {
         let user = self.user();
         if user.is_none() {
             tracing::warn!(
-                "{} does not list this node's models: take {} from a backup, and start the node \
-                 again",
+                "{} does not list this node's models: restore {} from a backup, and start the \
+                 node again",
                 &*network.name,
                 self.file.display()
             );

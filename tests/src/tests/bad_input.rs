@@ -223,7 +223,7 @@ fn a_home_that_is_a_link_to_nowhere_is_called_that() {
     let home = folder.path().join("home");
     std::os::unix::fs::symlink(folder.path().join("nowhere"), &home).unwrap();
     for home in [home.join("below"), home] {
-        refused_with(&home, &["init"], "a link to a place that is not there");
+        refused_with(&home, &["init"], "a link whose target does not exist");
     }
 }
 

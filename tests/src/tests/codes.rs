@@ -99,7 +99,7 @@ fn a_code_outlasts_a_restart_of_its_relay() {
 fn a_node_that_nobody_else_reaches_makes_no_code() {
     let node = scripted(&Folder::new(), "0", &[]);
     let new = ["ticket", "new", "--code"];
-    refused_with(&node, &new, "listens on this one alone");
+    refused_with(&node, &new, "listens only on this computer");
     // The ticket behind the code is revoked.
     let tickets = out(&node, &["ticket", "list"]);
     assert!(tickets.contains("revoked"), "{tickets}");

@@ -202,7 +202,7 @@ fn a_restored_folder_lets_nobody_in_whom_the_operator_cannot_remove() {
     for node in [&late, &removed] {
         let refused = enter(node);
         let why = String::from_utf8(refused.stderr).expect("text");
-        assert!(why.contains("you are no member"), "{why}");
+        assert!(why.contains("you are not a member"), "{why}");
         assert!(!is_let_in(node));
     }
     assert!(is_let_in(&a) && listed().contains(key_a));

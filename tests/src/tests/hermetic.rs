@@ -80,7 +80,7 @@ fn keeps_its_port_where_ipv6_is_taken(home: &Folder, port: u16) {
     let expected = SocketAddr::new(OURS[0].parse().unwrap(), port);
     assert_eq!(addrs(&node), [expected]);
     let log = home.log();
-    assert!(log.contains("IPv4 alone"), "{log}");
+    assert!(log.contains("only over IPv4"), "{log}");
     drop(node);
     drop(taken);
     assert_eq!(listens_on_both(&provider(home)), port);

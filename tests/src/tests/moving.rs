@@ -44,7 +44,7 @@ fn a_node_moves_to_a_fresh_home_with_its_id_its_tickets_and_its_prompts() {
     out(&old, &["stop"]);
     assert!(node.wait());
     out(&old, &["state", "export", &state]);
-    refused_with(&old, &["state", "export", &state], "there already");
+    refused_with(&old, &["state", "export", &state], "exists already");
     let secret = fs::read_to_string(old.path().join("identity/node.key")).unwrap();
     let exported = fs::read(&state).unwrap();
     for file in [&key, &state] {

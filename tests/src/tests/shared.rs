@@ -243,10 +243,10 @@ fn what_cannot_be_done_is_a_clear_sentence() {
             &["network", "set", "trusted", "me,you"],
             "node ids with commas",
         ),
-        (&["prompts", "list", "--network", "x"], "no network's id"),
+        (&["prompts", "list", "--network", "x"], "not a network id"),
         (
             &["prompts", "list", "--network", &elsewhere],
-            "in no such network",
+            "not in that network",
         ),
     ] {
         refused_with(&node, arguments, why);

@@ -98,7 +98,7 @@ fn one_key_is_for_one_server() {
         ),
         (
             "upstreams = ['http://127.0.0.1:1', 'http://127.0.0.1:2']\nupstream_key_file = 'key'",
-            "one server only",
+            "only one server",
         ),
         (
             "upstreams = 'http://127.0.0.1:1'\nupstream_key_file = 'none'",

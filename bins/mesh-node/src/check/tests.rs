@@ -26,8 +26,8 @@ fn said(home: &Path, text: &str, arguments: &[&str]) -> Option<String> {
 #[test]
 fn each_fault_of_the_file_is_a_sentence_with_its_key_and_a_way_out() {
     for (text, way_out) in [
-        ("api = '127.0.0.1:0'", "name one"),
-        ("console = '127.0.0.1:0'", "name one"),
+        ("api = '127.0.0.1:0'", "name a fixed port"),
+        ("console = '127.0.0.1:0'", "name a fixed port"),
         ("api = '0.0.0.0:9337'", "set api_key_file"),
         ("console = '[::]:3131'", "127.0.0.1:3131"),
         ("api_key_file = 'none'", "/no/such/home/none"),

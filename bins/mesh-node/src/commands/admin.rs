@@ -62,8 +62,9 @@ pub(super) fn node_of(home: &Path, text: &str) -> Result<NodeId> {
     if let Ok(node) = text.parse() {
         return Ok(node);
     }
-    let (_, snapshot) = snapshot_of(home)
-        .with_context(|| format!("{text} is no whole node id, and the connected nodes"))?;
+    let (_, snapshot) = snapshot_of(home).with_context(|| {
+        format!("{text} is not a whole node id, and the connected nodes cannot be listed")
+    })?;
     let mut alike: Vec<NodeId> = Vec::new();
     for (_, peer, _) in snapshot.peers() {
         if peer.to_string().starts_with(&text) && !alike.contains(&peer) {

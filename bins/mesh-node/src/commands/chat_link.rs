@@ -31,7 +31,7 @@ pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<
         .collect();
     let Some((first, others)) = links.split_first() else {
         let _ = ask(home, &Request::Guests { valid_secs: 0 });
-        bail!("this computer is in no network: connect it first");
+        bail!("this computer is not connected to a network: connect it first");
     };
     // The link stays in sight below its picture.
     if !as_json
@@ -45,7 +45,8 @@ pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<
         output = output.note(format!("On another network of this computer: {link}"));
     }
     Ok(output.note(format!(
-        "Anybody who has it and is on the same network can chat with all models here, for {valid}. \
-         What they write is not encrypted on that network. `mesh-node chat-link --end` ends it."
+        "Anybody who has this link and is on the same network can chat with all models here, for \
+         {valid}. What they write is not encrypted on that network. `mesh-node chat-link --end` \
+         ends the link."
     )))
 }

@@ -83,7 +83,7 @@ fn relay_of(address: &str) -> Result<RelayAccess> {
 pub(super) fn identity(home: &Path, import: Option<&Path>) -> Result<Output> {
     let keys = match (import, read(home)?) {
         (Some(_), Some(_)) => bail!(
-            "this home has a Nostr key already: move {} away to take another one",
+            "this home has a Nostr key already: move {} away before you import another key",
             home.join(NOSTR_KEY_FILE).display()
         ),
         (Some(file), None) => {
@@ -94,7 +94,9 @@ pub(super) fn identity(home: &Path, import: Option<&Path>) -> Result<Output> {
             let secret = secret.with_context(|| file.display().to_string())?;
             let secret = secret.trim_start_matches('\u{feff}').trim();
             let keys = Keys::parse(secret.strip_prefix("nostr:").unwrap_or(secret));
-            let keys = keys.map_err(|_| anyhow!("this is no secret key of Nostr, as nsec1…"))?;
+            let keys = keys.map_err(|_| {
+                anyhow!("this is not a secret Nostr key: such a key begins with nsec1")
+            })?;
             write(home, &keys)?;
             keys
         }
@@ -117,7 +119,7 @@ fn read(home: &Path) -> Result<Option<Keys>> {
     match fs::read_to_string(&path) {
         Ok(found) => match Keys::parse(found.trim()) {
             Ok(keys) => Ok(Some(keys)),
-            Err(_) => bail!("{} is damaged: take it from a backup", path.display()),
+            Err(_) => bail!("{} is damaged: restore it from a backup", path.display()),
         },
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).context(path.display().to_string()),

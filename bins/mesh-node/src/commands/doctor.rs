@@ -109,7 +109,7 @@ fn configuration(home: &Path) -> Finding {
             "mesh-node config show lists the keys",
         ),
         Ok((_, of_models)) => match of_models.first() {
-            None => ok(about, "no mistake in it"),
+            None => ok(about, "no mistakes found"),
             Some(fault) => warning(
                 about,
                 sentence(fault),
@@ -131,7 +131,7 @@ fn of_disk(free: u64) -> Finding {
         0..DISK_LEAST => fault(
             "disk",
             text,
-            "make room: tickets and records are refused when it is full",
+            "free some space: the node cannot save tickets and records on a full disk",
         ),
         _ => ok("disk", text),
     }
@@ -155,7 +155,7 @@ fn taken_ports(home: &Path) -> Vec<Finding> {
     let peers = config.listen.iter().filter(|at| udp(at));
     let taken = clients.chain(peers.map(|at| ("listen", *at)));
     let finding = |(key, at)| {
-        let text = format!("another program has {at}, where this node is to listen");
+        let text = format!("another program uses {at}, so this node cannot listen there");
         fault(
             key,
             text,
@@ -215,10 +215,10 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
     findings.push(match snapshot.models().count() {
         0 => warning(
             "models",
-            "none, here or at a member that is reached",
+            "neither this node nor a connected member serves a model",
             "serve one: mesh-node serve --model FILE.gguf",
         ),
-        some => ok("models", format!("{some} can be asked")),
+        some => ok("models", format!("{some} available")),
     });
     findings
 }
@@ -236,7 +236,7 @@ fn of_device(device: u16, fact: &DeviceFact, files: &[ModelFact]) -> Finding {
         false if files.iter().any(|file| file.state == ModelState::Failed) => fault(
             &about,
             "none of its models can be served",
-            "the reasons stand with the models",
+            "see the reason that is listed for each model",
         ),
         false => fault(&about, said, "see the node's log"),
     }
@@ -250,8 +250,8 @@ fn of_model(fact: &ModelFact) -> Finding {
     let about = format!("model {}", &*fact.name);
     let next = match fact.state {
         ModelState::Unloaded => "`mesh-node models load NAME` loads it again",
-        ModelState::Failed => "change what the reason names, and start the node again",
-        ModelState::Loading => "wait until it is in memory",
+        ModelState::Failed => "fix this problem, and start the node again",
+        ModelState::Loading => "wait until the model is in memory",
         ModelState::Loaded if fact.lacks_memory() => {
             "docs/MODELS.md says how to divide memory; a smaller quantisation takes less"
         }
@@ -277,14 +277,15 @@ fn of_network(
         findings.push(fault(
             &about,
             DUPLICATE,
-            "stop one of them; to run both, start one with a new --home that joins by ticket",
+            "stop one of the two nodes; to run both, start one with a new --home that joins by \
+             ticket",
         ));
     } else if let Some(why) = &fact.refused {
         findings.push(fault(
             &about,
             format!("this node is not let in: {}", &**why),
-            "ask a controller of the network for a new ticket; of a community ask its operator, \
-             and then join it once more with mesh-node network add",
+            "ask the network's owner or a controller for a new ticket; in a community, ask the \
+             operator, and then join again with mesh-node network add",
         ));
     }
     findings.push(reach(&about, &fact.addrs, is_near, relay));
@@ -292,23 +293,29 @@ fn of_network(
     for away in &fact.unreached {
         let next = match &away.why {
             DialError::TimedOut if relay == Some(true) => {
-                "if it runs, it does not reach the relay: see what mesh-node doctor says there"
+                "that member is off, or does not reach the relay: run mesh-node doctor on its \
+                 computer"
             }
             DialError::TimedOut if relay == Some(false) => {
-                "if it runs, only the relay leads to it, which this node does not reach"
+                "that member is off, or can be reached only through the relay, and this node does \
+                 not reach the relay"
             }
             DialError::TimedOut => {
-                "if it runs on your local network, a firewall on one of the two computers drops \
-                 the packets: open its UDP port there; between two homes you need a relay (see \
-                 docs/RELAY.md) or a VPN"
+                "if that member runs on your local network, a firewall on one of the two \
+                 computers drops the packets: open its UDP port there; between two homes you need \
+                 a relay (see docs/RELAY.md) or a VPN"
             }
-            DialError::NoAddress => "it has not been here since it last moved: start it",
-            DialError::WrongPeer => "its address belongs to another node now: start it again there",
+            DialError::NoAddress => {
+                "that member has not connected since its address changed: start its node"
+            }
+            DialError::WrongPeer => {
+                "another node has that member's address now: start the member's node again"
+            }
             DialError::Refused => {
-                "it has no room for another connection, or another program answers there: it is \
-                 dialled again in a moment"
+                "that member has no room for another connection, or another program answers \
+                 there: this node tries again in a moment"
             }
-            DialError::Closed => "it is dialled again in a moment",
+            DialError::Closed => "this node tries again in a moment",
             DialError::Denied(why) | DialError::NotAdmitted(why) => after_denial(why),
         };
         let about = format!("member {}", away.peer);
@@ -320,12 +327,12 @@ fn of_network(
 /// What to do where one of two nodes does not admit the other.
 const fn after_denial(why: &Deny) -> &'static str {
     match why {
-        Deny::Version => "update the node of the older release",
+        Deny::Version => "update the node that runs the older release",
         Deny::BadCredential | Deny::Expired | Deny::Revoked => {
             "the node that is refused needs a new ticket, unless a clock is wrong"
         }
         Deny::Full | Deny::TooSlow | Deny::Protocol(_) | Deny::Enough => {
-            "it is dialled again by itself"
+            "this node tries again by itself"
         }
     }
 }
@@ -338,7 +345,7 @@ fn reach(about: &str, addrs: &[SocketAddr], is_near: bool, relay: Option<&RelayF
     if addrs.iter().all(|addr| addr.ip().is_loopback()) && !is_near {
         return warning(
             about,
-            "this computer is in no network: nobody reaches it",
+            "this computer is not connected to a network, so nobody can reach it",
             "connect it, by cable or Wi-Fi; the node notices that by itself",
         );
     }
@@ -346,7 +353,7 @@ fn reach(about: &str, addrs: &[SocketAddr], is_near: bool, relay: Option<&RelayF
         let text = if text.is_empty() { "no address" } else { &text };
         return warning(
             about,
-            format!("it listens at {text}: no other computer reaches it"),
+            format!("this node listens only at {text}, so no other computer reaches it"),
             "choose an address of this computer: mesh-node config set listen 0.0.0.0:7337",
         );
     }
@@ -366,7 +373,7 @@ fn of_peer(node: NodeId, fact: &PeerFact, relay: Option<&RelayFact>) -> Finding 
         return warning(
             &about,
             "it does not answer at the moment",
-            "if it stays so, look whether it runs and is connected",
+            "if this lasts, check that the peer is running and connected",
         );
     }
     let millis = fact.path.rtt.0 / 1_000;
@@ -388,13 +395,14 @@ const CLOCK_WARNING: u64 = 60;
 fn of_clock(ahead: i64) -> Finding {
     let apart = ahead.unsigned_abs();
     let (about, side) = (CLOCK, if ahead > 0 { "ahead of" } else { "behind" });
-    let next = "set this computer's clock, best by NTP: tickets and shared records depend on it";
+    let next =
+        "set this computer's clock, preferably by NTP: tickets and shared records depend on it";
     let text = format!("{apart} s {side} the relay's");
     match apart {
         // If the clock is minutes ahead, members take this node's records for ones from the future.
         _ if Micros::from_secs(apart).0 > AHEAD_MAX => fault(about, text, next),
         CLOCK_WARNING.. => warning(about, text, next),
-        _ => ok(about, "as the relay's"),
+        _ => ok(about, "it agrees with the relay's clock"),
     }
 }
 
@@ -421,7 +429,8 @@ fn of_ntp(text: &str) -> Option<Finding> {
         "no" => Some(warning(
             CLOCK,
             "it is not set by NTP, and no relay tells whether it is right",
-            "have it set: timedatectl set-ntp true; tickets and shared records depend on it",
+            "turn NTP on with timedatectl set-ntp true; tickets and shared records depend on the \
+             clock",
         )),
         _ => None,
     }
@@ -437,8 +446,8 @@ fn of_port_mapping(snapshot: &Snapshot) -> Finding {
         None => warning(
             about,
             "nothing shows that the router forwards a port to this node",
-            "allow UPnP or NAT-PMP in its settings, or forward the UDP port by hand; the node's \
-             log has its answer",
+            "allow UPnP or NAT-PMP in the router's settings, or forward the UDP port by hand; the \
+             node's log shows the router's answer",
         ),
     }
 }
@@ -454,11 +463,18 @@ fn of_relay(fact: &RelayFact, is_refused: bool) -> Finding {
     let (about, url) = ("relay", &*fact.url);
     if let Some(why) = fact.refused.as_ref().filter(|_| !fact.connected) {
         let next = match is_refused {
-            true => "it serves members alone: see what is said of the network",
-            false if fact.has_bad_certificate() => {
-                "renew it, or start mesh-relay without --certificate: members know its own one"
+            true => {
+                "the relay serves only members: see above why the network does not let this node \
+                 in"
             }
-            false => "the owner's node may lack the relay's whole address, the part behind # too",
+            false if fact.has_bad_certificate() => {
+                "renew the relay's certificate, or start mesh-relay without --certificate: \
+                 members trust the certificate that the relay makes itself"
+            }
+            false => {
+                "check that the network's owner gave its node the relay's whole address, with the \
+                 part after #"
+            }
         };
         let text = format!("{url} does not serve this node: {}", &**why);
         return fault(about, text, next);
@@ -466,11 +482,12 @@ fn of_relay(fact: &RelayFact, is_refused: bool) -> Finding {
     if !fact.connected {
         let next = match public_relays().iter().any(|relay| &*relay.url == url) {
             true => {
-                "look whether this computer reaches the internet; direct connections do without it"
+                "check that this computer reaches the internet; direct connections work without \
+                 the relay"
             }
             false => {
-                "look whether it runs: one that was set up again has a new address; direct \
-                 connections do without it"
+                "check that the relay is running: a relay that was set up again has a new \
+                 address; direct connections work without the relay"
             }
         };
         return warning(about, format!("{url} does not answer"), next);
@@ -478,14 +495,17 @@ fn of_relay(fact: &RelayFact, is_refused: bool) -> Finding {
     match (fact.outside, fact.symmetric) {
         (None, _) => warning(
             about,
-            format!("{url} is reached over HTTPS alone: no UDP leaves this network"),
-            "all packets go through the relay; where UDP may pass they take a faster way",
+            format!("{url} is reached only over HTTPS: no UDP leaves this network"),
+            "all packets go through the relay; allow UDP in this network to get faster, direct \
+             connections",
         ),
         (Some(outside), Some(true)) => warning(
             about,
-            format!("{url} sees this node at {outside}, and each other one elsewhere"),
-            "this router is symmetric: for direct paths to all members have it forward the UDP \
-             port, by hand or with mesh-node config set port_mapping true",
+            format!(
+                "{url} sees this node at {outside}, but other computers see it at other addresses"
+            ),
+            "this router is symmetric: for direct connections to all members, make the router \
+             forward the UDP port, by hand or with mesh-node config set port_mapping true",
         ),
         (Some(outside), Some(false)) => ok(
             about,
@@ -500,8 +520,11 @@ fn of_other_relays(fact: &RelayFact) -> Option<Finding> {
     let away = fact.refused.as_ref().filter(|_| fact.connected)?;
     Some(warning(
         "relay",
-        format!("{} does not answer, or is another one now", &**away),
-        "look whether it runs: one that was set up again has a new address",
+        format!(
+            "{} does not answer, or another relay has its address now",
+            &**away
+        ),
+        "check that the relay is running: a relay that was set up again has a new address",
     ))
 }
 

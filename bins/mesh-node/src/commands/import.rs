@@ -47,10 +47,11 @@ pub(super) fn run(home: &Path, arguments: &Import) -> Result<Output> {
     });
     let mut output = Output::new(json, lines);
     if arguments.dry_run && home.join(BEGUN).exists() {
-        let begun = "this home has begun: its identity, and whatever else it has, stays its own";
+        let begun =
+            "this home is already in use: it keeps its identity and everything else that it has";
         output = output.note(begun);
     } else if !is_changed && !arguments.dry_run {
-        let nothing = "nothing is changed: all that can be taken is here";
+        let nothing = "nothing is changed: everything that can be imported is already here";
         output.lines.push(nothing.to_owned());
     }
     Ok(output)

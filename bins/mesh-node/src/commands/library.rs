@@ -52,8 +52,8 @@ pub(super) fn list(home: &Path) -> Output {
     let output = Output::new(json!({ "models": rows }), lines);
     match own.is_empty() {
         true => output.note(
-            "no model is downloaded yet: `mesh-node run ORG/NAME` gets one of huggingface.co, and \
-             `mesh-node models find` lists those of other programs",
+            "no model is downloaded yet: `mesh-node run ORG/NAME` downloads one from \
+             huggingface.co, and `mesh-node models find` lists the models of other programs",
         ),
         false => output,
     }
@@ -123,7 +123,7 @@ fn meant<'a>(shelf: &'a Shelf, named: &str) -> Result<&'a Kept> {
             };
             let names: Vec<String> = found.iter().map(name).collect();
             bail!(
-                "{named} means several models, name one: {}",
+                "{named} matches several models, name one: {}",
                 names.join(", ")
             )
         }

@@ -27,7 +27,7 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
     };
     order(home, &request)?;
     let line = match is_loaded {
-        true => "`mesh-node status` shows how far it is",
+        true => "`mesh-node status` shows the progress",
         false => "unloaded",
     };
     Ok(Output::new(

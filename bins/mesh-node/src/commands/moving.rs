@@ -32,11 +32,11 @@ pub(super) fn import_identity(home: &Path, file: &Path, replace: bool) -> Result
 }
 
 pub(super) fn leave(home: &Path, network: &str) -> Result<Output> {
-    let network: NetworkId = network.parse().context("no network's id")?;
+    let network: NetworkId = network.parse().context("this is not a network id")?;
     let node = id_of(&identity_of(home)?);
     ensure!(
         network != network_of(node, ""),
-        "this is the node's own network, which is there as long as the node: revoke its tickets"
+        "a node cannot leave its own network: to remove the members, revoke its tickets"
     );
     let home = Home::open(home)?;
     ensure!(
@@ -127,8 +127,8 @@ fn faults(contents: &BTreeMap<NetworkId, Contents>) -> Vec<String> {
     let damaged = contents.iter().filter(|(_, of)| of.damaged > 0);
     let sentence = |(network, of): (&NetworkId, &Contents)| {
         format!(
-            "network {network}: {} of its rows cannot be read: `mesh-node state import` puts back \
-             those that an earlier export has",
+            "network {network}: {} of its rows cannot be read: `mesh-node state import` restores \
+             them from an earlier export",
             of.damaged
         )
     };
@@ -148,8 +148,8 @@ fn identity_of(home: &Path) -> Result<NodeSigner> {
 
 fn no_home(home: &Path) -> String {
     format!(
-        "{}: no node has its home here: name another with --home, make one with `mesh-node init`, \
-         or bring one with `mesh-node identity import`",
+        "{}: this folder is not a node's home: name another with --home, make one with `mesh-node \
+         init`, or import one with `mesh-node identity import`",
         home.display()
     )
 }
@@ -180,7 +180,7 @@ fn write(file: &Path, bytes: &[u8]) -> Result<()> {
         return print::bytes(bytes).context("standard output");
     }
     create(file, bytes).map_err(|error| match error.kind() == ErrorKind::AlreadyExists {
-        true => anyhow!("{} is there already: name a new file", at(file)),
+        true => anyhow!("{} exists already: name a new file", at(file)),
         false => anyhow!("{}: {error}", at(file)),
     })
 }

@@ -32,7 +32,10 @@ pub(super) struct RecordsClient {
 impl RecordsClient {
     pub(super) fn new(home: PathBuf, of: &OfNetwork) -> Result<Self> {
         let network = match &of.network {
-            Some(text) => Some(text.parse().context("--network: no network's id")?),
+            Some(text) => Some(
+                text.parse()
+                    .context("--network: this is not a network id")?,
+            ),
             None => {
                 let (about, snapshot) = snapshot_of(&home)?;
                 meant_network(about.node, &snapshot)
@@ -272,6 +275,7 @@ fn setting_of(setting: &str, value: &str) -> Result<Setting> {
 
 /// An id that no prompt has yet.
 fn new_id() -> Result<String> {
-    let [a, b, c, d, e, f, g, h, ..]: [u8; 32] = random_bytes().context("no random bytes")?;
+    let [a, b, c, d, e, f, g, h, ..]: [u8; 32] =
+        random_bytes().context("the system gives no random numbers")?;
     Ok(prompt_id(u64::from_be_bytes([a, b, c, d, e, f, g, h])))
 }

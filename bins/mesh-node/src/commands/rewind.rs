@@ -11,14 +11,15 @@ use serde_json::json;
 use std::path::Path;
 
 pub(super) fn run(home: &Path, arguments: &Arguments) -> Result<Output> {
-    let actor = Label::try_from(arguments.actor.trim()).context("that is no actor's address")?;
+    let actor =
+        Label::try_from(arguments.actor.trim()).context("this is not an actor's address")?;
     let recording = match &arguments.file {
         Some(_) => Rewind::Save,
         None if arguments.end => Rewind::End,
         None if arguments.begin => Rewind::Begin {
             is_private: arguments.private,
         },
-        None => bail!("name a file for the recording, or say --begin or --end"),
+        None => bail!("name a file for the recording, or add --begin or --end"),
     };
     let request = Request::Rewind {
         actor: actor.clone(),

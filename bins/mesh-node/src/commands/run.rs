@@ -20,7 +20,10 @@ use std::thread::sleep;
 use std::time::Duration;
 
 pub(super) fn run(home: &Path, named: &str, words: &[String], as_json: bool) -> Result<ExitCode> {
-    ensure!(!as_json, "`run` opens a chat: ask the API for JSON");
+    ensure!(
+        !as_json,
+        "`run` opens a chat and prints no JSON: use the API for that"
+    );
     let question = question(words)?;
     let session = Session::open(home)?;
     let is_running = answer_if_running(home, &Request::Status)?.is_some();
@@ -92,7 +95,7 @@ fn of_member(home: &Path, named: &str) -> Result<String> {
     }
     let near = Hub::new(hub_settings())?.near(named);
     bail!(
-        "no member serves {named}, it is not on this disk, and models of the hub are called \
+        "no member serves {named}, and it is not on this disk. To download a model, name it as \
          ORG/NAME{near}"
     )
 }

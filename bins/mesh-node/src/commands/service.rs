@@ -90,7 +90,7 @@ pub(super) fn run(home: &Path, command: &ServiceCommand) -> Result<Output> {
             remove(&service)?;
             let line = match was_there {
                 true => "the node is stopped, and the system does not start it any more",
-                false => "the system did not start this node",
+                false => "no service is installed for this node",
             };
             Ok(Output::new(json!({ "removed": was_there }), [line]))
         }
@@ -171,7 +171,7 @@ fn end(home: &Path) -> Result<()> {
             opened => return Ok(opened.map(drop)?),
         }
     }
-    bail!("the node on {} does not end", home.display())
+    bail!("the node on {} does not stop", home.display())
 }
 
 /// Ends what runs, and removes what the user names.
@@ -184,7 +184,7 @@ pub(super) fn uninstall(home: &Path, arguments: &Uninstall) -> Result<Output> {
         parts.push("the service, which starts the node".to_owned());
     }
     if arguments.data {
-        ensure!(has_data, "{} is no node's folder", home.display());
+        ensure!(has_data, "{} is not a node's folder", home.display());
         let what = "this node's key, networks, conversations and settings";
         parts.push(format!("{}: {what}", home.display()));
     }

@@ -56,7 +56,7 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         let text = fs::read_to_string(&log).unwrap_or_default();
-        let last = text.lines().last().unwrap_or("it says nothing");
+        let last = text.lines().last().unwrap_or("its log is empty");
         bail!("the node does not start: {last}")
     }
 }

@@ -43,7 +43,7 @@ pub(super) fn run(
     as_json: bool,
 ) -> Result<Output> {
     let network = network.map(str::parse).transpose();
-    let network = network.context("--network: no network's id")?;
+    let network = network.context("--network: this is not a network id")?;
     match command {
         Command::New(new) => make(home, network, new, as_json),
         Command::List => {
@@ -58,7 +58,7 @@ pub(super) fn run(
                 Ok(key) => (None, key),
                 Err(_) => Ticket::parse(&ticket)
                     .map(|ticket| (Some(ticket.grant.grant.network()), ticket.key()))
-                    .context("neither a ticket's key nor a ticket")?,
+                    .context("this is neither a ticket nor a ticket's key")?,
             };
             let network = network.or(of);
             order(home, &Request::TicketRevoke { network, ticket })?;
@@ -88,7 +88,8 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
     if new.anywhere {
         ensure!(
             is_own,
-            "--anywhere is for this node's own network: the owner of another one names its relays"
+            "--anywhere works only for this node's own network: in another network, the owner \
+             chooses the relays"
         );
         from_anywhere(home)?;
     }
@@ -125,13 +126,15 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
 }
 
 /// Printed with a new ticket.
-const OWN_NETWORK: &str = "Anybody who has it can join this node's own network until it expires or \
-                           you revoke it. For a network that this node joined, say --network ID.";
+const OWN_NETWORK: &str = "Anybody who has this invitation can join this node's own network until \
+                           it expires or you revoke it. For a network that this node joined, add \
+                           --network ID.";
 const OTHER_NETWORK: &str =
-    "Anybody who has it can join that network until it expires or you revoke it.";
+    "Anybody who has this invitation can join that network until it expires or you revoke it.";
 /// The note on a code where the network's relays are public ones: those exchange no codes.
-const NO_CODE_ELSEWHERE: &str = "Elsewhere a code needs a relay of your own. Without --code this \
-                                 command prints a ticket, which works there too.";
+const NO_CODE_ELSEWHERE: &str = "Outside the local network, a code needs a relay of your own. \
+                                 Without --code this command prints a ticket, which works there \
+                                 too.";
 
 /// The wall time after a span like `90s`, `30m`, `12h`, `7d`.
 fn expiry(text: &str) -> Result<Wall> {
@@ -150,13 +153,13 @@ fn where_it_works(ticket: &Ticket, is_own: bool, outside: Option<SocketAddr>) ->
     match ticket.addrs.iter().find(|addr| is_open(**addr, outside)) {
         Some(addr) => format!("It works where {addr} (UDP) can be reached."),
         None if ticket.addrs.iter().all(|addr| addr.ip().is_loopback()) => {
-            "It works on this computer alone, for the node listens nowhere else.".to_owned()
+            "It works only on this computer, because the node listens nowhere else.".to_owned()
         }
         None if is_own => "It works in this house and over a VPN; for friends elsewhere: \
                            mesh-node ticket new --anywhere"
             .to_owned(),
-        None => "It works in this house and over a VPN; for friends elsewhere the network's owner \
-                 names a relay."
+        None => "It works in this house and over a VPN; for friends elsewhere, the network's \
+                 owner must name a relay."
             .to_owned(),
     }
 }
@@ -165,10 +168,11 @@ fn where_it_works(ticket: &Ticket, is_own: bool, outside: Option<SocketAddr>) ->
 fn from_anywhere(home: &Path) -> Result<()> {
     if !has_relays(home)? {
         print::note(
-            "Where this node has no relay of its own, those of iroh's makers help from now on. \
-             They see the addresses of this network's members, and when and how much these send; \
-             never what. With them your router is asked to forward this node's port. To end it: \
-             mesh-node config unset relays, and start the node again.",
+            "This node has no relay of its own, so from now on it uses the public relays of \
+             iroh's makers. These relays see the addresses of this network's members, and when \
+             and how much the members send, but never the content. The node also asks your router \
+             to forward its port. To undo this, run mesh-node config unset relays, and start the \
+             node again.",
         );
     }
     let relays = List::truncated(public_relays());
@@ -248,7 +252,7 @@ fn check_code(ticket: &Ticket) -> Result<()> {
     let is_near = ticket.addrs.iter().all(|addr| addr.ip().is_loopback());
     ensure!(
         !ticket.relays.is_empty() || ticket.addrs.is_empty() || !is_near,
-        "no other computer can use a code: the node listens on this one alone. Start it with \
+        "no other computer can use a code: the node listens only on this computer. Start it with \
          another address in --listen, or in `listen` of config.toml"
     );
     Ok(())
@@ -284,8 +288,8 @@ fn code_of(text: &str) -> Option<Code> {
 fn check_ticket(text: &str) -> Result<()> {
     ensure!(
         text.trim().parse::<NodeId>().is_err(),
-        "this is an id, which everybody may know, and no ticket: on the node that invites you, \
-         `mesh-node ticket new` prints one"
+        "this is a public id, not a ticket: on the node that invites you, `mesh-node ticket new` \
+         prints one"
     );
     ensure!(
         !community::is_address(text),
@@ -346,7 +350,7 @@ fn ticket_of(text: String) -> Result<String> {
     // Of an address that mesh-relay printed, only the part before `#` matters here.
     let url = |relay: &String| relay_url(relay.split('#').next().unwrap_or_default());
     let relay = code.relay.as_ref().map(url).transpose();
-    let form = "behind @ stands the relay's name, as in 4821-9037@relay.example.org:8443";
+    let form = "write the relay's name after the @, as in 4821-9037@relay.example.org:8443";
     let relay = relay.map_err(|_| anyhow!(form))?;
     let runtime = tokio::runtime::Runtime::new().context("the runtime cannot start")?;
     runtime
@@ -359,8 +363,8 @@ pub(super) fn join(home: &Path, ticket: String) -> Result<Output> {
     let json = json!({ "network": network.to_string() });
     let output = Output::new(json, [format!("joined {network}")]);
     Ok(output.note(format!(
-        "It has its own prompts, permissions and settings: commands with --network {network} mean \
-         it."
+        "This network has its own prompts, permissions and settings: to use them, add --network \
+         {network} to a command."
     )))
 }
 

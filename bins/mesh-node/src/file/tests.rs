@@ -92,7 +92,7 @@ fn a_file_is_read_in_the_encodings_in_which_programs_on_windows_save_it() {
     assert_eq!(config.api_key.as_deref().map(str::trim), Some("secret"));
     std::fs::write(&path, b"hosts = [\"b\xfcro\"]\n").unwrap();
     let why = format!("{:#}", File::read(&home.0).err().unwrap());
-    assert!(why.contains("no text in UTF-8: save it"), "{why}");
+    assert!(why.contains("not UTF-8 text: save it"), "{why}");
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
     let left = [
         "# llama.parallel = 4",
         "# llama.gpu_layers = 0",
-        "# llama.devices: the processor, for no GPU can be used",
+        "# llama.devices: the processor, because no GPU can be used",
         "# llama.idle_unload: models stay in memory",
     ];
     assert_eq!(file.others(&Llama::default(), &used), left);

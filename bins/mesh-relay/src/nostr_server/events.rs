@@ -35,7 +35,8 @@ pub(crate) const UNAUTHENTICATED_BYTES_MAX: usize = 16 * 1024;
 const LOGIN_MAX: u64 = 120;
 /// Keys that one connection may name: those of a household. Each is looked at for each event.
 const KEYS_MAX: usize = 16;
-const NO_MEMBER: &str = "restricted: this key is no member's: ask the operator to add it";
+const NO_MEMBER: &str =
+    "restricted: this key does not belong to a member: ask the operator to add it";
 /// How far the clock of a client may be off when it names its key.
 const LOGIN_AGE_MAX: u64 = 600;
 /// How far it may be off when it asks for a change: an old request is not valid for ever.
@@ -270,7 +271,7 @@ impl Events {
         let late = self.clients.iter().filter(|(_, client)| late(client));
         let late: Vec<ClientId> = late.map(|(id, _)| *id).collect();
         for id in late {
-            self.end(id, "auth-required: it took too long");
+            self.end(id, "auth-required: the challenge was not signed in time");
         }
         self.store.forget_expired(now);
         self.publish_offers(now);
@@ -325,7 +326,7 @@ impl Events {
             Ok(ClientMessage::Count {
                 subscription_id, ..
             }) => {
-                let why = "unsupported: this relay does not count";
+                let why = "unsupported: this relay does not count events";
                 self.send(id, &RelayMessage::closed(subscription_id.into_owned(), why));
             }
             Ok(
@@ -346,7 +347,7 @@ impl Events {
         let is_asked = tag("challenge").and_then(Tag::content) == Some(&*client.challenge);
         let relay = tag("relay").and_then(Tag::content).unwrap_or_default();
         if event.kind != Kind::Authentication || !is_asked {
-            return Err("invalid: it does not sign this connection's challenge".into());
+            return Err("invalid: the event does not sign this connection's challenge".into());
         }
         if host_of(relay) != host_of(&self.about.url) {
             let url = self.about.url.replacen("https://", "wss://", 1);
@@ -428,7 +429,9 @@ impl Events {
             .keys_of(id)
             .is_some_and(|keys| keys.contains(&event.pubkey))
         {
-            return Err("invalid: another key signed it than this connection's".into());
+            return Err(
+                "invalid: the event is signed by another key than this connection's".into(),
+            );
         }
         if !self.is_named(&event.pubkey) {
             return Err(NO_MEMBER.into());
@@ -559,7 +562,7 @@ impl Events {
 
 fn check_time(now: Timestamp, event: &Event, most: u64) -> Result<(), Refusal> {
     let off = now.as_secs().abs_diff(event.created_at.as_secs());
-    let why = "look whether this computer's clock is right";
+    let why = "check that this computer's clock is right";
     match off <= most {
         true => Ok(()),
         false => Err(format!("invalid: its time is {off} s off: {why}").into()),

@@ -126,7 +126,7 @@ impl Events {
             return Err("restricted: your role does not allow this".into());
         }
         match known {
-            None if kind != ADD => Err("invalid: this key is no member's".into()),
+            None if kind != ADD => Err("invalid: this key does not belong to a member".into()),
             None if !self.additions.allows(now, ADDITIONS_MAX) => Err(
                 "rate-limited: programs add at most 100 members a day: the operator adds more"
                     .into(),
@@ -158,10 +158,10 @@ impl Events {
         let whom = receiver(event)?;
         // A member's nodes may all have its key.
         if whom == by && wanted == own {
-            return Err("invalid: nobody connects to itself".into());
+            return Err("invalid: a node cannot connect to itself".into());
         }
         if !self.members.contains_key(&whom) {
-            return Err("restricted: the other key is no member's".into());
+            return Err("restricted: the other key does not belong to a member".into());
         }
         let listens = self.listens(whom, CALL);
         let known = self.find_machine(whom, wanted, own);

@@ -33,23 +33,27 @@ impl Handler {
         let (wanted, _) = request.meaning();
         let own = self.config.duties.about().node.short();
         match (self.config.duties.role_of(peer), wanted) {
-            (_, None) => return Err("only its own user may ask this of a node".to_owned()),
+            (_, None) => {
+                return Err(
+                    "only a node's own user may do this, on that node's computer".to_owned(),
+                );
+            }
             (None, Some(_)) => {
                 return Err(format!(
-                    "node {own} shows nothing to this one: there, `mesh-node admin grant {peer}` \
-                     allows it"
+                    "node {own} has not given this node access: to allow it, run `mesh-node admin \
+                     grant {peer}` there"
                 ));
             }
             (Some(granted), Some(wanted)) if granted < wanted => {
                 return Err(format!(
-                    "this node may only look into node {own}: there, `mesh-node admin grant \
-                     {peer} --role operator` allows more"
+                    "this node may only look into node {own}: to allow more, run `mesh-node admin \
+                     grant {peer} --role operator` there"
                 ));
             }
             (Some(_), Some(_)) => {}
         }
         if names_file(request, |model| self.config.duties.has_model(model)) {
-            return Err("only its own user may add a model to a node".to_owned());
+            return Err("only a node's own user may add a model to it".to_owned());
         }
         // A grant outlasts no membership.
         let network = self.network_of(request);
@@ -61,7 +65,7 @@ impl Handler {
         {
             return Ok(());
         }
-        Err("the two nodes have no session in that network".to_owned())
+        Err("the two nodes are not connected in that network".to_owned())
     }
 
     /// The network that a request is about, if it is about one.
@@ -124,7 +128,7 @@ fn body(message: &[u8]) -> Option<&[u8]> {
     (len == body.len()).then_some(body)
 }
 
-const OTHER_RELEASE: &str = "the two nodes are of different releases: update the older one";
+const OTHER_RELEASE: &str = "the two nodes run different releases: update the older one";
 
 #[cfg(test)]
 mod tests {

@@ -173,8 +173,8 @@ fn not_allowed(method: &Method, methods: &str) -> ApiError {
     let mut message = format!("this route takes {methods}");
     if method == Method::OPTIONS {
         message.push_str(
-            ": pages of another origin may call it if that is in `origins` in this node's \
-             config.toml",
+            ": a page of another site may call it only if that site is in `origins` in this \
+             node's config.toml",
         );
     }
     ApiError::new(405, "method_not_allowed", &message)
@@ -224,7 +224,7 @@ impl FromRequest<Listener> for Whole {
             if error.is::<LengthLimitError>() {
                 return too_large(limits.body_bytes);
             }
-            let message = "the body is broken off, or not chunked as it says";
+            let message = "the body is incomplete, or its chunked encoding is wrong";
             ApiError::new(400, "invalid_body", message)
         })?;
         if let Some(Unread(unread)) = unread {

@@ -132,7 +132,7 @@ impl Ask {
             return Err(ApiError::value("n", message));
         }
         if ask.stream && ask.prompts.len() > AT_ONCE {
-            let message = format!("a stream answers {AT_ONCE} texts of `prompt` at most");
+            let message = format!("with `stream`, `prompt` may have {AT_ONCE} texts at most");
             return Err(ApiError::value("prompt", &message));
         }
         ask.max_tokens = ask.max_tokens.or(Some(TEXT_TOKENS));
@@ -384,9 +384,12 @@ fn top_level<'a>(body: &'a [u8], known: &'static str) -> Result<Fields<'a>, ApiE
     if body.is_empty() {
         return Err(malformed("the body is empty: send a JSON object"));
     }
-    let text = std::str::from_utf8(body).map_err(|_| malformed("the body is no UTF-8 text"))?;
-    Fields::parse(text, known)
-        .map_err(|error| malformed(&format!("the body is no JSON object of this API: {error}")))
+    let text = std::str::from_utf8(body).map_err(|_| malformed("the body is not UTF-8 text"))?;
+    Fields::parse(text, known).map_err(|error| {
+        malformed(&format!(
+            "the body is not a JSON object of this API: {error}"
+        ))
+    })
 }
 
 fn texts(fields: &Fields<'_>, name: &str) -> Result<Vec<String>, ApiError> {
@@ -413,7 +416,7 @@ fn texts(fields: &Fields<'_>, name: &str) -> Result<Vec<String>, ApiError> {
 
 fn model(fields: &Fields<'_>) -> Result<Label<NAME_BYTES_MAX>, ApiError> {
     let Some(name) = fields.string("model")?.filter(|name| !name.is_empty()) else {
-        let message = "you must name a model: GET /v1/models lists those that there are";
+        let message = "you must name a model: GET /v1/models lists the available ones";
         return Err(ApiError::value("model", message));
     };
     Label::try_from(name.as_str())
@@ -478,8 +481,8 @@ const TOKENS: f64 = TOKENS_MAX as f64;
 /// Texts of one request: the API's own limit.
 const TEXTS_MAX: usize = 2_048;
 /// Some clients count tokens with the vocabulary of a model of OpenAI's.
-const NO_TOKENS: &str = "send texts and not tokens, which another model's vocabulary makes (for \
-                         LangChain's embeddings: check_embedding_ctx_length=False)";
+const NO_TOKENS: &str = "send texts, not token ids, because the ids may come from another model's \
+                         vocabulary (for LangChain's embeddings: check_embedding_ctx_length=False)";
 /// The text before the schema of an answer that may be a call instead.
 const WITHOUT_CALL: &str =
     "\nWhere you call no function, answer with nothing but JSON that this schema allows:\n";

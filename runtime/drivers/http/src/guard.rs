@@ -60,9 +60,9 @@ pub(crate) fn host(
         let named = origin.to_str().ok();
         let named = named.and_then(|origin| origin.split_once("://"));
         if !named.is_some_and(|(_, named)| is_ours(named.as_bytes(), names, bound)) {
-            let message = "the Origin header names another site than this node: pages of other \
-                           sites may call it once they are in `origins` in its config.toml and it \
-                           was started again";
+            let message = "the Origin header names another site than this node: to allow that \
+                           site, add it to `origins` in the node's config.toml and start the node \
+                           again";
             return Err(forbidden("invalid_origin", message));
         }
     }

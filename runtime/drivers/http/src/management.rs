@@ -143,7 +143,9 @@ pub enum NoAnswer {
 pub(crate) async fn ask(gate: &Gate, request: Request) -> Result<Answer, ApiError> {
     let node = Arc::clone(&gate.front.config().node);
     let Ok(turn) = Arc::clone(&gate.management).try_acquire_owned() else {
-        return Err(ApiError::overloaded("too many others change this node now"));
+        return Err(ApiError::overloaded(
+            "this node is handling too many changes: try again in a moment",
+        ));
     };
     let asked = spawn_blocking(move || {
         let answer = node.ask(&request);
@@ -153,7 +155,7 @@ pub(crate) async fn ask(gate: &Gate, request: Request) -> Result<Answer, ApiErro
     match asked.await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(NoAnswer::Closed)) => {
-            let why = "the node takes no requests of management at this moment";
+            let why = "the node cannot take management requests at this moment";
             Err(ApiError::overloaded(why))
         }
         Ok(Err(NoAnswer::Lost)) => Err(ApiError::unknown_outcome()),
@@ -177,7 +179,7 @@ pub(crate) fn unexpected(answer: &Answer) -> ApiError {
     }
     match *answer == Answer::Changed {
         true => refused(CHANGED),
-        false => ApiError::overloaded("the node answered another question"),
+        false => ApiError::overloaded("the node's answer does not fit the request"),
     }
 }
 
@@ -220,7 +222,7 @@ pub(crate) async fn act(
     State(at): State<Listener>,
     Sent(asked): Sent<Asked>,
 ) -> Result<Response, ApiError> {
-    let wrong = |what: &str| ApiError::value(what, "there is none like this");
+    let wrong = |what: &str| ApiError::value(what, "this node has nothing with that name or id");
     let request = match asked {
         Asked::Restart { actor } => {
             let all = at.gate.port.directory().addresses();

@@ -123,7 +123,10 @@ async fn change_prompt(
 ) -> Result<Response, ApiError> {
     let id = decoded(name)?;
     if body.id.is_some_and(|other| other != id) {
-        return Err(ApiError::value("id", "a prompt keeps its id"));
+        return Err(ApiError::value(
+            "id",
+            "the id of a prompt cannot be changed",
+        ));
     }
     let edit = PromptEdit {
         name: body.name,
@@ -274,7 +277,7 @@ impl Records {
             && self.gate.port.directory().depth(keeper).is_none()
         {
             return Err(ApiError::overloaded(
-                "this node is in no such network, or its records restart",
+                "this node is not in that network, or the network's record store is restarting",
             ));
         }
         Ok(answer)

@@ -148,7 +148,9 @@ pub(crate) async fn run(
     drop(listener);
     let ended = async { while open.join_next().await.is_some() {} };
     if timeout(STOP_WAIT, ended).await.is_err() {
-        tracing::info!("connections were cut at the end of the stop's wait");
+        tracing::info!(
+            "connections were cut, because they were still open when the node had to stop"
+        );
     }
 }
 

@@ -70,7 +70,7 @@ impl NostrClient {
         };
         let Some(identity) = identity else {
             tracing::warn!(
-                "{} knows nobody here: the home has no Nostr key",
+                "this node cannot log in at {}: its home has no Nostr key",
                 &*relay.url
             );
             return None;
@@ -143,7 +143,10 @@ impl Connection {
                 (failures, said) = (0, None);
             }
             if said.as_ref() != Some(&why) {
-                tracing::warn!("no calls arrive through {}: {why}", &*self.relay.url);
+                tracing::warn!(
+                    "members cannot call this node through {}: {why}",
+                    &*self.relay.url
+                );
                 said = Some(why);
             }
             let longest = match self.relay.is_community() {
@@ -214,7 +217,7 @@ impl Connection {
             Heard::Reply(reply) => return Ok(Some(reply)),
             Heard::Told(input) => {
                 if input == Input::Connected {
-                    tracing::debug!("calls arrive through {}", &*self.relay.url);
+                    tracing::debug!("members can call this node through {}", &*self.relay.url);
                 }
                 if let Address::Nostr(network) = self.port.address() {
                     // A signaler that has no room hears the next call.

@@ -112,7 +112,7 @@ pub(crate) fn last_boot(
         return Ok(0);
     };
     let bytes = value.value().try_into();
-    let bytes = bytes.map_err(|_| Fault::Content("the boot counter is no number".to_owned()))?;
+    let bytes = bytes.map_err(|_| Fault::Content("the boot counter is not a number".to_owned()))?;
     Ok(u64::from_le_bytes(bytes))
 }
 

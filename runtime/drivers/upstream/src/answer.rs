@@ -99,7 +99,7 @@ impl Reader {
             self.held.extend_from_slice(part);
             if self.held.len() > LINE_MAX {
                 return Err(failed(
-                    "the server behind this node sends lines without end",
+                    "the server behind this node sends a line that is too long",
                 ));
             }
             if part.ends_with(b"\n") {
@@ -137,7 +137,7 @@ impl Reader {
         }
         if self.arguments.len() > LINE_MAX {
             return Err(failed(
-                "the server behind this node writes a call without end",
+                "the server behind this node sends a tool call that is too long",
             ));
         }
         if self.place == Place::Text {
@@ -240,7 +240,7 @@ pub(crate) fn reason(said: &Value) -> String {
 }
 
 pub(crate) const NO_ANSWER: &str =
-    "the server behind this node sends something else than an answer";
+    "the server behind this node sends something that is not an answer";
 /// Bytes of a line: the longest ones hold a whole call.
 const LINE_MAX: usize = 4 << 20;
 
@@ -372,7 +372,7 @@ mod tests {
         assert_eq!(fail("data: {\"error\":\"bad\"}\n"), failed("bad"));
         assert_eq!(fail("data: <html>\n"), failed(NO_ANSWER));
         let endless = fail(&"x".repeat(LINE_MAX + 1)).to_string();
-        assert!(endless.contains("without end"), "{endless}");
+        assert!(endless.contains("a line that is too long"), "{endless}");
         let mut reader = Reader::default();
         let begin = json!([{ "function": { "name": "sky", "arguments": "x".repeat(1 << 20) } }]);
         let more = json!([{ "function": { "arguments": "x".repeat(1 << 20) } }]);

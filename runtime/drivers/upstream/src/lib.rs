@@ -143,7 +143,7 @@ impl UpstreamEngine {
             };
             if let Err(Refusal::EngineFailed(why)) = &ended {
                 // Who asked hears only that it failed.
-                tracing::warn!(server = shared.server.address, %why, "a request failed there");
+                tracing::warn!(server = shared.server.address, %why, "the server failed a request");
             }
             match (ended, begun) {
                 (Err(why), Some(Begun { job, .. })) => shared.tell(Event::Rejected { job, why }),
@@ -219,7 +219,7 @@ impl Shared {
                 self.tell(Event::Note { text });
             }
             Err(Away { why, .. }) => {
-                tracing::warn!("no models of another program: {why}");
+                tracing::warn!("the upstream server's models are not available: {why}");
                 self.jobs.locked().clear();
                 let why = Label::truncated(why);
                 self.tell(Event::Failed { why });
@@ -232,7 +232,7 @@ impl Shared {
         let address = &self.server.address;
         let text = self.server.get("/v1/models").await?;
         let (mut kind, mut models) = models::read(&text).ok_or_else(|| {
-            format!("{address} is no server with OpenAI's API: it lists no models")
+            format!("{address} is not a server with OpenAI's API: it lists no models")
         })?;
         if kind == Kind::Mesh {
             let why = format!("{address} is a node of a mesh: join its network instead");
@@ -362,7 +362,7 @@ impl Shared {
                 BASE64.encode(&bytes.collect::<Vec<u8>>())
             }
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => {
-                return Err(failed("the server behind this node gives no vector"));
+                return Err(failed("the server behind this node returns no embedding"));
             }
         };
         let tokens = answer["usage"]["prompt_tokens"].as_u64();

@@ -54,7 +54,9 @@ impl Request {
 /// Writes a job for the model of this name there.
 pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refusal> {
     if !job.resume.is_empty() {
-        return Err(unsupported("another server's answer cannot go on here"));
+        return Err(unsupported(
+            "the server behind this node cannot continue another server's answer",
+        ));
     }
     let (mut in_turns, mut in_words) = (None, None);
     let (path, mut body) = match (&job.options.output, &job.prompt) {
@@ -74,7 +76,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         }
         (Output::Text, Prompt::Raw(_)) => {
             return Err(unsupported(
-                "the server behind this node gives texts without a chat no form",
+                "the server behind this node supports an answer format only in chats",
             ));
         }
         (Output::Text, Prompt::Chat(messages)) => {
@@ -94,7 +96,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         }
         (Output::Scores(_) | Output::Tokens | Output::Embedding, _) => {
             return Err(unsupported(
-                "the server behind this node gives no single tokens",
+                "the server behind this node does not report single tokens",
             ));
         }
     };
@@ -185,7 +187,9 @@ fn chat(dialogue: &Dialogue, form: &Form, kind: Kind) -> Result<Map<String, Valu
             body.insert("response_format".to_owned(), form);
         }
         Form::Grammar(_) => {
-            return Err(unsupported("the server behind this node takes no grammar"));
+            return Err(unsupported(
+                "the server behind this node does not support grammars",
+            ));
         }
         Form::Calls {
             tools,

@@ -53,13 +53,16 @@ impl Upstream {
         // Its address is shown to others, so it may hold no secret.
         let url = url.filter(|url| url.username().is_empty() && url.password().is_none());
         let url = url.filter(|url| url.query().is_none() && url.fragment().is_none());
-        let url = url.ok_or("write the server's address alone, as http://127.0.0.1:11434")?;
+        let url =
+            url.ok_or("write the server's address and nothing else, as in http://127.0.0.1:11434")?;
         let text = url.as_str().trim_end_matches('/');
         let text = text.strip_suffix("/v1").unwrap_or(text);
         let (mut headers, mut has_key) = (HeaderMap::new(), false);
         if let Some(key) = key.map(str::trim).filter(|key| !key.is_empty()) {
             let value = HeaderValue::from_str(&format!("Bearer {key}"));
-            let mut value = value.map_err(|_| "the key for the server is no text".to_owned())?;
+            let mut value = value.map_err(|_| {
+                "the key for the server has characters that are not allowed".to_owned()
+            })?;
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
             has_key = true;

@@ -375,7 +375,7 @@ async fn a_server_that_is_away_or_has_no_models_says_what_to_do() {
     let node = server(move |_, stream| say(stream, "200 OK", node)).0;
     for (address, part) in [
         (away, "is its program running?"),
-        (page, "is no server"),
+        (page, "is not a server"),
         (empty, "has no model yet"),
         (locked, "--upstream-key-file"),
         (node, "join its network"),

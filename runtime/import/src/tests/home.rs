@@ -166,7 +166,7 @@ fn a_source_that_has_changed_gives_what_is_new_and_brings_back_nothing_that_was_
         .into_iter()
         .filter(|outcome| outcome.item.what.starts_with("prompt "));
     let became: Vec<_> = became.map(|outcome| outcome.became).collect();
-    let removed = "the prompt prm-1 was removed here, and stays so".to_owned();
+    let removed = "the prompt prm-1 was removed in this home, and is not added again".to_owned();
     let expected = [
         Became::Left(removed),
         Became::New("the prompt prm-2-3".to_owned()),
@@ -180,7 +180,7 @@ fn without_an_identity_nothing_is_done_until_the_home_has_its_own() {
     let home = Home::open(&folder("none")).unwrap();
     let plan = plan_of("damaged");
     let refused = import(&home, &plan, &terms()).unwrap_err().to_string();
-    let expected = "there has no identity to take: its .secrets/identity.json is damaged: ";
+    let expected = "there has no identity to import: its .secrets/identity.json is damaged: ";
     assert!(refused.starts_with(expected), "{refused}");
     assert!(refused.contains("mesh-node init"), "{refused}");
     assert_eq!(tree(home.path()), BTreeMap::new());

@@ -34,7 +34,7 @@ fn a_home_of_myownmesh_is_its_identity_and_what_it_knows_of_networks() {
         &[
             "roster of family-mesh > imported/rosters/family-mesh.json",
             "signed state of family-mesh > imported/states/family-mesh.json",
-            "network family-mesh (config.json: networks[0]) left: a network here",
+            "network family-mesh (config.json: networks[0]) left: in mesh-node each node",
             "other fields (config.json) left: they have no counterpart here: auto_cleanup, ",
             "other fields (.secrets/identity.json) left: they have no counterpart here: label",
             "identity ",
@@ -62,9 +62,9 @@ fn a_home_of_myownllm_is_prompts_permissions_and_settings_too() {
             "prompt Reviewer of the office > the prompt prm-2",
             "prompt Reviewer > the prompt prm-2",
             "network family-mesh (.myownmesh/config.json: networks[0])",
-            "network office (config.json: cloud_mesh.networks[0]) left: a network here is a node's \
-             own, and others come into it by ticket: make one for each device with `mesh-node \
-             ticket new`; its prompts are taken, its permissions",
+            "network office (config.json: cloud_mesh.networks[0]) left: in mesh-node each node \
+             owns a network, and other devices join by ticket: make a ticket for each device with \
+             `mesh-node ticket new`; this network's prompts are imported, but its permissions",
             "network family-mesh (config.json: cloud_mesh.networks[1])",
             "other fields (config.json) left: they have no counterpart here: active_family",
             "identity ",
@@ -82,7 +82,7 @@ fn a_configuration_that_the_daemon_wrote_over_is_recognised() {
     let plan = Plan::of(&Source::read(&home).unwrap()).unwrap();
     let expected = [
         "network family-mesh (config.json: networks[0])",
-        "prompts, permissions and settings (config.json) left: MyOwnMesh has written over",
+        "prompts, permissions and settings (config.json) left: MyOwnMesh has overwritten",
         "other fields (config.json)",
     ];
     check(&plan, &expected);
@@ -116,7 +116,7 @@ fn what_is_wrong_is_named_and_the_rest_survives() {
         "other fields (config.json) left: they have no counterpart here: \
          cloud_mesh.networks[].prompts[].tools, theme",
         "identity (.secrets/identity.json) left: it is damaged: its secret_key",
-        "a file (mesh/rosters/office) left: this program does not know its form",
+        "a file (mesh/rosters/office) left: this program does not know the file's format",
     ];
     let fields = fields.each_ref().map(String::as_str);
     check(&plan, &[&before[..], &fields, &after].concat());
@@ -219,7 +219,7 @@ fn no_bytes_are_a_panic() {
 fn a_folder_of_something_else_is_refused_with_a_sentence() {
     for folder in ["", "no/such/folder"] {
         let why = Source::read(&foreign_home(folder)).unwrap_err().to_string();
-        assert!(why.contains("no home of MyOwnMesh or MyOwnLLM"), "{why}");
+        assert!(why.contains("not a home of MyOwnMesh or MyOwnLLM"), "{why}");
     }
 }
 

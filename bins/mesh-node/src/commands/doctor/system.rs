@@ -89,7 +89,7 @@ fn of_rules(rules: &str, program: &Path) -> Finding {
     match rules.iter().any(|rule| rule.contains("|action=block|")) {
         true => fault(
             about,
-            "Windows keeps members of your network from this node",
+            "Windows blocks members of your network from reaching this node",
             next,
         ),
         false if rules.is_empty() => warning(

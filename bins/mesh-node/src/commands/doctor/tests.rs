@@ -95,9 +95,9 @@ fn the_relay_tells_of_the_router() {
         (
             |it| it.symmetric = Some(true),
             Level::Warning,
-            "each other one elsewhere",
+            "see it at other addresses",
         ),
-        (|it| it.outside = None, Level::Warning, "over HTTPS alone"),
+        (|it| it.outside = None, Level::Warning, "only over HTTPS"),
         (|it| it.connected = false, Level::Warning, "does not answer"),
         (refuse, Level::Fault, "not serve this node: no"),
     ];
@@ -156,8 +156,8 @@ fn two_nodes_with_one_identity_are_a_fault_that_names_its_cause() {
 #[test]
 fn a_clock_that_is_minutes_off_is_a_fault() {
     for (ahead, level, text) in [
-        (0, Level::Ok, "as the relay's"),
-        (-59, Level::Ok, "as the relay's"),
+        (0, Level::Ok, "it agrees with the relay's clock"),
+        (-59, Level::Ok, "it agrees with the relay's clock"),
         (60, Level::Warning, "60 s ahead of the relay's"),
         (-301, Level::Fault, "301 s behind the relay's"),
     ] {
@@ -237,7 +237,11 @@ fn each_model_of_a_device_has_a_finding_of_its_own() {
 #[test]
 fn who_can_reach_a_node_follows_from_where_it_listens() {
     for (addr, level, expected) in [
-        ("127.0.0.1:7337", Level::Warning, "is in no network"),
+        (
+            "127.0.0.1:7337",
+            Level::Warning,
+            "is not connected to a network",
+        ),
         ("192.168.1.4:7337", Level::Ok, "in its local network"),
         ("100.100.1.4:7337", Level::Ok, "in its local network"),
         ("[fe80::1]:7337", Level::Ok, "in its local network"),
@@ -277,8 +281,8 @@ fn a_member_that_even_the_relay_does_not_reach_is_to_look_itself() {
         assert_eq!(member.evidence, "nobody answers at its addresses");
         member.next.expect("what to do")
     };
-    assert!(next(true).contains("does not reach the relay"));
-    assert!(next(false).contains("which this node does not reach"));
+    assert!(next(true).contains("is off, or does not reach the relay"));
+    assert!(next(false).contains("only through the relay, and this node does not reach"));
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn target(service: &Service) -> Result<String> {
 }
 
 fn path(service: &Service) -> Result<PathBuf> {
-    let home = std::env::home_dir().context("HOME does not say where launch agents are")?;
+    let home = std::env::home_dir().context("the folder for launch agents is unknown: set HOME")?;
     let name = format!("{}.plist", service.name);
     Ok(home.join("Library/LaunchAgents").join(name))
 }

@@ -7,8 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 pub(super) fn check() -> Result<()> {
-    let needs = "this needs systemd, and a login of the user whose node it is; without them, start \
-                 `mesh-node serve` by what starts other programs here";
+    let needs = "a service needs systemd, and the node's user must be logged in; otherwise have \
+                 this system start `mesh-node serve` as it starts other programs";
     control(&["show-environment"]).context(needs).map(drop)
 }
 
@@ -65,7 +65,8 @@ fn path(service: &Service) -> Result<PathBuf> {
     let set = variable("XDG_CONFIG_HOME").map(|folder| below_home(folder.into()));
     let folder = set.filter(|folder| folder.is_absolute());
     let folder = folder.or_else(|| Some(std::env::home_dir()?.join(".config")));
-    let folder = folder.context("neither XDG_CONFIG_HOME nor HOME says where units are")?;
+    let folder =
+        folder.context("the folder for systemd's units is unknown: set XDG_CONFIG_HOME or HOME")?;
     Ok(folder.join("systemd/user").join(name(service)))
 }
 

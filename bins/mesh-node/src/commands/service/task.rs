@@ -74,7 +74,7 @@ fn name(service: &Service) -> Result<String> {
 
 #[cfg(windows)]
 fn own_id() -> Result<String> {
-    platform::windows::user::own().context("Windows does not say who you are")
+    platform::windows::user::own().context("Windows does not report the current user's id")
 }
 
 /// Another system's tests need one.

@@ -44,7 +44,7 @@ impl<'a> Fields<'a> {
         known: &'static str,
     ) -> Result<Self, ApiError> {
         let fields = Self::parse(value.get(), known).map_err(|error| {
-            let message = format!("`{path}` is no object as wanted: {error}");
+            let message = format!("`{path}` is not a valid object: {error}");
             ApiError::value(&path, &message)
         });
         Ok(Self { path, ..fields? })
@@ -195,7 +195,7 @@ impl<'de> Visitor<'de> for Known {
                 continue;
             };
             if found.iter().any(|(other, _)| *other == name) {
-                let message = format_args!("`{name}` stands in it twice");
+                let message = format_args!("`{name}` appears twice");
                 return Err(A::Error::custom(message));
             }
             found.push((name, map.next_value()?));

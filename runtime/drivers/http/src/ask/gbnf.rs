@@ -267,7 +267,7 @@ impl<'a> Reader<'a> {
 }
 
 fn push<'a>(rules: &mut [Rule<'a>], part: Part<'a>) -> Result<(), String> {
-    let rule = rules.last_mut().ok_or("it begins with no rule")?;
+    let rule = rules.last_mut().ok_or("it does not begin with a rule")?;
     rule.parts.push(part);
     Ok(())
 }

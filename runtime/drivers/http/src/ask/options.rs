@@ -104,7 +104,9 @@ impl Ask {
     /// Sets the format that a parameter asks for, unless an earlier one did.
     fn hold_to(&mut self, name: &str, form: Form) -> Result<(), ApiError> {
         if self.options.form != Form::Free {
-            let message = format!("`{name}` is one of two forms for the answer: leave one out");
+            let message = format!(
+                "`{name}` and another parameter both set the answer's format: leave one out"
+            );
             return Err(ApiError::value(name, &message));
         }
         self.options.form = form;
@@ -192,7 +194,7 @@ pub(super) fn json(path: &str, schema: &RawValue) -> Result<Form, ApiError> {
 fn grammar(path: &str, text: &str) -> Result<Form, ApiError> {
     fitting(path, text.as_bytes())?;
     let lark = to_lark(text).transpose().map_err(|why| {
-        let message = format!("`{path}` is no grammar that can be read: {why}");
+        let message = format!("`{path}` is not a valid grammar: {why}");
         ApiError::value(path, &message)
     })?;
     let lark = lark.as_deref().unwrap_or(text);
@@ -245,9 +247,8 @@ fn depth(text: &str) -> usize {
 /// Tokens whose likelihood is changed: by their ids, as an object or as pairs.
 fn biases(fields: &Fields<'_>) -> Result<List<(TokenId, i32), BIASES_MAX>, ApiError> {
     const NAME: &str = "logit_bias";
-    let must = format_args!(
-        "have numbers of tokens with a bias from -100 to 100 each, {BIASES_MAX} at most"
-    );
+    let must =
+        format_args!("have token ids with a bias from -100 to 100 each, {BIASES_MAX} at most");
     let pairs: Vec<(u32, f64)> = match fields.kind(NAME) {
         None => return Ok(List::new()),
         Some(Kind::Array) => fields.typed(NAME, must)?.unwrap_or_default(),

@@ -162,7 +162,7 @@ async fn pages_of_a_site_that_a_user_let_in_may_call_the_api_and_no_other() {
         response.is(wanted);
         let mut names = response.head.names();
         assert!(!names.any(|name| name.starts_with("access-control-")));
-        let is_told = response.body.contains("another origin may call it");
+        let is_told = response.body.contains("another site may call it");
         assert_eq!(is_told, response.status() == 405);
     }
     let headers = format!("Origin: {site}");

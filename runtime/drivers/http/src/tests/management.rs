@@ -308,7 +308,7 @@ async fn records_that_nobody_keeps_are_an_answer_at_once() {
     let path = format!("/api/prompts?network={}", NetworkId([5; 32]));
     let response = stage.console().await.get(&path, "").await;
     response.is("503 service_unavailable");
-    assert!(response.body.contains("no such network"));
+    assert!(response.body.contains("not in that network"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
