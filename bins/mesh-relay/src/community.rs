@@ -106,7 +106,7 @@ pub(crate) async fn own_node(home: &Path, access: &RelayAccess, at: SocketAddr) 
         console: loopback,
         listen: match at.ip().is_unspecified() {
             true => Vec::new(),
-            false => vec![behind(at)],
+            false => vec![node_address_beside(at)],
         },
         models: Vec::new(),
         engine: Engine::Scripted { rate: 0 },
@@ -142,7 +142,7 @@ pub(crate) fn signing_key(home: &Path) -> Result<Keys> {
 
 /// The second UDP port after the relay's, because the relay uses the one between too. If another
 /// program has it, any port is used.
-fn behind(relay: SocketAddr) -> SocketAddr {
+fn node_address_beside(relay: SocketAddr) -> SocketAddr {
     let next = relay.port().checked_add(2).unwrap_or_default();
     let next = SocketAddr::new(relay.ip(), next);
     match UdpSocket::bind(next) {

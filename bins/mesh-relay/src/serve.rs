@@ -32,7 +32,7 @@ const PORT: u16 = 8443;
 const ACME_PORT: u16 = 443;
 
 /// The address to listen at. Reports options that would not work.
-fn look_at(options: &mut Serve) -> Result<SocketAddr> {
+fn check_options(options: &mut Serve) -> Result<SocketAddr> {
     let name = options.community.as_deref().map(str::trim);
     ensure!(name != Some(""), "--community: write a name");
     options.acme = options.acme.take().map(host_of);
@@ -53,7 +53,7 @@ fn look_at(options: &mut Serve) -> Result<SocketAddr> {
 }
 
 pub(crate) async fn until_stopped(mut options: Serve) -> Result<()> {
-    let listen = look_at(&mut options)?;
+    let listen = check_options(&mut options)?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let folder = options.home.clone().context("the relay's folder")?;

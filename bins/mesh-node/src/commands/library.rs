@@ -110,7 +110,7 @@ pub(super) fn running(home: &Path) -> Result<Output> {
 }
 
 /// The only model that a name means.
-fn meant<'a>(shelf: &'a Shelf, named: &str) -> Result<&'a Kept> {
+fn find_one<'a>(shelf: &'a Shelf, named: &str) -> Result<&'a Kept> {
     let found = shelf.find(named, &endpoint());
     match found[..] {
         [] => bail!("there is no model {named} on this disk: `mesh-node list` shows them"),
@@ -133,7 +133,7 @@ fn meant<'a>(shelf: &'a Shelf, named: &str) -> Result<&'a Kept> {
 /// `mesh-node show`.
 pub(super) fn show(home: &Path, named: &str) -> Result<Output> {
     let shelf = shelf(home);
-    let model = meant(&shelf, named)?;
+    let model = find_one(&shelf, named)?;
     let file = File::open(&model.path).with_context(|| model.path.display().to_string())?;
     let length = file.metadata()?.len();
     let header = gguf::read_header(BufReader::new(file), length);
@@ -186,7 +186,7 @@ pub(super) fn remove(home: &Path, named: &str) -> Result<Output> {
         bail!("the built-in model is part of the program");
     }
     let shelf = shelf(home);
-    let model = meant(&shelf, named)?;
+    let model = find_one(&shelf, named)?;
     if model.owner != Owner::MeshNode {
         bail!(
             "{} belongs to {}, and `rm` deletes only what mesh-node has downloaded: {}",

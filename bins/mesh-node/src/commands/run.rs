@@ -225,11 +225,11 @@ impl Chat {
             let content = message["content"].as_str().unwrap_or_default();
             if !thought.is_empty() {
                 is_thinking = true;
-                aside(thought);
+                print_reasoning(thought);
             }
             if !content.is_empty() {
                 if std::mem::take(&mut is_thinking) {
-                    aside("\n\n");
+                    print_reasoning("\n\n");
                 }
                 print::piece(content);
                 said.push_str(content);
@@ -242,7 +242,7 @@ impl Chat {
 }
 
 /// What a model thinks before it answers: for people who watch, and not for scripts.
-fn aside(text: &str) {
+fn print_reasoning(text: &str) {
     if io::stderr().is_terminal() {
         let plain = |c: char| !c.is_control() || c == '\n';
         let text: String = text.chars().filter(|c| plain(*c)).collect();

@@ -91,7 +91,7 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
             "--anywhere works only for this node's own network: in another network, the owner \
              chooses the relays"
         );
-        from_anywhere(home)?;
+        use_public_relays(home)?;
     }
     let Response::Ticket(text) = answer_of(home, None, &request)? else {
         return Err(other_answer());
@@ -165,7 +165,7 @@ fn where_it_works(ticket: &Ticket, is_own: bool, outside: Option<SocketAddr>) ->
 }
 
 /// Lets the running node use public relays, unless it has others.
-fn from_anywhere(home: &Path) -> Result<()> {
+fn use_public_relays(home: &Path) -> Result<()> {
     if !has_relays(home)? {
         print::note(
             "This node has no relay of its own, so from now on it uses the public relays of \

@@ -118,8 +118,8 @@ impl Ask {
         let mut ask = Self::new(Shape::Chat, fields)?;
         ask.converse(chat::messages(fields)?, chat::tools(fields)?)?;
         ask.of_openai(fields)?;
-        ask.score(fields)?;
-        ask.tell(Variables::of_openai(fields)?)?;
+        ask.parse_logprobs(fields)?;
+        ask.set_template_variables(Variables::of_openai(fields)?)?;
         Ok(ask)
     }
 
@@ -136,7 +136,7 @@ impl Ask {
             return Err(ApiError::value("prompt", &message));
         }
         ask.max_tokens = ask.max_tokens.or(Some(TEXT_TOKENS));
-        ask.score(fields)?;
+        ask.parse_logprobs(fields)?;
         Ok(ask)
     }
 
@@ -166,7 +166,7 @@ impl Ask {
         ask.options.output = Output::Tokens;
         if fields.raw("messages").is_some() {
             ask.converse(chat::messages(fields)?, chat::tools(fields)?)?;
-            ask.tell(Variables::of_openai(fields)?)?;
+            ask.set_template_variables(Variables::of_openai(fields)?)?;
             return Ok(ask);
         }
         let text = match fields.string("content")? {
@@ -202,12 +202,12 @@ impl Ask {
             truncates: false,
             keep_alive: None,
         };
-        ask.draw(fields)?;
-        ask.hold(fields)?;
+        ask.parse_sampling(fields)?;
+        ask.parse_response_format(fields)?;
         Ok(ask)
     }
 
-    fn draw(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
+    fn parse_sampling(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
         if let Some(temperature) = fields.number("temperature", 0.0, 2.0)? {
             self.temperature_e6 = millionths(temperature);
         }
@@ -216,7 +216,7 @@ impl Ask {
             self.top_p_e6 = millionths(top_p).max(1);
         }
         self.seed = fields.integer("seed")?.or(self.seed);
-        self.weigh(fields)
+        self.parse_token_weights(fields)
     }
 
     /// What both older routes of OpenAI's API have.

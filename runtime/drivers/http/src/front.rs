@@ -245,14 +245,14 @@ fn listen(at: SocketAddr, flag: &str, config: &HttpConfig) -> Result<TcpListener
             at.port()
         ));
     }
-    let listener = TcpListener::bind(at).map_err(|error| unbound(at, flag, &error))?;
+    let listener = TcpListener::bind(at).map_err(|error| explain_bind_error(at, flag, &error))?;
     listener
         .set_nonblocking(true)
         .map_err(|error| format!("cannot listen on {at} without blocking: {error}"))?;
     Ok(listener)
 }
 
-fn unbound(at: SocketAddr, flag: &str, error: &io::Error) -> String {
+fn explain_bind_error(at: SocketAddr, flag: &str, error: &io::Error) -> String {
     let (port, ip) = (at.port(), at.ip());
     if error.kind() == ErrorKind::AddrInUse {
         format!(

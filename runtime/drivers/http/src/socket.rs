@@ -54,7 +54,7 @@ impl Socket {
     /// Replaces an answer of the HTTP layer's own by a better one, which a flush writes. Returns
     /// whether it was such an answer.
     fn refuses(&mut self, written: &[u8]) -> bool {
-        let Some(answer) = dressed(written, || self.gate.front.mint()) else {
+        let Some(answer) = as_api_error(written, || self.gate.front.mint()) else {
             return false;
         };
         self.refusal = answer.into();
@@ -197,7 +197,7 @@ const EMPTY: &str = "\r\ncontent-length: 0\r\n";
 
 /// The complete answer that replaces an error of the HTTP layer's own; nothing for an answer of the
 /// service, which has an id.
-fn dressed(written: &[u8], id: impl FnOnce() -> RequestId) -> Option<Vec<u8>> {
+fn as_api_error(written: &[u8], id: impl FnOnce() -> RequestId) -> Option<Vec<u8>> {
     let status = written.strip_prefix(b"HTTP/1.1 ")?.get(..3)?;
     let status = StatusCode::from_bytes(status).ok()?;
     let is_own = || {
@@ -232,12 +232,12 @@ fn dressed(written: &[u8], id: impl FnOnce() -> RequestId) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::dressed;
+    use super::as_api_error;
     use messages::RequestId;
 
     #[test]
     fn the_rest_of_a_body_is_no_error_of_the_http_layer() {
         let id = || RequestId { boot: 0, n: 0 };
-        assert_eq!(dressed(b"HTTP/1.1 404 is what it said.\"}", id), None);
+        assert_eq!(as_api_error(b"HTTP/1.1 404 is what it said.\"}", id), None);
     }
 }

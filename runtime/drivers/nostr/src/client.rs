@@ -85,7 +85,7 @@ impl NostrClient {
             not_sent: None,
         };
         let mut task = JoinSet::new();
-        task.spawn(connection.keep());
+        task.spawn(connection.stay_connected());
         Some(Connected {
             commands: sender,
             _task: task,
@@ -134,7 +134,7 @@ struct Connection {
 
 impl Connection {
     /// Stays connected for as long as the task runs.
-    async fn keep(mut self) {
+    async fn stay_connected(mut self) {
         let (mut failures, mut said) = (0, None);
         loop {
             let begun = Instant::now();
@@ -189,7 +189,7 @@ impl Connection {
                     heard_at = Instant::now();
                     let message = message.ok_or(CLOSED)?.map_err(why_ended)?;
                     match message.to_text() {
-                        Ok(text) if message.is_text() => self.hear(&mut talk, text)?,
+                        Ok(text) if message.is_text() => self.on_relay_message(&mut talk, text)?,
                         Ok(_) | Err(_) => None,
                     }.map(Frame::text)
                 }
@@ -211,7 +211,11 @@ impl Connection {
     }
 
     /// Reads a message of the relay. Returns the answer to it, if there is one.
-    fn hear(&mut self, talk: &mut Conversation, text: &str) -> Result<Option<String>, String> {
+    fn on_relay_message(
+        &mut self,
+        talk: &mut Conversation,
+        text: &str,
+    ) -> Result<Option<String>, String> {
         match talk.read(self.port.now().wall, text) {
             Heard::Nothing => {}
             Heard::Reply(reply) => return Ok(Some(reply)),

@@ -99,7 +99,7 @@ impl UpstreamEngine {
             Command::Attach => {
                 self.tasks.abort_all();
                 shared.jobs.locked().clear();
-                self.tasks.spawn(Arc::clone(shared).look());
+                self.tasks.spawn(Arc::clone(shared).watch_models());
                 self.tasks.spawn(Arc::clone(shared).beacon());
             }
             Command::Begin(job) => {
@@ -189,7 +189,7 @@ impl Shared {
     }
 
     /// Tells the worker what the server offers, and each change.
-    async fn look(self: Arc<Self>) {
+    async fn watch_models(self: Arc<Self>) {
         let (mut told, mut failures) = (None, 0);
         // A worker attaches again soon after a failure.
         if self.is_away.load(Ordering::Relaxed) {
@@ -332,7 +332,7 @@ impl Shared {
             }
             // Who wants no token has the model loaded.
             for text in texts.iter().filter(|_| most != Some(0)) {
-                self.say(sender, text).await;
+                self.send_text(sender, text).await;
             }
             if let Some(why) = reader.end {
                 return Ok(why);
@@ -367,7 +367,7 @@ impl Shared {
         };
         let tokens = answer["usage"]["prompt_tokens"].as_u64();
         self.accept(begun, tokens.and_then(|it| u32::try_from(it).ok()));
-        self.say(sender, &vector).await;
+        self.send_text(sender, &vector).await;
         Ok(EndReason::Stop)
     }
 
@@ -385,7 +385,7 @@ impl Shared {
         }
     }
 
-    async fn say(&self, sender: &mpsc::Sender<Drawn>, text: &str) {
+    async fn send_text(&self, sender: &mpsc::Sender<Drawn>, text: &str) {
         for part in text.as_bytes().chunks(TOKEN_BYTES_MAX) {
             let piece = TokenPiece {
                 id: TokenId(0),

@@ -27,17 +27,17 @@ impl Request {
 
     /// The same with the messages in turns.
     pub(crate) fn in_turns(&self) -> Option<Self> {
-        self.saying(self.in_turns.clone()?, &[])
+        self.with_messages(self.in_turns.clone()?, &[])
     }
 
     /// The same with the tools in words, if it has any.
     pub(crate) fn in_words(&self) -> Option<Self> {
         let tools = ["tools", "tool_choice", "parallel_tool_calls"];
-        self.saying(self.in_words.clone()?, &tools)
+        self.with_messages(self.in_words.clone()?, &tools)
     }
 
     /// The same with these messages, and without these fields.
-    fn saying(&self, messages: Value, without: &[&str]) -> Option<Self> {
+    fn with_messages(&self, messages: Value, without: &[&str]) -> Option<Self> {
         let mut body = self.body.clone();
         let fields = body.as_object_mut()?;
         fields.retain(|name, _| !without.contains(&&**name));
@@ -113,7 +113,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         Kind::Ollama | Kind::LmStudio | Kind::Mesh | Kind::Other => {}
     }
     set("stream_options", stream);
-    weigh(job, kind, &mut set);
+    set_sampling(job, kind, &mut set);
     Ok(Request {
         path,
         body: Value::Object(body),
@@ -123,7 +123,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
 }
 
 /// Sets how tokens are drawn: as at every other provider.
-fn weigh(job: &Job, kind: Kind, set: &mut dyn FnMut(&str, Value)) {
+fn set_sampling(job: &Job, kind: Kind, set: &mut dyn FnMut(&str, Value)) {
     set("temperature", millionths(job.sampling.temperature_e6));
     set("top_p", millionths(job.sampling.top_p_e6));
     set("seed", (job.sampling.seed % SEEDS).into());

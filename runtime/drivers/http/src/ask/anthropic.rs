@@ -12,9 +12,9 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
     let mut variables = Variables::default();
     let output = fields.within("output_config", "effort format")?;
     variables.set_effort(&output, "effort");
-    ask.set_format(&output, "format")?;
+    ask.parse_format_object(&output, "format")?;
     // The older name is at the top level.
-    ask.set_format(fields, "output_format")?;
+    ask.parse_format_object(fields, "output_format")?;
     let mut conversation = Conversation::default();
     let system = text(fields, "system", true)?;
     if !system.is_empty() {
@@ -34,7 +34,7 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
         // The model decides.
         Some(_) | None => {}
     }
-    ask.tell(variables)?;
+    ask.set_template_variables(variables)?;
     Ok(ask)
 }
 

@@ -36,7 +36,7 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
     }
     if let Some(options) = fields.object("options", OPTIONS)? {
         options::check(shape, &options)?;
-        ask.draw(&options)?;
+        ask.parse_sampling(&options)?;
         ask.max_tokens = tokens(&options, "num_predict")?;
         ask.stops = stops(&options, "stop")?;
     }
@@ -46,7 +46,7 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
         Some(Kind::Flag) => variables.think(fields.flag("think")? == Some(true)),
         Some(_) | None => variables.set_effort(fields, "think"),
     }
-    ask.tell(variables)?;
+    ask.set_template_variables(variables)?;
     // A request without a prompt only loads the model, if it is not in memory.
     let asked = match shape == Shape::OllamaChat {
         true => fields

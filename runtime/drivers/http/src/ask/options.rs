@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 impl Ask {
     /// Reads how tokens are weighted, by the parameter names of all servers that clients know.
-    pub(super) fn weigh(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
+    pub(super) fn parse_token_weights(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
         let options = &mut self.options;
         // Some clients send -1 for all tokens.
         if let Some(top_k) = fields.whole("top_k", -1, i32::MAX)? {
@@ -42,27 +42,27 @@ impl Ask {
     }
 
     /// Reads the format of the answer, by the parameter names of the same servers.
-    pub(super) fn hold(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
+    pub(super) fn parse_response_format(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
         if let Some(text) = fields.string("grammar")?.filter(|text| !text.is_empty()) {
-            self.hold_to("grammar", grammar("grammar", &text)?)?;
+            self.set_format_once("grammar", grammar("grammar", &text)?)?;
         }
         if let Some(schema) = fields.raw("json_schema") {
-            self.hold_to("json_schema", json("json_schema", schema)?)?;
+            self.set_format_once("json_schema", json("json_schema", schema)?)?;
         }
         if let Some(named) = fields.object("response_format", "json_schema schema type")?
             && let Some(form) = format(&named, "json_schema")?
         {
-            self.hold_to("response_format", form)?;
+            self.set_format_once("response_format", form)?;
         }
         // The parameter names of vLLM's server.
-        self.hold_by(fields, "guided_")?;
+        self.parse_guided_format(fields, "guided_")?;
         let inner = fields.within("structured_outputs", "choice grammar json regex")?;
-        self.hold_by(&inner, "")
+        self.parse_guided_format(&inner, "")
     }
 
     /// Reads a format that is given as a schema, a pattern, a choice of texts or a grammar. The
     /// names of these parameters begin with `prefix`.
-    fn hold_by(&mut self, fields: &Fields<'_>, prefix: &str) -> Result<(), ApiError> {
+    fn parse_guided_format(&mut self, fields: &Fields<'_>, prefix: &str) -> Result<(), ApiError> {
         let names = ["json", "regex", "choice", "grammar"].map(|name| format!("{prefix}{name}"));
         let [of_schema, of_pattern, of_choice, of_grammar] = &names;
         let schema = match fields.kind(of_schema) {
@@ -74,10 +74,10 @@ impl Ask {
             let schema: Result<&RawValue, _> = serde_json::from_str(&schema);
             let schema = schema.map_err(|_| fields.wrong(of_schema, "be a JSON schema"))?;
             let path = fields.path(of_schema);
-            self.hold_to(&path, json(&path, schema)?)?;
+            self.set_format_once(&path, json(&path, schema)?)?;
         }
         let pattern = fields.string(of_pattern)?;
-        let pattern = pattern.map(|text| format!("start: /{}/", slashed(&text)));
+        let pattern = pattern.map(|text| format!("start: /{}/", escape_slashes(&text)));
         let must = "be an array of one text or more";
         let choice: Option<Vec<String>> = fields.typed(of_choice, must)?;
         if choice.as_ref().is_some_and(Vec::is_empty) {
@@ -95,14 +95,14 @@ impl Ask {
         ] {
             if let Some(given) = given {
                 let path = fields.path(name);
-                self.hold_to(&path, grammar(&path, &given)?)?;
+                self.set_format_once(&path, grammar(&path, &given)?)?;
             }
         }
         Ok(())
     }
 
     /// Sets the format that a parameter asks for, unless an earlier one did.
-    fn hold_to(&mut self, name: &str, form: Form) -> Result<(), ApiError> {
+    fn set_format_once(&mut self, name: &str, form: Form) -> Result<(), ApiError> {
         if self.options.form != Form::Free {
             let message = format!(
                 "`{name}` and another parameter both set the answer's format: leave one out"
@@ -114,7 +114,11 @@ impl Ask {
     }
 
     /// Reads the format of the answer where one object describes it.
-    pub(super) fn set_format(&mut self, inside: &Fields<'_>, name: &str) -> Result<(), ApiError> {
+    pub(super) fn parse_format_object(
+        &mut self,
+        inside: &Fields<'_>,
+        name: &str,
+    ) -> Result<(), ApiError> {
         if let Some(named) = inside.object(name, "schema type")?
             && let Some(form) = format(&named, "")?
         {
@@ -124,7 +128,7 @@ impl Ask {
     }
 
     /// Reads whether the client wants the tokens' probabilities.
-    pub(super) fn score(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
+    pub(super) fn parse_logprobs(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
         let most = if self.shape == Shape::Chat {
             let top = fields.whole("top_logprobs", 0, SCORES_MAX)?;
             let wants = fields.flag("logprobs")? == Some(true);
@@ -187,22 +191,22 @@ pub(super) fn json(path: &str, schema: &RawValue) -> Result<Form, ApiError> {
         let message = format!("`{path}` may be nested {DEPTH_MAX} levels deep at most");
         return Err(ApiError::value(path, &message));
     }
-    fitting(path, schema.get().as_bytes()).map(Form::Json)
+    within_size_limit(path, schema.get().as_bytes()).map(Form::Json)
 }
 
 /// Text that matches a grammar, in the syntax of llguidance or in that of llama.cpp.
 fn grammar(path: &str, text: &str) -> Result<Form, ApiError> {
-    fitting(path, text.as_bytes())?;
+    within_size_limit(path, text.as_bytes())?;
     let lark = to_lark(text).transpose().map_err(|why| {
         let message = format!("`{path}` is not a valid grammar: {why}");
         ApiError::value(path, &message)
     })?;
     let lark = lark.as_deref().unwrap_or(text);
-    fitting(path, lark.as_bytes()).map(Form::Grammar)
+    within_size_limit(path, lark.as_bytes()).map(Form::Grammar)
 }
 
 /// Escapes a pattern for use between slashes. Many users write `\/` for a slash anyway.
-fn slashed(pattern: &str) -> String {
+fn escape_slashes(pattern: &str) -> String {
     let mut out = String::new();
     let mut escaped = false;
     for letter in pattern.chars() {
@@ -215,7 +219,7 @@ fn slashed(pattern: &str) -> String {
     out
 }
 
-fn fitting(path: &str, text: &[u8]) -> Result<Text, ApiError> {
+fn within_size_limit(path: &str, text: &[u8]) -> Result<Text, ApiError> {
     if text.len() > FORM_BYTES_MAX {
         let message = format!("`{path}` may have {FORM_BYTES_MAX} bytes at most");
         return Err(ApiError::value(path, &message));
@@ -321,7 +325,7 @@ impl Variables {
 
 impl Ask {
     /// Passes these variables to the model's chat template.
-    pub(super) fn tell(&mut self, variables: Variables) -> Result<(), ApiError> {
+    pub(super) fn set_template_variables(&mut self, variables: Variables) -> Result<(), ApiError> {
         if variables.0.is_empty() {
             return Ok(());
         }

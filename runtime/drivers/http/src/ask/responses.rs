@@ -19,7 +19,7 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
             return Err(ApiError::unsupported(name, &message));
         }
     }
-    ask.set_format(&fields.within("text", "format")?, "format")?;
+    ask.parse_format_object(&fields.within("text", "format")?, "format")?;
     let mut conversation = Conversation::default();
     if let Some(instructions) = fields.string("instructions")? {
         conversation.add(Role::System, instructions);
@@ -40,7 +40,7 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
     ask.max_tokens = tokens(fields, "max_output_tokens")?;
     let mut variables = Variables::default();
     variables.set_effort(&fields.within("reasoning", "effort")?, "effort");
-    ask.tell(variables)?;
+    ask.set_template_variables(variables)?;
     for name in ECHOED.split(' ') {
         if let Ok(Some(value)) = fields.typed(name, "") {
             ask.echo.insert(name.to_owned(), value);
