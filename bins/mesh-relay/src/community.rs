@@ -27,17 +27,17 @@ pub(crate) const NODE: &str = "node";
 /// Why a node gets no membership: what its user reads.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotAdmitted {
-    #[error("this relay has no community: ask for its members' ticket")]
+    #[error("this relay has no community: ask the network's owner for a ticket")]
     NoCommunity,
     /// Nobody signed this request for this node, at this relay and now.
     #[error(
-        "{0}: use the address that the relay printed, and look whether the clocks of this computer \
+        "{0}: use the address that the relay printed, and check that the clocks of this computer \
          and of the relay are right"
     )]
     BadRequest(String),
     #[error("the relay cannot read its list of members")]
     NoList,
-    #[error("you are no member of this community: ask its operator to add your key")]
+    #[error("you are not a member of this community: ask its operator to add your key")]
     NoMember,
     #[error(transparent)]
     BadTicket(#[from] TicketError),
@@ -106,7 +106,7 @@ pub(crate) async fn own_node(home: &Path, access: &RelayAccess, at: SocketAddr) 
         console: loopback,
         listen: match at.ip().is_unspecified() {
             true => Vec::new(),
-            false => vec![behind(at)],
+            false => vec![node_address_beside(at)],
         },
         models: Vec::new(),
         engine: Engine::Scripted { rate: 0 },
@@ -142,7 +142,7 @@ pub(crate) fn signing_key(home: &Path) -> Result<Keys> {
 
 /// The second UDP port after the relay's, because the relay uses the one between too. If another
 /// program has it, any port is used.
-fn behind(relay: SocketAddr) -> SocketAddr {
+fn node_address_beside(relay: SocketAddr) -> SocketAddr {
     let next = relay.port().checked_add(2).unwrap_or_default();
     let next = SocketAddr::new(relay.ip(), next);
     match UdpSocket::bind(next) {

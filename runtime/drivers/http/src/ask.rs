@@ -118,8 +118,8 @@ impl Ask {
         let mut ask = Self::new(Shape::Chat, fields)?;
         ask.converse(chat::messages(fields)?, chat::tools(fields)?)?;
         ask.of_openai(fields)?;
-        ask.score(fields)?;
-        ask.tell(Variables::of_openai(fields)?)?;
+        ask.parse_logprobs(fields)?;
+        ask.set_template_variables(Variables::of_openai(fields)?)?;
         Ok(ask)
     }
 
@@ -132,11 +132,11 @@ impl Ask {
             return Err(ApiError::value("n", message));
         }
         if ask.stream && ask.prompts.len() > AT_ONCE {
-            let message = format!("a stream answers {AT_ONCE} texts of `prompt` at most");
+            let message = format!("with `stream`, `prompt` may have {AT_ONCE} texts at most");
             return Err(ApiError::value("prompt", &message));
         }
         ask.max_tokens = ask.max_tokens.or(Some(TEXT_TOKENS));
-        ask.score(fields)?;
+        ask.parse_logprobs(fields)?;
         Ok(ask)
     }
 
@@ -166,7 +166,7 @@ impl Ask {
         ask.options.output = Output::Tokens;
         if fields.raw("messages").is_some() {
             ask.converse(chat::messages(fields)?, chat::tools(fields)?)?;
-            ask.tell(Variables::of_openai(fields)?)?;
+            ask.set_template_variables(Variables::of_openai(fields)?)?;
             return Ok(ask);
         }
         let text = match fields.string("content")? {
@@ -202,12 +202,12 @@ impl Ask {
             truncates: false,
             keep_alive: None,
         };
-        ask.draw(fields)?;
-        ask.hold(fields)?;
+        ask.parse_sampling(fields)?;
+        ask.parse_response_format(fields)?;
         Ok(ask)
     }
 
-    fn draw(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
+    fn parse_sampling(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
         if let Some(temperature) = fields.number("temperature", 0.0, 2.0)? {
             self.temperature_e6 = millionths(temperature);
         }
@@ -216,7 +216,7 @@ impl Ask {
             self.top_p_e6 = millionths(top_p).max(1);
         }
         self.seed = fields.integer("seed")?.or(self.seed);
-        self.weigh(fields)
+        self.parse_token_weights(fields)
     }
 
     /// What both older routes of OpenAI's API have.
@@ -384,9 +384,12 @@ fn top_level<'a>(body: &'a [u8], known: &'static str) -> Result<Fields<'a>, ApiE
     if body.is_empty() {
         return Err(malformed("the body is empty: send a JSON object"));
     }
-    let text = std::str::from_utf8(body).map_err(|_| malformed("the body is no UTF-8 text"))?;
-    Fields::parse(text, known)
-        .map_err(|error| malformed(&format!("the body is no JSON object of this API: {error}")))
+    let text = std::str::from_utf8(body).map_err(|_| malformed("the body is not UTF-8 text"))?;
+    Fields::parse(text, known).map_err(|error| {
+        malformed(&format!(
+            "the body is not a JSON object of this API: {error}"
+        ))
+    })
 }
 
 fn texts(fields: &Fields<'_>, name: &str) -> Result<Vec<String>, ApiError> {
@@ -413,7 +416,7 @@ fn texts(fields: &Fields<'_>, name: &str) -> Result<Vec<String>, ApiError> {
 
 fn model(fields: &Fields<'_>) -> Result<Label<NAME_BYTES_MAX>, ApiError> {
     let Some(name) = fields.string("model")?.filter(|name| !name.is_empty()) else {
-        let message = "you must name a model: GET /v1/models lists those that there are";
+        let message = "you must name a model: GET /v1/models lists the available ones";
         return Err(ApiError::value("model", message));
     };
     Label::try_from(name.as_str())
@@ -478,8 +481,8 @@ const TOKENS: f64 = TOKENS_MAX as f64;
 /// Texts of one request: the API's own limit.
 const TEXTS_MAX: usize = 2_048;
 /// Some clients count tokens with the vocabulary of a model of OpenAI's.
-const NO_TOKENS: &str = "send texts and not tokens, which another model's vocabulary makes (for \
-                         LangChain's embeddings: check_embedding_ctx_length=False)";
+const NO_TOKENS: &str = "send texts, not token ids, because the ids may come from another model's \
+                         vocabulary (for LangChain's embeddings: check_embedding_ctx_length=False)";
 /// The text before the schema of an answer that may be a call instead.
 const WITHOUT_CALL: &str =
     "\nWhere you call no function, answer with nothing but JSON that this schema allows:\n";

@@ -70,7 +70,7 @@ impl NostrClient {
         };
         let Some(identity) = identity else {
             tracing::warn!(
-                "{} knows nobody here: the home has no Nostr key",
+                "this node cannot log in at {}: its home has no Nostr key",
                 &*relay.url
             );
             return None;
@@ -85,7 +85,7 @@ impl NostrClient {
             not_sent: None,
         };
         let mut task = JoinSet::new();
-        task.spawn(connection.keep());
+        task.spawn(connection.stay_connected());
         Some(Connected {
             commands: sender,
             _task: task,
@@ -134,7 +134,7 @@ struct Connection {
 
 impl Connection {
     /// Stays connected for as long as the task runs.
-    async fn keep(mut self) {
+    async fn stay_connected(mut self) {
         let (mut failures, mut said) = (0, None);
         loop {
             let begun = Instant::now();
@@ -143,7 +143,10 @@ impl Connection {
                 (failures, said) = (0, None);
             }
             if said.as_ref() != Some(&why) {
-                tracing::warn!("no calls arrive through {}: {why}", &*self.relay.url);
+                tracing::warn!(
+                    "members cannot call this node through {}: {why}",
+                    &*self.relay.url
+                );
                 said = Some(why);
             }
             let longest = match self.relay.is_community() {
@@ -186,7 +189,7 @@ impl Connection {
                     heard_at = Instant::now();
                     let message = message.ok_or(CLOSED)?.map_err(why_ended)?;
                     match message.to_text() {
-                        Ok(text) if message.is_text() => self.hear(&mut talk, text)?,
+                        Ok(text) if message.is_text() => self.on_relay_message(&mut talk, text)?,
                         Ok(_) | Err(_) => None,
                     }.map(Frame::text)
                 }
@@ -208,13 +211,17 @@ impl Connection {
     }
 
     /// Reads a message of the relay. Returns the answer to it, if there is one.
-    fn hear(&mut self, talk: &mut Conversation, text: &str) -> Result<Option<String>, String> {
+    fn on_relay_message(
+        &mut self,
+        talk: &mut Conversation,
+        text: &str,
+    ) -> Result<Option<String>, String> {
         match talk.read(self.port.now().wall, text) {
             Heard::Nothing => {}
             Heard::Reply(reply) => return Ok(Some(reply)),
             Heard::Told(input) => {
                 if input == Input::Connected {
-                    tracing::debug!("calls arrive through {}", &*self.relay.url);
+                    tracing::debug!("members can call this node through {}", &*self.relay.url);
                 }
                 if let Address::Nostr(network) = self.port.address() {
                     // A signaler that has no room hears the next call.

@@ -99,7 +99,7 @@ impl UpstreamEngine {
             Command::Attach => {
                 self.tasks.abort_all();
                 shared.jobs.locked().clear();
-                self.tasks.spawn(Arc::clone(shared).look());
+                self.tasks.spawn(Arc::clone(shared).watch_models());
                 self.tasks.spawn(Arc::clone(shared).beacon());
             }
             Command::Begin(job) => {
@@ -143,7 +143,7 @@ impl UpstreamEngine {
             };
             if let Err(Refusal::EngineFailed(why)) = &ended {
                 // Who asked hears only that it failed.
-                tracing::warn!(server = shared.server.address, %why, "a request failed there");
+                tracing::warn!(server = shared.server.address, %why, "the server failed a request");
             }
             match (ended, begun) {
                 (Err(why), Some(Begun { job, .. })) => shared.tell(Event::Rejected { job, why }),
@@ -189,7 +189,7 @@ impl Shared {
     }
 
     /// Tells the worker what the server offers, and each change.
-    async fn look(self: Arc<Self>) {
+    async fn watch_models(self: Arc<Self>) {
         let (mut told, mut failures) = (None, 0);
         // A worker attaches again soon after a failure.
         if self.is_away.load(Ordering::Relaxed) {
@@ -219,7 +219,7 @@ impl Shared {
                 self.tell(Event::Note { text });
             }
             Err(Away { why, .. }) => {
-                tracing::warn!("no models of another program: {why}");
+                tracing::warn!("the upstream server's models are not available: {why}");
                 self.jobs.locked().clear();
                 let why = Label::truncated(why);
                 self.tell(Event::Failed { why });
@@ -232,7 +232,7 @@ impl Shared {
         let address = &self.server.address;
         let text = self.server.get("/v1/models").await?;
         let (mut kind, mut models) = models::read(&text).ok_or_else(|| {
-            format!("{address} is no server with OpenAI's API: it lists no models")
+            format!("{address} is not a server with OpenAI's API: it lists no models")
         })?;
         if kind == Kind::Mesh {
             let why = format!("{address} is a node of a mesh: join its network instead");
@@ -332,7 +332,7 @@ impl Shared {
             }
             // Who wants no token has the model loaded.
             for text in texts.iter().filter(|_| most != Some(0)) {
-                self.say(sender, text).await;
+                self.send_text(sender, text).await;
             }
             if let Some(why) = reader.end {
                 return Ok(why);
@@ -362,12 +362,12 @@ impl Shared {
                 BASE64.encode(&bytes.collect::<Vec<u8>>())
             }
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => {
-                return Err(failed("the server behind this node gives no vector"));
+                return Err(failed("the server behind this node returns no embedding"));
             }
         };
         let tokens = answer["usage"]["prompt_tokens"].as_u64();
         self.accept(begun, tokens.and_then(|it| u32::try_from(it).ok()));
-        self.say(sender, &vector).await;
+        self.send_text(sender, &vector).await;
         Ok(EndReason::Stop)
     }
 
@@ -385,7 +385,7 @@ impl Shared {
         }
     }
 
-    async fn say(&self, sender: &mpsc::Sender<Drawn>, text: &str) {
+    async fn send_text(&self, sender: &mpsc::Sender<Drawn>, text: &str) {
         for part in text.as_bytes().chunks(TOKEN_BYTES_MAX) {
             let piece = TokenPiece {
                 id: TokenId(0),

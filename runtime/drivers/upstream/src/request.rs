@@ -27,17 +27,17 @@ impl Request {
 
     /// The same with the messages in turns.
     pub(crate) fn in_turns(&self) -> Option<Self> {
-        self.saying(self.in_turns.clone()?, &[])
+        self.with_messages(self.in_turns.clone()?, &[])
     }
 
     /// The same with the tools in words, if it has any.
     pub(crate) fn in_words(&self) -> Option<Self> {
         let tools = ["tools", "tool_choice", "parallel_tool_calls"];
-        self.saying(self.in_words.clone()?, &tools)
+        self.with_messages(self.in_words.clone()?, &tools)
     }
 
     /// The same with these messages, and without these fields.
-    fn saying(&self, messages: Value, without: &[&str]) -> Option<Self> {
+    fn with_messages(&self, messages: Value, without: &[&str]) -> Option<Self> {
         let mut body = self.body.clone();
         let fields = body.as_object_mut()?;
         fields.retain(|name, _| !without.contains(&&**name));
@@ -54,7 +54,9 @@ impl Request {
 /// Writes a job for the model of this name there.
 pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refusal> {
     if !job.resume.is_empty() {
-        return Err(unsupported("another server's answer cannot go on here"));
+        return Err(unsupported(
+            "the server behind this node cannot continue another server's answer",
+        ));
     }
     let (mut in_turns, mut in_words) = (None, None);
     let (path, mut body) = match (&job.options.output, &job.prompt) {
@@ -74,7 +76,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         }
         (Output::Text, Prompt::Raw(_)) => {
             return Err(unsupported(
-                "the server behind this node gives texts without a chat no form",
+                "the server behind this node supports an answer format only in chats",
             ));
         }
         (Output::Text, Prompt::Chat(messages)) => {
@@ -94,7 +96,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         }
         (Output::Scores(_) | Output::Tokens | Output::Embedding, _) => {
             return Err(unsupported(
-                "the server behind this node gives no single tokens",
+                "the server behind this node does not report single tokens",
             ));
         }
     };
@@ -111,7 +113,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         Kind::Ollama | Kind::LmStudio | Kind::Mesh | Kind::Other => {}
     }
     set("stream_options", stream);
-    weigh(job, kind, &mut set);
+    set_sampling(job, kind, &mut set);
     Ok(Request {
         path,
         body: Value::Object(body),
@@ -121,7 +123,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
 }
 
 /// Sets how tokens are drawn: as at every other provider.
-fn weigh(job: &Job, kind: Kind, set: &mut dyn FnMut(&str, Value)) {
+fn set_sampling(job: &Job, kind: Kind, set: &mut dyn FnMut(&str, Value)) {
     set("temperature", millionths(job.sampling.temperature_e6));
     set("top_p", millionths(job.sampling.top_p_e6));
     set("seed", (job.sampling.seed % SEEDS).into());
@@ -185,7 +187,9 @@ fn chat(dialogue: &Dialogue, form: &Form, kind: Kind) -> Result<Map<String, Valu
             body.insert("response_format".to_owned(), form);
         }
         Form::Grammar(_) => {
-            return Err(unsupported("the server behind this node takes no grammar"));
+            return Err(unsupported(
+                "the server behind this node does not support grammars",
+            ));
         }
         Form::Calls {
             tools,
