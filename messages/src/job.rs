@@ -218,7 +218,7 @@ pub enum Refusal {
     #[error("the engine cannot do what is asked")]
     Unsupported(Label<REASON_BYTES_MAX>),
     /// The sender is not an admitted member.
-    #[error("the peer is no admitted member")]
+    #[error("the peer is not an admitted member")]
     NotAdmitted,
     /// The engine failed or restarted under the job. Another attempt may succeed.
     #[error("the engine failed: {0}")]

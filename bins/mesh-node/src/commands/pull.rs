@@ -65,7 +65,7 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<PathBuf> {
         }
         let near = Hub::new(hub_settings())?.near(named);
         bail!(
-            "no member serves {named}, it is not on this disk, and models of the hub are called \
+            "no member serves {named}, and it is not on this disk. To download a model, name it as \
              ORG/NAME{near}"
         );
     };

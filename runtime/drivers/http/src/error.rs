@@ -66,7 +66,7 @@ impl ApiError {
 
     /// The node has not answered a request to change something.
     pub(crate) fn unknown_outcome() -> Self {
-        let message = "the node does not answer in time: look whether it was done";
+        let message = "the node did not answer in time: check whether the change was made";
         Self::new(504, "timeout", message)
     }
 
@@ -153,7 +153,7 @@ impl ApiError {
     /// Nobody here serves the model, perhaps because this node had to leave a network.
     fn no_member(model: &str, network: &str) -> Self {
         let message = format!(
-            "this node is no member of `{network}` any more, and nobody else here serves the model \
+            "this node is not a member of `{network}` any more, and nobody else serves the model \
              `{model}`: ask the people who run that network to admit it again, and then join once \
              more, by a new ticket or with mesh-node network add"
         );

@@ -154,7 +154,7 @@ impl Shared {
 
 pub(crate) const NOT_CONNECTED: &str = "this node has no session with that one: \
                                         `mesh-node status` lists those that it reaches";
-const NO_ANSWER: &str = "that node gave no answer: look whether it was done";
+const NO_ANSWER: &str = "that node gave no answer: check whether the change was made";
 
 const REFUSED: &str = "that node answers other questions at the moment, or does not know this one \
                        as a member: try again";
