@@ -133,7 +133,7 @@ impl Engines {
             return Err(why.map_or("it cannot be served", |it| &it.why).to_owned());
         }
         let mut elsewhere = further.iter().flat_map(|engine| &engine.models);
-        if elsewhere.any(|model| !has(running, model.id())) {
+        if needed.is_some() && elsewhere.any(|model| !has(running, model.id())) {
             return Err(NEEDS_RESTART.to_owned());
         }
         for (known, mut new) in planned.engines.iter_mut().zip(engines) {
@@ -228,14 +228,12 @@ impl Engines {
 
     /// Offers the model of a file, which its first request loads. It reads the whole file, unless
     /// the home remembers its digest.
-    fn offer(&self, path: &Path) -> Result<(), String> {
-        let model = resolve(&path.display().to_string(), &self.home)?;
-        let id = model.id();
-        self.change(|found| found.offer(model), Some(id))
-    }
-
     fn offer_or_warn(&self, path: &Path) {
-        if let Err(why) = self.offer(path) {
+        let offered = resolve(&path.display().to_string(), &self.home).and_then(|model| {
+            let id = model.id();
+            self.change(|found| found.offer(model), Some(id))
+        });
+        if let Err(why) = offered {
             tracing::warn!("{} is not served: {why}", path.display());
         }
         self.offering.locked().remove(path);
@@ -304,20 +302,24 @@ impl Models {
         let nothing = || format!("this node has no model {named}");
         let engines = self.0.as_ref().ok_or_else(nothing)?;
         engines.prune()?;
-        let path = in_home(named.trim(), &engines.home).ok_or_else(nothing)?;
-        // Its user has unloaded it, or it does not load.
-        if !meant(&engines.names(), named.trim()).is_empty() {
-            return Err(nothing());
+        let home = &engines.home;
+        for path in in_home(named.trim(), home) {
+            let model = survey(&path.display().to_string(), home)?;
+            if model.unread(home) > DIGESTED_AT_ONCE {
+                if engines.offering.locked().insert(path.clone()) {
+                    let engines = Arc::clone(engines);
+                    std::thread::spawn(move || engines.offer_or_warn(&path));
+                }
+                return Ok(());
+            }
+            let model = model.digest(home, &Checked::default())?;
+            let id = model.id();
+            // A model that the node has is unloaded, or does not load.
+            if !engines.names().contains(&(model.name.clone(), id)) {
+                return engines.change(|found| found.offer(model), Some(id));
+            }
         }
-        let model = survey(&path.display().to_string(), &engines.home)?;
-        if model.unread(&engines.home) <= DIGESTED_AT_ONCE {
-            return engines.offer(&path);
-        }
-        if engines.offering.locked().insert(path.clone()) {
-            let engines = Arc::clone(engines);
-            std::thread::spawn(move || engines.offer_or_warn(&path));
-        }
-        Ok(())
+        Err(nothing())
     }
 
     /// Whether an engine computes an answer.

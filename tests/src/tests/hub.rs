@@ -77,6 +77,7 @@ fn one_command_leads_from_nothing_to_an_answer_and_the_model_stays() {
         let ask = |arguments: &[&str]| out(command(&home, arguments).env("HF_ENDPOINT", &hub));
         assert_eq!(ask(&["run", "org/Tiny-GGUF", PONG]).trim(), "PONG");
         assert!(ask(&["list"]).starts_with("Tiny-Q8_0 "));
+        assert_eq!(ask(&["ps"]), "");
         // A node that starts later serves it again.
         let node = Node::serve(&home, &[]);
         let is_served = || ask(&["models"]).trim() == "Tiny-Q8_0";

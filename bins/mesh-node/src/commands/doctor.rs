@@ -249,13 +249,12 @@ fn is_unloaded(fact: &ModelFact) -> bool {
 fn of_model(fact: &ModelFact) -> Finding {
     let about = format!("model {}", &*fact.name);
     let next = match fact.state {
-        ModelState::Unloaded => "`mesh-node models load NAME` loads it again",
         ModelState::Failed => "fix this problem, and start the node again",
         ModelState::Loading => "wait until the model is in memory",
         ModelState::Loaded if fact.lacks_memory() => {
             "docs/MODELS.md says how to divide memory; a smaller quantisation takes less"
         }
-        ModelState::Loaded => return ok(about, &*fact.text),
+        ModelState::Loaded | ModelState::Unloaded => return ok(about, &*fact.text),
     };
     let is_failed = fact.state == ModelState::Failed;
     let state = if is_failed { "not served: " } else { "" };

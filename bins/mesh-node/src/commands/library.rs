@@ -1,7 +1,6 @@
 //! `mesh-node list`, `show`, `rm` and `models find`: the models on this disk.
 
 use super::pull::gigabytes;
-use super::status::snapshot_of;
 use super::{answer_if_running, other_answer};
 use crate::library::{endpoint, shelf};
 use crate::print::Output;
@@ -78,7 +77,14 @@ pub(super) fn find(home: &Path) -> Output {
 
 /// `mesh-node ps`: what the running node has in memory.
 pub(super) fn running(home: &Path) -> Result<Output> {
-    let (_, snapshot) = snapshot_of(home)?;
+    let snapshot = match answer_if_running(home, &Request::Status)? {
+        Some(Response::Status(_, snapshot)) => snapshot,
+        Some(_) => return Err(other_answer()),
+        None => {
+            let output = Output::new(json!({ "models": [] }), [""; 0]);
+            return Ok(output.note("no node runs, so no model is in memory"));
+        }
+    };
     let devices = snapshot
         .devices()
         .map(|(id, fact)| (id, fact, snapshot.files(id)));

@@ -53,7 +53,13 @@ struct Asking {
 impl Files {
     /// Whether nobody copies a file to this node or from it.
     pub(crate) fn are_idle(&self) -> bool {
-        self.asking.locked().is_empty() && self.given.locked().is_empty()
+        // An entry stays where the connection has failed.
+        let asks = self
+            .asking
+            .locked()
+            .values()
+            .any(|it| it.conn.initialized());
+        !asks && self.given.locked().is_empty()
     }
 
     fn begin(&self, peer: NodeId) -> bool {

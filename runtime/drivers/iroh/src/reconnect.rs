@@ -37,7 +37,9 @@ impl Shared {
                 if !is_refused && self.is_restart_due(since, now) {
                     let is_back = self.is_any_relay_back().await;
                     was_down |= !is_back;
-                    if is_back && self.may_restart(was_down) {
+                    // The endpoint may have connected while the relays were asked.
+                    let is_connected = home.get().iter().any(RelayStatus::is_connected);
+                    if is_back && !is_connected && self.may_restart(was_down) {
                         *self.config.saved.restarted.locked() = Some(now);
                         let why =
                             "a relay is back, and the transport starts again to use it at once";
@@ -78,7 +80,7 @@ impl Shared {
             return true;
         }
         let mut actors = self.port.directory().addresses().into_iter();
-        let has_answers = actors.any(|who| matches!(who, Address::Stream(_) | Address::Proxy(_)));
+        let has_answers = actors.any(|who| matches!(who, Address::Stream(_)));
         was_down && !has_answers && self.files.are_idle()
     }
 

@@ -72,7 +72,6 @@ impl LlamaEngine {
     }
 
     fn on_command(&mut self, command: Command) {
-        let why = || Refusal::EngineFailed(Label::truncated("the engine is not ready"));
         match (self.shared.phase(), command) {
             (_, Command::Attach) => {
                 for job in self.shared.attach() {
@@ -81,16 +80,11 @@ impl LlamaEngine {
             }
             (Phase::Ready, command) => self.shared.forward(command),
             (Phase::Starting | Phase::Refused, Command::Begin(job)) => {
-                let (job, why) = (job.id, why());
+                let (job, why) = (job.id, not_ready());
                 self.shared.tell(Event::Rejected { job, why });
             }
             (Phase::Starting | Phase::Refused, Command::Step(jobs)) => {
-                let failed = |job| Stepped {
-                    job,
-                    drawn: Drawn::Failed(why()),
-                };
-                let stepped = jobs.into_iter().map(failed).collect();
-                self.shared.tell(Event::Stepped(stepped));
+                self.shared.tell(not_stepped(jobs));
             }
             (Phase::Starting | Phase::Refused, Command::End(_)) => {}
         }
@@ -328,7 +322,7 @@ impl Shared {
         let (config, now) = (self.config(), self.port.now().mono);
         let mut state = self.state.locked();
         match command {
-            Command::Begin(job) if state.jobs.len() >= JOBS_MAX => {
+            Command::Begin(job) if state.is_full(now, job.model) => {
                 drop(state);
                 return self.tell(Event::Rejected {
                     job: job.id,
@@ -341,6 +335,11 @@ impl Shared {
                 if let Some(job) = state.held.admit(now, job) {
                     self.begin(&mut state, [*job]);
                 }
+            }
+            // The worker asks for an empty step after it has given a job up.
+            Command::Step(jobs) if !state.held.is_open() => {
+                drop(state);
+                return self.tell(not_stepped(jobs));
             }
             Command::Step(jobs) => {
                 self.expect(&mut state);
@@ -492,7 +491,25 @@ impl Shared {
     }
 }
 
+fn not_ready() -> Refusal {
+    Refusal::EngineFailed(Label::truncated("the engine is not ready"))
+}
+
+/// The answer to a step while no child runs.
+fn not_stepped(jobs: Vec<JobId>) -> Event {
+    let failed = |job| Stepped {
+        job,
+        drawn: Drawn::Failed(not_ready()),
+    };
+    Event::Stepped(jobs.into_iter().map(failed).collect())
+}
+
 impl State {
+    fn is_full(&self, now: Mono, model: ModelId) -> bool {
+        let has_answers = self.jobs.len() > self.held.len();
+        self.jobs.len() >= JOBS_MAX || has_answers && self.held.refuses(now, model)
+    }
+
     fn owes(&self) -> bool {
         let loading = self.phase == Phase::Starting;
         loading || !self.beginning.is_empty() || !self.steps.is_empty()

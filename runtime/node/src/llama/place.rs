@@ -36,8 +36,7 @@ pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
     };
     let (on_gpus, on_processor): (Vec<usize>, Vec<usize>) =
         (0..models.len()).partition(|model| !models[*model].gpus.is_empty());
-    let has_others = on_gpus.iter().any(|model| !models[*model].is_on_demand);
-    let is_guest = |model: &usize| has_others && models[*model].is_on_demand;
+    let is_guest = |model: &usize| models[*model].is_on_demand;
     let (guests, on_gpus): (Vec<usize>, Vec<usize>) = on_gpus.into_iter().partition(is_guest);
     let mut order = on_gpus.clone();
     order.sort_by_key(|model| (models[*model].gpus.len(), Reverse(models[*model].bytes)));
@@ -49,13 +48,19 @@ pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
     for placement in 0..plan.placements.len() {
         plan.repeat(placement, &on_gpus);
     }
+    // Engines keep their numbers when another download comes.
+    let is_for_guests = |placement: &Placement| {
+        let mut guests = guests.iter().filter(|_| on_gpus.is_empty());
+        guests.any(|guest| within(&placement.gpus, &models[*guest].gpus))
+    };
+    plan.placements
+        .retain(|it| !it.models.is_empty() || is_for_guests(it));
     for model in guests {
         if let Some(placement) = plan.host_for(&models[model]) {
             plan.placements[placement].models.push(model);
         }
     }
     let mut placements = plan.placements;
-    placements.retain(|placement| !placement.models.is_empty());
     if !on_processor.is_empty() {
         placements.push(Placement {
             gpus: Vec::new(),
@@ -201,6 +206,14 @@ mod tests {
         let placements = place(&[12, 24], &[need(8, false), need(20, true), need(3, true)]);
         let models: Vec<_> = placements.iter().map(|it| &*it.models).collect();
         assert_eq!(models, [[0, 2], [0, 1]]);
+        let downloads = [need(3, true), need(20, true), need(4, true)];
+        for count in 1..=3 {
+            let placements = place(&[12, 24], &downloads[..count]);
+            assert_eq!(
+                placements[1].models[0], 0,
+                "the first one stays where it is"
+            );
+        }
     }
 
     #[test]

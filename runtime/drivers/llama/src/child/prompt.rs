@@ -222,7 +222,6 @@ impl Tokenizer {
             Form::Free => return None,
             // The tools are described because other requests of the conversation may call them.
             Form::Json(_) | Form::Grammar(_) => return read(),
-            calls if has_no_calls(calls) => return Some(self.without_calls(read()?, form)),
             Form::Calls {
                 tools,
                 required,
@@ -234,15 +233,20 @@ impl Tokenizer {
         let is_seen = mark.all(|token| !self.vocabulary.piece(token, false).is_empty());
         let is_general = form.is_general && is_seen;
         let is_read_here = !is_general && !form.is_bare;
-        let is_scored = matches!(job.options.output, Output::Scores(_));
-        let is_unknown = form.starts.is_empty() && !self.marks.has_headers();
+        if is_read_here && form.starts.is_empty() && !self.marks.has_headers() {
+            // Nothing tells where a call in this format begins.
+            return None;
+        }
+        if has_no_calls(&job.options.form) {
+            return Some(self.without_calls(read()?, form));
+        }
         // A model whose messages have headers writes its call into a header, or into the answer.
         if required && !is_general && !self.marks.has_headers() {
             // The answer is held to a call in the general format. The prompt is that of the
             // conversation's other requests, so that it is read once.
             return if is_seen { read() } else { None };
         }
-        if is_read_here && (is_scored || is_unknown) {
+        if is_read_here && matches!(job.options.output, Output::Scores(_)) {
             return None;
         }
         let mut reading = read()?;

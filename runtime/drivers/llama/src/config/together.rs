@@ -51,6 +51,13 @@ impl LlamaConfig {
         together
     }
 
+    /// Whether the weights of a model exceed the memory of the GPUs and the main memory together.
+    pub(crate) fn is_too_large(&self, model: &ModelFile) -> bool {
+        let all = |free: u64| free.saturating_add(self.gpu_room());
+        self.memory_free
+            .is_some_and(|free| model.bytes() > all(free))
+    }
+
     /// Whether each model has room for a usual conversation. Small models stay beside a large one
     /// that has less: an embedding model would otherwise cost a chat its model at each search.
     fn holds_all(&self) -> bool {

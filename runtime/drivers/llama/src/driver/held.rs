@@ -10,6 +10,8 @@ pub(super) struct Held {
     open: Vec<ModelId>,
     /// Each job with the time of its arrival, the oldest first.
     jobs: VecDeque<(Mono, Box<Job>)>,
+    /// When a job last waited in vain for the running child.
+    in_vain: Option<Mono>,
 }
 
 impl Held {
@@ -20,6 +22,17 @@ impl Held {
         }
         self.jobs.push_back((now, job));
         None
+    }
+
+    /// Whether a job for this model is refused at once, because another one has just waited in vain.
+    /// Its node asks again at once, and would hold up the child's jobs all over.
+    pub(super) fn refuses(&self, now: Mono, model: ModelId) -> bool {
+        !self.open.contains(&model) && self.in_vain.is_some_and(|at| now.since(at) < PAUSE)
+    }
+
+    /// Whether a child takes commands.
+    pub(super) const fn is_open(&self) -> bool {
+        !self.open.is_empty()
     }
 
     /// Forgets a job. Returns whether it was held.
@@ -37,6 +50,7 @@ impl Held {
     /// The child takes no more jobs.
     pub(super) fn close(&mut self) {
         self.open.clear();
+        self.in_vain = None;
     }
 
     /// Returns the child's jobs, once they need not let another model go first any more.
@@ -49,7 +63,11 @@ impl Held {
 
     /// Returns the jobs that have waited too long.
     pub(super) fn expire(&mut self, now: Mono) -> Vec<Job> {
-        self.take(|since, _| now.since(since) >= WAIT_MAX)
+        let late = self.take(|since, _| now.since(since) >= WAIT_MAX);
+        if !late.is_empty() {
+            self.in_vain = Some(now);
+        }
+        late
     }
 
     /// Returns the jobs whose models the engine does not offer.
@@ -97,6 +115,8 @@ impl Held {
 const GRACE: Micros = Micros::from_secs(10);
 /// How long a job waits for running answers: a long one on a processor. No answer is cut for it.
 const WAIT_MAX: Micros = Micros::from_secs(180);
+/// Longer than a request looks for a provider that is not busy.
+const PAUSE: Micros = Micros::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -159,6 +179,8 @@ mod tests {
         held.admit(START + GRACE, job(2, A));
         assert_eq!(held.expire(START + Micros(WAIT_MAX.0 - 1)), []);
         assert_eq!(numbers(&held.expire(START + WAIT_MAX)), [1]);
+        let refuses = |after, model| held.refuses(START + WAIT_MAX + after, model);
+        assert!(refuses(GRACE, B) && !refuses(GRACE, A) && !refuses(PAUSE, B));
         assert_eq!(held.without_model(|_| true), []);
         assert_eq!(numbers(&held.without_model(|model| model == B)), [2]);
     }

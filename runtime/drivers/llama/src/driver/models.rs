@@ -31,6 +31,8 @@ pub(super) struct Models {
     pub(super) child: (String, [u64; 3]),
     /// The models of the running child.
     planned: Vec<ModelId>,
+    /// The models that their user loads, until they are in memory.
+    wished: Vec<ModelId>,
     /// The models for whose jobs the running child was started.
     asked: Vec<ModelId>,
     /// Models that were being loaded when a child with jobs ended.
@@ -98,18 +100,21 @@ impl Models {
                 if is_unloaded && self.planned.contains(&id) {
                     restart = Restart::Now;
                 } else if !self.is_absent(id) {
+                    self.wished.push(id);
                     restart = restart.max(Restart::AfterAnswers);
                 }
             }
             if is_wanted && self.resting.contains_key(&id) && self.woken.insert(id) {
+                self.wished.push(id);
                 restart = restart.max(Restart::AfterAnswers);
             }
         }
         restart
     }
 
-    /// Chooses the models of the next child, and returns its configuration. Models that jobs wait
-    /// for come first, then those that were used last. Those that find no room rest.
+    /// Chooses the models of the next child, and returns its configuration. Models that their user
+    /// loads come first, then those that jobs wait for, then those that were used last. Those that
+    /// find no room rest.
     pub(super) fn plan(&mut self, config: &LlamaConfig, asked: &[ModelId]) -> LlamaConfig {
         for model in &config.models {
             let id = model.id();
@@ -124,9 +129,11 @@ impl Models {
         others.retain(|id| !config.on_demand.contains(id) || used(id) > 0);
         // What the user has unloaded stays in the plan if it fits, so that its memory stays free.
         others.sort_by_key(|id| (self.unfit.contains_key(id), Reverse(used(id))));
-        self.asked = asked.to_vec();
-        self.asked.retain(|id| self.is_offered(config, *id));
-        let mut together = config.together(self.asked.iter().copied().chain(others));
+        let offered = asked.iter().filter(|id| self.is_offered(config, **id));
+        self.asked = offered.copied().collect();
+        let first = self.wished.iter().chain(&self.asked).copied();
+        let mut together = config.together(first.chain(others));
+        self.wished.retain(|id| together.contains(id));
         if config.gpus.is_empty() {
             // Small models are ready soon. On GPUs the order decides who gets memory first.
             let bytes = |id: &ModelId| config.model(*id).map(ModelFile::bytes);
@@ -154,6 +161,11 @@ impl Models {
         &self.planned
     }
 
+    /// Whether the running child has yet to load a model that its user wants.
+    pub(super) fn is_loading_wished(&self) -> bool {
+        self.wished.iter().any(|id| self.planned.contains(id))
+    }
+
     /// Whether the child leaves a model on the disk until a request comes.
     pub(super) fn waits(&self, id: ModelId) -> bool {
         self.resting.contains_key(&id) && !self.woken.contains(&id)
@@ -173,17 +185,15 @@ impl Models {
     /// The child has loaded a model.
     pub(super) fn on_placed(&mut self, id: ModelId, placed: Placed) {
         self.loading = None;
-        self.resting.remove(&id);
-        self.woken.remove(&id);
-        self.suspects.remove(&id);
+        self.forget(id);
         self.placed.insert(id, placed);
     }
 
-    /// The child cannot load a model. If it tried for a request, the next request tries again: there
-    /// may be room then.
+    /// The child cannot load a model. If an earlier child could, and this one tried for a request,
+    /// the next request tries again: there may be room then.
     pub(super) fn on_not_placed(&mut self, id: ModelId, why: String) {
         self.loading = None;
-        if !self.is_read_for_jobs(id) {
+        if !self.is_read_again_for_jobs(id) {
             self.leave_out(id, ModelState::Failed, why);
         }
         self.woken.remove(&id);
@@ -213,7 +223,7 @@ impl Models {
     /// A child was lost while it loaded this model. A job of another model may have ended it, but
     /// that is unlikely to happen twice. Returns whether the model is left out.
     pub(super) fn blame(&mut self, id: ModelId, had_jobs: bool, why: &str) -> bool {
-        let is_guilty = !(had_jobs || self.is_read_for_jobs(id)) || !self.suspects.insert(id);
+        let is_guilty = !(had_jobs || self.is_read_again_for_jobs(id)) || !self.suspects.insert(id);
         if is_guilty {
             self.leave_out(id, ModelState::Failed, why.to_owned());
         }
@@ -221,8 +231,9 @@ impl Models {
         is_guilty
     }
 
-    fn is_read_for_jobs(&self, id: ModelId) -> bool {
-        self.waits(id) || self.resting.contains_key(&id) && self.asked.contains(&id)
+    fn is_read_again_for_jobs(&self, id: ModelId) -> bool {
+        let is_asked = self.resting.contains_key(&id) && self.asked.contains(&id);
+        self.known.contains(&id) && !self.wished.contains(&id) && (is_asked || self.waits(id))
     }
 
     fn is_absent(&self, id: ModelId) -> bool {
@@ -236,6 +247,8 @@ impl Models {
             self.leave_out(id, ModelState::Unloaded, UNLOADED.to_owned());
         } else if let Err(why) = model.unchanged() {
             self.leave_out(id, ModelState::Failed, why);
+        } else if config.on_demand.contains(&id) && config.is_too_large(model) {
+            self.leave_out(id, ModelState::Unloaded, TOO_LARGE.to_owned());
         } else if config.on_demand.contains(&id) {
             self.rest_alone(config, id);
         }
@@ -255,8 +268,12 @@ impl Models {
         self.resting.remove(&id);
         self.woken.remove(&id);
         self.suspects.remove(&id);
+        self.wished.retain(|wished| *wished != id);
     }
 }
 
 /// Why a model is not served that its user has unloaded.
 const UNLOADED: &str = "its user has unloaded it";
+/// Why no request loads a download: the computer would do nothing but read its disk.
+const TOO_LARGE: &str =
+    "it is larger than the free memory; `mesh-node models load` loads it all the same";

@@ -46,12 +46,13 @@ pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
     Err(not_found(reference, &place, &here))
 }
 
-/// The file of a model in the home's folder `models`, or in one below it, by its name for users.
-/// Nothing else is looked at, whatever the name says.
+/// The models with this name for users in the home's folder `models`, or in one below it. Nothing
+/// else is looked at, whatever the name says.
 #[must_use]
-pub fn in_home(name: &str, home: &Path) -> Option<PathBuf> {
-    let mut models = models_below(home.join("models"), DEPTH_MAX).into_iter();
-    models.find(|path| super::means(name, &model_name(path)))
+pub fn in_home(name: &str, home: &Path) -> Vec<PathBuf> {
+    let mut models = models_below(home.join("models"), DEPTH_MAX);
+    models.retain(|path| super::means(name, &model_name(path)));
+    models
 }
 
 /// The models that were downloaded into the home, each by its first file.

@@ -38,6 +38,9 @@ async fn an_idle_engine_gives_its_memory_back_and_a_request_loads_its_model_alon
     assert!(!resting.iter().any(|model| model.compute.is_loaded()));
     gone(process).await;
     keep.set_usual(None);
+    // A worker asks for this after it has given a job up.
+    world.tell(Command::Step(Vec::new()));
+    assert_eq!(world.event().await, Event::Stepped(Vec::new()));
     let job = world.job(says("hello"));
     world.tell(Command::Begin(Box::new(job.clone())));
     let offered = offered(&mut world).await;

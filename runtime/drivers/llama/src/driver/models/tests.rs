@@ -93,17 +93,43 @@ fn only_changes_of_what_is_in_memory_need_another_child() {
 }
 
 #[test]
-fn a_model_that_fails_for_a_request_is_tried_at_the_next_one() {
+fn a_model_that_its_user_loads_goes_before_one_that_is_in_use() {
+    let (config, [a, b]) = engine([10, 10]);
+    let mut models = Models::new(&config);
+    assert_eq!(run(&mut models, &config, &[]), [a]);
+    config.unloaded.set(b, false);
+    models.follow(&config, &config, config.wishes());
+    models.on_ended(true);
+    config.keep_loaded.is_used(a);
+    models.plan(&config, &[a]);
+    assert!(models.planned() == [b] && models.is_loading_wished());
+    models.on_placed(b, PLACED);
+    assert!(!models.is_loading_wished());
+}
+
+#[test]
+fn no_request_loads_a_download_that_is_larger_than_the_memory() {
+    let (mut config, [a, b]) = engine([30, 32]);
+    config.on_demand.extend([a, b]);
+    let models = Models::new(&config);
+    assert!(models.is_offered(&config, a) && !models.is_offered(&config, b));
+}
+
+#[test]
+fn only_a_model_that_was_in_memory_before_is_tried_again_at_its_next_request() {
     let (mut config, [a, b]) = engine([4, 4]);
     config.on_demand.insert(b);
     let mut models = Models::new(&config);
-    models.plan(&config, &[b]);
+    run(&mut models, &config, &[]);
+    models.on_ended(false);
+    config.keep_loaded.is_used(b);
+    models.plan(&config, &[a, b]);
     for id in [a, b] {
         models.on_not_placed(id, "no memory".to_owned());
     }
-    assert!(!models.is_offered(&config, a) && models.waits(b));
-    assert!(!models.blame(b, false, "it died"));
-    assert!(models.blame(b, false, "it died again"));
+    assert!(models.waits(a) && !models.is_offered(&config, b));
+    assert!(!models.blame(a, false, "it died"));
+    assert!(models.blame(a, false, "it died again"));
     config.unloaded.set(a, false);
     let restart = models.follow(&config, &config, config.wishes());
     assert_eq!(restart, Restart::AfterAnswers, "its user tries it again");
