@@ -26,9 +26,9 @@ const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A record without its value, in a user's answer.
 const RECORD_REST_BYTES: usize = 512;
 
-const CROWDED: &str = "too many requests at once: try again";
+pub(crate) const CROWDED: &str = "too many requests at once: try again";
 pub(crate) const NO_ROOM: &str = "this node has published newer records, as many as a node may";
-const OVERRULED: &str = "this node published it when its clock was ahead, and until then \
+pub(crate) const OVERRULED: &str = "this node published it when its clock was ahead, and until then \
     what others published counts: change it on another node, or add it under another id";
 pub(crate) const NOT_WRITTEN: &str =
     "the disk did not take it, and nothing is changed: is it full?";

@@ -14,76 +14,21 @@
 //! # Output
 //! `Session::Gossip` to neighbours, and commits to the store. To the roster, the credentials that a
 //! neighbour shows for an unknown author, and the authors that a neighbour does not know. To the
-//! catalog publisher, whether the owner lets members use this node ("accepting").
+//! catalog publisher, whether the owner lets members use this node.
 //!
 //! The store drops frames of a neighbour whose session is not active: the session is the gate.
 //! Until the durable rows are loaded the store is *loading*: it notes its neighbours and sends them
 //! nothing; then it is *open*. A store that has had neighbours for a while waits a second or two
-//! before it syncs with one that comes *later*: by then the two mostly agree. "sync" is a question
-//! to a neighbour; "update" sends own records to all neighbours but those that came later and sync
-//! them anyway; "root digests" tells all neighbours but the one that sent a record that there is
-//! more; "answer" answers; "write" is a commit; "·" is nothing.
+//! before it syncs with a new one: by then the two mostly agree.
 //!
 //! A network may have more members than its nodes ever meet. The store *holds* a record of an
-//! author whom the roster does not keep, and asks the neighbour that sent it why the author belongs
-//! ("who"). It takes the record once the roster confirms the credential that the neighbour shows
-//! ("confirm").
+//! author whom the roster does not keep, and asks the neighbour that sent it why the author is a
+//! member. It takes the record once the roster confirms the credential that the neighbour shows.
 //!
-//! | input                      | loading         | open                      |
-//! |----------------------------|-----------------|---------------------------|
-//! | Started                    | watch, load     | watch, load               |
-//! | Loaded                     | accepting       | accepting                 |
-//! | Loaded, neighbour          | accepting, sync | accepting                 |
-//! | Committed, own             | ·               | later update              |
-//! | Committed                  | ·               | ·                         |
-//! | Committed, set             | ·               | accepting, done           |
-//! | CommitFailed               | ·               | ·                         |
-//! | Members                    | ·               | ·                         |
-//! | Member                     | ·               | ·                         |
-//! | Member, held               | ·               | root digests, write       |
-//! | NotMember                  | ·               | write                     |
-//! | Evicted                    | ·               | write                     |
-//! | Confirmed                  | ·               | write                     |
-//! | Confirmed, held            | ·               | root digests, write       |
-//! | NotConfirmed               | ·               | who                       |
-//! | NotConfirmed, last         | ·               | ·                         |
-//! | Revoked                    | ·               | ·                         |
-//! | Revoked, confirmed         | ·               | write                     |
-//! | Active                     | ·               | sync                      |
-//! | Active, later              | ·               | ·                         |
-//! | In the tree                | ·               | tree                      |
-//! | Gone                       | ·               | ·                         |
-//! | Update                     | ·               | root digests, write       |
-//! | Update, known              | ·               | ·                         |
-//! | Update, unknown author     | ·               | who                       |
-//! | RootDigests, other         | ·               | sync                      |
-//! | RootDigests, equal         | ·               | ·                         |
-//! | Payload                    | ·               | root digests, write       |
-//! | Payload, unknown author    | ·               | who                       |
-//! | Compare                    | ·               | answer                    |
-//! | Want                       | ·               | answer                    |
-//! | Differ, asked              | ·               | sync                      |
-//! | Have, asked                | ·               | root digests, sync, write |
-//! | Who, confirmed             | ·               | answer                    |
-//! | Who, member                | ·               | who                       |
-//! | Credentials, asked         | ·               | confirm                   |
-//! | not asked for              | ·               | ·                         |
-//! | of an unauthenticated peer | ·               | ·                         |
-//! | Publish                    | ·               | write                     |
-//! | Publish, as it is          | ·               | ·                         |
-//! | Offer                      | ·               | write                     |
-//! | Offer, as it is            | ·               | ·                         |
-//! | Attach                     | ·               | accepting                 |
-//! | Withdraw                   | ·               | write                     |
-//! | Read                       | ·               | shared                    |
-//! | Edit                       | ·               | write                     |
-//! | Edit, as it is             | ·               | done                      |
-//! | Set                        | ·               | write                     |
-//! | Down                       | watch           | watch                     |
-//! | Commit returned            | ·               | ·                         |
-//! | Another returned           | ·               | ·                         |
-//! | Accepting returned         | later load      | later accepting           |
-//! | Deadline                   | load            | sync                      |
+//! | input             | in phase | next phase |
+//! |-------------------|----------|------------|
+//! | Loaded            | loading  | open       |
+//! | Loaded, neighbour | loading  | open       |
 //!
 //! # Invariants
 //! The store keeps a record if and only if its author signed it for this network, and is a member

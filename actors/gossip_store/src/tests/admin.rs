@@ -1,6 +1,7 @@
 //! What users ask, and what they are answered.
 
 use super::*;
+use crate::admin::{CROWDED, NOT_WRITTEN, OVERRULED};
 use messages::gossip_store::{PromptPolicy, Settings, Shared, Trusted};
 use messages::limits::RECORD_BYTES_MAX;
 
@@ -49,7 +50,7 @@ fn a_record_of_a_clock_that_was_ahead_cannot_be_changed_once_others_overrule_it(
     world.connect(0, 1);
     world.run_for(SECOND);
     publish(&mut world, 5, "b", Some("later"));
-    check_refused(&world, 3, 5, "its clock was ahead");
+    check_refused(&world, 3, 5, OVERRULED);
     // A change by another node to a record from the future counts at once.
     world.edit(1, 6, vec![prompt("a", Some("changed"))]);
     world.run_for(SECOND);
@@ -80,7 +81,7 @@ fn what_the_disk_does_not_take_is_refused_and_does_not_come_later() {
     publish(&mut world, 1, "a", Some("x"));
     // No user waits for this write: it is tried again.
     world.publish(0, "b", Some("y"));
-    check_refused(&world, 0, 1, "nothing is changed");
+    check_refused(&world, 0, 1, NOT_WRITTEN);
     world.nodes[0].disk = Some(true);
     world.run_for(Micros::from_secs(20));
     assert_eq!(world.value(0, 0, "a"), None);
@@ -108,7 +109,7 @@ fn settings_are_durable_before_they_hold_and_known_to_the_next_incarnation() {
     let mut world = World::new(2);
     world.nodes[0].disk = Some(false);
     world.share(0, false);
-    check_refused(&world, 0, 0, "nothing is changed");
+    check_refused(&world, 0, 0, NOT_WRITTEN);
     assert!(world.nodes[0].on.actor.admin.shares());
     world.nodes[0].disk = Some(true);
     world.run_for(Micros::from_secs(6));
@@ -193,7 +194,7 @@ fn a_question_before_the_rows_are_here_is_answered_then_and_a_crowd_is_refused()
     }
     let answers = &world.nodes[0].answers;
     assert_eq!(answers.len(), 98 - 64);
-    let is_refused = |(_, answer): &(_, _)| matches!(answer, Answer::Refused(_));
+    let is_refused = |(_, answer): &(_, Answer)| *answer == crate::refused(CROWDED);
     assert!(answers.iter().all(is_refused));
 }
 
@@ -206,7 +207,7 @@ fn of_two_changes_on_their_way_each_is_answered_by_its_own_write() {
     world.commit(0, true);
     assert_eq!(world.nodes[0].answers, [(1, Answer::Done)]);
     world.commit(0, false);
-    check_refused(&world, 1, 2, "nothing is changed");
+    check_refused(&world, 1, 2, NOT_WRITTEN);
     assert_eq!(world.value(0, 0, "a").as_deref(), Some("first"));
     world.nodes[0].disk = Some(true);
     world.restart(0);
@@ -222,8 +223,8 @@ fn a_value_that_is_published_again_before_it_is_durable_waits_for_it() {
     assert_eq!(world.nodes[0].answers, []);
     assert_eq!(world.nodes[0].commits.len(), 1);
     world.commit(0, false);
-    check_refused(&world, 0, 1, "nothing is changed");
-    check_refused(&world, 1, 2, "nothing is changed");
+    check_refused(&world, 0, 1, NOT_WRITTEN);
+    check_refused(&world, 1, 2, NOT_WRITTEN);
 }
 
 #[test]
@@ -234,7 +235,7 @@ fn a_write_that_a_database_does_not_take_is_refused_and_holds_up_nothing() {
         publish(&mut world, 1, "a", Some("x"));
         let (token, _) = world.nodes[0].commits.pop_front().unwrap();
         world.returned(0, commit_of(token), why);
-        check_refused(&world, 0, 1, "nothing is changed");
+        check_refused(&world, 0, 1, NOT_WRITTEN);
         world.nodes[0].disk = Some(true);
         world.run_for(Micros::from_secs(6));
         publish(&mut world, 2, "a", Some("y"));

@@ -304,9 +304,10 @@ fn sync_over(bytes_per_sec: u64, round_trip: Micros) -> (u64, usize) {
     for _ in 0..120 {
         let bytes = (pace.records() * RECORD_BYTES_MAX).min(BATCH_BYTES_MAX) as u64;
         let took = round_trip + Micros(bytes * 1_000_000 / bytes_per_sec);
-        match took < ANSWER_WAIT {
-            true => pace.answered(took, pace.records()),
-            false => pace.is_late(),
+        if took < ANSWER_WAIT {
+            pace.answered(took, pace.records())
+        } else {
+            pace.is_late()
         }
         answers.push((bytes, took < ANSWER_WAIT));
     }

@@ -409,10 +409,7 @@ fn an_author_that_is_evicted_for_another_stays_out_also_after_a_restart() {
     world.nodes[0].on.actor.confirmed = Confirmed::new(1);
     world.tickets.insert(id(8), 1);
     world.tickets.insert(id(9), 1);
-    let (first, second) = match id(8) < id(9) {
-        true => (9, 8),
-        false => (8, 9),
-    };
+    let (first, second) = if id(8) < id(9) { (9, 8) } else { (8, 9) };
     for n in [first, second] {
         world.tell(0, Input::Confirmed(vec![(id(n), proof_by(1, id(n), None))]));
         let record = record(n, "a", WALL, Some("x"));

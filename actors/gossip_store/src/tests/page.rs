@@ -1,7 +1,9 @@
-//! The table of the crate's page, cell by cell.
+//! What the store does with each input in each phase, and the table of the crate's page.
 
 use super::offers::model;
 use super::*;
+use Seen::*;
+use kernel::{Bench, Harness};
 use messages::wire::latest::{AskId, Entry, Part, TreeMessage};
 use messages::{Digest, Prefix};
 
@@ -50,306 +52,345 @@ kernel::page_rows!(rows_of_signal, SIGNALLED, Signal {
 });
 const DEADLINES: &[&str] = &["Deadline"];
 
-/// A store, a disk that answers by hand, and one neighbour to sync with. An open store has a record
-/// of its own.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Phase {
+    Loading,
+    Open,
+}
+
+/// An effect without its contents.
+#[derive(Debug, PartialEq)]
+enum Seen {
+    Watch,
+    Load,
+    Commit,
+    TellAccepting,
+    AskRosterWho,
+    AskRosterToConfirm,
+    SendUpdate,
+    SendRootDigests,
+    SendCompare,
+    SendDiffer,
+    SendWant,
+    SendHave,
+    SendWho,
+    SendCredentials,
+    SendTree,
+    AnswerShared,
+    AnswerDone,
+}
+
+/// A store with one neighbour, which is asked the first question once the store is open. An open
+/// store has a record of its own.
 struct Stage {
-    world: World,
-    /// What was asked first.
+    on: Bench<GossipStore>,
+    /// The last question and the last commit.
     ask: AskId,
-    /// The rows of the page for what the store was told last.
+    token: Token,
+    /// The rows for the last message or signal.
     rows: &'static [&'static str],
-    /// Whether time has passed since.
-    is_later: bool,
+}
+
+impl Harness for Stage {
+    type Actor = GossipStore;
+    type Seen = Seen;
+
+    fn bench(&mut self) -> &mut Bench<GossipStore> {
+        &mut self.on
+    }
+
+    fn observe(&mut self, effects: Vec<Effect>) -> Vec<Seen> {
+        effects.into_iter().map(|it| self.see(it)).collect()
+    }
 }
 
 impl Stage {
-    fn in_phase(phase: &str) -> Self {
-        let mut world = World::new(4);
-        world.nodes[0].disk = None;
-        if phase == "open" {
-            world.publish(0, "mine", Some("x"));
-            world.nodes[0].disk = Some(true);
-            world.flush(0);
-            world.nodes[0].disk = None;
-            world.now.mono = world.now.mono + Micros::from_millis(500);
-            world.wake(0);
-        } else {
-            // An incarnation that nobody answers yet.
-            world.nodes[0].on = store(0, true);
-            world.tell(0, Input::Members((0..4).map(member).collect()));
-        }
-        world.tell(0, Input::Active(id(1)));
-        let ask = match world.air.pop_back() {
-            Some((_, _, Gossip::Compare { ask, .. })) => ask,
-            _ => AskId(1),
-        };
-        world.air.clear();
-        Self {
-            world,
-            ask,
+    fn in_phase(phase: Phase) -> Self {
+        let mut it = Self {
+            on: store(0, true),
+            ask: AskId(1),
+            token: Token(0),
             rows: &[],
-            is_later: false,
+        };
+        it.start();
+        it.tell(Input::Members((0..4).map(member).collect()));
+        if phase == Phase::Open {
+            it.tell(Input::Loaded(Vec::new()));
+            it.publish("mine");
+            it.tell(Input::Committed(it.token));
+            it.wait(Micros::from_millis(500));
+        }
+        it.tell(Input::Active(id(1)));
+        assert_eq!(it.phase(), phase);
+        it
+    }
+
+    fn phase(&self) -> Phase {
+        let loading = self.on.actor.loading.as_ref();
+        loading.map_or(Phase::Open, |_| Phase::Loading)
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the effects that a gossip store has"
+    )]
+    fn see(&mut self, effect: Effect) -> Seen {
+        match effect {
+            Effect::Watch(Address::Store) => Watch,
+            Effect::Tell(Message::Store(Command::Load(_))) => Load,
+            Effect::Tell(Message::Store(Command::Commit { token, .. })) => {
+                self.token = token;
+                Commit
+            }
+            Effect::Tell(Message::Roster(_, roster::Input::Confirm { .. })) => AskRosterToConfirm,
+            Effect::Tell(Message::Roster(_, roster::Input::Who { .. })) => AskRosterWho,
+            Effect::Tell(Message::Publisher(..)) => TellAccepting,
+            Effect::Tell(Message::Session(_, _, peer_session::Input::Gossip(gossip))) => {
+                if let Gossip::Compare { ask, .. } | Gossip::Want { ask, .. } = *gossip {
+                    self.ask = ask;
+                }
+                match *gossip {
+                    Gossip::Update(_) => SendUpdate,
+                    Gossip::RootDigests(_) => SendRootDigests,
+                    Gossip::Compare { .. } => SendCompare,
+                    Gossip::Differ { .. } => SendDiffer,
+                    Gossip::Want { .. } => SendWant,
+                    Gossip::Have { .. } => SendHave,
+                    Gossip::Who(_) => SendWho,
+                    Gossip::Credentials(_) => SendCredentials,
+                    Gossip::Tree(..) => SendTree,
+                }
+            }
+            Effect::Tell(Message::Control(control::Command::Answer { answer, .. })) => {
+                match *answer {
+                    Answer::Shared(_) => AnswerShared,
+                    Answer::Done => AnswerDone,
+                    other => panic!("unexpected: {other:?}"),
+                }
+            }
+            other => panic!("unexpected: {other:?}"),
         }
     }
 
-    fn hear(&mut self, n: u8, gossip: Gossip) -> Vec<Effect> {
-        self.tell(Input::Heard(id(n), Box::new(gossip)))
-    }
-
-    fn tell(&mut self, input: Input) -> Vec<Effect> {
+    fn give(&mut self, input: Input) -> Vec<Seen> {
         self.rows = rows_of(&input);
-        self.world.tell(0, input)
+        self.tell(input)
     }
 
-    fn signal(&mut self, signal: Signal) -> Vec<Effect> {
+    fn raise(&mut self, signal: Signal) -> Vec<Seen> {
         self.rows = rows_of_signal(&signal);
-        self.world.signal(0, signal)
+        self.signal(signal)
     }
 
-    fn returned(&mut self, message: Message) -> Vec<Effect> {
-        self.signal(Signal::returned(message, ReturnReason::Busy))
+    fn bounce(&mut self, message: Message) -> Vec<Seen> {
+        self.raise(Signal::returned(message, ReturnReason::Busy))
     }
 
-    /// Publishes a record; returns its commit.
-    fn publish(&mut self) -> Token {
-        self.world.publish(0, "more", Some("x"));
-        self.token()
-    }
-
-    /// The newest commit.
-    fn token(&self) -> Token {
-        let last = self.world.nodes[0].commits.back();
-        last.map_or(Token(0), |(token, _)| *token)
-    }
-
-    /// Lets time pass, and returns what the store does then.
-    fn later(&mut self, span: Micros) -> Vec<Effect> {
-        self.is_later = true;
-        self.world.now.mono = self.world.now.mono + span;
-        self.world.wake(0)
-    }
-
-    fn edit(&mut self, id: &str) -> Vec<Effect> {
-        self.tell(admin(1, AdminRequest::Publish(vec![fact(id, Some("x"))])))
-    }
-
-    fn not_confirmed(&mut self) -> Vec<Effect> {
-        let (from, authors) = (id(1), vec![id(8)]);
-        self.tell(Input::NotConfirmed { from, authors })
-    }
-
-    fn confirm(&mut self) -> Vec<Effect> {
-        self.tell(Input::Confirmed(vec![(id(8), proof_by(9, id(8), None))]))
+    fn hear(&mut self, n: u8, gossip: Gossip) -> Vec<Seen> {
+        self.give(Input::Heard(id(n), Box::new(gossip)))
     }
 
     /// The first of two neighbours sends this.
-    fn hear_among_two(&mut self, gossip: Gossip) -> Vec<Effect> {
-        self.world.tell(0, Input::Active(id(2)));
+    fn hear_among_two(&mut self, gossip: Gossip) -> Vec<Seen> {
+        self.tell(Input::Active(id(2)));
         self.hear(1, gossip)
     }
 
+    fn publish(&mut self, id: &str) -> Vec<Seen> {
+        self.give(Input::Publish(vec![fact(id, Some("x"))]))
+    }
+
+    fn edit(&mut self, id: &str) -> Vec<Seen> {
+        self.give(admin(1, AdminRequest::Publish(vec![fact(id, Some("x"))])))
+    }
+
+    fn set(&mut self, setting: Setting) -> Vec<Seen> {
+        self.give(admin(1, AdminRequest::Set(vec![setting])))
+    }
+
     /// The store holds a record of an unknown author.
-    fn hold(&mut self) -> Vec<Effect> {
+    fn hold(&mut self) -> Vec<Seen> {
         self.hear_among_two(update(8))
     }
 
+    fn confirm(&mut self) -> Vec<Seen> {
+        self.give(Input::Confirmed(vec![(id(8), proof_by(9, id(8), None))]))
+    }
+
+    fn not_confirmed(&mut self) -> Vec<Seen> {
+        let (from, authors) = (id(1), vec![id(8)]);
+        self.give(Input::NotConfirmed { from, authors })
+    }
+
+    fn revoke(&mut self) -> Vec<Seen> {
+        self.give(Input::Revoked(vec![TicketKey([9; 32])]))
+    }
+
     /// The neighbour answers that it has another record.
-    fn differ(&mut self, ask: AskId) -> Vec<Effect> {
-        let record = theirs(1).record.clone();
-        let listed = Entry {
-            key: record.key(),
-            stamp: record.stamp,
-            digest: Digest([1; 32]),
-        };
-        let parts = List::truncated([Part::Entries(List::truncated([listed]))]);
+    fn differ(&mut self, ask: AskId) -> Vec<Seen> {
+        let parts = List::truncated([listing(&theirs(1))]);
         self.hear(1, Gossip::Differ { ask, parts })
     }
 
-    /// Answers until nothing is asked any more.
+    /// The neighbour answers that nothing differs in either class.
     fn finish_sync(&mut self) {
-        for ask in (1..=8).map(AskId) {
-            let parts = List::truncated([Part::Same]);
+        for _ in 0..2 {
+            let (ask, parts) = (self.ask, List::truncated([Part::Same]));
             self.hear(1, Gossip::Differ { ask, parts });
         }
     }
 }
 
-/// What happens in a row of the page.
-type Act = fn(&mut Stage) -> Vec<Effect>;
+/// What happens, and the effects while the store is loading and when it is open.
+struct Case(
+    fn(&mut Stage) -> Vec<Seen>,
+    &'static [Seen],
+    &'static [Seen],
+);
 
-/// Each row, with what happens in it.
-const ACTS: &[(&str, Act)] = &[
-    ("Loaded", |it| {
-        it.world.tell(0, Input::Gone(id(1)));
-        it.tell(Input::Loaded(Vec::new()))
-    }),
-    ("Loaded, neighbour", |it| it.tell(Input::Loaded(Vec::new()))),
-    ("Committed", |it| it.tell(Input::Committed(Token(0)))),
-    ("Committed, own", |it| {
-        let token = it.publish();
-        let effects = it.tell(Input::Committed(token));
-        assert_eq!(effects, []);
-        match it.world.nodes[0].on.actor.own.deadline() {
-            Some(_) => it.later(Micros::from_millis(500)),
-            None => effects,
-        }
-    }),
-    ("Committed, set", |it| {
-        it.world.set(0, 1, Setting::Accepting(Accepting::Limited));
-        let token = it.token();
-        it.tell(Input::Committed(token))
-    }),
-    ("CommitFailed", |it| {
-        let token = it.publish();
-        it.tell(Input::CommitFailed(token))
-    }),
-    ("Members", |it| {
-        it.tell(Input::Members((0..4).map(member).collect()))
-    }),
-    ("Member", |it| it.tell(Input::Member(id(8), None))),
-    ("Member, held", |it| {
+#[rustfmt::skip]
+const CASES: &[(&str, Case)] = &[
+    ("Started", Case(|it| it.raise(Signal::Started(Incarnation { boot: 1, n: 2 })),
+        &[Watch, Load], &[Watch, Load])),
+    ("Loaded", Case(|it| {
+        it.tell(Input::Gone(id(1)));
+        it.give(Input::Loaded(Vec::new()))
+    }, &[TellAccepting], &[TellAccepting])),
+    ("Loaded, neighbour", Case(|it| it.give(Input::Loaded(Vec::new())),
+        &[TellAccepting, SendCompare], &[TellAccepting])),
+    ("Committed", Case(|it| it.give(Input::Committed(Token(0))), &[], &[])),
+    ("Committed, own", Case(|it| {
+        it.publish("more");
+        assert_eq!(it.give(Input::Committed(it.token)), []);
+        it.wait(Micros::from_millis(500))
+    }, &[], &[SendUpdate])),
+    ("Committed, set", Case(|it| {
+        it.set(Setting::Accepting(Accepting::Limited));
+        it.give(Input::Committed(it.token))
+    }, &[], &[TellAccepting, AnswerDone])),
+    ("CommitFailed", Case(|it| {
+        it.publish("more");
+        it.give(Input::CommitFailed(it.token))
+    }, &[], &[])),
+    ("Members", Case(|it| it.give(Input::Members((0..4).map(member).collect())), &[], &[])),
+    ("Member", Case(|it| it.give(Input::Member(id(8), None)), &[], &[])),
+    ("Member, held", Case(|it| {
         it.hold();
-        it.tell(Input::Member(id(8), None))
-    }),
-    ("Active", |it| {
-        it.world.tell(0, Input::Gone(id(1)));
-        it.tell(Input::Active(id(2)))
-    }),
-    ("Active, later", |it| {
-        it.world.now.mono = it.world.now.mono + Micros::from_secs(6);
-        it.tell(Input::Active(id(2)))
-    }),
-    ("In the tree", |it| it.tell(Input::InTree(id(1)))),
-    ("Gone", |it| it.tell(Input::Gone(id(1)))),
-    ("Offer", |it| it.tell(Input::Offer(vec![model("a", "x")]))),
-    ("Offer, as it is", |it| it.tell(Input::Offer(Vec::new()))),
-    ("Attach", |it| it.tell(Input::Attach)),
-    ("Withdraw", |it| {
-        it.tell(Input::Offer(vec![model("a", "x")]));
-        it.tell(Input::Withdraw)
-    }),
-    ("Publish", |it| {
-        it.tell(Input::Publish(vec![fact("more", Some("x"))]))
-    }),
-    ("Publish, as it is", |it| {
-        it.tell(Input::Publish(vec![fact("mine", Some("x"))]))
-    }),
-    ("Read", |it| {
-        it.tell(admin(1, AdminRequest::Read(Kind::PROMPT)))
-    }),
-    ("Edit", |it| it.edit("more")),
-    ("Edit, as it is", |it| it.edit("mine")),
-    ("Set", |it| {
-        it.tell(admin(
-            1,
-            AdminRequest::Set(vec![Setting::AutoGossip(false)]),
-        ))
-    }),
-    ("Started", |it| {
-        it.signal(Signal::Started(Incarnation { boot: 1, n: 2 }))
-    }),
-    ("Down", |it| it.signal(store_is_down(Exit::Killed))),
-    ("Commit returned", |it| {
-        let token = it.publish();
-        it.returned(commit_of(token))
-    }),
-    ("Another returned", |it| {
-        it.returned(Message::Store(Command::Load(OfStore::GossipStore(NETWORK))))
-    }),
-    ("Accepting returned", |it| {
-        let accepting = catalog_publisher::Input::Accepting(Accepting::Available);
-        assert_eq!(it.returned(Message::Publisher(NETWORK, accepting)), []);
-        it.later(Micros::from_secs(1))
-    }),
-    ("Deadline", |it| {
-        it.rows = DEADLINES;
-        // Long enough for any deadline.
-        it.later(Micros::from_secs(61))
-    }),
-    ("NotConfirmed", |it| {
-        it.hold();
-        it.world.hear(0, 2, update(8));
-        it.not_confirmed()
-    }),
-    ("NotConfirmed, last", |it| {
-        it.hold();
-        it.not_confirmed()
-    }),
-    ("Confirmed", Stage::confirm),
-    ("Confirmed, held", |it| {
+        it.give(Input::Member(id(8), None))
+    }, &[], &[SendRootDigests, Commit])),
+    ("NotMember", Case(|it| it.give(Input::NotMember(id(0))), &[], &[Commit])),
+    ("Evicted", Case(|it| it.give(Input::Evicted(id(0), proof_by(1, id(0), None))),
+        &[], &[Commit])),
+    ("Confirmed", Case(Stage::confirm, &[], &[Commit])),
+    ("Confirmed, held", Case(|it| {
         it.hold();
         it.confirm()
-    }),
-    ("Revoked", |it| {
-        it.tell(Input::Revoked(vec![TicketKey([9; 32])]))
-    }),
-    ("Revoked, confirmed", |it| {
+    }, &[], &[SendRootDigests, Commit])),
+    ("NotConfirmed", Case(|it| {
+        it.hold();
+        it.hear(2, update(8));
+        it.not_confirmed()
+    }, &[], &[SendWho])),
+    ("NotConfirmed, last", Case(|it| {
+        it.hold();
+        it.not_confirmed()
+    }, &[], &[])),
+    ("Revoked", Case(Stage::revoke, &[], &[])),
+    ("Revoked, confirmed", Case(|it| {
         it.confirm();
-        let token = it.token();
-        it.world.tell(0, Input::Committed(token));
-        it.tell(Input::Revoked(vec![TicketKey([9; 32])]))
-    }),
-    ("NotMember", |it| it.tell(Input::NotMember(id(0)))),
-    ("Evicted", |it| {
-        let proof = it.world.proof(id(0));
-        it.tell(Input::Evicted(id(0), proof))
-    }),
-    ("Update", |it| it.hear_among_two(update(1))),
-    ("Update, known", |it| {
-        let mine = it.world.registers(0).all().next().cloned();
+        it.tell(Input::Committed(it.token));
+        it.revoke()
+    }, &[], &[Commit])),
+    ("Active", Case(|it| {
+        it.tell(Input::Gone(id(1)));
+        it.give(Input::Active(id(2)))
+    }, &[], &[SendCompare])),
+    ("Active, later", Case(|it| {
+        it.finish_sync();
+        it.on.pass(Micros::from_secs(6));
+        it.give(Input::Active(id(2)))
+    }, &[], &[])),
+    ("In the tree", Case(|it| it.give(Input::InTree(id(1))), &[], &[SendTree, SendTree])),
+    ("Gone", Case(|it| it.give(Input::Gone(id(1))), &[], &[])),
+    ("Update", Case(|it| it.hear_among_two(update(1)), &[], &[SendRootDigests, Commit])),
+    ("Update, known", Case(|it| {
+        let mine = it.on.actor.registers.all().next().cloned();
         it.hear(1, Gossip::Update(List::truncated(mine)))
-    }),
-    ("Update, unknown author", Stage::hold),
-    ("RootDigests, other", |it| {
-        it.world.tell(0, Input::Gone(id(1)));
-        it.world.tell(0, Input::Active(id(1)));
+    }, &[], &[])),
+    ("Update, unknown author", Case(Stage::hold, &[], &[SendWho])),
+    ("RootDigests, other", Case(|it| {
         it.finish_sync();
         let (public, opt_in) = (Digest([9; 32]), None);
         it.hear(1, Gossip::RootDigests(RootDigests { public, opt_in }))
-    }),
-    ("RootDigests, equal", |it| {
+    }, &[], &[SendCompare])),
+    ("RootDigests, equal", Case(|it| {
         it.finish_sync();
-        let digests = it.world.root_digests(0);
+        let digests = it.on.actor.registers.root_digests(true);
         it.hear(1, Gossip::RootDigests(digests))
-    }),
-    ("Payload", |it| it.hear_among_two(payload(1))),
-    ("Payload, unknown author", |it| {
-        it.hear_among_two(payload(8))
-    }),
-    ("Compare", |it| {
+    }, &[], &[])),
+    ("Payload", Case(|it| it.hear_among_two(payload(1)), &[], &[SendRootDigests, Commit])),
+    ("Payload, unknown author", Case(|it| it.hear_among_two(payload(8)), &[], &[SendWho])),
+    ("Compare", Case(|it| {
         let places = List::truncated([(Prefix::ROOT, Digest([1; 32]))]);
-        let (ask, class) = (it.ask, RecordClass::Public);
-        it.hear(1, Gossip::Compare { ask, class, places })
-    }),
-    ("Want", |it| {
-        let (ask, class, keys) = (it.ask, RecordClass::Public, List::new());
-        it.hear(1, Gossip::Want { ask, class, keys })
-    }),
-    ("Differ, asked", |it| it.differ(it.ask)),
-    ("not asked for", |it| it.differ(AskId(it.ask.0 + 7))),
-    ("Have, asked", |it| {
-        it.world.tell(0, Input::Active(id(2)));
+        it.hear(1, Gossip::Compare { ask: it.ask, class: RecordClass::Public, places })
+    }, &[], &[SendDiffer])),
+    ("Want", Case(|it| {
+        it.hear(1, Gossip::Want { ask: it.ask, class: RecordClass::Public, keys: List::new() })
+    }, &[], &[SendHave])),
+    ("Differ, asked", Case(|it| it.differ(it.ask), &[], &[SendWant])),
+    ("Have, asked", Case(|it| {
+        it.tell(Input::Active(id(2)));
         it.differ(it.ask);
-        let (ask, records) = (AskId(it.ask.0 + 1), List::truncated([theirs(1)]));
-        it.hear(1, Gossip::Have { ask, records })
-    }),
-    ("Who, confirmed", |it| {
+        it.hear(1, Gossip::Have { ask: it.ask, records: List::truncated([theirs(1)]) })
+    }, &[], &[SendRootDigests, SendCompare, Commit])),
+    ("Who, confirmed", Case(|it| {
         it.confirm();
         it.hear(1, Gossip::Who(List::truncated([id(8)])))
-    }),
-    ("Who, member", |it| {
-        it.hear(1, Gossip::Who(List::truncated([id(2)])))
-    }),
-    ("Credentials, asked", |it| {
+    }, &[], &[SendCredentials])),
+    ("Who, member", Case(|it| it.hear(1, Gossip::Who(List::truncated([id(2)]))),
+        &[], &[AskRosterWho])),
+    ("Credentials, asked", Case(|it| {
         it.hold();
         // A credential of another author is no part of the answer.
         let shown = [7, 8].map(|n| (id(n), proof_by(9, id(n), None)));
         it.hear(1, Gossip::Credentials(List::truncated(shown)))
-    }),
-    ("of an unauthenticated peer", |it| it.hear(3, update(1))),
+    }, &[], &[AskRosterToConfirm])),
+    ("not asked for", Case(|it| it.differ(AskId(it.ask.0 + 7)), &[], &[])),
+    ("of an unauthenticated peer", Case(|it| it.hear(3, update(1)), &[], &[])),
+    ("Publish", Case(|it| it.publish("more"), &[], &[Commit])),
+    ("Publish, as it is", Case(|it| it.publish("mine"), &[], &[])),
+    ("Offer", Case(|it| it.give(Input::Offer(vec![model("a", "x")])), &[], &[Commit])),
+    ("Offer, as it is", Case(|it| it.give(Input::Offer(Vec::new())), &[], &[])),
+    ("Attach", Case(|it| it.give(Input::Attach), &[], &[TellAccepting])),
+    ("Withdraw", Case(|it| {
+        it.tell(Input::Offer(vec![model("a", "x")]));
+        it.give(Input::Withdraw)
+    }, &[], &[Commit])),
+    ("Read", Case(|it| it.give(admin(1, AdminRequest::Read(Kind::PROMPT))), &[], &[AnswerShared])),
+    ("Edit", Case(|it| it.edit("more"), &[], &[Commit])),
+    ("Edit, as it is", Case(|it| it.edit("mine"), &[], &[AnswerDone])),
+    ("Set", Case(|it| it.set(Setting::AutoGossip(false)), &[], &[Commit])),
+    ("Down", Case(|it| it.raise(store_is_down(Exit::Killed)), &[Watch], &[Watch])),
+    ("Commit returned", Case(|it| {
+        it.publish("more");
+        it.bounce(commit_of(it.token))
+    }, &[], &[])),
+    ("Another returned", Case(|it| {
+        it.bounce(Message::Store(Command::Load(OfStore::GossipStore(NETWORK))))
+    }, &[], &[])),
+    ("Accepting returned", Case(|it| {
+        it.finish_sync();
+        let accepting = catalog_publisher::Input::Accepting(Accepting::Available);
+        assert_eq!(it.bounce(Message::Publisher(NETWORK, accepting)), []);
+        it.wait(Micros::from_secs(2))
+    }, &[Load], &[TellAccepting])),
+    ("Deadline", Case(|it| {
+        it.rows = DEADLINES;
+        it.next_deadline()
+    }, &[Load], &[SendCompare])),
 ];
 
-/// A record of the nth node; the eighth is no member that is known.
+/// A record of the nth node; the eighth is no known member.
 fn theirs(n: u8) -> SignedRecord {
     record(n, "theirs", WALL, Some("y"))
 }
@@ -363,58 +404,31 @@ fn payload(n: u8) -> Gossip {
     Gossip::Tree(RecordClass::Public, TreeMessage::Payload { hops, records })
 }
 
-fn names(effects: &[Effect]) -> String {
-    let mut words: Vec<&str> = effects.iter().map(name).collect();
-    words.dedup();
-    kernel::cell(&words)
+/// The part of an answer that lists this record.
+pub(super) fn listing(signed: &SignedRecord) -> Part {
+    let (key, (stamp, digest)) = (signed.record.key(), crate::tree::version_of(signed));
+    Part::Entries(List::truncated([Entry { key, stamp, digest }]))
 }
 
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "the effects that a gossip store has"
-)]
-fn name(effect: &Effect) -> &'static str {
-    match effect {
-        Effect::Watch(_) => "watch",
-        Effect::Tell(Message::Store(Command::Load(_))) => "load",
-        Effect::Tell(Message::Roster(_, roster::Input::Confirm { .. })) => "confirm",
-        Effect::Tell(Message::Roster(_, roster::Input::Who { .. })) => "who",
-        Effect::Tell(Message::Publisher(..)) => "accepting",
-        Effect::Tell(Message::Store(Command::Commit { .. })) => "write",
-        Effect::Tell(Message::Session(_, _, peer_session::Input::Gossip(gossip))) => {
-            match &**gossip {
-                Gossip::Update(_) => "update",
-                Gossip::RootDigests(_) => "root digests",
-                Gossip::Compare { .. } | Gossip::Want { .. } => "sync",
-                Gossip::Who(_) => "who",
-                Gossip::Tree(..) => "tree",
-                Gossip::Differ { .. } | Gossip::Have { .. } | Gossip::Credentials(_) => "answer",
-            }
+#[test]
+fn every_input_has_its_effects_in_each_phase() {
+    let rows = BTreeSet::from_iter([TOLD, SIGNALLED, DEADLINES].concat());
+    assert_eq!(rows, CASES.iter().map(|(row, _)| *row).collect());
+    for (row, Case(act, loading, open)) in CASES {
+        for (phase, expected) in [(Phase::Loading, loading), (Phase::Open, open)] {
+            let mut stage = Stage::in_phase(phase);
+            assert_eq!(act(&mut stage), *expected, "{row}, {phase:?}");
+            assert!(stage.rows.contains(row), "{row} is another input");
         }
-        Effect::Tell(Message::Control(control::Command::Answer { answer, .. })) => {
-            match &**answer {
-                Answer::Shared(_) => "shared",
-                Answer::Done => "done",
-                Answer::Refused(_) => "refused",
-                other => panic!("unexpected: {other:?}"),
-            }
-        }
-        other => panic!("unexpected: {other:?}"),
     }
 }
 
 #[test]
-fn every_cell_of_the_page_holds() {
-    let (page, phases) = (include_str!("../lib.rs"), ["loading", "open"]);
-    let all = [TOLD, SIGNALLED, DEADLINES].concat();
-    kernel::check_page(page, &phases, &all, |phase, row| {
-        let mut stage = Stage::in_phase(phases[phase]);
-        let act = ACTS.iter().find(|(name, _)| *name == row);
-        let did = names(&act.expect(row).1(&mut stage));
-        assert!(stage.rows.contains(&row), "{row} is another input");
-        match stage.is_later && row != "Deadline" {
-            true => format!("later {did}"),
-            false => did,
-        }
+fn the_page_lists_the_inputs_that_change_the_phase() {
+    let (page, phases) = (include_str!("../lib.rs"), [Phase::Loading, Phase::Open]);
+    kernel::check_transitions(page, &phases, CASES, |phase, Case(act, ..)| {
+        let mut stage = Stage::in_phase(phase);
+        act(&mut stage);
+        stage.phase()
     });
 }

@@ -268,9 +268,10 @@ fn rows_of_a_former_member_are_deleted_whatever_comes_first() {
         // The roster lists only the other members.
         let members = Input::Members(vec![member(2)]);
         let loaded = Input::Loaded(vec![item.clone(), own.clone()]);
-        let told = match members_first {
-            true => [members, loaded],
-            false => [loaded, members],
+        let told = if members_first {
+            [members, loaded]
+        } else {
+            [loaded, members]
         };
         let did = told.map(|input| bench.tell(input)).concat();
         assert_eq!(bench.actor.registers.len(), 1, "its own, {members_first}");
