@@ -209,8 +209,8 @@ impl Trees {
     ) -> Vec<RecordClass> {
         let mut payloads = Vec::new();
         for class in CLASSES {
-            let of_class = records.iter().filter(|of| of.record.class == class);
-            let of_class: Vec<&SignedRecord> = of_class.copied().collect();
+            let is_of_class = |signed: &&SignedRecord| signed.record.class == class;
+            let of_class: Vec<_> = records.iter().copied().filter(is_of_class).collect();
             match (payload(&of_class), self.taken(class)) {
                 (Some(payload), _) if payload.is_empty() => {}
                 (Some(payload), Some(tree)) if tree.neighbours() > 0 => {

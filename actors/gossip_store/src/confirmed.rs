@@ -138,8 +138,7 @@ impl Confirmed {
 
     fn is_revoked(&self, credential: &Credential) -> bool {
         let tickets = [credential.ticket(), credential.own_ticket()];
-        let mut tickets = tickets.iter().flatten();
-        tickets.any(|ticket| self.revoked.contains(ticket))
+        tickets.iter().flatten().any(|it| self.revoked.contains(it))
     }
 
     fn remove(&mut self, author: NodeId) {
@@ -160,8 +159,8 @@ impl Confirmed {
         if self.revoked.len() == known {
             return Resync::NONE;
         }
-        let gone = self.authors.iter().filter(|(_, of)| self.is_revoked(of));
-        let gone: Vec<NodeId> = gone.map(|(author, _)| *author).collect();
+        let revoked = |(author, of): (&NodeId, _)| self.is_revoked(of).then_some(*author);
+        let gone: Vec<NodeId> = self.authors.iter().filter_map(revoked).collect();
         for author in &gone {
             kernel::sometimes!(true, "gossip store: a confirmed author is revoked");
             self.remove(*author);

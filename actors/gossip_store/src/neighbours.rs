@@ -247,8 +247,8 @@ impl Neighbours {
         /// As many as fit a line.
         const SHOWN: usize = 8;
         let due = self.all.iter().filter(|(_, of)| of.sync_due != [false; 2]);
-        let due: Vec<String> = due.take(SHOWN).map(|(peer, _)| peer.short()).collect();
-        due.join(" ")
+        let names: Vec<String> = due.take(SHOWN).map(|(peer, _)| peer.short()).collect();
+        names.join(" ")
     }
 }
 

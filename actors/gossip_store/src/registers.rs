@@ -205,9 +205,8 @@ impl Registers {
             .insert((signed.record.key(), version_of(signed)));
     }
 
-    /// Takes the records of the database, which were verified before they were written. Their
-    /// authors count as members until the roster sends its list. The row of a rejected record is
-    /// deleted.
+    /// Takes the verified records of the database, and deletes the rows of those that are rejected.
+    /// Their authors count as members until the roster sends its list.
     pub(crate) fn load(&mut self, now: Wall, records: Vec<SignedRecord>) {
         let mut gone = BTreeSet::new();
         for signed in records {
@@ -319,8 +318,8 @@ impl Registers {
         }
         self.weigh(record.author, |units| units + units_of(&signed));
         // A deletion by a clock that is far behind is remembered as long as any other.
-        let until = Wall(now.0.saturating_add(TOMBSTONE_AGE_MAX));
-        let until = self.is_over(now, &signed).then_some(until);
+        let forgotten_at = Wall(now.0.saturating_add(TOMBSTONE_AGE_MAX));
+        let until = self.is_over(now, &signed).then_some(forgotten_at);
         self.tree(record.class).set(key, version);
         let register = Register {
             newest: signed,
@@ -389,22 +388,21 @@ impl Registers {
         std::mem::take(&mut self.offers)
     }
 
-    /// The records of a node's offer, the newest first, withdrawals included.
-    pub(crate) fn offers_of(&self, author: NodeId) -> impl Iterator<Item = &SignedRecord> {
+    /// The registers of an author, the oldest first.
+    fn of_author(&self, author: NodeId) -> impl DoubleEndedIterator<Item = (Stamp, RecordKey)> {
         let first = (author, Stamp::default(), RecordKey([0; 32]));
         let last = (author, Stamp(u64::MAX), RecordKey([u8::MAX; 32]));
-        let own = self.by_age.range(first..=last).rev();
-        let records = own.filter_map(|(_, _, key)| self.get(key));
-        records.filter(|signed| signed.record.kind.is_offer())
+        self.by_age.range(first..=last).map(|it| (it.1, it.2))
     }
 
-    /// The register of an author whose newest record is the oldest.
+    /// The records of a node's offer, the newest first, withdrawals included.
+    pub(crate) fn offers_of(&self, author: NodeId) -> impl Iterator<Item = &SignedRecord> {
+        let records = self.of_author(author).filter_map(|(_, key)| self.get(&key));
+        records.rev().filter(|signed| signed.record.kind.is_offer())
+    }
+
     fn oldest_of(&self, author: NodeId) -> Option<(Stamp, RecordKey)> {
-        let from = (author, Stamp::default(), RecordKey([0; 32]));
-        let first = self.by_age.range(from..).next();
-        first
-            .filter(|(of, ..)| *of == author)
-            .map(|(_, stamp, key)| (*stamp, *key))
+        self.of_author(author).next()
     }
 
     /// Admits an author by a ticket: its records are taken.

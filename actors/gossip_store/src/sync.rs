@@ -320,12 +320,7 @@ impl Pull {
     }
 
     fn want(&mut self, most: usize) -> Gossip {
-        let mut keys = BTreeSet::new();
-        while keys.len() < most
-            && let Some(key) = self.wanted.pop_first()
-        {
-            keys.insert(key);
-        }
+        let keys = BTreeSet::from_iter(self.wanted.extract_if(.., |_| true).take(most));
         let question = Gossip::Want {
             ask: self.ask,
             class: self.class,
@@ -336,13 +331,9 @@ impl Pull {
     }
 }
 
-/// This node's answer to a neighbour's question. It keeps no state for it.
-pub(crate) fn answer(
-    question: &Gossip,
-    mine: &mut Registers,
-    shares_opt_in: bool,
-) -> Option<Gossip> {
-    let shares = |class| class == RecordClass::Public || shares_opt_in;
+/// Answers a neighbour's question. Opt-in records are shown only with `opt_in`.
+pub(crate) fn answer(question: &Gossip, mine: &mut Registers, opt_in: bool) -> Option<Gossip> {
+    let shares = |class| class == RecordClass::Public || opt_in;
     match question {
         Gossip::Compare { ask, class, places } => {
             let parts = places.iter().map(|(at, theirs)| {
@@ -356,8 +347,8 @@ pub(crate) fn answer(
             Some(Gossip::Differ { ask, parts })
         }
         Gossip::Want { ask, class, keys } => {
-            let found = keys.iter().filter_map(|key| mine.get(key));
-            let found = found.filter(|signed| signed.record.class == *class && shares(*class));
+            let is_shown = |it: &&SignedRecord| it.record.class == *class && shares(*class);
+            let found = keys.iter().filter_map(|key| mine.get(key)).filter(is_shown);
             let (ask, records) = (*ask, batch(found.cloned()));
             Some(Gossip::Have { ask, records })
         }

@@ -72,7 +72,7 @@ impl Tree {
     /// The entries of a place that holds more than a list may and has no places below it. Each
     /// question begins at another entry, so that keys that were made to collide there hide none for
     /// long.
-    fn some(&self, at: Prefix, ask: AskId) -> impl Iterator<Item = Entry> + '_ {
+    fn some(&self, at: Prefix, ask: AskId) -> impl Iterator<Item = Entry> {
         let count = entries(&self.versions, at).count().max(1);
         let first = ask.0.wrapping_mul(SCATTER) as usize % count;
         let (from_first, before) = (entries(&self.versions, at), entries(&self.versions, at));
@@ -112,16 +112,15 @@ impl Place {
         if let Some(known) = self.digest {
             return known;
         }
-        let digest = match self.branches.is_empty() {
-            true => digest_of(entries(versions, at)),
-            false => {
-                let below = self.branches.iter_mut().zip(0..BRANCHES as u8);
-                let digests: Vec<Digest> = below
-                    .map(|(place, nibble)| place.digest(at.child(nibble), versions))
-                    .collect();
-                let parts: Vec<&[u8]> = digests.iter().map(|digest| &digest.0[..]).collect();
-                Digest::of("mesh-node records branches v1", &parts)
-            }
+        let digest = if self.branches.is_empty() {
+            digest_of(entries(versions, at))
+        } else {
+            let below = self.branches.iter_mut().zip(0..BRANCHES as u8);
+            let digests: Vec<Digest> = below
+                .map(|(place, nibble)| place.digest(at.child(nibble), versions))
+                .collect();
+            let parts: Vec<&[u8]> = digests.iter().map(|digest| &digest.0[..]).collect();
+            Digest::of("mesh-node records branches v1", &parts)
         };
         self.digest = Some(digest);
         digest
@@ -133,10 +132,7 @@ fn bounds(at: Prefix) -> std::ops::RangeInclusive<RecordKey> {
     least..=greatest
 }
 
-fn entries(
-    versions: &BTreeMap<RecordKey, Version>,
-    at: Prefix,
-) -> impl Iterator<Item = Entry> + '_ {
+fn entries(versions: &BTreeMap<RecordKey, Version>, at: Prefix) -> impl Iterator<Item = Entry> {
     let found = versions.range(bounds(at));
     found.map(|(key, (stamp, digest))| Entry {
         key: *key,

@@ -80,8 +80,8 @@ impl UnknownAuthors {
         if self.is_useless(now, peer, entry.key) {
             return true;
         }
-        let held = self.records.get(&entry.key);
-        let held = held.filter(|held| held.version >= (entry.stamp, entry.digest));
+        let is_current = |held: &&Held| held.version >= (entry.stamp, entry.digest);
+        let held = self.records.get(&entry.key).filter(is_current);
         let author = held.and_then(|held| self.authors.get(&held.signed.record.author));
         // If its first sender does not prove it soon, others may.
         author.is_some_and(|of| of.senders.contains(&peer) || now < of.since + ASK_AGAIN)
