@@ -1,32 +1,30 @@
 //! This node's own record, which introduces it to its neighbours. The catalog publisher supplies
 //! its value; the record is signed again only when the value has changed.
 
-use crate::Roster;
-use crate::durable::What;
+use crate::identity::Identity;
 use crate::members::Addrs;
 use bytes::Bytes;
-use kernel::Outbox;
 use messages::wire::latest::{Introduction, Load};
-use messages::{
-    Accepting, DeviceId, Kind, Label, List, Message, ModelId, Now, Record, RecordClass,
-    SignedRecord, Stamp, catalog_publisher, peer_session,
-};
+use messages::{Accepting, DeviceId, Kind, ModelId, SignedRecord, Stamp, Wall, peer_session};
 use serde::{Deserialize, Serialize};
-use std::net::SocketAddr;
+
+/// What each device serves, and whom this node's user lets use it.
+type Serves = (Vec<(ModelId, DeviceId)>, Accepting);
 
 /// What this node offers, as the catalog publisher reports it, and the record that was signed last.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Advert {
-    /// What each device serves, and whom the owner lets use it; `None` until that is known.
-    serves: Option<(Vec<(ModelId, DeviceId)>, Accepting)>,
+    serves: Option<Serves>,
     /// How busy the devices are together.
-    pub(crate) load: Load,
+    load: Load,
     addrs: Option<Addrs>,
     /// The value that the record should have; `None` until the publisher has reported.
     value: Option<Bytes>,
     /// The highest stamp that may be durable.
     stamp: Stamp,
     own: OwnRecord,
+    /// Whether a record is on its way to the disk. The next one waits for it.
+    is_writing: bool,
 }
 
 /// The record that was signed last.
@@ -34,16 +32,42 @@ pub(crate) struct Advert {
 enum OwnRecord {
     #[default]
     None,
-    /// As the disk has it. It is not shown: what this node offers may have changed since.
+    /// As the disk has it. Peers do not see it: what this node offers may have changed since.
     Loaded(SignedRecord),
     /// The publisher has reported the same value in this incarnation.
     Confirmed(SignedRecord),
 }
 
+/// The next thing to do for this node's record.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Publish {
+    /// The stored record still holds: show it to the neighbours.
+    Show,
+    /// Write this new record, then call [`Advert::written`].
+    Write(Box<SignedRecord>),
+}
+
+/// How this node's addresses have changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Bound {
+    Same,
+    Added,
+    /// An address is gone, and links may have died with it.
+    Moved,
+}
+
 impl Advert {
-    pub(crate) fn addrs(&self) -> &Addrs {
-        const NONE: &Addrs = &List::new();
-        self.addrs.as_ref().unwrap_or(NONE)
+    /// Where this node listens; `None` until the transport has reported.
+    pub(crate) fn addrs(&self) -> Option<Addrs> {
+        self.addrs.clone()
+    }
+
+    pub(crate) fn bind(&mut self, addrs: &Addrs) -> Bound {
+        match self.addrs.replace(addrs.clone()) {
+            Some(before) if before == *addrs => Bound::Same,
+            Some(before) if before.iter().any(|addr| !addrs.contains(addr)) => Bound::Moved,
+            Some(_) | None => Bound::Added,
+        }
     }
 
     /// Whether members may use this node, as far as it is known.
@@ -51,156 +75,77 @@ impl Advert {
         self.serves.as_ref().map(|(_, accepting)| *accepting)
     }
 
-    /// What a session is told. `None` until the owner's choice is known, which may be no: until
+    /// What a session is told. `None` until the user's choice is known, which may be no: until
     /// then, sessions keep what an earlier incarnation of this roster told them.
     pub(crate) fn serves(&self) -> Option<peer_session::Input> {
         let (serves, accepting) = self.serves.clone()?;
         Some(peer_session::Input::Serves(serves, accepting))
     }
 
-    pub(crate) fn restored(&mut self, record: Option<SignedRecord>) {
-        if let Some(record) = record {
-            self.raise_stamp(record.record.stamp);
-            if matches!(self.own, OwnRecord::None) {
-                self.own = OwnRecord::Loaded(record);
-            }
+    /// Returns what sessions are told, if anything has changed.
+    pub(crate) fn set_serves(&mut self, serves: Serves) -> Option<peer_session::Input> {
+        let before = self.serves.replace(serves);
+        self.serves().filter(|_| before != self.serves)
+    }
+
+    pub(crate) const fn load(&self) -> peer_session::Input {
+        peer_session::Input::Load(self.load)
+    }
+
+    /// Returns what sessions are told, if the load has changed.
+    pub(crate) fn set_load(&mut self, load: Load) -> Option<peer_session::Input> {
+        (std::mem::replace(&mut self.load, load) != load).then(|| self.load())
+    }
+
+    pub(crate) fn set_value(&mut self, value: Bytes) {
+        self.value = Some(value);
+    }
+
+    /// Takes this node's record from the database.
+    pub(crate) fn restore(&mut self, record: Option<SignedRecord>) {
+        let Some(record) = record else { return };
+        self.raise_stamp(record.record.stamp);
+        if matches!(self.own, OwnRecord::None) {
+            self.own = OwnRecord::Loaded(record);
         }
     }
 
     pub(crate) fn raise_stamp(&mut self, stamp: Stamp) {
         self.stamp = self.stamp.max(stamp);
     }
-}
 
-impl Roster {
-    pub(crate) fn on_bound(&mut self, addrs: Addrs, out: &mut Outbox) {
-        let before = self.advert.addrs.replace(addrs.clone());
-        if before.as_ref() == Some(&addrs) {
-            return;
-        }
-        self.tell_reached(out);
-        self.start_signaler(out);
-        let is_gone = |addr: &SocketAddr| !addrs.contains(addr);
-        if before.is_some_and(|before| before.iter().any(is_gone)) {
-            for peer in self.sessions.live_peers() {
-                self.to_session(peer, peer_session::Input::Moved, out);
-            }
-        }
-    }
-
-    /// Tells the catalog publisher where this node is reached. The network's owner names relays.
-    pub(crate) fn tell_reached(&self, out: &mut Outbox) {
-        if let Some(addrs) = self.advert.addrs.clone() {
-            let relays = match self.seed.me == self.seed.owner {
-                true => self.seed.relays.clone(),
-                false => List::new(),
-            };
-            let nostr = self.own_nostr_key();
-            let reached = catalog_publisher::Input::Reached {
-                addrs,
-                relays,
-                nostr,
-            };
-            out.tell(Message::Publisher(self.seed.network, reached));
-        }
-    }
-
-    /// What this node serves, or whom its owner lets use it, has changed.
-    pub(crate) fn on_serves(
-        &mut self,
-        serves: Vec<(ModelId, DeviceId)>,
-        accepting: Accepting,
-        out: &mut Outbox,
-    ) {
-        let serves = Some((serves, accepting));
-        if self.advert.serves == serves {
-            return;
-        }
-        self.advert.serves = serves;
-        if let Some(serves) = self.advert.serves() {
-            for peer in self.sessions.live_peers() {
-                self.to_session(peer, serves.clone(), out);
-            }
-        }
-    }
-
-    pub(crate) fn on_load(&mut self, load: Load, out: &mut Outbox) {
-        if std::mem::replace(&mut self.advert.load, load) == load {
-            return;
-        }
-        for peer in self.sessions.live_peers() {
-            self.to_session(peer, peer_session::Input::Load(load), out);
-        }
-    }
-
-    /// The catalog publisher has another value for this node's own record.
-    pub(crate) fn on_own(&mut self, now: Now, value: Bytes, out: &mut Outbox) {
-        self.advert.value = Some(value);
-        self.publish(now, out);
-    }
-
-    /// Signs this node's own record, if its value has changed.
-    pub(crate) fn publish(&mut self, now: Now, out: &mut Outbox) {
-        let is_own = |what: &What| matches!(what, What::Advert(_));
-        // One record at a time: the end of its write calls this again.
-        let Some(value) = self.advert.value.clone() else {
-            return;
-        };
-        if self.is_loading() || self.durable.waits_for(is_own) {
-            return;
-        }
+    /// Signs a new record if the value has changed. The stored record must have been restored.
+    pub(crate) fn publish(&mut self, node: &Identity, now: Wall) -> Option<Publish> {
+        let value = self.value.clone().filter(|_| !self.is_writing)?;
         let is_same = |signed: &SignedRecord| signed.record.value.as_ref() == Some(&value);
-        match &self.advert.own {
-            OwnRecord::Confirmed(signed) if is_same(signed) => return,
+        match &self.own {
+            OwnRecord::Confirmed(signed) if is_same(signed) => None,
             OwnRecord::Loaded(signed) if is_same(signed) => {
-                self.advert.own = OwnRecord::Confirmed(signed.clone());
-                return self.show_own_record(out);
+                self.own = OwnRecord::Confirmed(signed.clone());
+                Some(Publish::Show)
             }
-            OwnRecord::None | OwnRecord::Loaded(_) | OwnRecord::Confirmed(_) => {}
+            OwnRecord::None | OwnRecord::Loaded(_) | OwnRecord::Confirmed(_) => {
+                self.stamp = Stamp(now.0.max(self.stamp.0.saturating_add(1)));
+                self.is_writing = true;
+                let record = node.record(Kind::CAPABILITIES, "", self.stamp, value);
+                Some(Publish::Write(record.into()))
+            }
         }
-        let stamp = Stamp(now.wall.0.max(self.advert.stamp.0.saturating_add(1)));
-        self.advert.raise_stamp(stamp);
-        let record = self.signed(Kind::CAPABILITIES, "", stamp, value);
-        let writes = self.advert_writes(&record);
-        self.commit(What::Advert(record), writes, out);
     }
 
-    /// A record of this node.
-    pub(crate) fn signed(&self, kind: Kind, id: &str, stamp: Stamp, value: Bytes) -> SignedRecord {
-        let record = Record {
-            network: self.seed.network,
-            class: RecordClass::Public,
-            kind,
-            author: self.seed.me,
-            id: Label::truncated(id),
-            stamp,
-            value: Some(value),
-        };
-        let signature = self.ctx.signer.sign(&record.signing_bytes());
-        SignedRecord::new(record, signature)
-    }
-
-    /// This node's record is durable, and may be shown.
-    pub(crate) fn on_own_record(&mut self, now: Now, record: SignedRecord, out: &mut Outbox) {
-        self.advert.own = OwnRecord::Confirmed(record);
-        self.show_own_record(out);
-        self.publish(now, out);
-    }
-
-    fn show_own_record(&self, out: &mut Outbox) {
-        if let Some(own) = self.own_introduction() {
-            self.pass_on(&[own], self.seed.me, out);
-        }
+    /// The record is durable, and peers may see it.
+    pub(crate) fn written(&mut self, record: SignedRecord) {
+        (self.own, self.is_writing) = (OwnRecord::Confirmed(record), false);
     }
 
     /// This node as it is introduced to others, once its record is confirmed.
-    pub(crate) fn own_introduction(&self) -> Option<Introduction> {
-        let OwnRecord::Confirmed(record) = &self.advert.own else {
+    pub(crate) fn introduction(&self, node: &Identity) -> Option<Introduction> {
+        let OwnRecord::Confirmed(record) = &self.own else {
             return None;
         };
         Some(Introduction {
             record: record.clone(),
-            credential: self.seed.credential.clone(),
+            credential: node.seed.credential.clone(),
         })
     }
 }

@@ -1,42 +1,30 @@
-//! What survives a restart: rows in the database, and what waits until they are written.
+//! The roster's requests to the store: the load, the writes, and what waits for each write.
 
-use crate::Roster;
-use crate::members::Known;
-use crate::relays::OwnersRelays;
-use crate::verify::Skipped;
-use bytes::Bytes;
-use kernel::{Deadline, Outbox};
-use messages::limits::NAME_BYTES_MAX;
-use messages::ports::control::Answer;
-use messages::ports::store::{Asker, Command, Item, Key, Table as Rows};
-use messages::{
-    Capabilities, Credential, Kind, Label, Message, Micros, Mono, NetworkId, NodeId, Now, QueryId,
-    SignedRecord, TicketKey, Token, Wall,
-};
+use crate::rows::{Row, Write};
+use kernel::Deadline;
+use membership::Issued;
+use messages::ports::store::{Asker, Command};
+use messages::{Micros, Mono, NetworkId, QueryId, SignedRecord, TicketKey, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A key, and its value; `None` deletes it.
-pub(crate) type Write = (Key, Option<Bytes>);
-pub(crate) type Writes = Vec<Write>;
-/// A ticket that this node issued: its name, when it was made, when it ends, what it makes.
-pub(crate) type Issued = (Label<NAME_BYTES_MAX>, Wall, Option<Wall>, Sort);
-/// Whether a ticket makes controllers; and where a controller issued it, the ticket that made this
-/// node one.
-pub(crate) type Sort = (bool, Option<TicketKey>);
-/// A member: its record, its credential, and how it came to be known.
-type StoredMember = (Option<SignedRecord>, Credential, Known);
-
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Durable {
+    network: NetworkId,
+    /// When to ask the store again; `None` once the rows are loaded.
+    load_at: Option<Mono>,
     next: u64,
     pending: BTreeMap<Token, Pending>,
+    /// Revocations that are in force and still to be written.
+    unwritten: BTreeMap<TicketKey, SignedRecord>,
+    /// When to write changed members.
+    members_at: Option<Mono>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Pending {
     what: What,
-    writes: Writes,
+    writes: Vec<Write>,
     /// When a write that failed is tried again.
     again: Option<Mono>,
 }
@@ -47,9 +35,9 @@ pub(crate) enum What {
     Advert(SignedRecord),
     /// A ticket, and its text for the user who asked.
     Issued(QueryId, TicketKey, Issued, String),
-    /// Revocations that peers passed on.
+    /// Revocations that are in force already.
     Revoked(Vec<TicketKey>),
-    /// A revocation by the user who asks here. It takes effect when it is durable.
+    /// A revocation by this node's user. It takes effect when it is durable.
     Withdrawn(QueryId, TicketKey, SignedRecord),
     /// Members: nothing depends on them.
     Members,
@@ -57,20 +45,165 @@ pub(crate) enum What {
 
 impl Durable {
     /// Tokens start anywhere: an answer to an earlier incarnation must not match one of this one.
-    pub(crate) const fn new(first: u64) -> Self {
+    pub(crate) fn new(network: NetworkId, first_token: u64) -> Self {
         Self {
-            next: first,
+            network,
+            load_at: Some(Mono::default()),
+            next: first_token,
             pending: BTreeMap::new(),
+            unwritten: BTreeMap::new(),
+            members_at: None,
         }
     }
 
-    pub(crate) fn waits_for(&self, what: impl Fn(&What) -> bool) -> bool {
-        self.pending.values().any(|pending| what(&pending.what))
+    /// Until the rows are loaded, the roster admits nobody and dials nobody.
+    pub(crate) const fn is_loading(&self) -> bool {
+        self.load_at.is_some()
+    }
+
+    /// The store has sent the rows. Returns whether this is the first time.
+    pub(crate) const fn loaded(&mut self) -> bool {
+        self.load_at.take().is_some()
+    }
+
+    /// All open requests, for a store that has started: it lost those that it had not answered.
+    pub(crate) fn resync(&mut self, now: Mono) -> Vec<Command> {
+        kernel::sometimes!(
+            !self.pending.is_empty(),
+            "roster: a write is sent to a new store"
+        );
+        self.ask_again(now, |_| true)
+    }
+
+    /// The requests that are due to be tried again.
+    pub(crate) fn take_due(&mut self, now: Mono) -> Vec<Command> {
+        let is_due = |at: Option<Mono>| at.is_some_and(|at| at <= now);
+        kernel::sometimes!(is_due(self.load_at), "roster: the disk is asked again");
+        kernel::sometimes!(
+            self.pending.values().any(|pending| is_due(pending.again)),
+            "roster: a failed write is tried again"
+        );
+        self.ask_again(now, is_due)
+    }
+
+    fn ask_again(&mut self, now: Mono, is_due: impl Fn(Option<Mono>) -> bool) -> Vec<Command> {
+        let mut commands = Vec::new();
+        if self.is_loading() && is_due(self.load_at) {
+            self.load_at = Some(now + ASK_AGAIN);
+            commands.push(Command::Load(Asker::Roster(self.network)));
+        }
+        for (token, pending) in self.pending.iter_mut().filter(|(_, of)| is_due(of.again)) {
+            pending.again = None;
+            commands.push(command(self.network, *token, pending));
+        }
+        commands
+    }
+
+    /// Whether there is room for a user's request: users make only a few at once.
+    pub(crate) fn has_room(&self) -> bool {
+        let has_room = self.pending.len() < PENDING_MAX / 2;
+        kernel::sometimes!(!has_room, "roster: too many writes wait");
+        has_room
+    }
+
+    pub(crate) fn commit(&mut self, what: What, rows: &[Row]) -> Command {
+        let token = Token(self.next);
+        self.next = self.next.wrapping_add(1);
+        let pending = Pending {
+            what,
+            writes: rows.iter().map(|row| row.write(self.network)).collect(),
+            again: None,
+        };
+        command(
+            self.network,
+            token,
+            self.pending.entry(token).or_insert(pending),
+        )
+    }
+
+    /// A write is durable. Returns what waited for it.
+    pub(crate) fn committed(&mut self, token: Token) -> Option<What> {
+        Some(self.pending.remove(&token)?.what)
+    }
+
+    /// A write failed. Returns the query of a user, who is told; other writes are tried again.
+    pub(crate) fn failed(&mut self, now: Mono, token: Token) -> Option<QueryId> {
+        let pending = self.pending.get_mut(&token)?;
+        kernel::sometimes!(true, "roster: a write fails");
+        if let What::Issued(query, ..) | What::Withdrawn(query, ..) = pending.what {
+            self.pending.remove(&token);
+            return Some(query);
+        }
+        // A revocation holds all the same: a full disk must not let anybody in.
+        kernel::sometimes!(
+            matches!(pending.what, What::Revoked(..)),
+            "roster: a revocation takes effect without a disk"
+        );
+        pending.again = Some(now + ASK_AGAIN);
+        None
+    }
+
+    /// Writes a revocation that is in force, now or with the next batch.
+    pub(crate) fn revoke(&mut self, ticket: TicketKey, record: SignedRecord) -> Option<Command> {
+        self.unwritten.insert(ticket, record);
+        self.next_revocations(&[])
+    }
+
+    /// The next batch of revocations after those that are `written`, unless a batch is in flight.
+    pub(crate) fn next_revocations(&mut self, written: &[TicketKey]) -> Option<Command> {
+        for ticket in written {
+            self.unwritten.remove(ticket);
+        }
+        if self.unwritten.is_empty() || self.waits_for(|what| matches!(what, What::Revoked(_))) {
+            return None;
+        }
+        kernel::sometimes!(
+            self.unwritten.len() > BATCH_MAX,
+            "roster: revocations are written in parts"
+        );
+        let batch = self.unwritten.iter().take(BATCH_MAX);
+        let (tickets, rows): (_, Vec<_>) = batch
+            .map(|(ticket, record)| (*ticket, Row::Revoked(*ticket, record.clone().into())))
+            .unzip();
+        Some(self.commit(What::Revoked(tickets), &rows))
+    }
+
+    /// Members have changed: plans their write.
+    pub(crate) fn plan_members(&mut self, now: Mono, is_leaving: bool) {
+        let at = now
+            + if is_leaving {
+                LEAVING_PAUSE
+            } else {
+                MEMBERS_PAUSE
+            };
+        if !self.is_loading() {
+            self.members_at = Some(self.members_at.map_or(at, |planned| planned.min(at)));
+        }
+    }
+
+    /// Whether the planned write of members is due. The caller plans the next one.
+    pub(crate) fn take_members_due(&mut self, now: Mono) -> bool {
+        self.members_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// Writes the next `batch` of members, unless one is in flight.
+    pub(crate) fn write_members(&mut self, batch: impl FnOnce() -> Vec<Row>) -> Option<Command> {
+        let rows = (!self.waits_for(|what| *what == What::Members)).then(batch)?;
+        (!rows.is_empty()).then(|| self.commit(What::Members, &rows))
     }
 
     pub(crate) fn deadline(&self) -> Option<Deadline> {
         let again = self.pending.values().filter_map(|pending| pending.again);
-        Deadline::at(again.min(), "write again")
+        Deadline::earliest([
+            Deadline::at(self.load_at, "load again"),
+            Deadline::at(again.min(), "write again"),
+            Deadline::at(self.members_at, "write members"),
+        ])
+    }
+
+    /// How many revocations are still to be written.
+    pub(crate) fn unwritten(&self) -> usize {
+        self.unwritten.len()
     }
 
     pub(crate) fn invariants(&self) {
@@ -79,233 +212,27 @@ impl Durable {
             "too many writes in flight"
         );
     }
-}
 
-impl Roster {
-    pub(crate) fn commit(&mut self, what: What, writes: Writes, out: &mut Outbox) {
-        let token = Token(self.durable.next);
-        self.durable.next = self.durable.next.wrapping_add(1);
-        out.tell(to_store(self.seed.network, token, &writes));
-        let pending = Pending {
-            what,
-            writes,
-            again: None,
-        };
-        self.durable.pending.insert(token, pending);
-    }
-
-    /// Whether there is room for a user's request: users make only a few at once.
-    pub(crate) fn has_room_to_write(&self) -> bool {
-        let has_room = self.durable.pending.len() < PENDING_MAX / 2;
-        kernel::sometimes!(!has_room, "roster: too many writes wait");
-        has_room
-    }
-
-    /// Sends writes again that failed a while ago; `to_new`: all, because the store lost those that
-    /// it had not answered.
-    pub(crate) fn write_again(&mut self, now: Now, to_new: bool, out: &mut Outbox) {
-        for (token, pending) in &mut self.durable.pending {
-            if to_new || pending.again.is_some_and(|at| at <= now.mono) {
-                kernel::sometimes!(to_new, "roster: a write is sent to a new store");
-                kernel::sometimes!(!to_new, "roster: a failed write is tried again");
-                pending.again = None;
-                out.tell(to_store(self.seed.network, *token, &pending.writes));
-            }
-        }
-    }
-
-    pub(crate) fn on_committed(&mut self, now: Now, token: Token, out: &mut Outbox) {
-        let Some(Pending { what, .. }) = self.durable.pending.remove(&token) else {
-            return;
-        };
-        match what {
-            What::Members => {}
-            What::Advert(record) => self.on_own_record(now, record, out),
-            What::Issued(query, ticket, issued, text) => {
-                self.tickets.add(ticket, issued);
-                self.answer(query, Answer::Ticket(text), out);
-            }
-            What::Revoked(tickets) => self.wrote_revocations(&tickets, out),
-            What::Withdrawn(query, ticket, record) => {
-                self.apply_revocation(now, ticket, &record, None, out);
-                self.wrote_revocations(&[ticket], out);
-                self.answer(query, Answer::Done, out);
-            }
-        }
-    }
-
-    /// A write failed. A user is told; the rest is tried again. A revocation that a peer passed on
-    /// holds already: it would be wrong to let somebody in because a disk is full.
-    pub(crate) fn on_commit_failed(&mut self, now: Now, token: Token, out: &mut Outbox) {
-        let Some(pending) = self.durable.pending.get_mut(&token) else {
-            return;
-        };
-        kernel::sometimes!(true, "roster: a write fails");
-        match &pending.what {
-            What::Advert(_) | What::Members | What::Revoked(_) => {
-                kernel::sometimes!(
-                    matches!(pending.what, What::Revoked(..)),
-                    "roster: a revocation takes effect without a disk"
-                );
-                pending.again = Some(now.mono + WRITE_AGAIN);
-            }
-            What::Issued(query, ..) | What::Withdrawn(query, ..) => {
-                let query = *query;
-                self.durable.pending.remove(&token);
-                self.refuse(
-                    query,
-                    "it could not be written: look at the disk, and try again",
-                    out,
-                );
-            }
-        }
-    }
-
-    /// Writes changed members, a batch at a time.
-    pub(crate) fn write_members(&mut self, now: Now, out: &mut Outbox) {
-        self.members_at = None;
-        if !self.durable.waits_for(|what| *what == What::Members) {
-            let dirty = &mut self.table.dirty;
-            let batch: Vec<NodeId> = dirty.extract_if(.., |_| true).take(BATCH_MAX).collect();
-            kernel::sometimes!(!dirty.is_empty(), "roster: members are written in parts");
-            let write = |peer: NodeId| {
-                let member = self.table.get(peer);
-                let stored = member.and_then(|of| row(&(&of.record, &of.credential, of.known)));
-                (self.key(Rows::Members, &peer.0), stored)
-            };
-            let writes: Writes = batch.into_iter().map(write).collect();
-            if !writes.is_empty() {
-                self.commit(What::Members, writes, out);
-            }
-        }
-        self.plan_members(now);
-    }
-
-    pub(crate) fn plan_members(&mut self, now: Now) {
-        let pause = match self.dials.is_over() {
-            true => LEAVING_PAUSE,
-            false => MEMBERS_PAUSE,
-        };
-        let at = now.mono + pause;
-        let is_due = self.members_at.is_some_and(|due| due <= at);
-        if !self.is_loading() && !self.table.dirty.is_empty() && !is_due {
-            self.members_at = Some(at);
-        }
-    }
-
-    /// The row of this node's own record, and its stamp: one write.
-    pub(crate) fn advert_writes(&self, signed: &SignedRecord) -> Writes {
-        let stamp = self.key(Rows::Stamps, &stamp_row(Kind::CAPABILITIES));
-        let own = (Some(signed), &self.seed.credential, Known::Lasted);
-        vec![
-            (stamp, row(&signed.record.stamp)),
-            (self.key(Rows::Members, &self.seed.me.0), row(&own)),
-        ]
-    }
-
-    pub(crate) fn key(&self, table: Rows, row: &[u8]) -> Key {
-        Key {
-            network: self.seed.network,
-            table,
-            row: Bytes::copy_from_slice(row),
-        }
-    }
-
-    /// The store sent the durable state. A second copy adds to the first.
-    pub(crate) fn on_loaded(&mut self, now: Now, items: Vec<Item>, out: &mut Outbox) {
-        let mut members = Vec::new();
-        for (key, value) in items {
-            if self.restore(&key, &value, &mut members).is_none() {
-                kernel::sometimes!(true, "roster: a row cannot be read");
-                self.skipped.add(Skipped::Row);
-            }
-        }
-        for (peer, (record, credential, known)) in members {
-            // In its own network, this node uses the relays that it was started with.
-            if peer == self.seed.me {
-                self.advert.restored(record);
-                continue;
-            }
-            if let Some(signed) = record.as_ref().filter(|_| peer == self.seed.owner)
-                && let Some(value) = &signed.record.value
-                && let Ok(capabilities) = Capabilities::decode(value)
-            {
-                self.owners_relays = Some(OwnersRelays::of(signed.record.stamp, &capabilities));
-            }
-            let is_over = credential.is_over(now.wall) || self.revoked.voids(&credential);
-            let table = &mut self.table;
-            table.restored(now.mono, peer, credential, known, record);
-            if is_over {
-                kernel::sometimes!(true, "roster: a stored member is a member no more");
-                // The next batch of writes deletes its row.
-                table.drop_member(peer);
-            }
-        }
-        if self.is_loading() {
-            self.on_ready(now, out);
-        }
-    }
-
-    /// Restores one row. `None`: it cannot be read.
-    fn restore(
-        &mut self,
-        key: &Key,
-        value: &[u8],
-        members: &mut Vec<(NodeId, StoredMember)>,
-    ) -> Option<()> {
-        if key.network != self.seed.network {
-            return None;
-        }
-        let id = || <[u8; 32]>::try_from(&*key.row).ok();
-        match key.table {
-            Rows::Issued => self.tickets.add(TicketKey(id()?), issued(value)?),
-            Rows::Revoked => {
-                let record = postcard::from_bytes(value).ok()?;
-                self.revoked.add(TicketKey(id()?), &record);
-            }
-            Rows::Members => members.push((NodeId(id()?), postcard::from_bytes(value).ok()?)),
-            Rows::Stamps if *key.row == stamp_row(Kind::CAPABILITIES) => {
-                self.advert.raise_stamp(postcard::from_bytes(value).ok()?);
-            }
-            Rows::Stamps | Rows::Records | Rows::Authors | Rows::Settings => return None,
-        }
-        Some(())
+    fn waits_for(&self, is_such: impl Fn(&What) -> bool) -> bool {
+        self.pending.values().any(|pending| is_such(&pending.what))
     }
 }
 
-fn to_store(network: NetworkId, token: Token, writes: &Writes) -> Message {
-    let (asker, writes) = (Asker::Roster(network), writes.clone());
-    Message::Store(Command::Commit {
-        asker,
+fn command(network: NetworkId, token: Token, pending: &Pending) -> Command {
+    Command::Commit {
+        asker: Asker::Roster(network),
         token,
-        writes,
-    })
-}
-
-pub(crate) fn row(value: &impl Serialize) -> Option<Bytes> {
-    postcard::to_stdvec(value).ok().map(Bytes::from)
-}
-
-/// The row of a register's stamp: kind, then id. The register of capabilities has no id.
-const fn stamp_row(kind: Kind) -> [u8; 2] {
-    kind.0.to_le_bytes()
-}
-
-/// A row without the last field is of a ticket that makes members.
-fn issued(value: &[u8]) -> Option<Issued> {
-    let of_member = || {
-        let (name, made, ends) = postcard::from_bytes(value).ok()?;
-        Some((name, made, ends, (false, None)))
-    };
-    postcard::from_bytes(value).ok().or_else(of_member)
+        writes: pending.writes.clone(),
+    }
 }
 
 /// Writes in flight at once: an advert, a batch of members, one of revocations, a few users.
 pub(crate) const PENDING_MAX: usize = 32;
-/// Members written at once: a batch stays well under what a store writes in a slow moment.
+/// Revocations written at once.
 const BATCH_MAX: usize = 64;
 /// Changes of members within this time are one write.
 const MEMBERS_PAUSE: Micros = Micros::from_secs(1);
 /// The same where the node stops: it has a fifth of a second.
 const LEAVING_PAUSE: Micros = Micros::from_millis(10);
-const WRITE_AGAIN: Micros = Micros::from_secs(5);
+/// An unanswered load and a failed write are tried again after this.
+const ASK_AGAIN: Micros = Micros::from_secs(5);

@@ -88,13 +88,13 @@ impl Tally {
         member: (Mono, NodeId),
         more: bool,
     ) {
-        let change = |count: &mut usize| match more {
-            true => *count += 1,
-            false => *count -= 1,
-        };
-        let change_row = |row: &mut Row| match more {
-            true => row.insert(member),
-            false => row.remove(&member),
+        let change = |count: &mut usize| *count = if more { *count + 1 } else { *count - 1 };
+        let change_row = |row: &mut Row| {
+            if more {
+                row.insert(member)
+            } else {
+                row.remove(&member)
+            }
         };
         let of_ticket = self.tickets.entry(provenance.ticket).or_default();
         match presence {

@@ -1,259 +1,191 @@
 //! Introductions of members, to peers and by peers. A peer that becomes active is told of all other
 //! active members, a page at a time, and then of changes.
 
-use crate::Roster;
-use crate::eviction::NoRoom;
-use crate::verify::{Skipped, ed25519, verify_introduction};
-use kernel::{Outbox, Signed};
+use kernel::{Deadline, ReturnReason};
+use membership::Revocations;
 use messages::limits::INTRODUCTIONS_MAX;
-use messages::peer_session;
-use messages::wire::latest::{Deny, Introduction};
-use messages::{List, Micros, NodeId, Now, TicketKey};
+use messages::peer_session::Input;
+use messages::wire::latest::Introduction;
+use messages::{List, Micros, Mono, NodeId, TicketKey};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far each peer has been told.
+/// What each session is still to be told.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct CatchUp {
-    /// Those that have not been told of everybody yet.
-    pub(crate) peers: BTreeMap<NodeId, Cursor>,
-    /// Members that were away, and are to be named to peers that came meanwhile.
-    back: BTreeSet<NodeId>,
-    /// Peers whose session had no room for what this node serves.
-    pub(crate) pending_serves: BTreeSet<NodeId>,
-    /// Peers whose session had no room for what they offer.
-    pub(crate) pending_offers: BTreeSet<NodeId>,
+pub(crate) struct Introductions {
+    /// Where the next page begins, for each peer that has not been told of everybody yet.
+    cursors: BTreeMap<NodeId, Cursor>,
+    waiting: Waiting,
+    at: Option<Mono>,
 }
 
-/// Revocations first: a member that is introduced after them is not dialled in vain.
+/// What waits for the next round besides pages.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Waiting {
+    /// Peers whose session had no room for what this node serves.
+    pub(crate) serves: BTreeSet<NodeId>,
+    /// Peers whose session had no room for what they offer.
+    pub(crate) offers: BTreeSet<NodeId>,
+    /// Members that were away, and are to be introduced to peers that came meanwhile.
+    pub(crate) back: BTreeSet<NodeId>,
+}
+
+/// Revocations come first, so that a peer dials no revoked member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Cursor {
+enum Cursor {
     Revocations(Option<TicketKey>),
     Members(Option<NodeId>),
 }
 
-impl CatchUp {
+impl Introductions {
+    /// The peer is to be told everything from the start.
     pub(crate) fn begin(&mut self, peer: NodeId) {
-        self.peers.insert(peer, Cursor::Revocations(None));
+        self.cursors.insert(peer, Cursor::Revocations(None));
+    }
+
+    /// Whether the peer has not been told of everybody yet.
+    pub(crate) fn is_owed(&self, peer: NodeId) -> bool {
+        self.cursors.contains_key(&peer)
+    }
+
+    /// A member is back. Peers that came while it was away do not know it, and nobody would pass
+    /// on its record, which is not new.
+    pub(crate) fn came_back(&mut self, now: Mono, peer: NodeId) {
+        self.waiting.back.insert(peer);
+        self.at.get_or_insert(now + PAGE_PAUSE);
+    }
+
+    /// A session that still runs missed a message. `is_active`: the session is active.
+    pub(crate) fn missed(
+        &mut self,
+        now: Mono,
+        (peer, input): (NodeId, &Input),
+        why: ReturnReason,
+        is_active: bool,
+    ) {
+        let is_update = matches!(input, Input::Introduce(_) | Input::Revoke(_));
+        if is_update && why == ReturnReason::Busy && is_active {
+            kernel::sometimes!(true, "roster: a session is told all again");
+            self.begin(peer);
+        } else if let Input::Offers(_) = input {
+            kernel::sometimes!(true, "roster: a session is told again what its peer offers");
+            self.waiting.offers.insert(peer);
+        } else if let Input::Serves(..) = input {
+            // The session enforces what this node's owner lets members do here.
+            kernel::sometimes!(true, "roster: a session is told again what is served");
+            self.waiting.serves.insert(peer);
+        } else {
+            return;
+        }
+        self.at = Some(now + FULL_AGAIN);
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Deadline> {
+        Deadline::at(self.at, "tell a peer more")
+    }
+
+    /// Plans no round, and keeps all that waits.
+    pub(crate) const fn pause(&mut self) {
+        self.at = None;
+    }
+
+    /// Begins a round. Returns the peers that get their next page now, and what else waits.
+    pub(crate) fn take_round(&mut self, now: Mono) -> (Vec<NodeId>, Waiting) {
+        self.at = (self.cursors.len() > PEERS_MAX).then(|| now + PAGE_PAUSE);
+        kernel::sometimes!(
+            self.at.is_some(),
+            "roster: peers are told of others in turns"
+        );
+        let peers = self.cursors.keys().copied().take(PEERS_MAX).collect();
+        (peers, std::mem::take(&mut self.waiting))
+    }
+
+    /// The next page for a peer: revocations, then this node's `own` introduction and the `entry`
+    /// of each other `active` peer. `active` is in order.
+    pub(crate) fn take_page(
+        &mut self,
+        now: Mono,
+        peer: NodeId,
+        revoked: &Revocations,
+        own: Option<Introduction>,
+        active: &[NodeId],
+        entry: impl Fn(NodeId) -> Option<Introduction>,
+    ) -> Vec<Input> {
+        let cursor = self.cursors.remove(&peer);
+        let Some(cursor) = cursor.filter(|_| active.contains(&peer)) else {
+            return Vec::new();
+        };
+        let mut page = Vec::new();
+        let entry = |member| entry(member).filter(|_| member != peer);
+        let next = match cursor {
+            Cursor::Revocations(from) => page_of_revocations(revoked, from, &mut page)
+                .or_else(|| page_of_members(own, active, entry, &mut page)),
+            Cursor::Members(from) => {
+                let rest = &active[active.partition_point(|member| Some(*member) <= from)..];
+                page_of_members(None, rest, entry, &mut page)
+            }
+        };
+        if let Some(next) = next {
+            self.cursors.insert(peer, next);
+            self.at.get_or_insert(now + PAGE_PAUSE);
+        }
+        page
     }
 }
 
-impl Roster {
-    /// A session is active. Members that came while its peer was away do not know it, and its
-    /// record is not new any more, so nobody would pass it on.
-    pub(crate) fn start_catch_up(&mut self, now: Now, peer: NodeId, out: &mut Outbox) {
-        self.catch_up.begin(peer);
-        self.catch_up_now(now, peer, out);
-        if self.table.is_back(peer) {
-            self.catch_up.back.insert(peer);
-            self.catch_up_at.get_or_insert(now.mono + PAGE_PAUSE);
-        }
+/// Adds revocations to a page. Returns where to continue, unless those were the last.
+fn page_of_revocations(
+    revoked: &Revocations,
+    from: Option<TicketKey>,
+    page: &mut Vec<Input>,
+) -> Option<Cursor> {
+    let mut last = None;
+    for (ticket, record) in revoked.after(from).take(REVOCATIONS_A_PAGE) {
+        kernel::sometimes!(true, "roster: revocations are passed to a new peer");
+        page.push(Input::Revoke(record.clone().into()));
+        last = Some(ticket);
     }
+    revoked.after(Some(last?)).next()?;
+    Some(Cursor::Revocations(last))
+}
 
-    fn tell_who_is_back(&mut self, now: Now, out: &mut Outbox) {
-        let mut back = std::mem::take(&mut self.catch_up.back);
-        back.retain(|peer| self.sessions.is_active(*peer));
-        let entry = |peer| self.table.introduction(peer);
-        let mut entries: Vec<Introduction> = back.into_iter().filter_map(entry).collect();
-        entries.retain(|entry| !entry.credential.is_over(now.wall));
-        kernel::sometimes!(
-            entries.len() > 1,
-            "roster: several members are back at once"
-        );
-        // No peer has this node's own id: all of them are told.
-        self.pass_on(&entries, self.seed.me, out);
+/// Adds members to a page. Returns where to continue, unless those were the last.
+fn page_of_members(
+    own: Option<Introduction>,
+    members: &[NodeId],
+    entry: impl Fn(NodeId) -> Option<Introduction>,
+    page: &mut Vec<Input>,
+) -> Option<Cursor> {
+    let (mut entries, mut last, mut next) = (Vec::from_iter(own), None, None);
+    for member in members {
+        if entries.len() >= MEMBERS_A_PAGE {
+            kernel::sometimes!(true, "roster: the members take several pages");
+            next = Some(Cursor::Members(last));
+            break;
+        }
+        last = Some(*member);
+        entries.extend(entry(*member));
     }
+    page.extend(frames(entries));
+    next
+}
 
-    /// The next page for some of the peers that are still to be told.
-    pub(crate) fn catch_up(&mut self, now: Now, out: &mut Outbox) {
-        self.catch_up_at = None;
-        if self.is_loading() {
-            return;
+/// Introductions as messages to a session, each of which fits a frame.
+pub(crate) fn frames(entries: impl IntoIterator<Item = Introduction>) -> Vec<Input> {
+    let (mut frames, mut frame, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for entry in entries {
+        let size = postcard::experimental::serialized_size(&entry).unwrap_or(0);
+        if frame.len() == INTRODUCTIONS_MAX || bytes + size > FRAME_BYTES_MAX {
+            kernel::sometimes!(true, "roster: a page takes several frames");
+            frames.push(std::mem::take(&mut frame));
+            bytes = 0;
         }
-        kernel::sometimes!(
-            self.catch_up.peers.len() > PEERS_MAX,
-            "roster: peers are told of others in turns"
-        );
-        let peers = self.catch_up.peers.keys().copied();
-        for peer in peers.take(PEERS_MAX).collect::<Vec<_>>() {
-            self.catch_up_now(now, peer, out);
-        }
-        for peer in std::mem::take(&mut self.catch_up.pending_serves) {
-            if let Some(serves) = self.advert.serves() {
-                self.to_session(peer, serves, out);
-            }
-        }
-        for peer in std::mem::take(&mut self.catch_up.pending_offers) {
-            self.to_session(peer, self.offers.of(peer), out);
-        }
-        self.tell_who_is_back(now, out);
-        if !self.catch_up.peers.is_empty() {
-            self.catch_up_at = Some(now.mono + PAGE_PAUSE);
-        }
+        bytes += size;
+        frame.push(entry);
     }
-
-    /// The next page for one peer.
-    pub(crate) fn catch_up_now(&mut self, now: Now, peer: NodeId, out: &mut Outbox) {
-        let active = self.sessions.is_active(peer);
-        let Some(cursor) = self.catch_up.peers.remove(&peer).filter(|_| active) else {
-            return;
-        };
-        if self.is_loading() {
-            kernel::sometimes!(
-                true,
-                "roster: a session is active before the roster has loaded"
-            );
-            // The members are not known yet; when the roster is ready, it begins with all peers.
-            return self.catch_up.begin(peer);
-        }
-        let next = match cursor {
-            Cursor::Revocations(from) => self
-                .page_of_revocations(peer, from, out)
-                .or_else(|| self.page_of_members(now, peer, None, out)),
-            Cursor::Members(from) => self.page_of_members(now, peer, from, out),
-        };
-        if let Some(next) = next {
-            self.catch_up.peers.insert(peer, next);
-            self.catch_up_at.get_or_insert(now.mono + PAGE_PAUSE);
-        }
-    }
-
-    /// Where to continue, unless that was the last page.
-    fn page_of_revocations(
-        &self,
-        peer: NodeId,
-        from: Option<TicketKey>,
-        out: &mut Outbox,
-    ) -> Option<Cursor> {
-        let mut last = None;
-        for (ticket, record) in self.revoked.after(from).take(REVOCATIONS_A_PAGE) {
-            let revoke = peer_session::Input::Revoke(record.clone().into());
-            self.to_session(peer, revoke, out);
-            last = Some(ticket);
-        }
-        kernel::sometimes!(
-            last.is_some(),
-            "roster: revocations are passed to a new peer"
-        );
-        self.revoked.after(Some(last?)).next()?;
-        Some(Cursor::Revocations(last))
-    }
-
-    fn page_of_members(
-        &self,
-        now: Now,
-        peer: NodeId,
-        from: Option<NodeId>,
-        out: &mut Outbox,
-    ) -> Option<Cursor> {
-        let mut page: Vec<Introduction> = Vec::new();
-        if from.is_none() {
-            page.extend(self.own_introduction());
-        }
-        let mut last = None;
-        for member in self.sessions.active_after(from) {
-            if page.len() >= MEMBERS_A_PAGE {
-                kernel::sometimes!(true, "roster: the members take several pages");
-                self.introduce(peer, page, out);
-                return last.map(|last| Cursor::Members(Some(last)));
-            }
-            last = Some(member);
-            let entry = self.table.introduction(member).filter(|_| member != peer);
-            page.extend(entry.filter(|entry| !entry.credential.is_over(now.wall)));
-        }
-        self.introduce(peer, page, out);
-        None
-    }
-
-    /// Tells a peer of members, in frames that fit.
-    fn introduce(&self, peer: NodeId, entries: Vec<Introduction>, out: &mut Outbox) {
-        let (mut frame, mut bytes) = (Vec::new(), 0);
-        for entry in entries {
-            let size = postcard::experimental::serialized_size(&entry).unwrap_or(0);
-            if frame.len() == INTRODUCTIONS_MAX || bytes + size > FRAME_BYTES_MAX {
-                kernel::sometimes!(true, "roster: a page takes several frames");
-                self.send_frame(peer, std::mem::take(&mut frame), out);
-                bytes = 0;
-            }
-            bytes += size;
-            frame.push(entry);
-        }
-        self.send_frame(peer, frame, out);
-    }
-
-    fn send_frame(&self, peer: NodeId, frame: Vec<Introduction>, out: &mut Outbox) {
-        if !frame.is_empty() {
-            let frame = List::truncated(frame);
-            self.to_session(peer, peer_session::Input::Introduce(frame), out);
-        }
-    }
-
-    /// Tells every active peer but the author and `from`, once.
-    pub(crate) fn pass_on(&self, entries: &[Introduction], from: NodeId, out: &mut Outbox) {
-        for peer in self.sessions.active_peers() {
-            let update = |entry: &&Introduction| entry.record.record.author != peer;
-            if peer != from {
-                self.introduce(peer, entries.iter().filter(update).cloned().collect(), out);
-            }
-        }
-    }
-
-    pub(crate) fn on_introduced(
-        &mut self,
-        now: Now,
-        from: NodeId,
-        entries: List<Introduction, INTRODUCTIONS_MAX>,
-        out: &mut Outbox,
-    ) {
-        let mut accepted = Vec::new();
-        for entry in entries {
-            let author = entry.record.record.author;
-            // What is known already costs no verification.
-            if author == self.seed.me || !self.table.is_new(&entry.record) {
-                continue;
-            }
-            if !self.is_loading() {
-                self.revoke_unknown(now, author, &entry.credential, out);
-            }
-            // Neither does an introduction that has no place.
-            let room = || self.table.room_for(&entry, from);
-            let room = match self.revoked.voids(&entry.credential) {
-                true => Err(Skipped::NotAMember(Deny::Revoked)),
-                false => room().map_err(|NoRoom| Skipped::NoRoom),
-            };
-            kernel::sometimes!(
-                room.is_err(),
-                "roster: an introduction is not worth a verification"
-            );
-            let check = |signed: &Signed<'_>| self.ctx.signer.verify(signed, ed25519);
-            let verify = || verify_introduction(&check, self.seed.network, &entry, now.wall);
-            let (evicted, capabilities) = match room.and_then(|room| Ok((room, verify()?))) {
-                Ok(verified) => verified,
-                Err(why) => {
-                    self.skipped.add(why);
-                    continue;
-                }
-            };
-            self.learn_relays(&entry.record.record, &capabilities, out);
-            let table = &mut self.table;
-            table.introduced(now.mono, (&entry, from), &capabilities, evicted);
-            if let Some(evicted) = evicted {
-                kernel::sometimes!(
-                    true,
-                    "roster: a member known indirectly is evicted for another"
-                );
-                self.forget_dials(evicted);
-            }
-            self.on_update_of(now, author);
-            // A neighbour may have ceased to serve: another provider is to be found.
-            if !capabilities.llms.is_empty() || self.sessions.is_active(author) {
-                self.plan.wants = true;
-            }
-            accepted.push(entry);
-        }
-        let accepted = self.worth_passing_on(accepted);
-        self.pass_on(&accepted, from, out);
-    }
+    frames.push(frame);
+    let frames = frames.into_iter().filter(|frame| !frame.is_empty());
+    frames.map(List::truncated).map(Input::Introduce).collect()
 }
 
 /// Peers told in one step, so that a step stays short.
@@ -266,3 +198,5 @@ const MEMBERS_A_PAGE: usize = 64;
 const PAGE_PAUSE: Micros = Micros::from_millis(20);
 /// Bytes of one frame: under the control frame's 64 KiB by more than one entry.
 const FRAME_BYTES_MAX: usize = 48 * 1024;
+/// A session that had no room is told again after this.
+const FULL_AGAIN: Micros = Micros::from_secs(1);

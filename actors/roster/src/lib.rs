@@ -118,10 +118,10 @@
 //! The holder of a ticket can sign any number of ids into the network. So only one thing earns
 //! trust, a session that was active for 10 s, and trust survives restarts. All others are *known
 //! indirectly*: such a crowd takes no places from other members (`eviction.rs`), and delays their
-//! dials by a turn (`dial.rs`).
+//! dials by a turn (`neighbours/dials.rs`).
 //!
 //! The mesh may be larger than a neighbourhood: then this node chooses at random whom it dials and
-//! whom it releases (`neighbourhood.rs`). It tells the router of models that no neighbour serves,
+//! whom it releases (`neighbours/plan.rs`). It tells the router of models that no neighbour serves,
 //! and on a request for one it dials a member that serves it (`offers.rs`).
 //!
 //! # Failure
@@ -140,94 +140,59 @@
 //! in between are closed by their own handshakes' deadline and dialled again.
 
 mod advert;
-mod authors;
-mod calls;
-mod dial;
 mod durable;
+mod effects;
 mod eviction;
-mod fair_queue;
+mod gate;
+mod handlers;
+mod identity;
 mod introductions;
 mod members;
-mod neighbourhood;
+mod neighbours;
 mod offers;
-mod own_membership;
 mod relays;
-mod revocations;
-mod sessions;
+mod rows;
 mod tickets;
-mod unknown_tickets;
-mod verdict;
-mod verify;
-mod watched;
-
-pub use revocations::Revocations;
-pub use tickets::join;
-pub use unknown_tickets::ticket_row;
-pub use verify::{
-    Check, TicketFault, ed25519, verify_credential, verify_revocation, verify_ticket,
-};
 
 use advert::Advert;
-use dial::Dials;
 use durable::Durable;
-use introductions::CatchUp;
-use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View, Watched};
-use members::Table;
-use messages::limits::NAME_BYTES_MAX;
-use messages::observer::{self, DUPLICATE, Fact, FactKey, NetworkFact};
-use messages::ports::transport::DialError;
+use effects::Step;
+use gate::Gate;
+use identity::Identity;
+use introductions::Introductions;
+use kernel::{Ctx, Deadline, Entropy, Failure, Machine, Outbox, Reasons, Signal, View, Watched};
+use members::Members;
+use messages::observer::NetworkFact;
 use messages::roster::{Input, Seed};
-use messages::{Attempt, Label, Message, Micros, Mono, NodeId, Now, SignedRecord, TicketKey};
-use neighbourhood::NeighbourPlan;
+use messages::{Address, Micros, Mono, NetworkId, Now};
+use neighbours::{Link, Neighbours};
 use offers::Offers;
-use own_membership::Refused;
-use relays::OwnersRelays;
+use relays::{Notify, Relays};
 use serde::{Deserialize, Serialize};
-use sessions::Sessions;
-use std::collections::BTreeMap;
-use tickets::Tickets;
+use std::collections::BTreeSet;
 
 /// Membership of one network.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Roster {
-    seed: Seed,
-    ctx: Ctx,
-    /// When to ask the store again; nothing once the durable state is loaded. Until then nobody is
-    /// judged, and nobody is dialled.
-    load_at: Option<Mono>,
-    table: Table,
-    sessions: Sessions,
-    dials: Dials,
-    plan: NeighbourPlan,
+    node: Identity,
+    entropy: Entropy,
+    members: Members,
+    neighbours: Neighbours,
+    introductions: Introductions,
+    gate: Gate,
     advert: Advert,
     offers: Offers,
-    tickets: Tickets,
-    revoked: Revocations,
-    /// Revocations that are in force and still to be written.
-    unwritten: BTreeMap<TicketKey, SignedRecord>,
-    /// Nothing until the owner's record is known.
-    owners_relays: Option<OwnersRelays>,
+    relays: Relays,
     durable: Durable,
-    catch_up: CatchUp,
-    catch_up_at: Option<Mono>,
-    /// When to write changed members.
-    members_at: Option<Mono>,
+    watched: Watched,
     /// When to drop expired members.
     sweep_at: Mono,
-    watched: Watched,
-    refused: Option<Refused>,
     /// Until when users are told that another node has this one's identity.
     duplicate_until: Option<Mono>,
-    /// Why the last dial of a member failed: as many as users are shown.
-    unreached: BTreeMap<NodeId, DialError>,
-    /// The last call of each member through relays of Nostr.
-    calls: BTreeMap<NodeId, Attempt>,
     /// The fact that the observer was told last.
     fact: Option<NetworkFact>,
     /// Why data from peers, relays or the disk was skipped.
-    skipped: kernel::Reasons,
-    /// Why links were closed for which there was no room.
-    crowded_out: kernel::Reasons,
+    skipped: Reasons,
 }
 
 impl Roster {
@@ -235,145 +200,24 @@ impl Roster {
     #[must_use]
     pub fn new(seed: Seed, mut ctx: Ctx) -> Self {
         Self {
-            load_at: Some(Mono::default()),
-            table: Table::new(seed.me, &seed.contacts),
-            sessions: Sessions::default(),
-            dials: Dials::default(),
-            plan: NeighbourPlan::default(),
+            members: Members::new(seed.me, &seed.contacts),
+            neighbours: Neighbours::new(seed.me, seed.neighbourhood),
+            introductions: Introductions::default(),
+            gate: Gate::default(),
             advert: Advert::default(),
             offers: Offers::new(),
-            tickets: Tickets::default(),
-            revoked: Revocations::default(),
-            unwritten: BTreeMap::new(),
-            owners_relays: None,
-            durable: Durable::new(ctx.entropy.number()),
-            catch_up: CatchUp::default(),
-            catch_up_at: None,
-            members_at: None,
-            sweep_at: Mono::default(),
+            relays: Relays::new(&seed),
+            durable: Durable::new(seed.network, ctx.entropy.number()),
             watched: Watched::default(),
-            refused: None,
+            sweep_at: Mono::default(),
             duplicate_until: None,
-            unreached: BTreeMap::new(),
-            calls: BTreeMap::new(),
             fact: None,
-            skipped: kernel::Reasons::default(),
-            crowded_out: kernel::Reasons::default(),
-            seed,
-            ctx,
-        }
-    }
-
-    const fn is_loading(&self) -> bool {
-        self.load_at.is_some()
-    }
-
-    /// The durable state is loaded: membership is judged, and known peers are dialled.
-    fn on_ready(&mut self, now: Now, out: &mut Outbox) {
-        self.load_at = None;
-        self.publish(now, out);
-        self.begin_plan(now);
-        // Some were introduced while the revocations were not known.
-        for peer in self.table.members_by(|of| self.revoked.voids(of)) {
-            self.forget_member(peer);
-        }
-        self.revoke_unknown_members(now, out);
-        // Contacts are dialled at once, the others after a random delay.
-        for peer in self.table.contacts() {
-            if !self.sessions.is_live(peer) {
-                self.dials.place(peer, self.table.standing(peer));
-                self.dials.want(peer, now.mono);
-            }
-        }
-        for peer in self.table.members() {
-            self.want(now, peer);
-        }
-        for peer in self.sessions.active_peers() {
-            self.catch_up.begin(peer);
-        }
-        self.look_at_own_membership(now);
-        self.resync_relays(out);
-        self.start_signaler(out);
-        // The owner's record says whether members need this node's key of Nostr.
-        self.tell_reached(out);
-        self.tell_all_members(out);
-        self.dial(now, out);
-        self.catch_up(now, out);
-    }
-
-    /// A member has a new record: it may have moved, or may admit this node now.
-    fn on_update_of(&mut self, now: Now, peer: NodeId) {
-        if !self.sessions.is_live(peer) && !self.is_loading() {
-            self.dials.place(peer, self.table.standing(peer));
-            self.dials.changed(peer, now.mono, &mut self.ctx.entropy);
-        }
-    }
-
-    fn forget_member(&mut self, peer: NodeId) {
-        self.table.drop_member(peer);
-        self.calls.remove(&peer);
-        self.forget_dials(peer);
-    }
-
-    /// A peer is no member any more. A contact is dialled all the same: a user named it.
-    fn forget_dials(&mut self, peer: NodeId) {
-        if !self.table.knows(peer) {
-            self.dials.forget(peer);
-        }
-    }
-
-    fn sweep(&mut self, now: Now) {
-        self.sweep_at = now.mono + SWEEP;
-        for peer in self.sessions.lasting(now.mono) {
-            self.table.lasted(peer);
-        }
-        for peer in self.table.members_by(|of| of.is_over(now.wall)) {
-            if !self.sessions.contains(peer) {
-                self.forget_member(peer);
-            }
-        }
-        self.plan_members(now);
-    }
-
-    /// What users call the network.
-    fn name(&self) -> Label<NAME_BYTES_MAX> {
-        match (&*self.seed.name, &*self.seed.label) {
-            ("", "") => Label::truncated(&self.seed.network.short()),
-            ("", _) => self.seed.label.clone(),
-            _ => self.seed.name.clone(),
-        }
-    }
-
-    /// Ends each step: decides whom to dial from now on, and tells others what changed.
-    fn settle(&mut self, out: &mut Outbox) {
-        self.gauge();
-        self.report(out);
-        self.tell_members(out);
-    }
-
-    /// Tells the observer what changed.
-    fn report(&mut self, out: &mut Outbox) {
-        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        let refused = self.why_refused();
-        let duplicate = self.duplicate_until.map(|_| DUPLICATE.to_owned());
-        let fact = NetworkFact {
-            label: match self.seed.name.is_empty() {
-                true => self.seed.label.clone(),
-                false => self.seed.name.clone(),
+            skipped: Reasons::default(),
+            entropy: ctx.entropy,
+            node: Identity {
+                seed,
+                signer: ctx.signer,
             },
-            owner: self.seed.owner,
-            members: count(self.table.len() + 1),
-            active: count(self.sessions.active),
-            accepting: self.advert.accepting(),
-            addrs: self.advert.addrs().clone(),
-            refused: refused.or(duplicate).map(|why| Label::truncated(&why)),
-            unreached: self.unreached(),
-        };
-        if self.fact.as_ref() != Some(&fact) {
-            self.fact = Some(fact.clone());
-            let key = FactKey::Network(self.seed.network);
-            let fact = Box::new(Fact::Network(fact));
-            out.tell(Message::Observer(observer::Input::Fact(key, fact)));
         }
     }
 }
@@ -381,90 +225,119 @@ impl Roster {
 impl Machine for Roster {
     type Input = Input;
 
-    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
+    #[expect(clippy::too_many_lines, reason = "an arm for each input")]
+    fn handle(&mut self, now: Now, input: Input, outbox: &mut Outbox) -> Result<(), Failure> {
+        let step = &mut Step::new(now, self.node.seed.network, outbox);
         match input {
-            Input::Loaded(items) => self.on_loaded(now, items, out),
-            Input::Committed(token) => self.on_committed(now, token, out),
-            Input::CommitFailed(token) => self.on_commit_failed(now, token, out),
-            Input::Bound(addrs) => self.on_bound(addrs, out),
-            Input::Relayed => self.dials.hasten(now.mono, &mut self.ctx.entropy),
+            Input::Loaded(items) => self.on_loaded(items, step),
+            Input::Committed(token) => self.on_committed(token, step),
+            Input::CommitFailed(token) => self.on_commit_failed(token, step),
+            Input::Bound(addrs) => self.on_bound(&addrs, step),
+            Input::Relayed => self.neighbours.relayed(now.mono, &mut self.entropy),
             Input::LinkUp {
                 peer,
-                link,
+                link: id,
                 dialled,
-            } => self.on_link_up(now, peer, (link, dialled), out),
+            } => self.decide(step, |it, cx| it.link_up(cx, peer, Link { id, dialled })),
             Input::DialFailed { peer, why } => {
-                self.call_member(peer, &why, out);
-                self.show_away(peer, why);
-                self.on_dial_failed(now, peer);
+                if relays::may_have_moved(&why) {
+                    self.call_member(peer, step);
+                }
+                self.neighbours.show_away(&self.members, peer, why);
+                self.decide(step, |it, cx| [it.dial_failed(cx, peer)]);
             }
-            Input::Judge { peer, credential } => self.on_judge(now, peer, &credential, out),
-            Input::Active { peer } => self.on_active(now, peer, out),
-            Input::Ended { peer, why } => self.on_ended(now, peer, &why, out),
+            Input::Judge { peer, credential } => self.on_judge(peer, &credential, step),
+            Input::Active { peer } => self.on_active(peer, step),
+            Input::Ended { peer, why } => self.decide(step, |it, cx| it.ended(cx.now, peer, why)),
             Input::Duplicate { .. } => self.duplicate_until = Some(now.mono + DUPLICATE_SHOWN),
-            Input::InUse { peer } => self.on_in_use(now, peer, out),
+            Input::InUse { peer } => self.decide(step, |it, cx| it.in_use(cx, peer)),
             Input::Wanted {
                 model,
                 is_served,
                 named,
                 wish,
             } => {
-                if !is_served || self.may_look_for_room(&named) {
-                    self.on_wanted(now, (model, wish), &named, out);
+                let mut providers: BTreeSet<_> = self.members.serving(model).collect();
+                providers.extend(self.offers.providers(model));
+                providers.retain(|peer| wish.is_none_or(|wish| wish.allows(*peer)));
+                self.decide(step, |it, cx| it.wanted(cx, providers, is_served, &named));
+            }
+            Input::Introduced { from, entries } => self.on_introduced(from, entries, step),
+            Input::Revoked { from, record } => {
+                match self.gate.check_revocation(&self.node, &record) {
+                    Ok(Some(ticket)) => self.revoke(ticket, &record, Some(from), step),
+                    Ok(None) => {}
+                    Err(why) => self.skipped.add(why),
                 }
             }
-            Input::Introduced { from, entries } => self.on_introduced(now, from, entries, out),
-            Input::Revoked { from, record } => self.on_revoked(now, from, *record, out),
-            Input::Confirm { from, shown } => self.on_confirm(now, from, shown, out),
-            Input::Who { peer, authors } => self.on_who(now, peer, &authors, out),
-            Input::Offers(offers) => self.on_offers(now, offers, out),
-            Input::Serves(serves, accepting) => self.on_serves(serves, accepting, out),
-            Input::Load(load) => self.on_load(load, out),
-            Input::Own(value) => self.on_own(now, value, out),
-            Input::Admin { query, request } => self.on_admin(now, query, request, out),
-            Input::Signaler => self.tell_signaler(out),
-            Input::Unanswered(peers) => self.on_unanswered(peers, out),
+            Input::Confirm { from, shown } => self.on_confirm(from, shown, step),
+            Input::Who { peer, authors } => self.on_who(peer, &authors, step),
+            Input::Offers(offers) => self.on_offers(offers, step),
+            Input::Serves(serves, accepting) => {
+                if let Some(serves) = self.advert.set_serves((serves, accepting)) {
+                    step.sessions(self.neighbours.sessions().live_peers(), &serves);
+                }
+            }
+            Input::Load(load) => {
+                if let Some(load) = self.advert.set_load(load) {
+                    step.sessions(self.neighbours.sessions().live_peers(), &load);
+                }
+            }
+            Input::Own(value) => {
+                self.advert.set_value(value);
+                self.publish(step);
+            }
+            Input::Admin { query, request } => {
+                if let Err(why) = self.on_admin(query, request, step) {
+                    step.refuse(query, why);
+                }
+            }
+            Input::Signaler => self.notify([Notify::Signaler], step),
+            Input::Unanswered(mut peers) => {
+                peers.retain(|peer| !self.neighbours.sessions().is_live(*peer));
+                for peer in peers {
+                    self.call_member(peer, step);
+                }
+            }
             Input::Called {
                 peer,
                 key,
                 addrs,
                 attempt,
-            } => self.on_called(now, (peer, key), &addrs, attempt, out),
-            Input::Leave => self.dials.leave(),
+            } => self.on_called((peer, key), &addrs, attempt, step),
+            Input::Leave => self.neighbours.leave(),
         }
-        self.plan_members(now);
-        self.settle(out);
+        self.plan_members(step.now);
+        self.settle(step);
         Ok(())
     }
 
-    fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
+    fn signal(&mut self, now: Now, signal: Signal, outbox: &mut Outbox) -> Result<(), Failure> {
+        let step = &mut Step::new(now, self.node.seed.network, outbox);
         match signal {
             Signal::Started(incarnation) => {
                 self.sweep_at = now.mono + SWEEP;
-                for who in self.watched_actors() {
-                    self.resync(now, who, out);
+                for who in watched_actors(step.network) {
+                    self.resync(who, step);
                 }
                 if incarnation.n > 1 {
                     // The router has what an earlier incarnation told it.
                     self.offers.tell_again(now.mono + SWEEP);
                 }
             }
-            Signal::Down { who, why, .. } => self.on_down(now, who, &why, out),
-            Signal::Returned { message, why } => self.on_returned(now, &message, why, out),
+            Signal::Down { who, why, .. } => self.on_down(who, &why, step),
+            Signal::Returned { message, why } => self.on_returned(&message, why, step),
         }
-        self.settle(out);
+        self.settle(step);
         Ok(())
     }
 
     fn deadline(&self) -> Option<Deadline> {
         Deadline::earliest([
-            Deadline::at(self.load_at, "load again"),
-            self.dials.deadline(),
-            self.plan_deadline(),
+            self.neighbours.deadline(&self.members),
+            self.introductions.deadline(),
             self.offers.deadline(),
             self.durable.deadline(),
-            Deadline::at(self.catch_up_at, "tell a peer more"),
-            Deadline::at(self.members_at, "write members"),
             self.watched.deadline(),
             Deadline::at(
                 self.duplicate_until,
@@ -474,69 +347,89 @@ impl Machine for Roster {
         ])
     }
 
-    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        let due = |at: Option<Mono>| at.is_some_and(|at| at <= now.mono);
-        self.look_again(now, out);
-        self.write_again(now, false, out);
-        self.look_at_own_membership(now);
-        self.dial(now, out);
-        if due(self.plan.trim_at) {
-            self.trim(now, out);
+    fn on_deadline(&mut self, now: Now, outbox: &mut Outbox) -> Result<(), Failure> {
+        let step = &mut Step::new(now, self.node.seed.network, outbox);
+        for who in self.watched.take_due(now.mono) {
+            kernel::sometimes!(true, "roster: an absent actor is resynced");
+            self.resync(who, step);
         }
-        if due(self.offers.deadline().map(|deadline| deadline.at)) {
-            self.tell_offers(now.mono, out);
+        step.store(self.durable.take_due(now.mono));
+        let own = self.gate.check_own(&self.node.seed, now.wall);
+        self.offers.follow(now.mono, own);
+        let is_out = self.gate.is_out();
+        self.decide(step, |it, cx| it.dial(cx, is_out));
+        self.decide(step, Neighbours::trim);
+        self.tell_router(step);
+        if self
+            .introductions
+            .deadline()
+            .is_some_and(|due| due.at <= now.mono)
+        {
+            self.catch_up(step);
         }
-        if due(self.catch_up_at) {
-            self.catch_up(now, out);
+        if self.durable.take_members_due(now.mono) {
+            step.store(self.durable.write_members(|| self.members.take_dirty()));
+            self.plan_members(step.now);
         }
-        if due(self.members_at) {
-            self.write_members(now, out);
+        self.duplicate_until.take_if(|until| *until <= now.mono);
+        if self.sweep_at <= now.mono {
+            self.sweep_at = now.mono + SWEEP;
+            self.sweep(step);
         }
-        if due(self.duplicate_until) {
-            self.duplicate_until = None;
-        }
-        if due(Some(self.sweep_at)) {
-            self.sweep(now);
-            self.forget_lost_offers(now, out);
-        }
-        self.settle(out);
+        self.settle(step);
         Ok(())
     }
 
     fn keep(&mut self, earlier: Self) {
-        self.ctx.keep(earlier.ctx);
+        self.node.signer = earlier.node.signer;
     }
 
     fn view(&self) -> View {
-        View {
-            phase: match self.is_loading() {
-                true => "loading",
-                false if self.dials.is_over() => "leaving",
-                false => "ready",
-            },
-            facts: vec![
-                ("members", self.table.len().to_string()),
-                ("active", self.sessions.active.to_string()),
-                ("dials", self.dials.in_flight().len().to_string()),
-                ("skipped", self.skipped.to_string()),
-                ("evicted", self.table.evictions.to_string()),
-                ("refused for lack of room", self.crowded_out.to_string()),
-            ],
-        }
+        let phase = if self.durable.is_loading() {
+            "loading"
+        } else if self.neighbours.is_leaving() {
+            "leaving"
+        } else {
+            "ready"
+        };
+        let neighbours = &self.neighbours;
+        let facts = vec![
+            ("members", self.members.len().to_string()),
+            ("active", neighbours.sessions().counts().active.to_string()),
+            ("dials", neighbours.in_flight().len().to_string()),
+            ("skipped", self.skipped.to_string()),
+            ("evicted", self.members.evictions().to_string()),
+            (
+                "refused for lack of room",
+                neighbours.crowded_out().to_string(),
+            ),
+        ];
+        View { phase, facts }
     }
 
     fn invariants(&self) {
-        self.table.invariants(self.seed.me);
-        self.sessions.invariants();
-        self.dials.invariants();
+        self.members.invariants(self.node.seed.me);
+        self.neighbours.invariants();
         self.durable.invariants();
-        self.tickets.invariants();
-        self.revoked.invariants(self.unwritten.len());
+        self.gate.tickets().invariants();
+        self.gate.revoked().invariants(self.durable.unwritten());
     }
 }
 
-/// Between checks for expired members, which a session does for its own peer each second, and for
-/// those that earned their place, which the end of a session checks too.
+/// The actors that a roster watches besides its sessions.
+const fn watched_actors(network: NetworkId) -> [Address; 6] {
+    [
+        Address::Store,
+        Address::Transport,
+        Address::Observer,
+        Address::Router,
+        Address::Publisher(network),
+        Address::GossipStore(network),
+    ]
+}
+
+/// The time between checks for members that have expired or have earned their place. A session
+/// checks its own peer's expiry each second, and the end of a session checks the place.
 const SWEEP: Micros = Micros::from_secs(60);
 /// A node that is rejected because another has its identity dials again each half a minute at
 /// least, and both are told each time.

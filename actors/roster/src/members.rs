@@ -1,12 +1,14 @@
-//! The members that this node knows, and where they may be reached.
+//! The members that this node knows, and where they may be reached. Only this file sees the table.
 
 use crate::eviction::{NoRoom, Presence, Provenance, Room, Standing, Tally, Via};
+use crate::rows::{Row, StoredMember};
 use messages::gossip_store::Input;
 use messages::limits::{ADDRS_MAX, MEMBERS_MAX};
 use messages::roster::Contact;
 use messages::wire::latest::Introduction;
 use messages::{
-    Accepting, Capabilities, Credential, List, ModelId, Mono, NodeId, SignedRecord, TicketKey,
+    Accepting, Capabilities, Credential, List, ModelId, Mono, NodeId, NostrKey, SignedRecord,
+    TicketKey, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,21 +18,21 @@ use std::net::{IpAddr, SocketAddr};
 pub(crate) type Addrs = List<SocketAddr, ADDRS_MAX>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Member {
-    pub(crate) credential: Credential,
-    pub(crate) known: Known,
-    /// What it publishes about itself.
-    pub(crate) record: Option<SignedRecord>,
+struct Member {
+    credential: Credential,
+    known: Known,
+    /// What the member publishes about itself.
+    record: Option<SignedRecord>,
     addrs: Addrs,
     serves: Box<[ModelId]>,
     via: Via,
-    /// Whether it is connected: a session of it was judged and is not over.
+    /// Whether a session with the member was judged and is not over.
     here: bool,
-    /// When it was last connected; if it never was, when this node learnt of it.
+    /// When the member was last connected; if it never was, when this node learnt of it.
     seen: Mono,
-    /// Whether it is connected again after an absence, and nobody was told yet.
+    /// Whether the member is connected again after an absence, and nobody was told yet.
     back: bool,
-    /// Whether the gossip store knows of it.
+    /// Whether the gossip store knows of the member.
     told: bool,
 }
 
@@ -90,7 +92,7 @@ impl Member {
     }
 
     /// Whether it presented its credential itself.
-    pub(crate) fn is_judged(&self) -> bool {
+    fn is_judged(&self) -> bool {
         self.known >= Known::Presented
     }
 
@@ -108,24 +110,24 @@ impl Member {
 
 /// The members and the contacts of a network.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct Members {
     contacts: BTreeMap<NodeId, Addrs>,
-    members: BTreeMap<NodeId, Member>,
+    table: BTreeMap<NodeId, Member>,
     /// Addresses of nodes that serve models, by their records, whether kept as members or not.
     providers: BTreeMap<NodeId, Addrs>,
     /// The members that are not connected, by ticket and introducer.
     tally: Tally,
     /// Members whose durable row is out of date.
-    pub(crate) dirty: BTreeSet<NodeId>,
+    dirty: BTreeSet<NodeId>,
     /// Nodes whose membership began or ended since the gossip store was told.
     unreported: BTreeSet<NodeId>,
     /// Members that were evicted since then, and their credentials.
     evicted: BTreeMap<NodeId, Credential>,
     /// How many were evicted, and the last one, for users.
-    pub(crate) evictions: kernel::Reasons,
+    evictions: kernel::Reasons,
 }
 
-impl Table {
+impl Members {
     pub(crate) fn new(me: NodeId, contacts: &[Contact]) -> Self {
         let others = contacts.iter().filter(|contact| contact.node != me);
         kernel::sometimes!(
@@ -143,21 +145,36 @@ impl Table {
         self.contacts.keys().copied().collect()
     }
 
-    pub(crate) fn members(&self) -> Vec<NodeId> {
-        self.members.keys().copied().collect()
+    pub(crate) fn all(&self) -> Vec<NodeId> {
+        self.table.keys().copied().collect()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.members.len()
+        self.table.len()
     }
 
-    pub(crate) fn get(&self, peer: NodeId) -> Option<&Member> {
-        self.members.get(&peer)
+    pub(crate) fn credential(&self, peer: NodeId) -> Option<&Credential> {
+        Some(&self.table.get(&peer)?.credential)
     }
 
-    /// Whether it is a member, serves models by its records, or was named by a user.
+    /// The key of Nostr that a member publishes in its own record.
+    pub(crate) fn nostr_key(&self, peer: NodeId) -> Option<NostrKey> {
+        capabilities_of(self.table.get(&peer)?.record.as_ref()?)?.nostr
+    }
+
+    /// Whether a member presented its credential itself.
+    #[cfg(test)]
+    pub(crate) fn is_judged(&self, peer: NodeId) -> bool {
+        self.table.get(&peer).is_some_and(Member::is_judged)
+    }
+
+    pub(crate) const fn evictions(&self) -> &kernel::Reasons {
+        &self.evictions
+    }
+
+    /// Whether a peer is a member, serves models by its records, or was named by a user.
     pub(crate) fn knows(&self, peer: NodeId) -> bool {
-        self.members.contains_key(&peer)
+        self.table.contains_key(&peer)
             || self.contacts.contains_key(&peer)
             || self.providers.contains_key(&peer)
     }
@@ -170,9 +187,9 @@ impl Table {
         }
     }
 
-    /// Where it may be reached: the addresses that it publishes, then those of the ticket.
+    /// Where a peer may be reached: the addresses that it publishes, then those of the ticket.
     pub(crate) fn addrs_of(&self, peer: NodeId) -> Addrs {
-        let published = self.members.get(&peer).map(|member| &member.addrs);
+        let published = self.table.get(&peer).map(|member| &member.addrs);
         let of_records = self.providers.get(&peer);
         let known = [published, of_records, self.contacts.get(&peer)];
         let mut addrs: Vec<SocketAddr> = Vec::new();
@@ -187,7 +204,7 @@ impl Table {
 
     /// A member reports where it listens. This holds until its next record.
     pub(crate) fn called(&mut self, peer: NodeId, addrs: &Addrs) {
-        if let Some(member) = self.members.get_mut(&peer) {
+        if let Some(member) = self.table.get_mut(&peer) {
             let known = member.addrs.iter().filter(|addr| !addrs.contains(addr));
             member.addrs = List::truncated(addrs.iter().chain(known).copied().collect::<Vec<_>>());
         }
@@ -220,7 +237,7 @@ impl Table {
     /// A session of a member that is here has lasted.
     pub(crate) fn lasted(&mut self, peer: NodeId) {
         let new = |member: &&Member| member.here && member.known != Known::Lasted;
-        if self.members.get(&peer).filter(new).is_some()
+        if self.table.get(&peer).filter(new).is_some()
             && let Some(mut member) = self.take(peer)
         {
             member.known = Known::Lasted;
@@ -232,7 +249,7 @@ impl Table {
     /// A member disconnected. Unless a session of it lasted, it takes a place of those known
     /// indirectly. Returns the member that was evicted by that, if any: it may be itself.
     pub(crate) fn left(&mut self, now: Mono, peer: NodeId) -> Option<NodeId> {
-        self.members.get(&peer).filter(|member| member.here)?;
+        self.table.get(&peer).filter(|member| member.here)?;
         let mut member = self.take(peer)?;
         (member.here, member.seen) = (false, now);
         let room = match member.presence() {
@@ -249,7 +266,7 @@ impl Table {
     }
 
     fn take(&mut self, peer: NodeId) -> Option<Member> {
-        let member = self.members.remove(&peer)?;
+        let member = self.table.remove(&peer)?;
         let of = (member.provenance(), member.presence());
         self.tally.count(of, (member.seen, peer), false);
         Some(member)
@@ -261,23 +278,23 @@ impl Table {
         if !member.told {
             self.unreported.insert(peer);
         }
-        self.members.insert(peer, member);
+        self.table.insert(peer, member);
     }
 
     fn is_full(&self) -> bool {
-        self.members.len() >= MEMBERS_MAX
+        self.table.len() >= MEMBERS_MAX
     }
 
     /// Whether a record is newer than the one that is known of its author.
     pub(crate) fn is_new(&self, signed: &SignedRecord) -> bool {
-        let member = self.members.get(&signed.record.author);
+        let member = self.table.get(&signed.record.author);
         let known = member.and_then(|member| member.record.as_ref());
         known.is_none_or(|known| is_newer(signed, known))
     }
 
     /// The place of an introduced member, if its introduction verifies.
     pub(crate) fn room_for(&self, entry: &Introduction, from: NodeId) -> Room {
-        match self.members.get(&entry.record.record.author) {
+        match self.table.get(&entry.record.record.author) {
             Some(known) if known.is_same(&entry.credential) => Ok(None),
             known => {
                 let full = self.is_full() && known.is_none();
@@ -286,7 +303,7 @@ impl Table {
         }
     }
 
-    /// A verified introduction, for which this member is evicted.
+    /// Takes a verified introduction. `evicted` loses its place for it: see [`Self::room_for`].
     pub(crate) fn introduced(
         &mut self,
         now: Mono,
@@ -297,18 +314,12 @@ impl Table {
         let author = entry.record.record.author;
         let provenance = provenance_of(entry, from);
         self.evict(evicted.filter(|other| *other != author), Why::Share);
-        let new = || {
-            Member::new(
-                entry.credential.clone(),
-                Known::Indirect,
-                provenance.via,
-                now,
-            )
-        };
+        let via = provenance.via;
+        let new = || Member::new(entry.credential.clone(), Known::Indirect, via, now);
         let mut member = self.take(author).unwrap_or_else(new);
         if !member.stays(&entry.credential) {
             if member.credential.ticket() != provenance.ticket {
-                member.via = provenance.via;
+                member.via = via;
             }
             member.comes_by(&entry.credential);
         }
@@ -317,40 +328,38 @@ impl Table {
         self.dirty.insert(author);
     }
 
-    /// Whether a connected member was connected before. It is true once.
+    /// Whether a connected member was connected before. Only the first call says so.
     pub(crate) fn is_back(&mut self, peer: NodeId) -> bool {
-        let member = self.members.get_mut(&peer);
+        let member = self.table.get_mut(&peer);
         member.is_some_and(|member| std::mem::take(&mut member.back))
     }
 
     /// Members that serve something, and what.
     pub(crate) fn providers(&self) -> impl Iterator<Item = (NodeId, &[ModelId])> {
-        let members = self.members.iter();
+        let members = self.table.iter();
         let served = members.map(|(peer, member)| (*peer, &*member.serves));
         served.filter(|(_, models)| !models.is_empty())
     }
 
+    pub(crate) fn serving(&self, model: ModelId) -> impl Iterator<Item = NodeId> {
+        let providers = self.providers();
+        providers.filter_map(move |(peer, models)| models.contains(&model).then_some(peer))
+    }
+
     pub(crate) fn served_by(&self, peer: NodeId) -> &[ModelId] {
-        self.members.get(&peer).map_or(&[], |member| &member.serves)
+        self.table.get(&peer).map_or(&[], |member| &member.serves)
     }
 
     /// A member from the database. A record that arrived since is kept where it is newer.
-    pub(crate) fn restored(
-        &mut self,
-        now: Mono,
-        peer: NodeId,
-        credential: Credential,
-        known: Known,
-        record: Option<SignedRecord>,
-    ) {
-        let value = record.as_ref().and_then(|of| of.record.value.as_deref());
-        let capabilities = value.and_then(|value| Capabilities::decode(value).ok());
+    pub(crate) fn restore(&mut self, now: Mono, peer: NodeId, stored: StoredMember) {
+        let (record, credential, known) = stored;
+        let capabilities = record.as_ref().and_then(capabilities_of);
         let capabilities = capabilities.unwrap_or_default();
         let update = record.as_ref().is_some_and(|record| self.is_new(record));
         let Some(mut member) = self.take(peer) else {
             let mut member = Member::new(credential, known, Via::Before, now);
             member.publishes(record, &capabilities);
-            return self.restore(peer, member);
+            return self.put_if_room(peer, member);
         };
         if known > member.known {
             if !member.is_judged() {
@@ -362,11 +371,11 @@ impl Table {
             member.publishes(record, &capabilities);
             self.dirty.insert(peer);
         }
-        self.restore(peer, member);
+        self.put_if_room(peer, member);
     }
 
     /// Inserts a member, if there is room; otherwise the next batch of writes deletes its row.
-    fn restore(&mut self, peer: NodeId, member: Member) {
+    fn put_if_room(&mut self, peer: NodeId, member: Member) {
         let room = match member.presence() {
             Presence::Here => true,
             Presence::Lasted => {
@@ -381,15 +390,31 @@ impl Table {
             !room,
             "roster: a stored member is rejected for lack of room"
         );
-        match room {
-            true => self.put(peer, member),
-            false => drop(self.dirty.insert(peer)),
+        if room {
+            self.put(peer, member);
+        } else {
+            self.dirty.insert(peer);
         }
+    }
+
+    /// Whether the database lacks a change.
+    pub(crate) fn is_dirty(&self) -> bool {
+        !self.dirty.is_empty()
+    }
+
+    /// The next batch of rows that are out of date.
+    pub(crate) fn take_dirty(&mut self) -> Vec<Row> {
+        let batch = self.dirty.extract_if(.., |_| true).take(BATCH_MAX);
+        let stored = |of: &Member| Box::new((of.record.clone(), of.credential.clone(), of.known));
+        let row = |peer| Row::Member(peer, self.table.get(&peer).map(stored));
+        let rows = batch.map(row).collect();
+        kernel::sometimes!(self.is_dirty(), "roster: members are written in parts");
+        rows
     }
 
     /// Whether a peer is trusted or known indirectly.
     pub(crate) fn standing(&self, peer: NodeId) -> Standing {
-        let member = self.members.get(&peer);
+        let member = self.table.get(&peer);
         let lasted = member.is_some_and(|member| member.known == Known::Lasted);
         let trusted = lasted || self.contacts.contains_key(&peer);
         let mut provenance = member.map(Member::provenance).unwrap_or_default();
@@ -414,25 +439,31 @@ impl Table {
     fn evict(&mut self, peer: Option<NodeId>, why: Why) {
         if let Some(peer) = peer {
             self.evictions.add(Evicted { peer, why });
-            let known = self.members.get(&peer).filter(|member| member.told);
+            let known = self.table.get(&peer).filter(|member| member.told);
             let credential = known.map(|member| member.credential.clone());
             self.evicted.extend(credential.map(|of| (peer, of)));
             self.drop_member(peer);
         }
     }
 
-    pub(crate) fn members_by(&self, is_such: impl Fn(&Credential) -> bool) -> Vec<NodeId> {
-        let members = self.members.iter();
+    pub(crate) fn with_credential(&self, is_such: impl Fn(&Credential) -> bool) -> Vec<NodeId> {
+        let members = self.table.iter();
         let such = members.filter(|(_, member)| is_such(&member.credential));
         such.map(|(peer, _)| *peer).collect()
     }
 
     /// A member as it is introduced to others.
     pub(crate) fn introduction(&self, peer: NodeId) -> Option<Introduction> {
-        let member = self.members.get(&peer)?;
+        let member = self.table.get(&peer)?;
         let record = member.record.clone()?;
         let credential = member.credential.clone();
         Some(Introduction { record, credential })
+    }
+
+    /// The introduction of a member whose ticket has not expired.
+    pub(crate) fn valid_introduction(&self, peer: NodeId, now: Wall) -> Option<Introduction> {
+        let entry = self.introduction(peer);
+        entry.filter(|entry| !entry.credential.is_over(now))
     }
 
     /// The memberships that began or ended since the last call. The records of members that were
@@ -440,7 +471,7 @@ impl Table {
     pub(crate) fn take_unreported(&mut self) -> Vec<Input> {
         let mut evicted = std::mem::take(&mut self.evicted);
         let unreported = std::mem::take(&mut self.unreported).into_iter();
-        let told = unreported.map(|peer| match self.members.get_mut(&peer) {
+        let told = unreported.map(|peer| match self.table.get_mut(&peer) {
             Some(member) => {
                 member.told = true;
                 Input::Member(peer, member.credential.ticket())
@@ -457,7 +488,7 @@ impl Table {
     pub(crate) fn all_told(&mut self) -> Vec<(NodeId, Option<TicketKey>)> {
         self.unreported.clear();
         self.evicted.clear();
-        let members = self.members.iter_mut().map(|(peer, member)| {
+        let members = self.table.iter_mut().map(|(peer, member)| {
             member.told = true;
             (*peer, member.credential.ticket())
         });
@@ -465,11 +496,16 @@ impl Table {
     }
 
     pub(crate) fn invariants(&self, me: NodeId) {
-        assert!(self.members.len() <= MEMBERS_MAX, "too many members");
+        assert!(self.table.len() <= MEMBERS_MAX, "too many members");
         assert!(self.contacts.len() <= CONTACTS_MAX, "too many contacts");
         assert!(!self.knows(me), "this node is its own peer");
         self.tally.invariants();
     }
+}
+
+/// The capabilities in a record, if its value holds any.
+pub(crate) fn capabilities_of(signed: &SignedRecord) -> Option<Capabilities> {
+    Capabilities::decode(signed.record.value.as_deref()?).ok()
 }
 
 /// The models that the author of a record serves to members.
@@ -512,6 +548,8 @@ fn may_be_dialled(addr: &SocketAddr) -> bool {
 
 /// Contacts that a user may name: a ticket names one.
 const CONTACTS_MAX: usize = 64;
+/// Members written at once: a batch stays well under what a store writes in a slow moment.
+const BATCH_MAX: usize = 64;
 
 /// A member that lost its place, as users are shown it.
 #[derive(Clone, Copy, Debug, thiserror::Error)]

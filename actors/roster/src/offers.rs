@@ -3,25 +3,26 @@
 //! Neighbours report what they serve. For every other member there are only its records: they make
 //! it a candidate, and a dial shows whether it can be reached.
 
-use crate::Roster;
-use crate::members::Addrs;
-use kernel::{Deadline, Outbox};
+use crate::gate::OwnMembership;
+use crate::members::{Addrs, capabilities_of};
+use kernel::Deadline;
 use messages::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
-use messages::{
-    Capabilities, Kind, Label, List, Message, Micros, ModelAdvert, ModelId, Mono, NodeId, Now,
-    SignedRecord, peer_session, router,
-};
+use messages::{Kind, Label, List, Micros, ModelAdvert, ModelId, Mono, NodeId, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Models = List<ModelAdvert, MODELS_MAX>;
-/// The models beyond the neighbours, whether there are members beyond them, and the network's name
-/// once this node is no member any more.
-type Told = (
-    List<ModelAdvert, LISTED_MAX>,
-    bool,
-    Option<Label<NAME_BYTES_MAX>>,
-);
+
+/// What the router is told.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Offered {
+    /// The models beyond the neighbours.
+    pub(crate) models: List<ModelAdvert, LISTED_MAX>,
+    /// Whether there are members beyond the neighbours.
+    pub(crate) is_part: bool,
+    /// The network's name, once this node is no member any more.
+    pub(crate) left: Option<Label<NAME_BYTES_MAX>>,
+}
 
 /// Members that serve models, and what the router knows of them.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -36,14 +37,14 @@ pub(crate) struct Offers {
     unconfirmed: Option<(Mono, BTreeSet<NodeId>)>,
     /// What the router was told. `None` where it may have any list: this roster has restarted, or a
     /// message was lost.
-    told: Option<Told>,
+    told: Option<Offered>,
     tell_at: Option<Mono>,
 }
 
 impl Offers {
     pub(crate) fn new() -> Self {
         Self {
-            told: Some(Told::default()),
+            told: Some(Offered::default()),
             ..Self::default()
         }
     }
@@ -54,20 +55,45 @@ impl Offers {
         providers.map(|(peer, _)| *peer)
     }
 
-    pub(crate) fn has(&self, peer: NodeId) -> bool {
-        self.by.contains_key(&peer)
+    /// What a member serves, if it serves anything.
+    pub(crate) fn of(&self, peer: NodeId) -> Option<Models> {
+        self.by.get(&peer).cloned()
     }
 
-    /// What a member serves, for the session with it.
-    pub(crate) fn of(&self, peer: NodeId) -> peer_session::Input {
-        peer_session::Input::Offers(self.by.get(&peer).cloned().unwrap_or_default())
+    /// Takes all records of one author. Returns its addresses, or `None` if it serves nothing.
+    pub(crate) fn update(&mut self, author: NodeId, records: &[SignedRecord]) -> Option<Addrs> {
+        // An author that has published something may be back.
+        self.absent.remove(&author);
+        if let Some((_, unconfirmed)) = &mut self.unconfirmed {
+            unconfirmed.remove(&author);
+        }
+        let (models, addrs) = read(records);
+        if models.is_empty() {
+            self.by.remove(&author);
+            return None;
+        }
+        self.by.insert(author, models);
+        Some(addrs)
+    }
+
+    /// Requests wait in vain once this node is no member, so the router hears of that at once.
+    pub(crate) fn follow(&mut self, now: Mono, own: OwnMembership) {
+        match own {
+            OwnMembership::Unchanged => {}
+            OwnMembership::Ended => self.tell_by(now),
+            OwnMembership::Restored => self.touch(now),
+        }
     }
 
     /// The reachable members may have changed: the router is told soon.
     pub(crate) fn touch(&mut self, now: Mono) {
-        if !self.by.is_empty() || self.told != Some(Told::default()) {
-            self.tell_by(now + TELL_PAUSE);
+        if !self.by.is_empty() || self.told != Some(Offered::default()) {
+            self.tell_soon(now);
         }
+    }
+
+    pub(crate) fn tell_soon(&mut self, now: Mono) {
+        self.tell_by(now + TELL_PAUSE);
     }
 
     pub(crate) fn tell_by(&mut self, at: Mono) {
@@ -76,7 +102,7 @@ impl Offers {
 
     /// The router has restarted, and knows nothing.
     pub(crate) fn untold(&mut self, now: Mono) {
-        self.told = Some(Told::default());
+        self.told = Some(Offered::default());
         self.touch(now);
     }
 
@@ -87,7 +113,7 @@ impl Offers {
     }
 
     /// A dial did not reach a member.
-    pub(crate) fn is_absent(&mut self, now: Mono, peer: NodeId) {
+    pub(crate) fn mark_absent(&mut self, now: Mono, peer: NodeId) {
         if self.by.contains_key(&peer) {
             self.absent.insert(peer, now + ABSENT_FOR);
         }
@@ -95,11 +121,12 @@ impl Offers {
     }
 
     /// A neighbour released this node, and still serves its models.
-    pub(crate) fn on_released(&mut self, peer: NodeId) {
+    pub(crate) fn released(&mut self, now: Mono, peer: NodeId) {
         let models = self.by.get(&peer).into_iter();
         for advert in models.flat_map(|models| models.iter()) {
             self.near.remove(&advert.model);
         }
+        self.touch(now);
     }
 
     /// The gossip store has restarted, and will report all offers again.
@@ -113,91 +140,56 @@ impl Offers {
     pub(crate) fn deadline(&self) -> Option<Deadline> {
         Deadline::at(self.tell_at, "tell the router what members serve")
     }
-}
 
-impl Roster {
-    /// The gossip store has new records of what members offer.
-    pub(crate) fn on_offers(
+    /// The members whose offers a restarted gossip store has not found on its disk in time.
+    pub(crate) fn take_lost(&mut self, now: Mono) -> BTreeSet<NodeId> {
+        let late = self.unconfirmed.take_if(|(until, _)| *until <= now);
+        late.map(|(_, lost)| lost).unwrap_or_default()
+    }
+
+    /// What to tell the router, if that is due and has changed. `is_whole`: every member may be a
+    /// neighbour. `left`: the network's name, if this node is no member any more.
+    pub(crate) fn take_due(
         &mut self,
-        now: Now,
-        offers: Vec<(NodeId, Vec<SignedRecord>)>,
-        out: &mut Outbox,
-    ) {
-        for (author, records) in offers {
-            let (models, addrs) = read(&records);
-            let is_gone = models.is_empty();
-            // It has published something: it may be back.
-            self.offers.absent.remove(&author);
-            if let Some((_, unconfirmed)) = &mut self.offers.unconfirmed {
-                unconfirmed.remove(&author);
-            }
-            self.table.offers(author, (!is_gone).then_some(addrs));
-            if is_gone {
-                self.offers.by.remove(&author);
-                self.forget_dials(author);
-            } else {
-                self.offers.by.insert(author, models);
-                self.dials.reopen(author);
-            }
-            if self.sessions.is_live(author) {
-                self.to_session(author, self.offers.of(author), out);
-            }
+        now: Mono,
+        is_active: impl Fn(NodeId) -> bool,
+        is_whole: bool,
+        left: Option<Label<NAME_BYTES_MAX>>,
+    ) -> Option<Offered> {
+        self.tell_at.filter(|at| *at <= now)?;
+        self.absent.retain(|_, until| *until > now);
+        self.tell_at = self.absent.values().min().copied();
+        for (_, models) in self.by.iter().filter(|(peer, _)| is_active(**peer)) {
+            self.near.extend(models.iter().map(|advert| advert.model));
         }
-        self.offers.tell_by(now.mono + TELL_PAUSE);
-    }
-
-    /// Forgets offers that a new incarnation of the gossip store did not find on its disk.
-    pub(crate) fn forget_lost_offers(&mut self, now: Now, out: &mut Outbox) {
-        let unconfirmed = &mut self.offers.unconfirmed;
-        let late = unconfirmed.take_if(|(until, _)| *until <= now.mono);
-        if let Some((_, lost)) = late.filter(|(_, lost)| !lost.is_empty()) {
-            let lost = lost.into_iter().map(|peer| (peer, Vec::new()));
-            self.on_offers(now, lost.collect(), out);
-        }
-    }
-
-    /// Tells the router which models there are beyond the neighbours.
-    pub(crate) fn tell_offers(&mut self, now: Mono, out: &mut Outbox) {
-        self.offers.absent.retain(|_, until| *until > now);
-        self.offers.tell_at = self.offers.absent.values().min().copied();
-        for (peer, models) in &self.offers.by {
-            if self.sessions.is_active(*peer) {
-                let served = models.iter().map(|advert| advert.model);
-                self.offers.near.extend(served);
-            }
-        }
-        let (models, left) = (self.offered_elsewhere(), self.is_out().then(|| self.name()));
-        let is_part = !self.is_whole() && left.is_none();
-        let told = Some((models.clone(), is_part, left.clone()));
-        if self.offers.told == told {
-            return;
-        }
+        let offered = Offered {
+            models: self.elsewhere(is_active, is_whole, left.is_some()),
+            is_part: !is_whole && left.is_none(),
+            left,
+        };
+        let is_new = self.told.replace(offered.clone()).as_ref() != Some(&offered);
         kernel::sometimes!(
-            true,
+            is_new,
             "roster: the router hears of models beyond the neighbours"
         );
-        self.offers.told = told;
-        out.tell(Message::Router(router::Input::Offered {
-            network: self.seed.network,
-            models,
-            is_part,
-            left,
-        }));
+        is_new.then_some(offered)
     }
 
     /// The models of members that are neither neighbours nor found absent. Where every member may
     /// be a neighbour, one that is none is not reachable. Where neighbours served a model and all
     /// were lost, this node may be cut off: it trusts the records of others once it has met one.
     /// A node that had to leave names all models, whose clients are told why they are missed.
-    fn offered_elsewhere(&self) -> List<ModelAdvert, LISTED_MAX> {
-        let is_out = self.is_out();
-        if self.is_whole() && !is_out {
+    fn elsewhere(
+        &self,
+        is_active: impl Fn(NodeId) -> bool,
+        is_whole: bool,
+        is_out: bool,
+    ) -> List<ModelAdvert, LISTED_MAX> {
+        if is_whole && !is_out {
             return List::new();
         }
-        let is_elsewhere = |peer: &NodeId| {
-            is_out || !self.sessions.is_active(*peer) && !self.offers.absent.contains_key(peer)
-        };
-        let offers = self.offers.by.iter().filter(|(peer, _)| is_elsewhere(peer));
+        let is_elsewhere = |peer| is_out || !is_active(peer) && !self.absent.contains_key(&peer);
+        let offers = self.by.iter().filter(|(peer, _)| is_elsewhere(**peer));
         let offers: Vec<&Models> = offers.map(|(_, models)| models).collect();
         // Each member's first model, then each one's second: of too many models, no member takes
         // the places of others.
@@ -207,7 +199,7 @@ impl Roster {
         });
         let mut known = BTreeSet::new();
         let new = in_turns.filter(|advert| {
-            let is_far = is_out || !self.offers.near.contains(&advert.model);
+            let is_far = is_out || !self.near.contains(&advert.model);
             is_far && known.insert((advert.model, &advert.name))
         });
         List::truncated(new.cloned())
@@ -219,8 +211,7 @@ fn read(records: &[SignedRecord]) -> (Models, Addrs) {
     let mut models = Vec::new();
     let mut addrs = List::new();
     for signed in records {
-        let value = signed.record.value.as_deref().map(Capabilities::decode);
-        let Some(Ok(capabilities)) = value else {
+        let Some(capabilities) = capabilities_of(signed) else {
             continue;
         };
         match signed.record.kind {

@@ -1,145 +1,180 @@
-//! Relays of the network. Its owner names them: in the ticket, and in its own record for members
+//! The relays of the network: those that carry packets, and those of Nostr, through which members
+//! call each other. The owner names both kinds: in the ticket, and in its own record for members
 //! that joined before.
 
-use crate::Roster;
-use kernel::Outbox;
 use messages::limits::RELAYS_MAX;
-use messages::ports::control::Answer;
-use messages::ports::transport::Command;
-use messages::{
-    Capabilities, List, Message, NostrKey, QueryId, Record, Relay, SignedRecord, Stamp,
-};
+use messages::ports::transport::DialError;
+use messages::roster::Seed;
+use messages::{Attempt, Capabilities, List, NodeId, NostrKey, Relay, Stamp};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
-/// The relays of a network.
-type Relays = List<Relay, RELAYS_MAX>;
+pub(crate) type RelayList = List<Relay, RELAYS_MAX>;
 
-/// The relays that the network's owner names in its own record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct OwnersRelays {
-    stamp: Stamp,
-    pub(crate) relays: Relays,
-    pub(crate) key: Option<NostrKey>,
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Relays {
+    is_owner: bool,
+    nostr: Option<NostrKey>,
+    /// The relays of the owner's configuration, or of a member's ticket.
+    configured: RelayList,
+    /// When this node's ticket was made.
+    configured_at: Stamp,
+    /// `None` until the owner's record is known.
+    published: Option<Published>,
+    /// The last call of each member.
+    calls: BTreeMap<NodeId, Attempt>,
 }
 
-impl OwnersRelays {
-    pub(crate) fn of(stamp: Stamp, capabilities: &Capabilities) -> Self {
+/// What the network's owner names in its own record.
+#[derive(Debug, Serialize, Deserialize)]
+struct Published {
+    stamp: Stamp,
+    relays: RelayList,
+    key: Option<NostrKey>,
+}
+
+/// Who must hear of the relays, or of this node's addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Notify {
+    /// The catalog publisher: where this node is reached.
+    Publisher,
+    /// The transport: the relays that carry packets.
+    Transport,
+    /// The relays that carry packets: the newest revocations.
+    Carriers,
+    /// The relay signaler, which is started first unless it runs.
+    StartedSignaler,
+    Signaler,
+}
+
+impl Relays {
+    pub(crate) fn new(seed: &Seed) -> Self {
+        let joined = seed.credential.joined();
         Self {
-            stamp,
-            relays: capabilities.relays.clone(),
-            key: capabilities.nostr,
+            is_owner: seed.me == seed.owner,
+            nostr: seed.nostr,
+            configured: seed.relays.clone(),
+            configured_at: Stamp(joined.map_or(0, |joined| joined.grant.grant.issued.0)),
+            published: None,
+            calls: BTreeMap::new(),
         }
     }
-}
 
-impl Roster {
-    /// The relays that carry packets of members that do not reach each other, as the owner named
-    /// them last: in its record, or in a ticket that was made since.
-    pub(crate) fn relays(&self) -> Relays {
+    /// The relays as the owner named them last: in its record, or in a ticket that was made since.
+    fn named(&self) -> &RelayList {
+        match &self.published {
+            Some(published) if published.stamp >= self.configured_at => &published.relays,
+            Some(_) | None => &self.configured,
+        }
+    }
+
+    /// The relays that carry packets between members that do not reach each other.
+    pub(crate) fn carriers(&self) -> RelayList {
         let carries = |relay: &&Relay| relay.is_sound() && !relay.is_nostr();
-        List::truncated(self.named_relays().iter().filter(carries).cloned())
+        List::truncated(self.named().iter().filter(carries).cloned())
+    }
+
+    pub(crate) fn has_carriers(&self) -> bool {
+        self.named().iter().any(|relay| !relay.is_nostr())
+    }
+
+    /// The relays that this node names in its own record: only the owner names any.
+    pub(crate) fn own(&self) -> RelayList {
+        if self.is_owner {
+            return self.configured.clone();
+        }
+        List::new()
     }
 
     /// The network's relays of Nostr. The owner's record names them, and no ticket does: a node
     /// that joins is in nobody's record yet.
-    pub(crate) fn nostr_relays(&self) -> Relays {
-        let named = self.owners_relays.as_ref().map(|named| &named.relays);
-        let named = named.filter(|_| self.seed.me != self.seed.owner);
-        let relays = named.unwrap_or(&self.seed.relays).iter();
-        let calls = relays.filter(|relay| relay.is_sound() && relay.is_nostr());
-        List::truncated(calls.cloned())
+    pub(crate) fn nostr(&self) -> RelayList {
+        let published = self.published.as_ref().filter(|_| !self.is_owner);
+        let relays = published.map_or(&self.configured, |published| &published.relays);
+        let is_for_calls = |relay: &&Relay| relay.is_sound() && relay.is_nostr();
+        List::truncated(relays.iter().filter(is_for_calls).cloned())
     }
 
     /// The key by which the network's owner signs at relays of Nostr.
     pub(crate) fn owners_key(&self) -> Option<NostrKey> {
-        self.owners_relays.as_ref()?.key
+        self.published.as_ref()?.key
     }
 
-    /// The key by which members call this node, if the network has such relays.
-    pub(crate) fn own_nostr_key(&self) -> Option<NostrKey> {
-        self.seed.nostr.filter(|_| !self.nostr_relays().is_empty())
+    /// The key by which members call this node, if the network has relays of Nostr.
+    pub(crate) fn own_key(&self) -> Option<NostrKey> {
+        self.nostr.filter(|_| !self.nostr().is_empty())
     }
 
-    fn named_relays(&self) -> &Relays {
-        let joined = self.seed.credential.joined();
-        let issued = joined.map_or(0, |joined| joined.grant.grant.issued.0);
-        match &self.owners_relays {
-            Some(named) if named.stamp.0 >= issued => &named.relays,
-            Some(_) | None => &self.seed.relays,
-        }
+    /// Starts the relay signaler, if this network needs one. The owner of a community needs none:
+    /// it runs in the process of the community's relay.
+    pub(crate) fn signaler(&self) -> Option<Notify> {
+        let is_at_relay = self.is_owner && self.nostr().iter().any(Relay::is_community);
+        (self.own_key().is_some() && !is_at_relay).then_some(Notify::StartedSignaler)
     }
 
-    /// Whether there are relays that carry packets.
-    pub(crate) fn has_relays(&self) -> bool {
-        self.named_relays().iter().any(|relay| !relay.is_nostr())
+    /// A transport that has started knows neither the relays nor the revocations for them.
+    pub(crate) fn resync(&self) -> Vec<Notify> {
+        if !self.has_carriers() {
+            return Vec::new();
+        }
+        vec![Notify::Transport, Notify::Carriers]
     }
 
-    /// A transport that restarted knows neither the relays nor what they are to be told.
-    pub(crate) fn resync_relays(&self, out: &mut Outbox) {
-        if self.has_relays() {
-            self.tell_relays(out);
-            self.tell_relays_revoked(self.revoked.newest(REVOCATIONS_MAX), out);
+    /// The owner adds relays, unless one carries packets already. The next incarnation of the
+    /// roster has those of the configuration again.
+    pub(crate) fn add(&mut self, relays: RelayList) -> Vec<Notify> {
+        if self.has_carriers() {
+            return Vec::new();
         }
+        // The owner's relays for calls come first: there are four places.
+        self.configured = List::truncated(self.configured.iter().cloned().chain(relays));
+        vec![Notify::Publisher, Notify::Transport]
     }
 
-    fn tell_relays(&self, out: &mut Outbox) {
-        out.tell(Message::Transport(Command::Relays {
-            network: self.seed.network,
-            relays: self.relays(),
-            credential: Box::new(self.seed.credential.clone()),
-        }));
+    /// Takes the owner's verified record.
+    pub(crate) fn learn(&mut self, stamp: Stamp, capabilities: &Capabilities) -> Vec<Notify> {
+        let (carriers, nostr) = (self.carriers(), (self.nostr(), self.owners_key()));
+        let (relays, key) = (capabilities.relays.clone(), capabilities.nostr);
+        self.published = Some(Published { stamp, relays, key });
+        let mut notify = Vec::new();
+        if self.carriers() != carriers {
+            notify.push(Notify::Transport);
+        }
+        if (self.nostr(), self.owners_key()) != nostr {
+            notify.extend(self.signaler());
+            // A signaler that is not needed any more disconnects.
+            notify.extend([Notify::Signaler, Notify::Publisher]);
+        }
+        notify
     }
 
-    /// Names relays for a network where none carries packets: relays that the configuration names
-    /// stay. A later incarnation of this actor knows what the configuration says.
-    pub(crate) fn on_relays_new(&mut self, query: QueryId, relays: Relays, out: &mut Outbox) {
-        let owner = self.seed.owner;
-        if self.seed.me != owner {
-            let why = format!("only the network's owner names relays: ask {owner}");
-            return self.refuse(query, &why, out);
-        }
-        if !self.has_relays() {
-            // Those that the owner chose for calls come first: there are four places.
-            let calls = self.seed.relays.iter().cloned();
-            self.seed.relays = List::truncated(calls.chain(relays.into_vec()));
-            self.tell_reached(out);
-            self.tell_relays(out);
-        }
-        self.answer(query, Answer::Done, out);
+    /// Whether a key may call for the member that published `own`. The owner's key signs for all
+    /// members of a community.
+    pub(crate) fn speaks_for(&self, key: NostrKey, own: Option<NostrKey>) -> bool {
+        own.is_some_and(|own| own == key || self.owners_key() == Some(key))
     }
 
-    /// A member's record was verified: the owner's names the relays.
-    pub(crate) fn learn_relays(
-        &mut self,
-        record: &Record,
-        capabilities: &Capabilities,
-        out: &mut Outbox,
-    ) {
-        if record.author != self.seed.owner {
-            return;
+    /// Returns whether a member's call is new: relays may deliver it several times, and late.
+    pub(crate) fn take_call(&mut self, peer: NodeId, attempt: Attempt) -> bool {
+        let is_new = self.calls.get(&peer).is_none_or(|last| *last < attempt);
+        if is_new {
+            self.calls.insert(peer, attempt);
         }
-        let (before, nostr) = (self.relays(), (self.nostr_relays(), self.owners_key()));
-        self.owners_relays = Some(OwnersRelays::of(record.stamp, capabilities));
-        if self.relays() != before {
-            self.tell_relays(out);
-        }
-        if (self.nostr_relays(), self.owners_key()) != nostr {
-            self.start_signaler(out);
-            // One that runs for nothing disconnects.
-            self.tell_signaler(out);
-            self.tell_reached(out);
-        }
+        is_new
     }
 
-    /// Tells relays of revocations: they serve nobody whose ticket was revoked.
-    pub(crate) fn tell_relays_revoked(&self, records: Vec<SignedRecord>, out: &mut Outbox) {
-        if self.has_relays() && !records.is_empty() {
-            let network = self.seed.network;
-            out.tell(Message::Transport(Command::Revoked { network, records }));
-        }
+    pub(crate) fn forget(&mut self, peer: NodeId) {
+        self.calls.remove(&peer);
     }
 }
 
-/// The newest revocations, which relays are told at a start. A relay keeps what it was told, and
-/// any member tells it: these are for one that was away.
-const REVOCATIONS_MAX: usize = 256;
+/// Whether a failed dial suggests that the peer's addresses are out of date.
+pub(crate) const fn may_have_moved(why: &DialError) -> bool {
+    match why {
+        DialError::NoAddress | DialError::TimedOut | DialError::WrongPeer => true,
+        DialError::Refused
+        | DialError::Closed
+        | DialError::Denied(_)
+        | DialError::NotAdmitted(_) => false,
+    }
+}

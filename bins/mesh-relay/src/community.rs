@@ -88,7 +88,7 @@ impl Community {
         let ticket = Ticket::parse(&member.ticket)?;
         Ok(Welcome {
             name: Label::truncated(&self.name),
-            credential: roster::join(&ticket, node),
+            credential: membership::join(&ticket, node),
             // The ticket has the addresses of the day when the member was added.
             addrs: self.members.addrs_of_owner().unwrap_or(ticket.addrs),
             relays: List::truncated([self.relay.clone()]),

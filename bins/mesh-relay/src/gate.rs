@@ -3,12 +3,12 @@
 //! This module is pure: [`crate::admission`] writes what must be durable.
 
 use crate::meetings::Meetings;
+use membership::{Revocations, ed25519, verify_credential, verify_revocation};
 use messages::wire::latest::Deny;
 use messages::{
     Credential, Digest, Grant, Meeting, Micros, NetworkId, NodeId, Pass, SignedRecord, TicketKey,
     Wall, network_of,
 };
-use roster::{Revocations, ed25519, verify_credential, verify_revocation};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

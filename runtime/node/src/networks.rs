@@ -2,6 +2,7 @@
 
 use driver_store::{Database, Home, HomeError, Membership, load_or_create};
 use kernel::Signer;
+use membership::TicketFault;
 use messages::gossip_store::Setting;
 use messages::roster::Contact;
 use messages::wire::latest::Deny;
@@ -9,7 +10,6 @@ use messages::{
     Accepting, Credential, Grant, Label, List, NodeId, RelayAccess, Right, Ticket, TicketError,
     Wall, Welcome, network_of,
 };
-use roster::TicketFault;
 use std::path::Path;
 
 /// Why a ticket does not open its network to this node.
@@ -38,7 +38,7 @@ pub fn membership_of(text: &str, me: NodeId, now: Wall) -> Result<Membership, Jo
         return welcomed(welcome, me, now);
     }
     let ticket = Ticket::parse(text)?;
-    roster::verify_ticket(&roster::ed25519, &ticket, now)?;
+    membership::verify_ticket(&membership::ed25519, &ticket, now)?;
     let Grant { owner, label, .. } = &ticket.grant.grant;
     if *owner == me {
         return Err(JoinError::Own);
@@ -49,7 +49,7 @@ pub fn membership_of(text: &str, me: NodeId, now: Wall) -> Result<Membership, Jo
     Ok(Membership {
         owner: *owner,
         label: label.clone(),
-        credential: roster::join(&ticket, me),
+        credential: membership::join(&ticket, me),
         contacts: vec![Contact {
             node: ticket.issuer,
             addrs: ticket.addrs.clone(),
@@ -66,7 +66,8 @@ fn welcomed(welcome: Welcome, me: NodeId, now: Wall) -> Result<Membership, JoinE
         return Err(JoinError::Own);
     }
     let network = network_of(owner, &label);
-    let known = roster::verify_credential(&roster::ed25519, network, me, &welcome.credential, now);
+    let known =
+        membership::verify_credential(&membership::ed25519, network, me, &welcome.credential, now);
     known.map_err(|why| match why == Deny::Expired {
         true => TicketFault::Expired,
         false => TicketFault::Forged,
@@ -112,7 +113,7 @@ pub(crate) fn learn_tickets(home: &Path, tickets: &[Ticket]) -> Result<(), HomeE
     let me = load_or_create(&home)?.node();
     let grants = tickets.iter().map(|ticket| &ticket.grant.grant);
     let own = grants.filter(|grant| grant.owner == me);
-    let rows: Vec<_> = own.map(roster::ticket_row).collect();
+    let rows: Vec<_> = own.map(membership::ticket_row).collect();
     Database::open(&home)?.commit(&rows)
 }
 

@@ -18,9 +18,6 @@ use kernel::{Child, Ctx, DynMachine, Erased};
 use messages::catalog_publisher::{self, Machine};
 use messages::{Address, DeviceId, Seed, gossip_store, inference_worker, roster};
 
-/// A simulated owner knows the tickets that it has issued before the simulation begins.
-pub use ::roster::ticket_row;
-
 /// A driver's seed was given to be built as a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotAMachine;

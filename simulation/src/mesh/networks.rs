@@ -79,7 +79,7 @@ impl Mesh {
                 continue;
             };
             let grant = &by_owner.grant.grant;
-            let (key, Some(value)) = tree::ticket_row(grant) else {
+            let (key, Some(value)) = membership::ticket_row(grant) else {
                 continue;
             };
             if !self.issued.insert((owner, grant.ticket)) {

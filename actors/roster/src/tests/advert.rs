@@ -35,7 +35,7 @@ fn the_record_verifies_holds_what_it_was_given_and_is_signed_once() {
     let (mut bench, record) = published();
     let mut entry = advert(ME, 1);
     entry.record = record.clone();
-    assert!(crate::verify::verify_introduction(&crate::ed25519, network(), &entry, WALL).is_ok());
+    assert_eq!(fault(&entry), None);
     assert_eq!(models(&record), 1);
     assert_eq!(bench.tell(own_value(1)), "·");
 }
@@ -68,9 +68,9 @@ fn a_change_during_a_write_is_the_next_record() {
 
 #[test]
 fn a_new_incarnation_keeps_the_record_that_still_holds_and_its_stamp() {
-    let (bench, record) = published();
+    let (_, record) = published();
     let stored = (Some(record.clone()), credential(ME), true);
-    let key = bench.on.actor.key(store::Table::Members, &node(ME).0);
+    let key = row_key(store::Table::Members, &node(ME).0);
     let row = (key, postcard::to_stdvec(&stored).unwrap().into());
     let mut next = Bench::loading(seed(ME));
     next.tell(Input::Loaded(vec![row.clone()]));

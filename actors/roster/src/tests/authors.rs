@@ -96,7 +96,7 @@ fn a_proof_makes_an_author_and_no_member() {
     let bad = Records::NotConfirmed { from, authors };
     let good = Records::Confirmed(vec![(node(30), credential(30))]);
     assert_eq!(updates(&mut bench), [bad, good]);
-    assert!(bench.on.actor.table.get(node(30)).is_none());
+    assert!(bench.on.actor.members.credential(node(30)).is_none());
     bench.tell(revoked(OWNER, 100));
     updates(&mut bench);
     let shown = vec![(node(30), credential(30))];
@@ -204,7 +204,7 @@ fn fill(bench: &mut Bench, introducer: NodeId) {
     let mut entry = advert(10, 1);
     for number in 0..BY_TICKET_MAX {
         entry.record.record.author = eviction::minted(number);
-        let (now, table) = (bench.on.now.mono, &mut bench.on.actor.table);
+        let (now, table) = (bench.on.now.mono, &mut bench.on.actor.members);
         assert_eq!(table.room_for(&entry, introducer), Ok(None), "{number}");
         table.introduced(now, (&entry, introducer), &Capabilities::default(), None);
     }

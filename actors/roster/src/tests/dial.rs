@@ -1,7 +1,7 @@
 //! Which peers a roster dials, and how often.
 
 use super::*;
-use crate::members::Table;
+use crate::members::Members as Table;
 use messages::limits::{ADDRS_MAX, UNREACHED_MAX};
 
 /// The peers dialled in this time, with the moments; each dial fails at once.
@@ -135,27 +135,27 @@ fn at_most_eight_dials_at_once_and_two_places_are_kept_for_trusted_ones() {
     bench.tell(introduced(OWNER, (10..30).map(|peer| advert(peer, 1))));
     bench.wait(Micros::from_secs(1));
     // The owner's dial takes one place; those known indirectly by one ticket take four.
-    assert_eq!(bench.on.actor.dials.in_flight().len(), 5);
+    assert_eq!(bench.on.actor.neighbours.in_flight().len(), 5);
     // Dials by another ticket fill up to six.
     let by_another = (30..40).map(|peer| advert_by(101, peer));
     bench.tell(introduced(OWNER, by_another));
     bench.wait(Micros::from_secs(1));
-    assert_eq!(bench.on.actor.dials.in_flight().len(), 7);
+    assert_eq!(bench.on.actor.neighbours.in_flight().len(), 7);
     visit(&mut bench, 40..50);
-    assert_eq!(bench.on.actor.dials.in_flight().len(), 8);
+    assert_eq!(bench.on.actor.neighbours.in_flight().len(), 8);
     bench.tell(failed(OWNER));
     bench.wait(Micros::from_millis(500));
-    assert_eq!(bench.on.actor.dials.in_flight().len(), 8);
+    assert_eq!(bench.on.actor.neighbours.in_flight().len(), 8);
 }
 
 #[test]
 fn two_places_are_kept_from_trusted_peers_that_do_not_answer() {
     let mut bench = Bench::new(seed(ME));
     visit(&mut bench, 40..60);
-    assert_eq!(bench.on.actor.dials.in_flight().len(), 6);
+    assert_eq!(bench.on.actor.neighbours.in_flight().len(), 6);
     bench.tell(introduced(OWNER, (10..20).map(|peer| advert(peer, 1))));
     bench.wait(Micros::from_secs(1));
-    assert_eq!(bench.on.actor.dials.in_flight().len(), 8);
+    assert_eq!(bench.on.actor.neighbours.in_flight().len(), 8);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn the_owners_proof_that_this_node_is_revoked_stops_all_dials_and_shows() {
         bench.tell(introduced(OWNER, [advert(PEER, 1)]));
         bench.tell(link_up(OWNER, 1));
         bench.part(OWNER, Ended::DeniedByPeer(Deny::Revoked));
-        assert!(bench.on.actor.refused.is_some());
+        assert!(bench.on.actor.gate.why_refused(&seed(ME)).is_some());
         assert_eq!(dials(&mut bench, Micros::from_secs(120)), []);
         let fact = bench.on.actor.fact.as_ref();
         let shown = fact.and_then(|fact| fact.refused.clone());
@@ -232,7 +232,10 @@ fn a_claim_of_one_member_that_cannot_be_verified_stops_its_own_dials_alone() {
     bench.tell(failed(OWNER));
     bench.tell(link_up(PEER, 1));
     bench.part(PEER, Ended::DeniedByPeer(Deny::Revoked));
-    assert!(bench.on.actor.refused.is_some(), "it shows");
+    assert!(
+        bench.on.actor.gate.why_refused(&seed(ME)).is_some(),
+        "it shows"
+    );
     let of_same_ticket = bench.verdict(3, credential(3));
     assert!(matches!(of_same_ticket, Verdict::Admit { .. }));
     let dials = dials(&mut bench, Micros::from_secs(60));
@@ -240,7 +243,7 @@ fn a_claim_of_one_member_that_cannot_be_verified_stops_its_own_dials_alone() {
     assert_eq!(count_of(OWNER, &dials), dials.len(), "{dials:?}");
     // Somebody else admits this node.
     bench.activate(OWNER);
-    assert!(bench.on.actor.refused.is_none());
+    assert!(bench.on.actor.gate.why_refused(&seed(ME)).is_none());
 }
 
 #[test]
@@ -300,7 +303,7 @@ fn only_so_many_contacts_are_kept() {
         node: NodeId([number; 32]),
         addrs: addrs(number),
     });
-    let table = crate::members::Table::new(node(ME), &Vec::from_iter(contacts));
+    let table = crate::members::Members::new(node(ME), &Vec::from_iter(contacts));
     assert_eq!(table.contacts().len(), 64);
 }
 
@@ -333,7 +336,7 @@ fn as_many_members_that_are_not_reached_are_shown_as_people_look_at() {
         bench.tell(introduced(OWNER, [advert(member, 1)]));
         bench.tell(failed(member));
     }
-    assert_eq!(bench.on.actor.unreached.len(), UNREACHED_MAX);
+    assert_eq!(shown(&bench).len(), UNREACHED_MAX);
     // A member that connected leaves its place to another.
     bench.tell(link_up(100, 1));
     bench.tell(failed(last));

@@ -34,8 +34,8 @@ fn members_are_found_again_after_a_restart() {
     bench.tell(Input::Leave);
     bench.wait(Micros::from_millis(100));
     let mut next = restarted(&bench);
-    assert_eq!(next.on.actor.table.len(), 2);
-    assert!(next.on.actor.table.get(node(10)).unwrap().is_judged());
+    assert_eq!(next.on.actor.members.len(), 2);
+    assert!(next.on.actor.members.is_judged(node(10)));
     next.sent.clear();
     next.wait(Micros::from_millis(300));
     assert_eq!(next.dialled().len(), 2);
@@ -58,9 +58,9 @@ fn who_stayed_is_told_from_who_knocked_after_a_restart() {
         }
     }
     let next = restarted(&bench);
-    let trusted = |peer| next.on.actor.table.standing(node(peer)).trusted;
+    let trusted = |peer| next.on.actor.members.standing(node(peer)).trusted;
     assert_eq!([10, 11, 12].map(trusted), [false, true, true]);
-    assert!(next.on.actor.table.knows(node(10)));
+    assert!(next.on.actor.members.knows(node(10)));
 }
 
 #[test]
@@ -73,10 +73,10 @@ fn revocations_and_tickets_are_known_again_after_a_restart() {
     next.tell(introduced(OWNER, [advert(11, 1)]));
     next.tell(Input::Loaded(rows(&bench)));
     assert_eq!(next.verdict(PEER, credential(PEER)), REVOKED);
-    let known = next.on.actor.table.len();
+    let known = next.on.actor.members.len();
     assert_eq!(known, 0, "nobody who came by it is remembered");
     // This node itself came by it.
-    assert!(next.on.actor.refused.is_some());
+    assert!(next.on.actor.gate.why_refused(&seed(ME)).is_some());
 }
 
 #[test]
@@ -99,19 +99,18 @@ fn members_whose_time_was_over_meanwhile_are_dropped_with_their_rows() {
     let mut next = Bench::loading(seed(ME));
     next.on.now.wall = end;
     next.tell(Input::Loaded(rows(&bench)));
-    assert_eq!(next.on.actor.table.len(), 0);
+    assert_eq!(next.on.actor.members.len(), 0);
     next.wait(Micros::from_secs(3));
     let writes = kernel::told!(
         &next.sent,
         Message::Store(store::Command::Commit { writes, .. }) => writes
     );
-    let row = next.on.actor.key(Rows::Members, &node(10).0);
+    let row = row_key(Rows::Members, &node(10).0);
     assert!(writes.flatten().any(|write| *write == (row.clone(), None)));
 }
 
 #[test]
 fn rows_that_cannot_be_read_are_skipped_and_counted() {
-    let bench = Bench::new(seed(ME));
     let garbage = Bytes::from_static(&[255, 3, 1]);
     let tables = [
         Rows::Issued,
@@ -120,17 +119,17 @@ fn rows_that_cannot_be_read_are_skipped_and_counted() {
         Rows::Stamps,
         Rows::Records,
     ];
-    let rows = |table| [&[1; 32][..], &[1; 2]].map(|row| bench.on.actor.key(table, row));
+    let rows = |table| [&[1; 32][..], &[1; 2]].map(|row| row_key(table, row));
     let keys = tables.into_iter().flat_map(rows);
     let mut items: Vec<Item> = keys.map(|key| (key, garbage.clone())).collect();
     let stamp = Kind::CAPABILITIES.0.to_le_bytes();
-    let mut foreign = bench.on.actor.key(Rows::Stamps, &stamp);
+    let mut foreign = row_key(Rows::Stamps, &stamp);
     foreign.network = NetworkId([0; 32]);
     items.push((foreign, Bytes::from_static(&[1])));
     let mut next = Bench::loading(seed(ME));
     next.tell(Input::Loaded(items));
     assert_eq!(next.on.actor.skipped.count(), 11);
-    assert_eq!(next.on.actor.table.len(), 0);
+    assert_eq!(next.on.actor.members.len(), 0);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::eviction::{BY_INTRODUCER_MAX, BY_TICKET_MAX, NoRoom, Room};
-use crate::members::{Known, Table};
+use crate::members::{Known, Members as Table};
 use messages::limits::MEMBERS_MAX;
 use std::collections::BTreeMap;
 
@@ -82,7 +82,7 @@ impl Members {
     /// Checks why the last member was evicted, as users are shown it.
     #[track_caller]
     fn check_reason(&self, why: &str) {
-        let shown = self.0.evictions.to_string();
+        let shown = self.0.evictions().to_string();
         assert!(shown.contains(why), "{shown}");
     }
 }
@@ -173,14 +173,17 @@ fn a_member_that_was_here_in_an_earlier_incarnation_is_not_known_indirectly_in_t
     members.hear(1, 0, LIAR).unwrap();
     let credential = members.entry(1, 5).credential;
     let table = &mut members.0;
-    table.restored(Mono(0), minted(1), credential.clone(), Known::Lasted, None);
-    let known = table.get(minted(1)).unwrap();
-    assert!(known.is_judged() && known.credential == credential);
+    table.restore(
+        Mono(0),
+        minted(1),
+        (None, credential.clone(), Known::Lasted),
+    );
+    assert!(table.is_judged(minted(1)) && table.credential(minted(1)) == Some(&credential));
     // Members known indirectly have their share after a restart as well.
     for number in 2..2 * BY_TICKET_MAX {
         let credential = members.entry(number, 0).credential;
         let table = &mut members.0;
-        table.restored(Mono(0), minted(number), credential, Known::Indirect, None);
+        table.restore(Mono(0), minted(number), (None, credential, Known::Indirect));
     }
     members.0.invariants(NodeId([ME; 32]));
     assert_eq!(members.0.len(), 1 + BY_TICKET_MAX);
@@ -190,20 +193,18 @@ fn a_member_that_was_here_in_an_earlier_incarnation_is_not_known_indirectly_in_t
 fn a_full_roster_admits_a_peer_in_the_place_of_a_member_that_is_away() {
     let (mut bench, members) = (Bench::new(seed(ME)), Members::new());
     let credential = members.entry(0, 0).credential;
-    let table = &mut bench.on.actor.table;
+    let table = &mut bench.on.actor.members;
     for number in 0..MEMBERS_MAX {
-        table.restored(
+        table.restore(
             Mono(0),
             minted(number),
-            credential.clone(),
-            Known::Lasted,
-            None,
+            (None, credential.clone(), Known::Lasted),
         );
     }
     bench.on.pass(Micros(30 * DAY.0));
     let verdict = bench.verdict(PEER, super::credential(PEER));
     assert_eq!(verdict, Verdict::Admit { until: None });
-    let table = &bench.on.actor.table;
+    let table = &bench.on.actor.members;
     assert!(table.knows(node(PEER)) && table.len() == MEMBERS_MAX);
 }
 
@@ -398,10 +399,10 @@ fn a_network_of_fifty_by_one_ticket_is_dialled_in_seconds() {
     bench.tell(introduced(OWNER, (42..60).map(|peer| advert(peer, 1))));
     for _ in 0..40 {
         bench.wait(Micros::from_millis(100));
-        for peer in bench.on.actor.dials.in_flight() {
+        for peer in bench.on.actor.neighbours.in_flight() {
             let number = (10..60).find(|number| node(*number) == peer).unwrap();
             bench.activate(number);
         }
     }
-    assert_eq!(bench.on.actor.sessions.active, 51);
+    assert_eq!(bench.on.actor.neighbours.sessions().counts().active, 51);
 }

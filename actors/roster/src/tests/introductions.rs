@@ -29,7 +29,7 @@ fn of_two_records_with_one_stamp_every_node_keeps_the_same() {
             let capabilities = capabilities(addrs(number), []);
             bench.tell(introduced(10, [publishing(11, 1, capabilities)]));
         }
-        bench.on.actor.table.introduction(node(11)).unwrap()
+        bench.on.actor.members.introduction(node(11)).unwrap()
     };
     assert_eq!(kept([1, 2]), kept([2, 1]));
 }
@@ -40,9 +40,9 @@ fn a_bad_entry_is_skipped_and_the_rest_counts() {
     bench.tell(introduced(10, [forged(11), advert(12, 1), advert(ME, 9)]));
     let skipped = "1; the last: a record is not signed by its author";
     assert_eq!(bench.on.actor.skipped.to_string(), skipped);
-    assert_eq!(bench.on.actor.table.len(), 2);
+    assert_eq!(bench.on.actor.members.len(), 2);
     // Nobody speaks for this node.
-    assert!(!bench.on.actor.table.knows(node(ME)));
+    assert!(!bench.on.actor.members.knows(node(ME)));
 }
 
 #[test]
@@ -90,7 +90,11 @@ fn a_large_network_is_told_in_pages_and_frames_that_fit() {
     assert!(sizes.into_iter().max() <= Some(CONTROL_FRAME_BYTES_MAX));
     let authors = BTreeSet::from_iter(bench.introduced_to(200));
     assert_eq!(authors.len(), peers.len());
-    assert_eq!(bench.on.actor.catch_up_at, None, "and then that is all");
+    assert_eq!(
+        bench.on.actor.introductions.deadline(),
+        None,
+        "and then that is all"
+    );
 }
 
 #[test]
@@ -122,7 +126,7 @@ fn entries_of_the_largest_size_fit_their_frames() {
 fn what_others_present_for_a_member_does_not_replace_what_it_presented() {
     let mut bench = Bench::with(&[10]);
     bench.tell(introduced(11, [advert_by(66, 10)]));
-    let known = bench.on.actor.table.get(node(10)).unwrap();
+    let known = bench.on.actor.members.introduction(node(10)).unwrap();
     assert_eq!(known.credential, credential(10));
     // So revoking that other ticket does not touch it, and revoking its own does.
     assert_eq!(bench.tell(revoked(11, 66)), "write, revoke");

@@ -15,13 +15,17 @@ mod tickets;
 mod unknown_tickets;
 mod verify;
 
-use crate::{Roster, join};
+use crate::Roster;
+use crate::gate::{Gate, Skipped};
+use crate::identity::Identity;
+
 use bytes::Bytes;
 use ed25519_dalek::{Signer as _, SigningKey};
 use kernel::{
     Ctx, Effect, Entropy, Exit, Incarnation, Machine, Micros, Mono, ReturnReason, Signal, Signer,
     Wall,
 };
+use membership::join;
 use messages::limits::INTRODUCTIONS_MAX;
 use messages::peer_session::{self, Ended, LinkLoss, Verdict};
 use messages::ports::transport::DialError;
@@ -207,6 +211,26 @@ fn capabilities(
     }
 }
 
+fn row_key(table: store::Table, row: &[u8]) -> store::Key {
+    let (network, row) = (network(), Bytes::copy_from_slice(row));
+    store::Key {
+        network,
+        table,
+        row,
+    }
+}
+
+fn identity(me: u8) -> Identity {
+    let (seed, signer) = (seed(me), Arc::new(Keys(me)));
+    Identity { seed, signer }
+}
+
+/// Why a roster skips an introduction, if it does.
+fn fault(entry: &Introduction) -> Option<Skipped> {
+    let checked = Gate::default().check_introduction(&identity(ME), entry, WALL, || Ok(None));
+    checked.err()
+}
+
 fn seed(me: u8) -> Seed {
     let contact = |number| Contact {
         node: node(number),
@@ -347,9 +371,9 @@ impl Bench {
         for input in authors::told(&did) {
             authors::learn(&mut self.known, input);
         }
-        let members = match self.on.actor.is_loading() {
+        let members = match self.on.actor.durable.is_loading() {
             true => Vec::new(),
-            false => self.on.actor.table.members(),
+            false => self.on.actor.members.all(),
         };
         assert!(self.known.iter().eq(&members), "the gossip store");
         self.sent.extend(did);

@@ -2,7 +2,7 @@
 //! which providers of models are dialled.
 
 use super::*;
-use crate::neighbourhood::{PROVIDERS, TRIED_MAX};
+use crate::neighbours::plan::{PROVIDERS, TRIED_MAX};
 use messages::Neighbourhood;
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) fn small(entropy: u64) -> Bench {
 /// It has looked around after its start, and does so again in a minute.
 fn bounded(entropy: u64, low: u16, high: u16) -> Bench {
     let mut bench = begun(entropy, low, high);
-    bench.on.actor.plan.is_part = true;
+    bench.on.actor.neighbours.assume_part();
     bench
 }
 
@@ -26,7 +26,7 @@ fn begun(entropy: u64, low: u16, high: u16) -> Bench {
         ..seed(ME)
     };
     let mut bench = Bench::loading(seed);
-    bench.on.actor.ctx.entropy = Entropy::from_number(entropy);
+    bench.on.actor.entropy = Entropy::from_number(entropy);
     bench.tell(Input::Loaded(Vec::new()));
     bench.sent.clear();
     bench
@@ -330,7 +330,7 @@ fn who_takes_jobs_of_members_serves_a_model_once_however_many_names_it_has() {
     ] {
         let entry = serving_to(PEER, stamp, &[1, 1], accepting);
         bench.tell(introduced(PEER, [entry]));
-        let served = bench.on.actor.table.served_by(node(PEER));
+        let served = bench.on.actor.members.served_by(node(PEER));
         assert_eq!(served, vec![ModelId([1; 32]); count], "{accepting:?}");
     }
 }

@@ -50,9 +50,9 @@ fn a_session_that_fails_is_told_of_its_links_again() {
     bench.sent.clear();
     assert!(bench.session_down(PEER, Exit::Killed).ends_with("watch"));
     assert_eq!(links(&bench), [11, 12, 13], "the last three");
-    assert_eq!(bench.on.actor.sessions.active, 0);
+    assert_eq!(bench.on.actor.neighbours.sessions().counts().active, 0);
     bench.tell(active(PEER));
-    assert_eq!(bench.on.actor.sessions.active, 1);
+    assert_eq!(bench.on.actor.neighbours.sessions().counts().active, 1);
 }
 
 #[test]
@@ -83,10 +83,10 @@ fn an_earlier_incarnations_sessions_are_taken_over() {
     assert_eq!(bench.tell(active(PEER)), "·");
     bench.tell(Input::Loaded(Vec::new()));
     assert_eq!(bench.tell(judge(PEER, credential(PEER))), "admit");
-    assert_eq!(bench.on.actor.sessions.active, 1);
+    assert_eq!(bench.on.actor.neighbours.sessions().counts().active, 1);
     bench.tell(ended(4, LOST));
     assert_eq!(bench.session_down(4, Exit::NoActor), "·");
-    assert!(!bench.on.actor.sessions.contains(node(4)));
+    assert!(!bench.on.actor.neighbours.sessions().contains(node(4)));
 }
 
 #[test]

@@ -191,7 +191,7 @@ fn request(bench: &mut Bench, row: &str) -> Option<Input> {
     Some(match request {
         "TicketNew" => tickets::new_ticket("x", None),
         "TicketList" => tickets::admin(AdminRequest::TicketList),
-        "TicketRevoke" if by == "owner" && !bench.on.actor.is_loading() => {
+        "TicketRevoke" if by == "owner" && !bench.on.actor.durable.is_loading() => {
             tickets::revoke(tickets::issue(bench, "x", None).key())
         }
         "TicketRevoke" => tickets::revoke(ticket_key(100)),
@@ -217,7 +217,7 @@ fn happen_to_neighbour(bench: &mut Bench, row: &str) -> String {
     match row {
         "Deadline" => bench.step(),
         "Started" => {
-            if bench.on.actor.is_loading() {
+            if bench.on.actor.durable.is_loading() {
                 *bench = Bench::unborn(seed(ME));
             }
             bench.start()
@@ -342,7 +342,7 @@ fn resynced(bench: &mut Bench, who: Address, signal: Signal, after: Micros) -> S
 }
 
 fn absent(bench: &mut Bench) -> String {
-    distinct(bench.on.actor.watched_actors().map(|who| {
+    distinct(crate::watched_actors(network()).map(|who| {
         let signal = Signal::down(who, Exit::NoActor);
         resynced(bench, who, signal, Micros::from_millis(250))
     }))

@@ -77,7 +77,10 @@ fn a_ticket_is_handed_out_when_it_is_durable_and_opens_the_network() {
     let mut bench = owner();
     let end = Some(WALL + Micros::from_secs(3_600));
     let ticket = issue(&mut bench, "laptop", end);
-    assert_eq!(crate::verify_ticket(&crate::ed25519, &ticket, WALL), Ok(()));
+    assert_eq!(
+        membership::verify_ticket(&membership::ed25519, &ticket, WALL),
+        Ok(())
+    );
     assert_eq!((ticket.issuer, &ticket.addrs), (node(OWNER), &addrs(OWNER)));
     let made = join(&ticket, node(PEER));
     assert_eq!(bench.verdict(PEER, made), Verdict::Admit { until: end });
@@ -145,10 +148,11 @@ fn revoking_a_ticket_cuts_off_its_members_and_tells_the_others() {
     };
     let revoke_and_cut = [&told[..], &[peer_session::Input::Cut(Deny::Revoked)]].concat();
     assert_eq!(bench.told(10), revoke_and_cut);
-    let verified = crate::verify_revocation(&crate::ed25519, network(), node(OWNER), record);
+    let verified =
+        membership::verify_revocation(&membership::ed25519, network(), node(OWNER), record);
     assert_eq!(verified, Some(named));
     assert_eq!(bench.verdict(12, join(&bad, node(12))), REVOKED);
-    assert!(!bench.on.actor.table.knows(node(10)), "and forgets them");
+    assert!(!bench.on.actor.members.knows(node(10)), "and forgets them");
     assert!(rows(&mut bench).iter().any(|row| row.revoked));
     assert_eq!(bench.tell(revoke(named)), "answer", "once is enough");
 }
@@ -254,7 +258,7 @@ fn an_owner_issues_only_so_many_tickets() {
         let mut row = [0; 32];
         row[..4].copy_from_slice(&n.to_le_bytes());
         let value = (Label::<128>::truncated("x"), WALL, None::<Wall>);
-        let key = bench.on.actor.key(store::Table::Issued, &row);
+        let key = row_key(store::Table::Issued, &row);
         (key, postcard::to_stdvec(&value).unwrap().into())
     };
     let issued = (0..4_090).map(issued).collect();
@@ -278,7 +282,10 @@ fn an_owner_issues_only_so_many_tickets() {
 fn made_controller(ends: Option<Wall>) -> Credential {
     let ticket = issue_by(&mut owner(), new_ticket_of("friend", ends, true));
     assert_eq!(ticket.right, Right::Controller);
-    assert_eq!(crate::verify_ticket(&crate::ed25519, &ticket, WALL), Ok(()));
+    assert_eq!(
+        membership::verify_ticket(&membership::ed25519, &ticket, WALL),
+        Ok(())
+    );
     join(&Ticket::parse(&ticket.to_string()).unwrap(), node(ME))
 }
 
@@ -311,7 +318,10 @@ fn revocation_by(author: u8, named: TicketKey, value: Vec<u8>) -> Input {
 #[test]
 fn whom_a_controller_lets_in_everybody_admits() {
     let (credential, ticket) = guest(&mut controller(None));
-    assert_eq!(crate::verify_ticket(&crate::ed25519, &ticket, WALL), Ok(()));
+    assert_eq!(
+        membership::verify_ticket(&membership::ed25519, &ticket, WALL),
+        Ok(())
+    );
     assert_eq!(ticket.issuer, node(ME));
     for mut bench in [owner(), Bench::new(seed(ME))] {
         assert_eq!(bench.verdict(GUEST, credential.clone()), ADMITTED);
@@ -329,8 +339,8 @@ fn a_guests_membership_ends_with_that_of_who_let_it_in() {
     late.on.now.wall = WALL + HOUR;
     let expired = Verdict::Deny(Deny::Expired);
     assert_eq!(late.verdict(GUEST, credential), expired);
-    let fault = crate::verify_ticket(&crate::ed25519, &ticket, late.on.now.wall);
-    assert_eq!(fault, Err(crate::TicketFault::Expired));
+    let fault = membership::verify_ticket(&membership::ed25519, &ticket, late.on.now.wall);
+    assert_eq!(fault, Err(membership::TicketFault::Expired));
 }
 
 #[test]
@@ -439,8 +449,8 @@ fn what_a_controller_shows_for_another_member_changes_nothing() {
     let mut entry = advert(GUEST, 2);
     entry.credential = guest(&mut controller(None)).0;
     bench.tell(introduced(PEER, [entry]));
-    let member = bench.on.actor.table.get(node(GUEST)).unwrap();
-    assert_eq!(member.record.as_ref().unwrap().record.stamp, Stamp(2));
+    let member = bench.on.actor.members.introduction(node(GUEST)).unwrap();
+    assert_eq!(member.record.record.stamp, Stamp(2));
     assert_eq!(member.credential, credential(GUEST));
 }
 
@@ -469,7 +479,7 @@ fn with_a_controller_go_all_whom_it_let_in_and_the_owner_lets_each_go() {
 #[test]
 fn a_controller_that_is_out_issues_nothing() {
     let mut bench = controller(None);
-    let ticket = bench.on.actor.seed.credential.ticket().unwrap();
+    let ticket = bench.on.actor.node.seed.credential.ticket().unwrap();
     bench.tell(revocation_by(OWNER, ticket, Vec::new()));
     assert_eq!(bench.tell(new_ticket("guest", None)), "refused");
     let why = "this node's membership is over, and with it what its tickets grant";
@@ -503,17 +513,17 @@ fn controllers_take_no_room_from_the_owner_nor_from_each_other() {
     // It is longer than any revocation of a controller: everybody would keep it, and pass it on.
     let padded = [value(0), vec![0; 10_000]].concat();
     bench.tell(revocation_by(ME, key_under(node(ME), number(0)), padded));
-    assert_eq!(bench.on.actor.revoked.after(None).count(), 0);
+    assert_eq!(bench.on.actor.gate.revoked().after(None).count(), 0);
     for n in 0..300 {
         bench.tell(revocation_by(ME, key_under(node(ME), number(n)), value(n)));
     }
-    assert_eq!(bench.on.actor.revoked.after(None).count(), 256);
+    assert_eq!(bench.on.actor.gate.revoked().after(None).count(), 256);
     bench.tell(revocation_by(OWNER, ticket_key(66), Vec::new()));
-    assert_eq!(bench.on.actor.revoked.after(None).count(), 257);
+    assert_eq!(bench.on.actor.gate.revoked().after(None).count(), 257);
     // When its right is revoked, its revocations go too, and no more are accepted.
     bench.tell(revocation_by(OWNER, by.grant.grant.ticket, Vec::new()));
-    assert_eq!(bench.on.actor.revoked.after(None).count(), 2);
+    assert_eq!(bench.on.actor.gate.revoked().after(None).count(), 2);
     let named = key_under(node(ME), number(999));
     bench.tell(revocation_by(ME, named, value(999)));
-    assert_eq!(bench.on.actor.revoked.after(None).count(), 2);
+    assert_eq!(bench.on.actor.gate.revoked().after(None).count(), 2);
 }

@@ -41,10 +41,11 @@ fn check(meets: impl FnOnce(&mut Bench)) {
         Some(record)
     });
     let record = revoked.next().expect("its member is told");
-    let verified = crate::verify_revocation(&crate::ed25519, network(), node(OWNER), &record);
+    let verified =
+        membership::verify_revocation(&membership::ed25519, network(), node(OWNER), &record);
     assert_eq!(verified, Some(ticket_key(LOST)));
     assert_eq!(revoked.next(), None);
-    assert!(!bench.on.actor.table.knows(node(10)));
+    assert!(!bench.on.actor.members.knows(node(10)));
     assert_eq!(bench.verdict(10, joined(LOST, 10)), REVOKED);
     assert_eq!(removed(&bench).len(), 1);
     // It is durable, so that a later start needs to meet nobody.
@@ -80,7 +81,7 @@ fn members_of_an_earlier_boot_are_met_as_the_roster_is_ready() {
     });
     bench.tell(Input::Loaded(rows(&earlier)));
     assert_eq!(removed(&bench).len(), 1);
-    assert!(!bench.on.actor.table.knows(node(10)));
+    assert!(!bench.on.actor.members.knows(node(10)));
 }
 
 #[test]
@@ -106,7 +107,7 @@ fn without_room_for_a_revocation_the_holder_is_refused_all_the_same() {
     let revoked = |n: u32| {
         let mut row = [0; 32];
         row[..4].copy_from_slice(&n.to_le_bytes());
-        let key = bench.on.actor.key(store::Table::Revoked, &row);
+        let key = row_key(store::Table::Revoked, &row);
         (key, value.clone().into())
     };
     let all = (0..4_096).map(revoked).collect();

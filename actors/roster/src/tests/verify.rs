@@ -1,17 +1,16 @@
 //! What verifies, and what does not.
 
 use super::*;
-use crate::verify::{Skipped, verify_introduction};
-use crate::{TicketFault, ed25519, verify_revocation};
+use membership::{TicketFault, ed25519, verify_revocation};
 
 type Change = fn(&mut Record);
 
 fn verify_ticket(ticket: &Ticket, now: Wall) -> Result<(), TicketFault> {
-    crate::verify_ticket(&ed25519, ticket, now)
+    membership::verify_ticket(&ed25519, ticket, now)
 }
 
 fn verify_credential(peer: u8, credential: &Credential, now: Wall) -> Result<Option<Wall>, Deny> {
-    crate::verify_credential(&ed25519, network(), node(peer), credential, now)
+    membership::verify_credential(&ed25519, network(), node(peer), credential, now)
 }
 
 #[test]
@@ -21,7 +20,7 @@ fn a_ticket_admits_those_that_joined_with_it_and_nobody_else() {
     let other = verify_credential(4, &made, WALL);
     assert_eq!(other, Err(Deny::BadCredential), "it names its node");
     let elsewhere = NetworkId([0; 32]);
-    let other = crate::verify_credential(&ed25519, elsewhere, node(PEER), &made, WALL);
+    let other = membership::verify_credential(&ed25519, elsewhere, node(PEER), &made, WALL);
     assert_eq!(other, Err(Deny::BadCredential), "and its network");
     let owner = credential(OWNER);
     assert_eq!(verify_credential(OWNER, &owner, WALL), Ok(None));
@@ -66,7 +65,6 @@ fn a_membership_ends_with_its_tickets_time() {
 
 #[test]
 fn each_fault_of_an_introduction_is_found() {
-    let fault = |entry: &Introduction| verify_introduction(&ed25519, network(), entry, WALL).err();
     assert_eq!(fault(&advert(PEER, 1)), None);
     let changed = |change: Change| {
         let mut record = advert(PEER, 1).record.record.clone();

@@ -50,7 +50,7 @@ fn a_members_node_is_given_what_is_worth_nothing_to_others() {
     let who = shown(&keys, &relay(), NODE_ID, now.as_secs());
     assert!(Community::is_asked(&who));
     let welcome = admit(NODE_ID, &who).unwrap();
-    assert_eq!(welcome.credential, roster::join(&ticket, NODE_ID));
+    assert_eq!(welcome.credential, membership::join(&ticket, NODE_ID));
     assert_eq!(welcome.relays[..], [relay()]);
 
     let other = Keys::generate();

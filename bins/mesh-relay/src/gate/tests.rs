@@ -46,7 +46,7 @@ pub(crate) fn ticket(owner: u8, number: u8, expires: Option<Wall>) -> Ticket {
 /// A node's credential in the network of an owner.
 pub(crate) fn member(owner: u8, number: u8, of: u8, expires: Option<Wall>) -> (NodeId, Credential) {
     let ticket = ticket(owner, number, expires);
-    (node(of), roster::join(&ticket, node(of)))
+    (node(of), membership::join(&ticket, node(of)))
 }
 
 pub(crate) fn owner(of: u8) -> (NodeId, Credential) {

@@ -140,7 +140,7 @@ async fn a_community_that_is_joined_at_a_start_is_closed_until_its_user_opens_it
     let me = load_or_create(&Home::open(&home).unwrap()).unwrap().node();
     let welcome = Welcome {
         name: Label::truncated("friends"),
-        credential: ::roster::join(&ticket, me),
+        credential: membership::join(&ticket, me),
         addrs: List::new(),
         relays: List::new(),
     };

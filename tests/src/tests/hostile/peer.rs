@@ -63,7 +63,7 @@ impl Peer {
     }
 
     fn credential(&self) -> Credential {
-        roster::join(&self.ticket, self.id())
+        membership::join(&self.ticket, self.id())
     }
 
     /// A stream of the ticket's network.

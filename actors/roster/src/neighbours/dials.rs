@@ -1,20 +1,14 @@
 //! Whom to dial, and when: one rule for all.
 
-use crate::Roster;
+use super::fair_queue::{FairQueue, Place};
 use crate::eviction::Standing;
-use crate::fair_queue::{FairQueue, Place};
-use kernel::{Awaited, Deadline, Entropy, Outbox};
-use messages::limits::UNREACHED_MAX;
-use messages::observer::Unreached;
-use messages::peer_session::{Ended, LinkLoss};
-use messages::ports::transport::{Command, DialError};
-use messages::wire::latest::Deny;
-use messages::{List, Message, Micros, Mono, NodeId, Now, TicketKey};
+use kernel::{Awaited, Deadline, Entropy};
+use messages::{Micros, Mono, NodeId, TicketKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Dials {
+pub(super) struct Dials {
     peers: BTreeMap<NodeId, Dial>,
     trusted: FairQueue,
     /// The queue of peers known indirectly: any member can name any number of them.
@@ -25,11 +19,11 @@ pub(crate) struct Dials {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Whom {
+pub(super) enum Whom {
     /// Nobody: nothing is loaded yet, or this node is verifiably no member any more.
     #[default]
     Nobody,
-    /// Those that it needs for a reason of their own: there are enough sessions.
+    /// Only peers that the plan or a request names: there are enough sessions.
     Chosen,
     AllDue,
     /// Nobody any more: the node leaves.
@@ -89,17 +83,17 @@ impl Dial {
 
 impl Dials {
     /// Sets whom this node dials, unless it leaves.
-    pub(crate) fn dial_only(&mut self, whom: Whom) {
+    pub(super) fn dial_only(&mut self, whom: Whom) {
         if !self.is_over() {
             self.whom = whom;
         }
     }
 
-    pub(crate) const fn leave(&mut self) {
+    pub(super) const fn leave(&mut self) {
         self.whom = Whom::Over;
     }
 
-    pub(crate) const fn is_over(&self) -> bool {
+    pub(super) const fn is_over(&self) -> bool {
         matches!(self.whom, Whom::Over)
     }
 
@@ -109,7 +103,7 @@ impl Dials {
     }
 
     /// Dials a peer at this time, unless a dial of it is planned already.
-    pub(crate) fn want(&mut self, peer: NodeId, at: Mono) {
+    pub(super) fn want(&mut self, peer: NodeId, at: Mono) {
         let dial = self.peers.entry(peer).or_default();
         if dial.next == Next::Unplanned && !self.in_flight.has(&peer) {
             self.schedule(peer, at);
@@ -117,7 +111,7 @@ impl Dials {
     }
 
     /// Sets a peer's standing: trusted peers are dialled before those known indirectly.
-    pub(crate) fn place(&mut self, peer: NodeId, standing: Standing) {
+    pub(super) fn place(&mut self, peer: NodeId, standing: Standing) {
         if self.peers.entry(peer).or_default().standing != standing {
             let due = self.unschedule(peer);
             self.peers.entry(peer).or_default().standing = standing;
@@ -128,7 +122,7 @@ impl Dials {
     }
 
     /// Something about the peer changed: whatever stopped or delayed its dials may be over.
-    pub(crate) fn changed(&mut self, peer: NodeId, now: Mono, entropy: &mut Entropy) {
+    pub(super) fn changed(&mut self, peer: NodeId, now: Mono, entropy: &mut Entropy) {
         let dial = self.peers.entry(peer).or_default();
         dial.allow();
         // A peer that changes its record all the time is not dialled all the time.
@@ -146,19 +140,19 @@ impl Dials {
     }
 
     /// There is a connection, so nothing to dial.
-    pub(crate) fn connected(&mut self, peer: NodeId) {
+    pub(super) fn connected(&mut self, peer: NodeId) {
         self.in_flight.answered(&peer);
         self.unschedule(peer);
     }
 
     /// The peer admits this node: its earlier refusal is void.
-    pub(crate) fn admitted(&mut self, peer: NodeId) {
+    pub(super) fn admitted(&mut self, peer: NodeId) {
         self.connected(peer);
         self.peers.entry(peer).or_default().allow();
     }
 
     /// A dial led to no session, or a session ended; `lasted`: it was active for a while.
-    pub(crate) fn ended(&mut self, peer: NodeId, lasted: bool, now: Mono, entropy: &mut Entropy) {
+    pub(super) fn ended(&mut self, peer: NodeId, lasted: bool, now: Mono, entropy: &mut Entropy) {
         self.connected(peer);
         let dial = self.peers.entry(peer).or_default();
         if lasted {
@@ -167,9 +161,10 @@ impl Dials {
         kernel::sometimes!(dial.failures >= 5, "roster: a dial's wait is the longest");
         dial.failed = !lasted;
         dial.lost = Some(now);
-        let longest = match dial.standing.trusted {
-            true => BACKOFF_MAX,
-            false => BACKOFF_INDIRECT_MAX,
+        let longest = if dial.standing.trusted {
+            BACKOFF_MAX
+        } else {
+            BACKOFF_INDIRECT_MAX
         };
         let base = BACKOFF_FIRST.doubled(dial.failures, longest);
         dial.failures = dial.failures.saturating_add(1);
@@ -179,13 +174,21 @@ impl Dials {
         }
     }
 
+    /// Gives up the dials that the transport has not answered in time.
+    pub(super) fn expire(&mut self, now: Mono, entropy: &mut Entropy) {
+        for (peer, _) in self.in_flight.take_late(now) {
+            kernel::sometimes!(true, "roster: a dial is not answered");
+            self.ended(peer, false, now, entropy);
+        }
+    }
+
     /// The peer refused this node for good, or this node refused it.
-    pub(crate) fn stop(&mut self, peer: NodeId) {
+    pub(super) fn stop(&mut self, peer: NodeId) {
         self.connected(peer);
         self.peers.entry(peer).or_default().next = Next::Never;
     }
 
-    pub(crate) fn forget(&mut self, peer: NodeId) {
+    pub(super) fn forget(&mut self, peer: NodeId) {
         self.connected(peer);
         self.peers.remove(&peer);
     }
@@ -209,9 +212,10 @@ impl Dials {
     }
 
     const fn queue(&mut self, trusted: bool) -> &mut FairQueue {
-        match trusted {
-            true => &mut self.trusted,
-            false => &mut self.indirect,
+        if trusted {
+            &mut self.trusted
+        } else {
+            &mut self.indirect
         }
     }
 
@@ -232,7 +236,7 @@ impl Dials {
 
     /// The next peer that is due: trusted peers first, or a random one. Where few dials are open, a
     /// random choice keeps neighbours that died from taking all of them.
-    fn take(&mut self, now: Mono, draw: Option<u64>) -> Option<NodeId> {
+    pub(super) fn take(&mut self, now: Mono, draw: Option<u64>) -> Option<NodeId> {
         if self.first()? > now {
             return None;
         }
@@ -244,7 +248,7 @@ impl Dials {
     }
 
     /// A random peer that is due, however many sessions there are.
-    pub(crate) fn take_any(&mut self, now: Mono, draw: u64) -> Option<NodeId> {
+    pub(super) fn take_any(&mut self, now: Mono, draw: u64) -> Option<NodeId> {
         if !self.is_open() || self.in_flight.len() >= DIALS_MAX {
             return None;
         }
@@ -254,7 +258,7 @@ impl Dials {
     }
 
     /// Takes this peer, whether it is due or not.
-    pub(crate) fn take_this(&mut self, now: Mono, peer: NodeId) -> bool {
+    pub(super) fn take_this(&mut self, now: Mono, peer: NodeId) -> bool {
         let room = !self.is_over() && self.in_flight.len() < DIALS_MAX;
         if room {
             self.begin(peer, now);
@@ -264,14 +268,14 @@ impl Dials {
 
     /// The peer reports where it listens. Returns whether it is to be dialled now; a dial that is
     /// underway goes to its earlier addresses, and is soon followed by the next.
-    pub(crate) fn called(&mut self, peer: NodeId, now: Mono) -> bool {
+    pub(super) fn called(&mut self, peer: NodeId, now: Mono) -> bool {
         self.peers.entry(peer).or_default().failures = 0;
         self.is_open() && !self.is_underway(peer) && self.take_this(now, peer)
     }
 
     /// Whether a peer may be dialled now; `anyway`: even if one of the two nodes has enough
     /// neighbours, or the peer was not reached some time ago.
-    pub(crate) fn may_be_taken(&self, peer: NodeId, now: Mono, anyway: bool) -> bool {
+    pub(super) fn may_be_taken(&self, peer: NodeId, now: Mono, anyway: bool) -> bool {
         let Some(dial) = self.peers.get(&peer).filter(|_| self.is_open()) else {
             return false;
         };
@@ -282,7 +286,7 @@ impl Dials {
     }
 
     /// A peer that could not be dialled because its address was unknown counts as never tried.
-    pub(crate) fn reopen(&mut self, peer: NodeId) {
+    pub(super) fn reopen(&mut self, peer: NodeId) {
         let is_idle = |dial: &Dial| dial.next == Next::Unplanned && dial.lost.is_none();
         if !self.in_flight.has(&peer) && self.peers.get(&peer).is_some_and(is_idle) {
             self.peers.remove(&peer);
@@ -290,13 +294,13 @@ impl Dials {
     }
 
     /// Whether no dial of the peer was made or is planned.
-    pub(crate) fn is_untried(&self, peer: NodeId) -> bool {
+    pub(super) fn is_untried(&self, peer: NodeId) -> bool {
         let is_known = self.in_flight.has(&peer) || self.peers.contains_key(&peer);
         self.is_open() && !is_known
     }
 
     /// Whether a dial or a session of the peer has ended lately: it may be gone.
-    pub(crate) fn was_lost(&self, peer: NodeId, now: Mono) -> bool {
+    pub(super) fn was_lost(&self, peer: NodeId, now: Mono) -> bool {
         let lost = self.peers.get(&peer).and_then(|dial| dial.lost);
         lost.is_some_and(|lost| now < lost + BACKOFF_MAX)
     }
@@ -319,7 +323,7 @@ impl Dials {
 
     /// One of the two nodes has enough neighbours. That is no failure. A peer that answers so again
     /// and again is in demand, and is asked less often.
-    pub(crate) fn rest(&mut self, peer: NodeId, now: Mono, entropy: &mut Entropy) {
+    pub(super) fn rest(&mut self, peer: NodeId, now: Mono, entropy: &mut Entropy) {
         self.connected(peer);
         let dial = self.peers.entry(peer).or_default();
         let long_ago = dial.rest.is_none_or(|rest| now >= rest + REST_MAX);
@@ -334,7 +338,7 @@ impl Dials {
     }
 
     /// There is nobody else: peers that have enough neighbours are asked again.
-    pub(crate) fn wake(&mut self, now: Mono, entropy: &mut Entropy) {
+    pub(super) fn wake(&mut self, now: Mono, entropy: &mut Entropy) {
         let rests = |dial: &Dial| dial.due().is_some() && dial.rest.is_some_and(|rest| now < rest);
         let resting = self.peers.iter().filter(|(_, dial)| rests(dial));
         for peer in resting.map(|(peer, _)| *peer).collect::<Vec<_>>() {
@@ -344,7 +348,7 @@ impl Dials {
 
     /// There is a new way to peers that were not reached: those that are known to exist are dialled
     /// soon, and not at once, because all nodes of a network come back at the same time.
-    pub(crate) fn hasten(&mut self, now: Mono, entropy: &mut Entropy) {
+    pub(super) fn hasten(&mut self, now: Mono, entropy: &mut Entropy) {
         let waits = |dial: &Dial| {
             let is_late = dial.due().is_some_and(|due| due > now + HASTENED);
             dial.failed && dial.standing.trusted && is_late
@@ -360,28 +364,28 @@ impl Dials {
     }
 
     /// Dials in flight that may lead to a session: the peer's last one did not fail.
-    pub(crate) fn underway(&self) -> usize {
+    pub(super) fn underway(&self) -> usize {
         let failed = |peer| self.peers.get(&peer).is_some_and(|dial| dial.failed);
         let peers = self.in_flight.iter().map(|(peer, _)| peer);
         peers.filter(|peer| !failed(*peer)).count()
     }
 
-    pub(crate) fn is_underway(&self, peer: NodeId) -> bool {
+    pub(super) fn is_underway(&self, peer: NodeId) -> bool {
         self.in_flight.has(&peer)
     }
 
-    pub(crate) fn in_flight(&self) -> Vec<NodeId> {
+    pub(super) fn in_flight(&self) -> Vec<NodeId> {
         self.in_flight.iter().map(|(peer, _)| peer).collect()
     }
 
-    pub(crate) fn deadline(&self) -> Option<Deadline> {
+    pub(super) fn deadline(&self) -> Option<Deadline> {
         Deadline::earliest([
             Deadline::at(self.first(), "dial"),
             self.in_flight.deadline("give up a dial"),
         ])
     }
 
-    pub(crate) fn invariants(&self) {
+    pub(super) fn invariants(&self) {
         assert!(self.in_flight.len() <= DIALS_MAX, "too many dials at once");
         let queued = self.trusted.len() + self.indirect.len();
         assert!(queued <= self.peers.len(), "a dial of nobody is queued");
@@ -403,138 +407,6 @@ impl Dials {
         let (trusted, place) = (dial.standing.trusted, dial.place());
         self.queue(trusted).remove(place, at, peer);
         Some(at)
-    }
-}
-
-impl Roster {
-    /// Dials the peers that are due, as far as there is room.
-    pub(crate) fn dial(&mut self, now: Now, out: &mut Outbox) {
-        for (peer, _) in self.dials.in_flight.take_late(now.mono) {
-            kernel::sometimes!(true, "roster: a dial is not answered");
-            self.dials
-                .ended(peer, false, now.mono, &mut self.ctx.entropy);
-        }
-        self.gauge();
-        // Where not all members can be dialled, chance decides who is.
-        let bounded = !self.is_whole();
-        loop {
-            let draw = bounded.then(|| self.ctx.entropy.number());
-            let Some(peer) = self.dials.take(now.mono, draw) else {
-                break;
-            };
-            self.dial_one(peer, out);
-            self.gauge();
-        }
-        self.look_around(now, out);
-        self.find_provider(now, out);
-    }
-
-    /// Dials a peer that was taken from the queue, unless that is pointless.
-    pub(crate) fn dial_one(&mut self, peer: NodeId, out: &mut Outbox) -> bool {
-        let addrs = self.table.addrs_of(peer);
-        let nowhere = addrs.is_empty() && !self.has_relays();
-        let useless = nowhere || self.sessions.is_live(peer);
-        if useless || peer == self.seed.me || !self.table.knows(peer) {
-            kernel::sometimes!(true, "roster: a dial has become pointless");
-            self.dials.connected(peer);
-            return false;
-        }
-        let network = self.seed.network;
-        out.tell(Message::Transport(Command::Dial {
-            network,
-            peer,
-            addrs,
-        }));
-        true
-    }
-
-    /// Plans the first dial of a peer that was just learnt: after a random delay, so that a whole
-    /// network does not dial one newcomer at once.
-    pub(crate) fn want(&mut self, now: Now, peer: NodeId) {
-        if peer != self.seed.me && !self.sessions.is_live(peer) {
-            self.dials.place(peer, self.table.standing(peer));
-            let at = now.mono + Micros(self.ctx.entropy.below(SPREAD.0));
-            self.dials.want(peer, at);
-        }
-    }
-
-    /// A dial led to no connection, or there was no room for its handshake.
-    pub(crate) fn on_dial_failed(&mut self, now: Now, peer: NodeId) {
-        kernel::sometimes!(true, "roster: a dial fails");
-        if self.is_away(peer) {
-            self.dials
-                .ended(peer, false, now.mono, &mut self.ctx.entropy);
-        } else {
-            self.dials.connected(peer);
-        }
-        self.on_nobody_there(now, peer);
-    }
-
-    /// Plans the next dial after a session, by the reason of its end.
-    pub(crate) fn redial(&mut self, now: Now, peer: NodeId, lasted: bool, why: &Ended) {
-        let deny = match why {
-            Ended::DeniedByPeer(deny) | Ended::DeniedHere(deny) => Some(deny),
-            Ended::LinkLost(_) | Ended::Left => None,
-        };
-        // A clock may be wrong; a member that did expire is forgotten soon.
-        let is_final = deny.is_some_and(|deny| deny.is_final() && *deny != Deny::Expired);
-        if let Ended::DeniedByPeer(deny @ (Deny::Revoked | Deny::Expired)) = why {
-            self.on_own_refusal(now, peer, deny);
-        }
-        if !self.table.knows(peer) {
-            return self.dials.forget(peer);
-        }
-        if let Some(why) = why_away(why) {
-            self.show_away(peer, why);
-        }
-        kernel::sometimes!(is_final, "roster: a peer is not dialled any more");
-        self.dials.place(peer, self.table.standing(peer));
-        let (now, entropy) = (now.mono, &mut self.ctx.entropy);
-        if deny == Some(&Deny::Enough) {
-            self.dials.rest(peer, now, entropy);
-        } else if is_final {
-            self.dials.stop(peer);
-        } else {
-            self.dials.ended(peer, lasted, now, entropy);
-        }
-    }
-
-    pub(crate) fn show_away(&mut self, peer: NodeId, why: DialError) {
-        let mut reasons = std::mem::take(&mut self.unreached);
-        reasons.retain(|peer, _| self.is_away(*peer));
-        let room = reasons.len() < UNREACHED_MAX || reasons.contains_key(&peer);
-        kernel::sometimes!(!room, "roster: more members than are shown are not reached");
-        if room && self.is_away(peer) {
-            reasons.insert(peer, why);
-        }
-        self.unreached = reasons;
-    }
-
-    /// The members that are still away, each with the reason of its last dial.
-    pub(crate) fn unreached(&self) -> List<Unreached, UNREACHED_MAX> {
-        let all = self.unreached.iter();
-        let away = all.filter(|(peer, _)| self.is_away(**peer));
-        List::truncated(away.map(|(peer, why)| {
-            let (peer, why) = (*peer, why.clone());
-            Unreached { peer, why }
-        }))
-    }
-
-    /// Whether a peer is known, and there is no session with it.
-    fn is_away(&self, peer: NodeId) -> bool {
-        self.table.knows(peer) && !self.sessions.is_live(peer)
-    }
-}
-
-/// What users see after a session has ended so; nothing where the next dial tells more.
-fn why_away(why: &Ended) -> Option<DialError> {
-    match why {
-        // The dial that follows takes some seconds to fail.
-        Ended::LinkLost(LinkLoss::TimedOut) => Some(DialError::TimedOut),
-        Ended::DeniedByPeer(Deny::Enough) | Ended::DeniedHere(Deny::Enough) => None,
-        Ended::DeniedByPeer(why) => Some(DialError::Denied(why.clone())),
-        Ended::DeniedHere(why) => Some(DialError::NotAdmitted(why.clone())),
-        Ended::LinkLost(_) | Ended::Left => None,
     }
 }
 
@@ -560,7 +432,7 @@ const REST: Micros = Micros::from_secs(300);
 /// The longest such time: a peer with many neighbours today has fewer in an hour.
 const REST_MAX: Micros = Micros::from_secs(3_600);
 /// The first dials of peers that were learnt together are spread over this time.
-const SPREAD: Micros = Micros::from_millis(250);
+pub(super) const SPREAD: Micros = Micros::from_millis(250);
 /// The dials that follow the return of a relay are spread over this time.
 const HASTENED: Micros = Micros::from_secs(3);
 /// The least time from one dial to the next that a change of the peer's record brings forward.

@@ -1,12 +1,11 @@
-//! Membership, as anybody can verify it offline: pure functions over keys, grants and records.
+//! The signatures of tickets, credentials and revocations.
 
 use ed25519_dalek::{Signature as Ed25519, SigningKey, VerifyingKey};
 use kernel::Signed;
-use messages::wire::latest::{Deny, Introduction};
+use messages::wire::latest::Deny;
 use messages::{
-    Capabilities, Credential, Delegate, Joined, Kind, NetworkId, NodeId, RecordClass, Right,
-    Signature, SignedGrant, SignedRecord, Ticket, TicketKey, Wall, key_under, network_of,
-    read_whole,
+    Credential, Delegate, Joined, Kind, NetworkId, NodeId, RecordClass, Right, Signature,
+    SignedGrant, SignedRecord, Ticket, TicketKey, Wall, key_under, network_of, read_whole,
 };
 
 /// Why a ticket is not valid.
@@ -21,27 +20,6 @@ pub enum TicketFault {
     /// It has expired.
     #[error("the ticket has expired: ask for a new one, unless this computer's clock is wrong")]
     Expired,
-}
-
-/// Why data from a peer or from the disk is skipped.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Skipped {
-    #[error("a member introduces itself with no valid record")]
-    NotAnAdvert,
-    #[error("a record is not signed by its author")]
-    Forged,
-    #[error("somebody is introduced who is no member: {0}")]
-    NotAMember(Deny),
-    #[error("there is no place for a member who is introduced")]
-    NoRoom,
-    #[error("a revocation is forged, or there is no place for it")]
-    Revocation,
-    #[error("the proof that an author is a member is not valid")]
-    NoProof,
-    #[error("a call comes from nobody who may call for that member")]
-    Call,
-    #[error("a row of the database cannot be read")]
-    Row,
 }
 
 /// How signatures are checked: [`ed25519`], or something that remembers its answers.
@@ -98,7 +76,9 @@ fn is_controller(check: Check<'_>, network: NetworkId, delegate: &Delegate) -> b
         && was_held_by(check, delegate.controller, by)
 }
 
-pub(crate) fn verify_record(check: Check<'_>, signed: &SignedRecord) -> bool {
+/// Whether the author of a record signed it.
+#[must_use]
+pub fn verify_record(check: Check<'_>, signed: &SignedRecord) -> bool {
     let (author, bytes) = (&signed.record.author.0, signed.record.signing_bytes());
     is_signed(check, author, &bytes, &signed.signature)
 }
@@ -167,36 +147,9 @@ pub fn verify_credential(
     }
 }
 
-/// What a member publishes about itself, if the whole introduction is valid: the record's frame,
-/// its value, its author's signature and its author's membership. The cheapest test comes first.
-///
-/// # Errors
-/// [`Skipped`]: consoles show the reason.
-pub(crate) fn verify_introduction(
-    check: Check<'_>,
-    network: NetworkId,
-    entry: &Introduction,
-    now: Wall,
-) -> Result<Capabilities, Skipped> {
-    let record = &entry.record.record;
-    let is_advert = record.network == network
-        && record.kind == Kind::CAPABILITIES
-        && record.class == RecordClass::Public
-        && record.id.is_empty();
-    let value = record.value.as_ref().filter(|_| is_advert);
-    let capabilities = value.and_then(|value| Capabilities::decode(value).ok());
-    let capabilities = capabilities.ok_or(Skipped::NotAnAdvert)?;
-    if !verify_record(check, &entry.record) {
-        return Err(Skipped::Forged);
-    }
-    verify_credential(check, network, record.author, &entry.credential, now)
-        .map_err(Skipped::NotAMember)?;
-    Ok(capabilities)
-}
-
-/// What a controller's revocation contains beside the name of the ticket: which ticket of its own
-/// that is, and what makes it a controller.
-pub(crate) type OfController = (TicketKey, Joined);
+/// The value of a controller's revocation: the controller's own key of the revoked ticket, and the
+/// proof that the author is a controller.
+pub type OfController = (TicketKey, Joined);
 
 /// The ticket that a record revokes, if its author may do that: the network's owner may revoke any
 /// ticket, a controller its own.
@@ -227,7 +180,8 @@ pub(crate) fn right_of(signed: &SignedRecord) -> Option<TicketKey> {
 }
 
 /// The ticket that a record names as revoked; its signature is not checked.
-pub(crate) fn revoked_ticket(
+#[must_use]
+pub fn revoked_ticket(
     network: NetworkId,
     owner: NodeId,
     signed: &SignedRecord,
@@ -237,12 +191,11 @@ pub(crate) fn revoked_ticket(
         && record.kind == Kind::REVOCATION
         && record.class == RecordClass::Public;
     let ticket = record.id.parse().ok().filter(|_| fits)?;
-    let names_its_own = match record.author == owner {
+    let names_its_own = if record.author == owner {
         // A revocation cannot be withdrawn: its register has no deletion.
-        true => record.value.as_ref().is_some_and(|value| value.is_empty()),
-        false => {
-            of_controller(signed).is_some_and(|(of, _)| key_under(record.author, of) == ticket)
-        }
+        record.value.as_ref().is_some_and(|value| value.is_empty())
+    } else {
+        of_controller(signed).is_some_and(|(of, _)| key_under(record.author, of) == ticket)
     };
     names_its_own.then_some(ticket)
 }

@@ -9,15 +9,15 @@ use std::ops::Bound;
 /// Where a dial waits. Peers that did not fail have a row of their own: a newcomer does not wait
 /// behind many that do not answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Place {
-    pub(crate) provenance: Provenance,
-    pub(crate) failed: bool,
+pub(super) struct Place {
+    pub(super) provenance: Provenance,
+    pub(super) failed: bool,
 }
 
 /// A queue of dials in which tickets take turns, and within a ticket the introducers of its
 /// members: Sybil identities of one of them delay the others by one dial.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct FairQueue {
+pub(super) struct FairQueue {
     rows: BTreeMap<Place, BTreeSet<(Mono, NodeId)>>,
     last_ticket: Option<TicketKey>,
     /// The row of the last dial of each ticket that has dials here.
@@ -25,11 +25,11 @@ pub(crate) struct FairQueue {
 }
 
 impl FairQueue {
-    pub(crate) fn insert(&mut self, place: Place, at: Mono, peer: NodeId) {
+    pub(super) fn insert(&mut self, place: Place, at: Mono, peer: NodeId) {
         self.rows.entry(place).or_default().insert((at, peer));
     }
 
-    pub(crate) fn remove(&mut self, place: Place, at: Mono, peer: NodeId) {
+    pub(super) fn remove(&mut self, place: Place, at: Mono, peer: NodeId) {
         let Some(row) = self.rows.get_mut(&place) else {
             return;
         };
@@ -42,12 +42,12 @@ impl FairQueue {
         }
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.rows.values().map(BTreeSet::len).sum()
     }
 
     /// When the first dial is due of a ticket that is open to dials.
-    pub(crate) fn first(&self, open: impl Fn(Option<TicketKey>) -> bool) -> Option<Mono> {
+    pub(super) fn first(&self, open: impl Fn(Option<TicketKey>) -> bool) -> Option<Mono> {
         let rows = self.rows.iter();
         let rows = rows.filter(|(place, _)| open(place.provenance.ticket));
         rows.filter_map(|(_, row)| Some(row.first()?.0)).min()
@@ -56,7 +56,7 @@ impl FairQueue {
     /// The next peer among those that are due: one by the ticket with the fewest dials in flight,
     /// and tickets with equally many take turns. Within a row it is the peer that is due first, or
     /// a random one. It stays in the queue.
-    pub(crate) fn next(
+    pub(super) fn next(
         &mut self,
         now: Mono,
         draw: Option<u64>,

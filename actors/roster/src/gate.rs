@@ -1,0 +1,309 @@
+//! The one gate: whether a peer is a member, and whether this node still is one. The crate
+//! `membership` checks the signatures.
+
+use crate::eviction::{NoRoom, Room};
+use crate::identity::Identity;
+use crate::members::capabilities_of;
+use crate::tickets::Tickets;
+use bytes::Bytes;
+use membership::{
+    Issued, Revocations, revoked_ticket, verify_credential, verify_record, verify_revocation,
+};
+use messages::peer_session::Verdict;
+use messages::roster::Seed;
+use messages::wire::latest::{Deny, Introduction};
+use messages::{
+    Capabilities, Credential, Grant, Kind, NodeId, RecordClass, SignedRecord, TicketKey, Wall,
+};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Gate {
+    revoked: Revocations,
+    /// The tickets that this node has issued.
+    tickets: Tickets,
+    refused: Option<Refused>,
+}
+
+/// Why this node itself is not let in.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Refused {
+    /// A member says so without proof. Any member can claim anything, so only the dials of that
+    /// member stop.
+    Claimed(Deny),
+    /// This node can verify the refusal, or it is the owner's.
+    Proven(Deny),
+}
+
+/// How this node's own membership has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) enum OwnMembership {
+    Unchanged,
+    Ended,
+    Restored,
+}
+
+/// Until when a peer is admitted, or why it is not.
+pub(crate) type Admission = Result<Option<Wall>, Deny>;
+
+/// Why data from a peer or from the disk is skipped.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Skipped {
+    #[error("a member introduces itself with no valid record")]
+    NotAnAdvert,
+    #[error("a record is not signed by its author")]
+    Forged,
+    #[error("somebody is introduced who is no member: {0}")]
+    NotAMember(Deny),
+    #[error("there is no place for a member who is introduced")]
+    NoRoom,
+    #[error("a revocation is forged, or there is no place for it")]
+    Revocation,
+    #[error("the proof that an author is a member is not valid")]
+    NoProof,
+    #[error("a call comes from nobody who may call for that member")]
+    Call,
+    #[error("a row of the database cannot be read")]
+    Row,
+}
+
+/// Other nodes.
+impl Gate {
+    pub(crate) const fn revoked(&self) -> &Revocations {
+        &self.revoked
+    }
+
+    pub(crate) const fn tickets(&self) -> &Tickets {
+        &self.tickets
+    }
+
+    /// Takes a ticket that is durable.
+    pub(crate) fn add_ticket(&mut self, ticket: TicketKey, issued: Issued) {
+        self.tickets.add(ticket, issued);
+    }
+
+    /// Whether a credential makes a peer a member, as far as this node knows.
+    pub(crate) fn judge(
+        &self,
+        node: &Identity,
+        peer: NodeId,
+        credential: &Credential,
+        now: Wall,
+    ) -> Admission {
+        if peer == node.seed.me {
+            return Err(Deny::BadCredential);
+        }
+        let until = verify_credential(&node.check(), node.seed.network, peer, credential, now)?;
+        let shared = self.own_revoked_ticket(&node.seed);
+        let is_void = self.revoked.voids(credential)
+            || self.tickets.is_unknown(&node.seed, credential)
+            || shared.is_some_and(|ticket| credential.depends_on(ticket));
+        if is_void {
+            Err(Deny::Revoked)
+        } else {
+            Ok(until)
+        }
+    }
+
+    /// The verdict before the stored revocations are loaded. A known revocation needs no disk.
+    pub(crate) fn judge_early(&self, credential: &Credential) -> Verdict {
+        kernel::sometimes!(true, "roster: it judges before the roster has loaded");
+        if !self.revoked.voids(credential) {
+            return Verdict::Unknown;
+        }
+        kernel::sometimes!(
+            true,
+            "roster: it knows of a revocation before the roster has loaded"
+        );
+        Verdict::Deny(Deny::Revoked)
+    }
+
+    /// Checks an introduction, cheapest test first. Returns the member that is evicted to make
+    /// `room` for it, and what its author publishes.
+    pub(crate) fn check_introduction(
+        &self,
+        node: &Identity,
+        entry: &Introduction,
+        now: Wall,
+        room: impl FnOnce() -> Room,
+    ) -> Result<(Option<NodeId>, Capabilities), Skipped> {
+        let evicted = if self.revoked.voids(&entry.credential) {
+            Err(Skipped::NotAMember(Deny::Revoked))
+        } else {
+            room().map_err(|NoRoom| Skipped::NoRoom)
+        };
+        kernel::sometimes!(
+            evicted.is_err(),
+            "roster: an introduction is not worth a verification"
+        );
+        let (evicted, record) = (evicted?, &entry.record.record);
+        let is_advert = record.network == node.seed.network
+            && record.kind == Kind::CAPABILITIES
+            && record.class == RecordClass::Public
+            && record.id.is_empty();
+        let capabilities = capabilities_of(&entry.record).filter(|_| is_advert);
+        let capabilities = capabilities.ok_or(Skipped::NotAnAdvert)?;
+        let check = node.check();
+        if !verify_record(&check, &entry.record) {
+            return Err(Skipped::Forged);
+        }
+        let (network, author) = (record.network, record.author);
+        verify_credential(&check, network, author, &entry.credential, now)
+            .map_err(Skipped::NotAMember)?;
+        Ok((evicted, capabilities))
+    }
+
+    /// The ticket that a peer's revocation ends. A known revocation costs no verification, and
+    /// gives `None`.
+    pub(crate) fn check_revocation(
+        &self,
+        node: &Identity,
+        record: &SignedRecord,
+    ) -> Result<Option<TicketKey>, Skipped> {
+        let (network, owner) = (node.seed.network, node.seed.owner);
+        if revoked_ticket(network, owner, record).is_some_and(|of| self.revoked.contains(&of)) {
+            kernel::sometimes!(true, "roster: a revocation comes again");
+            return Ok(None);
+        }
+        if !self.revoked.has_room_for(record) {
+            kernel::sometimes!(true, "roster: too many revocations");
+            return Err(Skipped::Revocation);
+        }
+        let ticket = verify_revocation(&node.check(), network, owner, record);
+        kernel::sometimes!(ticket.is_none(), "roster: a revocation is forged");
+        ticket.map(Some).ok_or(Skipped::Revocation)
+    }
+
+    /// If a peer is a member by a ticket that the owner has signed and does not know: lists the
+    /// ticket, and returns its grant and its revocation. Other members verify a credential without
+    /// the owner, so they would serve the peer until the ticket expires.
+    pub(crate) fn check_unknown(
+        &mut self,
+        node: &Identity,
+        peer: NodeId,
+        credential: &Credential,
+        now: Wall,
+    ) -> Option<(Grant, SignedRecord)> {
+        if !self.tickets.is_unknown(&node.seed, credential) || self.revoked.voids(credential) {
+            return None;
+        }
+        verify_credential(&node.check(), node.seed.network, peer, credential, now).ok()?;
+        let grant = &credential.by_owner()?.grant.grant;
+        let record = node.revocation(now, grant.ticket, Bytes::new());
+        if !self.revoked.has_room_for(&record) {
+            return None;
+        }
+        kernel::sometimes!(true, "roster: an unknown ticket is revoked");
+        self.tickets.remember(grant);
+        Some((grant.clone(), record))
+    }
+
+    /// Takes a revocation from the database.
+    pub(crate) fn restore(&mut self, ticket: TicketKey, record: &SignedRecord) {
+        self.revoked.add(ticket, record);
+    }
+
+    /// Puts a verified revocation in force.
+    pub(crate) fn revoke(
+        &mut self,
+        node: &Identity,
+        ticket: TicketKey,
+        record: &SignedRecord,
+    ) -> OwnMembership {
+        debug_assert!(
+            verify_record(&node.check(), record),
+            "only what was verified takes effect"
+        );
+        self.revoked.add(ticket, record);
+        if node.seed.credential.depends_on(ticket) {
+            return self.end(Deny::Revoked);
+        }
+        OwnMembership::Unchanged
+    }
+}
+
+/// This node.
+impl Gate {
+    /// Whether it is proven that this node is no member any more.
+    pub(crate) const fn is_out(&self) -> bool {
+        matches!(self.refused, Some(Refused::Proven(_)))
+    }
+
+    /// This node's ticket, if it is proven to be revoked. Peers that joined by the same ticket, or
+    /// by the same controller, are no members either, and may have nobody else who tells them.
+    pub(crate) fn own_revoked_ticket(&self, seed: &Seed) -> Option<TicketKey> {
+        let is_revoked = self.refused == Some(Refused::Proven(Deny::Revoked));
+        seed.credential.ticket().filter(|_| is_revoked)
+    }
+
+    /// Why this node is not let in, for its user.
+    pub(crate) fn why_refused(&self, seed: &Seed) -> Option<String> {
+        let (Refused::Claimed(why) | Refused::Proven(why)) = self.refused.as_ref()?;
+        // Only a community has a name, and its members know of no ticket.
+        if *why == Deny::Revoked && !seed.name.is_empty() {
+            return Some("you are no member any more: ask the operator of its relay".to_owned());
+        }
+        Some(why.to_string())
+    }
+
+    /// A peer says that this node's ticket was revoked or has expired.
+    pub(crate) fn denied(
+        &mut self,
+        seed: &Seed,
+        now: Wall,
+        by: NodeId,
+        why: Deny,
+    ) -> OwnMembership {
+        // When two clocks differ, nobody knows which is wrong: the peer is asked again later.
+        let is_proven = if why == Deny::Expired {
+            seed.credential.is_over(now)
+        } else {
+            by == seed.owner || self.revoked.voids(&seed.credential)
+        };
+        if is_proven {
+            return self.end(why);
+        }
+        kernel::sometimes!(
+            self.refused.is_none(),
+            "roster: a member claims without proof that this node is none"
+        );
+        self.refused.get_or_insert(Refused::Claimed(why));
+        OwnMembership::Unchanged
+    }
+
+    /// A peer admits this node. That outweighs a claim; only the owner outweighs a proven refusal.
+    pub(crate) fn admitted(&mut self, seed: &Seed, now: Wall, by: NodeId) {
+        if self.own_fault(seed, now).is_none() && (!self.is_out() || by == seed.owner) {
+            self.refused = None;
+        }
+    }
+
+    /// Checks this node's own credential, so that a node that is no member dials nobody.
+    pub(crate) fn check_own(&mut self, seed: &Seed, now: Wall) -> OwnMembership {
+        let fault = self.own_fault(seed, now);
+        let mut change = OwnMembership::Unchanged;
+        if fault != Some(Deny::Expired) && self.refused == Some(Refused::Proven(Deny::Expired)) {
+            kernel::sometimes!(true, "roster: a clock that was ahead is set right");
+            (self.refused, change) = (None, OwnMembership::Restored);
+        }
+        match fault {
+            Some(why) if !self.is_out() => self.end(why),
+            Some(_) | None => change,
+        }
+    }
+
+    fn own_fault(&self, seed: &Seed, now: Wall) -> Option<Deny> {
+        if seed.credential.is_over(now) {
+            return Some(Deny::Expired);
+        }
+        let is_void = self.revoked.voids(&seed.credential);
+        is_void.then_some(Deny::Revoked)
+    }
+
+    fn end(&mut self, why: Deny) -> OwnMembership {
+        kernel::sometimes!(true, "roster: this node is a member no more");
+        self.refused = Some(Refused::Proven(why));
+        OwnMembership::Ended
+    }
+}

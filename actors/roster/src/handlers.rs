@@ -1,0 +1,847 @@
+//! Inputs that concern several parts: the calls of the parts in their order, and the effects of
+//! their decisions.
+
+use crate::Roster;
+use crate::advert::{Bound, Publish};
+use crate::durable::What;
+use crate::effects::Step;
+use crate::eviction::NoRoom;
+use crate::gate::{Admission, Skipped};
+use crate::introductions::frames;
+use crate::members::{Addrs, Known, capabilities_of};
+use crate::neighbours::{Closed, Context, Decision, Link, Neighbours};
+use crate::relays::Notify;
+use crate::rows::Row;
+use crate::tickets::{NewTicket, Refusal, right_to_issue};
+use kernel::{Child, Exit, How, ReturnReason};
+use messages::gossip_store::Input as ToGossipStore;
+use messages::observer::{self, DUPLICATE, Fact, FactKey, NetworkFact};
+use messages::peer_session::{Ended, Input as ToSession, Verdict};
+use messages::ports::control::{self, Answer};
+use messages::ports::{store, transport};
+use messages::roster::AdminRequest;
+use messages::wire::latest::{AUTHORS_MAX, Deny, Gossip, Introduction};
+use messages::{
+    Address, Attempt, Credential, Label, List, Message, Micros, Mono, NodeId, NostrKey, QueryId,
+    Seed, SignedRecord, TicketKey, Token, catalog_publisher, relay_signaler, router,
+};
+
+/// Sessions.
+impl Roster {
+    /// Asks the neighbours for decisions, and carries them out.
+    pub(crate) fn decide<D: IntoIterator<Item = Decision>>(
+        &mut self,
+        step: &mut Step<'_>,
+        ask: impl FnOnce(&mut Neighbours, &mut Context<'_>) -> D,
+    ) {
+        let (neighbours, mut cx) = self.with_context(step.now);
+        for decision in ask(neighbours, &mut cx) {
+            self.carry_out(decision, step);
+        }
+    }
+
+    fn with_context(&mut self, now: Mono) -> (&mut Neighbours, Context<'_>) {
+        let cx = Context {
+            now,
+            entropy: &mut self.entropy,
+            members: &self.members,
+            introductions: &self.introductions,
+            has_relays: self.relays.has_carriers(),
+        };
+        (&mut self.neighbours, cx)
+    }
+
+    fn carry_out(&mut self, decision: Decision, step: &mut Step<'_>) {
+        let network = step.network;
+        match decision {
+            Decision::Dial(peer, addrs) => step.transport(transport::Command::Dial {
+                network,
+                peer,
+                addrs,
+            }),
+            Decision::Close(link, why) => step.close(link, why),
+            Decision::Start(peer, link) => step.start_session(&self.node.seed, peer, link),
+            Decision::Link(peer, Link { id: link, dialled }) => {
+                step.session(peer, [ToSession::Link { link, dialled }]);
+            }
+            Decision::Brief(peer) => {
+                step.session(peer, self.advert.serves());
+                step.session(peer, [self.advert.load()]);
+                step.session(peer, self.offers.of(peer).map(ToSession::Offers));
+            }
+            Decision::Watch(peer) => step.outbox.watch(Address::Session(network, peer)),
+            Decision::Release(peer) => step.session(peer, [ToSession::Release]),
+            Decision::Kill(peer) => step.outbox.stop(Address::Session(network, peer), How::Kill),
+            Decision::Introduce(peer) => {
+                self.pass_on(self.members.introduction(peer).as_slice(), peer, step);
+            }
+            Decision::Ended { peer, lasted, why } => self.on_ended(peer, lasted, &why, step),
+            Decision::Gone(peer, next) => {
+                self.disconnect(step.now, peer);
+                if let Some(link) = next {
+                    self.decide(step, |it, cx| it.begin(cx, peer, link));
+                }
+            }
+            Decision::Absent(peer) => self.offers.mark_absent(step.now, peer),
+            Decision::Released(peer) => self.offers.released(step.now, peer),
+        }
+    }
+
+    /// A session asks whether its peer is a member.
+    pub(crate) fn on_judge(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
+        self.decide(step, |it, cx| it.adopt(cx, peer));
+        let verdict = if self.durable.is_loading() {
+            self.gate.judge_early(shown)
+        } else {
+            self.revoke_unknown(peer, shown, step);
+            let admission = self.admit(peer, shown, step);
+            admission.map_or_else(Verdict::Deny, |until| Verdict::Admit { until })
+        };
+        step.session(peer, [ToSession::Verdict(verdict)]);
+    }
+
+    /// A peer gets in if it is a member and there is a place for it.
+    fn admit(&mut self, peer: NodeId, shown: &Credential, step: &Step<'_>) -> Admission {
+        let until = self.gate.judge(&self.node, peer, shown, step.wall)?;
+        let room = self.members.judged(step.now, peer, shown);
+        if let Some(evicted) = room.map_err(|NoRoom| Deny::Full)? {
+            kernel::sometimes!(true, "roster: a member is evicted for another");
+            self.neighbours.forget(&self.members, evicted);
+        }
+        self.neighbours.admit(peer, shown);
+        Ok(until)
+    }
+
+    pub(crate) fn on_active(&mut self, peer: NodeId, step: &mut Step<'_>) {
+        self.decide(step, |it, cx| it.adopt(cx, peer));
+        if !self.neighbours.activate(step.now, peer) {
+            return;
+        }
+        self.gate.admitted(&self.node.seed, step.wall, peer);
+        self.introductions.begin(peer);
+        if self.durable.is_loading() {
+            kernel::sometimes!(
+                true,
+                "roster: a session is active before the roster has loaded"
+            );
+        } else {
+            self.send_page(peer, step);
+        }
+        if self.members.is_back(peer) {
+            self.introductions.came_back(step.now, peer);
+        }
+        self.offers.touch(step.now);
+        self.decide(step, |it, cx| it.joined(cx, peer));
+    }
+
+    fn on_ended(&mut self, peer: NodeId, lasted: bool, why: &Ended, step: &mut Step<'_>) {
+        if lasted {
+            self.members.lasted(peer);
+        }
+        self.disconnect(step.now, peer);
+        if let Ended::DeniedByPeer(deny @ (Deny::Revoked | Deny::Expired)) = why {
+            let seed = &self.node.seed;
+            let own = self.gate.denied(seed, step.wall, peer, deny.clone());
+            self.offers.follow(step.now, own);
+            if let (Deny::Revoked, Some(ticket)) = (deny, self.gate.own_revoked_ticket(seed)) {
+                step.cut(self.neighbours.sessions().by_ticket(ticket));
+            }
+        }
+        self.decide(step, |it, cx| [it.parted(cx, peer, lasted, why)]);
+    }
+
+    fn disconnect(&mut self, now: Mono, peer: NodeId) {
+        if let Some(evicted) = self.members.left(now, peer) {
+            self.neighbours.forget(&self.members, evicted);
+        }
+    }
+}
+
+/// Introductions, offers and this node's own record.
+impl Roster {
+    pub(crate) fn on_introduced(
+        &mut self,
+        from: NodeId,
+        entries: impl IntoIterator<Item = Introduction>,
+        step: &mut Step<'_>,
+    ) {
+        let mut accepted = Vec::new();
+        for entry in entries {
+            let (author, stamp) = (entry.record.record.author, entry.record.record.stamp);
+            // A known record costs no verification.
+            if author == self.node.seed.me || !self.members.is_new(&entry.record) {
+                continue;
+            }
+            if !self.durable.is_loading() {
+                self.revoke_unknown(author, &entry.credential, step);
+            }
+            let room = || self.members.room_for(&entry, from);
+            let checked = self
+                .gate
+                .check_introduction(&self.node, &entry, step.wall, room);
+            let Ok((evicted, published)) = checked.map_err(|why| self.skipped.add(why)) else {
+                continue;
+            };
+            if author == self.node.seed.owner {
+                let whom = self.relays.learn(stamp, &published);
+                self.notify(whom, step);
+            }
+            self.members
+                .introduced(step.now, (&entry, from), &published, evicted);
+            if let Some(evicted) = evicted {
+                kernel::sometimes!(
+                    true,
+                    "roster: a member known indirectly is evicted for another"
+                );
+                self.neighbours.forget(&self.members, evicted);
+            }
+            let (neighbours, mut cx) = self.with_context(step.now);
+            neighbours.updated(&mut cx, author, !published.llms.is_empty());
+            accepted.push(entry);
+        }
+        // In a mesh that is larger than a neighbourhood, a node passes on only its neighbours.
+        if !self.neighbours.is_whole(&self.members) {
+            let sessions = self.neighbours.sessions();
+            accepted.retain(|of| sessions.is_active(of.record.record.author));
+        }
+        self.pass_on(&accepted, from, step);
+    }
+
+    /// Introduces members to every active peer except `from`. No peer is introduced to itself.
+    fn pass_on(&self, entries: &[Introduction], from: NodeId, step: &mut Step<'_>) {
+        for peer in self.neighbours.sessions().active_peers() {
+            let others = entries.iter().filter(|of| of.record.record.author != peer);
+            if peer != from {
+                step.session(peer, frames(others.cloned()));
+            }
+        }
+    }
+
+    /// Tells sessions the next part of what they have not been told.
+    pub(crate) fn catch_up(&mut self, step: &mut Step<'_>) {
+        if self.durable.is_loading() {
+            return self.introductions.pause();
+        }
+        let (peers, waiting) = self.introductions.take_round(step.now);
+        for peer in peers {
+            self.send_page(peer, step);
+        }
+        for peer in waiting.serves {
+            step.session(peer, self.advert.serves());
+        }
+        for peer in waiting.offers {
+            let models = self.offers.of(peer).unwrap_or_default();
+            step.session(peer, [ToSession::Offers(models)]);
+        }
+        let is_active = |peer: &NodeId| self.neighbours.sessions().is_active(*peer);
+        let entry = |peer| self.members.valid_introduction(peer, step.wall);
+        let back = Vec::from_iter(waiting.back.into_iter().filter(is_active).filter_map(entry));
+        kernel::sometimes!(back.len() > 1, "roster: several members are back at once");
+        self.pass_on(&back, self.node.seed.me, step);
+    }
+
+    fn send_page(&mut self, peer: NodeId, step: &mut Step<'_>) {
+        let page = self.introductions.take_page(
+            step.now,
+            peer,
+            self.gate.revoked(),
+            self.advert.introduction(&self.node),
+            &self.neighbours.sessions().active_peers(),
+            |member| self.members.valid_introduction(member, step.wall),
+        );
+        step.session(peer, page);
+    }
+
+    /// Signs and writes this node's own record, if its value has changed.
+    pub(crate) fn publish(&mut self, step: &mut Step<'_>) {
+        if self.durable.is_loading() {
+            return;
+        }
+        let me = self.node.seed.me;
+        match self.advert.publish(&self.node, step.wall) {
+            Some(Publish::Show) => {
+                self.pass_on(self.advert.introduction(&self.node).as_slice(), me, step);
+            }
+            Some(Publish::Write(record)) => {
+                let (stamp, credential) = (record.record.stamp, self.node.seed.credential.clone());
+                let own = (Some((*record).clone()), credential, Known::Lasted);
+                let rows = [Row::Stamp(stamp), Row::Member(me, Some(own.into()))];
+                step.store([self.durable.commit(What::Advert(*record), &rows)]);
+            }
+            None => {}
+        }
+    }
+
+    /// The gossip store has new records of what members offer.
+    pub(crate) fn on_offers(
+        &mut self,
+        offers: Vec<(NodeId, Vec<SignedRecord>)>,
+        step: &mut Step<'_>,
+    ) {
+        for (author, records) in offers {
+            let addrs = self.offers.update(author, &records);
+            if addrs.is_some() {
+                self.neighbours.reopen(author);
+            }
+            self.members.offers(author, addrs);
+            self.neighbours.forget(&self.members, author);
+            if self.neighbours.sessions().is_live(author) {
+                let models = self.offers.of(author).unwrap_or_default();
+                step.session(author, [ToSession::Offers(models)]);
+            }
+        }
+        self.offers.tell_soon(step.now);
+    }
+
+    /// Tells the router which models there are beyond the neighbours, if that is due.
+    pub(crate) fn tell_router(&mut self, step: &mut Step<'_>) {
+        let is_active = |peer| self.neighbours.sessions().is_active(peer);
+        let is_whole = self.neighbours.is_whole(&self.members);
+        let left = self.gate.is_out().then(|| self.node.name());
+        if let Some(offered) = self.offers.take_due(step.now, is_active, is_whole, left) {
+            step.tell(Message::Router(router::Input::Offered {
+                network: step.network,
+                models: offered.models,
+                is_part: offered.is_part,
+                left: offered.left,
+            }));
+        }
+    }
+}
+
+/// Tickets, revocations and the authors of records.
+impl Roster {
+    pub(crate) fn on_admin(
+        &mut self,
+        query: QueryId,
+        request: AdminRequest,
+        step: &mut Step<'_>,
+    ) -> Result<(), Refusal> {
+        let (node, tickets, revoked) = (&self.node, self.gate.tickets(), self.gate.revoked());
+        right_to_issue(node)?;
+        if self.durable.is_loading() {
+            return Err(Refusal::Starting);
+        } else if self.gate.is_out() {
+            return Err(Refusal::NoMember);
+        } else if !self.durable.has_room() {
+            return Err(Refusal::Busy);
+        }
+        match request {
+            AdminRequest::TicketNew {
+                name,
+                expires,
+                controls,
+            } => {
+                let new = NewTicket {
+                    name,
+                    expires,
+                    controls,
+                    addrs: self.advert.addrs().unwrap_or_default(),
+                    relays: self.relays.carriers(),
+                };
+                let (ticket, issued) =
+                    tickets.issue(node, revoked, new, step.wall, &mut self.entropy)?;
+                let key = ticket.grant.grant.ticket;
+                let what = What::Issued(query, key, issued.clone(), ticket.to_string());
+                step.store([self.durable.commit(what, &[Row::Issued(key, issued)])]);
+            }
+            AdminRequest::TicketList => {
+                step.answer(query, Answer::Tickets(tickets.list(node, revoked)));
+            }
+            AdminRequest::TicketRevoke { ticket } => {
+                let is_node = self.members.knows(NodeId(ticket.0)) || ticket.0 == node.seed.me.0;
+                let value = tickets.revocation_value(node, ticket, is_node);
+                let value = value.ok_or(Refusal::NoSuchTicket)?;
+                if revoked.contains(&ticket) {
+                    step.answer(query, Answer::Done);
+                } else {
+                    let record = node.revocation(step.wall, ticket, value);
+                    let rows = [Row::Revoked(ticket, record.clone().into())];
+                    let what = What::Withdrawn(query, ticket, record);
+                    step.store([self.durable.commit(what, &rows)]);
+                }
+            }
+            AdminRequest::RelaysNew { .. } if !node.is_owner() => {
+                return Err(Refusal::MayNotNameRelays(node.seed.owner));
+            }
+            AdminRequest::RelaysNew { relays } => {
+                let whom = self.relays.add(relays);
+                self.notify(whom, step);
+                step.answer(query, Answer::Done);
+            }
+        }
+        Ok(())
+    }
+
+    /// Revokes the ticket by which a peer is a member, if the owner has to know it and does not.
+    fn revoke_unknown(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
+        if let Some((grant, record)) = self.gate.check_unknown(&self.node, peer, shown, step.wall) {
+            self.revoke(grant.ticket, &record, None, step);
+            let removed = control::Command::Removed(grant.name);
+            step.tell(Message::Control(removed));
+        }
+    }
+
+    /// Writes a verified revocation, and applies it without waiting for a disk that may be slow.
+    pub(crate) fn revoke(
+        &mut self,
+        ticket: TicketKey,
+        record: &SignedRecord,
+        from: Option<NodeId>,
+        step: &mut Step<'_>,
+    ) {
+        // The write goes first: if this incarnation dies after it, the next one knows.
+        step.store(self.durable.revoke(ticket, record.clone()));
+        self.apply_revocation(ticket, record, from, step);
+    }
+
+    /// Tells every peer except `from` of a revocation, and cuts off the members by its ticket.
+    fn apply_revocation(
+        &mut self,
+        ticket: TicketKey,
+        record: &SignedRecord,
+        from: Option<NodeId>,
+        step: &mut Step<'_>,
+    ) {
+        if self.gate.revoked().contains(&ticket) {
+            return;
+        }
+        let own = self.gate.revoke(&self.node, ticket, record);
+        self.offers.follow(step.now, own);
+        if !self.durable.is_loading() {
+            step.gossip_store(ToGossipStore::Revoked(vec![ticket]));
+        }
+        if self.relays.has_carriers() {
+            step.revoke_at_relays(vec![record.clone()]);
+        }
+        // Peers that are cut off are told too: two that share the ticket end their session.
+        let mut peers = self.neighbours.sessions().active_peers();
+        peers.retain(|peer| Some(*peer) != from);
+        step.sessions(peers, &ToSession::Revoke(record.clone().into()));
+        step.cut(self.neighbours.sessions().by_ticket(ticket));
+        self.drop_members(self.members.with_credential(|of| of.depends_on(ticket)));
+    }
+
+    fn drop_members(&mut self, peers: Vec<NodeId>) {
+        for peer in peers {
+            self.members.drop_member(peer);
+            self.relays.forget(peer);
+            self.neighbours.forget(&self.members, peer);
+        }
+    }
+
+    /// Trusts members whose session has lasted, and drops expired members and lost offers.
+    pub(crate) fn sweep(&mut self, step: &mut Step<'_>) {
+        for peer in self.neighbours.sessions().lasting(step.now) {
+            self.members.lasted(peer);
+        }
+        let mut expired = self.members.with_credential(|of| of.is_over(step.wall));
+        expired.retain(|peer| !self.neighbours.sessions().contains(*peer));
+        self.drop_members(expired);
+        self.plan_members(step.now);
+        let lost = self.offers.take_lost(step.now);
+        if !lost.is_empty() {
+            let lost = lost.into_iter().map(|peer| (peer, Vec::new()));
+            self.on_offers(lost.collect(), step);
+        }
+    }
+
+    /// The gossip store asks whether authors are members. A confirmed author is neither kept nor
+    /// dialled: it may be one of thousands.
+    pub(crate) fn on_confirm(
+        &mut self,
+        from: NodeId,
+        shown: Vec<(NodeId, Credential)>,
+        step: &mut Step<'_>,
+    ) {
+        if self.durable.is_loading() {
+            kernel::sometimes!(
+                true,
+                "roster: a proof is shown before the roster has loaded"
+            );
+            // The author may be revoked. The gossip store presents the proof again.
+            return;
+        }
+        for (author, credential) in &shown {
+            self.revoke_unknown(*author, credential, step);
+        }
+        let (confirmed, others): (Vec<_>, Vec<_>) = shown
+            .into_iter()
+            .partition(|(author, of)| self.gate.judge(&self.node, *author, of, step.wall).is_ok());
+        for _ in &others {
+            self.skipped.add(Skipped::NoProof);
+        }
+        if !others.is_empty() {
+            kernel::sometimes!(true, "roster: what is shown for an author is no proof");
+            let authors = others.into_iter().map(|(author, _)| author).collect();
+            step.gossip_store(ToGossipStore::NotConfirmed { from, authors });
+        }
+        if !confirmed.is_empty() {
+            step.gossip_store(ToGossipStore::Confirmed(confirmed));
+        }
+    }
+
+    /// A peer that received records of these authors from this node asks for their credentials.
+    pub(crate) fn on_who(&self, peer: NodeId, authors: &[NodeId], step: &mut Step<'_>) {
+        let proof = |&author: &NodeId| {
+            let own = (author == self.node.seed.me).then_some(&self.node.seed.credential);
+            let credential = own.or_else(|| self.members.credential(author))?;
+            (!credential.is_over(step.wall)).then(|| (author, credential.clone()))
+        };
+        let found: List<_, AUTHORS_MAX> = List::truncated(authors.iter().filter_map(proof));
+        if !found.is_empty() {
+            step.session(peer, [ToSession::Gossip(Gossip::Credentials(found).into())]);
+        }
+    }
+
+    /// Tells the gossip store all members and all revoked tickets, once they are loaded.
+    fn tell_all_members(&mut self, step: &mut Step<'_>) {
+        let members = self.members.all_told();
+        if self.durable.is_loading() {
+            return;
+        }
+        step.gossip_store(ToGossipStore::Members(members));
+        let revoked: Vec<_> = self.gate.revoked().after(None).map(|of| of.0).collect();
+        if !revoked.is_empty() {
+            step.gossip_store(ToGossipStore::Revoked(revoked));
+        }
+    }
+}
+
+/// Addresses and relays.
+impl Roster {
+    pub(crate) fn on_bound(&mut self, addrs: &Addrs, step: &mut Step<'_>) {
+        let bound = self.advert.bind(addrs);
+        if bound != Bound::Same {
+            self.notify([Notify::Publisher], step);
+            self.notify(self.relays.signaler(), step);
+        }
+        if bound == Bound::Moved {
+            step.sessions(self.neighbours.sessions().live_peers(), &ToSession::Moved);
+        }
+    }
+
+    pub(crate) fn notify(&self, whom: impl IntoIterator<Item = Notify>, step: &mut Step<'_>) {
+        let (network, seed, relays) = (step.network, &self.node.seed, &self.relays);
+        for whom in whom {
+            if whom == Notify::StartedSignaler {
+                let (me, boot) = (seed.me, seed.boot);
+                let seed = Seed::Signaler(relay_signaler::Seed { network, me, boot });
+                step.outbox
+                    .start(Child::new(Address::Signaler(network), seed));
+            }
+            match (whom, self.advert.addrs()) {
+                (Notify::Publisher, None) => {}
+                (Notify::Publisher, Some(addrs)) => {
+                    let reached = catalog_publisher::Input::Reached {
+                        addrs,
+                        relays: relays.own(),
+                        nostr: relays.own_key(),
+                    };
+                    step.tell(Message::Publisher(network, reached));
+                }
+                (Notify::Transport, _) => step.transport(transport::Command::Relays {
+                    network,
+                    relays: relays.carriers(),
+                    credential: Box::new(seed.credential.clone()),
+                }),
+                (Notify::Carriers, _) => {
+                    step.revoke_at_relays(self.gate.revoked().newest(REVOCATIONS_MAX));
+                }
+                (Notify::StartedSignaler | Notify::Signaler, addrs) => {
+                    step.signaler(relay_signaler::Input::Reached {
+                        relays: relays.nostr(),
+                        addrs: addrs.unwrap_or_default(),
+                        owner: relays.owners_key(),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Has the relay signaler call a member that was not reached.
+    pub(crate) fn call_member(&self, peer: NodeId, step: &mut Step<'_>) {
+        if self.relays.signaler().is_some()
+            && let Some(key) = self.members.nostr_key(peer)
+        {
+            step.signaler(relay_signaler::Input::NotReached { peer, key });
+        }
+    }
+
+    /// A node reports where it listens, or the relay of the community reports it.
+    pub(crate) fn on_called(
+        &mut self,
+        (peer, key): (NodeId, NostrKey),
+        addrs: &Addrs,
+        attempt: Option<Attempt>,
+        step: &mut Step<'_>,
+    ) {
+        let is_ready = !self.durable.is_loading() && !self.neighbours.is_leaving();
+        if !is_ready || !self.relays.speaks_for(key, self.members.nostr_key(peer)) {
+            return self.skipped.add(Skipped::Call);
+        }
+        if let Some(attempt) = attempt {
+            if !self.relays.take_call(peer, attempt) {
+                return;
+            }
+            step.signaler(relay_signaler::Input::Confirmed { peer, key, attempt });
+        }
+        if !self.neighbours.sessions().is_live(peer) {
+            self.members.called(peer, addrs);
+            self.decide(step, |it, cx| it.called(cx, peer));
+        }
+    }
+}
+
+/// The store.
+impl Roster {
+    /// The store sent the rows. A second copy adds to the first.
+    pub(crate) fn on_loaded(&mut self, items: Vec<store::Item>, step: &mut Step<'_>) {
+        let mut members = Vec::new();
+        for (key, value) in items {
+            match Row::read(step.network, &key, &value) {
+                Some(Row::Issued(ticket, issued)) => self.gate.add_ticket(ticket, issued),
+                Some(Row::Revoked(ticket, record)) => self.gate.restore(ticket, &record),
+                Some(Row::Member(peer, stored)) => members.extend(stored.map(|of| (peer, *of))),
+                Some(Row::Stamp(stamp)) => self.advert.raise_stamp(stamp),
+                None => {
+                    kernel::sometimes!(true, "roster: a row cannot be read");
+                    self.skipped.add(Skipped::Row);
+                }
+            }
+        }
+        for (peer, (record, credential, known)) in members {
+            // The owner keeps the relays that it was started with, whatever its record names.
+            if peer == self.node.seed.me {
+                self.advert.restore(record);
+                continue;
+            }
+            if let Some(signed) = record.as_ref().filter(|_| peer == self.node.seed.owner)
+                && let Some(published) = capabilities_of(signed)
+            {
+                // `on_ready` notifies everybody.
+                self.relays.learn(signed.record.stamp, &published);
+            }
+            let is_over = credential.is_over(step.wall) || self.gate.revoked().voids(&credential);
+            self.members
+                .restore(step.now, peer, (record, credential, known));
+            if is_over {
+                kernel::sometimes!(true, "roster: a stored member is a member no more");
+                // The next batch of writes deletes the member's row.
+                self.members.drop_member(peer);
+            }
+        }
+        if self.durable.loaded() {
+            self.on_ready(step);
+        }
+    }
+
+    /// The rows are loaded: the roster judges peers, and dials those that it knows.
+    fn on_ready(&mut self, step: &mut Step<'_>) {
+        self.publish(step);
+        // Peers may have introduced members while the revocations were not known.
+        self.drop_members(
+            self.members
+                .with_credential(|of| self.gate.revoked().voids(of)),
+        );
+        for peer in self.members.all() {
+            // The revocation of one ticket may have ended several memberships.
+            if let Some(credential) = self.members.credential(peer).cloned() {
+                self.revoke_unknown(peer, &credential, step);
+            }
+        }
+        for peer in self.neighbours.sessions().active_peers() {
+            self.introductions.begin(peer);
+        }
+        let own = self.gate.check_own(&self.node.seed, step.wall);
+        self.offers.follow(step.now, own);
+        self.notify(self.relays.resync(), step);
+        self.notify(self.relays.signaler(), step);
+        // The owner's record says whether members need this node's key of Nostr.
+        self.notify([Notify::Publisher], step);
+        self.tell_all_members(step);
+        let is_out = self.gate.is_out();
+        self.decide(step, |it, cx| {
+            it.start(cx);
+            it.dial(cx, is_out)
+        });
+        self.catch_up(step);
+    }
+
+    pub(crate) fn on_committed(&mut self, token: Token, step: &mut Step<'_>) {
+        match self.durable.committed(token) {
+            Some(What::Advert(record)) => {
+                self.advert.written(record);
+                let own = self.advert.introduction(&self.node);
+                self.pass_on(own.as_slice(), self.node.seed.me, step);
+                self.publish(step);
+            }
+            Some(What::Issued(query, ticket, issued, text)) => {
+                self.gate.add_ticket(ticket, issued);
+                step.answer(query, Answer::Ticket(text));
+            }
+            Some(What::Revoked(tickets)) => step.store(self.durable.next_revocations(&tickets)),
+            Some(What::Withdrawn(query, ticket, record)) => {
+                self.apply_revocation(ticket, &record, None, step);
+                step.store(self.durable.next_revocations(&[ticket]));
+                step.answer(query, Answer::Done);
+            }
+            Some(What::Members) | None => {}
+        }
+    }
+
+    pub(crate) fn on_commit_failed(&mut self, token: Token, step: &mut Step<'_>) {
+        if let Some(query) = self.durable.failed(step.now, token) {
+            step.refuse(query, Refusal::NotWritten);
+        }
+    }
+
+    pub(crate) fn plan_members(&mut self, now: Mono) {
+        if self.members.is_dirty() {
+            self.durable.plan_members(now, self.neighbours.is_leaving());
+        }
+    }
+}
+
+/// Other actors.
+impl Roster {
+    /// Watches an actor, asks it for what it knows, and tells it what it may have missed.
+    pub(crate) fn resync(&mut self, who: Address, step: &mut Step<'_>) {
+        // The watch comes before any message: an actor that dies between two effects loses what it
+        // was told, and a later watch would see only its next incarnation.
+        step.outbox.watch(who);
+        if who == Address::Store {
+            step.store(self.durable.resync(step.now));
+        } else if who == Address::Transport {
+            step.transport(transport::Command::Attach(step.network));
+            self.notify(self.relays.resync(), step);
+        } else if who == Address::Publisher(step.network) {
+            self.notify([Notify::Publisher], step);
+        } else if who == Address::Observer {
+            self.fact = None;
+        } else if who == Address::GossipStore(step.network) {
+            self.offers.begin_again(step.now);
+            self.tell_all_members(step);
+        } else if who == Address::Router {
+            self.offers.untold(step.now);
+            if self.gate.is_out() {
+                self.offers.tell_by(step.now);
+            }
+        }
+    }
+
+    pub(crate) fn on_down(&mut self, who: Address, why: &Exit, step: &mut Step<'_>) {
+        if let Address::Session(network, peer) = who {
+            if network == step.network {
+                self.decide(step, |it, cx| it.down(cx.now, peer, why));
+            }
+            return;
+        }
+        if who == Address::Transport {
+            self.decide(step, Neighbours::transport_down);
+        }
+        if self.watched.on_down(step.now, who, why) {
+            self.resync(who, step);
+        }
+    }
+
+    pub(crate) fn on_returned(
+        &mut self,
+        message: &Message,
+        why: ReturnReason,
+        step: &mut Step<'_>,
+    ) {
+        match *message {
+            Message::Session(_, peer, ToSession::Link { link: id, dialled }) => {
+                let link = Link { id, dialled };
+                self.decide(step, |it, cx| it.link_returned(cx, (peer, link), why));
+            }
+            Message::Session(..) if why == ReturnReason::NoActor => {}
+            Message::Session(_, peer, ToSession::Cut(_)) => {
+                // A peer is cut off even if the mailbox of its session is full.
+                kernel::sometimes!(true, "roster: a session is ended by force");
+                self.decide(step, |it, _| it.sessions().kill(peer, Closed::NoMember));
+            }
+            Message::Session(_, peer, ref input) => {
+                let is_active = self.neighbours.sessions().is_active(peer);
+                self.introductions
+                    .missed(step.now, (peer, input), why, is_active);
+            }
+            Message::Transport(transport::Command::Dial { peer, .. }) => {
+                kernel::sometimes!(true, "roster: a dial is returned");
+                self.decide(step, |it, cx| [it.dial_failed(cx, peer)]);
+            }
+            Message::Store(store::Command::Commit { token, .. }) => {
+                kernel::sometimes!(true, "roster: a write is returned");
+                self.on_commit_failed(token, step);
+            }
+            // An actor that had no room for its resync would never send anything.
+            Message::Transport(
+                transport::Command::Attach(_)
+                | transport::Command::Relays { .. }
+                | transport::Command::Revoked { .. },
+            )
+            | Message::Publisher(..)
+            | Message::Observer(_)
+            | Message::GossipStore(..) => {
+                self.watched.on_returned(step.now, message.to(), why);
+            }
+            Message::Router(_) if why.is_full() => self.offers.tell_again(step.now + TELL_AGAIN),
+            // For the rest, the receiver's Down or its next resync makes up for the loss.
+            Message::Store(store::Command::Load(_))
+            | Message::Transport(_)
+            | Message::Worker(..)
+            | Message::Signaler(..)
+            | Message::Nostr(..)
+            | Message::Control(_)
+            | Message::Roster(..)
+            | Message::Router(_)
+            | Message::Proxy(..)
+            | Message::Stream(..)
+            | Message::Engine(..)
+            | Message::Gateway(_) => {}
+        }
+    }
+
+    /// Ends each step: decides whom to dial from now on, and tells the observer and the gossip
+    /// store what has changed.
+    pub(crate) fn settle(&mut self, step: &mut Step<'_>) {
+        self.neighbours.gauge(self.gate.is_out());
+        let seed = &self.node.seed;
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let duplicate = self.duplicate_until.map(|_| DUPLICATE.to_owned());
+        let refused = self.gate.why_refused(seed).or(duplicate);
+        let label = if seed.name.is_empty() {
+            &seed.label
+        } else {
+            &seed.name
+        };
+        let fact = NetworkFact {
+            label: label.clone(),
+            owner: seed.owner,
+            members: count(self.members.len() + 1),
+            active: count(self.neighbours.sessions().counts().active),
+            accepting: self.advert.accepting(),
+            addrs: self.advert.addrs().unwrap_or_default(),
+            refused: refused.map(|why| Label::truncated(&why)),
+            unreached: self.neighbours.unreached(&self.members),
+        };
+        if self.fact.as_ref() != Some(&fact) {
+            self.fact = Some(fact.clone());
+            let (key, fact) = (FactKey::Network(seed.network), Fact::Network(fact).into());
+            step.tell(Message::Observer(observer::Input::Fact(key, fact)));
+        }
+        // No change during the load is lost: the gossip store is told of all members after it.
+        for change in self.members.take_unreported() {
+            if !self.durable.is_loading() {
+                step.gossip_store(change);
+            }
+        }
+    }
+}
+
+/// A router that had no room for the offers is told again after this.
+const TELL_AGAIN: Micros = Micros::from_secs(1);
+/// The newest revocations, which relays are told at a start. A relay keeps what any member has told
+/// it, so these are for a relay that was away.
+const REVOCATIONS_MAX: usize = 256;

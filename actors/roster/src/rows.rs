@@ -1,0 +1,80 @@
+//! The roster's rows in the database, and their stored format.
+
+use crate::members::Known;
+use bytes::Bytes;
+use membership::Issued;
+use messages::ports::store::{Key, Table};
+use messages::{Credential, Kind, NetworkId, NodeId, SignedRecord, Stamp, TicketKey};
+use serde::Serialize;
+
+/// A key, and its value; `None` deletes the row.
+pub(crate) type Write = (Key, Option<Bytes>);
+/// A member: its record, its credential, and how it came to be known.
+pub(crate) type StoredMember = (Option<SignedRecord>, Credential, Known);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Row {
+    Issued(TicketKey, Issued),
+    Revoked(TicketKey, Box<SignedRecord>),
+    /// A member, or this node itself. `None` deletes the row.
+    Member(NodeId, Option<Box<StoredMember>>),
+    /// The highest stamp of this node's own record.
+    Stamp(Stamp),
+}
+
+impl Row {
+    pub(crate) fn write(&self, network: NetworkId) -> Write {
+        let (table, row, value) = match self {
+            Self::Issued(ticket, issued) => (Table::Issued, &ticket.0[..], encode(issued)),
+            Self::Revoked(ticket, record) => (Table::Revoked, &ticket.0[..], encode(record)),
+            Self::Member(id, stored) => {
+                (Table::Members, &id.0[..], stored.as_ref().and_then(encode))
+            }
+            Self::Stamp(stamp) => (Table::Stamps, &STAMP_ROW[..], encode(stamp)),
+        };
+        let row = Bytes::copy_from_slice(row);
+        (
+            Key {
+                network,
+                table,
+                row,
+            },
+            value,
+        )
+    }
+
+    /// `None`: the row cannot be read, or is none of this roster's.
+    pub(crate) fn read(network: NetworkId, key: &Key, value: &[u8]) -> Option<Self> {
+        use postcard::from_bytes;
+        let id = <[u8; 32]>::try_from(&*key.row).ok();
+        Some(match key.table {
+            _ if key.network != network => return None,
+            Table::Issued => Self::Issued(TicketKey(id?), read_issued(value)?),
+            Table::Revoked => Self::Revoked(TicketKey(id?), from_bytes(value).ok()?),
+            Table::Members => Self::Member(NodeId(id?), Some(from_bytes(value).ok()?)),
+            Table::Stamps if *key.row == STAMP_ROW => Self::Stamp(from_bytes(value).ok()?),
+            Table::Stamps | Table::Records | Table::Authors | Table::Settings => return None,
+        })
+    }
+}
+
+pub(crate) fn encode(value: &impl Serialize) -> Option<Bytes> {
+    postcard::to_stdvec(value).ok().map(Bytes::from)
+}
+
+/// A row without the last two fields is of an owner's ticket that makes members.
+fn read_issued(value: &[u8]) -> Option<Issued> {
+    postcard::from_bytes(value).ok().or_else(|| {
+        let (name, made, expires) = postcard::from_bytes(value).ok()?;
+        Some(Issued {
+            name,
+            made,
+            expires,
+            controls: false,
+            right: None,
+        })
+    })
+}
+
+/// The row of a register's stamp is its kind, then its id. The register of capabilities has no id.
+const STAMP_ROW: [u8; 2] = Kind::CAPABILITIES.0.to_le_bytes();

@@ -1,0 +1,121 @@
+//! The revoked tickets of a network, within limits for the owner and for each controller.
+
+use crate::verify::right_of;
+use crate::{BY_CONTROLLER_MAX, ISSUED_MAX};
+use messages::{Credential, SignedRecord, TicketKey};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+/// The revoked tickets of a network, as its nodes and its relays keep them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Records", into = "Records")]
+pub struct Revocations {
+    records: Records,
+    /// How many revocations controllers published, by the ticket that makes them controllers.
+    by_right: BTreeMap<TicketKey, usize>,
+}
+
+type Records = BTreeMap<TicketKey, SignedRecord>;
+
+impl From<Records> for Revocations {
+    fn from(records: Records) -> Self {
+        let mut by_right = BTreeMap::new();
+        for right in records.values().filter_map(right_of) {
+            *by_right.entry(right).or_default() += 1;
+        }
+        Self { records, by_right }
+    }
+}
+
+impl From<Revocations> for Records {
+    fn from(revocations: Revocations) -> Self {
+        revocations.records
+    }
+}
+
+impl Revocations {
+    /// Whether a ticket was revoked.
+    #[must_use]
+    pub fn contains(&self, ticket: &TicketKey) -> bool {
+        self.records.contains_key(ticket)
+    }
+
+    /// Whether a ticket was revoked that a membership depends on.
+    #[must_use]
+    pub fn voids(&self, credential: &Credential) -> bool {
+        let tickets = [credential.ticket(), credential.own_ticket()];
+        let mut tickets = tickets.iter().flatten();
+        tickets.any(|ticket| self.contains(ticket))
+    }
+
+    /// Adds a verified revocation, if there is room. When a controller's own ticket is revoked,
+    /// the controller's revocations are dropped: all of its tickets are void anyway.
+    pub fn add(&mut self, ticket: TicketKey, record: &SignedRecord) {
+        if !self.has_room_for(record) || self.contains(&ticket) {
+            return;
+        }
+        if let Some(right) = right_of(record) {
+            *self.by_right.entry(right).or_default() += 1;
+        } else if self.by_right.remove(&ticket).is_some() {
+            self.records
+                .retain(|_, other| right_of(other) != Some(ticket));
+        }
+        self.records.insert(ticket, record.clone());
+    }
+
+    /// Whether there is room for one more revocation. Those of controllers take no room from the
+    /// owner's, and those by one right do not take all room from the others.
+    #[must_use]
+    pub fn has_room_for(&self, record: &SignedRecord) -> bool {
+        let delegated: usize = self.by_right.values().sum();
+        match right_of(record) {
+            None => self.records.len() - delegated < REVOKED_MAX,
+            Some(right) => {
+                let by_it = self.by_right.get(&right).copied().unwrap_or_default();
+                !self.contains(&right) && by_it < BY_CONTROLLER_MAX && delegated < DELEGATED_MAX
+            }
+        }
+    }
+
+    /// Revocations after `from`, in order.
+    pub fn after(
+        &self,
+        from: Option<TicketKey>,
+    ) -> impl Iterator<Item = (TicketKey, &SignedRecord)> {
+        let start = from.map_or(Bound::Unbounded, Bound::Excluded);
+        let range = self.records.range((start, Bound::Unbounded));
+        range.map(|(ticket, record)| (*ticket, record))
+    }
+
+    /// At most `max` revocations, the newest first.
+    #[must_use]
+    pub fn newest(&self, max: usize) -> Vec<SignedRecord> {
+        let mut records: Vec<&SignedRecord> = self.records.values().collect();
+        records.sort_by_key(|signed| Reverse(signed.record.stamp));
+        records.into_iter().take(max).cloned().collect()
+    }
+
+    /// Asserts the limits. `waiting` revocations are still to be written.
+    ///
+    /// # Panics
+    /// A limit is exceeded, or a count is wrong.
+    pub fn invariants(&self, waiting: usize) {
+        let most = REVOKED_MAX + DELEGATED_MAX;
+        assert!(self.records.len() <= most, "too many revocations");
+        assert!(waiting <= most, "too many revocations wait");
+        let delegated = self.records.values().filter_map(right_of).count();
+        assert_eq!(
+            delegated,
+            self.by_right.values().sum::<usize>(),
+            "revocations that nobody counts"
+        );
+    }
+}
+
+/// Revocations of the owner's that a node keeps: every ticket that an owner may have issued.
+const REVOKED_MAX: usize = ISSUED_MAX;
+
+/// Revocations of all controllers together that a node keeps: sixteen that revoke all they may.
+const DELEGATED_MAX: usize = 16 * BY_CONTROLLER_MAX;

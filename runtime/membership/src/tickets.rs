@@ -1,0 +1,78 @@
+//! How a node joins by a ticket, and what the issuer stores of a ticket.
+
+use bytes::Bytes;
+use ed25519_dalek::{Signer as _, SigningKey};
+use messages::limits::NAME_BYTES_MAX;
+use messages::ports::store::{Key, Table};
+use messages::{
+    Credential, Delegated, Grant, Joined, Label, NodeId, Right, Signature, Ticket, TicketKey, Wall,
+};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Tickets that an owner may have issued: one for each member of a large network, and then some.
+pub const ISSUED_MAX: usize = 4_096;
+/// Tickets that a controller may have issued, and so revoked: a household, a class, a lab.
+pub const BY_CONTROLLER_MAX: usize = 256;
+
+/// Makes a joiner's credential from a ticket: the ticket's secret signs the joiner's id.
+#[must_use]
+pub fn join(ticket: &Ticket, joiner: NodeId) -> Credential {
+    let grant = &ticket.grant;
+    let secret = SigningKey::from_bytes(&ticket.secret);
+    let signature = secret.sign(&grant.grant.joining_bytes(joiner));
+    let joined = Joined {
+        grant: grant.clone(),
+        signature: Signature::from_bytes(&signature.to_bytes()),
+    };
+    match &ticket.right {
+        Right::Member => Credential::Ticket(Arc::new(joined)),
+        Right::Controller => Credential::Controller(Arc::new(joined)),
+        Right::Delegated(delegate) => Credential::Delegated(Arc::new(Delegated {
+            delegate: (**delegate).clone(),
+            joined,
+        })),
+    }
+}
+
+/// A ticket as its issuer stores it. The order of the fields is part of the stored format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Issued {
+    /// The name that the issuer gave the ticket.
+    pub name: Label<NAME_BYTES_MAX>,
+    /// When the ticket was made.
+    pub made: Wall,
+    /// When the memberships by the ticket end.
+    pub expires: Option<Wall>,
+    /// Whether the ticket makes controllers.
+    pub controls: bool,
+    /// If the issuer is a controller: the ticket that made it one.
+    pub right: Option<TicketKey>,
+}
+
+impl Issued {
+    /// A ticket of the owner that makes plain members.
+    #[must_use]
+    pub fn of(grant: &Grant) -> Self {
+        Self {
+            name: grant.name.clone(),
+            made: grant.issued,
+            expires: grant.expires,
+            controls: false,
+            right: None,
+        }
+    }
+}
+
+/// The row by which the owner of a network knows a ticket for members, for programs that prepare a
+/// home.
+#[must_use]
+pub fn ticket_row(grant: &Grant) -> (Key, Option<Bytes>) {
+    let key = Key {
+        network: grant.network(),
+        table: Table::Issued,
+        row: Bytes::copy_from_slice(&grant.ticket.0),
+    };
+    let value = postcard::to_stdvec(&Issued::of(grant));
+    (key, value.ok().map(Bytes::from))
+}
