@@ -6,19 +6,18 @@
 use crate::ImportError;
 use bytes::Bytes;
 use driver_store::NodeSigner;
-use gossip_store::GossipStore;
-use kernel::{Ctx, Effect, Entropy, Machine, Outbox, Signer};
+use kernel::{Ctx, DynMachine, Effect, Entropy, Outbox, Signer, StepInput};
 use messages::gossip_store::{AdminRequest, Input, Seed, Shared};
 use messages::observer::Asker;
 use messages::ports::control::{self, Answer};
 use messages::ports::store::{self, Command, Item, Key};
-use messages::{Kind, Message, Mono, Now, QueryId, Token, Wall, network_of};
+use messages::{Kind, Message, Mono, NetworkId, Now, QueryId, Token, Wall, network_of};
 use std::sync::Arc;
 
 /// A gossip store without any other actor.
-#[derive(Debug)]
 pub(crate) struct Records {
-    store: GossipStore,
+    store: Box<dyn DynMachine>,
+    network: NetworkId,
     now: Now,
 }
 
@@ -41,8 +40,9 @@ impl Records {
         wall: Wall,
         rows: Vec<Item>,
     ) -> Result<Self, ImportError> {
+        let network = asker(&signer).network();
         let seed = Seed {
-            network: asker(&signer).network(),
+            network,
             me: signer.node(),
             shares: true,
         };
@@ -52,9 +52,12 @@ impl Records {
             signer,
             tree: None,
         };
+        let store = tree::build(&messages::Seed::GossipStore(seed), ctx)
+            .map_err(|_| ImportError::Records("the gossip store cannot be built".to_owned()))?;
         let mono = Mono::default();
         let mut records = Self {
-            store: GossipStore::new(seed, ctx),
+            store,
+            network,
             now: Now { mono, wall },
         };
         records.tell(Input::Loaded(rows))?;
@@ -101,7 +104,8 @@ impl Records {
 
     fn tell(&mut self, input: Input) -> Result<Vec<Effect>, ImportError> {
         let mut out = Outbox::new();
-        let step = self.store.handle(self.now, input, &mut out);
+        let message = StepInput::Message(Message::GossipStore(self.network, input));
+        let step = self.store.step(self.now, message, &mut out);
         step.map_err(|failure| ImportError::Records(failure.0))?;
         Ok(std::mem::take(out.effects_mut()))
     }

@@ -7,12 +7,12 @@ use crate::records::{Records, Reply, asker};
 use crate::{ImportError, Terms};
 use catalog::{PermissionEdit, PromptEdit, edit_permission, edit_prompt, prompt};
 use driver_store::{BEGUN, HomeError, KEY_FILE, NodeSigner};
-use gossip_store::setting_row;
 use kernel::Signer;
 use messages::gossip_store::{AdminRequest, Fact, Setting, Shared};
 use messages::ports::control::Answer;
 use messages::{Kind, SharedPrompt, ToolPermission};
 use std::sync::Arc;
+use tree::setting_row;
 
 const CONFIG: &str = "config.toml";
 

@@ -5,7 +5,6 @@ use crate::duties::NodeDuties;
 use driver_iroh::Library;
 use driver_llama::BUILTIN;
 use driver_store::Database;
-use gossip_store::setting_row;
 use messages::gossip_store::Setting;
 use messages::wire::files::{
     DIGESTS_MAX, FileAnswer, FileQuestion, FileRow, PARTS_MAX, PIECE_BYTES, PieceId, digest_of,
@@ -14,6 +13,7 @@ use messages::{Accepting, Digest, Label, List, NetworkId};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
+use tree::setting_row;
 
 /// Whether members of a network may copy models of the node with this database.
 pub(crate) fn shares_files(database: &Database, network: NetworkId) -> Result<bool, String> {

@@ -18,6 +18,9 @@ use kernel::{Child, Ctx, DynMachine, Erased};
 use messages::catalog_publisher::{self, Machine};
 use messages::{Address, DeviceId, Seed, gossip_store, inference_worker, roster};
 
+/// A node and an import write a network's settings before its actors start.
+pub use ::gossip_store::setting_row;
+
 /// A driver's seed was given to be built as a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotAMachine;

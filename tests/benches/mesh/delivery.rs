@@ -6,14 +6,11 @@
 use crate::figures::{median, ratio};
 use anyhow::{Context, Result};
 use host::{ActorSystem, ActorSystemConfig, Driver, Port};
-use kernel::{
-    Child, Ctx, Effect, Failure, Incarnation, Machine, Outbox, Signal, StepInput, scripted,
-};
+use kernel::{Child, Ctx, Effect, Failure, Incarnation, Outbox, Signal, StepInput, scripted};
 use messages::router::{Input, Query};
 use messages::wire::latest::Load;
 use messages::{Address, DeviceId, List, Message, Micros, NodeId, Now, RequestId, Seed};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use router::Router;
 use std::sync::Mutex;
 use std::time::Duration;
 use system_tests::now;
@@ -162,17 +159,24 @@ fn local() -> Input {
 
 fn by_itself() -> Result<Duration> {
     let incarnation = Incarnation { boot: 1, n: 1 };
-    let mut router = Router::new(Ctx::seeded(1));
+    let mut router = tree::build(&Seed::Router, Ctx::seeded(1))
+        .ok()
+        .context("the router is no machine")?;
+    let message = |input| StepInput::Message(Message::Router(input));
     let mut out = Outbox::new();
     let mut now_in = Now::default();
     let begin = now();
-    router.signal(now_in, Signal::Started(incarnation), &mut out)?;
-    router.handle(now_in, local(), &mut out)?;
+    router.step(
+        now_in,
+        StepInput::Signal(Signal::Started(incarnation)),
+        &mut out,
+    )?;
+    router.step(now_in, message(local()), &mut out)?;
     let mut answered = 0;
     for n in 1..=QUESTIONS {
         out.effects_mut().clear();
         now_in.mono = now_in.mono + Micros(1);
-        router.handle(now_in, Input::Route(question(n)), &mut out)?;
+        router.step(now_in, message(Input::Route(question(n))), &mut out)?;
         answered += out
             .effects()
             .iter()

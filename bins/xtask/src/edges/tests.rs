@@ -31,7 +31,12 @@ fn what_a_layer_must_not_see_is_found() {
         ("router", "roster", "Actor must not see Actor"),
         ("router", "roster+", "its tests depend on `roster`"),
         ("router", "tree", "must not see Tree"),
+        // Only the tree sees actors.
         ("driver-http", "router", "must not see Actor"),
+        ("node", "roster", "must not see Actor"),
+        ("import", "gossip_store", "must not see Actor"),
+        ("mesh-relay", "roster", "must not see Actor"),
+        ("system-tests", "router+", "must not see Actor"),
         ("driver-http", "tree", "must not see Tree"),
         ("driver-http", "driver-store", "must not see Driver"),
         // The worlds do not see each other, but for the simulation's conformance tests.
