@@ -17,7 +17,7 @@ pub(crate) enum Via {
     /// An earlier incarnation of this roster learnt of it.
     #[default]
     Before,
-    /// It presented itself before anybody introduced it.
+    /// The member connected before anybody introduced it.
     Itself,
     Peer(NodeId),
 }
@@ -34,7 +34,7 @@ pub(crate) struct Provenance {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
     Here,
-    /// It is not connected; a session of it lasted.
+    /// The member is not connected, and had a session that lasted.
     Lasted,
     Indirect,
 }
@@ -51,10 +51,9 @@ type Row = BTreeSet<(Mono, NodeId)>;
 /// How a peer is known: trusted peers are dialled before those known indirectly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Standing {
-    /// Whether a session of it lasted, or a user named it. Otherwise others introduced it, or it
-    /// connected itself.
+    /// Whether the peer had a session that lasted, or a user named it.
     pub(crate) trusted: bool,
-    /// Where it takes its turn to be dialled: trusted peers do so by ticket alone.
+    /// The peer's row in the queue of dials. Trusted peers take turns by ticket alone.
     pub(crate) provenance: Provenance,
 }
 
@@ -75,13 +74,12 @@ struct OfTicket {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct OfIntroducer {
     indirect: usize,
-    /// Members it introduced that are connected, or of which a session lasted.
+    /// Introduced members that are connected or had a session that lasted.
     real: usize,
 }
 
 impl Tally {
-    /// Counts a member, or one no more that was counted with the same provenance, presence and
-    /// time.
+    /// Counts a member, or removes one that was counted with the same values.
     pub(crate) fn count(
         &mut self,
         (provenance, presence): (Provenance, Presence),

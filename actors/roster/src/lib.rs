@@ -5,107 +5,36 @@
 //! network. It is the only actor that dials, the only one that judges a credential, and the only
 //! writer of the network's rows in the database. It sees no job.
 //!
-//! # Inputs
-//! `roster::Input`: links and failed dials from the transport; credentials, introductions,
-//! revocations and ends from sessions; what this node offers from the catalog publisher; rows and
-//! confirmations from the store; a user's requests from the control socket; models that requests
-//! need from the router; calls of lost members from the relay signaler. `Down` of sessions, of all
-//! these but the signaler, and of the gossip store.
+//! # Parts
+//! Each part keeps its fields private and returns decisions. This file and `handlers.rs` call the
+//! parts, and `effects.rs` addresses the messages.
+//! - `Members`: the known members, their addresses, and whom to evict.
+//! - `Neighbours`: sessions, dials, and the plan that keeps their number between the watermarks.
+//! - `Introductions`: the pages of revocations and members that each session is still to get.
+//! - `Gate`: the verdict on peers and on this node, with the `Revocations` and the `Tickets`.
+//! - `Advert`: what this node serves, and its own record.
+//! - `Offers`: what other members serve, for the router.
+//! - `Relays`: the network's relays, and calls through relays of Nostr.
+//! - `Durable`: the requests to the store, and what waits for them.
 //!
-//! # Output
-//! To the transport: the network's relays and the revoked tickets, because relays reject the
-//! holders of such tickets where sessions do not; both only where there are relays. For a link: the
-//! session's start, then `Link`, `Serves`, `Load`, and a watch on it. For a session that becomes
-//! active: the revocations, then this node's own record and those of other active members, a page
-//! at a time. A later update goes once to each active session except the one that it came from. A
-//! revocation is written, then sent to the other sessions, then it cuts off the members that joined
-//! by its ticket (`Cut`). This node's own record and a new ticket are written before anybody sees
-//! them. With more sessions than the high watermark, `Release` goes to one that may end. The gossip
-//! store is told of all members when the roster is ready and when the store restarts, and of each
-//! membership in the step in which it begins (`Member`) or ends (`NotMember`). Where the network
-//! has relays of Nostr, the roster starts the relay signaler and tells it of members that were not
-//! reached ("signal"). The owner of a community's network revokes tickets that it does not know as
-//! soon as it meets a member by one, and tells the control socket whom that removes.
+//! # Order of effects
+//! A session that becomes active gets the revocations, then this node's own record, then those of
+//! the other active members. A later update goes once to each active session except its sender's. A
+//! revocation is written, then sent to the other sessions, and then cuts off the members that
+//! joined by its ticket. This node's own record and a new ticket are durable before anybody sees
+//! them. The gossip store hears of all members when the roster is ready and when the store
+//! restarts, and of each membership in the step in which it begins or ends. The owner of a
+//! community revokes a ticket that it does not know as soon as it meets a member by that ticket.
 //!
-//! A roster is *loading* until the store has answered, then *ready*, and *leaving* once the node
-//! is. In the table, "serves" and "busy" are `Serves` and `Load` to a session, and "meet" is both
-//! and a watch on it. "Reached" tells the catalog publisher where this node listens. "Resync" is
-//! "attach" with a watch on all six actors, the gossip store last. "Members" is `Members` to the
-//! gossip store, and "write" is a commit. "·" is nothing. "Later" marks effects of a later step
-//! that this one plans, or of the session's Down. An actor is absent where it does not run or
-//! cannot be started; its "resync" is what it is told when it is down. A session is lost where it
-//! goes down without reporting its end. "Update" are introduced members or a revocation, and
-//! "another" is an actor that the roster does not watch, or a message whose loss its receiver's
-//! Down, or a step that comes anyway, makes up for. The table leaves out `Member`, `NotMember` and
-//! facts for users. Its rows are of a roster whose only contact is the owner; those of the *owner*
-//! are of one that listens. A message from an unknown session comes from one that an earlier
-//! incarnation started. Only Started begins an incarnation.
+//! # Phases
+//! A roster is *loading* until the store has answered. A roster that is told to leave while it
+//! loads is *leaving* as soon as it has loaded. `tests/table.rs` has the effects of every input in
+//! every phase.
 //!
-//! | input           | loading       | ready          | leaving     |
-//! |-----------------|---------------|----------------|-------------|
-//! | Started         | watch, load, resync | watch, resync, members | watch, resync, members |
-//! | Loaded          | members, dial | ·              | ·           |
-//! | Committed       | ·             | ·              | ·           |
-//! | CommitFailed    | ·             | ·              | ·           |
-//! | Bound           | reached       | reached        | reached     |
-//! | Relayed         | ·             | ·              | ·           |
-//! | LinkUp          | start, link, busy, watch | start, link, meet | close       |
-//! | LinkUp, second  | link          | link           | close       |
-//! | LinkUp, own     | close         | close          | close       |
-//! | DialFailed      | ·             | ·              | ·           |
-//! | Judge, member   | busy, watch, unknown | meet, admit    | meet, admit |
-//! | Judge, other    | busy, watch, unknown | meet, deny     | meet, deny  |
-//! | Active          | busy, watch   | meet           | meet        |
-//! | Ended           | watch         | watch          | watch       |
-//! | Duplicate       | ·             | ·              | ·           |
-//! | InUse           | ·             | ·              | ·           |
-//! | Wanted          | ·             | ·              | ·           |
-//! | Introduced      | introduce     | introduce      | introduce   |
-//! | Introduced, bad | ·             | ·              | ·           |
-//! | Revoked         | write         | write          | write       |
-//! | Revoked, bad    | ·             | ·              | ·           |
-//! | Confirm, member | ·             | confirm        | confirm     |
-//! | Confirm, other  | ·             | no proof       | no proof    |
-//! | Who             | ·             | prove          | prove       |
-//! | Who, unknown    | ·             | ·              | ·           |
-//! | Offers          | ·             | ·              | ·           |
-//! | Serves          | serves        | serves         | ·           |
-//! | Load            | busy          | busy           | ·           |
-//! | Own             | ·             | write          | write       |
-//! | TicketNew       | refused       | refused        | refused     |
-//! | TicketNew, owner | refused       | write          | write       |
-//! | TicketList      | refused       | refused        | refused     |
-//! | TicketList, owner | refused       | answer         | answer      |
-//! | TicketRevoke    | refused       | refused        | refused     |
-//! | TicketRevoke, owner | refused       | write          | write       |
-//! | RelaysNew       | refused       | refused        | refused     |
-//! | RelaysNew, owner | refused       | reached, relays, answer | reached, relays, answer |
-//! | Signaler        | signal        | signal         | signal      |
-//! | Called          | ·             | signal, dial   | ·           |
-//! | Called, other   | ·             | ·              | ·           |
-//! | Unanswered      | ·             | ·              | ·           |
-//! | Leave           | ·             | ·              | ·           |
-//! | Store down      | watch, load   | watch          | watch       |
-//! | Transport down  | watch, attach | watch, attach  | watch, attach |
-//! | Publisher down  | watch, reached | watch, reached | watch, reached |
-//! | Observer down   | watch         | watch          | watch       |
-//! | Router down     | watch         | watch          | watch       |
-//! | Records down    | watch         | watch, members | watch, members |
-//! | Actor absent    | later resync  | later resync   | later resync |
-//! | Session fails   | link, busy, watch | link, meet     | ·           |
-//! | Session spent   | stop, close   | stop, close    | ·           |
-//! | Session ends    | ·             | ·              | ·           |
-//! | Session lost    | ·             | later dial     | ·           |
-//! | Another down    | ·             | ·              | ·           |
-//! | Cut Returned    | stop, close   | stop, close    | stop        |
-//! | Link Returned   | close         | close          | close       |
-//! | Late Link Returned | later start, link, busy, watch | later start, link, meet | close       |
-//! | Update Returned | ·             | later introduce | later introduce |
-//! | Dial Returned   | ·             | later dial     | ·           |
-//! | Resync Returned | later resync  | later resync   | later resync |
-//! | Commit Returned | later write   | later write    | later write |
-//! | Another Returned | ·             | ·              | ·           |
-//! | Deadline        | load          | ·              | ·           |
+//! | input  | in phase | next phase |
+//! |--------|----------|------------|
+//! | Loaded | loading  | ready      |
+//! | Leave  | ready    | leaving    |
 //!
 //! # Invariants
 //! The roster admits nobody before the revocations are known, and nobody by a credential that does

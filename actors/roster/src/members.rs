@@ -40,11 +40,11 @@ struct Member {
 /// complete a handshake for each of them. A member's row holds it: the order must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Known {
-    /// Others presented its credential.
+    /// Other members presented the credential.
     Indirect,
-    /// It presented its credential itself. What others present for it never replaces that.
+    /// The member presented its own credential. What others present never replaces that.
     Presented,
-    /// It presented it, and a session of it lasted.
+    /// The member presented its own credential, and had a session that lasted.
     Lasted,
 }
 
@@ -65,7 +65,7 @@ impl Member {
         }
     }
 
-    /// Its latest record, and the capabilities in it.
+    /// Takes the member's latest record and the capabilities in that record.
     fn publishes(&mut self, record: Option<SignedRecord>, capabilities: &Capabilities) {
         self.record = record;
         self.addrs = capabilities.addrs.clone();
@@ -85,24 +85,24 @@ impl Member {
         }
     }
 
-    /// Replaces its credential. Where that is of another ticket, the gossip store is told.
+    /// Replaces the credential. If the ticket changes, the gossip store is told.
     fn comes_by(&mut self, credential: &Credential) {
         self.told &= self.credential.ticket() == credential.ticket();
         self.credential = credential.clone();
     }
 
-    /// Whether it presented its credential itself.
+    /// Whether the member presented its own credential.
     fn is_judged(&self) -> bool {
         self.known >= Known::Presented
     }
 
-    /// Whether it keeps its credential when others present this one: the holder of a ticket can
-    /// make a credential of it for anybody.
+    /// Whether the member keeps its credential when others present another one: the holder of a
+    /// ticket can make a credential for anybody.
     fn stays(&self, other: &Credential) -> bool {
         self.is_judged() || self.credential.outlasts(other)
     }
 
-    /// Whether it keeps its place with this credential.
+    /// Whether the member keeps its place in the shares when others present this credential.
     fn is_same(&self, other: &Credential) -> bool {
         self.stays(other) || self.credential.ticket() == other.ticket()
     }
@@ -234,7 +234,7 @@ impl Members {
         Ok(evicted)
     }
 
-    /// A session of a member that is here has lasted.
+    /// The session of a connected member has lasted.
     pub(crate) fn lasted(&mut self, peer: NodeId) {
         let new = |member: &&Member| member.here && member.known != Known::Lasted;
         if self.table.get(&peer).filter(new).is_some()
@@ -246,8 +246,8 @@ impl Members {
         }
     }
 
-    /// A member disconnected. Unless a session of it lasted, it takes a place of those known
-    /// indirectly. Returns the member that was evicted by that, if any: it may be itself.
+    /// A member disconnected. Unless it had a session that lasted, it now counts as known
+    /// indirectly. Returns the member that is evicted for it, which may be the same member.
     pub(crate) fn left(&mut self, now: Mono, peer: NodeId) -> Option<NodeId> {
         self.table.get(&peer).filter(|member| member.here)?;
         let mut member = self.take(peer)?;

@@ -13,3 +13,6 @@ pub use verify::{
     Check, OfController, TicketFault, ed25519, revoked_ticket, verify_credential, verify_record,
     verify_revocation, verify_ticket,
 };
+
+#[cfg(test)]
+mod tests;

@@ -35,7 +35,7 @@ struct Dial {
     standing: Standing,
     /// Failures since the last session that lasted.
     failures: u32,
-    /// Whether its latest dial failed, or its latest session did not last.
+    /// Whether the latest dial failed, or the latest session did not last.
     failed: bool,
     next: Next,
     last: Option<Mono>,
@@ -52,10 +52,9 @@ struct Dial {
 enum Next {
     #[default]
     Unplanned,
-    /// At this time: it is in a queue.
+    /// At this time. The peer is in a queue.
     Due(Mono),
-    /// Never, unless something about it changes: it refused this node for good, or this node
-    /// refused it.
+    /// Never, unless the peer's record changes: one node refused the other for good.
     Never,
 }
 
@@ -67,14 +66,14 @@ impl Dial {
         }
     }
 
-    /// What stopped its dials is over.
+    /// Lifts a final refusal.
     fn allow(&mut self) {
         if self.next == Next::Never {
             self.next = Next::Unplanned;
         }
     }
 
-    /// Where it waits in the queue of its kind.
+    /// Where the dial waits in its queue.
     const fn place(&self) -> Place {
         let (provenance, failed) = (self.standing.provenance, self.failed);
         Place { provenance, failed }
@@ -399,7 +398,7 @@ impl Dials {
         self.queue(trusted).insert(place, at, peer);
     }
 
-    /// When the dial was due that is planned no more.
+    /// Cancels the planned dial of a peer, and returns when it was due.
     fn unschedule(&mut self, peer: NodeId) -> Option<Mono> {
         let dial = self.peers.get_mut(&peer)?;
         let at = dial.due()?;

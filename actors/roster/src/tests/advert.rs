@@ -3,7 +3,7 @@
 use super::*;
 
 /// This node's own records that a peer was shown.
-fn own(bench: &Bench, peer: u8) -> Vec<SignedRecord> {
+fn own(bench: &Fixture, peer: u8) -> Vec<SignedRecord> {
     let entries = bench.frames_to(peer).into_iter().flatten();
     let mut records: Vec<SignedRecord> = entries.map(|entry| entry.record).collect();
     records.retain(|signed| signed.record.author == node(ME));
@@ -22,8 +22,8 @@ fn models(signed: &SignedRecord) -> usize {
 }
 
 /// A roster with an active peer, whose first record is out.
-fn published() -> (Bench, SignedRecord) {
-    let mut bench = Bench::with(&[PEER]);
+fn published() -> (Fixture, SignedRecord) {
+    let mut bench = Fixture::with(&[PEER]);
     bench.tell(own_value(1));
     bench.commit(true);
     let record = own(&bench, PEER).pop().unwrap();
@@ -37,13 +37,13 @@ fn the_record_verifies_holds_what_it_was_given_and_is_signed_once() {
     entry.record = record.clone();
     assert_eq!(fault(&entry), None);
     assert_eq!(models(&record), 1);
-    assert_eq!(bench.tell(own_value(1)), "·");
+    assert_eq!(bench.tell(own_value(1)), []);
 }
 
 #[test]
 fn nobody_sees_a_record_before_it_is_durable() {
-    let mut bench = Bench::with(&[PEER]);
-    assert_eq!(bench.tell(own_value(1)), "write");
+    let mut bench = Fixture::with(&[PEER]);
+    assert_eq!(bench.tell(own_value(1)), [Write]);
     bench.tell(active(PEER));
     assert_eq!(own(&bench, PEER), []);
     bench.commit(false);
@@ -56,9 +56,9 @@ fn nobody_sees_a_record_before_it_is_durable() {
 #[test]
 fn a_change_during_a_write_is_the_next_record() {
     let (mut bench, first) = published();
-    assert_eq!(bench.tell(own_value(2)), "write");
-    assert_eq!(bench.tell(own_value(3)), "·");
-    assert_eq!(bench.tell(own_value(4)), "·");
+    assert_eq!(bench.tell(own_value(2)), [Write]);
+    assert_eq!(bench.tell(own_value(3)), []);
+    assert_eq!(bench.tell(own_value(4)), []);
     bench.commit(true);
     bench.commit(true);
     let records = own(&bench, PEER);
@@ -72,7 +72,7 @@ fn a_new_incarnation_keeps_the_record_that_still_holds_and_its_stamp() {
     let stored = (Some(record.clone()), credential(ME), true);
     let key = row_key(store::Table::Members, &node(ME).0);
     let row = (key, postcard::to_stdvec(&stored).unwrap().into());
-    let mut next = Bench::loading(seed(ME));
+    let mut next = Fixture::loading(seed(ME));
     next.tell(Input::Loaded(vec![row.clone()]));
     next.activate(PEER);
     assert_eq!(own(&next, PEER), [], "not before it is known to hold");
@@ -80,9 +80,9 @@ fn a_new_incarnation_keeps_the_record_that_still_holds_and_its_stamp() {
     assert_eq!(own(&next, PEER), std::slice::from_ref(&record));
     // What changed meanwhile gets a later stamp, though the clock went back. The change came before
     // the rows.
-    let mut changed = Bench::loading(seed(ME));
+    let mut changed = Fixture::loading(seed(ME));
     changed.on.now.wall = Wall(5);
-    assert_eq!(changed.tell(own_value(9)), "·");
+    assert_eq!(changed.tell(own_value(9)), []);
     changed.tell(Input::Loaded(vec![row]));
     changed.commit(true);
     changed.activate(PEER);
@@ -97,9 +97,13 @@ fn sessions_are_told_at_once_what_is_served_and_to_whom() {
     let served = vec![(ModelId([1; 32]), DEVICE)];
     let serves = Input::Serves(served.clone(), Accepting::Limited);
     let bound = Input::Bound(addrs(ME));
-    for (input, did) in [(serves, "serves"), (load(3), "busy"), (bound, "reached")] {
+    for (input, did) in [
+        (serves, [TellServes]),
+        (load(3), [TellLoad]),
+        (bound, [TellPublisher]),
+    ] {
         assert_eq!(bench.tell(input.clone()), did);
-        assert_eq!(bench.tell(input), "·", "it is not new");
+        assert_eq!(bench.tell(input), [], "it is not new");
     }
     let Input::Load(load) = load(3) else { panic!() };
     let serves = peer_session::Input::Serves(served, Accepting::Limited);
@@ -114,5 +118,5 @@ fn a_session_without_room_is_told_later_whom_its_owner_lets_in() {
     let serves = Message::Session(network(), node(PEER), serves);
     bench.returned(serves, ReturnReason::Busy);
     let steps = bench.wait(Micros::from_secs(1));
-    assert!(steps.concat().contains("serves"), "{steps:?}");
+    assert!(steps.contains(&TellServes), "{steps:?}");
 }

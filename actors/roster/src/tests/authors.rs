@@ -36,7 +36,7 @@ pub(super) fn learn(known: &mut BTreeSet<NodeId>, input: Records) {
 }
 
 /// What the gossip store was told since the last call.
-fn updates(bench: &mut Bench) -> Vec<Records> {
+fn updates(bench: &mut Fixture) -> Vec<Records> {
     told(&std::mem::take(&mut bench.sent))
 }
 
@@ -68,13 +68,13 @@ fn withdrawn(ticket: u8, peers: &[u8]) -> Vec<Records> {
 
 #[test]
 fn nothing_is_told_while_loading_and_all_when_ready() {
-    let mut bench = Bench::loading(seed(ME));
+    let mut bench = Fixture::loading(seed(ME));
     bench.tell(link_up(PEER, 1));
     bench.tell(judge(PEER, credential(PEER)));
     bench.tell(introduced(OWNER, [advert(10, 1), advert(11, 1)]));
     bench.tell(introduced(OWNER, [advert_by(101, 12)]));
     bench.tell(revoked(OWNER, 101));
-    assert_eq!(bench.down(STORE(), Exit::Killed), "watch");
+    assert_eq!(bench.down(STORE(), Exit::Killed), [Watch]);
     bench.wait(Micros::from_secs(20));
     assert_eq!(updates(&mut bench), []);
     bench.tell(Input::Loaded(Vec::new()));
@@ -87,7 +87,7 @@ fn nothing_is_told_while_loading_and_all_when_ready() {
 
 #[test]
 fn a_proof_makes_an_author_and_no_member() {
-    let mut bench = Bench::with(&[PEER]);
+    let mut bench = Fixture::with(&[PEER]);
     updates(&mut bench);
     let shown = vec![(node(30), credential(30)), (node(31), credential(32))];
     let from = node(PEER);
@@ -108,11 +108,11 @@ fn a_proof_makes_an_author_and_no_member() {
 
 #[test]
 fn a_peer_that_asks_gets_the_proof_of_members_and_of_this_node() {
-    let mut bench = Bench::with(&[PEER]);
+    let mut bench = Fixture::with(&[PEER]);
     let end = bench.on.now.wall + Micros::from_secs(1);
     bench.tell(judge(12, join(&ticket(101, Some(end)), node(12))));
     let asked = [node(ME), node(PEER), node(12), node(40)];
-    let shown = |bench: &mut Bench| {
+    let shown = |bench: &mut Fixture| {
         bench.sent.clear();
         let (peer, authors) = (node(PEER), List::truncated(asked));
         bench.tell(Input::Who { peer, authors });
@@ -132,7 +132,7 @@ fn a_peer_that_asks_gets_the_proof_of_members_and_of_this_node() {
 
 #[test]
 fn a_member_that_is_judged_is_told_of_once() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     updates(&mut bench);
     bench.tell(link_up(PEER, 1));
     assert_eq!(updates(&mut bench), []);
@@ -153,17 +153,17 @@ fn a_member_that_is_judged_is_told_of_once() {
 
 #[test]
 fn members_that_are_restored_are_told_of_with_all_others_or_by_themselves() {
-    let mut bench = Bench::with(&[10]);
+    let mut bench = Fixture::with(&[10]);
     bench.tell(introduced(OWNER, [advert(10, 1), advert(11, 1)]));
     bench.wait(Micros::from_secs(3));
     let rows = rows(&bench);
-    let mut next = Bench::loading(seed(ME));
+    let mut next = Fixture::loading(seed(ME));
     next.tell(introduced(OWNER, [advert(12, 1)]));
     next.tell(Input::Loaded(rows.clone()));
     assert_eq!(updates(&mut next), [members(&[10, 11, 12])]);
     next.tell(Input::Loaded(rows.clone()));
     assert_eq!(updates(&mut next), []);
-    let mut late = Bench::new(seed(ME));
+    let mut late = Fixture::new(seed(ME));
     updates(&mut late);
     late.tell(Input::Loaded(rows));
     assert_eq!(updates(&mut late), each(member, &[10, 11]));
@@ -171,7 +171,7 @@ fn members_that_are_restored_are_told_of_with_all_others_or_by_themselves() {
 
 #[test]
 fn a_revoked_peer_is_no_member_in_the_same_step() {
-    let mut bench = Bench::with(&[PEER]);
+    let mut bench = Fixture::with(&[PEER]);
     bench.tell(introduced(PEER, [advert(10, 1), advert_by(101, 11)]));
     updates(&mut bench);
     bench.tell(revoked(OWNER, 100));
@@ -188,7 +188,7 @@ fn a_revoked_peer_is_no_member_in_the_same_step() {
 
 #[test]
 fn a_member_whose_time_is_over_is_no_member_within_a_minute() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     let end = bench.on.now.wall + Micros::from_secs(30);
     let mut entry = advert(10, 1);
     entry.credential = join(&ticket(101, Some(end)), node(10));
@@ -200,7 +200,7 @@ fn a_member_whose_time_is_over_is_no_member_within_a_minute() {
 }
 
 /// Node ids without keys, all by the ticket that most members have: as many as get a place.
-fn fill(bench: &mut Bench, introducer: NodeId) {
+fn fill(bench: &mut Fixture, introducer: NodeId) {
     let mut entry = advert(10, 1);
     for number in 0..BY_TICKET_MAX {
         entry.record.record.author = eviction::minted(number);
@@ -217,7 +217,7 @@ fn an_author_that_is_evicted_for_another_stays_known() {
     let is_eviction = |changes: &[Records]| {
         assert!(matches!(changes, [Records::Evicted(..)]), "{changes:?}");
     };
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     fill(&mut bench, node(PEER));
     bench.tell(introduced(OWNER, [advert(20, 1)]));
     let mut changes = updates(&mut bench);
@@ -225,7 +225,7 @@ fn an_author_that_is_evicted_for_another_stays_known() {
     is_eviction(&changes);
     // A connected member takes no place of theirs. When it disconnects it gets none, or another's.
     // Its session ends with a report, or without one.
-    let goes: [fn(&mut Bench, u8); 2] = [
+    let goes: [fn(&mut Fixture, u8); 2] = [
         |bench, peer| drop(bench.tell(ended(peer, LOST))),
         |bench, peer| drop(bench.session_down(peer, Exit::Normal)),
     ];

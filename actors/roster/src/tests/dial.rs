@@ -5,12 +5,12 @@ use crate::members::Members as Table;
 use messages::limits::{ADDRS_MAX, UNREACHED_MAX};
 
 /// The peers dialled in this time, with the moments; each dial fails at once.
-fn dials(bench: &mut Bench, span: Micros) -> Vec<(u64, NodeId)> {
+fn dials(bench: &mut Fixture, span: Micros) -> Vec<(u64, NodeId)> {
     let (begin, end) = (bench.on.now.mono, bench.on.now.mono + span);
     let mut dials = Vec::new();
     while bench.on.comes_due(end) {
         bench.sent.clear();
-        bench.step();
+        bench.next_deadline();
         for peer in bench.dialled() {
             dials.push((bench.on.now.mono.since(begin).as_millis(), peer));
             bench.tell(silent(peer));
@@ -25,7 +25,7 @@ fn count_of(peer: u8, dials: &[(u64, NodeId)]) -> usize {
 }
 
 /// Peers come for as long as makes them trusted, and are lost.
-fn visit(bench: &mut Bench, peers: std::ops::Range<u8>) {
+fn visit(bench: &mut Fixture, peers: std::ops::Range<u8>) {
     for peer in peers.clone() {
         bench.activate(peer);
         bench.tell(introduced(OWNER, [advert(peer, 1)]));
@@ -39,8 +39,8 @@ fn visit(bench: &mut Bench, peers: std::ops::Range<u8>) {
 
 #[test]
 fn contacts_are_dialled_at_once_and_members_after_a_moment() {
-    let mut bench = Bench::loading(seed(ME));
-    assert_eq!(bench.tell(Input::Loaded(Vec::new())), "members, dial");
+    let mut bench = Fixture::loading(seed(ME));
+    assert_eq!(bench.tell(Input::Loaded(Vec::new())), [TellMembers, Dial]);
     assert_eq!(bench.dialled(), [node(OWNER)]);
     bench.tell(introduced(OWNER, [advert(PEER, 1)]));
     assert!(bench.dialled().len() == 1, "not in the same step");
@@ -51,7 +51,7 @@ fn contacts_are_dialled_at_once_and_members_after_a_moment() {
 
 #[test]
 fn who_was_not_reached_is_dialled_soon_after_a_relay_is_back() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(failed(OWNER));
     dials(&mut bench, Micros::from_secs(120));
     bench.tell(Input::Relayed);
@@ -68,22 +68,22 @@ fn who_was_not_reached_is_dialled_soon_after_a_relay_is_back() {
 
 #[test]
 fn a_node_that_leaves_dials_nobody_and_begins_no_session() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(failed(OWNER));
     bench.tell(link_up(PEER, 1));
     bench.tell(Input::Leave);
     assert_eq!(bench.on.actor.view().phase, "leaving");
     let steps = bench.tell(link_up(PEER, 2));
-    assert_eq!(steps, "link", "of a session that there is");
-    assert_eq!(bench.tell(link_up(5, 3)), "close");
+    assert_eq!(steps, [TellLink], "of a session that there is");
+    assert_eq!(bench.tell(link_up(5, 3)), [Close]);
     bench.tell(ended(PEER, LOST));
-    assert_eq!(bench.tell(link_up(PEER, 4)), "close");
+    assert_eq!(bench.tell(link_up(PEER, 4)), [Close]);
     assert_eq!(dials(&mut bench, Micros::from_secs(300)), []);
 }
 
 #[test]
 fn the_back_off_doubles_to_thirty_seconds_and_is_spread() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(failed(OWNER));
     let moments = dials(&mut bench, Micros::from_secs(300));
     let mut last = 0;
@@ -99,7 +99,7 @@ fn the_back_off_doubles_to_thirty_seconds_and_is_spread() {
 #[test]
 fn a_session_that_lasted_begins_the_back_off_again_and_a_short_one_does_not() {
     for (lasts, soon) in [(Micros::from_secs(10), true), (Micros::from_secs(9), false)] {
-        let mut bench = Bench::new(seed(ME));
+        let mut bench = Fixture::new(seed(ME));
         bench.tell(failed(OWNER));
         dials(&mut bench, Micros::from_secs(60));
         bench.activate(OWNER);
@@ -113,7 +113,7 @@ fn a_session_that_lasted_begins_the_back_off_again_and_a_short_one_does_not() {
 
 #[test]
 fn who_never_stayed_is_dialled_less_and_less_and_who_did_each_half_minute() {
-    let mut bench = Bench::with(&[OWNER]);
+    let mut bench = Fixture::with(&[OWNER]);
     for (peer, stays) in [(10, 0), (11, 10)] {
         bench.activate(peer);
         bench.tell(introduced(peer, [advert(peer, 1)]));
@@ -131,7 +131,7 @@ fn who_never_stayed_is_dialled_less_and_less_and_who_did_each_half_minute() {
 
 #[test]
 fn at_most_eight_dials_at_once_and_two_places_are_kept_for_trusted_ones() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(OWNER, (10..30).map(|peer| advert(peer, 1))));
     bench.wait(Micros::from_secs(1));
     // The owner's dial takes one place; those known indirectly by one ticket take four.
@@ -150,7 +150,7 @@ fn at_most_eight_dials_at_once_and_two_places_are_kept_for_trusted_ones() {
 
 #[test]
 fn two_places_are_kept_from_trusted_peers_that_do_not_answer() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     visit(&mut bench, 40..60);
     assert_eq!(bench.on.actor.neighbours.in_flight().len(), 6);
     bench.tell(introduced(OWNER, (10..20).map(|peer| advert(peer, 1))));
@@ -166,7 +166,7 @@ fn who_refused_for_good_or_was_refused_is_left_alone_until_its_record_changes() 
         (Ended::DeniedHere(Deny::BadCredential), 600, false),
         (Ended::DeniedHere(Deny::Expired), 60, true),
     ] {
-        let mut bench = Bench::with(&[PEER]);
+        let mut bench = Fixture::with(&[PEER]);
         bench.tell(introduced(OWNER, [advert(PEER, 1)]));
         bench.part(PEER, why);
         bench.tell(failed(OWNER));
@@ -179,7 +179,7 @@ fn who_refused_for_good_or_was_refused_is_left_alone_until_its_record_changes() 
 
 #[test]
 fn a_record_that_changes_all_the_time_brings_no_storm() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     let mut count = 0;
     for stamp in 1..100 {
         bench.tell(introduced(OWNER, [advert(PEER, stamp)]));
@@ -195,7 +195,7 @@ fn the_owners_proof_that_this_node_is_revoked_stops_all_dials_and_shows() {
         ("", "the ticket was revoked"),
         ("friends", "you are no member"),
     ] {
-        let mut bench = Bench::new(Seed {
+        let mut bench = Fixture::new(Seed {
             name: Label::truncated(name),
             ..seed(ME)
         });
@@ -212,8 +212,8 @@ fn the_owners_proof_that_this_node_is_revoked_stops_all_dials_and_shows() {
 
 #[test]
 fn another_node_with_this_identity_shows_as_long_as_peers_meet_it() {
-    let mut bench = Bench::new(seed(ME));
-    let shown = |bench: &Bench| bench.on.actor.fact.clone().and_then(|fact| fact.refused);
+    let mut bench = Fixture::new(seed(ME));
+    let shown = |bench: &Fixture| bench.on.actor.fact.clone().and_then(|fact| fact.refused);
     for _ in 0..2 {
         bench.tell(Input::Duplicate { peer: node(PEER) });
         let why = shown(&bench);
@@ -227,7 +227,7 @@ fn another_node_with_this_identity_shows_as_long_as_peers_meet_it() {
 
 #[test]
 fn a_claim_of_one_member_that_cannot_be_verified_stops_its_own_dials_alone() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(OWNER, [advert(PEER, 1)]));
     bench.tell(failed(OWNER));
     bench.tell(link_up(PEER, 1));
@@ -250,11 +250,11 @@ fn a_claim_of_one_member_that_cannot_be_verified_stops_its_own_dials_alone() {
 fn a_node_whose_own_ticket_is_over_or_revoked_dials_nobody() {
     let mut own = seed(ME);
     own.credential = join(&ticket(100, Some(WALL + Micros::from_secs(1))), node(ME));
-    let mut bench = Bench::new(own);
+    let mut bench = Fixture::new(own);
     bench.tell(failed(OWNER));
     bench.on.pass(Micros::from_secs(1));
     assert_eq!(dials(&mut bench, Micros::from_secs(120)), []);
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(failed(OWNER));
     bench.tell(revoked(PEER, 100));
     bench.commit(true);
@@ -263,7 +263,7 @@ fn a_node_whose_own_ticket_is_over_or_revoked_dials_nobody() {
 
 #[test]
 fn a_refusal_by_the_owner_holds_when_the_disk_speaks_after_it() {
-    let mut bench = Bench::loading(seed(ME));
+    let mut bench = Fixture::loading(seed(ME));
     bench.tell(link_up(OWNER, 1));
     bench.tell(introduced(OWNER, [advert(PEER, 1)]));
     bench.part(OWNER, Ended::DeniedByPeer(Deny::Revoked));
@@ -273,7 +273,7 @@ fn a_refusal_by_the_owner_holds_when_the_disk_speaks_after_it() {
 
 #[test]
 fn a_dial_that_the_transport_forgot_is_given_up() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.sent.clear();
     bench.wait(Micros::from_secs(29));
     assert_eq!(bench.dialled(), []);
@@ -290,7 +290,7 @@ fn no_address_of_a_group_or_of_nobody_is_dialled() {
     let bad = "0.0.0.0:1 224.0.0.1:1 255.255.255.255:1 10.0.0.1:0 [ff02::1]:1 [::]:1";
     let bad = bad.split(' ').map(|addr| addr.parse().unwrap());
     let nowhere = capabilities(bad, []);
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(OWNER, [publishing(PEER, 1, nowhere)]));
     assert_eq!(bench.dialled(), [node(OWNER)]);
     bench.wait(Micros::from_secs(60));
@@ -308,14 +308,14 @@ fn only_so_many_contacts_are_kept() {
 }
 
 /// What the observer was told last.
-fn shown(bench: &Bench) -> Vec<(NodeId, DialError)> {
+fn shown(bench: &Fixture) -> Vec<(NodeId, DialError)> {
     let away = &bench.on.actor.fact.as_ref().unwrap().unreached;
     away.iter().map(|one| (one.peer, one.why.clone())).collect()
 }
 
 #[test]
 fn a_member_that_is_not_reached_is_shown_with_the_reason_until_it_is() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     let (peer, why) = (node(OWNER), DialError::WrongPeer);
     bench.tell(Input::DialFailed { peer, why });
     assert_eq!(shown(&bench), [(peer, DialError::WrongPeer)]);
@@ -330,7 +330,7 @@ fn a_member_that_is_not_reached_is_shown_with_the_reason_until_it_is() {
 
 #[test]
 fn as_many_members_that_are_not_reached_are_shown_as_people_look_at() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     let last = 100 + UNREACHED_MAX as u8;
     for member in 100..last + 4 {
         bench.tell(introduced(OWNER, [advert(member, 1)]));
@@ -358,7 +358,7 @@ fn how_a_session_ended_is_shown_before_the_next_dial_fails() {
         (DeniedHere(Deny::Enough), None),
         (Left, None),
     ] {
-        let mut bench = Bench::with(&[PEER]);
+        let mut bench = Fixture::with(&[PEER]);
         assert_eq!(shown(&bench), []);
         bench.part(PEER, why);
         let expected = expected.map(|why| (node(PEER), why));

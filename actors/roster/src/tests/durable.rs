@@ -4,7 +4,7 @@ use super::*;
 use messages::ports::store::{Item, Table as Rows};
 use std::collections::BTreeMap;
 
-pub(super) fn rows(bench: &Bench) -> Vec<Item> {
+pub(super) fn rows(bench: &Fixture) -> Vec<Item> {
     let mut rows = BTreeMap::new();
     let writes = kernel::told!(
         &bench.sent,
@@ -20,15 +20,15 @@ pub(super) fn rows(bench: &Bench) -> Vec<Item> {
 }
 
 /// A new incarnation finds what this one wrote.
-pub(super) fn restarted(bench: &Bench) -> Bench {
-    let mut next = Bench::loading(seed(ME));
+pub(super) fn restarted(bench: &Fixture) -> Fixture {
+    let mut next = Fixture::loading(seed(ME));
     next.tell(Input::Loaded(rows(bench)));
     next
 }
 
 #[test]
 fn members_are_found_again_after_a_restart() {
-    let mut bench = Bench::with(&[10]);
+    let mut bench = Fixture::with(&[10]);
     bench.tell(introduced(OWNER, [advert(10, 1), advert(11, 1)]));
     // A node that stops has little time to write.
     bench.tell(Input::Leave);
@@ -43,7 +43,7 @@ fn members_are_found_again_after_a_restart() {
 
 #[test]
 fn who_stayed_is_told_from_who_knocked_after_a_restart() {
-    let mut bench = Bench::with(&[10, 11, 12]);
+    let mut bench = Fixture::with(&[10, 11, 12]);
     for peer in [10, 11, 12] {
         bench.tell(introduced(peer, [advert(peer, 1)]));
     }
@@ -65,11 +65,11 @@ fn who_stayed_is_told_from_who_knocked_after_a_restart() {
 
 #[test]
 fn revocations_and_tickets_are_known_again_after_a_restart() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(OWNER, [advert(10, 1)]));
     bench.wait(Micros::from_secs(3));
     bench.tell(revoked(OWNER, 100));
-    let mut next = Bench::loading(seed(ME));
+    let mut next = Fixture::loading(seed(ME));
     next.tell(introduced(OWNER, [advert(11, 1)]));
     next.tell(Input::Loaded(rows(&bench)));
     assert_eq!(next.verdict(PEER, credential(PEER)), REVOKED);
@@ -81,8 +81,8 @@ fn revocations_and_tickets_are_known_again_after_a_restart() {
 
 #[test]
 fn who_is_revoked_is_refused_before_the_disk_has_spoken() {
-    let mut bench = Bench::loading(seed(ME));
-    let judged = |bench: &mut Bench| bench.verdict(PEER, credential(PEER));
+    let mut bench = Fixture::loading(seed(ME));
+    let judged = |bench: &mut Fixture| bench.verdict(PEER, credential(PEER));
     assert_eq!(judged(&mut bench), Verdict::Unknown);
     bench.tell(revoked(OWNER, 100));
     assert_eq!(judged(&mut bench), REVOKED);
@@ -91,12 +91,12 @@ fn who_is_revoked_is_refused_before_the_disk_has_spoken() {
 #[test]
 fn members_whose_time_was_over_meanwhile_are_dropped_with_their_rows() {
     let end = WALL + Micros::from_secs(30);
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     let mut entry = advert(10, 1);
     entry.credential = join(&ticket(101, Some(end)), node(10));
     bench.tell(introduced(OWNER, [entry]));
     bench.wait(Micros::from_secs(3));
-    let mut next = Bench::loading(seed(ME));
+    let mut next = Fixture::loading(seed(ME));
     next.on.now.wall = end;
     next.tell(Input::Loaded(rows(&bench)));
     assert_eq!(next.on.actor.members.len(), 0);
@@ -126,7 +126,7 @@ fn rows_that_cannot_be_read_are_skipped_and_counted() {
     let mut foreign = row_key(Rows::Stamps, &stamp);
     foreign.network = NetworkId([0; 32]);
     items.push((foreign, Bytes::from_static(&[1])));
-    let mut next = Bench::loading(seed(ME));
+    let mut next = Fixture::loading(seed(ME));
     next.tell(Input::Loaded(items));
     assert_eq!(next.on.actor.skipped.count(), 11);
     assert_eq!(next.on.actor.members.len(), 0);
@@ -134,21 +134,21 @@ fn rows_that_cannot_be_read_are_skipped_and_counted() {
 
 #[test]
 fn what_the_store_had_not_answered_is_written_again_when_it_restarts() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(revoked(OWNER, 66));
-    assert_eq!(bench.down(Address::Store, Exit::Killed), "watch, write");
+    assert_eq!(bench.down(Address::Store, Exit::Killed), [Watch, Write]);
     let spent = Exit::StartFailed("spent".to_owned());
-    assert_eq!(bench.down(Address::Store, spent), "·");
+    assert_eq!(bench.down(Address::Store, spent), []);
     let steps = bench.wait(Micros::from_secs(10));
-    assert!(steps.concat().contains("watch"), "{steps:?}");
+    assert!(steps.contains(&Watch), "{steps:?}");
 }
 
 #[test]
 fn an_answer_to_an_earlier_incarnation_confirms_nothing_of_this_one() {
-    let mut bench = Bench::with(&[10, 11]);
+    let mut bench = Fixture::with(&[10, 11]);
     bench.tell(revoked(OWNER, 66));
     for token in 0..100 {
-        assert_eq!(bench.tell(Input::Committed(Token(token))), "·");
+        assert_eq!(bench.tell(Input::Committed(Token(token))), []);
     }
 }
 
@@ -157,11 +157,11 @@ fn an_answer_to_an_earlier_incarnation_confirms_nothing_of_this_one() {
 fn whatever_happens_around_it_the_roster_stays_whole() {
     for number in 0..40 {
         let mut entropy = Entropy::from_number(number);
-        let mut bench = Bench::loading(seed(ME));
+        let mut bench = Fixture::loading(seed(ME));
         for _ in 0..300 {
             match entropy.below(10) {
                 0 => {
-                    bench.step();
+                    bench.next_deadline();
                 }
                 1 => bench.on.pass(Micros(entropy.below(4_000_000))),
                 2 => {
@@ -188,9 +188,10 @@ fn whatever_happens_around_it_the_roster_stays_whole() {
                 }
                 4 => {
                     if let Some(token) = bench.writes().pop() {
-                        bench.tell(match entropy.chance(700_000) {
-                            true => Input::Committed(token),
-                            false => Input::CommitFailed(token),
+                        bench.tell(if entropy.chance(700_000) {
+                            Input::Committed(token)
+                        } else {
+                            Input::CommitFailed(token)
                         });
                     }
                 }

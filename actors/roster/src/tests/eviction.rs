@@ -191,7 +191,7 @@ fn a_member_that_was_here_in_an_earlier_incarnation_is_not_known_indirectly_in_t
 
 #[test]
 fn a_full_roster_admits_a_peer_in_the_place_of_a_member_that_is_away() {
-    let (mut bench, members) = (Bench::new(seed(ME)), Members::new());
+    let (mut bench, members) = (Fixture::new(seed(ME)), Members::new());
     let credential = members.entry(0, 0).credential;
     let table = &mut bench.on.actor.members;
     for number in 0..MEMBERS_MAX {
@@ -279,7 +279,7 @@ fn a_lane_whose_members_answered_keeps_the_others() {
 }
 
 /// When each peer was dialled first, in seconds, where every dial times out after five.
-fn first_dials(bench: &mut Bench, span: Micros) -> BTreeMap<NodeId, u64> {
+fn first_dials(bench: &mut Fixture, span: Micros) -> BTreeMap<NodeId, u64> {
     let begin = bench.on.now.mono;
     let (mut first, mut waiting) = (BTreeMap::new(), Vec::new());
     bench.sent.clear();
@@ -317,7 +317,7 @@ fn a_crowd_that_nobody_answers_for_delays_the_others_by_a_turn() {
         (100, LIAR, failed),
     ];
     for (ticket, from, after) in others {
-        let mut bench = Bench::with(&[OWNER]);
+        let mut bench = Fixture::with(&[OWNER]);
         for entries in crowd.chunks(32) {
             bench.tell(introduced(LIAR, entries.iter().cloned()));
         }
@@ -334,7 +334,7 @@ fn a_crowd_that_nobody_answers_for_delays_the_others_by_a_turn() {
 }
 
 /// Sessions that last this long, of peers that then publish an address where nobody listens.
-fn visit(bench: &mut Bench, peers: &[u8], lasts: Micros) {
+fn visit(bench: &mut Fixture, peers: &[u8], lasts: Micros) {
     for peer in peers {
         bench.activate(*peer);
         bench.tell(introduced(*peer, [advert(*peer, 1)]));
@@ -351,7 +351,7 @@ fn a_crowd_that_was_here_delays_neither_others_nor_a_redial() {
     // The crowd connects and leaves, or stays long enough for its sessions to count as lasting.
     for lasts in [Micros(0), Micros::from_secs(10)] {
         for ticket in [100, 101] {
-            let mut bench = Bench::with(&[OWNER]);
+            let mut bench = Fixture::with(&[OWNER]);
             visit(&mut bench, &crowd, lasts);
             first_dials(&mut bench, Micros::from_secs(600));
             visit(&mut bench, &[12, 13], Micros::from_secs(10));
@@ -371,7 +371,7 @@ fn a_crowd_that_was_here_delays_neither_others_nor_a_redial() {
 
 #[test]
 fn tickets_take_turns_among_those_that_stayed_and_do_not_answer() {
-    let mut bench = Bench::with(&[OWNER]);
+    let mut bench = Fixture::with(&[OWNER]);
     let crowd: Vec<u8> = (60..=255).collect();
     visit(&mut bench, &crowd, Micros::from_secs(10));
     for peer in [12, 13] {
@@ -394,7 +394,7 @@ fn tickets_take_turns_among_those_that_stayed_and_do_not_answer() {
 
 #[test]
 fn a_network_of_fifty_by_one_ticket_is_dialled_in_seconds() {
-    let mut bench = Bench::with(&[OWNER]);
+    let mut bench = Fixture::with(&[OWNER]);
     bench.tell(introduced(OWNER, (10..42).map(|peer| advert(peer, 1))));
     bench.tell(introduced(OWNER, (42..60).map(|peer| advert(peer, 1))));
     for _ in 0..40 {

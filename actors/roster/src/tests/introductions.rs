@@ -7,7 +7,7 @@ use messages::wire::latest::{ControlFrame, Frame};
 #[test]
 fn a_new_record_goes_once_to_everybody_but_its_sender_and_its_author() {
     let peers = [10, 11, 12];
-    let mut bench = Bench::with(&peers);
+    let mut bench = Fixture::with(&peers);
     for (what, from, stamp, told) in [
         ("new", 10, 1, [0, 0, 1]),
         ("again", 12, 1, [0, 0, 0]),
@@ -24,7 +24,7 @@ fn a_new_record_goes_once_to_everybody_but_its_sender_and_its_author() {
 #[test]
 fn of_two_records_with_one_stamp_every_node_keeps_the_same() {
     let kept = |order: [u8; 2]| {
-        let mut bench = Bench::new(seed(ME));
+        let mut bench = Fixture::new(seed(ME));
         for number in order {
             let capabilities = capabilities(addrs(number), []);
             bench.tell(introduced(10, [publishing(11, 1, capabilities)]));
@@ -36,7 +36,7 @@ fn of_two_records_with_one_stamp_every_node_keeps_the_same() {
 
 #[test]
 fn a_bad_entry_is_skipped_and_the_rest_counts() {
-    let mut bench = Bench::with(&[10]);
+    let mut bench = Fixture::with(&[10]);
     bench.tell(introduced(10, [forged(11), advert(12, 1), advert(ME, 9)]));
     let skipped = "1; the last: a record is not signed by its author";
     assert_eq!(bench.on.actor.skipped.to_string(), skipped);
@@ -47,7 +47,7 @@ fn a_bad_entry_is_skipped_and_the_rest_counts() {
 
 #[test]
 fn who_came_while_another_was_away_is_told_of_it_when_it_is_back() {
-    let mut bench = Bench::with(&[10, 11, 12]);
+    let mut bench = Fixture::with(&[10, 11, 12]);
     bench.tell(introduced(10, [advert(10, 1)]));
     bench.tell(introduced(11, [advert(11, 1)]));
     for peer in [10, 11] {
@@ -69,7 +69,7 @@ fn who_came_while_another_was_away_is_told_of_it_when_it_is_back() {
     assert!(bench.introduced_to(13).is_empty(), "once");
 }
 
-fn sizes_of_frames(bench: &Bench, peer: u8) -> Vec<usize> {
+fn sizes_of_frames(bench: &Fixture, peer: u8) -> Vec<usize> {
     let frames = bench.frames_to(peer).into_iter();
     let size = |entries| ControlFrame::Introductions(entries).encode().unwrap().len();
     frames.map(size).collect()
@@ -78,7 +78,7 @@ fn sizes_of_frames(bench: &Bench, peer: u8) -> Vec<usize> {
 #[test]
 fn a_large_network_is_told_in_pages_and_frames_that_fit() {
     let peers: Vec<u8> = (10..180).collect();
-    let mut bench = Bench::with(&peers);
+    let mut bench = Fixture::with(&peers);
     for chunk in peers.chunks(INTRODUCTIONS_MAX) {
         bench.tell(introduced(OWNER, chunk.iter().map(|peer| advert(*peer, 1))));
     }
@@ -115,7 +115,7 @@ fn entries_of_the_largest_size_fit_their_frames() {
             ..publishing(author, WALL.0, capabilities)
         }
     };
-    let mut bench = Bench::with(&[10, 11]);
+    let mut bench = Fixture::with(&[10, 11]);
     bench.tell(introduced(10, (20..52).map(large)));
     let sizes = sizes_of_frames(&bench, 11);
     assert_eq!(sizes.len(), 2, "{sizes:?}");
@@ -124,11 +124,11 @@ fn entries_of_the_largest_size_fit_their_frames() {
 
 #[test]
 fn what_others_present_for_a_member_does_not_replace_what_it_presented() {
-    let mut bench = Bench::with(&[10]);
+    let mut bench = Fixture::with(&[10]);
     bench.tell(introduced(11, [advert_by(66, 10)]));
     let known = bench.on.actor.members.introduction(node(10)).unwrap();
     assert_eq!(known.credential, credential(10));
     // So revoking that other ticket does not touch it, and revoking its own does.
-    assert_eq!(bench.tell(revoked(11, 66)), "write, revoke");
-    assert_eq!(bench.tell(revoked(11, 100)), "revoke, cut");
+    assert_eq!(bench.tell(revoked(11, 66)), [Write, Revoke]);
+    assert_eq!(bench.tell(revoked(11, 100)), [Revoke, Cut]);
 }

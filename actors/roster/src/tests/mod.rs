@@ -1,29 +1,31 @@
-//! One roster on a bench: messages in, the names of its effects out, with real keys.
+//! Fixtures: nodes with real keys, their tickets and records, and a roster on a bench.
 
 mod advert;
 mod authors;
 mod dial;
+mod did;
 mod durable;
 mod eviction;
 mod introductions;
 mod neighbourhood;
 mod offers;
+mod parts;
 mod relays;
 mod sessions;
 mod table;
 mod tickets;
 mod unknown_tickets;
-mod verify;
 
 use crate::Roster;
 use crate::gate::{Gate, Skipped};
 use crate::identity::Identity;
 
 use bytes::Bytes;
+use did::Did::{self, *};
 use ed25519_dalek::{Signer as _, SigningKey};
 use kernel::{
-    Ctx, Effect, Entropy, Exit, Incarnation, Machine, Micros, Mono, ReturnReason, Signal, Signer,
-    Wall,
+    Ctx, Effect, Entropy, Exit, Harness, Incarnation, Machine, Micros, Mono, ReturnReason, Signal,
+    Signer, Wall,
 };
 use membership::join;
 use messages::limits::INTRODUCTIONS_MAX;
@@ -252,18 +254,51 @@ fn seed(me: u8) -> Seed {
     }
 }
 
-/// One roster, its clock, and the store's rows.
-struct Bench {
+/// A roster on a bench, and all that it has sent.
+struct Fixture {
     on: kernel::Bench<Roster>,
-    /// Everything that was sent, except facts.
     sent: Vec<Effect>,
     /// The nodes that the gossip store takes for members.
     known: BTreeSet<NodeId>,
-    /// The rows of the page for its last input.
+    /// The rows of `table.rs` for the last input.
     rows: &'static [&'static str],
 }
 
-impl Bench {
+impl Harness for Fixture {
+    type Actor = Roster;
+    type Seen = Did;
+
+    fn bench(&mut self) -> &mut kernel::Bench<Roster> {
+        &mut self.on
+    }
+
+    /// After every step, the gossip store has been told exactly the members.
+    fn observe(&mut self, effects: Vec<Effect>) -> Vec<Did> {
+        for input in authors::told(&effects) {
+            authors::learn(&mut self.known, input);
+        }
+        let mut members = self.on.actor.members.all();
+        members.retain(|_| !self.on.actor.durable.is_loading());
+        assert!(self.known.iter().eq(&members), "the gossip store");
+        let did = effects.iter().filter_map(Did::of).collect();
+        self.sent.extend(effects);
+        did
+    }
+
+    fn tell(&mut self, input: Input) -> Vec<Did> {
+        self.rows = table::rows_of(&input);
+        let effects = self.on.tell(input);
+        self.observe(effects)
+    }
+
+    fn signal(&mut self, signal: Signal) -> Vec<Did> {
+        self.rows = table::rows_of_signal(&signal);
+        let effects = self.on.signal(signal);
+        self.observe(effects)
+    }
+}
+
+impl Fixture {
     /// A roster before its first step.
     fn unborn(seed: Seed) -> Self {
         let number = if seed.me == node(OWNER) { OWNER } else { ME };
@@ -279,10 +314,6 @@ impl Bench {
             known: BTreeSet::new(),
             rows: &[],
         }
-    }
-
-    fn start(&mut self) -> String {
-        self.signal(Signal::Started(Incarnation { boot: 1, n: 1 }))
     }
 
     fn loading(seed: Seed) -> Self {
@@ -307,77 +338,25 @@ impl Bench {
         bench
     }
 
-    fn activate(&mut self, peer: u8) -> String {
+    fn activate(&mut self, peer: u8) -> Vec<Did> {
         self.admit(peer, credential(peer))
     }
 
     /// A peer connects, and is a member by this credential.
-    fn admit(&mut self, peer: u8, credential: Credential) -> String {
+    fn admit(&mut self, peer: u8, credential: Credential) -> Vec<Did> {
         self.tell(link_up(peer, u64::from(peer)));
         self.tell(judge(peer, credential));
         self.tell(active(peer))
     }
 
     /// A session reports its end, and is gone.
-    fn part(&mut self, peer: u8, why: Ended) -> String {
+    fn part(&mut self, peer: u8, why: Ended) -> Vec<Did> {
         self.tell(ended(peer, why));
         self.session_down(peer, Exit::Normal)
     }
 
-    fn tell(&mut self, input: Input) -> String {
-        self.rows = table::rows_of(&input);
-        let did = self.on.tell(input);
-        self.finish(did)
-    }
-
-    fn signal(&mut self, signal: Signal) -> String {
-        self.rows = table::rows_of_signal(&signal);
-        let did = self.on.signal(signal);
-        self.finish(did)
-    }
-
-    fn down(&mut self, who: Address, why: Exit) -> String {
-        self.signal(Signal::down(who, why))
-    }
-
-    fn session_down(&mut self, peer: u8, why: Exit) -> String {
+    fn session_down(&mut self, peer: u8, why: Exit) -> Vec<Did> {
         self.down(Address::Session(network(), node(peer)), why)
-    }
-
-    fn returned(&mut self, message: Message, why: ReturnReason) -> String {
-        self.signal(Signal::returned(message, why))
-    }
-
-    /// Lets time pass, taking every step that is due, and returns what was done in them.
-    fn wait(&mut self, span: Micros) -> Vec<String> {
-        let end = self.on.now.mono + span;
-        let mut said = Vec::new();
-        while self.on.comes_due(end) {
-            said.push(self.step());
-        }
-        said.retain(|step| step != "·");
-        said
-    }
-
-    fn step(&mut self) -> String {
-        let due = self.on.actor.deadline().unwrap();
-        self.on.go(due.at);
-        let did = self.on.wake();
-        self.finish(did)
-    }
-
-    fn finish(&mut self, did: Vec<Effect>) -> String {
-        let steps = names(&did);
-        for input in authors::told(&did) {
-            authors::learn(&mut self.known, input);
-        }
-        let members = match self.on.actor.durable.is_loading() {
-            true => Vec::new(),
-            false => self.on.actor.members.all(),
-        };
-        assert!(self.known.iter().eq(&members), "the gossip store");
-        self.sent.extend(did);
-        steps
     }
 
     fn told(&self, peer: u8) -> Vec<peer_session::Input> {
@@ -412,15 +391,17 @@ impl Bench {
     }
 
     /// The store confirms, or fails, the writes that it was asked for since the last call.
-    fn commit(&mut self, durable: bool) -> String {
+    fn commit(&mut self, durable: bool) -> Vec<Did> {
         let tokens = self.writes();
         self.sent.clear();
         assert!(!tokens.is_empty(), "nothing was to be written");
-        let said = tokens.into_iter().map(|token| match durable {
-            true => self.tell(Input::Committed(token)),
-            false => self.tell(Input::CommitFailed(token)),
-        });
-        said.collect::<Vec<String>>().join("; ")
+        let answer = if durable {
+            Input::Committed
+        } else {
+            Input::CommitFailed
+        };
+        let answers = tokens.into_iter().map(answer);
+        answers.flat_map(|answer| self.tell(answer)).collect()
     }
 
     fn writes(&self) -> Vec<Token> {
@@ -501,67 +482,3 @@ fn ended(peer: u8, why: Ended) -> Input {
 }
 
 const LOST: Ended = Ended::LinkLost(LinkLoss::TimedOut);
-
-/// Effects in words; facts for users are left out.
-fn names(effects: &[Effect]) -> String {
-    let steps: Vec<&str> = effects.iter().filter_map(name).collect();
-    kernel::cell(&steps)
-}
-
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "the messages that a roster sends"
-)]
-fn name(effect: &Effect) -> Option<&'static str> {
-    Some(match effect {
-        Effect::Start(_) => "start",
-        Effect::Stop(..) => "stop",
-        Effect::Watch(_) => "watch",
-        Effect::Unwatch(_) => "unwatch",
-        Effect::Tell(message) => match message {
-            Message::Store(store::Command::Load(_)) => "load",
-            Message::Store(store::Command::Commit { .. }) => "write",
-            Message::Transport(transport::Command::Attach(_)) => "attach",
-            Message::Transport(transport::Command::Relays { .. }) => "relays",
-            Message::Transport(transport::Command::Revoked { .. }) => "withdrawn",
-            Message::Transport(transport::Command::Dial { .. }) => "dial",
-            Message::Transport(transport::Command::Close { .. }) => "close",
-            Message::Publisher(..) => "reached",
-            Message::Signaler(..) => "signal",
-            Message::Session(_, _, input) => match input {
-                peer_session::Input::Link { .. } => "link",
-                peer_session::Input::Serves(..) => "serves",
-                peer_session::Input::Offers(_) => "offers",
-                peer_session::Input::Load(_) => "busy",
-                peer_session::Input::Introduce(_) => "introduce",
-                peer_session::Input::Revoke(_) => "revoke",
-                peer_session::Input::Verdict(Verdict::Admit { .. }) => "admit",
-                peer_session::Input::Verdict(Verdict::Deny(_)) => "deny",
-                peer_session::Input::Verdict(Verdict::Unknown) => "unknown",
-                peer_session::Input::Cut(_) => "cut",
-                peer_session::Input::Moved => "moved",
-                peer_session::Input::Release => "release",
-                peer_session::Input::Gossip(_) => "prove",
-                other => panic!("a message that no roster sends: {other:?}"),
-            },
-            Message::Control(control::Command::Answer { answer, .. }) => match &**answer {
-                control::Answer::Refused(_) => "refused",
-                _ => "answer",
-            },
-            Message::Control(control::Command::Removed(_)) => "removed",
-            Message::Router(_) => "offered",
-            Message::Observer(observer::Input::Fact(..)) => return None,
-            Message::GossipStore(_, gossip_store::Input::Members(_)) => "members",
-            Message::GossipStore(_, gossip_store::Input::Confirmed(_)) => "confirm",
-            Message::GossipStore(_, gossip_store::Input::NotConfirmed { .. }) => "no proof",
-            Message::GossipStore(
-                _,
-                gossip_store::Input::Member(..)
-                | gossip_store::Input::NotMember(_)
-                | gossip_store::Input::Evicted(..)
-                | gossip_store::Input::Revoked(_),
-            ) => return None,
-            other => panic!("a message that no roster sends: {other:?}"),
-        },
-    })
-}

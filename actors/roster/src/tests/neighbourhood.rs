@@ -7,25 +7,25 @@ use messages::Neighbourhood;
 use std::collections::BTreeMap;
 
 /// A low watermark of three and a high watermark of twelve.
-pub(super) fn small(entropy: u64) -> Bench {
+pub(super) fn small(entropy: u64) -> Fixture {
     bounded(entropy, 3, 12)
 }
 
 /// It has looked around after its start, and does so again in a minute.
-fn bounded(entropy: u64, low: u16, high: u16) -> Bench {
+fn bounded(entropy: u64, low: u16, high: u16) -> Fixture {
     let mut bench = begun(entropy, low, high);
     bench.on.actor.neighbours.assume_part();
     bench
 }
 
-fn begun(entropy: u64, low: u16, high: u16) -> Bench {
+fn begun(entropy: u64, low: u16, high: u16) -> Fixture {
     let neighbourhood = Neighbourhood::new(low, high).unwrap();
     let seed = Seed {
         neighbourhood,
         contacts: Vec::new(),
         ..seed(ME)
     };
-    let mut bench = Bench::loading(seed);
+    let mut bench = Fixture::loading(seed);
     bench.on.actor.entropy = Entropy::from_number(entropy);
     bench.tell(Input::Loaded(Vec::new()));
     bench.sent.clear();
@@ -33,12 +33,12 @@ fn begun(entropy: u64, low: u16, high: u16) -> Bench {
 }
 
 /// Members that are only known indirectly.
-fn hear(bench: &mut Bench, members: std::ops::Range<u8>) {
+fn hear(bench: &mut Fixture, members: std::ops::Range<u8>) {
     bench.tell(introduced(OWNER, members.map(|member| advert(member, 1))));
 }
 
 /// A session becomes active.
-fn come(bench: &mut Bench, peer: u8, dialled: bool, by: u8) {
+fn come(bench: &mut Fixture, peer: u8, dialled: bool, by: u8) {
     let (link, to) = (LinkId(u64::from(peer)), node(peer));
     bench.tell(Input::LinkUp {
         peer: to,
@@ -50,7 +50,7 @@ fn come(bench: &mut Bench, peer: u8, dialled: bool, by: u8) {
 }
 
 /// It has twice as many neighbours as it looks for.
-fn settled(entropy: u64) -> Bench {
+fn settled(entropy: u64) -> Fixture {
     let mut bench = small(entropy);
     come(&mut bench, 30, true, 100);
     come(&mut bench, 31, true, 100);
@@ -58,7 +58,7 @@ fn settled(entropy: u64) -> Bench {
     bench
 }
 
-pub(super) fn come_all(bench: &mut Bench, peers: std::ops::Range<u8>) {
+pub(super) fn come_all(bench: &mut Fixture, peers: std::ops::Range<u8>) {
     for peer in peers {
         come(bench, peer, false, 100);
     }
@@ -78,7 +78,7 @@ fn serving_to(author: u8, stamp: u64, models: &[u8], accepting: Accepting) -> In
     publishing(author, stamp, capabilities)
 }
 
-fn enough(bench: &mut Bench, peer: u8) {
+fn enough(bench: &mut Fixture, peer: u8) {
     bench.part(peer, Ended::DeniedByPeer(Deny::Enough));
 }
 
@@ -87,13 +87,13 @@ fn number(peer: NodeId) -> u8 {
 }
 
 /// The peers that were dialled since the last look at what was done.
-pub(super) fn dialled(bench: &mut Bench) -> Vec<u8> {
+pub(super) fn dialled(bench: &mut Fixture) -> Vec<u8> {
     let dialled = bench.dialled();
     bench.sent.clear();
     dialled.into_iter().map(number).collect()
 }
 
-fn asked_to_end(bench: &mut Bench) -> Vec<u8> {
+fn asked_to_end(bench: &mut Fixture) -> Vec<u8> {
     let sent = std::mem::take(&mut bench.sent);
     let asked =
         kernel::told!(sent, Message::Session(_, peer, peer_session::Input::Release) => peer);
@@ -322,7 +322,7 @@ fn beyond_what_is_looked_for_only_neighbours_are_passed_on() {
 
 #[test]
 fn who_takes_jobs_of_members_serves_a_model_once_however_many_names_it_has() {
-    let mut bench = Bench::with(&[PEER]);
+    let mut bench = Fixture::with(&[PEER]);
     for (stamp, accepting, count) in [
         (1, Accepting::Available, 1),
         (2, Accepting::Busy, 0),
@@ -339,12 +339,12 @@ fn who_takes_jobs_of_members_serves_a_model_once_however_many_names_it_has() {
 fn nobody_is_looked_for_before_what_is_durable_is_known() {
     let mut own = seed(ME);
     own.neighbourhood = Neighbourhood::new(3, 12).unwrap();
-    let mut bench = Bench::loading(own);
+    let mut bench = Fixture::loading(own);
     let providers = (10..20).map(|author| serving(author, 1, &[1]));
     bench.tell(introduced(OWNER, providers));
     for _ in 0..20 {
         // A bench fails a step that asks for the next one at once.
-        bench.step();
+        bench.next_deadline();
     }
     assert_eq!(dialled(&mut bench), []);
 }
@@ -370,7 +370,7 @@ fn a_provider_is_dialled_beyond_what_is_looked_for_until_three_are_here() {
 }
 
 /// A roster at its low watermark that knows these members and these providers.
-fn knows(members: std::ops::Range<u8>, serve: std::ops::Range<u8>) -> Bench {
+fn knows(members: std::ops::Range<u8>, serve: std::ops::Range<u8>) -> Fixture {
     let mut bench = settled(1);
     hear(&mut bench, members);
     bench.tell(introduced(30, serve.map(|member| serving(member, 1, &[1]))));
@@ -397,7 +397,7 @@ fn providers_that_are_not_there_are_tried_again_within_half_a_minute() {
     let end = bench.on.now.mono + MINUTE.times(10);
     let (mut last, mut longest) = (bench.on.now.mono, Micros(0));
     while bench.on.now.mono < end {
-        bench.step();
+        bench.next_deadline();
         for peer in dialled(&mut bench) {
             if (10..12).contains(&peer) {
                 longest = longest.max(bench.on.now.mono.since(last));
@@ -410,7 +410,7 @@ fn providers_that_are_not_there_are_tried_again_within_half_a_minute() {
     assert!(longest <= Micros::from_secs(40), "{longest:?}");
 }
 
-fn released_by(bench: &mut Bench, peer: u8) {
+fn released_by(bench: &mut Fixture, peer: u8) {
     bench.tell(ended(peer, Ended::DeniedByPeer(Deny::Enough)));
 }
 
@@ -419,7 +419,7 @@ fn when_a_provider_is_not_there_the_next_one_is_tried() {
     let mut bench = knows(40..41, 10..12);
     let mut tried = Vec::new();
     while tried.len() < 2 {
-        bench.step();
+        bench.next_deadline();
         for peer in dialled(&mut bench) {
             tried.push(bench.on.now.mono);
             bench.tell(failed(peer));
@@ -437,7 +437,7 @@ fn a_provider_that_lets_go_is_asked_less_and_less_often() {
     for _ in 0..7 {
         let since = bench.on.now.mono;
         while dialled(&mut bench) != [10] {
-            bench.step();
+            bench.next_deadline();
         }
         waits.push(bench.on.now.mono.since(since).0 / 1_000_000);
         come(&mut bench, 10, true, 100);
@@ -485,7 +485,7 @@ fn a_provider_that_a_full_one_named_is_dialled_first() {
         }
         bench.wait(Micros::from_secs(10));
         bench.sent.clear();
-        let ask = |bench: &mut Bench, named: &[u8]| {
+        let ask = |bench: &mut Fixture, named: &[u8]| {
             bench.tell(Input::Wanted {
                 model: model(1).model,
                 is_served: true,
@@ -527,7 +527,7 @@ fn the_computer_that_a_client_wants_is_dialled_and_no_other() {
 fn in_a_full_neighbourhood_few_are_displaced_for_a_provider_that_may_have_room() {
     let mut bench = settled(1);
     bench.tell(introduced(30, (10..20).map(|it| serving(it, 1, &[1]))));
-    let ask = |bench: &mut Bench, is_served, named: &[u8]| {
+    let ask = |bench: &mut Fixture, is_served, named: &[u8]| {
         bench.tell(Input::Wanted {
             model: model(1).model,
             is_served,

@@ -21,19 +21,19 @@ fn offer(author: u8, models: &[u8]) -> (NodeId, Vec<SignedRecord>) {
 }
 
 /// The models that the router was told of last, if it was told since the last call.
-fn listed(bench: &mut Bench) -> Option<List<ModelAdvert, LISTED_MAX>> {
+fn listed(bench: &mut Fixture) -> Option<List<ModelAdvert, LISTED_MAX>> {
     let sent = std::mem::take(&mut bench.sent);
     kernel::told!(sent, Message::Router(router::Input::Offered { models, .. }) => models).last()
 }
 
 /// The same by their numbers.
-fn told(bench: &mut Bench) -> Option<Vec<u8>> {
+fn told(bench: &mut Fixture) -> Option<Vec<u8>> {
     let models = listed(bench)?;
     Some(models.iter().map(|advert| advert.model.0[0]).collect())
 }
 
 /// A member of a mesh that is larger than a neighbourhood: it has some neighbours.
-fn one_of_many() -> Bench {
+fn one_of_many() -> Fixture {
     let mut bench = small(1);
     come_all(&mut bench, 30..36);
     bench.wait(SOON);
@@ -57,7 +57,7 @@ fn a_model_that_no_neighbour_serves_is_found_by_a_request() {
 
 #[test]
 fn the_router_hears_whether_there_are_members_beyond_the_neighbours() {
-    let is_part = |mut bench: Bench, offers| {
+    let is_part = |mut bench: Fixture, offers| {
         bench.tell(Input::Offers(vec![offers]));
         bench.wait(SOON);
         let told = kernel::told!(
@@ -68,7 +68,7 @@ fn the_router_hears_whether_there_are_members_beyond_the_neighbours() {
     };
     // Neighbours serve all that there is.
     assert!(is_part(one_of_many(), offer(30, &[8])));
-    assert!(!is_part(Bench::with(&[PEER]), offer(PEER, &[8])));
+    assert!(!is_part(Fixture::with(&[PEER]), offer(PEER, &[8])));
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_router_that_begins_again_is_told_again() {
 
 #[test]
 fn where_all_are_neighbours_who_is_none_is_not_there() {
-    let mut bench = Bench::with(&[PEER]);
+    let mut bench = Fixture::with(&[PEER]);
     bench.tell(Input::Offers(vec![offer(20, &[7]), offer(PEER, &[8])]));
     bench.wait(SOON);
     let offers = peer_session::Input::Offers(List::truncated([model(8)]));
@@ -137,7 +137,7 @@ fn a_member_that_was_absent_is_listed_again_when_it_publishes_or_after_a_while()
 
 #[test]
 fn a_new_incarnation_takes_back_what_an_earlier_one_told_the_router() {
-    let mut bench = Bench::unborn(seed(ME));
+    let mut bench = Fixture::unborn(seed(ME));
     bench.signal(Signal::Started(Incarnation { boot: 1, n: 2 }));
     bench.tell(Input::Loaded(Vec::new()));
     bench.wait(Micros::from_secs(61));
@@ -181,9 +181,10 @@ fn a_model_whose_neighbours_were_all_lost_is_not_taken_from_records() {
         bench.tell(Input::Offers(vec![offer(20, &[7]), offer(30, &[7])]));
         bench.wait(SOON);
         bench.sent.clear();
-        let why = match released {
-            true => Ended::DeniedByPeer(Deny::Enough),
-            false => LOST,
+        let why = if released {
+            Ended::DeniedByPeer(Deny::Enough)
+        } else {
+            LOST
         };
         bench.part(30, why);
         bench.wait(SOON);

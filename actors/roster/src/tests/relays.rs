@@ -36,7 +36,7 @@ fn names(author: u8, later: i64, names: &[&str]) -> Introduction {
 }
 
 /// The relays that the transport was told last, since the last call.
-fn told(bench: &mut Bench) -> Option<List<Relay, 4>> {
+fn told(bench: &mut Fixture) -> Option<List<Relay, 4>> {
     let sent = std::mem::take(&mut bench.sent);
     kernel::told!(sent, Message::Transport(transport::Command::Relays { relays, .. }) => relays)
         .last()
@@ -44,7 +44,7 @@ fn told(bench: &mut Bench) -> Option<List<Relay, 4>> {
 
 #[test]
 fn the_owners_latest_record_holds() {
-    let mut bench = Bench::new(of_ticket(ME, &["old"]));
+    let mut bench = Fixture::new(of_ticket(ME, &["old"]));
     assert_eq!(told(&mut bench), Some(relays(&["old"])));
     bench.tell(introduced(PEER, [names(OWNER, -1, &["earlier"])]));
     assert_eq!(told(&mut bench), None, "the ticket was made since");
@@ -66,7 +66,7 @@ fn what_is_no_address_is_left_out() {
         serves: Serves::Anybody,
     };
     own.relays = List::truncated([bad, relay("good")]);
-    assert_eq!(told(&mut Bench::new(own)), Some(relays(&["good"])));
+    assert_eq!(told(&mut Fixture::new(own)), Some(relays(&["good"])));
 }
 
 #[test]
@@ -92,19 +92,22 @@ fn the_owner_tells_members_in_its_record_and_newcomers_in_the_ticket() {
 #[test]
 fn an_owner_names_relays_while_it_runs_where_there_are_none() {
     let mut bench = super::tickets::listening(seed(OWNER));
-    assert_eq!(bench.tell(new_relays("meet")), "reached, relays, answer");
-    assert_eq!(bench.tell(new_relays("other")), "answer", "there is one");
+    assert_eq!(
+        bench.tell(new_relays("meet")),
+        [TellPublisher, SetRelays, Reply]
+    );
+    assert_eq!(bench.tell(new_relays("other")), [Reply], "there is one");
     let own = names(OWNER, 0, &["meet"]).record.record.value.clone();
-    assert_eq!(bench.tell(Input::Own(own.unwrap())), "write");
+    assert_eq!(bench.tell(Input::Own(own.unwrap())), [Write]);
     // A relay that the configuration names no more does not come back from the own record.
-    let mut next = Bench::loading(seed(OWNER));
+    let mut next = Fixture::loading(seed(OWNER));
     next.tell(Input::Loaded(durable::rows(&bench)));
     assert_eq!(told(&mut next), None);
 }
 
 #[test]
 fn the_owners_record_survives_a_restart() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(PEER, [names(OWNER, 5, &["new"])]));
     bench.wait(Micros::from_secs(2));
     let next = &mut durable::restarted(&bench);
@@ -118,8 +121,8 @@ fn a_peer_without_an_address_is_looked_for_at_the_relay() {
         for contact in &mut own.contacts {
             contact.addrs = List::new();
         }
-        let mut bench = Bench::loading(own);
-        bench.tell(Input::Loaded(Vec::new())).contains("dial")
+        let mut bench = Fixture::loading(own);
+        bench.tell(Input::Loaded(Vec::new())).contains(&Dial)
     };
     assert!(dials(&["meet"]));
     assert!(!dials(&[]));
@@ -127,7 +130,7 @@ fn a_peer_without_an_address_is_looked_for_at_the_relay() {
 
 #[test]
 fn relays_hear_of_each_revocation_and_a_new_transport_of_all() {
-    let withdrawn = |bench: &mut Bench| {
+    let withdrawn = |bench: &mut Fixture| {
         let sent = std::mem::take(&mut bench.sent);
         let told = kernel::told!(
             sent,
@@ -135,7 +138,7 @@ fn relays_hear_of_each_revocation_and_a_new_transport_of_all() {
         );
         told.flatten().collect::<Vec<_>>()
     };
-    let mut bench = Bench::new(of_ticket(ME, &["meet"]));
+    let mut bench = Fixture::new(of_ticket(ME, &["meet"]));
     for number in [7, 8] {
         bench.tell(revoked(PEER, number));
         assert_eq!(withdrawn(&mut bench), [revocation(number)]);
@@ -183,8 +186,8 @@ fn nostr_relays(serves: Serves) -> List<Relay, 4> {
     List::truncated([Relay { url, serves }])
 }
 
-fn member() -> Bench {
-    let mut bench = Bench::new(Seed {
+fn member() -> Fixture {
+    let mut bench = Fixture::new(Seed {
         relays: nostr_relays(Serves::Anybody),
         ..seed(ME)
     });
@@ -199,7 +202,7 @@ fn not_reached(why: DialError) -> Input {
 }
 
 /// What the signaler was told since the last look.
-fn signals(bench: &mut Bench) -> Vec<relay_signaler::Input> {
+fn signals(bench: &mut Fixture) -> Vec<relay_signaler::Input> {
     let sent = std::mem::take(&mut bench.sent);
     kernel::told!(sent, Message::Signaler(_, input) => input).collect()
 }
@@ -219,7 +222,7 @@ fn a_member_whose_addresses_lead_nowhere_is_called() {
     }
     bench.tell(not_reached(DialError::Refused));
     assert_eq!(signals(&mut bench), [], "it was reached");
-    let mut without = Bench::new(seed(ME));
+    let mut without = Fixture::new(seed(ME));
     without.tell(introduced(OWNER, [with_key(PEER)]));
     without.tell(failed(PEER));
     assert_eq!(signals(&mut without), [], "there is no relay for calls");
@@ -227,9 +230,9 @@ fn a_member_whose_addresses_lead_nowhere_is_called() {
 
 #[test]
 fn relays_of_nostr_start_the_signaler_and_carry_no_packets() {
-    let is_start = |effect: &&Effect| name(effect) == Some("start");
-    let starts = |bench: &Bench| bench.sent.iter().filter(is_start).count();
-    let mut bench = Bench::new(seed(ME));
+    let is_start = |effect: &&Effect| matches!(effect, Effect::Start(_));
+    let starts = |bench: &Fixture| bench.sent.iter().filter(is_start).count();
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(Input::Bound(addrs(ME)));
     assert_eq!(starts(&bench), 0);
     bench.tell(by_owner(nostr_relays(Serves::Anybody)));
@@ -259,10 +262,10 @@ fn relays_of_nostr_start_the_signaler_and_carry_no_packets() {
 
 #[test]
 fn a_node_that_listens_before_its_disk_answers_publishes_its_key_all_the_same() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(by_owner(nostr_relays(Serves::Anybody)));
     bench.wait(Micros::from_secs(3));
-    let mut next = Bench::loading(seed(ME));
+    let mut next = Fixture::loading(seed(ME));
     next.tell(Input::Bound(addrs(ME)));
     next.tell(Input::Loaded(durable::rows(&bench)));
     let keys = kernel::told!(
@@ -275,26 +278,26 @@ fn a_node_that_listens_before_its_disk_answers_publishes_its_key_all_the_same() 
 #[test]
 fn a_caller_is_dialled_where_it_reports_that_it_listens() {
     let mut bench = member();
-    assert_eq!(bench.tell(called(PEER, PEER)), "signal, dial");
+    assert_eq!(bench.tell(called(PEER, PEER)), [TellSignaler, Dial]);
     let mut dialled = kernel::told!(
         &bench.sent,
         Message::Transport(transport::Command::Dial { addrs, .. }) => addrs
     );
     assert_eq!(dialled.next().unwrap()[..], [addr(200), addr(PEER)]);
     let mut again = |n| bench.tell(called_again(PEER, PEER, n));
-    assert_eq!(again(7), "·", "a relay delivers it twice");
-    assert_eq!(again(8), "signal", "it is dialled already");
-    assert_eq!(again(7), "·", "it comes late");
+    assert_eq!(again(7), [], "a relay delivers it twice");
+    assert_eq!(again(8), [TellSignaler], "it is dialled already");
+    assert_eq!(again(7), [], "it comes late");
     bench.tell(link_up(PEER, 1));
     let lost = bench.tell(called_again(PEER, PEER, 9));
-    assert_eq!(lost, "signal", "it has lost this node");
+    assert_eq!(lost, [TellSignaler], "it has lost this node");
 }
 
 #[test]
 fn the_relay_of_a_community_speaks_for_its_members_and_its_own_node_needs_no_signaler() {
     let relays = nostr_relays(Serves::Members);
     let by = |owner: u8| {
-        let mut bench = Bench::new(Seed {
+        let mut bench = Fixture::new(Seed {
             relays: relays.clone(),
             owner: node(owner),
             ..seed(ME)
@@ -306,14 +309,14 @@ fn the_relay_of_a_community_speaks_for_its_members_and_its_own_node_needs_no_sig
 
     let mut bench = member();
     bench.tell(by_owner(relays));
-    assert_eq!(bench.tell(called(PEER, OWNER)), "signal, dial");
-    assert_eq!(bench.tell(called(9, OWNER)), "·", "it is no member");
+    assert_eq!(bench.tell(called(PEER, OWNER)), [TellSignaler, Dial]);
+    assert_eq!(bench.tell(called(9, OWNER)), [], "it is no member");
 }
 
 #[test]
 fn who_has_not_answered_is_called_again_while_it_is_a_missing_member() {
     let mut bench = member();
-    let ask = |bench: &mut Bench| {
+    let ask = |bench: &mut Fixture| {
         bench.tell(Input::Unanswered(vec![node(PEER), node(9)]));
         signals(bench).len()
     };

@@ -4,7 +4,7 @@ use super::*;
 use messages::limits::HANDSHAKES_MAX;
 
 /// The links that sessions were told of.
-fn links(bench: &Bench) -> Vec<u64> {
+fn links(bench: &Fixture) -> Vec<u64> {
     let sent = &bench.sent;
     kernel::told!(sent, Message::Session(_, _, peer_session::Input::Link { link, .. }) => link.0)
         .collect()
@@ -12,7 +12,7 @@ fn links(bench: &Bench) -> Vec<u64> {
 
 #[test]
 fn the_sessions_seed_names_the_link_and_this_nodes_credential() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(link_up(PEER, 7));
     let (network, peer) = (network(), node(PEER));
     let seed = messages::Seed::Session(peer_session::Seed {
@@ -30,25 +30,25 @@ fn the_sessions_seed_names_the_link_and_this_nodes_credential() {
 
 #[test]
 fn a_link_that_comes_up_while_the_session_ends_is_for_the_next_one() {
-    let mut bench = Bench::with(&[PEER]);
+    let mut bench = Fixture::with(&[PEER]);
     bench.tell(ended(PEER, LOST));
-    assert_eq!(bench.tell(link_up(PEER, 8)), "·");
+    assert_eq!(bench.tell(link_up(PEER, 8)), []);
     let steps = bench.tell(link_up(PEER, 9));
-    assert_eq!(steps, "close", "the older of two is closed");
+    assert_eq!(steps, [Close], "the older of two is closed");
     bench.sent.clear();
     let steps = bench.session_down(PEER, Exit::Normal);
-    assert_eq!(steps, "start, link, serves, busy, watch");
+    assert_eq!(steps, [StartChild, TellLink, TellServes, TellLoad, Watch]);
     assert_eq!(links(&bench), [9]);
 }
 
 #[test]
 fn a_session_that_fails_is_told_of_its_links_again() {
-    let mut bench = Bench::with(&[PEER]);
+    let mut bench = Fixture::with(&[PEER]);
     for link in 10..14 {
         bench.tell(link_up(PEER, link));
     }
     bench.sent.clear();
-    assert!(bench.session_down(PEER, Exit::Killed).ends_with("watch"));
+    assert!(bench.session_down(PEER, Exit::Killed).ends_with(&[Watch]));
     assert_eq!(links(&bench), [11, 12, 13], "the last three");
     assert_eq!(bench.on.actor.neighbours.sessions().counts().active, 0);
     bench.tell(active(PEER));
@@ -57,14 +57,15 @@ fn a_session_that_fails_is_told_of_its_links_again() {
 
 #[test]
 fn unauthenticated_peers_leave_room_for_members_in_the_handshake() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(OWNER, (200..216).map(|peer| advert(peer, 1))));
-    let begins = |bench: &mut Bench, peer| bench.tell(link_up(peer, 1)).starts_with("start");
+    let begins =
+        |bench: &mut Fixture, peer| bench.tell(link_up(peer, 1)).starts_with(&[StartChild]);
     let unauthenticated = (10..70).filter(|peer| begins(&mut bench, *peer)).count();
     assert_eq!(unauthenticated, HANDSHAKES_MAX * 3 / 4);
     assert!((200..216).all(|member| begins(&mut bench, member)));
     let steps = bench.tell(link_up(OWNER, 1));
-    assert_eq!(steps, "close", "there is no room for anybody");
+    assert_eq!(steps, [Close], "there is no room for anybody");
     let refused = 60 - HANDSHAKES_MAX * 3 / 4 + 1;
     let shown = format!("{refused}; the last: too many handshakes at once");
     let shown = ("refused for lack of room", shown);
@@ -78,20 +79,20 @@ fn unauthenticated_peers_leave_room_for_members_in_the_handshake() {
 
 #[test]
 fn an_earlier_incarnations_sessions_are_taken_over() {
-    let mut bench = Bench::loading(seed(ME));
+    let mut bench = Fixture::loading(seed(ME));
     bench.tell(judge(PEER, credential(PEER)));
-    assert_eq!(bench.tell(active(PEER)), "·");
+    assert_eq!(bench.tell(active(PEER)), []);
     bench.tell(Input::Loaded(Vec::new()));
-    assert_eq!(bench.tell(judge(PEER, credential(PEER))), "admit");
+    assert_eq!(bench.tell(judge(PEER, credential(PEER))), [Admit]);
     assert_eq!(bench.on.actor.neighbours.sessions().counts().active, 1);
     bench.tell(ended(4, LOST));
-    assert_eq!(bench.session_down(4, Exit::NoActor), "·");
+    assert_eq!(bench.session_down(4, Exit::NoActor), []);
     assert!(!bench.on.actor.neighbours.sessions().contains(node(4)));
 }
 
 #[test]
 fn the_verdict_names_what_is_wrong() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     let end = WALL + Micros::from_secs(60);
     let short = join(&ticket(101, Some(end)), node(PEER));
     let until = Some(end);

@@ -1,9 +1,177 @@
-//! The table of the spec page, cell by cell.
+//! What a roster does with every input in every phase, and the phases of the spec page.
+//!
+//! The roster's only contact is the owner. In the rows of the *owner*, the roster is the owner's
+//! and listens. An actor is absent if it does not run or cannot be started. A session is lost if it
+//! goes down without reporting its end.
 
 use super::*;
+use Cell::{Later, Now, ResyncLater};
 use peer_session::Input as ToSession;
 
 const PHASES: [&str; 3] = ["loading", "ready", "leaving"];
+
+/// What an input causes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Cell {
+    Now(Vec<Did>),
+    /// Nothing now, and this in a later step.
+    Later(Vec<Did>),
+    /// Nothing now. Later the actor is told the same as after its crash.
+    ResyncLater,
+}
+
+/// An input, and its cell for each phase.
+type Row = (&'static str, [Cell; 3]);
+
+const NOTHING: Cell = Now(Vec::new());
+
+fn now<const N: usize>(did: [Did; N]) -> Cell {
+    Now(did.to_vec())
+}
+
+fn always(input: &'static str, cell: Cell) -> Row {
+    once_loaded(input, cell.clone(), cell)
+}
+
+fn once_loaded(input: &'static str, loading: Cell, loaded: Cell) -> Row {
+    (input, [loading, loaded.clone(), loaded])
+}
+
+fn messages() -> Vec<Row> {
+    vec![
+        once_loaded("Loaded", now([TellMembers, Dial]), NOTHING),
+        always("Committed", NOTHING),
+        always("CommitFailed", NOTHING),
+        always("Bound", now([TellPublisher])),
+        always("Relayed", NOTHING),
+        (
+            "LinkUp",
+            [
+                now([StartChild, TellLink, TellLoad, Watch]),
+                now([StartChild, TellLink, TellServes, TellLoad, Watch]),
+                now([Close]),
+            ],
+        ),
+        (
+            "LinkUp, second",
+            [now([TellLink]), now([TellLink]), now([Close])],
+        ),
+        always("LinkUp, own", now([Close])),
+        always("DialFailed", NOTHING),
+        once_loaded(
+            "Judge, member",
+            now([TellLoad, Watch, Defer]),
+            now([TellServes, TellLoad, Watch, Admit]),
+        ),
+        once_loaded(
+            "Judge, other",
+            now([TellLoad, Watch, Defer]),
+            now([TellServes, TellLoad, Watch, Reject]),
+        ),
+        once_loaded(
+            "Active",
+            now([TellLoad, Watch]),
+            now([TellServes, TellLoad, Watch]),
+        ),
+        always("Ended", now([Watch])),
+        always("Duplicate", NOTHING),
+        always("InUse", NOTHING),
+        always("Wanted", NOTHING),
+        always("Introduced", now([Introduce])),
+        always("Introduced, bad", NOTHING),
+        always("Revoked", now([Write])),
+        always("Revoked, bad", NOTHING),
+        once_loaded("Confirm, member", NOTHING, now([Confirm])),
+        once_loaded("Confirm, other", NOTHING, now([NoProof])),
+        once_loaded("Who", NOTHING, now([Prove])),
+        always("Who, unknown", NOTHING),
+        always("Offers", NOTHING),
+        ("Serves", [now([TellServes]), now([TellServes]), NOTHING]),
+        ("Load", [now([TellLoad]), now([TellLoad]), NOTHING]),
+        once_loaded("Own", NOTHING, now([Write])),
+        always("TicketNew", now([Refuse])),
+        once_loaded("TicketNew, owner", now([Refuse]), now([Write])),
+        always("TicketList", now([Refuse])),
+        once_loaded("TicketList, owner", now([Refuse]), now([Reply])),
+        always("TicketRevoke", now([Refuse])),
+        once_loaded("TicketRevoke, owner", now([Refuse]), now([Write])),
+        always("RelaysNew", now([Refuse])),
+        once_loaded(
+            "RelaysNew, owner",
+            now([Refuse]),
+            now([TellPublisher, SetRelays, Reply]),
+        ),
+        always("Signaler", now([TellSignaler])),
+        ("Called", [NOTHING, now([TellSignaler, Dial]), NOTHING]),
+        always("Called, other", NOTHING),
+        always("Unanswered", NOTHING),
+        always("Leave", NOTHING),
+    ]
+}
+
+fn signals() -> Vec<Row> {
+    vec![
+        once_loaded(
+            "Started",
+            now([Watch, LoadRows, Watch, Attach, Watch, Watch, Watch, Watch]),
+            now([
+                Watch,
+                Watch,
+                Attach,
+                Watch,
+                Watch,
+                Watch,
+                Watch,
+                TellMembers,
+            ]),
+        ),
+        once_loaded("Store down", now([Watch, LoadRows]), now([Watch])),
+        always("Transport down", now([Watch, Attach])),
+        always("Publisher down", now([Watch, TellPublisher])),
+        always("Observer down", now([Watch])),
+        always("Router down", now([Watch])),
+        once_loaded("Records down", now([Watch]), now([Watch, TellMembers])),
+        always("Actor absent", ResyncLater),
+        (
+            "Session fails",
+            [
+                now([TellLink, TellLoad, Watch]),
+                now([TellLink, TellServes, TellLoad, Watch]),
+                NOTHING,
+            ],
+        ),
+        (
+            "Session spent",
+            [now([StopChild, Close]), now([StopChild, Close]), NOTHING],
+        ),
+        always("Session ends", NOTHING),
+        ("Session lost", [NOTHING, Later(vec![Dial]), NOTHING]),
+        always("Another down", NOTHING),
+        (
+            "Cut Returned",
+            [
+                now([StopChild, Close]),
+                now([StopChild, Close]),
+                now([StopChild]),
+            ],
+        ),
+        always("Link Returned", now([Close])),
+        (
+            "Late Link Returned",
+            [
+                Later(vec![StartChild, TellLink, TellLoad, Watch]),
+                Later(vec![StartChild, TellLink, TellServes, TellLoad, Watch]),
+                now([Close]),
+            ],
+        ),
+        once_loaded("Update Returned", NOTHING, Later(vec![Introduce])),
+        ("Dial Returned", [NOTHING, Later(vec![Dial]), NOTHING]),
+        always("Resync Returned", ResyncLater),
+        always("Commit Returned", Later(vec![Write])),
+        always("Another Returned", NOTHING),
+        once_loaded("Deadline", now([LoadRows]), NOTHING),
+    ]
+}
 
 kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Loaded(_) => ["Loaded"],
@@ -106,10 +274,10 @@ pub(super) fn rows_of_signal(signal: &Signal) -> &'static [&'static str] {
 }
 
 /// A roster in a phase; of the owner's own node, or of a member's.
-fn in_phase(phase: &str, me: u8) -> Bench {
+fn in_phase(phase: &str, me: u8) -> Fixture {
     let mut bench = match phase {
-        "loading" => Bench::loading(seed(me)),
-        _ => Bench::new(seed(me)),
+        "loading" => Fixture::loading(seed(me)),
+        _ => Fixture::new(seed(me)),
     };
     if phase == "leaving" {
         bench.tell(Input::Leave);
@@ -118,7 +286,7 @@ fn in_phase(phase: &str, me: u8) -> Bench {
 }
 
 /// What a roster does in a row of the page.
-fn happen(bench: &mut Bench, row: &str) -> String {
+fn happen(bench: &mut Fixture, row: &str) -> Cell {
     let input = match row {
         "Loaded" => Input::Loaded(Vec::new()),
         "Committed" => Input::Committed(Token(7)),
@@ -179,11 +347,11 @@ fn happen(bench: &mut Bench, row: &str) -> String {
             None => return happen_to_neighbour(bench, row),
         },
     };
-    bench.tell(input)
+    Now(bench.tell(input))
 }
 
 /// A user's request; of the owner's own, where the row says so.
-fn request(bench: &mut Bench, row: &str) -> Option<Input> {
+fn request(bench: &mut Fixture, row: &str) -> Option<Input> {
     let (request, by) = row.split_once(", ").unwrap_or((row, "a member"));
     if by == "owner" {
         bench.tell(Input::Bound(addrs(OWNER)));
@@ -212,13 +380,13 @@ fn who(authors: &[u8]) -> Input {
 }
 
 /// What it does in a row for a signal.
-fn happen_to_neighbour(bench: &mut Bench, row: &str) -> String {
-    let crash = |bench: &mut Bench, who| bench.down(who, Exit::Killed);
-    match row {
-        "Deadline" => bench.step(),
+fn happen_to_neighbour(bench: &mut Fixture, row: &str) -> Cell {
+    let crash = |bench: &mut Fixture, who| bench.down(who, Exit::Killed);
+    Now(match row {
+        "Deadline" => bench.next_deadline(),
         "Started" => {
             if bench.on.actor.durable.is_loading() {
-                *bench = Bench::unborn(seed(ME));
+                *bench = Fixture::unborn(seed(ME));
             }
             bench.start()
         }
@@ -231,7 +399,7 @@ fn happen_to_neighbour(bench: &mut Bench, row: &str) -> String {
         "Observer down" => crash(bench, Address::Observer),
         "Router down" => crash(bench, Address::Router),
         "Records down" => crash(bench, Address::GossipStore(network())),
-        "Actor absent" => absent(bench),
+        "Actor absent" => return absent(bench),
         "Session fails" => session_down(bench, Exit::Panicked("a defect".to_owned())),
         "Session spent" => session_down(bench, Exit::StartFailed("spent".to_owned())),
         "Session ends" => {
@@ -241,33 +409,41 @@ fn happen_to_neighbour(bench: &mut Bench, row: &str) -> String {
         "Session lost" => {
             bench.tell(link_up(OWNER, 1));
             let did = bench.session_down(OWNER, Exit::Normal);
-            then(bench, &did, BACKOFF, "dial")
+            return then(bench, &did, BACKOFF, &[Dial]);
         }
         "Another down" => {
             crash(bench, Address::Session(NetworkId([9; 32]), node(PEER)));
             bench.down(Address::Stream(StreamId(1)), Exit::Normal)
         }
-        _ => come_back(bench, row),
-    }
+        _ => return come_back(bench, row),
+    })
 }
 
 /// What it does when a message is returned.
-fn come_back(bench: &mut Bench, row: &str) -> String {
+fn come_back(bench: &mut Fixture, row: &str) -> Cell {
     bench.tell(link_up(PEER, 1));
     let (link, dialled) = (LinkId(2), true);
     match row {
-        "Cut Returned" => returned(bench, ToSession::Cut(Deny::Revoked), ReturnReason::Busy),
-        "Link Returned" => returned(bench, ToSession::Link { link, dialled }, ReturnReason::Busy),
+        "Cut Returned" => Now(returned(
+            bench,
+            ToSession::Cut(Deny::Revoked),
+            ReturnReason::Busy,
+        )),
+        "Link Returned" => Now(returned(
+            bench,
+            ToSession::Link { link, dialled },
+            ReturnReason::Busy,
+        )),
         "Late Link Returned" => {
             let link = ToSession::Link { link, dialled };
             let did = returned(bench, link, ReturnReason::NoActor);
             let rows = bench.rows;
             let next = bench.session_down(PEER, Exit::Normal);
             bench.rows = rows;
-            if did == "·" {
-                format!("later {next}")
+            if did.is_empty() {
+                Later(next)
             } else {
-                did
+                Now(did)
             }
         }
         "Update Returned" => {
@@ -276,7 +452,7 @@ fn come_back(bench: &mut Bench, row: &str) -> String {
             bench.tell(introduced(4, [advert(4, 1)]));
             let update = ToSession::Introduce(List::truncated([advert(4, 1)]));
             let did = returned(bench, update, ReturnReason::Busy);
-            then(bench, &did, at(Micros::from_secs(1)), "introduce")
+            then(bench, &did, at(Micros::from_secs(1)), &[Introduce])
         }
         "Dial Returned" => {
             let (network, peer, addrs) = (network(), node(OWNER), addrs(OWNER));
@@ -286,7 +462,7 @@ fn come_back(bench: &mut Bench, row: &str) -> String {
                 addrs,
             };
             let did = bench.returned(Message::Transport(dial), ReturnReason::Busy);
-            then(bench, &did, BACKOFF, "dial")
+            then(bench, &did, BACKOFF, &[Dial])
         }
         "Resync Returned" => resyncs_return(bench),
         "Commit Returned" => {
@@ -295,31 +471,31 @@ fn come_back(bench: &mut Bench, row: &str) -> String {
                 .filter(|message| matches!(message, Message::Store(store::Command::Commit { .. })));
             let write = writes.next().unwrap();
             let did = bench.returned(write, ReturnReason::NoActor);
-            then(bench, &did, at(Micros::from_secs(5)), "write")
+            then(bench, &did, at(Micros::from_secs(5)), &[Write])
         }
         "Another Returned" => others_return(bench),
         _ => panic!("no such row: {row}"),
     }
 }
 
-fn session_down(bench: &mut Bench, why: Exit) -> String {
+fn session_down(bench: &mut Fixture, why: Exit) -> Vec<Did> {
     bench.tell(link_up(PEER, 1));
     bench.session_down(PEER, why)
 }
 
-fn returned(bench: &mut Bench, input: ToSession, why: ReturnReason) -> String {
+fn returned(bench: &mut Fixture, input: ToSession, why: ReturnReason) -> Vec<Did> {
     bench.returned(Message::Session(network(), node(PEER), input), why)
 }
 
-/// What was done, and whether a step between these times does this, too.
-fn then(bench: &mut Bench, did: &str, (from, to): (Micros, Micros), what: &str) -> String {
+/// Nothing was done at once. Looks whether a step between these times does `what`.
+fn then(bench: &mut Fixture, did: &[Did], (from, to): (Micros, Micros), what: &[Did]) -> Cell {
+    assert_eq!(did, []);
     bench.wait(from);
-    let steps = bench.wait(Micros(to.0 - from.0));
-    let planned = steps.iter().any(|step| step.contains(what));
-    match (did, planned) {
-        (did, false) => did.to_owned(),
-        ("·", true) => format!("later {what}"),
-        (did, true) => format!("{did}, later {what}"),
+    let does = |step: &Vec<Did>| step.windows(what.len()).any(|part| part == what);
+    if bench.steps(Micros(to.0 - from.0)).iter().any(does) {
+        Later(what.to_vec())
+    } else {
+        NOTHING
     }
 }
 
@@ -329,7 +505,7 @@ const fn at(span: Micros) -> (Micros, Micros) {
 }
 
 /// An actor is resynced after a while where it is told the same as after a crash.
-fn resynced(bench: &mut Bench, who: Address, signal: Signal, after: Micros) -> String {
+fn resynced(bench: &mut Fixture, who: Address, signal: Signal, after: Micros) -> Cell {
     bench.tell(Input::Bound(addrs(ME)));
     let resync = bench.down(who, Exit::Killed);
     bench.sent.clear();
@@ -337,19 +513,19 @@ fn resynced(bench: &mut Bench, who: Address, signal: Signal, after: Micros) -> S
     let did = then(bench, &did, at(after), &resync);
     let told = kernel::told!(&bench.sent, message => message.to()).any(|to| to == who);
     // Facts are told again.
-    assert!(who != Address::Observer || told == (did != "·"));
-    did.replace(&resync, "resync")
+    assert!(who != Address::Observer || told == (did != NOTHING));
+    if did == NOTHING { did } else { ResyncLater }
 }
 
-fn absent(bench: &mut Bench) -> String {
-    distinct(crate::watched_actors(network()).map(|who| {
+fn absent(bench: &mut Fixture) -> Cell {
+    same(crate::watched_actors(network()).map(|who| {
         let signal = Signal::down(who, Exit::NoActor);
         resynced(bench, who, signal, Micros::from_millis(250))
     }))
 }
 
 /// Resyncs come back: actors without room are resynced later, others when they are there.
-fn resyncs_return(bench: &mut Bench) -> String {
+fn resyncs_return(bench: &mut Fixture) -> Cell {
     let mut all = |why| {
         let resyncs = [
             Message::Transport(transport::Command::Attach(network())),
@@ -357,23 +533,26 @@ fn resyncs_return(bench: &mut Bench) -> String {
             Message::GossipStore(network(), gossip_store::Input::Member(node(PEER), None)),
             Message::Observer(observer::Input::Forget(observer::FactKey::Models)),
         ];
-        distinct(resyncs.map(|message| {
+        same(resyncs.map(|message| {
             let (who, signal) = (message.to(), Signal::returned(message, why));
             resynced(bench, who, signal, Micros::from_secs(1))
         }))
     };
     let gone = [ReturnReason::NoActor, ReturnReason::StartFailed].map(&mut all);
-    assert_eq!(gone, ["·", "·"]);
-    distinct([ReturnReason::Busy, ReturnReason::ParkFull].map(all))
+    assert_eq!(gone, [NOTHING, NOTHING]);
+    same([ReturnReason::Busy, ReturnReason::ParkFull].map(all))
 }
 
-fn distinct(did: impl IntoIterator<Item = String>) -> String {
-    let did: BTreeSet<String> = did.into_iter().collect();
-    Vec::from_iter(did).join(" or ")
+/// The one cell that all of these are.
+fn same(cells: impl IntoIterator<Item = Cell>) -> Cell {
+    let mut cells = Vec::from_iter(cells);
+    cells.dedup();
+    assert_eq!(cells.len(), 1, "{cells:?}");
+    cells.remove(0)
 }
 
 /// Returned messages that need nothing.
-fn others_return(bench: &mut Bench) -> String {
+fn others_return(bench: &mut Fixture) -> Cell {
     let to_session = |input| Message::Session(network(), node(PEER), input);
     let (link, network, why) = (LinkId(1), network(), Label::default());
     let busy = [
@@ -391,24 +570,27 @@ fn others_return(bench: &mut Bench) -> String {
     ];
     let busy = busy.map(|message| bench.returned(message, ReturnReason::Busy));
     let gone = gone.map(|message| bench.returned(message, ReturnReason::NoActor));
-    distinct(busy.into_iter().chain(gone))
+    same(busy.into_iter().chain(gone).map(Now))
 }
 
 /// When a failed dial is tried again.
 const BACKOFF: (Micros, Micros) = (Micros::from_millis(700), Micros::from_millis(1_300));
 
 #[test]
-fn every_cell_of_the_spec_page_is_what_the_roster_does() {
-    let page = include_str!("../lib.rs");
+fn every_input_has_its_effects_and_the_spec_page_has_the_changes_of_phase() {
+    let table = [messages(), signals()].concat();
     let all = [TOLD, STARTED, DOWN, RETURNED, &["Deadline"]].concat();
-    kernel::check_page(page, &PHASES, &all, |phase, row| {
+    let inputs = BTreeSet::from_iter(table.iter().map(|(input, _)| *input));
+    assert_eq!(inputs, BTreeSet::from_iter(all));
+    let table = Vec::from_iter(table.into_iter().map(|row| (row.0, row)));
+    let page = include_str!("../lib.rs");
+    kernel::check_transitions(page, &PHASES, &table, |phase, (row, cells)| {
         let me = if row.ends_with(", owner") { OWNER } else { ME };
-        let mut bench = in_phase(PHASES[phase], me);
-        let did = happen(&mut bench, row);
-        let is_its = row == "Deadline" || bench.rows.contains(&row);
+        let mut bench = in_phase(phase, me);
+        let column = PHASES.iter().position(|other| *other == phase).unwrap();
+        assert_eq!(happen(&mut bench, row), cells[column], "{row}, {phase}");
+        let is_its = *row == "Deadline" || bench.rows.contains(row);
         assert!(is_its, "{row} is another input");
-        // Cells are narrow.
-        did.replace("serves, busy, watch", "meet")
-            .replace("watch, attach, watch, watch, watch, watch", "resync")
+        bench.on.actor.view().phase
     });
 }

@@ -31,27 +31,27 @@ pub(super) fn revoke(ticket: TicketKey) -> Input {
 }
 
 /// The owner's roster, listening, with no write in flight.
-fn owner() -> Bench {
+fn owner() -> Fixture {
     listening(seed(OWNER))
 }
 
-pub(super) fn listening(mut own: Seed) -> Bench {
+pub(super) fn listening(mut own: Seed) -> Fixture {
     let me = if own.me == node(OWNER) { OWNER } else { ME };
     own.contacts.clear();
-    let mut bench = Bench::new(own);
+    let mut bench = Fixture::new(own);
     bench.tell(Input::Bound(addrs(me)));
     bench.tell(super::advert::own_value(0));
     bench.commit(true);
     bench
 }
 
-pub(super) fn answers(bench: &mut Bench) -> Vec<Answer> {
+pub(super) fn answers(bench: &mut Fixture) -> Vec<Answer> {
     let sent = std::mem::take(&mut bench.sent);
     kernel::told!(sent, Message::Control(control::Command::Answer { answer, .. }) => *answer)
         .collect()
 }
 
-pub(super) fn rows(bench: &mut Bench) -> Vec<TicketRow> {
+pub(super) fn rows(bench: &mut Fixture) -> Vec<TicketRow> {
     bench.tell(admin(AdminRequest::TicketList));
     match answers(bench).pop() {
         Some(Answer::Tickets(rows)) => rows,
@@ -59,13 +59,13 @@ pub(super) fn rows(bench: &mut Bench) -> Vec<TicketRow> {
     }
 }
 
-pub(super) fn issue(bench: &mut Bench, name: &str, expires: Option<Wall>) -> Ticket {
+pub(super) fn issue(bench: &mut Fixture, name: &str, expires: Option<Wall>) -> Ticket {
     issue_by(bench, new_ticket(name, expires))
 }
 
-fn issue_by(bench: &mut Bench, request: Input) -> Ticket {
-    assert_eq!(bench.tell(request), "write");
-    assert_eq!(bench.commit(true), "answer");
+fn issue_by(bench: &mut Fixture, request: Input) -> Ticket {
+    assert_eq!(bench.tell(request), [Write]);
+    assert_eq!(bench.commit(true), [Reply]);
     match answers(bench).pop() {
         Some(Answer::Ticket(text)) => Ticket::parse(&text).unwrap(),
         other => panic!("{other:?}"),
@@ -104,29 +104,29 @@ fn of_two_tickets_of_one_name_the_second_is_later_whatever_the_clock_says() {
 fn what_could_not_be_written_is_refused_to_the_user_and_changes_nothing() {
     let mut bench = owner();
     bench.tell(new_ticket("a", None));
-    assert_eq!(bench.commit(false), "refused");
+    assert_eq!(bench.commit(false), [Refuse]);
     assert_eq!(rows(&mut bench), []);
     let ticket = issue(&mut bench, "a", None);
     bench.tell(revoke(ticket.key()));
-    assert_eq!(bench.commit(false), "refused");
+    assert_eq!(bench.commit(false), [Refuse]);
     assert!(rows(&mut bench).iter().all(|row| !row.revoked));
 }
 
 #[test]
 fn a_disk_that_does_not_answer_has_so_many_requests_and_no_more() {
     let mut bench = owner();
-    let mut asked = || bench.tell(new_ticket("a", None)) != "refused";
+    let mut asked = || bench.tell(new_ticket("a", None)) != [Refuse];
     assert_eq!((0..100).take_while(|_| asked()).count(), 16);
 }
 
 #[test]
 fn requests_that_make_no_sense_are_refused_with_a_sentence() {
     let mut bench = owner();
-    assert_eq!(bench.tell(new_ticket("late", Some(WALL))), "refused");
+    assert_eq!(bench.tell(new_ticket("late", Some(WALL))), [Refuse]);
     let unknown = bench.tell(revoke(ticket_key(55)));
-    assert_eq!(unknown, "refused", "an unknown ticket");
-    let deaf = Bench::new(seed(OWNER)).tell(new_ticket("a", None));
-    assert_eq!(deaf, "refused", "a node without an address");
+    assert_eq!(unknown, [Refuse], "an unknown ticket");
+    let deaf = Fixture::new(seed(OWNER)).tell(new_ticket("a", None));
+    assert_eq!(deaf, [Refuse], "a node without an address");
 }
 
 #[test]
@@ -139,9 +139,9 @@ fn revoking_a_ticket_cuts_off_its_members_and_tells_the_others() {
         bench.admit(peer, join(ticket, node(peer)));
     }
     let steps = bench.tell(revoke(named));
-    assert_eq!(steps, "write", "nothing before it is durable");
+    assert_eq!(steps, [Write], "nothing before it is durable");
     let steps = bench.commit(true);
-    assert_eq!(steps, "revoke, revoke, revoke, cut, cut, answer");
+    assert_eq!(steps, [Revoke, Revoke, Revoke, Cut, Cut, Reply]);
     let told = bench.told(11);
     let [peer_session::Input::Revoke(record)] = told.as_slice() else {
         panic!("{told:?}")
@@ -154,7 +154,7 @@ fn revoking_a_ticket_cuts_off_its_members_and_tells_the_others() {
     assert_eq!(bench.verdict(12, join(&bad, node(12))), REVOKED);
     assert!(!bench.on.actor.members.knows(node(10)), "and forgets them");
     assert!(rows(&mut bench).iter().any(|row| row.revoked));
-    assert_eq!(bench.tell(revoke(named)), "answer", "once is enough");
+    assert_eq!(bench.tell(revoke(named)), [Reply], "once is enough");
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn a_peer_that_shares_a_refused_ticket_or_its_controller_is_refused_too() {
     let mut controller = controller(None);
     let mut guest = |number| join(&issue(&mut controller, "guest", None), node(number));
     for (own, same) in [(credential(10), credential(11)), (guest(10), guest(11))] {
-        let mut bench = Bench::new(Seed {
+        let mut bench = Fixture::new(Seed {
             credential: own,
             ..seed(10)
         });
@@ -171,7 +171,7 @@ fn a_peer_that_shares_a_refused_ticket_or_its_controller_is_refused_too() {
         bench.tell(link_up(OWNER, 9));
         bench.sent.clear();
         let denied = Ended::DeniedByPeer(Deny::Revoked);
-        assert_eq!(bench.tell(ended(OWNER, denied)), "cut");
+        assert_eq!(bench.tell(ended(OWNER, denied)), [Cut]);
         assert_eq!(bench.told(11), [peer_session::Input::Cut(Deny::Revoked)]);
         assert_eq!(bench.verdict(11, same), REVOKED);
         assert_eq!(bench.verdict(13, joined(101, 13)), ADMITTED);
@@ -182,9 +182,9 @@ fn a_peer_that_shares_a_refused_ticket_or_its_controller_is_refused_too() {
 fn the_router_learns_that_this_node_is_no_member_any_more() {
     for (name, expected) in [("", LABEL), ("friends", "friends")] {
         let name = Label::truncated(name);
-        let mut bench = Bench::new(Seed { name, ..seed(ME) });
+        let mut bench = Fixture::new(Seed { name, ..seed(ME) });
         bench.tell(link_up(OWNER, 5));
-        let tells = |bench: &mut Bench| {
+        let tells = |bench: &mut Fixture| {
             bench.sent.clear();
             bench.wait(Micros::from_secs(1));
             let left = kernel::told!(
@@ -207,34 +207,34 @@ fn the_router_learns_that_this_node_is_no_member_any_more() {
 
 #[test]
 fn who_joined_again_shows_its_new_ticket_before_it_takes_itself_for_refused() {
-    let mut bench = Bench::with(&[OWNER, 10]);
+    let mut bench = Fixture::with(&[OWNER, 10]);
     let denied = || ended(OWNER, Ended::DeniedByPeer(Deny::Revoked));
-    assert_eq!(bench.tell(denied()), "·", "the session was of an older one");
+    assert_eq!(bench.tell(denied()), [], "the session was of an older one");
     bench.session_down(OWNER, Exit::Normal);
-    let steps = bench.wait(Micros::from_secs(10)).concat();
-    assert!(steps.contains("dial"), "{steps}");
+    let steps = bench.wait(Micros::from_secs(10));
+    assert!(steps.contains(&Dial), "{steps:?}");
     bench.tell(link_up(OWNER, 5));
     bench.tell(denied());
     bench.session_down(OWNER, Exit::Normal);
-    let steps = bench.wait(Micros::from_secs(60)).concat();
-    assert!(!steps.contains("dial"), "{steps}");
+    let steps = bench.wait(Micros::from_secs(60));
+    assert!(!steps.contains(&Dial), "{steps:?}");
 }
 
 /// Seeds with slow disks found this: revoked members were served until the disk had answered.
 #[test]
 fn a_revocation_from_a_peer_holds_before_the_disk_has_it_and_is_passed_on_once() {
-    let mut bench = Bench::with(&[OWNER, 10]);
+    let mut bench = Fixture::with(&[OWNER, 10]);
     let steps = bench.tell(revoked(OWNER, 100));
-    assert_eq!(steps, "write, revoke, cut", "it tells who has not told it");
+    assert_eq!(steps, [Write, Revoke, Cut], "it tells who has not told it");
     assert_eq!(bench.verdict(11, credential(11)), REVOKED);
-    assert_eq!(bench.tell(revoked(OWNER, 100)), "·", "it is on its way");
-    assert_eq!(bench.commit(true), "·");
-    assert_eq!(bench.tell(revoked(OWNER, 100)), "·");
+    assert_eq!(bench.tell(revoked(OWNER, 100)), [], "it is on its way");
+    assert_eq!(bench.commit(true), []);
+    assert_eq!(bench.tell(revoked(OWNER, 100)), []);
 }
 
 #[test]
 fn many_revocations_are_written_in_batches_and_told_in_pages() {
-    let mut bench = Bench::new(seed(ME));
+    let mut bench = Fixture::new(seed(ME));
     for number in 0..200 {
         bench.tell(revoked(OWNER, number));
     }
@@ -253,7 +253,7 @@ fn many_revocations_are_written_in_batches_and_told_in_pages() {
 
 #[test]
 fn an_owner_issues_only_so_many_tickets() {
-    let mut bench = Bench::loading(seed(OWNER));
+    let mut bench = Fixture::loading(seed(OWNER));
     let issued = |n: u32| {
         let mut row = [0; 32];
         row[..4].copy_from_slice(&n.to_le_bytes());
@@ -268,7 +268,7 @@ fn an_owner_issues_only_so_many_tickets() {
     let mut refused = 0;
     for _ in 0..12 {
         bench.sent.clear();
-        if bench.tell(new_ticket("y", None)) == "write" {
+        if bench.tell(new_ticket("y", None)) == [Write] {
             bench.commit(true);
         } else {
             let why = Label::truncated("too many tickets were issued");
@@ -294,7 +294,7 @@ fn right() -> Joined {
     made_controller(None).joined().unwrap().clone()
 }
 
-fn controller(ends: Option<Wall>) -> Bench {
+fn controller(ends: Option<Wall>) -> Fixture {
     listening(Seed {
         credential: made_controller(ends),
         ..seed(ME)
@@ -302,7 +302,7 @@ fn controller(ends: Option<Wall>) -> Bench {
 }
 
 /// A guest by a ticket of a controller, and the ticket.
-fn guest(of: &mut Bench) -> (Credential, Ticket) {
+fn guest(of: &mut Fixture) -> (Credential, Ticket) {
     let ticket = issue_by(of, new_ticket("guest", None));
     (join(&ticket, node(GUEST)), ticket)
 }
@@ -323,7 +323,7 @@ fn whom_a_controller_lets_in_everybody_admits() {
         Ok(())
     );
     assert_eq!(ticket.issuer, node(ME));
-    for mut bench in [owner(), Bench::new(seed(ME))] {
+    for mut bench in [owner(), Fixture::new(seed(ME))] {
         assert_eq!(bench.verdict(GUEST, credential.clone()), ADMITTED);
         // The ticket's secret signed one guest, and no other.
         assert_eq!(bench.verdict(GUEST + 1, credential.clone()), UNFIT);
@@ -346,7 +346,7 @@ fn a_guests_membership_ends_with_that_of_who_let_it_in() {
 #[test]
 fn nobody_makes_controllers_but_the_owner() {
     let mut controller = controller(None);
-    assert_eq!(controller.tell(new_ticket_of("x", None, true)), "refused");
+    assert_eq!(controller.tell(new_ticket_of("x", None, true)), [Refuse]);
     let verdict = |peer, claim| owner().verdict(peer, claim);
     // A member that claims to be a controller, for itself and for a guest.
     let joined = credential(ME).joined().unwrap().clone();
@@ -382,8 +382,8 @@ fn a_controller_revokes_its_own_tickets_and_everybody_heeds_it() {
     let shown = rows(&mut controller).remove(0);
     assert_eq!((shown.ticket, shown.revoked), (ticket.key(), false));
     controller.activate(PEER);
-    assert_eq!(controller.tell(revoke(ticket.key())), "write");
-    assert_eq!(controller.commit(true), "revoke, answer");
+    assert_eq!(controller.tell(revoke(ticket.key())), [Write]);
+    assert_eq!(controller.commit(true), [Revoke, Reply]);
     let told = controller.told(PEER);
     let [peer_session::Input::Revoke(record)] = told.as_slice() else {
         panic!("{told:?}")
@@ -394,7 +394,7 @@ fn a_controller_revokes_its_own_tickets_and_everybody_heeds_it() {
         from: node(PEER),
         record: record.clone(),
     };
-    assert_eq!(owner.tell(heard), "write, revoke, cut");
+    assert_eq!(owner.tell(heard), [Write, Revoke, Cut]);
     assert_eq!(owner.verdict(GUEST, credential), REVOKED);
     assert!(rows(&mut controller)[0].revoked);
 }
@@ -404,7 +404,7 @@ fn what_others_issued_is_not_a_controllers_to_withdraw() {
     let mut controller = controller(None);
     let (credential, ticket) = guest(&mut controller);
     let raw = ticket.grant.grant.ticket;
-    assert_eq!(controller.tell(revoke(ticket_key(100))), "refused");
+    assert_eq!(controller.tell(revoke(ticket_key(100))), [Refuse]);
     let by = right();
     let value = |of: TicketKey, by: &Joined| postcard::to_stdvec(&(of, by)).unwrap();
     let mut owner = owner();
@@ -416,12 +416,12 @@ fn what_others_issued_is_not_a_controllers_to_withdraw() {
         revocation_by(PEER, ticket.key(), value(raw, &by)),
         revocation_by(PEER, key_under(node(PEER), raw), value(raw, &by)),
     ] {
-        assert_eq!(owner.tell(wrong), "·");
+        assert_eq!(owner.tell(wrong), []);
     }
     assert_eq!(owner.verdict(GUEST, credential), ADMITTED);
     assert_eq!(owner.verdict(PEER, super::credential(PEER)), ADMITTED);
     let right = revocation_by(ME, ticket.key(), value(raw, &by));
-    assert_eq!(owner.tell(right), "write, cut");
+    assert_eq!(owner.tell(right), [Write, Cut]);
 }
 
 #[test]
@@ -444,7 +444,7 @@ fn a_guest_of_a_right_that_was_withdrawn_does_not_come_back_with_the_next_one() 
 
 #[test]
 fn what_a_controller_shows_for_another_member_changes_nothing() {
-    let mut bench = Bench::with(&[PEER]);
+    let mut bench = Fixture::with(&[PEER]);
     bench.tell(introduced(PEER, [advert(GUEST, 1)]));
     let mut entry = advert(GUEST, 2);
     entry.credential = guest(&mut controller(None)).0;
@@ -467,11 +467,11 @@ fn with_a_controller_go_all_whom_it_let_in_and_the_owner_lets_each_go() {
     };
     // One guest, which the owner knows, though it never saw the ticket.
     let mut bench = met_by_both();
-    assert_eq!(bench.tell(revoke(ticket.key())), "write");
-    assert_eq!(bench.commit(true), "revoke, revoke, cut, answer");
+    assert_eq!(bench.tell(revoke(ticket.key())), [Write]);
+    assert_eq!(bench.commit(true), [Revoke, Revoke, Cut, Reply]);
     let mut bench = met_by_both();
-    assert_eq!(bench.tell(revoke(own.ticket().unwrap())), "write");
-    assert_eq!(bench.commit(true), "revoke, revoke, cut, cut, answer");
+    assert_eq!(bench.tell(revoke(own.ticket().unwrap())), [Write]);
+    assert_eq!(bench.commit(true), [Revoke, Revoke, Cut, Cut, Reply]);
     assert_eq!(bench.verdict(GUEST, credential), REVOKED);
     assert_eq!(bench.verdict(ME, own), REVOKED);
 }
@@ -481,7 +481,7 @@ fn a_controller_that_is_out_issues_nothing() {
     let mut bench = controller(None);
     let ticket = bench.on.actor.node.seed.credential.ticket().unwrap();
     bench.tell(revocation_by(OWNER, ticket, Vec::new()));
-    assert_eq!(bench.tell(new_ticket("guest", None)), "refused");
+    assert_eq!(bench.tell(new_ticket("guest", None)), [Refuse]);
     let why = "this node's membership is over, and with it what its tickets grant";
     let refused = Answer::Refused(Label::truncated(why));
     assert_eq!(answers(&mut bench), [refused]);
@@ -494,16 +494,16 @@ fn a_revocation_is_told_once_though_its_controller_is_revoked_before_it_is_writt
     let mut bench = owner();
     bench.activate(10);
     let of_guest = revocation_by(ME, key_under(node(ME), raw), value);
-    assert_eq!(bench.tell(of_guest), "write, revoke");
+    assert_eq!(bench.tell(of_guest), [Write, Revoke]);
     let of_controller = revocation_by(OWNER, by.grant.grant.ticket, Vec::new());
-    assert_eq!(bench.tell(of_controller), "revoke");
-    assert_eq!(bench.commit(true), "write", "the controller's");
+    assert_eq!(bench.tell(of_controller), [Revoke]);
+    assert_eq!(bench.commit(true), [Write], "the controller's");
 }
 
 #[test]
 fn controllers_take_no_room_from_the_owner_nor_from_each_other() {
     let by = right();
-    let mut bench = Bench::new(seed(PEER));
+    let mut bench = Fixture::new(seed(PEER));
     let number = |n: u32| {
         let mut key = [7; 32];
         key[..4].copy_from_slice(&n.to_le_bytes());

@@ -9,7 +9,7 @@ use messages::ports::control::Answer;
 const LOST: u8 = 100;
 
 /// The owner, and a member that joined by a ticket that it knows.
-fn owner() -> Bench {
+fn owner() -> Fixture {
     let mut bench = listening(Seed {
         revokes_unknown: true,
         ..seed(OWNER)
@@ -21,7 +21,7 @@ fn owner() -> Bench {
 }
 
 /// The names of the tickets that it has reported as revoked.
-fn removed(bench: &Bench) -> Vec<String> {
+fn removed(bench: &Fixture) -> Vec<String> {
     let sent = &bench.sent;
     kernel::told!(sent, Message::Control(control::Command::Removed(name)) => name.to_string())
         .collect()
@@ -29,7 +29,7 @@ fn removed(bench: &Bench) -> Vec<String> {
 
 /// The owner revokes the ticket once, tells its member, and reports whom that removes.
 #[track_caller]
-fn check(meets: impl FnOnce(&mut Bench)) {
+fn check(meets: impl FnOnce(&mut Fixture)) {
     let mut bench = owner();
     meets(&mut bench);
     assert_eq!(removed(&bench), ["a ticket"]);
@@ -75,7 +75,7 @@ fn members_of_an_earlier_boot_are_met_as_the_roster_is_ready() {
     let mut earlier = listening(seed(OWNER));
     earlier.admit(10, joined(LOST, 10));
     earlier.wait(Micros::from_secs(2));
-    let mut bench = Bench::loading(Seed {
+    let mut bench = Fixture::loading(Seed {
         revokes_unknown: true,
         ..seed(OWNER)
     });
@@ -99,7 +99,7 @@ fn what_proves_no_membership_revokes_nothing() {
 
 #[test]
 fn without_room_for_a_revocation_the_holder_is_refused_all_the_same() {
-    let mut bench = Bench::loading(Seed {
+    let mut bench = Fixture::loading(Seed {
         revokes_unknown: true,
         ..seed(OWNER)
     });
@@ -119,7 +119,7 @@ fn without_room_for_a_revocation_the_holder_is_refused_all_the_same() {
 #[test]
 fn the_operator_may_revoke_a_ticket_that_the_owner_does_not_know() {
     let mut bench = owner();
-    assert_eq!(bench.tell(revoke(ticket_key(LOST))), "write");
+    assert_eq!(bench.tell(revoke(ticket_key(LOST))), [Write]);
     bench.commit(true);
     assert_eq!(answers(&mut bench), [Answer::Done]);
     assert_eq!(bench.verdict(10, joined(LOST, 10)), REVOKED);

@@ -1,0 +1,281 @@
+//! Each part alone, without a roster or a bench. `eviction.rs` tests `Members` in the same way.
+
+use super::*;
+use crate::advert::{Advert, Bound, Publish};
+use crate::durable::{Durable, What};
+use crate::gate::OwnMembership;
+use crate::introductions::{Introductions, Waiting};
+use crate::members::Members;
+use crate::neighbours::{Closed, Context, Decision, Link, Neighbours};
+use crate::offers::{Offered, Offers};
+use crate::relays::{Notify, Relays};
+use crate::rows::Row;
+use crate::tickets::{NewTicket, Refusal, Tickets};
+use membership::Revocations;
+use messages::{Relay, Serves};
+use peer_session::Input as ToSession;
+
+type Change = fn(&mut Record);
+
+const NOW: Mono = Mono(5_000_000);
+const SECOND: Micros = Micros::from_secs(1);
+
+fn link(id: u64) -> Link {
+    Link {
+        id: LinkId(id),
+        dialled: false,
+    }
+}
+
+/// Runs a test on the neighbours of a node whose only contact is the owner.
+fn with_neighbours(test: impl FnOnce(&mut Neighbours, &mut Context<'_>)) {
+    let mut cx = Context {
+        now: NOW,
+        entropy: &mut Entropy::from_number(1),
+        members: &Members::new(node(ME), &seed(ME).contacts),
+        introductions: &Introductions::default(),
+        has_relays: false,
+    };
+    test(
+        &mut Neighbours::new(node(ME), Neighbourhood::DEFAULT),
+        &mut cx,
+    );
+}
+
+#[test]
+fn neighbours_dial_a_contact_once_started_and_again_after_a_back_off() {
+    with_neighbours(|neighbours, cx| {
+        let dial = [Decision::Dial(node(OWNER), addrs(OWNER))];
+        assert_eq!(neighbours.dial(cx, false), []);
+        neighbours.start(cx);
+        assert_eq!(neighbours.dial(cx, true), [], "this node is no member");
+        assert_eq!(neighbours.dial(cx, false), dial);
+        assert_eq!(
+            neighbours.dial_failed(cx, node(OWNER)),
+            Decision::Absent(node(OWNER))
+        );
+        assert_eq!(neighbours.dial(cx, false), []);
+        cx.now = NOW + SECOND.times(2);
+        assert_eq!(neighbours.dial(cx, false), dial);
+    });
+}
+
+#[test]
+fn neighbours_keep_the_newest_link_for_the_session_after_one_that_ends() {
+    with_neighbours(|neighbours, cx| {
+        let peer = node(PEER);
+        let begun = [
+            Decision::Start(peer, link(1)),
+            Decision::Link(peer, link(1)),
+            Decision::Brief(peer),
+            Decision::Watch(peer),
+        ];
+        assert_eq!(neighbours.link_up(cx, peer, link(1)), begun);
+        assert!(neighbours.activate(NOW, peer));
+        let (later, lasted, why) = (NOW + SECOND.times(10), true, LOST);
+        assert_eq!(
+            neighbours.ended(later, peer, LOST),
+            [Decision::Ended { peer, lasted, why }]
+        );
+        assert_eq!(neighbours.link_up(cx, peer, link(2)), []);
+        let close = Decision::Close(link(2), Closed::Replaced);
+        assert_eq!(neighbours.link_up(cx, peer, link(3)), [close]);
+        let gone = Decision::Gone(peer, Some(link(3)));
+        assert_eq!(neighbours.down(later, peer, &Exit::Normal), [gone]);
+    });
+}
+
+#[test]
+fn introductions_name_the_revocations_then_this_node_then_the_other_peers() {
+    let (mut introductions, mut revoked) = (Introductions::default(), Revocations::default());
+    revoked.add(ticket_key(7), &revocation(7));
+    let mut active = [node(PEER), node(4)];
+    active.sort_unstable();
+    let entry = |peer| Some(advert(if peer == node(4) { 4 } else { PEER }, 1));
+    introductions.begin(node(PEER));
+    let own = Some(advert(ME, 1));
+    let page = introductions.take_page(NOW, node(PEER), &revoked, own, &active, entry);
+    let members = ToSession::Introduce(List::truncated([advert(ME, 1), advert(4, 1)]));
+    assert_eq!(page, [ToSession::Revoke(revocation(7).into()), members]);
+    assert!(!introductions.is_owed(node(PEER)));
+    assert_eq!(introductions.deadline(), None);
+}
+
+#[test]
+fn introductions_begin_again_for_a_session_that_missed_an_update() {
+    let (mut introductions, update) = (Introductions::default(), ToSession::Introduce(List::new()));
+    introductions.missed(NOW, (node(PEER), &update), ReturnReason::Busy, true);
+    assert_eq!(introductions.deadline().unwrap().at, NOW + SECOND);
+    let round = (vec![node(PEER)], Waiting::default());
+    assert_eq!(introductions.take_round(NOW + SECOND), round);
+}
+
+#[test]
+fn the_gate_denies_a_revoked_ticket_and_notices_that_it_is_this_nodes() {
+    let (mut gate, me) = (Gate::default(), identity(ME));
+    let judge = |gate: &Gate| gate.judge(&me, node(PEER), &credential(PEER), WALL);
+    assert_eq!(judge(&gate), Ok(None));
+    let (ticket, record) = (ticket_key(100), revocation(100));
+    assert_eq!(gate.check_revocation(&me, &record), Ok(Some(ticket)));
+    assert_eq!(gate.revoke(&me, ticket, &record), OwnMembership::Ended);
+    assert_eq!(gate.check_revocation(&me, &record), Ok(None));
+    assert_eq!(judge(&gate), Err(Deny::Revoked));
+}
+
+#[test]
+fn the_gate_believes_only_the_owner_that_this_node_is_revoked_or_admitted_again() {
+    let (mut gate, seed) = (Gate::default(), seed(ME));
+    let own = [PEER, OWNER].map(|by| gate.denied(&seed, WALL, node(by), Deny::Revoked));
+    assert_eq!(own, [OwnMembership::Unchanged, OwnMembership::Ended]);
+    for (by, is_out) in [(PEER, true), (OWNER, false)] {
+        gate.admitted(&seed, WALL, node(by));
+        assert_eq!(gate.is_out(), is_out);
+    }
+}
+
+#[test]
+fn each_fault_of_an_introduction_is_found() {
+    assert_eq!(fault(&advert(PEER, 1)), None);
+    let changed = |change: Change| {
+        let mut record = advert(PEER, 1).record.record.clone();
+        change(&mut record);
+        introduction(PEER, record)
+    };
+    let late = changed(|record| record.stamp = Stamp(u64::MAX));
+    assert_eq!(fault(&late), None);
+    let faults: [Change; 6] = [
+        |record| record.network = NetworkId([0; 32]),
+        |record| record.kind = Kind::REVOCATION,
+        |record| record.class = RecordClass::OptIn,
+        |record| record.id = Label::truncated("x"),
+        |record| record.value = None,
+        |record| record.value = Some(Bytes::from_static(&[255; 9])),
+    ];
+    for change in faults {
+        let entry = changed(change);
+        assert_eq!(fault(&entry), Some(Skipped::NotAnAdvert), "{entry:?}");
+    }
+    assert_eq!(fault(&forged(PEER)), Some(Skipped::Forged));
+    let mut unknown = advert(PEER, 1);
+    unknown.credential = credential(4);
+    let no_member = Skipped::NotAMember(Deny::BadCredential);
+    assert_eq!(fault(&unknown), Some(no_member));
+}
+
+#[test]
+fn tickets_are_issued_by_the_owner_and_refused_with_a_reason() {
+    let issue = |me, expires, addrs| {
+        let new = NewTicket {
+            expires,
+            addrs,
+            ..NewTicket::default()
+        };
+        let (revoked, entropy) = (Revocations::default(), &mut Entropy::from_number(1));
+        let issued = Tickets::default().issue(&identity(me), &revoked, new, WALL, entropy);
+        issued.map(|(ticket, _)| ticket.right)
+    };
+    assert_eq!(issue(OWNER, None, addrs(OWNER)), Ok(Right::Member));
+    assert_eq!(
+        issue(OWNER, Some(WALL), addrs(OWNER)),
+        Err(Refusal::Expired)
+    );
+    assert_eq!(issue(OWNER, None, List::new()), Err(Refusal::NoAddress));
+    assert_eq!(
+        issue(ME, None, addrs(ME)),
+        Err(Refusal::MayNotInvite(node(OWNER)))
+    );
+}
+
+#[test]
+fn the_advert_signs_one_record_at_a_time_and_shows_it_once_written() {
+    let (mut advert, me) = (Advert::default(), identity(ME));
+    advert.set_value(Bytes::from_static(b"one"));
+    let Some(Publish::Write(record)) = advert.publish(&me, WALL) else {
+        panic!("no record is signed")
+    };
+    assert_eq!(
+        (advert.publish(&me, WALL), advert.introduction(&me)),
+        (None, None)
+    );
+    advert.written((*record).clone());
+    assert_eq!(advert.introduction(&me).unwrap().record, *record);
+    assert_eq!(advert.publish(&me, WALL), None);
+    let bound = [1, 1, 2].map(|at| advert.bind(&addrs(at)));
+    assert_eq!(bound, [Bound::Added, Bound::Same, Bound::Moved]);
+}
+
+#[test]
+fn a_failed_write_is_tried_again_unless_a_user_waits_for_it() {
+    let mut durable = Durable::new(network(), 1);
+    assert!(durable.loaded());
+    let write = durable.revoke(ticket_key(7), revocation(7)).unwrap();
+    assert_eq!(durable.revoke(ticket_key(8), revocation(8)), None);
+    durable.commit(
+        What::Withdrawn(QueryId(5), ticket_key(9), revocation(9)),
+        &[],
+    );
+    let told = [1, 2].map(|token| durable.failed(NOW, Token(token)));
+    assert_eq!(told, [None, Some(QueryId(5))]);
+    assert_eq!(durable.take_due(NOW), []);
+    assert_eq!(durable.take_due(NOW + SECOND.times(5)), [write]);
+    assert_eq!(
+        durable.committed(Token(1)),
+        Some(What::Revoked(vec![ticket_key(7)]))
+    );
+}
+
+#[test]
+fn rows_are_read_as_they_are_written() {
+    let grant = ticket(100, Some(WALL)).grant.grant;
+    let issued = Row::Issued(grant.ticket, membership::Issued::of(&grant));
+    assert_eq!(issued.write(network()), membership::ticket_row(&grant));
+    let stored = (
+        Some(advert(PEER, 1).record),
+        credential(PEER),
+        crate::members::Known::Lasted,
+    );
+    let member = Row::Member(node(PEER), Some(stored.into()));
+    let revoked = Row::Revoked(ticket_key(7), revocation(7).into());
+    for row in [issued, member, revoked, Row::Stamp(Stamp(9))] {
+        let (key, value) = row.write(network());
+        assert_eq!(Row::read(network(), &key, &value.unwrap()), Some(row));
+    }
+}
+
+#[test]
+fn relays_of_the_owners_record_count_unless_the_ticket_is_newer() {
+    let (url, serves) = (
+        Label::truncated("https://meet.example.org/"),
+        Serves::Members,
+    );
+    let mut named = capabilities([], []);
+    named.relays = List::truncated([Relay { url, serves }]);
+    let mut relays = Relays::new(&seed(ME));
+    assert_eq!(relays.learn(Stamp(WALL.0 - 1), &named), []);
+    assert_eq!(relays.learn(Stamp(WALL.0), &named), [Notify::Transport]);
+    assert_eq!(relays.carriers(), named.relays);
+    assert_eq!(relays.resync(), [Notify::Transport, Notify::Carriers]);
+}
+
+#[test]
+fn offers_of_a_member_count_until_a_dial_finds_it_absent() {
+    let mut offers = Offers::new();
+    let value = capabilities([], [model(7)]).encode().unwrap();
+    offers.update(
+        node(PEER),
+        &[signed(PEER, record(PEER, Kind::MODEL, "", 1, value))],
+    );
+    offers.tell_by(NOW);
+    let offered = |models| {
+        Some(Offered {
+            models,
+            is_part: true,
+            left: None,
+        })
+    };
+    let told = offers.take_due(NOW, |_| false, false, None);
+    assert_eq!(told, offered(List::truncated([model(7)])));
+    offers.mark_absent(NOW, node(PEER));
+    let told = offers.take_due(NOW + SECOND, |_| false, false, None);
+    assert_eq!(told, offered(List::new()));
+}
