@@ -5,7 +5,6 @@
 //! network. It is the only actor that dials, the only one that judges a credential, and the only
 //! writer of the network's rows in the database. It sees no job.
 //!
-//! # Parts
 //! Each part keeps its fields private and returns decisions. This file and `handlers.rs` call the
 //! parts, and `effects.rs` addresses the messages.
 //! - `Members`: the known members, their addresses, and whom to evict.
@@ -17,7 +16,14 @@
 //! - `Relays`: the network's relays, and calls through relays of Nostr.
 //! - `Durable`: the requests to the store, and what waits for them.
 //!
-//! # Order of effects
+//! # Inputs
+//! `roster::Input`: links and failed dials from the transport; credentials, introductions,
+//! revocations and ends from sessions; what this node offers from the catalog publisher; rows and
+//! confirmations from the store; a user's requests from the control socket; models that requests
+//! need from the router; calls of lost members from the relay signaler. `Down` of sessions, of all
+//! these but the signaler, and of the gossip store.
+//!
+//! # Output
 //! A session that becomes active gets the revocations, then this node's own record, then those of
 //! the other active members. A later update goes once to each active session except its sender's. A
 //! revocation is written, then sent to the other sessions, and then cuts off the members that
@@ -26,7 +32,6 @@
 //! restarts, and of each membership in the step in which it begins or ends. The owner of a
 //! community revokes a ticket that it does not know as soon as it meets a member by that ticket.
 //!
-//! # Phases
 //! A roster is *loading* until the store has answered. A roster that is told to leave while it
 //! loads is *leaving* as soon as it has loaded. `tests/table.rs` has the effects of every input in
 //! every phase.
