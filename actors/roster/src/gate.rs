@@ -50,19 +50,19 @@ pub(crate) type Admission = Result<Option<Wall>, Deny>;
 /// Why data from a peer or from the disk is skipped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Skipped {
-    #[error("a member introduces itself with no valid record")]
+    #[error("an introduction has no valid record")]
     NotAnAdvert,
     #[error("a record is not signed by its author")]
     Forged,
-    #[error("somebody is introduced who is no member: {0}")]
+    #[error("an introduced node is not a member: {0}")]
     NotAMember(Deny),
-    #[error("there is no place for a member who is introduced")]
+    #[error("there is no room for an introduced member")]
     NoRoom,
-    #[error("a revocation is forged, or there is no place for it")]
+    #[error("a revocation is forged, or the list of revocations is full")]
     Revocation,
-    #[error("the proof that an author is a member is not valid")]
+    #[error("an author's proof of membership is not valid")]
     NoProof,
-    #[error("a call comes from nobody who may call for that member")]
+    #[error("a call is signed by a key that may not speak for the member")]
     Call,
     #[error("a row of the database cannot be read")]
     Row,
@@ -242,7 +242,7 @@ impl Gate {
         let (Refused::Claimed(why) | Refused::Proven(why)) = self.refused.as_ref()?;
         // Only a community has a name, and its members know of no ticket.
         if *why == Deny::Revoked && !seed.name.is_empty() {
-            return Some("you are no member any more: ask the operator of its relay".to_owned());
+            return Some("you are no longer a member: ask the community's operator".to_owned());
         }
         Some(why.to_string())
     }

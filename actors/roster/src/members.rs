@@ -553,7 +553,7 @@ const BATCH_MAX: usize = 64;
 
 /// A member that lost its place, as users are shown it.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("{}, {why}", peer.short())]
+#[error("{}, because {why}", peer.short())]
 struct Evicted {
     peer: NodeId,
     why: Why,
@@ -566,6 +566,6 @@ enum Why {
     Connected,
     #[error("its ticket or introducer had more members than another")]
     Share,
-    #[error("it left early, and there were too many like it")]
+    #[error("it left early, and too many members had done so")]
     LeftEarly,
 }

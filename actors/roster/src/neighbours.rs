@@ -87,21 +87,21 @@ pub(crate) enum Decision {
 pub(crate) enum Closed {
     #[error("a node has no session with itself")]
     Itself,
-    #[error("the node leaves")]
+    #[error("the node is leaving")]
     Leaving,
-    #[error("a newer link is there")]
+    #[error("a newer link replaces this one")]
     Replaced,
     #[error("too many handshakes at once")]
     Handshakes,
     #[error("too many unauthenticated peers at once")]
     Unauthenticated,
-    #[error("no room")]
+    #[error("the session is too busy")]
     MailboxFull,
     #[error("the session is over")]
     Over,
     #[error("the session failed")]
     Failed,
-    #[error("no member any more")]
+    #[error("the peer is no longer a member")]
     NoMember,
 }
 

@@ -35,27 +35,27 @@ pub(crate) struct NewTicket {
 /// Why a user's request is refused. A node id is that of the network's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("only the network's owner has tickets, and whom it made a controller: ask {0}")]
+    #[error("Only the network's owner and its controllers can invite. Ask {0}.")]
     MayNotInvite(NodeId),
-    #[error("only the network's owner makes controllers: ask {0}")]
+    #[error("Only the network's owner can make controllers. Ask {0}.")]
     MayNotMakeControllers(NodeId),
-    #[error("only the network's owner names relays: ask {0}")]
+    #[error("Only the network's owner can add relays. Ask {0}.")]
     MayNotNameRelays(NodeId),
-    #[error("the node is starting: try again in a moment")]
+    #[error("The node is starting. Try again in a moment.")]
     Starting,
-    #[error("this node's membership is over, and with it what its tickets grant")]
+    #[error("This node is no longer a member, so its tickets are no longer valid.")]
     NoMember,
-    #[error("too many requests at once: try again")]
+    #[error("The node has too many requests at once. Try again.")]
     Busy,
-    #[error("that time is over already")]
+    #[error("The expiry time is in the past.")]
     Expired,
-    #[error("the node has no address yet: try again in a moment")]
+    #[error("The node has no address yet. Try again in a moment.")]
     NoAddress,
-    #[error("too many tickets were issued")]
+    #[error("This node has issued too many tickets.")]
     TooMany,
-    #[error("no such ticket was issued here: see the list of tickets")]
+    #[error("This node did not issue that ticket. See the list of tickets.")]
     NoSuchTicket,
-    #[error("it could not be written: look at the disk, and try again")]
+    #[error("The change could not be saved. Check the disk and try again.")]
     NotWritten,
 }
 

@@ -12,13 +12,13 @@ use messages::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketFault {
     /// The owner did not sign its grant.
-    #[error("the ticket's signature is not its owner's: ask for a new ticket")]
+    #[error("the ticket's signature is not valid: ask for a new ticket")]
     Forged,
     /// Its secret is not the one that the grant names.
-    #[error("the ticket's secret does not fit its grant: ask for a new ticket")]
+    #[error("the ticket is damaged (its secret is wrong): ask for a new ticket")]
     WrongSecret,
     /// It has expired.
-    #[error("the ticket has expired: ask for a new one, unless this computer's clock is wrong")]
+    #[error("the ticket has expired: check this computer's clock, or ask for a new ticket")]
     Expired,
 }
 

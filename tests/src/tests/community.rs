@@ -138,7 +138,7 @@ fn a_member_refuses_who_was_removed_while_it_answers_another() {
     let c = Node::serve(&c.home, &[]);
     c.wait_for("a refusal", |status| {
         let networks = status["networks"].to_string();
-        networks.contains(r#""refused":"you are no member"#)
+        networks.contains(r#""refused":"you are no longer a member"#)
     });
     let refused = post(&c.api, CHAT, &chat(42, 1, false));
     assert_ne!(refused.status, 200);

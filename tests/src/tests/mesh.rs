@@ -228,7 +228,7 @@ fn a_controller_lets_others_in_and_out_while_the_owner_is_away() {
     let invitation = invitation.trim_end();
     let guest = Node::serve(&Folder::new(), &["--join", invitation]);
     guest.wait_for_peers(2);
-    refused_with(&member, &new, "made a controller");
+    refused_with(&member, &new, "its controllers can invite");
 
     // The owner does not know the guest yet, and accepts it as a member.
     let owner = scripted(&owner.home, "0", &["--listen", address]);

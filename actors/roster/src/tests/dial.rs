@@ -193,7 +193,7 @@ fn the_owners_proof_that_this_node_is_revoked_stops_all_dials_and_shows() {
     // A community has a name, and members who never saw a ticket.
     for (name, expected) in [
         ("", "the ticket was revoked"),
-        ("friends", "you are no member"),
+        ("friends", "you are no longer a member"),
     ] {
         let mut bench = Fixture::new(Seed {
             name: Label::truncated(name),

@@ -271,7 +271,7 @@ fn an_owner_issues_only_so_many_tickets() {
         if bench.tell(new_ticket("y", None)) == [Write] {
             bench.commit(true);
         } else {
-            let why = Label::truncated("too many tickets were issued");
+            let why = Label::truncated("This node has issued too many tickets.");
             assert_eq!(answers(&mut bench), [Answer::Refused(why)]);
             refused += 1;
         }
@@ -482,7 +482,7 @@ fn a_controller_that_is_out_issues_nothing() {
     let ticket = bench.on.actor.node.seed.credential.ticket().unwrap();
     bench.tell(revocation_by(OWNER, ticket, Vec::new()));
     assert_eq!(bench.tell(new_ticket("guest", None)), [Refuse]);
-    let why = "this node's membership is over, and with it what its tickets grant";
+    let why = "This node is no longer a member, so its tickets are no longer valid.";
     let refused = Answer::Refused(Label::truncated(why));
     assert_eq!(answers(&mut bench), [refused]);
 }
