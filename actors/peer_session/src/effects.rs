@@ -213,8 +213,8 @@ fn reason(why: &Ended) -> String {
     match why {
         Ended::LinkLost(_) => "the connection was lost".to_owned(),
         Ended::DeniedByPeer(Deny::Enough) => "the peer has enough neighbours".to_owned(),
-        Ended::DeniedByPeer(_) => "refused by the peer".to_owned(),
+        Ended::DeniedByPeer(_) => "the peer refused this node".to_owned(),
         Ended::DeniedHere(deny) => deny.to_string(),
-        Ended::Left => "the node leaves".to_owned(),
+        Ended::Left => "one of the two nodes is leaving".to_owned(),
     }
 }

@@ -187,7 +187,7 @@ impl PeerSession {
             out.watch(who);
         }
         if self.seed.peer == self.seed.me {
-            let why = Deny::Protocol(Label::truncated("a node has no session with itself"));
+            let why = Deny::Protocol(Label::truncated("a node cannot connect to itself"));
             return self.refuse(why, out);
         }
         let hello = self.links.greet(now, self.links.in_use());
@@ -210,7 +210,7 @@ impl PeerSession {
             };
             self.tell_roster(up, out);
         } else {
-            self.close(link, "the session is over", out);
+            self.close(link, "the session has ended", out);
         }
     }
 
@@ -231,7 +231,9 @@ impl PeerSession {
             ControlFrame::Admit(()) => actions = self.links.on_admit(id),
             ControlFrame::Deny(why) => {
                 let ended = Ended::DeniedByPeer(why);
-                actions = self.links.give_up(id, ended, "the peer refused it");
+                actions = self
+                    .links
+                    .give_up(id, ended, "the peer refused this connection");
             }
             ControlFrame::Duplicate(()) => actions = self.links.on_duplicate(id, is_active),
             // Only an admitted peer may send the rest.

@@ -128,7 +128,7 @@ impl Links {
             self.others.push(Link::new(id, Some(dialled), now));
         } else {
             kernel::sometimes!(true, "session: too many links");
-            return Some(Action::Close(id, Label::truncated("too many links")));
+            return Some(Action::Close(id, Label::truncated("too many connections")));
         }
         if self.get_mut(id)?.handshake.has_greeted() {
             return None;
@@ -261,7 +261,7 @@ impl Links {
                     actions.push(Action::Send(self.primary.id, ControlFrame::Duplicate(())));
                 }
             }
-            actions.push(self.close(loser, "another link stays"));
+            actions.push(self.close(loser, "another connection is in use"));
         }
         let handshake = &mut self.primary.handshake;
         actions.extend(handshake.take_proof_due().then_some(Action::Prove));

@@ -15,7 +15,7 @@ use kernel::Deadline;
 use messages::{Micros, Mono, Now};
 use serde::{Deserialize, Serialize};
 
-/// When the peer was last heard, and whether it hears us.
+/// When the peer was last heard, and whether the peer hears this node.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Liveness {
     heard: Mono,
@@ -26,7 +26,7 @@ pub(crate) struct Liveness {
     /// The last number that the peer has pinged, and when it was answered first.
     asked: Option<(u64, Mono)>,
     ping_at: Mono,
-    /// Since when the peer was not heard, or did not hear us.
+    /// Since when the peer was not heard, or did not hear this node.
     stale: Option<Mono>,
     silence: Option<Silence>,
     /// Whether a job of this node ran at the peer since the peer last had no ping to answer. A
@@ -44,7 +44,7 @@ pub(crate) struct Liveness {
 struct Silence {
     /// When the first such ping was sent.
     since: Mono,
-    /// Whether requests and the router were told of it.
+    /// Whether requests and the router were told of the silence.
     warned: bool,
 }
 
@@ -73,7 +73,7 @@ impl Liveness {
         self.silence = None;
     }
 
-    /// Whether the peer was heard lately, and hears us.
+    /// Whether the peer was heard lately, and hears this node.
     pub(crate) const fn is_fresh(&self) -> bool {
         self.stale.is_none()
     }

@@ -17,16 +17,16 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Advertised {
     models: List<ModelAdvert, MODELS_MAX>,
-    /// The models that its records offer: records have room for all.
+    /// The models that the peer's records offer: records have room for all.
     offers: List<ModelAdvert, MODELS_MAX>,
-    /// How fast it computes them.
+    /// How fast the peer computes each model.
     paces: Paces,
-    /// Everything else that users are shown about it.
+    /// Everything else that users are shown about the peer.
     capabilities: Capabilities,
-    /// Counts changes of both, so that no list is compared after each input.
+    /// Counts changes of the above, so that no list is compared after each input.
     edition: u64,
     load: Load,
-    /// Its own record, for a roster that lost it.
+    /// The peer's own record, for a roster that restarts.
     own: Option<Introduction>,
 }
 
@@ -145,7 +145,7 @@ struct Throttle<Last> {
 }
 
 impl<K: PartialEq> Throttle<Option<K>> {
-    /// Whether to report `key` at once; otherwise it is remembered as due, if it has changed.
+    /// Whether to report `key` now. A changed key that must wait sets a deadline.
     fn is_due(&mut self, now: Mono, key: K, urgent: bool, pause: Micros) -> bool {
         let next = self.at + pause;
         self.due = self.hold.filter(|hold| now < *hold);

@@ -33,7 +33,7 @@ enum Side {
     Peers(DeviceId),
 }
 
-/// What the rest of the session knows that decides about a new job, in either direction.
+/// The facts from other parts that decide whether a new job may begin, in either direction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Gate {
     pub(crate) is_admitted: bool,
@@ -195,15 +195,15 @@ const fn why_not_opened(is_full: bool) -> NotOpened {
 /// Why a job of the peer is not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum NotTaken {
-    #[error("the peer is no admitted member")]
+    #[error("the peer is not an admitted member")]
     NotAdmitted,
     #[error("this node is leaving")]
     Leaving,
-    #[error("the peer has all the jobs that it may")]
+    #[error("the peer has reached its limit of jobs on this node")]
     PeerHasAll,
-    #[error("the owner takes no jobs of members")]
+    #[error("this node's owner does not accept jobs from members")]
     OwnerTakesNone,
-    #[error("the model is not served here")]
+    #[error("this node does not serve the model")]
     NoModel,
 }
 

@@ -224,7 +224,7 @@ fn the_router_learns_whether_the_peer_may_come_back() {
 
 #[test]
 fn a_node_has_no_session_with_itself() {
-    let why = Deny::Protocol(Label::truncated("a node has no session with itself"));
+    let why = Deny::Protocol(Label::truncated("a node cannot connect to itself"));
     let end = ending(Phase::Greeting, Ended::DeniedHere(why));
     assert_eq!(
         Fixture::unstarted(ME, ME).start(),

@@ -82,7 +82,7 @@ fn a_job_is_refused_by_the_first_reason_that_holds() {
     bench.tell(Input::Serves(Vec::new(), Accepting::Available));
     let no_model = Some(Refusal::NoModel);
     assert_eq!(refusal(&mut bench, inbound(2, LINK, PEER)), no_model);
-    let last = "3; the last: the model is not served here";
+    let last = "3; the last: this node does not serve the model";
     assert_eq!(shown_refusals(&bench), last);
 }
 
@@ -102,7 +102,9 @@ fn an_owner_who_takes_no_jobs_of_members_refuses_each_and_one_who_limits_them_sa
         retry_after_ms: 30_000,
     };
     assert_eq!(refusal(&mut bench, inbound(1, LINK, PEER)), Some(busy));
-    assert!(shown_refusals(&bench).ends_with("the owner takes no jobs of members"));
+    assert!(
+        shown_refusals(&bench).ends_with("this node's owner does not accept jobs from members")
+    );
     // The router names others to the peer.
     let told = kernel::told!(
         &bench.did,
@@ -130,7 +132,9 @@ fn a_peer_has_so_many_jobs_here_and_no_more_until_one_ends() {
         );
     }
     assert!(is_busy(refusal(&mut bench, inbound(999, LINK, PEER))));
-    assert!(shown_refusals(&bench).ends_with("the peer has all the jobs that it may"));
+    assert!(
+        shown_refusals(&bench).ends_with("the peer has reached its limit of jobs on this node")
+    );
     bench.down(Address::Stream(StreamId(3)), Exit::Normal);
     assert_eq!(refusal(&mut bench, inbound(999, LINK, PEER)), None);
 }
