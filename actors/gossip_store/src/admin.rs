@@ -26,12 +26,14 @@ const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A record without its value, in a user's answer.
 const RECORD_REST_BYTES: usize = 512;
 
-pub(crate) const CROWDED: &str = "too many requests at once: try again";
-pub(crate) const NO_ROOM: &str = "this node has published newer records, as many as a node may";
-pub(crate) const OVERRULED: &str = "this node published it when its clock was ahead, and until then \
-    what others published counts: change it on another node, or add it under another id";
+pub(crate) const CROWDED: &str = "This node has too many requests to write to disk. Try again.";
+pub(crate) const NO_ROOM: &str = "This node has reached its limit of records, and all of them are \
+    newer than this change. Check the node's clock.";
+pub(crate) const OVERRULED: &str = "This node last changed the prompt while its clock was ahead, \
+    so another node's version applies until that time. Change the prompt on another node, or add \
+    it under another id.";
 pub(crate) const NOT_WRITTEN: &str =
-    "the disk did not take it, and nothing is changed: is it full?";
+    "Writing to the disk failed, so nothing was changed. Check whether the disk is full.";
 
 /// Names an answer, and where it goes.
 pub(crate) type Reply = (QueryId, Asker);
@@ -225,12 +227,12 @@ fn outdo_prompts(now: Wall, facts: &mut [Fact], own: &Own, all: &Registers) -> O
 fn refuse_invalid(facts: &[Fact], own: &Own, registers: &Registers) -> Option<Answer> {
     let lengths = facts.iter().flat_map(|fact| &fact.value).map(Bytes::len);
     if lengths.max() > Some(RECORD_BYTES_MAX) {
-        let why = format!("a value has at most {RECORD_BYTES_MAX} bytes");
+        let why = format!("A value can have at most {RECORD_BYTES_MAX} bytes.");
         return Some(refused(&why));
     }
     let is_of_other = |fact: &Fact| class_of(fact.kind).is_some_and(|of| of != fact.class);
     if facts.iter().any(is_of_other) {
-        return Some(refused("its kind is of the other class"));
+        return Some(refused("The record has the wrong class for its kind."));
     }
     let key_of = |fact: &Fact| registers.own_key(fact);
     let is_changed = |fact: &Fact| {
@@ -247,7 +249,7 @@ fn refuse_invalid(facts: &[Fact], own: &Own, registers: &Registers) -> Option<An
     new.retain(|key| registers.get(key).is_none());
     if registers.count_of(registers.me()) + new.len() > AUTHOR_RECORDS_MAX {
         kernel::sometimes!(true, "gossip store: a user publishes too much");
-        let why = format!("a node publishes at most {AUTHOR_RECORDS_MAX} records in a network");
+        let why = format!("A node publishes at most {AUTHOR_RECORDS_MAX} records per network.");
         return Some(refused(&why));
     }
     None

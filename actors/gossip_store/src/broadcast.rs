@@ -12,28 +12,28 @@ use messages::{Micros, Mono, NodeId, RecordClass, SignedRecord};
 
 /// With more neighbours than this a node takes part. With fewer, a tree saves no traffic.
 const FEW: usize = 5;
-/// With so few it stops taking part.
+/// With this many neighbours or fewer a node stops taking part.
 const TOO_FEW: usize = 3;
 /// A node without a neighbour in a tree for this long stops taking part: where many nodes can only
 /// reach the same few, these have no room for all.
 const ALONE_FOR: Micros = Micros::from_secs(5);
-/// How long it then waits at least before it tries again, and at most twice as long.
+/// Such a node tries again after a random wait: at least this long, and at most twice as long.
 const TRY_AGAIN: Micros = Micros::from_secs(600);
 /// How long after a broadcast a node tells some neighbours its root digests: a node that missed the
 /// payload learns of it so, and tells all of its own. Where many nodes reach only the same few, the
 /// tree may be in parts. The wait is random: at least this long, and at most twice as long.
 const CHECK_AFTER: Micros = Micros::from_millis(300);
-/// How many neighbours that is. As many tell each node on average; the periodic sync finds what is
-/// missing at a node that nobody happens to tell.
+/// How many neighbours get those root digests. The periodic sync finds what is missing at a node
+/// that no neighbour happens to tell.
 const CHECKED: usize = 3;
 const CLASSES: [RecordClass; 2] = [RecordClass::Public, RecordClass::OptIn];
 
 /// Whether this node takes part in a tree.
 #[derive(Debug)]
 enum Part {
-    /// It does. Since when it has had no neighbour there, if it has none.
+    /// The node takes part. If it has no neighbour in the tree: since when.
     Taken(Option<Mono>),
-    /// It does not, and does not try before this.
+    /// The node takes no part, and does not try before this time.
     Not(Mono),
 }
 

@@ -82,7 +82,7 @@ impl Rows {
         for item in items.extract_if(.., |(key, _)| key.table == Table::Authors) {
             let credential = decode(&item, "credential")?;
             let Ok(author) = item.0.row.as_ref().try_into() else {
-                return Err(Failure(format!("{:?} is no author", item.0.row)));
+                return Err(Failure(format!("row {:?} is not a node id", item.0.row)));
             };
             rows.authors.push((NodeId(author), credential));
         }
@@ -94,5 +94,5 @@ impl Rows {
 }
 
 fn decode<T: DeserializeOwned>((key, value): &Item, what: &str) -> Result<T, Failure> {
-    postcard::from_bytes(value).map_err(|_| Failure(format!("the row {:?} is no {what}", key.row)))
+    postcard::from_bytes(value).map_err(|_| Failure(format!("row {:?} is not a {what}", key.row)))
 }

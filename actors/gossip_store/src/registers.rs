@@ -57,23 +57,23 @@ const REFUSALS_MAX: usize = 1_024;
 /// Why a record is not kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
-    #[error("a record of another network")]
+    #[error("the record belongs to another network")]
     OtherNetwork,
-    #[error("a record whose kind is never of its class")]
+    #[error("the record has the wrong class for its kind")]
     OtherClass,
-    #[error("a record that is too large")]
+    #[error("the record is too large")]
     TooLarge,
-    #[error("a record of nobody who is known as a member")]
+    #[error("the record's author is not a known member")]
     NotAMember,
-    #[error("a record that its author did not sign")]
+    #[error("the record's signature is invalid")]
     Forged,
-    #[error("a record that is so old that no node holds it any more")]
+    #[error("the record has expired")]
     Expired,
-    #[error("a record of no valid time")]
+    #[error("the record's timestamp is invalid")]
     NoTime,
     /// The author's registers are full of newer records, or the network's are full of those of
     /// others.
-    #[error("a record for which there is no place")]
+    #[error("the limit of records is reached")]
     NoRoom,
 }
 
@@ -87,9 +87,9 @@ struct Register {
 /// Why an author's records are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ground {
-    /// The roster keeps it as a member.
+    /// The roster keeps the author as a member.
     Member,
-    /// The roster confirmed it.
+    /// The roster confirmed the author's credential.
     Confirmed,
 }
 

@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 /// The period in which the store syncs with its neighbours although none announces that it has
 /// more.
 const REFRESH: Micros = Micros::from_secs(60);
-/// The most neighbours that it syncs with in that period: a record is missed only if all of them
-/// lost it.
+/// The store syncs with at most this many neighbours in that period. It misses a record only if all
+/// of them lack the record.
 const REFRESHED_MAX: u64 = 5;
 
 /// Syncs with neighbours, one at a time.

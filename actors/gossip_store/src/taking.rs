@@ -21,21 +21,21 @@ pub(crate) struct Counts {
 /// Why a message of a neighbour is ignored, or a part of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Dropped {
-    #[error("a message of no neighbour")]
+    #[error("the sender is not a neighbour")]
     NoNeighbour,
-    #[error("a message before the disk has answered")]
+    #[error("the message arrived before the records were loaded")]
     NotLoaded,
-    #[error("a record of a class that is not shared")]
+    #[error("this node does not share opt-in records")]
     NotShared,
-    #[error("an answer to no question")]
+    #[error("the answer matches no open question")]
     NoQuestion,
-    #[error("a proof that nobody asked for")]
+    #[error("this node did not ask for the credential")]
     UnaskedProof,
-    #[error("a neighbour broadcasts too much")]
+    #[error("the neighbour exceeded its broadcast limit")]
     TooMuch,
-    #[error("a record that this neighbour cannot prove")]
+    #[error("the neighbour recently failed to prove the record")]
     Unproved,
-    #[error("too many records of unknown authors")]
+    #[error("too many records of unknown authors are held")]
     TooManyUnknown,
 }
 

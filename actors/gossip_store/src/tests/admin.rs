@@ -170,7 +170,7 @@ fn a_request_with_an_invalid_value_is_refused_whole() {
         ..prompt("a", Some("x"))
     };
     world.edit(0, 3, vec![public]);
-    check_refused(&world, 2, 3, "the other class");
+    check_refused(&world, 2, 3, "the wrong class");
     assert_eq!(world.registers(0).len(), 0);
 }
 

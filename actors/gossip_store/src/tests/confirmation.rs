@@ -5,6 +5,7 @@ use super::agreement::cost;
 use super::*;
 use crate::confirmed::{Confirmed, NoPlace};
 use crate::neighbours::Resync;
+use crate::registers::Refused;
 use crate::unknown::UNKNOWN_MAX;
 use messages::wire::latest::BATCH_RECORDS_MAX;
 
@@ -169,7 +170,7 @@ fn a_forged_record_of_an_unknown_author_is_not_held() {
     updates(&mut world, &[forged]);
     assert_eq!(world.nodes[0].on.actor.unknown.len(), 0);
     let refused = world.nodes[0].on.actor.counts.refused.to_string();
-    assert!(refused.contains("its author did not sign"), "{refused}");
+    assert!(refused.contains(&Refused::Forged.to_string()), "{refused}");
 }
 
 #[test]
