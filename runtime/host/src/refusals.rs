@@ -1,7 +1,6 @@
 //! Peers that are not admitted or are lost, in the log of both ends, with the reason. The roster
-//! decides whom to admit
-//! (`actors/roster/src/gate.rs`); a session refuses what is no proper handshake
-//! (`actors/peer_session/src/handshake.rs`).
+//! decides whom to admit (`actors/roster/src/gate.rs`); a session refuses a faulty handshake
+//! (`actors/peer_session/src/links.rs`).
 
 use crate::locked::Locked;
 use kernel::Effect;

@@ -190,15 +190,24 @@ mod tests {
         check_rows("//! | Raise | 0, 1   | 2 |");
     }
 
-    #[test]
-    #[should_panic(expected = "//! | Raise | 0, 1 | 2 |")]
-    fn a_missing_transition_is_found() {
-        check_rows("//! | Raise | 0 | 2 |");
+    /// The message with which the check of these rows fails.
+    fn complaint(rows: &str) -> String {
+        let panic = std::panic::catch_unwind(|| check_rows(rows)).unwrap_err();
+        *panic.downcast().unwrap()
     }
 
     #[test]
-    #[should_panic(expected = "should be")]
+    fn a_missing_transition_is_found() {
+        let complaint = complaint("//! | Raise | 0 | 2 |");
+        assert!(
+            complaint.contains("//! | Raise | 0, 1 | 2 |"),
+            "{complaint}"
+        );
+    }
+
+    #[test]
     fn a_row_that_changes_no_phase_is_found() {
-        check_rows("//! | Raise | 0, 1 | 2 |\n//! | Ping | 0 | 0 |");
+        let complaint = complaint("//! | Raise | 0, 1 | 2 |\n//! | Ping | 0 | 0 |");
+        assert!(complaint.contains("should be"), "{complaint}");
     }
 }
