@@ -2,7 +2,7 @@
 
 use super::builtin::chat;
 use super::{in_own_network, ip};
-use crate::{Folder, Node, command, finish, post, until};
+use crate::{Folder, Node, command, finish, post, ticket, until};
 use serde_json::json;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

@@ -367,7 +367,7 @@ async fn who_asks_for_a_model_whose_provider_left_hears_that() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_asks_for_a_model_that_a_member_loads_hears_how_far_it_is() {
-    let stage = Stage::new().await;
+    let mut stage = Stage::new().await;
     let coming = |name, percent| ModelAdvert {
         compute: Compute::coming(percent),
         ..advert(name)
