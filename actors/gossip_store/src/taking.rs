@@ -3,8 +3,8 @@
 use crate::GossipStore;
 use crate::broadcast::kib_of;
 use crate::registers::{Refused, has_lapsed};
-use ed25519_dalek::{Signature, VerifyingKey};
-use kernel::{Outbox, Reasons, Signed, Signer};
+use kernel::{Outbox, Reasons, Signer};
+use membership::{ed25519, verify_record};
 use messages::wire::latest::{Gossip, PAYLOAD_BYTES_MAX, TreeMessage, payload_bytes};
 use messages::{Mono, NodeId, Now, RecordClass, SignedRecord, Wall, roster};
 use serde::{Deserialize, Serialize};
@@ -212,19 +212,5 @@ impl GossipStore {
 }
 
 pub(crate) fn is_signed(signer: &dyn Signer, signed: &SignedRecord) -> bool {
-    let bytes = signed.record.signing_bytes();
-    let signed = Signed {
-        key: &signed.record.author.0,
-        bytes: &bytes,
-        signature: &signed.signature,
-    };
-    signer.verify(&signed, ed25519)
-}
-
-/// Whether a signature is its author's. Keys and signatures that can be read in more than one way
-/// are invalid.
-fn ed25519(signed: &Signed<'_>) -> bool {
-    let signature = Signature::from_bytes(&signed.signature.to_bytes());
-    let key = VerifyingKey::from_bytes(signed.key);
-    key.is_ok_and(|key| key.verify_strict(signed.bytes, &signature).is_ok())
+    verify_record(&|signed| signer.verify(signed, ed25519), signed)
 }
