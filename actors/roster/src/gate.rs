@@ -225,13 +225,13 @@ impl Gate {
 
 /// This node.
 impl Gate {
-    /// Whether it is proven that this node is no member any more.
+    /// Whether it is proven that this node is not a member any more.
     pub(crate) const fn is_out(&self) -> bool {
         matches!(self.refused, Some(Refused::Proven(_)))
     }
 
     /// This node's ticket, if it is proven to be revoked. Peers that joined by the same ticket, or
-    /// by the same controller, are no members either, and may have nobody else who tells them.
+    /// by the same controller, have lost their membership too, and nobody else may tell them.
     pub(crate) fn own_revoked_ticket(&self, seed: &Seed) -> Option<TicketKey> {
         let is_revoked = self.refused == Some(Refused::Proven(Deny::Revoked));
         seed.credential.ticket().filter(|_| is_revoked)
@@ -279,7 +279,7 @@ impl Gate {
         }
     }
 
-    /// Checks this node's own credential, so that a node that is no member dials nobody.
+    /// Checks this node's own credential, so that a removed node dials nobody.
     pub(crate) fn check_own(&mut self, seed: &Seed, now: Wall) -> OwnMembership {
         let fault = self.own_fault(seed, now);
         let mut change = OwnMembership::Unchanged;

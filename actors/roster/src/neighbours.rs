@@ -314,7 +314,7 @@ impl Neighbours {
         }
     }
 
-    /// Decides whom this node dials from now on. `is_out`: this node is no member any more.
+    /// Decides whom this node dials from now on. `is_out`: this node has been removed.
     pub(crate) fn gauge(&mut self, is_out: bool) {
         let whom = if is_out || !self.plan.has_begun() {
             Whom::Nobody

@@ -20,7 +20,7 @@ pub(crate) struct Offered {
     pub(crate) models: List<ModelAdvert, LISTED_MAX>,
     /// Whether there are members beyond the neighbours.
     pub(crate) is_part: bool,
-    /// The network's name, once this node is no member any more.
+    /// The network's name, once this node is not a member any more.
     pub(crate) left: Option<Label<NAME_BYTES_MAX>>,
 }
 
@@ -76,7 +76,7 @@ impl Offers {
         Some(addrs)
     }
 
-    /// Requests wait in vain once this node is no member, so the router hears of that at once.
+    /// Requests wait in vain once this node is removed, so the router hears of that at once.
     pub(crate) fn follow(&mut self, now: Mono, own: OwnMembership) {
         match own {
             OwnMembership::Unchanged => {}
@@ -148,7 +148,7 @@ impl Offers {
     }
 
     /// What to tell the router, if that is due and has changed. `is_whole`: every member may be a
-    /// neighbour. `left`: the network's name, if this node is no member any more.
+    /// neighbour. `left`: the network's name, if this node is not a member any more.
     pub(crate) fn take_due(
         &mut self,
         now: Mono,
@@ -176,7 +176,7 @@ impl Offers {
     }
 
     /// The models of members that are neither neighbours nor found absent. Where every member may
-    /// be a neighbour, one that is none is not reachable. Where neighbours served a model and all
+    /// be a neighbour, any other member is not reachable. Where neighbours served a model and all
     /// were lost, this node may be cut off: it trusts the records of others once it has met one.
     /// A node that had to leave names all models, whose clients are told why they are missed.
     fn elsewhere(

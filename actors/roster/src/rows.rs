@@ -43,7 +43,7 @@ impl Row {
         )
     }
 
-    /// `None`: the row cannot be read, or is none of this roster's.
+    /// `None`: the row cannot be read, or does not belong to this roster.
     pub(crate) fn read(network: NetworkId, key: &Key, value: &[u8]) -> Option<Self> {
         use postcard::from_bytes;
         let id = <[u8; 32]>::try_from(&*key.row).ok();
