@@ -51,9 +51,12 @@ pub(crate) fn check(config: &Config, flags: &Serve) -> Result<Vec<anyhow::Error>
     let never = check_callers(config)?;
     let is_flag = !flags.models.is_empty();
     let at = place(home, is_flag, if is_flag { "model" } else { "models" });
-    let another = |engine: &str| match is_flag || flags.engine.is_some() {
-        true => format!("--engine {engine}"),
-        false => format!("engine = \"{engine}\""),
+    let another = |engine: &str| {
+        if is_flag || flags.engine.is_some() {
+            format!("--engine {engine}")
+        } else {
+            format!("engine = \"{engine}\"")
+        }
     };
     let mut faults = Vec::new();
     for model in &config.models {
@@ -77,12 +80,11 @@ pub(crate) fn check(config: &Config, flags: &Serve) -> Result<Vec<anyhow::Error>
         }
     }
     let serves_none = !cfg!(feature = "llama") || (is_flag && faults.len() == config.models.len());
-    match faults.is_empty() || !serves_none {
-        true => {
-            faults.extend(never);
-            Ok(faults)
-        }
-        false => Err(faults.remove(0)),
+    if faults.is_empty() || !serves_none {
+        faults.extend(never);
+        Ok(faults)
+    } else {
+        Err(faults.remove(0))
     }
 }
 

@@ -121,9 +121,10 @@ impl Llama {
             context: self.context.or(file.context),
             parallel: self.parallel.or(file.parallel),
             gpu_layers: self.gpu_layers.or(file.gpu_layers),
-            devices: match self.devices.is_empty() {
-                true => file.devices.clone(),
-                false => self.devices.clone(),
+            devices: if self.devices.is_empty() {
+                file.devices.clone()
+            } else {
+                self.devices.clone()
             },
             memory: self.memory.or(file.memory),
             exact: self.exact || file.exact,
@@ -163,20 +164,21 @@ fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
         memory,
     } = used;
     let mib = memory >> 20;
-    let [gpu_layers, devices, memory] = match devices.is_empty() {
-        true => [
+    let [gpu_layers, devices, memory] = if devices.is_empty() {
+        [
             "gpu_layers = 0".to_owned(),
             "devices: the processor, because no GPU can be used".to_owned(),
             format!(
                 "memory: {mib} MiB are free now, and requests take half of what the models leave \
                  of them"
             ),
-        ],
-        false => [
+        ]
+    } else {
+        [
             "gpu_layers: as many as the GPU's memory holds".to_owned(),
             format!("devices: {}, all GPUs", devices.join(", ")),
             "memory: all that is free on the GPUs".to_owned(),
-        ],
+        ]
     };
     [
         (

@@ -104,9 +104,10 @@ pub(crate) async fn own_node(home: &Path, access: &RelayAccess, at: SocketAddr) 
         runtime: std::env::temp_dir(),
         api: loopback,
         console: loopback,
-        listen: match at.ip().is_unspecified() {
-            true => Vec::new(),
-            false => vec![node_address_beside(at)],
+        listen: if at.ip().is_unspecified() {
+            Vec::new()
+        } else {
+            vec![node_address_beside(at)]
         },
         models: Vec::new(),
         engine: Engine::Scripted { rate: 0 },

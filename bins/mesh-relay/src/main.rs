@@ -153,9 +153,10 @@ fn change_members(home: Option<PathBuf>, command: MembersCommand) -> Result<()> 
     let members = Members::of(&folder(home)?);
     let done = match command {
         MembersCommand::Add { key, name, role } => {
-            match members.add(read_key(&key)?, name, role)? {
-                true => "added",
-                false => "this key belongs to a member already",
+            if members.add(read_key(&key)?, name, role)? {
+                "added"
+            } else {
+                "this key belongs to a member already"
             }
         }
         MembersCommand::Remove { key } => {
@@ -164,9 +165,10 @@ fn change_members(home: Option<PathBuf>, command: MembersCommand) -> Result<()> 
             if has_owner(&before) && !has_owner(&members.read()?) {
                 writeln!(std::io::stderr(), "{NO_OWNER}")?;
             }
-            match is_removed {
-                true => "removed",
-                false => "this key does not belong to a member",
+            if is_removed {
+                "removed"
+            } else {
+                "this key does not belong to a member"
             }
         }
         MembersCommand::List => {

@@ -396,9 +396,10 @@ impl NostrServer {
     fn read(&self, id: ClientId, text: &str) {
         let is_too_long =
             text.len() > UNAUTHENTICATED_BYTES_MAX && !self.state().events.is_member(id);
-        let parsed = match is_too_long {
-            true => Err("this message is too long: sign the challenge first".to_owned()),
-            false => parse(text),
+        let parsed = if is_too_long {
+            Err("this message is too long: sign the challenge first".to_owned())
+        } else {
+            parse(text)
         };
         if matches!(parsed, Ok(ClientMessage::Auth(_))) {
             // It may be somebody whom the operator has just named.

@@ -126,13 +126,12 @@ pub(crate) async fn until_stopped(mut options: Serve) -> Result<()> {
 fn print_community(name: &str, relay: Relay) -> Result<()> {
     // If a public authority signed for the relay's name, its URL is enough.
     let is_enough = relay.serves == Serves::Members && relay.url.parse::<RelayAccess>().is_ok();
-    let address = match is_enough {
-        true => relay.url.to_string(),
+    let address = if is_enough {
+        relay.url.to_string()
+    } else {
         // Members need no secret: nobody brings another network with this address.
-        false => {
-            let secret = None;
-            RelayAccess { relay, secret }.to_string()
-        }
+        let secret = None;
+        RelayAccess { relay, secret }.to_string()
     };
     let address = address.replacen("https://", "wss://", 1);
     writeln!(std::io::stdout(), "{address}").context("the community's address")?;

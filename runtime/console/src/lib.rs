@@ -192,9 +192,10 @@ fn view(place: &Place, after: Cursor) -> Result<Response, ConsoleError> {
             Some(_) => Err(ConsoleError::Refused(why)),
         };
     }
-    Err(ConsoleError::Refused(match answers {
-        true => OLDER.to_owned(),
-        false => why,
+    Err(ConsoleError::Refused(if answers {
+        OLDER.to_owned()
+    } else {
+        why
     }))
 }
 

@@ -146,9 +146,10 @@ impl Request {
     /// From its first step to its last, or to this moment where others will follow.
     pub(crate) fn took(&self, now: Wall) -> Micros {
         let (first, last) = self.ends();
-        let end = match last.step.is_last() {
-            true => last.at,
-            false => now.max(last.at),
+        let end = if last.step.is_last() {
+            last.at
+        } else {
+            now.max(last.at)
         };
         end.since(first.at)
     }

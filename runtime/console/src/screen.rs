@@ -80,9 +80,10 @@ impl Screen {
 
     /// The place of the selected row; of one that is gone, where a view begins.
     pub(crate) fn index(&self, rows: &[Row]) -> Option<usize> {
-        let first = match self.view.follows_end() {
-            true => rows.len().checked_sub(1),
-            false => rows.iter().position(Row::is_one),
+        let first = if self.view.follows_end() {
+            rows.len().checked_sub(1)
+        } else {
+            rows.iter().position(Row::is_one)
         };
         self.selected_of(rows).or(first)
     }

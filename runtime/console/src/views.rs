@@ -189,9 +189,10 @@ impl Subject {
                 (question, Request::TicketRevoke { network, ticket })
             }
             (Self::Model(model, is_loaded), 'u') => {
-                let question = match is_loaded {
-                    true => format!("unload {model}"),
-                    false => format!("load {model}"),
+                let question = if is_loaded {
+                    format!("unload {model}")
+                } else {
+                    format!("load {model}")
                 };
                 let question = question + " (other models of the device are read again)";
                 let is_loaded = !is_loaded;

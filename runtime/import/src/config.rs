@@ -232,16 +232,17 @@ impl Reader<'_> {
                 always_accept: List::truncated(known.chain(command)),
                 ..permission.clone()
             };
-            match more != permission && more.encode().is_ok() {
-                true => permission = more,
-                false => self.remarks.fault(
+            if more != permission && more.encode().is_ok() {
+                permission = more
+            } else {
+                self.remarks.fault(
                     &at,
                     format!(
                         "a command must be a text of at most {COMMAND_BYTES_MAX} bytes, and a \
                          tool may have at most {COMMANDS_MAX}, which must fit into one record: \
                          the tool will ask before this command"
                     ),
-                ),
+                )
             }
         }
         fields.take("updated_at");

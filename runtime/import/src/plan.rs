@@ -247,12 +247,11 @@ impl Draft {
         match signer {
             Ok(signer) => {
                 let what = format!("identity {}", signer.node().short());
-                let step = match is_other {
-                    true => {
-                        let (place, text) = kept(&signer);
-                        Step::Keep(place, text.into_bytes())
-                    }
-                    false => Step::Identity(Arc::new(signer)),
+                let step = if is_other {
+                    let (place, text) = kept(&signer);
+                    Step::Keep(place, text.into_bytes())
+                } else {
+                    Step::Identity(Arc::new(signer))
                 };
                 self.add(what, file.path.clone(), step);
                 self.remark(&file.path, remarks);
@@ -324,9 +323,10 @@ fn signer_of(fields: &mut Fields, remarks: &mut Remarks) -> Result<NodeSigner, S
     let signer = NodeSigner::of(&secret.ok_or("its secret_key is not 32 bytes in base32")?);
     let public = fields.text("public_key", remarks);
     let is_other = |public: &String| public.parse::<NodeId>() != Ok(signer.node());
-    match public.as_ref().is_some_and(is_other) {
-        true => Err("its secret_key and public_key do not belong together".to_owned()),
-        false => Ok(signer),
+    if public.as_ref().is_some_and(is_other) {
+        Err("its secret_key and public_key do not belong together".to_owned())
+    } else {
+        Ok(signer)
     }
 }
 
@@ -363,8 +363,9 @@ fn listed(names: &[String], all: usize) -> String {
 /// A foreign name, cut to what fits a line.
 pub(crate) fn short(name: &str) -> String {
     let short: Label<SHOWN_BYTES_MAX> = Label::truncated(name);
-    match short.len() < name.len() {
-        true => format!("{short}…"),
-        false => short.to_string(),
+    if short.len() < name.len() {
+        format!("{short}…")
+    } else {
+        short.to_string()
     }
 }

@@ -53,12 +53,13 @@ impl Source {
             return Ok(());
         };
         let is_source = |at: &Path| fs::canonicalize(at).is_ok_and(|at| at == source);
-        match home.ancestors().any(is_source) {
-            true => Err(ImportError::Foreign(format!(
+        if home.ancestors().any(is_source) {
+            Err(ImportError::Foreign(format!(
                 "the import only reads {}: name a home outside of that folder with --home",
                 from.display()
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 
@@ -88,13 +89,14 @@ impl Source {
                 source.add_folder(home, &format!("{root}{folder}"))?;
             }
         }
-        match source.files.is_empty() {
-            true => Err(ImportError::Foreign(format!(
+        if source.files.is_empty() {
+            Err(ImportError::Foreign(format!(
                 "{} is not a home of MyOwnMesh or MyOwnLLM: it has neither {CONFIG} nor \
                  {IDENTITY}; theirs are ~/.myownmesh and ~/.myownllm",
                 home.display()
-            ))),
-            false => Ok(source),
+            )))
+        } else {
+            Ok(source)
         }
     }
 

@@ -215,12 +215,13 @@ impl<D: Disk> Hand<'_, D> {
         if let Some(own) = own.find(|record| record.author == shared.me && *record.id == *tool) {
             let known = own.value.as_ref();
             let known = known.and_then(|value| ToolPermission::decode(value).ok());
-            return Ok(match known.as_ref() == Some(permission) {
-                true => Became::Known(aim),
-                false => Became::Left(format!(
+            return Ok(if known.as_ref() == Some(permission) {
+                Became::Known(aim)
+            } else {
+                Became::Left(format!(
                     "{aim} has another value in this home, which is kept: see `mesh-node \
                      permissions show`"
-                )),
+                ))
             });
         }
         let commands = permission.always_accept.iter();

@@ -102,9 +102,10 @@ impl Recording {
         let last = std::mem::replace(&mut self.last, new);
         let has_hole = std::mem::take(&mut self.has_hole);
         // What stands before a hole leads nowhere.
-        let (kept, dropped) = match has_hole || last.count == 0 {
-            true => (None, Some(last)),
-            false => (Some(last), None),
+        let (kept, dropped) = if has_hole || last.count == 0 {
+            (None, Some(last))
+        } else {
+            (Some(last), None)
         };
         let before = std::mem::replace(&mut self.before, kept);
         self.left_out += before

@@ -114,9 +114,12 @@ fn find(gpus: &[Device], name: &str) -> Result<usize, String> {
         .iter()
         .position(|gpu| gpu.name.eq_ignore_ascii_case(name));
     let names: Vec<&str> = gpus.iter().map(|gpu| &*gpu.name).collect();
-    found.ok_or_else(|| match names.is_empty() {
-        true => format!("there is no device {name}, for llama.cpp finds no GPU"),
-        false => format!("there is no device {name}, but {}", names.join(", ")),
+    found.ok_or_else(|| {
+        if names.is_empty() {
+            format!("there is no device {name}, for llama.cpp finds no GPU")
+        } else {
+            format!("there is no device {name}, but {}", names.join(", "))
+        }
     })
 }
 
@@ -356,10 +359,11 @@ fn fit_on(machine: &Capacity, header: &Header, length: u64, settings: &LlamaSett
     if on_gpus > 0 && settings.gpu_layers != Some(0) {
         let alone = beside_weights(on_gpus);
         let is_on_gpu = alone >= longest.min(CONTEXT_USUAL);
-        let context = match is_on_gpu {
-            true => alone,
+        let context = if is_on_gpu {
+            alone
+        } else {
             // The processor computes the rest.
-            false => beside_weights(on_gpus.saturating_add(machine.memory)),
+            beside_weights(on_gpus.saturating_add(machine.memory))
         };
         return Fit { context, is_on_gpu };
     }

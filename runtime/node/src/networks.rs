@@ -68,9 +68,12 @@ fn welcomed(welcome: Welcome, me: NodeId, now: Wall) -> Result<Membership, JoinE
     let network = network_of(owner, &label);
     let known =
         membership::verify_credential(&membership::ed25519, network, me, &welcome.credential, now);
-    known.map_err(|why| match why == Deny::Expired {
-        true => TicketFault::Expired,
-        false => TicketFault::Forged,
+    known.map_err(|why| {
+        if why == Deny::Expired {
+            TicketFault::Expired
+        } else {
+            TicketFault::Forged
+        }
     })?;
     Ok(Membership {
         owner,

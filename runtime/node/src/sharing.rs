@@ -87,9 +87,12 @@ fn refused(why: &str) -> FileAnswer {
 /// The files under names that any folder takes. They may have others here: programs such as Ollama
 /// name them by their digests.
 fn rows(model: &str, files: &[(&Path, u64)]) -> List<FileRow, PARTS_MAX> {
-    let plain = |c: char| match c.is_control() || "/\\:*?\"<>|".contains(c) {
-        true => '-',
-        false => c,
+    let plain = |c: char| {
+        if c.is_control() || "/\\:*?\"<>|".contains(c) {
+            '-'
+        } else {
+            c
+        }
     };
     let model: String = model.trim_start_matches('.').chars().map(plain).collect();
     let model: Label<STEM_BYTES_MAX> = Label::truncated(&model);

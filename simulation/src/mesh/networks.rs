@@ -127,9 +127,10 @@ impl Mesh {
         let controls = node.is_some_and(|node| self.world.plan.controllers.contains_key(&node));
         let by_owner =
             |bytes: fn(&Grant) -> Vec<u8>| Arc::new(self.joined(owner, owner, me, bytes));
-        match controls {
-            true => Credential::Controller(by_owner(Grant::controller_bytes)),
-            false => Credential::Ticket(by_owner(Grant::signing_bytes)),
+        if controls {
+            Credential::Controller(by_owner(Grant::controller_bytes))
+        } else {
+            Credential::Ticket(by_owner(Grant::signing_bytes))
         }
     }
 

@@ -14,10 +14,7 @@ const SEEDS_MAX: u64 = 10_000;
 
 /// Fails with this sentence if something does not hold.
 pub(crate) fn ensure(holds: bool, why: impl FnOnce() -> String) -> Result<(), String> {
-    match holds {
-        true => Ok(()),
-        false => Err(why()),
-    }
+    if holds { Ok(()) } else { Err(why()) }
 }
 
 /// Why a value is rejected where a file must hold something else.

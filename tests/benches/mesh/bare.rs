@@ -54,9 +54,10 @@ pub(crate) fn run(arguments: &[&str]) -> Result<(Process, String)> {
 pub(crate) async fn upstream() -> Result<()> {
     let answer = |request: Request<Incoming>| async move {
         let (streams, tokens) = asked(request).await;
-        let (kind, answer) = match streams {
-            true => ("text/event-stream", Answer::Events(tokens)),
-            false => ("application/json", Answer::Whole(Some(WHOLE.into()))),
+        let (kind, answer) = if streams {
+            ("text/event-stream", Answer::Events(tokens))
+        } else {
+            ("application/json", Answer::Whole(Some(WHOLE.into())))
         };
         Response::builder()
             .header("content-type", kind)

@@ -51,9 +51,10 @@ fn answer(mut stream: TcpStream, log: &Asked) {
     let digest = digest();
     let file = json!([{ "type": "file", "path": "Tiny-Q8_0.gguf", "size": MODEL.len(),
                         "lfs": { "oid": digest } }]);
-    let body = match first.contains("/api/") {
-        true => file.to_string().into_bytes(),
-        false => MODEL.to_vec(),
+    let body = if first.contains("/api/") {
+        file.to_string().into_bytes()
+    } else {
+        MODEL.to_vec()
     };
     let length = body.len();
     let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n");

@@ -15,11 +15,12 @@ use std::path::Path;
 const VALID_SECS_MAX: u64 = 30 * 86_400;
 
 pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<Output> {
-    let valid_secs = match end {
-        true => 0,
-        false => super::seconds(valid)
+    let valid_secs = if end {
+        0
+    } else {
+        super::seconds(valid)
             .filter(|secs| (1..=VALID_SECS_MAX).contains(secs))
-            .with_context(|| format!("--valid {valid}: write 90s, 30m, 12h or 7d, 30d at most"))?,
+            .with_context(|| format!("--valid {valid}: write 90s, 30m, 12h or 7d, 30d at most"))?
     };
     let answer = answer_of(home, None, &Request::Guests { valid_secs })?;
     let Response::Guests { port, key } = answer else {

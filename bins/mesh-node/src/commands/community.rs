@@ -87,9 +87,10 @@ pub(super) fn identity(home: &Path, import: Option<&Path>) -> Result<Output> {
             home.join(NOSTR_KEY_FILE).display()
         ),
         (Some(file), None) => {
-            let secret = match file == Path::new("-") {
-                true => io::read_to_string(io::stdin().take(SECRET_BYTES_MAX)),
-                false => read_text(file),
+            let secret = if file == Path::new("-") {
+                io::read_to_string(io::stdin().take(SECRET_BYTES_MAX))
+            } else {
+                read_text(file)
             };
             let secret = secret.with_context(|| file.display().to_string())?;
             let secret = secret.trim_start_matches('\u{feff}').trim();

@@ -226,19 +226,21 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
 fn of_device(device: u16, fact: &DeviceFact, files: &[ModelFact]) -> Finding {
     let about = format!("device {device}");
     let said = fact.why_not.as_deref().unwrap_or("it serves");
-    match fact.ready {
+    if fact.ready {
         // Each model has a finding of its own.
-        true => ok(&about, "it serves"),
-        false if fact.is_loading() => warning(&about, said, "wait until the model is in memory"),
-        false if !files.is_empty() && files.iter().all(is_unloaded) => {
-            warning(&about, "its models are unloaded", "load one of them")
-        }
-        false if files.iter().any(|file| file.state == ModelState::Failed) => fault(
+        ok(&about, "it serves")
+    } else if fact.is_loading() {
+        warning(&about, said, "wait until the model is in memory")
+    } else if !files.is_empty() && files.iter().all(is_unloaded) {
+        warning(&about, "its models are unloaded", "load one of them")
+    } else if files.iter().any(|file| file.state == ModelState::Failed) {
+        fault(
             &about,
             "none of its models can be served",
             "see the reason that is listed for each model",
-        ),
-        false => fault(&about, said, "see the node's log"),
+        )
+    } else {
+        fault(&about, said, "see the node's log")
     }
 }
 
@@ -356,12 +358,12 @@ fn reach(about: &str, addrs: &[SocketAddr], is_near: bool, relay: Option<&RelayF
             "choose an address of this computer: mesh-node config set listen 0.0.0.0:7337",
         );
     }
-    let from = match addrs.iter().any(|addr| is_open(*addr, outside)) {
-        true => "from anywhere",
-        false if relay.is_some_and(|relay| relay.connected) => {
-            "in its local network and over a VPN, and from elsewhere through the relay"
-        }
-        false => "in its local network and over a VPN",
+    let from = if addrs.iter().any(|addr| is_open(*addr, outside)) {
+        "from anywhere"
+    } else if relay.is_some_and(|relay| relay.connected) {
+        "in its local network and over a VPN, and from elsewhere through the relay"
+    } else {
+        "in its local network and over a VPN"
     };
     ok(about, format!("it listens at {text}: reachable {from}"))
 }
@@ -461,33 +463,26 @@ fn is_refused(snapshot: &Snapshot) -> bool {
 fn of_relay(fact: &RelayFact, is_refused: bool) -> Finding {
     let (about, url) = ("relay", &*fact.url);
     if let Some(why) = fact.refused.as_ref().filter(|_| !fact.connected) {
-        let next = match is_refused {
-            true => {
-                "the relay serves only members: see above why the network does not let this node \
+        let next = if is_refused {
+            "the relay serves only members: see above why the network does not let this node \
                  in"
-            }
-            false if fact.has_bad_certificate() => {
-                "renew the relay's certificate, or start mesh-relay without --certificate: \
+        } else if fact.has_bad_certificate() {
+            "renew the relay's certificate, or start mesh-relay without --certificate: \
                  members trust the certificate that the relay makes itself"
-            }
-            false => {
-                "check that the network's owner gave its node the relay's whole address, with the \
+        } else {
+            "check that the network's owner gave its node the relay's whole address, with the \
                  part after #"
-            }
         };
         let text = format!("{url} does not serve this node: {}", &**why);
         return fault(about, text, next);
     }
     if !fact.connected {
-        let next = match public_relays().iter().any(|relay| &*relay.url == url) {
-            true => {
-                "check that this computer reaches the internet; direct connections work without \
+        let next = if public_relays().iter().any(|relay| &*relay.url == url) {
+            "check that this computer reaches the internet; direct connections work without \
                  the relay"
-            }
-            false => {
-                "check that the relay is running: a relay that was set up again has a new \
+        } else {
+            "check that the relay is running: a relay that was set up again has a new \
                  address; direct connections work without the relay"
-            }
         };
         return warning(about, format!("{url} does not answer"), next);
     }

@@ -49,12 +49,13 @@ pub(super) fn list(home: &Path) -> Output {
     let lines = columns(rows.collect());
     let rows: Vec<Value> = own.iter().map(|model| row(model)).collect();
     let output = Output::new(json!({ "models": rows }), lines);
-    match own.is_empty() {
-        true => output.note(
+    if own.is_empty() {
+        output.note(
             "no model is downloaded yet: `mesh-node run ORG/NAME` downloads one from \
              huggingface.co, and `mesh-node models find` lists the models of other programs",
-        ),
-        false => output,
+        )
+    } else {
+        output
     }
 }
 
@@ -69,9 +70,10 @@ pub(super) fn find(home: &Path) -> Output {
     });
     let lines = columns(rows.collect());
     let rows: Vec<Value> = others.iter().map(|model| row(model)).collect();
-    Output::new(json!({ "models": rows }), lines).note(match others.is_empty() {
-        true => "Ollama, LM Studio, llama.cpp and the hub's cache keep no model on this disk",
-        false => "`mesh-node run NAME` serves one from where it is",
+    Output::new(json!({ "models": rows }), lines).note(if others.is_empty() {
+        "Ollama, LM Studio, llama.cpp and the hub's cache keep no model on this disk"
+    } else {
+        "`mesh-node run NAME` serves one from where it is"
     })
 }
 
@@ -109,9 +111,10 @@ pub(super) fn running(home: &Path) -> Result<Output> {
         }
     }
     let output = Output::new(json!({ "models": rows }), columns(lines));
-    Ok(match rows.is_empty() {
-        true => output.note("no model of this node is in memory"),
-        false => output,
+    Ok(if rows.is_empty() {
+        output.note("no model of this node is in memory")
+    } else {
+        output
     })
 }
 

@@ -17,18 +17,20 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
         Some(ModelsCommand::Find) => return Ok(library::find(home)),
         None => return list(home),
     };
-    let named = match is_loaded {
-        true => known_to_node(home, &model)?,
-        false => model.clone(),
+    let named = if is_loaded {
+        known_to_node(home, &model)?
+    } else {
+        model.clone()
     };
     let request = Request::Load {
         model: named,
         is_loaded,
     };
     order(home, &request)?;
-    let line = match is_loaded {
-        true => "`mesh-node status` shows the progress",
-        false => "unloaded",
+    let line = if is_loaded {
+        "`mesh-node status` shows the progress"
+    } else {
+        "unloaded"
     };
     Ok(Output::new(
         json!({ "model": model, "loaded": is_loaded }),

@@ -156,9 +156,10 @@ fn no_home(home: &Path) -> String {
 
 /// What was done; nothing where the export itself is on standard output.
 fn exported(done: &str, node: NodeId, file: &Path) -> Output {
-    match is_standard(file) {
-        true => Output::default(),
-        false => imported(done, node, file),
+    if is_standard(file) {
+        Output::default()
+    } else {
+        imported(done, node, file)
     }
 }
 
@@ -179,17 +180,21 @@ fn write(file: &Path, bytes: &[u8]) -> Result<()> {
     if is_standard(file) {
         return print::bytes(bytes).context("standard output");
     }
-    create(file, bytes).map_err(|error| match error.kind() == ErrorKind::AlreadyExists {
-        true => anyhow!("{} exists already: name a new file", at(file)),
-        false => anyhow!("{}: {error}", at(file)),
+    create(file, bytes).map_err(|error| {
+        if error.kind() == ErrorKind::AlreadyExists {
+            anyhow!("{} exists already: name a new file", at(file))
+        } else {
+            anyhow!("{}: {error}", at(file))
+        }
     })
 }
 
 /// A file of at most so many bytes.
 fn read(file: &Path, most: usize) -> Result<Vec<u8>> {
-    let from: Box<dyn Read> = match is_standard(file) {
-        true => Box::new(io::stdin().lock()),
-        false => Box::new(File::open(file).with_context(|| at(file))?),
+    let from: Box<dyn Read> = if is_standard(file) {
+        Box::new(io::stdin().lock())
+    } else {
+        Box::new(File::open(file).with_context(|| at(file))?)
     };
     let mut bytes = Vec::new();
     let read = from.take(most as u64 + 1).read_to_end(&mut bytes);

@@ -121,9 +121,10 @@ pub(super) fn of_prompts(client: &RecordsClient, command: Prompts) -> Result<Out
         Prompts::List => {
             let shared = client.read(Kind::PROMPT)?;
             let lines = prompts(&shared).into_iter().map(|row| {
-                let whose = match row.author == shared.me {
-                    true => "mine".to_owned(),
-                    false => format!("of {}", row.author),
+                let whose = if row.author == shared.me {
+                    "mine".to_owned()
+                } else {
+                    format!("of {}", row.author)
                 };
                 format!("{} {} {whose}", row.id, row.prompt.name)
             });

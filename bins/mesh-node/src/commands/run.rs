@@ -29,9 +29,10 @@ pub(super) fn run(home: &Path, named: &str, words: &[String], as_json: bool) -> 
     let is_running = answer_if_running(home, &Request::Status)?.is_some();
     // Somebody in the network may serve it already.
     let is_served = is_running && serves(home, named)?;
-    let own = match is_served {
-        true => None,
-        false => obtain(&session, home, named)?,
+    let own = if is_served {
+        None
+    } else {
+        obtain(&session, home, named)?
     };
     session.start_node()?;
     let name = match own {
@@ -255,9 +256,10 @@ fn print_reasoning(text: &str) {
 /// Where this computer reaches an API that listens everywhere.
 fn reachable(api: &str) -> String {
     let port = api.rsplit(':').next().unwrap_or_default();
-    match api.starts_with("0.0.0.0:") || api.starts_with("[::]:") {
-        true => format!("127.0.0.1:{port}"),
-        false => api.to_owned(),
+    if api.starts_with("0.0.0.0:") || api.starts_with("[::]:") {
+        format!("127.0.0.1:{port}")
+    } else {
+        api.to_owned()
     }
 }
 

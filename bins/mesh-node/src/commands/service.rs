@@ -63,13 +63,11 @@ impl Service {
         // Without a separator at its end, which may change the meaning of a quote behind it.
         let home: PathBuf = std::path::absolute(home)?.components().collect();
         let usual = file::home(None).ok();
-        let name = match usual.is_some_and(|usual| usual == home) {
-            true => "mesh-node".to_owned(),
-            false => {
-                let digest =
-                    Digest::of("mesh-node service", &[home.as_os_str().as_encoded_bytes()]);
-                format!("mesh-node-{}", &digest.to_string()[..8])
-            }
+        let name = if usual.is_some_and(|usual| usual == home) {
+            "mesh-node".to_owned()
+        } else {
+            let digest = Digest::of("mesh-node service", &[home.as_os_str().as_encoded_bytes()]);
+            format!("mesh-node-{}", &digest.to_string()[..8])
         };
         let program = std::env::current_exe().context("the path of this program")?;
         Ok(Self {
@@ -88,9 +86,10 @@ pub(super) fn run(home: &Path, command: &ServiceCommand) -> Result<Output> {
         ServiceCommand::Uninstall => {
             let was_there = system::is_installed(&service)?;
             remove(&service)?;
-            let line = match was_there {
-                true => "the node is stopped, and the system does not start it any more",
-                false => "no service is installed for this node",
+            let line = if was_there {
+                "the node is stopped, and the system does not start it any more"
+            } else {
+                "no service is installed for this node"
             };
             Ok(Output::new(json!({ "removed": was_there }), [line]))
         }
@@ -119,9 +118,10 @@ fn install(service: &Service, before_login: bool) -> Result<Output> {
             ];
             let output = Output::new(json!({ "installed": true }), lines);
             // Flags of an earlier start do not count.
-            return Ok(match file.models.is_empty() {
-                true => output.note("it serves no model: mesh-node config set models builtin"),
-                false => output,
+            return Ok(if file.models.is_empty() {
+                output.note("it serves no model: mesh-node config set models builtin")
+            } else {
+                output
             });
         }
         std::thread::sleep(LOOK);

@@ -374,9 +374,10 @@ impl Events {
         let mut keys = keys
             .ok_or("auth-required: sign the challenge with your key")?
             .iter();
-        match keys.any(|key| self.is_named(key)) {
-            true => Ok(()),
-            false => Err(NO_MEMBER.into()),
+        if keys.any(|key| self.is_named(key)) {
+            Ok(())
+        } else {
+            Err(NO_MEMBER.into())
         }
     }
 
@@ -563,9 +564,10 @@ impl Events {
 fn check_time(now: Timestamp, event: &Event, most: u64) -> Result<(), Refusal> {
     let off = now.as_secs().abs_diff(event.created_at.as_secs());
     let why = "check that this computer's clock is right";
-    match off <= most {
-        true => Ok(()),
-        false => Err(format!("invalid: its time is {off} s off: {why}").into()),
+    if off <= most {
+        Ok(())
+    } else {
+        Err(format!("invalid: its time is {off} s off: {why}").into())
     }
 }
 

@@ -340,9 +340,10 @@ fn end_of_last(messages: &[ChatMessage], most: usize) -> Option<List<ChatMessage
     let others: usize = others.iter().map(|it| it.content.len()).sum();
     let text = String::from_utf8_lossy(&last.content.0);
     // The result of a call is still one.
-    let mark = match text.starts_with(RESULT_OPEN) {
-        true => format!("{RESULT_OPEN}\n"),
-        false => String::new(),
+    let mark = if text.starts_with(RESULT_OPEN) {
+        format!("{RESULT_OPEN}\n")
+    } else {
+        String::new()
     };
     let room = most
         .checked_sub(others + mark.len())
@@ -408,9 +409,10 @@ fn texts(fields: &Fields<'_>, name: &str) -> Result<Vec<String>, ApiError> {
         }
         Some(Kind::Object | Kind::Number | Kind::Flag) | None => Vec::new(),
     };
-    match texts.is_empty() {
-        true => Err(fields.wrong(name, must)),
-        false => Ok(texts),
+    if texts.is_empty() {
+        Err(fields.wrong(name, must))
+    } else {
+        Ok(texts)
     }
 }
 
@@ -448,9 +450,10 @@ fn stops(fields: &Fields<'_>, name: &str) -> Result<Stops, ApiError> {
         Some(Kind::Text) => List::truncated(fields.typed(name, must)?),
         Some(_) | None => fields.typed(name, must)?.unwrap_or_default(),
     };
-    match stops.iter().any(|stop| stop.is_empty()) {
-        true => Err(fields.wrong(name, must)),
-        false => Ok(stops),
+    if stops.iter().any(|stop| stop.is_empty()) {
+        Err(fields.wrong(name, must))
+    } else {
+        Ok(stops)
     }
 }
 

@@ -94,9 +94,10 @@ async fn shortened(
 }
 
 async fn answer(gate: &Arc<Gate>, arrival: Arrival, ask: Ask) -> Result<Response, ApiError> {
-    match ask.stream {
-        true => stream(gate, arrival, &each(gate, ask)).await,
-        false => whole(gate, arrival, &each(gate, ask)).await,
+    if ask.stream {
+        stream(gate, arrival, &each(gate, ask)).await
+    } else {
+        whole(gate, arrival, &each(gate, ask)).await
     }
 }
 

@@ -165,9 +165,10 @@ pub(crate) async fn ask(gate: &Gate, request: Request) -> Result<Answer, ApiErro
 
 /// The response where a request is to be done or refused.
 pub(crate) fn done(answer: &Answer) -> Result<Response, ApiError> {
-    match *answer == Answer::Done {
-        true => Ok(ok(&json!({ "done": true }))),
-        false => Err(unexpected(answer)),
+    if *answer == Answer::Done {
+        Ok(ok(&json!({ "done": true })))
+    } else {
+        Err(unexpected(answer))
     }
 }
 
@@ -177,9 +178,10 @@ pub(crate) fn unexpected(answer: &Answer) -> ApiError {
     if let Answer::Refused(why) = answer {
         return refused(why);
     }
-    match *answer == Answer::Changed {
-        true => refused(CHANGED),
-        false => ApiError::overloaded("the node's answer does not fit the request"),
+    if *answer == Answer::Changed {
+        refused(CHANGED)
+    } else {
+        ApiError::overloaded("the node's answer does not fit the request")
     }
 }
 

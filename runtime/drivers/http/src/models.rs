@@ -243,20 +243,21 @@ pub(crate) async fn show(
     };
     let context = format!("{family}.context_length");
     Ok(ok(&json!({
-        "modelfile": "",
-        "parameters": "",
-        "template": "",
-        "details": details(advert),
-        "model_info": {
-            "general.architecture": family,
-            "general.basename": &*advert.name,
-            context: advert.context,
-        },
-        "capabilities": match advert.lineage.embeds() {
-            true => &["embedding"][..],
-            false => &["completion", "tools"],
-        },
-    })))
+            "modelfile": "",
+            "parameters": "",
+            "template": "",
+            "details": details(advert),
+            "model_info": {
+                "general.architecture": family,
+                "general.basename": &*advert.name,
+                context: advert.context,
+            },
+            "capabilities": if advert.lineage.embeds() {
+    &["embedding"][..]
+    } else {
+    &["completion", "tools"]
+    },
+        })))
 }
 
 /// The release of Ollama whose API this is: programs refuse older ones, VS Code those before 0.6.4.

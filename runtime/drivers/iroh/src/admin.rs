@@ -173,9 +173,10 @@ pub(crate) fn why_not(error: &ConnectError) -> &'static str {
             ..
         } if u64::from(why.error_code) == NO_SUCH_PROTOCOL
     );
-    match is_older {
-        true => "that node is of an earlier release, which gives others nothing of this: update it",
-        false => "that node cannot be reached at the moment: try again",
+    if is_older {
+        "that node is of an earlier release, which gives others nothing of this: update it"
+    } else {
+        "that node cannot be reached at the moment: try again"
     }
 }
 

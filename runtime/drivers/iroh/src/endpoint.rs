@@ -181,9 +181,10 @@ impl Shared {
 fn reachable(addrs: impl IntoIterator<Item = SocketAddr>) -> Vec<SocketAddr> {
     let addrs = addrs.into_iter().filter(|addr| is_reachable(addr.ip()));
     let addrs: Vec<_> = addrs.collect();
-    match addrs.len() > ADDRS_MAX {
-        true => most_useful(addrs, &outward()),
-        false => most_useful(addrs, &[]),
+    if addrs.len() > ADDRS_MAX {
+        most_useful(addrs, &outward())
+    } else {
+        most_useful(addrs, &[])
     }
 }
 

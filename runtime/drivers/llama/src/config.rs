@@ -393,9 +393,12 @@ impl LlamaConfig {
     /// of its GPUs, it tries this first.
     pub(crate) fn rooms(&self) -> Vec<Room> {
         let models = self.models.iter().zip(self.shares());
-        let room = |(model, bytes)| match self.is_fitted(model) {
-            true => self.room(model, u64::MAX),
-            false => self.room(model, bytes),
+        let room = |(model, bytes)| {
+            if self.is_fitted(model) {
+                self.room(model, u64::MAX)
+            } else {
+                self.room(model, bytes)
+            }
         };
         models.map(room).collect()
     }
@@ -450,9 +453,10 @@ impl LlamaConfig {
     pub(crate) fn state_caches(&self) -> Vec<u64> {
         let count = u64::try_from(self.models.len()).unwrap_or(1).max(1);
         let shares = self.shares().into_iter();
-        match self.gpus.is_empty() {
-            true => shares.map(|share| share - running(share)).collect(),
-            false => shares.map(|_| STATE_CACHE_OF_GPUS / count).collect(),
+        if self.gpus.is_empty() {
+            shares.map(|share| share - running(share)).collect()
+        } else {
+            shares.map(|_| STATE_CACHE_OF_GPUS / count).collect()
         }
     }
 

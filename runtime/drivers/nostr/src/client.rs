@@ -64,9 +64,10 @@ impl NostrClient {
 
     /// Begins to connect to a relay. Nothing: its community knows no user of this node.
     fn connect(&self, relay: &Relay) -> Option<Connected> {
-        let identity = match relay.is_community() {
-            true => self.user.as_ref(),
-            false => Some(&self.identity),
+        let identity = if relay.is_community() {
+            self.user.as_ref()
+        } else {
+            Some(&self.identity)
         };
         let Some(identity) = identity else {
             tracing::warn!(
@@ -149,9 +150,10 @@ impl Connection {
                 );
                 said = Some(why);
             }
-            let longest = match self.relay.is_community() {
-                true => COMMUNITY_PAUSE,
-                false => LONGEST_PAUSE,
+            let longest = if self.relay.is_community() {
+                COMMUNITY_PAUSE
+            } else {
+                LONGEST_PAUSE
             };
             sleep(pause(&self.identity, failures, longest)).await;
             failures += 1;
@@ -270,9 +272,10 @@ const CLOSED: &str = "it has closed the connection";
 fn why_ended(error: tungstenite::Error) -> String {
     // A relay that stops says no goodbye.
     let is_cut = |why: &std::io::Error| why.kind() == ErrorKind::UnexpectedEof;
-    match matches!(&error, tungstenite::Error::Io(why) if is_cut(why)) {
-        true => CLOSED.to_owned(),
-        false => text(error),
+    if matches!(&error, tungstenite::Error::Io(why) if is_cut(why)) {
+        CLOSED.to_owned()
+    } else {
+        text(error)
     }
 }
 

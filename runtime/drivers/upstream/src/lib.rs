@@ -137,9 +137,10 @@ impl UpstreamEngine {
         let most = job.max_tokens;
         let task = self.tasks.spawn(async move {
             let mut begun = Some(begun);
-            let ended = match is_vector {
-                true => shared.embed(&asked, &mut begun, &sender).await,
-                false => shared.answer(&asked, most, &mut begun, &sender).await,
+            let ended = if is_vector {
+                shared.embed(&asked, &mut begun, &sender).await
+            } else {
+                shared.answer(&asked, most, &mut begun, &sender).await
             };
             if let Err(Refusal::EngineFailed(why)) = &ended {
                 // Who asked hears only that it failed.

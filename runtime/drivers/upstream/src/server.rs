@@ -76,10 +76,7 @@ impl Upstream {
         // A proxy for the internet does not know the programs of this house, and could read the
         // key.
         let is_far = url.scheme() == "https" && url.domain().is_some_and(|it| it.contains('.'));
-        let client = match is_far {
-            true => client,
-            false => client.no_proxy(),
-        };
+        let client = if is_far { client } else { client.no_proxy() };
         Ok(Self {
             address: text.to_owned(),
             client: client.build().map_err(|error| error.to_string())?,
@@ -100,9 +97,10 @@ impl Upstream {
         match answer.status() {
             status if status.is_success() => {}
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                let why = match self.has_key {
-                    true => format!("{address} refuses the key of {KEY_FLAG}"),
-                    false => format!("{address} wants a key: name its file with {KEY_FLAG}"),
+                let why = if self.has_key {
+                    format!("{address} refuses the key of {KEY_FLAG}")
+                } else {
+                    format!("{address} wants a key: name its file with {KEY_FLAG}")
                 };
                 return Err(why.into());
             }
@@ -150,10 +148,12 @@ pub(crate) fn refused(error: &Value) -> Refusal {
 /// What an error of the server means for the job.
 fn refusal(status: StatusCode, wait: Option<u32>, text: &str) -> Refusal {
     let said: Value = serde_json::from_str(text).unwrap_or_default();
-    let why = match said.is_null() {
-        true if text.trim().is_empty() => format!("the server behind this node answers {status}"),
-        true => text.trim().to_owned(),
-        false => reason(&said),
+    let why = if !said.is_null() {
+        reason(&said)
+    } else if text.trim().is_empty() {
+        format!("the server behind this node answers {status}")
+    } else {
+        text.trim().to_owned()
     };
     match status {
         StatusCode::NOT_FOUND => Refusal::NoModel,

@@ -22,10 +22,10 @@ fn tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
-            match path.is_dir() {
-                true => folders.push(path),
-                false if path.ends_with("lock") => {}
-                false => drop(files.insert(path.clone(), fs::read(path).unwrap())),
+            if path.is_dir() {
+                folders.push(path);
+            } else if !path.ends_with("lock") {
+                files.insert(path.clone(), fs::read(path).unwrap());
             }
         }
     }

@@ -37,9 +37,10 @@ fn of_engine(found: &Confinement) -> Finding {
         .chain(found.lacks.iter().map(|it| &**it))
         .collect();
     let text = all.join("; ");
-    match found.lacks.is_empty() || cfg!(not(target_os = "linux")) && !found.holds.is_empty() {
-        true => ok(ENGINE, text),
-        false => warning(ENGINE, text, "serve only models whose authors you trust"),
+    if found.lacks.is_empty() || cfg!(not(target_os = "linux")) && !found.holds.is_empty() {
+        ok(ENGINE, text)
+    } else {
+        warning(ENGINE, text, "serve only models whose authors you trust")
     }
 }
 
@@ -86,21 +87,23 @@ fn of_rules(rules: &str, program: &Path) -> Finding {
     let next = "allow it: Windows Security > Firewall & network protection > Allow an app through \
                 firewall > mesh-node";
     let about = "firewall";
-    match rules.iter().any(|rule| rule.contains("|action=block|")) {
-        true => fault(
+    if rules.iter().any(|rule| rule.contains("|action=block|")) {
+        fault(
             about,
             "Windows blocks members of your network from reaching this node",
             next,
-        ),
-        false if rules.is_empty() => warning(
+        )
+    } else if rules.is_empty() {
+        warning(
             about,
             "Windows was not told yet whether members may reach this node",
             next,
-        ),
-        false => ok(
+        )
+    } else {
+        ok(
             about,
             "Windows lets members of your network reach this node",
-        ),
+        )
     }
 }
 
@@ -109,10 +112,10 @@ fn of_rules(rules: &str, program: &Path) -> Finding {
 fn plain(text: &str) -> String {
     let mut plain = String::new();
     for letter in text.chars() {
-        match letter.is_ascii() {
-            true => plain.push(letter.to_ascii_lowercase()),
-            false if plain.ends_with('?') => {}
-            false => plain.push('?'),
+        if letter.is_ascii() {
+            plain.push(letter.to_ascii_lowercase());
+        } else if !plain.ends_with('?') {
+            plain.push('?');
         }
     }
     plain

@@ -47,9 +47,10 @@ pub(super) fn log(service: &Service) -> String {
 }
 
 pub(super) fn how_to_remove(program: &Path) -> String {
-    match program.starts_with("/usr/lib") {
-        true => "sudo apt remove mesh-node".to_owned(),
-        false => format!("delete {}", program.display()),
+    if program.starts_with("/usr/lib") {
+        "sudo apt remove mesh-node".to_owned()
+    } else {
+        format!("delete {}", program.display())
     }
 }
 

@@ -257,11 +257,12 @@ impl<'a> Reader<'a> {
         let inner: String = inner.split_whitespace().collect();
         let (least, most) = inner.split_once(',').unwrap_or((&inner, &inner));
         let is_count = |text: &str| text.parse::<u16>().is_ok();
-        match is_count(least) && (most.is_empty() || is_count(most)) {
-            true => Ok(format!("{{{least},{most}}}")),
-            false => Err(format!(
+        if is_count(least) && (most.is_empty() || is_count(most)) {
+            Ok(format!("{{{least},{most}}}"))
+        } else {
+            Err(format!(
                 "`{{{inner}}}` must say how often: `{{2}}`, `{{2,}}` or `{{2,5}}`"
-            )),
+            ))
         }
     }
 }

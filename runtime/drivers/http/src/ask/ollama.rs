@@ -48,13 +48,14 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
     }
     ask.set_template_variables(variables)?;
     // A request without a prompt only loads the model, if it is not in memory.
-    let asked = match shape == Shape::OllamaChat {
-        true => fields
+    let asked = if shape == Shape::OllamaChat {
+        fields
             .raw("messages")
-            .is_some_and(|messages| !is_empty(messages)),
-        false => fields
+            .is_some_and(|messages| !is_empty(messages))
+    } else {
+        fields
             .raw("prompt")
-            .is_some_and(|prompt| !is_nothing(prompt.get())),
+            .is_some_and(|prompt| !is_nothing(prompt.get()))
     };
     if !asked {
         // Any prompt will do where no answer is wanted.
@@ -109,9 +110,10 @@ pub(super) fn keep_alive(fields: &Fields<'_>) -> Result<Option<u64>, ApiError> {
         seconds += number.parse::<f64>().unwrap_or(f64::NAN) * factor;
         rest = more;
     }
-    match seconds.is_finite() && !text.is_empty() {
-        true => Ok(Some(seconds.ceil().min(f64::from(u32::MAX)) as u64)),
-        false => Err(fields.wrong("keep_alive", "be a time, such as \"5m\" or 300")),
+    if seconds.is_finite() && !text.is_empty() {
+        Ok(Some(seconds.ceil().min(f64::from(u32::MAX)) as u64))
+    } else {
+        Err(fields.wrong("keep_alive", "be a time, such as \"5m\" or 300"))
     }
 }
 

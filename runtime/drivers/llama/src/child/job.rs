@@ -187,9 +187,10 @@ impl Running {
     /// drawn, one by one.
     pub(super) fn exact_part(&self, chunk: usize) -> usize {
         let prompt_end = self.prompt.saturating_sub(1);
-        match self.read < prompt_end {
-            true => ((self.read / chunk + 1) * chunk).min(prompt_end) - self.read,
-            false => 1,
+        if self.read < prompt_end {
+            ((self.read / chunk + 1) * chunk).min(prompt_end) - self.read
+        } else {
+            1
         }
     }
 

@@ -121,9 +121,10 @@ impl Model {
             if parts.is_empty() {
                 return false;
             }
-            let guesses = match may_guess {
-                true => self.guess(jobs, &parts),
-                false => vec![Vec::new(); parts.len()],
+            let guesses = if may_guess {
+                self.guess(jobs, &parts)
+            } else {
+                vec![Vec::new(); parts.len()]
             };
             let places = places(jobs, &parts, &guesses);
             let begin = now();
@@ -373,10 +374,12 @@ impl Model {
             found.truncate(1);
         }
         let text = written(&found, is_whole);
-        match text.is_empty() {
-            true if !is_whole && calls.tool_in(&own).is_some() => Vec::new(),
-            true => held,
-            false => text.into_bytes(),
+        if !text.is_empty() {
+            text.into_bytes()
+        } else if !is_whole && calls.tool_in(&own).is_some() {
+            Vec::new()
+        } else {
+            held
         }
     }
 

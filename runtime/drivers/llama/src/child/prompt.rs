@@ -176,9 +176,10 @@ impl Tokenizer {
             let Some(reading) = read(self, messages, job) else {
                 continue;
             };
-            let asked = match reading.dialogue.tools.is_empty() || reading.written == Written::All {
-                true => self.render(reading, job, &ask_in_texts),
-                false => self.render(reading, job, &ask_with_tools),
+            let asked = if reading.dialogue.tools.is_empty() || reading.written == Written::All {
+                self.render(reading, job, &ask_in_texts)
+            } else {
+                self.render(reading, job, &ask_with_tools)
             };
             // The next way would take as much.
             if takes_too_much.get() || asked.as_ref().is_ok_and(is_expected) {
@@ -191,9 +192,10 @@ impl Tokenizer {
 
     /// The tokens of a raw text, to continue it or to turn it into a vector.
     fn raw(&self, text: &str, job: &Job) -> Result<Asked, Refusal> {
-        let mut tokens = match self.embeds {
-            true => self.vocabulary.tokenize_whole(text),
-            false => self.vocabulary.tokenize(text, true),
+        let mut tokens = if self.embeds {
+            self.vocabulary.tokenize_whole(text)
+        } else {
+            self.vocabulary.tokenize(text, true)
         };
         if !self.embeds && job.options.output != Output::Tokens {
             self.begin(&mut tokens)?;
@@ -213,9 +215,10 @@ impl Tokenizer {
         if is_long && job.expect.is_none() {
             return None;
         }
-        let written = match form.is_written {
-            true => Written::Calls,
-            false => Written::Nothing,
+        let written = if form.is_written {
+            Written::Calls
+        } else {
+            Written::Nothing
         };
         let read = || Some(Reading::new(Dialogue::with_tools(messages)?, written));
         let (tools, required, several) = match &job.options.form {
@@ -265,9 +268,10 @@ impl Tokenizer {
         // Without a form, a quoted description cannot be told from one of tools.
         let dialogue = (*form != Form::Free).then(|| Dialogue::with_tools(messages));
         let reading = Reading::new(dialogue??, Written::All);
-        Some(match has_no_calls(form) {
-            true => self.without_calls(reading, &calls::Form::default()),
-            false => reading,
+        Some(if has_no_calls(form) {
+            self.without_calls(reading, &calls::Form::default())
+        } else {
+            reading
         })
     }
 
@@ -295,10 +299,11 @@ impl Tokenizer {
             let read = serde_json::from_slice(&variables.0);
             dialogue.variables = read.map_err(|_| unsupported(NO_VARIABLES))?;
         }
-        let begun = match self.marks.has_headers() {
+        let begun = if self.marks.has_headers() {
             // The header defines what a message is for.
-            true => None,
-            false => dialogue.take_begun(),
+            None
+        } else {
+            dialogue.take_begun()
         };
         let said = dialogue.all_text();
         let marks = Marks::absent_from(&[&said, &self.template.source]);
@@ -321,9 +326,10 @@ impl Tokenizer {
         let thinks = last.is_some_and(|(text, _)| self.marks.open_thoughts(text));
         let mut tokens = Vec::new();
         for (text, is_special) in pieces {
-            match is_special {
-                true => tokens.extend(self.vocabulary.tokenize(text, true)),
-                false => self.plain(text, &mut tokens),
+            if is_special {
+                tokens.extend(self.vocabulary.tokenize(text, true))
+            } else {
+                self.plain(text, &mut tokens)
             }
         }
         if let Some(begun) = &begun {
@@ -384,9 +390,10 @@ impl Tokenizer {
         if let Some(first) = first.filter(|first| tokens.first() != Some(first)) {
             tokens.insert(0, first);
         }
-        match tokens.is_empty() {
-            true => Err(unsupported(EMPTY)),
-            false => Ok(()),
+        if tokens.is_empty() {
+            Err(unsupported(EMPTY))
+        } else {
+            Ok(())
         }
     }
 

@@ -123,9 +123,10 @@ impl Reader {
     pub(super) fn new(thinks: bool, may_call: bool) -> Self {
         Self {
             may_call,
-            part: match thinks {
-                true => Part::Thoughts,
-                false => Part::Beginning,
+            part: if thinks {
+                Part::Thoughts
+            } else {
+                Part::Beginning
             },
             ..Self::default()
         }
@@ -135,9 +136,10 @@ impl Reader {
     pub(super) fn next(&self, marks: &Marks) -> Next {
         if marks.channels.is_some() {
             let is_shown = self.calls || self.name.starts_with(FINAL);
-            return match self.in_message && is_shown {
-                true => Next::Answer,
-                false => Next::Thoughts,
+            return if self.in_message && is_shown {
+                Next::Answer
+            } else {
+                Next::Thoughts
             };
         }
         match self.part {
@@ -230,9 +232,10 @@ impl Reader {
         // The recipient stands before or after the channel's name.
         self.calls |= self.may_call && !self.in_message && find(&self.name, RECIPIENT).is_some();
         if begins || marks.end == Some(token) {
-            match self.calls {
-                true => self.name.push(b' '),
-                false => self.name.clear(),
+            if self.calls {
+                self.name.push(b' ')
+            } else {
+                self.name.clear()
             }
             self.in_message = false;
         } else if token == marks.message {
@@ -250,9 +253,10 @@ impl Reader {
     fn begin_message(&mut self) -> &'static [u8] {
         if self.calls || self.name.starts_with(FINAL) {
             self.answers = true;
-            return match std::mem::take(&mut self.thinks) {
-                true => CLOSE,
-                false => b"",
+            return if std::mem::take(&mut self.thinks) {
+                CLOSE
+            } else {
+                b""
             };
         }
         match (self.thinks, self.answers) {
@@ -301,9 +305,10 @@ mod tests {
     /// Takes the next token. The names of special tokens are not visible.
     fn take(reader: &mut Reader, marks: &Marks, token: &str) -> Vec<u8> {
         let is_special = token.starts_with(['<', '[']) && token.ends_with(['>', ']']);
-        let (text, name) = match is_special {
-            true => ("", Some(token.as_bytes())),
-            false => (token, None),
+        let (text, name) = if is_special {
+            ("", Some(token.as_bytes()))
+        } else {
+            (token, None)
         };
         reader.text(marks, id(token), text.into(), name)
     }

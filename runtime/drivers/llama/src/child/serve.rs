@@ -134,9 +134,10 @@ impl Engine {
     /// Serves until the command channel is closed and all begun jobs are computed.
     pub(super) fn run(&mut self, inputs: &Receiver<Input>) {
         loop {
-            let next = match self.idle {
-                true => inputs.recv().map_err(|_| TryRecvError::Disconnected),
-                false => inputs.try_recv(),
+            let next = if self.idle {
+                inputs.recv().map_err(|_| TryRecvError::Disconnected)
+            } else {
+                inputs.try_recv()
             };
             match next {
                 Ok(Input::Frame(ToChild::Command(command))) => {

@@ -244,9 +244,10 @@ fn not_found(reference: &str, place: &Path, here: &Path) -> String {
             "{looked} is no file: for the file in this folder write .{MAIN_SEPARATOR}{reference}"
         );
     }
-    let there = match reference.contains(MAIN_SEPARATOR) {
-        true => "there",
-        false => "there or into the current folder",
+    let there = if reference.contains(MAIN_SEPARATOR) {
+        "there"
+    } else {
+        "there or into the current folder"
     };
     format!("{looked} is no file: put the model {there}, or name `{BUILTIN}`")
 }
