@@ -195,5 +195,28 @@ fn members_ask_for_a_download_and_the_model_before_it_makes_room() {
     });
 }
 
+#[test]
+fn large_new_files_are_served_and_offered_once_they_are_digested() {
+    let home = Folder::new();
+    let folder = home.path().join("models/hub/org/large");
+    fs::create_dir_all(&folder).unwrap();
+    for (path, megabytes) in [
+        (home.path().join("models/served.gguf"), 300),
+        (folder.join("offered.gguf"), 301),
+    ] {
+        // The zeros behind the weights take no room on the disk.
+        let mut file = fs::File::create(path).unwrap();
+        file.write_all(MODEL).unwrap();
+        file.set_len(megabytes << 20).unwrap();
+    }
+    let node = Node::serve(&home, &["--model", "served"]);
+    for model in ["served", "offered"] {
+        node.wait_for_model(model, true);
+        let question = chat(PONG, false).replace("builtin", model);
+        let answer = post(&node.api, "/v1/chat/completions", &question);
+        assert!(answer.text().contains("PONG"), "{}", answer.text());
+    }
+}
+
 /// More than the built-in model takes with its context, and less than twice that.
 const MEMORY_OF_ONE: &str = "6MiB";

@@ -374,8 +374,8 @@ async fn who_asks_for_a_model_that_a_member_loads_hears_how_far_it_is() {
     };
     let models = [
         advert("other"),
-        coming("builtin", 10),
-        coming("builtin", 40),
+        coming("scripted", 10),
+        coming("scripted", 40),
     ];
     stage.tell(Command::Models(List::truncated(models)));
     stage.lists(1).await;
