@@ -314,7 +314,7 @@ impl Neighbours {
         }
     }
 
-    /// Decides whom this node dials from now on. `is_out`: this node has been removed.
+    /// Decides whom this node dials from now on. `is_out`: this node is not a member any more.
     pub(crate) fn gauge(&mut self, is_out: bool) {
         let whom = if is_out || !self.plan.has_begun() {
             Whom::Nobody

@@ -39,8 +39,8 @@ struct Planned {
 }
 
 impl Engines {
-    /// Plans the engines for these models and for the home's downloads. There is one in any case, so
-    /// that models can be added. Large files that are new are digested while the node starts.
+    /// Plans the engines for these models and for the home's downloads. There is one in any case,
+    /// so that models can be added. Large files that are new are digested while the node starts.
     pub(crate) fn start(
         references: &[String],
         command: &[String],

@@ -20,7 +20,7 @@ pub(super) struct Dials {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Whom {
-    /// Nobody: nothing is loaded yet, or it is proven that this node was removed.
+    /// Nobody: nothing is loaded yet, or this node is provably not a member any more.
     #[default]
     Nobody,
     /// Only peers that the plan or a request names: there are enough sessions.

@@ -112,8 +112,8 @@ impl Shared {
         Ok(builder)
     }
 
-    /// How a connection for files is accepted. It carries gigabytes, so larger packets are worth their
-    /// probes, and a piece is sent whole before the next one.
+    /// How a connection for files is accepted. It carries gigabytes, so larger packets are worth
+    /// their probes, and a piece is sent whole before the next one.
     pub(crate) fn server_for_files(&self) -> Option<Arc<ServerConfig>> {
         let transport = self.transport_config().ok()?;
         let transport = transport.mtu_discovery_config(Some(MtuDiscoveryConfig::default()));

@@ -66,7 +66,8 @@ impl Shared {
         }
     }
 
-    /// Whether another endpoint would be sooner than this one, where no relay is connected since then.
+    /// Whether another endpoint would be sooner than this one, where no relay is connected since
+    /// then.
     fn is_restart_due(&self, since: Mono, now: Mono) -> bool {
         let last = *self.config.saved.restarted.locked();
         let is_over = |last: Mono| now.since(last) >= RESTARTS_APART;

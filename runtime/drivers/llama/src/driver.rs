@@ -372,7 +372,8 @@ impl Shared {
         }
     }
 
-    /// The child is about to owe an answer: its silence counts from now, unless it owes one already.
+    /// The child is about to owe an answer: its silence counts from now, unless it owes one
+    /// already.
     fn expect(&self, state: &mut State) {
         if !state.owes() {
             state.sign = self.port.now().mono;

@@ -23,7 +23,8 @@ pub(super) struct Placement {
 /// Gives each model a place, those with the fewest GPUs to choose from first, then the largest: the
 /// GPU with the most room, or several as one where it fits no single one. A GPU that is left
 /// without a model gets a copy of the model with the fewest places, so that requests share both.
-/// Models that only a request loads change no place of the others. `free` has the free bytes of each GPU.
+/// Models that only a request loads change no place of the others. `free` has the free bytes of
+/// each GPU.
 pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
     let placements = (0..free.len()).map(|gpu| Placement {
         gpus: vec![gpu],
@@ -132,8 +133,8 @@ impl Plan<'_> {
         Some(*first)
     }
 
-    /// The placement for a model that takes turns with those that are there: one that holds it, with
-    /// the most room.
+    /// The placement for a model that takes turns with those that are there: one that holds it,
+    /// with the most room.
     fn host_for(&self, need: &Need) -> Option<usize> {
         let placements = self.placements.iter().enumerate();
         let allowed =

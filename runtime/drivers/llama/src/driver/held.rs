@@ -24,8 +24,8 @@ impl Held {
         None
     }
 
-    /// Whether a job for this model is refused at once, because another one has just waited in vain.
-    /// Its node asks again at once, and would hold up the child's jobs all over.
+    /// Whether a job for this model is refused at once, because another one has just waited in
+    /// vain. Its node asks again at once, and would hold up the child's jobs all over.
     pub(super) fn refuses(&self, now: Mono, model: ModelId) -> bool {
         !self.open.contains(&model) && self.in_vain.is_some_and(|at| now.since(at) < PAUSE)
     }
