@@ -93,7 +93,8 @@ fn check_room(folder: &Path, needed: u64) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{} has {:.1} GB free, and {:.1} GB are needed: make room, or name another home with --home",
+        "{} has {:.1} GB free, and {:.1} GB are needed: make room, or name another home with \
+         --home",
         folder.display(),
         gb(free),
         gb(needed.saturating_add(DISK_SPARE))

@@ -49,13 +49,9 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
     ask.set_template_variables(variables)?;
     // A request without a prompt only loads the model, if it is not in memory.
     let asked = if shape == Shape::OllamaChat {
-        fields
-            .raw("messages")
-            .is_some_and(|messages| !is_empty(messages))
+        fields.raw("messages").is_some_and(|all| !is_empty(all))
     } else {
-        fields
-            .raw("prompt")
-            .is_some_and(|prompt| !is_nothing(prompt.get()))
+        fields.raw("prompt").is_some_and(|it| !is_nothing(it.get()))
     };
     if !asked {
         // Any prompt will do where no answer is wanted.
