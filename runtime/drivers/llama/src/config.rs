@@ -81,6 +81,8 @@ struct Times {
     asked: BTreeMap<ModelId, Micros>,
     /// The models in the order of their last requests.
     used: Vec<ModelId>,
+    /// The models that have been in memory. This outlives an engine that crashes.
+    loaded: BTreeSet<ModelId>,
 }
 
 impl KeepLoaded {
@@ -109,6 +111,16 @@ impl KeepLoaded {
         let is_once =
             |model: &ModelId, time: &mut Micros| models.contains(model) && *time == Micros(0);
         times.asked.retain(|model, time| !is_once(model, time));
+    }
+
+    /// An engine has this model in memory.
+    pub(crate) fn is_loaded(&self, model: ModelId) {
+        self.0.locked().loaded.insert(model);
+    }
+
+    /// The models that have been in memory since the node started.
+    pub(crate) fn ever_loaded(&self) -> BTreeSet<ModelId> {
+        self.0.locked().loaded.clone()
     }
 
     /// A request names this model.
@@ -490,7 +502,11 @@ impl LlamaConfig {
         let affordable = self.affordable(model, bytes);
         let longest = self.longest(model);
         let context = longest.min((affordable / own_cells(run)).max(CONTEXT_LEAST));
-        let wanted = context.max(run.slots.saturating_mul(CELLS_PER_REQUEST));
+        let mut shared = run.slots.saturating_mul(CELLS_PER_REQUEST);
+        if self.gpus.is_empty() && !self.is_limited() && self.own(model).memory.is_none() {
+            shared = shared.min(self.affordable(model, SHARED_MAX));
+        }
+        let wanted = context.max(shared);
         Room {
             context,
             cells: wanted.min(affordable).max(context),
@@ -594,6 +610,9 @@ const EMBEDDED_MAX: u32 = 2_048;
 /// The share of each of many requests at once: a question, its answer, and a beginning that others
 /// share. A longer request uses what shorter ones leave.
 const CELLS_PER_REQUEST: u32 = 1_024;
+/// The main memory up to which many requests get more room than one context, unless the user gives
+/// a number. All of it is taken while a model loads, and only Linux takes it back.
+const SHARED_MAX: u64 = 2 << 30;
 /// The memory that stays free on a GPU for a desktop and its programs, as with llama.cpp's own
 /// server.
 const GPU_SPARE: u64 = 1 << 30;

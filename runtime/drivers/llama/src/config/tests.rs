@@ -104,3 +104,16 @@ fn a_model_on_a_gpu_asks_for_all_the_context_that_it_may_have() {
     config.all.gpu_layers = Some(1);
     assert_eq!(config.rooms()[0].context, longest.min(CONTEXT_LEAST));
 }
+
+#[test]
+fn many_requests_reserve_little_main_memory_unless_the_user_gives_more() {
+    let mut config = config(&["a"], &[]);
+    // A token takes as much as in SmolLM2-1.7B.
+    let shape = &mut config.models[0].header.shape;
+    let per_layer = shape.cache_bytes_per_token() / u64::from(shape.block_count);
+    shape.block_count = u32::try_from((192 << 10) / per_layer).unwrap();
+    config.divide_memory(64 << 30);
+    assert_eq!(config.rooms()[0].cells, 8_192);
+    config.memory_max = 32 << 30;
+    assert_eq!(config.rooms()[0].cells, 32 * CELLS_PER_REQUEST);
+}

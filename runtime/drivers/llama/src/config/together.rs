@@ -111,7 +111,7 @@ impl LlamaConfig {
         }
     }
 
-    const fn is_limited(&self) -> bool {
+    pub(super) const fn is_limited(&self) -> bool {
         self.memory_max != u64::MAX
     }
 }

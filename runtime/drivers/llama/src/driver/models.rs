@@ -53,6 +53,7 @@ impl Models {
     pub(super) fn new(config: &LlamaConfig) -> Self {
         let mut models = Self {
             wishes: config.wishes(),
+            known: config.keep_loaded.ever_loaded(),
             ..Self::default()
         };
         for model in &config.models {

@@ -3,7 +3,7 @@
 use crate::child::{child, gone};
 use crate::forge::Forge;
 use crate::home::{config, put};
-use crate::world::{Seen, World, says};
+use crate::world::{Home, Seen, World, says};
 use driver_llama::KeepLoaded;
 use messages::ports::engine::{Command, Event};
 use messages::{Micros, ModelAdvert};
@@ -132,4 +132,15 @@ async fn a_download_is_offered_without_another_process() {
     assert_eq!((models.len(), loaded(&models)), (2, vec!["tiny"]));
     world.ask(says("hello"), 8).await;
     assert_eq!(child(&world), process);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_crash_a_model_is_not_announced_as_new_so_requests_wait_for_it() {
+    let (home, config) = config("tiny", |_| {});
+    let first = World::attached(home, config.clone()).await;
+    assert_eq!(first.coming, [["tiny"]]);
+    // The supervisor builds the next driver from the same configuration.
+    let none = Home(config.models[0].path.with_extension("none"));
+    let next = World::attached(none, config).await;
+    assert!(next.coming.is_empty(), "{:?}", next.coming);
 }
