@@ -121,11 +121,7 @@ impl Llama {
     pub(super) fn new(weights: Weights, setup: &ModelSetup) -> Result<Self, String> {
         let (model, batch) = (weights.model, weights.context.n_batch());
         let backend = backend()?;
-        let new = || model.new_context(backend, weights.context);
-        #[cfg(target_os = "linux")]
-        let context = super::pages::sparsely(new);
-        #[cfg(not(target_os = "linux"))]
-        let context = new();
+        let context = super::pages::sparsely(|| model.new_context(backend, weights.context));
         let context = context.map_err(|_| "the model's context does not fit the memory")?;
         let cells = match setup.run.exact {
             true => context.n_ctx() / setup.run.slots.max(1),

@@ -1,150 +1,161 @@
 //! Memory that a context reserves and does not use yet.
 //!
 //! llama.cpp fills the caches of a new context with zeros, which takes all their memory at once,
-//! and most requests use a small part of it. A page of zeros can be given back: the system makes
-//! another one when it is written to.
-#![expect(
-    unsafe_code,
-    reason = "it reads memory that llama.cpp has just allocated"
-)]
+//! and most requests use a small part of it. Here the caches come from the system, whose new pages
+//! are zeros already and take no memory until they are written to.
+//!
+//! ggml has no public way to do so. [`Buffer`] and [`BufferType`] repeat its private structures
+//! (`ggml-backend-impl.h`) of the pinned version, and [`prepare`] checks them before it changes one.
+#![expect(unsafe_code, reason = "it allocates buffers for llama.cpp")]
 
-use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
-use std::ops::Range;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use llama_cpp_sys_2 as sys;
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+use std::ffi::c_void;
+use std::ptr;
+use std::sync::OnceLock;
 
-/// The list of this process's memory: a confined process opens no files.
-static LIST: OnceLock<Mutex<File>> = OnceLock::new();
+type Allocate = unsafe extern "C" fn(*mut BufferType, usize) -> *mut Buffer;
 
-/// Opens the list. Where there is none, memory stays as it is.
+/// The beginning of `ggml_backend_buffer_type`.
+#[repr(C)]
+struct BufferType {
+    get_name: *const c_void,
+    allocate: Allocate,
+}
+
+/// The beginning of `ggml_backend_buffer`.
+#[repr(C)]
+struct Buffer {
+    free: Option<unsafe extern "C" fn(*mut Self)>,
+    access: [*const c_void; 8],
+    clear: unsafe extern "C" fn(*mut Self, u8),
+    reset: *const c_void,
+    kind: *mut BufferType,
+    /// The memory. ggml rounds the address up to its alignment.
+    memory: *mut u8,
+    size: usize,
+}
+
+/// How ggml allocates main memory.
+static ALLOCATE: OnceLock<Allocate> = OnceLock::new();
+
+thread_local! {
+    /// Whether this thread makes a context. Nothing is computed meanwhile.
+    static IS_MAKING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Takes over the allocation of main memory. Call it before any thread uses llama.cpp.
 pub(super) fn prepare() {
-    if let Ok(list) = File::open("/proc/self/maps") {
-        let _ = LIST.set(Mutex::new(list));
+    // SAFETY: the type is a mutable static of ggml, which no other thread reads yet. The probe is
+    // a buffer of ggml, which is longer than `Buffer`.
+    unsafe {
+        let kind = sys::ggml_backend_cpu_buffer_type();
+        let probe = sys::ggml_backend_buft_alloc_buffer(kind, ALIGNMENT);
+        let is_known = probe.cast::<Buffer>().as_ref().is_some_and(|buffer| {
+            let base = sys::ggml_backend_buffer_get_base(probe);
+            (buffer.kind, buffer.memory, buffer.size) == (kind.cast(), base.cast(), ALIGNMENT)
+        });
+        sys::ggml_backend_buffer_free(probe);
+        let kind = kind.cast::<BufferType>();
+        if is_known && ALLOCATE.set((*kind).allocate).is_ok() {
+            (*kind).allocate = allocate;
+        }
     }
 }
 
-/// Makes something, and gives back the pages of zeros in the large regions that this took.
+/// Makes a context, whose large buffers take memory only as they are written to.
 pub(super) fn sparsely<T>(make: impl FnOnce() -> T) -> T {
-    let before = regions();
+    IS_MAKING.set(true);
     let made = make();
-    for region in regions() {
-        let new = without(region, &before).into_iter();
-        // Other threads have no such regions, so nothing is written there meanwhile.
-        new.filter(|region| region.len() >= LARGE).for_each(release);
-    }
+    IS_MAKING.set(false);
     made
 }
 
-/// The regions that belong to this process alone and to no file, in order.
-fn regions() -> Vec<Range<usize>> {
-    let mut text = String::new();
-    if let Some(list) = LIST.get() {
-        let mut list = list.lock().unwrap_or_else(PoisonError::into_inner);
-        let read = list.seek(SeekFrom::Start(0));
-        let _ = read.and_then(|_| list.read_to_string(&mut text));
+fn layout(size: usize) -> Option<Layout> {
+    // With a larger alignment, the standard library writes the zeros itself.
+    Layout::from_size_align(size.checked_add(ALIGNMENT)?, 1).ok()
+}
+
+unsafe extern "C" fn allocate(kind: *mut BufferType, size: usize) -> *mut Buffer {
+    let Some(layout) = layout(size).filter(|_| IS_MAKING.get() && size >= LARGE) else {
+        // SAFETY: these are the arguments that ggml has given.
+        return (ALLOCATE.get()).map_or(ptr::null_mut(), |usual| unsafe { usual(kind, size) });
+    };
+    // SAFETY: the layout is not empty, and has `size` bytes behind its first aligned address.
+    // `prepare` has checked the fields of a buffer.
+    unsafe {
+        let memory = System.alloc_zeroed(layout);
+        if memory.is_null() {
+            return ptr::null_mut();
+        }
+        let base = memory.add(memory.align_offset(ALIGNMENT));
+        let buffer = sys::ggml_backend_cpu_buffer_from_ptr(base.cast(), size).cast::<Buffer>();
+        (*buffer).kind = kind;
+        (*buffer).memory = memory;
+        (*buffer).free = Some(free);
+        (*buffer).clear = clear;
+        buffer
     }
-    text.lines().filter_map(region).collect()
 }
 
-/// `7f1c00000000-7f1c40000000 rw-p 00000000 00:00 0`
-fn region(line: &str) -> Option<Range<usize>> {
-    let mut words = line.split_ascii_whitespace();
-    let (begin, end) = words.next()?.split_once('-')?;
-    let is_own = words.next()? == "rw-p" && words.nth(2)? == "0" && words.next().is_none();
-    let address = |text| usize::from_str_radix(text, 16).ok();
-    is_own.then(|| Some(address(begin)?..address(end)?))?
-}
-
-/// The parts of a region that are in none of these.
-fn without(region: Range<usize>, known: &[Range<usize>]) -> Vec<Range<usize>> {
-    let mut parts = vec![region];
-    for known in known {
-        let cut = |part: Range<usize>| {
-            let before = part.start..part.end.min(known.start);
-            let behind = part.start.max(known.end)..part.end;
-            match known.start < part.end && part.start < known.end {
-                true => vec![before, behind],
-                false => vec![part],
-            }
-        };
-        parts = parts.into_iter().flat_map(cut).collect();
-        parts.retain(|part| !part.is_empty());
-    }
-    parts
-}
-
-/// Gives back the zeros of a region.
-fn release(region: Range<usize>) {
-    let mut zeros = region.start..region.start;
-    for start in region.clone().step_by(BLOCK) {
-        let end = (start + BLOCK).min(region.end);
-        if is_zero(start..end) {
-            zeros.end = end;
-        } else {
-            give_back(zeros);
-            zeros = end..end;
+unsafe extern "C" fn clear(buffer: *mut Buffer, value: u8) {
+    if value != 0 || !IS_MAKING.get() {
+        // SAFETY: `allocate` has made this buffer, with so many bytes from its base on.
+        unsafe {
+            let base = sys::ggml_backend_buffer_get_base(buffer.cast());
+            base.cast::<u8>().write_bytes(value, (*buffer).size);
         }
     }
-    give_back(zeros);
 }
 
-fn is_zero(block: Range<usize>) -> bool {
-    // SAFETY: the block is a part of a region that this process may read, which begins and ends at
-    // a page, and that llama.cpp keeps for as long as the process lives.
-    let words = unsafe { std::slice::from_raw_parts(block.start as *const u64, block.len() / 8) };
-    words.iter().all(|word| *word == 0)
-}
-
-fn give_back(zeros: Range<usize>) {
-    if !zeros.is_empty() {
-        // SAFETY: the pages hold zeros, and do so again when they are read the next time.
-        let _ = unsafe { libc::madvise(zeros.start as *mut _, zeros.len(), libc::MADV_DONTNEED) };
+unsafe extern "C" fn free(buffer: *mut Buffer) {
+    // SAFETY: `allocate` has made this buffer with this layout, and ggml frees a buffer once.
+    unsafe {
+        if let Some(layout) = layout((*buffer).size) {
+            System.dealloc((*buffer).memory, layout);
+        }
     }
 }
 
-/// Smaller regions are not worth a look, and may be other threads'.
-const LARGE: usize = 64 << 20;
-/// Sixteen pages: what is written lies together.
-const BLOCK: usize = 64 << 10;
+/// ggml's `TENSOR_ALIGNMENT`.
+const ALIGNMENT: usize = 32;
+/// Smaller buffers stay ggml's: they share pages with other memory.
+const LARGE: usize = 4 << 20;
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 
-    /// The memory that this process takes, in pages.
-    fn resident() -> usize {
-        let text = std::fs::read_to_string("/proc/self/statm").unwrap();
-        text.split(' ').nth(1).unwrap().parse().unwrap()
+    const SIZE: usize = 256 << 20;
+
+    /// The most memory that this process has taken, in bytes.
+    fn peak() -> usize {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        let (_, rest) = status.split_once("VmHWM:").unwrap();
+        let kibibytes = rest.split_whitespace().next().unwrap();
+        kibibytes.parse::<usize>().unwrap() << 10
     }
 
     #[test]
-    fn memory_of_zeros_is_given_back_and_all_else_stays() {
+    fn a_new_cache_is_zeros_that_take_no_memory_and_can_be_cleared_later() {
         prepare();
-        let before = resident();
-        let made = sparsely(|| {
-            let mut made = vec![1_u8; 4 * LARGE];
-            made.fill(0);
-            made[3 * LARGE] = 7;
-            made
-        });
-        let taken = (resident() - before) * 4_096;
-        assert!(taken < LARGE, "{taken} bytes");
-        assert_eq!(made.iter().map(|byte| u64::from(*byte)).sum::<u64>(), 7);
-    }
-
-    #[test]
-    fn only_new_memory_of_this_process_alone_counts() {
-        let line = "7f0000000000-7f0000002000 rw-p 00000000 00:00 0 ";
-        assert_eq!(region(line), Some(0x7f00_0000_0000..0x7f00_0000_2000));
-        for other in [
-            "7f0000000000-7f0000002000 r--p 00000000 00:00 0 ",
-            "7f0000000000-7f0000002000 rw-p 00000000 08:01 9  /a/model",
-            "7f0000000000-7f0000002000 rw-p 00000000 00:00 0  [heap]",
-            "",
-        ] {
-            assert_eq!(region(other), None, "{other}");
+        let before = peak();
+        // SAFETY: the calls of llama.cpp's caches, and bytes within the buffer.
+        unsafe {
+            let buffer = sparsely(|| {
+                let kind = sys::ggml_backend_cpu_buffer_type();
+                let buffer = sys::ggml_backend_buft_alloc_buffer(kind, SIZE);
+                sys::ggml_backend_buffer_clear(buffer, 0);
+                buffer
+            });
+            assert!(peak() - before < SIZE / 8, "{} bytes", peak() - before);
+            let last = sys::ggml_backend_buffer_get_base(buffer).cast::<u8>();
+            let last = last.add(SIZE - 1);
+            assert_eq!(last.replace(7), 0);
+            sys::ggml_backend_buffer_clear(buffer, 0);
+            assert_eq!(last.read(), 0);
+            sys::ggml_backend_buffer_free(buffer);
         }
-        assert_eq!(without(0..9, &[2..4, 6..20]), [0..2, 4..6]);
-        assert_eq!(without(2..9, &[0..2, 9..12]).len(), 1);
     }
 }
