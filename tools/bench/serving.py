@@ -7,7 +7,8 @@ Both load the same file with the same number of threads and answer the same ques
 other in the same run. llama-server is the program that LLAMA_SERVER names, or that of the Python
 package xllamacpp. Prints tokens per second of all requests together, and the time to the first
 token, with the ratio of the two: above 1.00 the node is better. With --memory it prints the resident
-memory instead, on Linux: of the server with its default context, and of the node with its engine.
+memory instead, on Linux: of the server with its defaults, and of the node with its engine. It then
+adds the time of a conversation's second turn.
 """
 
 import argparse
@@ -44,11 +45,11 @@ class Target:
     def __init__(self, name, port, model):
         self.name, self.port, self.model = name, port, model
 
-    def ask(self, text, tokens):
+    def ask(self, text, tokens, before=()):
         """Seconds to the first token and to the end, and how many tokens there were."""
         body = {
             "model": self.model,
-            "messages": [{"role": "user", "content": text}],
+            "messages": [*before, {"role": "user", "content": text}],
             "max_tokens": tokens,
             "temperature": 0,
             "stream": True,
@@ -166,6 +167,7 @@ def main():
     parser.add_argument("--threads", type=int, default=len(os.sched_getaffinity(0)))
     parser.add_argument("--parallel", type=int, nargs="*", default=[1, 8, 32])
     parser.add_argument("--memory", action="store_true")
+    parser.add_argument("--words", type=int, default=150, help="of each request of --memory")
     parser.add_argument("--json")
     given = parser.parse_args()
     model = str(Path(given.model).resolve())
@@ -173,7 +175,7 @@ def main():
     with tempfile.TemporaryDirectory() as folder:
         try:
             # For speed it takes 32 requests at once, as the node does.
-            room = (8, 0) if given.memory else (32, 32768)
+            room = (4, 0) if given.memory else (32, 32768)
             llama_server(model, given.threads, 19401, children, *room)
             nodes(given.node, model, given.threads, folder, (19402, 19403), children)
             targets = (
@@ -181,7 +183,7 @@ def main():
                 Target("mesh-node", 19403, Path(model).stem),
             )
             if given.memory:
-                rows = compare_memory(targets, [child.pid for child in children[:2]])
+                rows = compare_memory(targets, [child.pid for child in children[:2]], given.words)
             else:
                 rows = compare(given, *targets)
         finally:
@@ -195,23 +197,43 @@ def main():
         Path(given.json).write_text(json.dumps(rows))
 
 
-def resident(pid):
+def memory(pid, field):
     """Gigabytes that a process and its descendants have in memory, mapped files included."""
-    rollup = Path(f"/proc/{pid}/smaps_rollup").read_text()
-    own = int(rollup.split("Rss:")[1].split()[0]) * 1024 / 1e9
+    status = Path(f"/proc/{pid}/status").read_text()
+    own = int(status.split(f"{field}:")[1].split()[0]) * 1024 / 1e9
     tasks = Path(f"/proc/{pid}/task").iterdir()
     children = [child for task in tasks for child in (task / "children").read_text().split()]
-    return own + sum(map(resident, children))
+    return own + sum(memory(child, field) for child in children)
 
 
-def compare_memory(targets, pids):
+def compare_memory(targets, pids, length):
     rows = []
-    for name, count, length in [("one request", 1, 12), ("8 requests at once", 8, 150)]:
-        for target in targets:
-            target.together([words(length, seed) for seed in range(1, count + 1)], ANSWER)
-        theirs, ours = map(resident, pids)
-        rows.append((f"memory after {name}, GB", theirs, ours, theirs / ours))
+
+    def row(name, field):
+        theirs, ours = (memory(pid, field) for pid in pids)
+        rows.append((f"{name}, GB", theirs, ours, theirs / ours))
+
+    for target in targets:
+        target.ask("Hello", 1)
+    row("peak of memory until the first answer", "VmHWM")
+    for target in targets:
+        target.together([words(length, seed) for seed in range(1, 9)], ANSWER // 3)
+    row("memory after 8 requests at once", "VmRSS")
+    row("peak of memory", "VmHWM")
+    theirs, ours = (second_turn(target, 2 * length) for target in targets)
+    rows.append(("second turn of a conversation, s", theirs, ours, theirs / ours))
     return rows
+
+
+def second_turn(target, length):
+    """The median time to the first token. The answer before it comes back without its reasoning."""
+    times = []
+    for seed in range(101, 104):
+        question = words(length, seed)
+        target.ask(question, 8)
+        before = [{"role": "user", "content": question}, {"role": "assistant", "content": "Yes."}]
+        times.append(target.ask("Why?", 1, before)[1])
+    return sorted(times)[1]
 
 
 def compare(given, theirs, ours):
