@@ -3,10 +3,13 @@
 use crate::{Folder, Node, get, json_of, out, refused_with, request, ticket, until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 /// How often a node is killed while a client writes to it.
 const KILLS: u64 = 200;
+/// A home with more prompts is replaced: a node publishes only so many.
+const PROMPTS_MAX: usize = 150;
 
 /// What a node shows, without the fields that depend on the node that is asked.
 fn shown(node: &Node, path: &str) -> Value {
@@ -257,35 +260,39 @@ fn what_cannot_be_done_is_a_clear_sentence() {
     }
 }
 
-/// A client that adds prompts until its node is gone; returns those that were acknowledged.
-fn tell_until_it_dies(console: &str) -> Vec<String> {
+/// A client that adds prompts until its node is gone; returns those that were acknowledged. It
+/// reports each answer.
+fn tell_until_it_dies(console: &str, answered: &Sender<()>) -> Vec<String> {
     let body = json!({ "name": "x", "system": "y" }).to_string();
     let add = || crate::try_request(console, "POST", "/api/prompts", &body).ok();
-    let added = std::iter::from_fn(add).take_while(|reply| reply.status == 201);
+    let replies = std::iter::from_fn(add).inspect(|_| answered.send(()).expect("a listener"));
+    let added = replies.take_while(|reply| reply.status == 201);
     let id = |reply: crate::Reply| reply.json()["id"].as_str().expect("an id").to_owned();
     added.map(id).collect()
 }
 
 #[test]
 fn nothing_that_was_acknowledged_is_lost_in_two_hundred_kills() {
-    let home = Folder::new();
+    let mut home = Folder::new();
     let mut acknowledged = BTreeSet::new();
-    // On slow disks there is less to lose each time, so there are more kills.
-    for kill in 0..10 * KILLS {
-        if kill >= KILLS && acknowledged.len() > 100 {
-            break;
-        }
+    for kill in 0..KILLS {
         let mut node = Node::serve(&home, &[]);
         let known = ids(&node);
         let lost: Vec<_> = acknowledged.difference(&known).collect();
         assert!(lost.is_empty(), "kill {kill}: {lost:?}");
-        let console = node.console.clone();
-        let client = std::thread::spawn(move || tell_until_it_dies(&console));
-        // Any moment between the first prompt and the hundredth.
-        let moment = Duration::from_micros(kill * 7_919 % 40_000);
-        std::thread::sleep(moment);
+        if known.len() > PROMPTS_MAX {
+            (home, acknowledged) = (Folder::new(), BTreeSet::new());
+            node = Node::serve(&home, &[]);
+        }
+        let (console, (answered, answers)) = (node.console.clone(), channel());
+        let client = std::thread::spawn(move || tell_until_it_dies(&console, &answered));
+        // The time counts from the first answer, so each kill has something to lose, however slow
+        // the machine is.
+        answers.recv().expect("an answer");
+        std::thread::sleep(Duration::from_micros(kill * 7_919 % 20_000));
         node.kill();
-        acknowledged.extend(client.join().expect("a client"));
+        let added = client.join().expect("a client");
+        assert!(!added.is_empty(), "kill {kill}");
+        acknowledged.extend(added);
     }
-    assert!(acknowledged.len() > 100, "{}", acknowledged.len());
 }
