@@ -5,7 +5,8 @@
 //! are zeros already and take no memory until they are written to.
 //!
 //! ggml has no public way to do so. [`Buffer`] and [`BufferType`] repeat its private structures
-//! (`ggml-backend-impl.h`) of the pinned version, and [`prepare`] checks them before it changes one.
+//! (`ggml-backend-impl.h`) of the pinned version, and [`prepare`] checks them before it changes
+//! one.
 #![expect(unsafe_code, reason = "it allocates buffers for llama.cpp")]
 
 use llama_cpp_sys_2 as sys;
@@ -123,7 +124,8 @@ const ALIGNMENT: usize = 32;
 /// Smaller buffers stay ggml's: they share pages with other memory.
 const LARGE: usize = 4 << 20;
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 
