@@ -263,6 +263,9 @@ impl Step {
             Self::Failed {
                 why: Failure::ProvidersLost { why, .. },
             } if *why == GaveUp::Removed => *why = GaveUp::NoneLeft,
+            Self::Failed {
+                why: why @ Failure::Limited(_),
+            } => *why = Failure::Busy { retry_after_ms: 0 },
             Self::Received { .. }
             | Self::Sent { .. }
             | Self::Computed { .. }

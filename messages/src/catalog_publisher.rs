@@ -5,7 +5,10 @@ use crate::limits::{
     ADDRS_MAX, FEATURES_MAX, HARDWARE_MAX, MODELS_MAX, NAME_BYTES_MAX, RELAYS_MAX,
 };
 use crate::wire::latest::Load;
-use crate::{Accepting, Class, Coalesce, DeviceId, ModelAdvert, NetworkId, NostrKey, Paces, Relay};
+use crate::{
+    Accepting, Class, Coalesce, DeviceId, ModelAdvert, Name, NetworkId, NostrKey, Paces, Relay,
+    Title,
+};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
@@ -29,6 +32,10 @@ pub struct Machine {
     pub hardware: List<Label<NAME_BYTES_MAX>, HARDWARE_MAX>,
     /// What the program can do beyond the protocol's version.
     pub features: List<Label<NAME_BYTES_MAX>, FEATURES_MAX>,
+    /// The megabytes of main memory that models may use, if that is known.
+    pub ram_mb: Option<u32>,
+    /// The same on all GPUs together.
+    pub vram_mb: Option<u32>,
 }
 
 /// A message to a catalog publisher.
@@ -66,6 +73,10 @@ pub enum Input {
         /// The key by which others call it through the network's relays of Nostr.
         nostr: Option<NostrKey>,
     },
+    /// From the roster: what this computer and the network are called.
+    Names(Name, Title),
+    /// From the node, each second while it is so: the owner lends nothing now, in any network.
+    Held(bool),
     /// From the relay signaler, which has started: it reports what this node serves.
     Signaler,
     /// The node leaves: its offers are withdrawn.
@@ -82,6 +93,8 @@ impl Input {
             | Self::Paces { .. }
             | Self::Accepting(_)
             | Self::Reached { .. }
+            | Self::Names(..)
+            | Self::Held(_)
             | Self::Signaler
             | Self::Leave => Class::Control,
         }

@@ -8,7 +8,7 @@ use crate::bounded::{Label, List, TooLong};
 use crate::limits::{
     BATCH_TOKENS_MAX, MESSAGES_MAX, PROMPT_BYTES_MAX, REASON_BYTES_MAX, TOKEN_BYTES_MAX, TOKENS_MAX,
 };
-use crate::{Digest, JobId, ModelId, Text, TraceContext, Wall};
+use crate::{Digest, JobId, ModelId, Name, Text, TraceContext, Wall};
 use bytes::Bytes;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -229,6 +229,40 @@ pub enum Refusal {
     /// The node is leaving: ask another.
     #[error("this node is leaving")]
     Draining,
+}
+
+/// What a daily limit counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Counted {
+    /// Requests.
+    Requests,
+    /// Tokens of prompts and of answers.
+    Tokens,
+}
+
+impl Counted {
+    /// The name of the limit, as commands have it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Requests => "requests-per-day",
+            Self::Tokens => "tokens-per-day",
+        }
+    }
+}
+
+/// A daily limit that is reached.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{who} has reached the limit of {most} {}", counted.name())]
+pub struct DailyLimit {
+    /// The person or the key.
+    pub who: Name,
+    /// What it counts.
+    pub counted: Counted,
+    /// How many a day.
+    pub most: u64,
+    /// The time until the next day begins.
+    pub retry_after_secs: u32,
 }
 
 /// Why an answer ended by itself.

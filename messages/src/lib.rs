@@ -13,8 +13,11 @@ mod delivery;
 mod digest;
 mod encoding;
 mod ids;
+mod invitation;
 mod job;
 mod meeting;
+mod members;
+mod name;
 mod neighbourhood;
 mod pace;
 mod record;
@@ -55,17 +58,20 @@ pub use ids::{
     DeviceId, IdError, JobId, LinkId, ModelId, NetworkId, NodeId, NostrKey, QueryId, RequestId,
     StreamId, TicketKey, Token,
 };
+pub use invitation::{Basis, Mark, Origin, Rank, plain_name};
 pub use job::{
-    ChatMessage, Compute, EndReason, Form, Job, Options, Output, Prompt, Refusal, Role, Sampling,
-    TokenBatch, TokenId, TokenPiece, Usage,
+    ChatMessage, Compute, Counted, DailyLimit, EndReason, Form, Job, Options, Output, Prompt,
+    Refusal, Role, Sampling, TokenBatch, TokenId, TokenPiece, Usage,
 };
 pub use meeting::{Meeting, OFFERS_NAMED_MAX, PUBLIC_DIGITS};
+pub use members::{MemberFact, MembersFact, Names, NotFound};
+pub use name::Name;
 pub use neighbourhood::{HIGH_WATERMARK_MAX, Neighbourhood, NeighbourhoodFault};
 pub use pace::{Pace, Paces};
 pub use record::{
     Accepting, BadAccepting, BadPrefix, Capabilities, Kind, Lineage, ModelAdvert, Prefix, Record,
-    RecordClass, RecordError, RecordKey, SharedPrompt, Signature, SignedRecord, Stamp, ToolMode,
-    ToolPermission,
+    RecordClass, RecordError, RecordKey, SharedPrompt, Signature, SignedRecord, Stamp, Title,
+    ToolMode, ToolPermission,
 };
 pub use relay::{
     Pass, Relay, RelayAccess, RelayError, SecondPort, Serves, pin_of, url_of as relay_url,

@@ -114,3 +114,5 @@ const _: () = assert!(
 /// How far a stamp may be ahead of the local wall clock without being from the future, in
 /// microseconds: clocks that nobody sets differ by less.
 pub const AHEAD_MAX: u64 = 5 * 60 * 1_000_000;
+/// Members of one network that users are shown by name: a status with all of them has 200 kB.
+pub const NAMED_MAX: usize = 1_024;

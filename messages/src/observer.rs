@@ -8,8 +8,8 @@ use crate::limits::{
 use crate::ports::transport::{DialError, PathInfo};
 use crate::wire::latest::Load;
 use crate::{
-    Accepting, Address, Capabilities, Class, Coalesce, DeviceId, ModelAdvert, Mono, NetworkId,
-    NodeId, QueryId, Wall,
+    Accepting, Address, Capabilities, Class, Coalesce, DeviceId, MembersFact, ModelAdvert, Mono,
+    Names, NetworkId, NodeId, QueryId, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -61,6 +61,8 @@ pub enum FactKey {
     Relay,
     /// What an engine made of each model that it was given.
     Engine(DeviceId),
+    /// The members of a network.
+    Members(NetworkId),
 }
 
 /// One actor's report on itself.
@@ -78,6 +80,8 @@ pub enum Fact {
     Relay(RelayFact),
     /// From an engine.
     Engine(List<ModelFact, ENGINE_MODELS_MAX>),
+    /// From a roster. Released programs cannot read a snapshot that has it.
+    Members(MembersFact),
 }
 
 /// A network, as its roster sees it.
@@ -85,7 +89,7 @@ pub enum Fact {
 pub struct NetworkFact {
     /// Its community's name, or else its owner's label.
     pub label: Label<NAME_BYTES_MAX>,
-    /// Who signs its grants.
+    /// The node that began it; until a member knows that one, the key that signs its grants.
     pub owner: NodeId,
     /// Members known, this node included.
     pub members: u32,
@@ -316,6 +320,28 @@ impl Snapshot {
             }
             None
         })
+    }
+
+    /// The members of each network.
+    pub fn members(&self) -> impl Iterator<Item = (NetworkId, &MembersFact)> {
+        self.facts.iter().filter_map(|(key, fact)| {
+            if let (FactKey::Members(id), Fact::Members(fact)) = (key, fact) {
+                return Some((*id, fact));
+            }
+            None
+        })
+    }
+
+    /// What its networks and their members are called.
+    #[must_use]
+    pub fn names(&self) -> Names {
+        Names::of(self.members())
+    }
+
+    /// Leaves out what released programs cannot read.
+    pub fn drop_members(&mut self) {
+        let is_members = |fact: &Fact| matches!(fact, Fact::Members(_));
+        self.facts.retain(|(_, fact)| !is_members(fact));
     }
 
     /// Its peers. One that it meets in several networks is there for each.

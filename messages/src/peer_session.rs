@@ -104,6 +104,10 @@ pub enum Input {
     Introduce(List<Introduction, INTRODUCTIONS_MAX>),
     /// From the roster: a revocation to pass on.
     Revoke(Box<SignedRecord>),
+    /// From the roster: this node's credential. If it is another one, the peer is shown it.
+    Credential(Box<Credential>),
+    /// From the roster: another credential for the peer.
+    Renew(Box<Credential>),
     /// From the roster: how busy this node is.
     Load(Load),
     /// From the roster: what this node serves, and on which device, and whether its owner lets
@@ -200,6 +204,8 @@ impl Input {
             | Self::Verdict(_)
             | Self::Introduce(_)
             | Self::Revoke(_)
+            | Self::Credential(_)
+            | Self::Renew(_)
             | Self::Serves(..)
             | Self::Offers(_)
             | Self::Cut(_)

@@ -6,7 +6,7 @@ mod key;
 mod lineage;
 mod shared;
 
-pub use capabilities::{Accepting, BadAccepting, Capabilities, ModelAdvert};
+pub use capabilities::{Accepting, BadAccepting, Capabilities, ModelAdvert, Title};
 pub use key::{BadPrefix, Prefix, RecordKey};
 pub use lineage::Lineage;
 pub use shared::{SharedPrompt, ToolMode, ToolPermission};

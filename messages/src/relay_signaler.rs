@@ -2,7 +2,7 @@
 
 use crate::bounded::List;
 use crate::limits::{ADDRS_MAX, RELAYS_MAX};
-use crate::ports::nostr::ServedModels;
+use crate::ports::nostr::{Lent, ServedModels};
 use crate::{Attempt, Call, Class, NetworkId, NodeId, NostrKey, Relay};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ pub enum Input {
         owner: Option<NostrKey>,
     },
     /// From the catalog publisher: what this node serves to members.
-    Serves(ServedModels),
+    Serves(ServedModels, Lent),
     /// From the roster: nobody answered where this member was dialled.
     NotReached {
         /// The member.
@@ -74,7 +74,7 @@ impl Input {
             // Anybody who knows this node's key can send it some.
             Self::Heard { .. } => Class::Data(1_024),
             Self::Reached { .. }
-            | Self::Serves(_)
+            | Self::Serves(..)
             | Self::Listed { .. }
             | Self::NotReached { .. }
             | Self::Confirmed { .. }

@@ -5,8 +5,8 @@ use crate::limits::{NAME_BYTES_MAX, STOP_BYTES_MAX, STOPS_MAX};
 use crate::router::{Choice, NoRoute, OTHERS_MAX, Other, Wish};
 use crate::wire::latest::JobReply;
 use crate::{
-    Class, Digest, Micros, NodeId, Options, Prompt, Refusal, RequestId, StreamId, TraceContext,
-    Wall,
+    Class, DailyLimit, Digest, Micros, NodeId, Options, Prompt, Refusal, RequestId, StreamId,
+    TraceContext, Wall,
 };
 use serde::{Deserialize, Serialize};
 
@@ -153,6 +153,9 @@ pub enum Failure {
     /// It was served in the network of this name, and this node is no member there any more.
     #[error("this node is not a member of the model's network any more")]
     NotMember(Label<NAME_BYTES_MAX>),
+    /// Each provider has given this node's person all that it gives in a day.
+    #[error("{0}")]
+    Limited(DailyLimit),
 }
 
 /// Why no stream to a provider opens.

@@ -8,8 +8,9 @@ use crate::ports::transport::DialError;
 use crate::router::Wish;
 use crate::wire::latest::{AUTHORS_MAX, Introduction, Load, ROOM_MAX};
 use crate::{
-    Accepting, Attempt, Class, Coalesce, Credential, DeviceId, LinkId, ModelId, Neighbourhood,
-    NetworkId, NodeId, NostrKey, QueryId, Relay, SignedRecord, TicketKey, Token, Wall,
+    Accepting, Attempt, Class, Coalesce, Credential, DeviceId, LinkId, ModelId, Name,
+    Neighbourhood, NetworkId, NodeId, NostrKey, QueryId, Relay, SignedRecord, TicketKey, Token,
+    Wall,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -24,7 +25,7 @@ pub struct Seed {
     pub me: NodeId,
     /// The number of this node's boot.
     pub boot: u64,
-    /// Who signs grants and revocations.
+    /// The key that signs grants and revocations: the network's own, or its owner's node id.
     pub owner: NodeId,
     /// The owner's label for the network.
     pub label: Label<NAME_BYTES_MAX>,
@@ -44,6 +45,8 @@ pub struct Seed {
     /// Whether this node, the network's owner, revokes tickets that it did not issue as far as it
     /// knows. Its folder may have been restored from an older copy.
     pub revokes_unknown: bool,
+    /// What this computer is called. The roster of one without a name reports no names at all.
+    pub computer: Name,
 }
 
 /// A node and where it may be reached.
@@ -138,6 +141,13 @@ pub enum Input {
         /// The signed revocation.
         record: Box<SignedRecord>,
     },
+    /// From a session: the peer gives this node another credential.
+    Renewed {
+        /// The peer.
+        from: NodeId,
+        /// The credential.
+        credential: Box<Credential>,
+    },
     /// From the gossip store: it asks whether the credentials that a peer sent are valid.
     Confirm {
         /// The peer.
@@ -213,6 +223,46 @@ pub enum AdminRequest {
         /// The relays.
         relays: List<Relay, RELAYS_MAX>,
     },
+    /// Make a ticket for a person.
+    Invite {
+        /// Who.
+        person: Name,
+        /// When the membership that it grants ends.
+        expires: Option<Wall>,
+        /// What it makes of its holder.
+        offer: Offer,
+    },
+    /// Give a connected member the credential of a ticket, in place of its own.
+    Renew {
+        /// The member.
+        peer: NodeId,
+        /// The ticket's text.
+        ticket: String,
+    },
+    /// Change a setting, durably.
+    Choose(Choice),
+}
+
+/// What an invitation makes of its holder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Offer {
+    /// The most that this node's invitations do.
+    Usual,
+    /// A controller.
+    Controller,
+    /// An owner, once it has the network's key.
+    CoOwner,
+}
+
+/// A setting that concerns all members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Choice {
+    /// What the network is called.
+    Name(Name),
+    /// Whether this owner's invitations let members invite.
+    MembersInvite(bool),
+    /// The relays that this node adds to the network's.
+    Relays(List<Relay, RELAYS_MAX>),
 }
 
 impl Input {
@@ -224,7 +274,7 @@ impl Input {
             Self::Wanted { model, .. } => Class::Coalesce(Coalesce::Wanted(*model)),
             Self::Introduced { entries, .. } => Class::Data(entries.len() * 1_792),
             Self::Confirm { shown, .. } => Class::Data(shown.len() * 1_280),
-            Self::Who { .. } | Self::Called { .. } => Class::Data(1024),
+            Self::Who { .. } | Self::Called { .. } | Self::Renewed { .. } => Class::Data(1024),
             Self::Loaded(_)
             | Self::Committed(_)
             | Self::CommitFailed(_)

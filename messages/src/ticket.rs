@@ -217,7 +217,7 @@ impl Credential {
     /// Whether it ends with this ticket.
     #[must_use]
     pub fn depends_on(&self, ticket: TicketKey) -> bool {
-        self.ticket() == Some(ticket) || self.own_ticket() == Some(ticket)
+        self.basis().depends_on(ticket)
     }
 
     /// When the membership ends by itself: no later than what it depends on.
@@ -288,13 +288,22 @@ impl Ticket {
         }
     }
 
-    /// Reads a ticket's text, in either case, without the characters that mails and chats add.
+    /// Its text as a link.
+    #[must_use]
+    pub fn link(&self) -> String {
+        format!("mesh-node://join/{self}")
+    }
+
+    /// Reads a ticket's text or link, in either case, without the characters that mails and chats
+    /// add.
     ///
     /// # Errors
     /// [`TicketError`], with what to do.
     pub fn parse(text: &str) -> Result<Self, TicketError> {
         let text = base32::pasted(text, TICKET_BYTES_MAX * 2).ok_or(TicketError::Damaged)?;
-        let bytes = base32::decode_checked(&text).ok_or(TicketError::Damaged)?;
+        let text = text.to_ascii_lowercase();
+        let text = text.strip_prefix("meshnodejoin").unwrap_or(&text);
+        let bytes = base32::decode_checked(text).ok_or(TicketError::Damaged)?;
         let (version, body) = bytes.split_first().ok_or(TicketError::Damaged)?;
         let read: Option<(Body, Right, _)> = match *version {
             VERSION => read_whole(body).map(|body| (body, Right::Member, List::new())),

@@ -276,6 +276,7 @@ impl MeshBuilder {
             forgot: BTreeMap::new(),
             issued: BTreeSet::new(),
             leaving: Vec::new(),
+            household: BTreeMap::new(),
         };
         for node in here {
             mesh.start(node);

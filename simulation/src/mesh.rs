@@ -83,6 +83,8 @@ pub struct Mesh {
     pub(crate) issued: BTreeSet<(NodeIndex, TicketKey)>,
     /// The nodes that leave.
     pub(crate) leaving: Vec<nodes::Leaving>,
+    /// Nodes that began a network with a key of its own, or joined it by an invitation.
+    pub(crate) household: BTreeMap<NodeIndex, messages::roster::Seed>,
 }
 
 impl std::fmt::Debug for Mesh {

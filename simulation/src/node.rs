@@ -273,6 +273,16 @@ impl Signer for NodeKey {
         Signature::from_bytes(&self.key.sign(bytes).to_bytes())
     }
 
+    /// Every node can sign for the household's network: rosters do so only as owners.
+    fn sign_as(&self, key: NodeId, bytes: &[u8]) -> Option<Signature> {
+        if key == self.node() {
+            return Some(self.sign(bytes));
+        }
+        let network = SigningKey::from_bytes(&HOUSEHOLD_SECRET);
+        let is_its = network.verifying_key().to_bytes() == key.0;
+        is_its.then(|| Signature::from_bytes(&network.sign(bytes).to_bytes()))
+    }
+
     fn verify(&self, signed: &Signed<'_>, check: fn(&Signed<'_>) -> bool) -> bool {
         let parts: [&[u8]; 3] = [signed.key, &signed.signature.to_bytes(), signed.bytes];
         let what = Digest::of("simulated check", &parts);
@@ -287,3 +297,5 @@ impl Signer for NodeKey {
 
 /// The most results that a world remembers: three for each of 100,000 nodes, about 30 MiB.
 const CHECKED_MAX: usize = 300_000;
+/// The secret of the network that has a key of its own.
+pub(crate) const HOUSEHOLD_SECRET: [u8; 32] = [46; 32];

@@ -5,6 +5,7 @@ mod clients;
 mod conformance;
 mod costs;
 mod hardware;
+mod household;
 mod limits;
 mod neighbourhood;
 mod paths;

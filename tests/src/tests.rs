@@ -16,6 +16,7 @@ mod friends;
 mod gpu;
 mod hermetic;
 mod hostile;
+mod household;
 #[cfg(feature = "llama")]
 mod hub;
 mod local;

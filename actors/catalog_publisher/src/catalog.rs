@@ -4,11 +4,11 @@ use bytes::Bytes;
 use messages::catalog_publisher::{Machine, Seed};
 use messages::gossip_store::Fact;
 use messages::limits::{ADDRS_MAX, MODELS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
-use messages::ports::nostr::ServedModels;
+use messages::ports::nostr::{Lent, ServedModels};
 use messages::wire::latest::Load;
 use messages::{
-    Accepting, Capabilities, DeviceId, Kind, Label, Lineage, List, ModelAdvert, ModelId, NostrKey,
-    Pace, Paces, RecordClass, Relay, Stamp,
+    Accepting, Capabilities, DeviceId, Kind, Label, Lineage, List, ModelAdvert, ModelId, Name,
+    NostrKey, Pace, Paces, RecordClass, Relay, Stamp, Title,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +33,9 @@ pub(crate) struct Catalog {
     paces: BTreeMap<DeviceId, Paces>,
     accepting: Option<Accepting>,
     reached: Option<Reached>,
+    names: (Name, Title),
+    /// Whether the owner lends nothing now, whatever is set for this network.
+    is_held: bool,
 }
 
 impl Catalog {
@@ -44,6 +47,8 @@ impl Catalog {
             paces: BTreeMap::new(),
             accepting: None,
             reached: None,
+            names: Default::default(),
+            is_held: false,
         }
     }
 
@@ -87,6 +92,20 @@ impl Catalog {
         self.accepting.replace(accepting) != Some(accepting)
     }
 
+    pub(crate) const fn set_held(&mut self, is_held: bool) -> bool {
+        std::mem::replace(&mut self.is_held, is_held) != is_held
+    }
+
+    pub(crate) fn set_names(&mut self, names: (Name, Title)) -> bool {
+        std::mem::replace(&mut self.names, names) != self.names
+    }
+
+    /// Whether members may use this node now, once the owner's choice is known.
+    fn accepting(&self) -> Option<Accepting> {
+        let held = self.is_held.then_some(Accepting::Busy);
+        held.or(self.accepting)
+    }
+
     pub(crate) fn set_reached(&mut self, reached: Reached) -> bool {
         self.reached.replace(reached.clone()) != Some(reached)
     }
@@ -101,7 +120,7 @@ impl Catalog {
         // A model may have several names.
         let mut known = BTreeSet::new();
         let served = served.filter(|served| known.insert(*served)).collect();
-        Some((served, self.accepting?))
+        Some((served, self.accepting()?))
     }
 
     /// How busy the devices are together.
@@ -133,7 +152,9 @@ impl Catalog {
             llms: List::truncated(llms),
             inputs: text(),
             outputs: text(),
-            accepting: self.accepting.unwrap_or(Accepting::Busy),
+            accepting: self.accepting().unwrap_or(Accepting::Busy),
+            name: self.names.0.clone(),
+            title: self.names.1.clone(),
             hardware: self.machine.hardware.clone(),
             features: self.machine.features.clone(),
             app_version: self.machine.app_version.clone(),
@@ -146,13 +167,24 @@ impl Catalog {
     }
 
     /// What programs of Nostr read about this node; nothing where the network has no such relay.
-    pub(crate) fn for_programs(&self) -> Option<ServedModels> {
+    pub(crate) fn for_programs(&self) -> Option<(ServedModels, Lent)> {
         let (_, _, key) = self.reached.as_ref()?;
         let all = key.map(|_| self.capabilities())?;
         let is_usable = all.accepting != Accepting::Busy;
         let usable = all.llms.into_iter().filter(|_| is_usable);
         let names = usable.map(|model| (model.name, model.context));
-        Some(List::truncated(names))
+        let at_once = |load: &Load| match all.accepting {
+            Accepting::Available => load.slots,
+            Accepting::Limited => load.slots.min(1),
+            Accepting::Busy => 0,
+        };
+        let lent = Lent {
+            name: all.name,
+            at_once: self.loads.values().map(at_once).sum(),
+            ram_mb: self.machine.ram_mb,
+            vram_mb: self.machine.vram_mb,
+        };
+        Some((List::truncated(names), lent))
     }
 
     /// The records for all members, one for each model, so that any number of models has room.

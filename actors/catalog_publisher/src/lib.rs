@@ -7,7 +7,8 @@
 //!
 //! # Inputs
 //! `catalog_publisher::Input`: models and load from workers, the owner's choice from the gossip
-//! store, addresses from the roster, the start of the relay signaler. `Down` of all but the last.
+//! store, addresses and names from the roster, the start of the relay signaler. `Down` of all but
+//! the last. From the node: whether its owner lends nothing now, which peers read as `busy`.
 //!
 //! # Output
 //! To the roster: which device serves which model ("serves"), the load of all devices ("load"), and
@@ -26,6 +27,8 @@
 //! | Load          | load, later all        | load                     | load                     |
 //! | Paces         | later all              | later own                | later own                |
 //! | Accepting     | serves, later all      | serves, later own        | serves, later own        |
+//! | Held          | serves, later all      | serves, later all        | serves, later own        |
+//! | Names         | later all              | later own                | later own                |
 //! | Reached       | later all              | later all                | later own                |
 //! | Signaler      | later all, names       | later names              | ·                        |
 //! | Leave         | withdraw, later own    | withdraw                 | withdraw                 |
@@ -57,7 +60,7 @@ use catalog::Catalog;
 use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, Signal, View, Watched};
 use messages::catalog_publisher::{Input, Seed};
 use messages::gossip_store::Fact;
-use messages::ports::nostr::ServedModels;
+use messages::ports::nostr::{Lent, ServedModels};
 use messages::{Address, List, Message, Micros, Mono, Now};
 use messages::{gossip_store, inference_worker, relay_signaler, roster};
 use serde::{Deserialize, Serialize};
@@ -75,7 +78,7 @@ pub struct CatalogPublisher {
     /// What the roster has as this node's own record.
     own: Option<Bytes>,
     /// What the relay signaler reports.
-    names: Option<ServedModels>,
+    names: Option<(ServedModels, Lent)>,
     watched: Watched,
 }
 
@@ -169,7 +172,8 @@ impl CatalogPublisher {
         let names = self.catalog.for_programs();
         if self.names != names {
             self.names.clone_from(&names);
-            let serves = relay_signaler::Input::Serves(names.unwrap_or_default());
+            let (models, lent) = names.unwrap_or_default();
+            let serves = relay_signaler::Input::Serves(models, lent);
             out.tell(Message::Signaler(self.seed.network, serves));
         }
     }
@@ -233,6 +237,17 @@ impl Machine for CatalogPublisher {
                 nostr,
             } => {
                 if self.catalog.set_reached((addrs, relays, nostr)) {
+                    self.change(now);
+                }
+            }
+            Input::Names(computer, title) => {
+                if self.catalog.set_names((computer, title)) {
+                    self.change(now);
+                }
+            }
+            Input::Held(is_held) => {
+                if self.catalog.set_held(is_held) {
+                    self.tell_serves(out);
                     self.change(now);
                 }
             }

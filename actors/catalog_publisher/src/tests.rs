@@ -21,6 +21,8 @@ fn seed(devices: u16) -> Seed {
             app_version: Label::truncated("1.0"),
             hardware: List::truncated(["8 cores", "32 GiB memory"].map(Label::truncated)),
             features: List::truncated([Label::truncated("splice")]),
+            ram_mb: Some(32_000),
+            vram_mb: None,
         },
     }
 }
@@ -334,8 +336,34 @@ fn programs_of_nostr_read_the_names_of_what_members_may_use() {
         bench.wait(PAUSE);
         let sent = std::mem::take(&mut bench.sent);
         let told =
-            kernel::told!(&sent, Message::Signaler(_, relay_signaler::Input::Serves(it)) => it);
+            kernel::told!(&sent, Message::Signaler(_, relay_signaler::Input::Serves(it, _)) => it);
         assert_eq!(told.collect::<Vec<_>>(), Vec::from_iter(names));
+    }
+}
+
+#[test]
+fn programs_of_nostr_read_what_the_computer_lends_now() {
+    let mut bench = Bench::published();
+    bench.tell(load(0, 0));
+    bench.tell(Input::Names("laptop".into(), messages::Title::default()));
+    for (input, at_once) in [
+        (reached_by_key(), 2),
+        (Input::Accepting(Accepting::Limited), 1),
+        (Input::Held(true), 0),
+        (Input::Held(false), 1),
+    ] {
+        bench.tell(input);
+        bench.wait(PAUSE);
+        let sent = std::mem::take(&mut bench.sent);
+        let told =
+            kernel::told!(sent, Message::Signaler(_, relay_signaler::Input::Serves(_, it)) => it);
+        let lent = Lent {
+            name: "laptop".into(),
+            at_once,
+            ram_mb: Some(32_000),
+            vram_mb: None,
+        };
+        assert_eq!(told.last(), Some(lent));
     }
 }
 
@@ -346,6 +374,8 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Paces { .. } => ["Paces"],
     Input::Load { .. } => ["Load"],
     Input::Accepting(_) => ["Accepting"],
+    Input::Held(_) => ["Held"],
+    Input::Names(..) => ["Names"],
     Input::Reached { .. } => ["Reached"],
     Input::Signaler => ["Signaler"],
     Input::Leave => ["Leave"],
@@ -380,6 +410,8 @@ fn happen(bench: &mut Bench, row: &str) {
         "Paces" => paces(0, 20),
         "Load" => load(0, 1),
         "Accepting" => Input::Accepting(Accepting::Limited),
+        "Held" => Input::Held(true),
+        "Names" => Input::Names("laptop".into(), messages::Title::default()),
         "Reached" => reached(2),
         "Signaler" => {
             bench.tell(reached_by_key());
@@ -452,7 +484,7 @@ fn name(effect: &Effect) -> &'static str {
         Effect::Tell(Message::Roster(_, roster::Input::Serves(..))) => "serves",
         Effect::Tell(Message::Roster(_, roster::Input::Load(_))) => "load",
         Effect::Tell(Message::Roster(_, roster::Input::Own(_))) => "own",
-        Effect::Tell(Message::Signaler(_, relay_signaler::Input::Serves(_))) => "names",
+        Effect::Tell(Message::Signaler(_, relay_signaler::Input::Serves(..))) => "names",
         other => panic!("unexpected: {other:?}"),
     }
 }

@@ -176,6 +176,7 @@ const fn fits(key: FactKey, fact: &Fact) -> bool {
             | (FactKey::Models, Fact::Models(_))
             | (FactKey::Relay, Fact::Relay(_))
             | (FactKey::Engine(_), Fact::Engine(_))
+            | (FactKey::Members(_), Fact::Members(_))
     )
 }
 

@@ -30,6 +30,7 @@
 //! | answer | active | admitting |
 //! | Verdict Admit | judging | admitting |
 //! | Admit | admitting | active |
+//! | Credential | judging, admitting, active | greeting |
 //! | Verdict Deny | judging, admitting, active | closing |
 //! | Deny | greeting, judging, admitting, active | closing |
 //! | Hello, foreign | greeting, judging, admitting, active | closing |
@@ -83,7 +84,7 @@ use effects::not_opened;
 use handshake::{Admission, HANDSHAKE, Phase};
 use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched};
 use leave::{Leave, Leaver};
-use links::Links;
+use links::{Action, Links};
 use liveness::{Liveness, Tick};
 use messages::gossip_store::Input as Records;
 use messages::inference_worker::{self, Sink};
@@ -93,8 +94,8 @@ use messages::ports::{stream, transport};
 use messages::request_proxy::{self, NotOpened};
 use messages::wire::latest::{ControlFrame, Deny, Hello, Load};
 use messages::{
-    Address, Job, Label, LinkId, Message, Mono, NetworkId, Now, Refusal, StreamId, Wall, roster,
-    router,
+    Address, Credential, Job, Label, LinkId, Message, Mono, NetworkId, Now, Refusal, StreamId,
+    Wall, roster, router,
 };
 use report::{Advertised, Report};
 use serde::{Deserialize, Serialize};
@@ -264,6 +265,10 @@ impl PeerSession {
                 self.leave.begin(now.mono, Leaver::Peer(boot));
             }
             ControlFrame::Room(it) => out.tell(Message::Router(router::Input::Room(network, it))),
+            ControlFrame::Renew(credential) => {
+                let from = peer;
+                self.tell_roster(roster::Input::Renewed { from, credential }, out);
+            }
             ControlFrame::Gossip(it) => self.tell_records(|peer| Records::Heard(peer, it), out),
         }
         self.apply(now.mono, actions, out);
@@ -279,6 +284,15 @@ impl PeerSession {
             Some(Admission::Refused(why)) => self.refuse(why, out),
             None => {}
         }
+    }
+
+    /// The peer learns of another credential by a new handshake. Running jobs go on meanwhile.
+    fn on_credential(&mut self, now: Mono, credential: Credential) -> Vec<Action> {
+        if self.seed.credential == credential {
+            return Vec::new();
+        }
+        self.seed.credential = credential;
+        Vec::from_iter(self.links.start_over(now))
     }
 
     /// A request asks for a job stream to the peer.
@@ -516,6 +530,8 @@ impl Machine for PeerSession {
             Input::Verdict(verdict) => self.on_verdict(now, verdict, out),
             Input::Introduce(entries) => self.pass_on(ControlFrame::Introductions(entries), out),
             Input::Revoke(record) => self.pass_on(ControlFrame::Revoke(record), out),
+            Input::Renew(credential) => self.pass_on(ControlFrame::Renew(credential), out),
+            Input::Credential(credential) => actions = self.on_credential(now.mono, *credential),
             Input::Gossip(gossip) => self.pass_on(ControlFrame::Gossip(gossip), out),
             Input::Load(load) => {
                 if self.load.replace(load) != Some(load) {
@@ -633,13 +649,13 @@ const fn watched(network: NetworkId) -> [Address; WATCHED_MAX] {
     ]
 }
 
-/// Whether the session survives the loss of a frame. Pings, loads and warnings are repeated anyway,
-/// and digests reveal which records are missing.
+/// Whether the session survives the loss of a frame. Pings, loads, warnings and renewals are
+/// repeated anyway, and digests reveal which records are missing.
 const fn may_be_lost(frame: &ControlFrame) -> bool {
-    use ControlFrame::{Duplicate, Gossip, Load, Ping, Pong, Room};
+    use ControlFrame::{Duplicate, Gossip, Load, Ping, Pong, Renew, Room};
     matches!(
         frame,
-        Ping(_) | Pong(_) | Load(_) | Gossip(_) | Duplicate(()) | Room(_)
+        Ping(_) | Pong(_) | Load(_) | Gossip(_) | Duplicate(()) | Room(_) | Renew(_)
     )
 }
 

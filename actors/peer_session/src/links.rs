@@ -118,6 +118,13 @@ impl Links {
         Some(Action::Send(id, ControlFrame::Hello(hello)))
     }
 
+    /// Begins the handshake of the link in use again, if the peer has this side's Proof.
+    pub(crate) fn start_over(&mut self, now: Mono) -> Option<Action> {
+        self.primary.handshake.peer_boot()?;
+        self.primary.handshake = Handshake::default();
+        self.greet(now, self.primary.id)
+    }
+
     /// The roster announces a link.
     pub(crate) fn on_up(&mut self, now: Mono, id: LinkId, dialled: bool) -> Option<Action> {
         // A link that was gone may be there again: other networks may have kept it up.

@@ -51,6 +51,7 @@ impl Advertised {
         capabilities.addrs = List::new();
         // A saved session and a node's status are without these.
         (capabilities.relays, capabilities.nostr) = (List::new(), None);
+        (capabilities.name, capabilities.title) = Default::default();
         let models = match capabilities.accepting {
             Accepting::Available | Accepting::Limited => llms,
             Accepting::Busy => List::new(),

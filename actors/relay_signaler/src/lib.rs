@@ -64,7 +64,7 @@ mod tests;
 
 use kernel::{Child, Ctx, Deadline, Failure, Machine, Outbox, Signal, View, Watched};
 use messages::limits::{ADDRS_MAX, RELAYS_MAX};
-use messages::ports::nostr::{Command, ServedModels, StatusReport};
+use messages::ports::nostr::{Command, Lent, ServedModels, StatusReport};
 use messages::relay_signaler::{Input, Seed};
 use messages::{
     Address, Attempt, Call, List, Message, Micros, Mono, NodeId, NostrKey, Now, Relay,
@@ -87,6 +87,7 @@ pub struct RelaySignaler {
     owner: Option<NostrKey>,
     /// What this node serves to members.
     serves: ServedModels,
+    lent: Lent,
     /// The keys of the community's members; nothing until its relay has listed them.
     members: Option<BTreeSet<NostrKey>>,
     /// When this is reported next; nothing while no relay wants to know it.
@@ -119,6 +120,7 @@ impl RelaySignaler {
             addrs: List::new(),
             owner: None,
             serves: List::new(),
+            lent: Lent::default(),
             members: None,
             report_at: None,
             reports: 0,
@@ -218,6 +220,7 @@ impl RelaySignaler {
             node: self.seed.me,
             addrs: self.addrs.clone(),
             models: self.serves.clone(),
+            lent: self.lent.clone(),
         };
         self.tell_client(Command::Report(Box::new(report)), out);
         // No two nodes have the same bytes, so they do not keep reporting at the same time.
@@ -291,8 +294,8 @@ impl Machine for RelaySignaler {
                     false => self.report_at = None,
                 }
             }
-            Input::Serves(models) => {
-                self.serves = models;
+            Input::Serves(models, lent) => {
+                (self.serves, self.lent) = (models, lent);
                 self.change_report(now.mono);
             }
             Input::Listed { key, members } => {

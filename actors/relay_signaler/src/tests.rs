@@ -238,7 +238,7 @@ fn a_member_is_called_and_answered_only_now_and_then() {
 fn a_communitys_relay_learns_what_a_node_serves_soon_and_again_each_minute_or_so() {
     let mut bench = Bench::reporting();
     for models in 1..=3 {
-        bench.tell(Input::Serves(served(models)));
+        bench.tell(Input::Serves(served(models), Default::default()));
     }
     assert_eq!(bench.reported(), [], "more may change");
     bench.wait(REPORT_DELAY);
@@ -256,7 +256,7 @@ fn a_communitys_relay_learns_what_a_node_serves_soon_and_again_each_minute_or_so
     assert!((48..=80).contains(&first.len()), "{}", first.len());
     let mut other = Bench::reporting();
     other.on.actor.seed.me = NodeId([200; 32]);
-    other.tell(Input::Serves(served(1)));
+    other.tell(Input::Serves(served(1), Default::default()));
     other.wait(REPORT_DELAY);
     other.sent.clear();
     assert_ne!(hour(&mut other), first, "nodes report at different times");
@@ -324,7 +324,7 @@ const PHASES: [&str; 3] = ["waiting", "ready", "reporting"];
 
 kernel::page_rows!(rows_of, TOLD, Input {
     Input::Reached { .. } => ["Reached"],
-    Input::Serves(_) => ["Serves"],
+    Input::Serves(..) => ["Serves"],
     Input::NotReached { .. } => ["NotReached", "NotReached again"],
     Input::Confirmed { .. } => ["Confirmed", "Confirmed again"],
     Input::Connected => ["Connected"],
@@ -350,7 +350,7 @@ fn happen(bench: &mut Bench, row: &str) {
             "reporting" => reached_through(Serves::Members, 2),
             _ => reached(2),
         },
-        "Serves" => Input::Serves(served(1)),
+        "Serves" => Input::Serves(served(1), Default::default()),
         "Listed" => Input::Listed {
             key: OWNER,
             members: vec![KEY],

@@ -9,8 +9,8 @@ use messages::ports::gateway;
 use messages::request_proxy::{Failure, Flow, GaveUp, NotOpened};
 use messages::router::{Choice, EXCLUDED_MAX, Loss, NoRoute, Outcome, Query, Via};
 use messages::{
-    Address, EndReason, Job, JobId, Label, Message, Micros, Mono, Refusal, Sampling, StreamId,
-    inference_worker, peer_session, router,
+    Address, DailyLimit, EndReason, Job, JobId, Label, Message, Micros, Mono, Refusal, Sampling,
+    StreamId, inference_worker, peer_session, router,
 };
 
 impl RequestProxy {
@@ -124,7 +124,7 @@ impl RequestProxy {
             Err(NoRoute::Busy { retry_after_ms }) => {
                 self.found_nobody(now, Why::Busy(retry_after_ms), out);
             }
-            Err(_) if self.filled && self.phase.attempt().is_none() => {
+            Err(_) if self.has_nothing_to_wait_for() => {
                 self.give_up(GaveUp::NoneLeft, out);
             }
             Err(NoRoute::NotMember(network)) if self.phase.attempt().is_none() => {
@@ -276,6 +276,24 @@ impl RequestProxy {
         self.lose(now, loss, out);
     }
 
+    /// A provider has given this node's person all that it gives in a day. Each counts alone.
+    pub(crate) fn on_limited(&mut self, now: Mono, limit: DailyLimit, out: &mut Outbox) {
+        let before = self.limited.take().map_or(0, |(_, count)| count);
+        self.limited = Some((limit, before + 1));
+        self.lose(now, Loss::Unfit, out);
+    }
+
+    /// Whether a provider that the router does not know now would not be worth the wait.
+    fn has_nothing_to_wait_for(&self) -> bool {
+        (self.filled || self.is_limited_everywhere()) && self.phase.attempt().is_none()
+    }
+
+    /// Whether each provider that was asked has answered with a limit.
+    fn is_limited_everywhere(&self) -> bool {
+        let limited = self.limited.as_ref();
+        limited.is_some_and(|(_, count)| *count == self.attempts)
+    }
+
     /// The attempt is over: looks for another provider, unless that is pointless.
     pub(crate) fn lose(&mut self, now: Mono, loss: Loss, out: &mut Outbox) {
         mark(loss);
@@ -335,6 +353,13 @@ impl RequestProxy {
         }
         if self.attempts == 0 && self.seed.wish.is_some() {
             return self.fail(Failure::Unsupported(Label::truncated(UNWANTED)), out);
+        }
+        if let Some((limit, _)) = self
+            .limited
+            .clone()
+            .filter(|_| self.is_limited_everywhere())
+        {
+            return self.fail(Failure::Limited(limit), out);
         }
         kernel::sometimes!(true, "request: it gives up");
         let failure = self

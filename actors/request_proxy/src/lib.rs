@@ -48,6 +48,7 @@
 //! | Beacon        | ·       | >S             | ·              | >S                 | ·      |
 //! | Beacon, still | ·       | >S             | ·              | ·                  | ·      |
 //! | Waits         | ·       | route          | ·              | ·                  | ·      |
+//! | Limited       | ·       | route >R       | route >R       | route >R           | ·      |
 //! | End           | ·       | cancel route >R | end >X         | end >X             | ·      |
 //! | Refused       | ·       | route >R       | route >R       | route >R           | ·      |
 //! | no context    | ·       | route >R       | route >R       | route >R           | ·      |
@@ -173,6 +174,8 @@ pub struct RequestProxy {
     reused: u32,
     /// The longest context that was too short for the request, and how many tokens its prompt has.
     exceeded: Option<(u32, u32)>,
+    /// The last daily limit that a provider named, and how many attempts ended with one.
+    limited: Option<(messages::DailyLimit, u32)>,
     /// Whether the answer ended because the provider's context is full: it is complete unless
     /// another provider has room for more.
     filled: bool,
@@ -250,6 +253,7 @@ impl RequestProxy {
             first: None,
             reused: 0,
             exceeded: None,
+            limited: None,
             filled: false,
             quiet: Mono::default(),
             delivery: Delivery::default(),

@@ -21,6 +21,7 @@ impl RequestProxy {
             JobReply::Reused(reused) if self.log.is_empty() => self.reused = reused.tokens,
             JobReply::Reused(_) => {}
             JobReply::Waits(_) => self.on_waits(now, out),
+            JobReply::Limited(limited) => self.on_limited(now, limited.limit, out),
         }
     }
 

@@ -39,6 +39,10 @@ pub(crate) enum What {
     Revoked(Vec<TicketKey>),
     /// A revocation by this node's user. It takes effect when it is durable.
     Withdrawn(QueryId, TicketKey, SignedRecord),
+    /// A successor: guests get it when it is durable.
+    Successor(TicketKey, Issued),
+    /// Choices that are in force already, and the user who waits for them.
+    Choices(Option<QueryId>),
     /// Members: nothing depends on them.
     Members,
 }
@@ -121,12 +125,23 @@ impl Durable {
         )
     }
 
+    /// Writes the choices in place of any earlier ones that wait to be tried again.
+    pub(crate) fn commit_choices(&mut self, query: Option<QueryId>, row: Row) -> Command {
+        (self.pending).retain(|_, pending| pending.what != What::Choices(None));
+        self.commit(What::Choices(query), &[row])
+    }
+
+    /// Whether a successor is being written.
+    pub(crate) fn writes_successor(&self) -> bool {
+        self.waits_for(|what| matches!(what, What::Successor(..)))
+    }
+
     /// A write is durable. Returns what waited for it.
     pub(crate) fn committed(&mut self, token: Token) -> Option<What> {
         Some(self.pending.remove(&token)?.what)
     }
 
-    /// A write failed. Returns the query of a user, who is told; other writes are tried again.
+    /// A write failed. Returns the query of a user, who is told. Only tickets are not tried again.
     pub(crate) fn failed(&mut self, now: Mono, token: Token) -> Option<QueryId> {
         let pending = self.pending.get_mut(&token)?;
         kernel::sometimes!(true, "roster: a write fails");
@@ -140,6 +155,10 @@ impl Durable {
             "roster: a revocation takes effect without a disk"
         );
         pending.again = Some(now + ASK_AGAIN);
+        // Choices are in force already, and their row may hold a renewal.
+        if let What::Choices(query) = &mut pending.what {
+            return query.take();
+        }
         None
     }
 

@@ -13,9 +13,11 @@ use messages::peer_session::Verdict;
 use messages::roster::Seed;
 use messages::wire::latest::{Deny, Introduction};
 use messages::{
-    Capabilities, Credential, Grant, Kind, NodeId, RecordClass, SignedRecord, TicketKey, Wall,
+    Capabilities, Credential, Grant, Kind, Mark, NodeId, Rank, RecordClass, SignedRecord,
+    TicketKey, Wall,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Gate {
@@ -23,6 +25,10 @@ pub(crate) struct Gate {
     /// The tickets that this node has issued.
     tickets: Tickets,
     refused: Option<Refused>,
+    /// Whether there are revocations that the successors were not compared with.
+    is_changed: bool,
+    /// Successors that another owner made, and whose origin is revoked.
+    orphans: BTreeSet<TicketKey>,
 }
 
 /// Why this node itself is not let in.
@@ -64,6 +70,8 @@ pub(crate) enum Skipped {
     NoProof,
     #[error("a call is signed by a key that may not speak for the member")]
     Call,
+    #[error("a member gives a credential that it may not give")]
+    Renewal,
     #[error("a row of the database cannot be read")]
     Row,
 }
@@ -190,7 +198,7 @@ impl Gate {
         }
         verify_credential(&node.check(), node.seed.network, peer, credential, now).ok()?;
         let grant = &credential.by_owner()?.grant.grant;
-        let record = node.revocation(now, grant.ticket, Bytes::new());
+        let record = node.revocation(now, grant.ticket, Bytes::new())?;
         if !self.revoked.has_room_for(&record) {
             return None;
         }
@@ -202,6 +210,26 @@ impl Gate {
     /// Takes a revocation from the database.
     pub(crate) fn restore(&mut self, ticket: TicketKey, record: &SignedRecord) {
         self.revoked.add(ticket, record);
+        self.is_changed = true;
+    }
+
+    /// The tickets that end with those that were revoked since the last call.
+    pub(crate) fn take_dependent(&mut self) -> Vec<TicketKey> {
+        if !std::mem::take(&mut self.is_changed) {
+            return Vec::new();
+        }
+        let mut ended = std::mem::take(&mut self.orphans);
+        ended.extend(self.tickets.to_revoke(&self.revoked));
+        ended.retain(|ticket| !self.revoked.contains(ticket));
+        Vec::from_iter(ended)
+    }
+
+    /// A member is out. An owner revokes the successor that it depends on, whoever made that: the
+    /// other owner may be gone for good.
+    pub(crate) fn note_ended(&mut self, node: &Identity, member: &Credential) {
+        let has_ended = member.origin().is_some_and(|it| self.revoked.ends(&it));
+        let successor = member.ticket().filter(|_| has_ended && node.is_owner());
+        self.orphans.extend(successor);
     }
 
     /// Puts a verified revocation in force.
@@ -215,7 +243,7 @@ impl Gate {
             verify_record(&node.check(), record),
             "only what was verified takes effect"
         );
-        self.revoked.add(ticket, record);
+        self.restore(ticket, record);
         if node.seed.credential.depends_on(ticket) {
             return self.end(Deny::Revoked);
         }
@@ -250,16 +278,17 @@ impl Gate {
     /// A peer says that this node's ticket was revoked or has expired.
     pub(crate) fn denied(
         &mut self,
-        seed: &Seed,
+        node: &Identity,
         now: Wall,
         by: NodeId,
         why: Deny,
     ) -> OwnMembership {
+        let seed = &node.seed;
         // When two clocks differ, nobody knows which is wrong: the peer is asked again later.
         let is_proven = if why == Deny::Expired {
             seed.credential.is_over(now)
         } else {
-            by == seed.owner || self.revoked.voids(&seed.credential)
+            by == node.founder || self.revoked.voids(&seed.credential)
         };
         if is_proven {
             return self.end(why);
@@ -273,10 +302,43 @@ impl Gate {
     }
 
     /// A peer admits this node. That outweighs a claim; only the owner outweighs a proven refusal.
-    pub(crate) fn admitted(&mut self, seed: &Seed, now: Wall, by: NodeId) {
-        if self.own_fault(seed, now).is_none() && (!self.is_out() || by == seed.owner) {
+    pub(crate) fn admitted(&mut self, node: &Identity, now: Wall, by: NodeId) {
+        if self.own_fault(&node.seed, now).is_none() && (!self.is_out() || by == node.founder) {
             self.refused = None;
         }
+    }
+
+    /// Whether this node takes a credential that a member gives it. Only those who can remove it
+    /// anyway may give one: any other controller would make it a guest, and then remove it.
+    pub(crate) fn takes(
+        &self,
+        node: &Identity,
+        (from, rank): (NodeId, Rank),
+        given: &Credential,
+        now: Wall,
+    ) -> bool {
+        let (seed, own) = (&node.seed, node.seed.credential.basis());
+        let may_give = match (given, given.mark()) {
+            (Credential::Delegated(held), _) => {
+                let is_host = |ticket| own.by_owner != own.own && own.by_owner == Some(ticket);
+                let host = held.delegate.by.grant.grant.ticket;
+                let was_host = own.origin.is_some_and(|it| it.depends_on(host));
+                held.delegate.controller == from && (is_host(host) || was_host)
+            }
+            (_, Mark::Successor(origin)) => own.own == Some(origin.guest),
+            (_, Mark::Founder) => false,
+            _ => rank.is_owner(),
+        };
+        may_give
+            && !node.is_owner()
+            && !self.revoked.voids(given)
+            && verify_credential(&node.check(), seed.network, seed.me, given, now).is_ok()
+    }
+
+    /// This node has another credential: what was said of the earlier one does not count.
+    pub(crate) fn renewed(&mut self) -> OwnMembership {
+        let was_refused = self.refused.take();
+        was_refused.map_or(OwnMembership::Unchanged, |_| OwnMembership::Restored)
     }
 
     /// Checks this node's own credential, so that a removed node dials nobody.

@@ -12,18 +12,17 @@ use crate::members::{Addrs, Known, capabilities_of};
 use crate::neighbours::{Closed, Context, Decision, Link, Neighbours};
 use crate::relays::Notify;
 use crate::rows::Row;
-use crate::tickets::{NewTicket, Refusal, right_to_issue};
+use crate::tickets::Refusal;
 use kernel::{Child, Exit, How, ReturnReason};
 use messages::gossip_store::Input as ToGossipStore;
 use messages::observer::{self, DUPLICATE, Fact, FactKey, NetworkFact};
 use messages::peer_session::{Ended, Input as ToSession, Verdict};
 use messages::ports::control::{self, Answer};
 use messages::ports::{store, transport};
-use messages::roster::AdminRequest;
 use messages::wire::latest::{AUTHORS_MAX, Deny, Gossip, Introduction};
 use messages::{
-    Address, Attempt, Credential, Label, List, Message, Micros, Mono, NodeId, NostrKey, QueryId,
-    Seed, SignedRecord, TicketKey, Token, catalog_publisher, relay_signaler, router,
+    Address, Attempt, Credential, Label, List, Message, Micros, Mono, NodeId, NostrKey, Rank, Seed,
+    SignedRecord, TicketKey, Token, catalog_publisher, relay_signaler, router,
 };
 
 /// Sessions.
@@ -65,6 +64,7 @@ impl Roster {
                 step.session(peer, [ToSession::Link { link, dialled }]);
             }
             Decision::Brief(peer) => {
+                self.tell_credential(peer, step);
                 step.session(peer, self.advert.serves());
                 step.session(peer, [self.advert.load()]);
                 step.session(peer, self.offers.of(peer).map(ToSession::Offers));
@@ -95,6 +95,9 @@ impl Roster {
         } else {
             self.revoke_unknown(peer, shown, step);
             let admission = self.admit(peer, shown, step);
+            if admission.is_ok() {
+                self.note_member(peer, shown, step);
+            }
             admission.map_or_else(Verdict::Deny, |until| Verdict::Admit { until })
         };
         step.session(peer, [ToSession::Verdict(verdict)]);
@@ -117,7 +120,7 @@ impl Roster {
         if !self.neighbours.activate(step.now, peer) {
             return;
         }
-        self.gate.admitted(&self.node.seed, step.wall, peer);
+        self.gate.admitted(&self.node, step.wall, peer);
         self.introductions.begin(peer);
         if self.durable.is_loading() {
             kernel::sometimes!(
@@ -126,6 +129,7 @@ impl Roster {
             );
         } else {
             self.send_page(peer, step);
+            self.promote(peer, step);
         }
         if self.members.is_back(peer) {
             self.introductions.came_back(step.now, peer);
@@ -141,7 +145,7 @@ impl Roster {
         self.disconnect(step.now, peer);
         if let Ended::DeniedByPeer(deny @ (Deny::Revoked | Deny::Expired)) = why {
             let seed = &self.node.seed;
-            let own = self.gate.denied(seed, step.wall, peer, deny.clone());
+            let own = self.gate.denied(&self.node, step.wall, peer, deny.clone());
             self.offers.follow(step.now, own);
             if let (Deny::Revoked, Some(ticket)) = (deny, self.gate.own_revoked_ticket(seed)) {
                 step.cut(self.neighbours.sessions().by_ticket(ticket));
@@ -182,10 +186,8 @@ impl Roster {
             let Ok((evicted, published)) = checked.map_err(|why| self.skipped.add(why)) else {
                 continue;
             };
-            if author == self.node.seed.owner {
-                let whom = self.relays.learn(stamp, &published);
-                self.notify(whom, step);
-            }
+            let whom = self.learn_relays((author, &entry.credential), stamp, &published);
+            self.notify(whom, step);
             self.members
                 .introduced(step.now, (&entry, from), &published, evicted);
             if let Some(evicted) = evicted {
@@ -309,70 +311,8 @@ impl Roster {
     }
 }
 
-/// Tickets, revocations and the authors of records.
+/// Revocations and the authors of records.
 impl Roster {
-    pub(crate) fn on_admin(
-        &mut self,
-        query: QueryId,
-        request: AdminRequest,
-        step: &mut Step<'_>,
-    ) -> Result<(), Refusal> {
-        let (node, tickets, revoked) = (&self.node, self.gate.tickets(), self.gate.revoked());
-        right_to_issue(node)?;
-        if self.durable.is_loading() {
-            return Err(Refusal::Starting);
-        } else if self.gate.is_out() {
-            return Err(Refusal::NoMember);
-        } else if !self.durable.has_room() {
-            return Err(Refusal::Busy);
-        }
-        match request {
-            AdminRequest::TicketNew {
-                name,
-                expires,
-                controls,
-            } => {
-                let new = NewTicket {
-                    name,
-                    expires,
-                    controls,
-                    addrs: self.advert.addrs().unwrap_or_default(),
-                    relays: self.relays.carriers(),
-                };
-                let (ticket, issued) =
-                    tickets.issue(node, revoked, new, step.wall, &mut self.entropy)?;
-                let key = ticket.grant.grant.ticket;
-                let what = What::Issued(query, key, issued.clone(), ticket.to_string());
-                step.store([self.durable.commit(what, &[Row::Issued(key, issued)])]);
-            }
-            AdminRequest::TicketList => {
-                step.answer(query, Answer::Tickets(tickets.list(node, revoked)));
-            }
-            AdminRequest::TicketRevoke { ticket } => {
-                let is_node = self.members.knows(NodeId(ticket.0)) || ticket.0 == node.seed.me.0;
-                let value = tickets.revocation_value(node, ticket, is_node);
-                let value = value.ok_or(Refusal::NoSuchTicket)?;
-                if revoked.contains(&ticket) {
-                    step.answer(query, Answer::Done);
-                } else {
-                    let record = node.revocation(step.wall, ticket, value);
-                    let rows = [Row::Revoked(ticket, record.clone().into())];
-                    let what = What::Withdrawn(query, ticket, record);
-                    step.store([self.durable.commit(what, &rows)]);
-                }
-            }
-            AdminRequest::RelaysNew { .. } if !node.is_owner() => {
-                return Err(Refusal::MayNotNameRelays(node.seed.owner));
-            }
-            AdminRequest::RelaysNew { relays } => {
-                let whom = self.relays.add(relays);
-                self.notify(whom, step);
-                step.answer(query, Answer::Done);
-            }
-        }
-        Ok(())
-    }
-
     /// Revokes the ticket by which a peer is a member, if the owner has to know it and does not.
     fn revoke_unknown(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
         if let Some((grant, record)) = self.gate.check_unknown(&self.node, peer, shown, step.wall) {
@@ -411,6 +351,7 @@ impl Roster {
         if !self.durable.is_loading() {
             step.gossip_store(ToGossipStore::Revoked(vec![ticket]));
         }
+        self.naming.touch();
         if self.relays.has_carriers() {
             step.revoke_at_relays(vec![record.clone()]);
         }
@@ -419,13 +360,18 @@ impl Roster {
         peers.retain(|peer| Some(*peer) != from);
         step.sessions(peers, &ToSession::Revoke(record.clone().into()));
         step.cut(self.neighbours.sessions().by_ticket(ticket));
-        self.drop_members(self.members.with_credential(|of| of.depends_on(ticket)));
+        let ended = self.members.with_credential(|of| of.depends_on(ticket));
+        for member in ended.iter().filter_map(|it| self.members.credential(*it)) {
+            self.gate.note_ended(&self.node, member);
+        }
+        self.drop_members(ended, step);
     }
 
-    fn drop_members(&mut self, peers: Vec<NodeId>) {
+    fn drop_members(&mut self, peers: Vec<NodeId>, step: &mut Step<'_>) {
         for peer in peers {
             self.members.drop_member(peer);
-            self.relays.forget(peer);
+            let whom = self.relays.forget(peer);
+            self.notify(whom, step);
             self.neighbours.forget(&self.members, peer);
         }
     }
@@ -437,7 +383,10 @@ impl Roster {
         }
         let mut expired = self.members.with_credential(|of| of.is_over(step.wall));
         expired.retain(|peer| !self.neighbours.sessions().contains(*peer));
-        self.drop_members(expired);
+        self.drop_members(expired, step);
+        self.relays.keep_calls_of(|peer| self.members.knows(peer));
+        // A renewal may have been lost.
+        self.promote_all(step);
         self.plan_members(step.now);
         let lost = self.offers.take_lost(step.now);
         if !lost.is_empty() {
@@ -530,6 +479,9 @@ impl Roster {
                 step.outbox
                     .start(Child::new(Address::Signaler(network), seed));
             }
+            if whom == Notify::Publisher {
+                self.tell_publisher_names(step);
+            }
             match (whom, self.advert.addrs()) {
                 (Notify::Publisher, None) => {}
                 (Notify::Publisher, Some(addrs)) => {
@@ -544,6 +496,7 @@ impl Roster {
                     network,
                     relays: relays.carriers(),
                     credential: Box::new(seed.credential.clone()),
+                    is_public_by_choice: relays.is_public_by_choice(),
                 }),
                 (Notify::Carriers, _) => {
                     step.revoke_at_relays(self.gate.revoked().newest(REVOCATIONS_MAX));
@@ -604,6 +557,10 @@ impl Roster {
                 Some(Row::Revoked(ticket, record)) => self.gate.restore(ticket, &record),
                 Some(Row::Member(peer, stored)) => members.extend(stored.map(|of| (peer, *of))),
                 Some(Row::Stamp(stamp)) => self.advert.raise_stamp(stamp),
+                Some(Row::Choices(choices)) if self.durable.is_loading() => {
+                    self.set_choices(*choices, step);
+                }
+                Some(Row::Choices(_)) => {}
                 None => {
                     kernel::sometimes!(true, "roster: a row cannot be read");
                     self.skipped.add(Skipped::Row);
@@ -616,13 +573,14 @@ impl Roster {
                 self.advert.restore(record);
                 continue;
             }
-            if let Some(signed) = record.as_ref().filter(|_| peer == self.node.seed.owner)
+            let is_over = credential.is_over(step.wall) || self.gate.revoked().voids(&credential);
+            if let Some(signed) = record.as_ref().filter(|_| !is_over)
+                && credential.rank() >= Rank::Controller
                 && let Some(published) = capabilities_of(signed)
             {
                 // `on_ready` notifies everybody.
-                self.relays.learn(signed.record.stamp, &published);
+                self.learn_relays((peer, &credential), signed.record.stamp, &published);
             }
-            let is_over = credential.is_over(step.wall) || self.gate.revoked().voids(&credential);
             self.members
                 .restore(step.now, peer, (record, credential, known));
             if is_over {
@@ -643,6 +601,7 @@ impl Roster {
         self.drop_members(
             self.members
                 .with_credential(|of| self.gate.revoked().voids(of)),
+            step,
         );
         for peer in self.members.all() {
             // The revocation of one ticket may have ended several memberships.
@@ -652,6 +611,9 @@ impl Roster {
         }
         for peer in self.neighbours.sessions().active_peers() {
             self.introductions.begin(peer);
+        }
+        for peer in self.neighbours.sessions().live_peers() {
+            self.tell_credential(peer, step);
         }
         let own = self.gate.check_own(&self.node.seed, step.wall);
         self.offers.follow(step.now, own);
@@ -666,6 +628,7 @@ impl Roster {
             it.dial(cx, is_out)
         });
         self.catch_up(step);
+        self.promote_all(step);
     }
 
     pub(crate) fn on_committed(&mut self, token: Token, step: &mut Step<'_>) {
@@ -686,7 +649,12 @@ impl Roster {
                 step.store(self.durable.next_revocations(&[ticket]));
                 step.answer(query, Answer::Done);
             }
-            Some(What::Members) | None => {}
+            Some(What::Successor(ticket, issued)) => {
+                self.gate.add_ticket(ticket, issued);
+                self.promote_all(step);
+            }
+            Some(What::Choices(Some(query))) => step.answer(query, Answer::Done),
+            Some(What::Members | What::Choices(None)) | None => {}
         }
     }
 
@@ -719,6 +687,7 @@ impl Roster {
             self.notify([Notify::Publisher], step);
         } else if who == Address::Observer {
             self.fact = None;
+            self.naming.touch();
         } else if who == Address::GossipStore(step.network) {
             self.offers.begin_again(step.now);
             self.tell_all_members(step);
@@ -806,7 +775,9 @@ impl Roster {
     /// Ends each step: decides whom to dial from now on, and tells the observer and the gossip
     /// store what has changed.
     pub(crate) fn settle(&mut self, step: &mut Step<'_>) {
+        self.revoke_dependent(step);
         self.neighbours.gauge(self.gate.is_out());
+        self.tell_names(step);
         let seed = &self.node.seed;
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let duplicate = self.duplicate_until.map(|_| DUPLICATE.to_owned());
@@ -818,7 +789,7 @@ impl Roster {
         };
         let fact = NetworkFact {
             label: label.clone(),
-            owner: seed.owner,
+            owner: self.node.founder,
             members: count(self.members.len() + 1),
             active: count(self.neighbours.sessions().counts().active),
             accepting: self.advert.accepting(),

@@ -1,23 +1,55 @@
-//! Who this node is in the network, and its key. Nothing here changes during an incarnation.
+//! Who this node is in the network, and its keys.
 
 use bytes::Bytes;
 use kernel::{Signed, Signer};
 use messages::limits::NAME_BYTES_MAX;
 use messages::roster::Seed;
-use messages::{Kind, Label, Record, RecordClass, SignedRecord, Stamp, TicketKey, Wall};
+use messages::{
+    Kind, Label, NodeId, Record, RecordClass, Signature, SignedRecord, Stamp, TicketKey, Wall,
+};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
+    /// Its credential is the one that this node presents now.
     pub(crate) seed: Seed,
+    /// The node that began the network; until that is known, the network's key.
+    pub(crate) founder: NodeId,
     #[serde(skip, default = "kernel::no_signer")]
     pub(crate) signer: Arc<dyn Signer>,
 }
 
 impl Identity {
+    pub(crate) fn new(seed: Seed, signer: Arc<dyn Signer>) -> Self {
+        let is_founder = seed.credential.rank() == messages::Rank::Founder;
+        Self {
+            founder: if is_founder { seed.me } else { seed.owner },
+            seed,
+            signer,
+        }
+    }
+
     pub(crate) fn is_owner(&self) -> bool {
-        self.seed.me == self.seed.owner
+        self.seed.credential.rank().is_owner()
+    }
+
+    /// Whether this node reports the names of members.
+    pub(crate) fn is_named(&self) -> bool {
+        !self.seed.computer.is_empty()
+    }
+
+    /// Signs a grant or a revocation: with the network's key if this node is an owner. `None`: it
+    /// lacks that key.
+    pub(crate) fn sign_for_network(&self, bytes: &[u8]) -> Option<Signature> {
+        self.signer.sign_as(self.issuer(), bytes)
+    }
+
+    fn issuer(&self) -> NodeId {
+        if self.is_owner() {
+            return self.seed.owner;
+        }
+        self.seed.me
     }
 
     /// What users call the network.
@@ -36,7 +68,28 @@ impl Identity {
 
     /// Signs a record of this node.
     pub(crate) fn record(&self, kind: Kind, id: &str, stamp: Stamp, value: Bytes) -> SignedRecord {
+        let record = self.unsigned(kind, id, stamp, value);
+        let signature = self.signer.sign(&record.signing_bytes());
+        SignedRecord::new(record, signature)
+    }
+
+    /// `None`: this node is an owner without the network's key.
+    pub(crate) fn revocation(
+        &self,
+        now: Wall,
+        ticket: TicketKey,
+        value: Bytes,
+    ) -> Option<SignedRecord> {
         let record = Record {
+            author: self.issuer(),
+            ..self.unsigned(Kind::REVOCATION, &ticket.to_string(), Stamp(now.0), value)
+        };
+        let signature = self.sign_for_network(&record.signing_bytes())?;
+        Some(SignedRecord::new(record, signature))
+    }
+
+    fn unsigned(&self, kind: Kind, id: &str, stamp: Stamp, value: Bytes) -> Record {
+        Record {
             network: self.seed.network,
             class: RecordClass::Public,
             kind,
@@ -44,12 +97,6 @@ impl Identity {
             id: Label::truncated(id),
             stamp,
             value: Some(value),
-        };
-        let signature = self.signer.sign(&record.signing_bytes());
-        SignedRecord::new(record, signature)
-    }
-
-    pub(crate) fn revocation(&self, now: Wall, ticket: TicketKey, value: Bytes) -> SignedRecord {
-        self.record(Kind::REVOCATION, &ticket.to_string(), Stamp(now.0), value)
+        }
     }
 }

@@ -5,8 +5,8 @@
 //! network. It is the only actor that dials, the only one that judges a credential, and the only
 //! writer of the network's rows in the database. It sees no job.
 //!
-//! Each part keeps its fields private and returns decisions. This file and `handlers.rs` call the
-//! parts, and `effects.rs` addresses the messages.
+//! Each part keeps its fields private and returns decisions. This file, `handlers.rs` and
+//! `users.rs` call the parts, and `effects.rs` addresses the messages.
 //! - `Members`: the known members, their addresses, and whom to evict.
 //! - `Neighbours`: sessions, dials, and the plan that keeps their number between the watermarks.
 //! - `Introductions`: the pages of revocations and members that each session is still to get.
@@ -14,6 +14,8 @@
 //! - `Advert`: what this node serves, and its own record.
 //! - `Offers`: what other members serve, for the router.
 //! - `Relays`: the network's relays, and calls through relays of Nostr.
+//! - `Choices`: what the user has set for the network, and a credential that a member gave.
+//! - `Naming`: the names of the members and of the network, for users.
 //! - `Durable`: the requests to the store, and what waits for them.
 //!
 //! # Inputs
@@ -31,6 +33,11 @@
 //! them. The gossip store hears of all members when the roster is ready and when the store
 //! restarts, and of each membership in the step in which it begins or ends. The owner of a
 //! community revokes a ticket that it does not know as soon as it meets a member by that ticket.
+//!
+//! An owner gives each invited guest of a controller a *successor*, a ticket with which the guest
+//! may invite. It is durable before the guest gets it, and it ends with the guest's own ticket and
+//! with the controller's. A node that takes another credential writes it, and has each session
+//! present it.
 //!
 //! A roster is *loading* until the store has answered. A roster that is told to leave while it
 //! loads is *leaving* as soon as it has loaded. `tests/table.rs` has the effects of every input in
@@ -74,6 +81,7 @@
 //! in between are closed by their own handshakes' deadline and dialled again.
 
 mod advert;
+mod choices;
 mod durable;
 mod effects;
 mod eviction;
@@ -82,13 +90,16 @@ mod handlers;
 mod identity;
 mod introductions;
 mod members;
+mod naming;
 mod neighbours;
 mod offers;
 mod relays;
 mod rows;
 mod tickets;
+mod users;
 
 use advert::Advert;
+use choices::Choices;
 use durable::Durable;
 use effects::Step;
 use gate::Gate;
@@ -98,7 +109,8 @@ use kernel::{Ctx, Deadline, Entropy, Failure, Machine, Outbox, Reasons, Signal, 
 use members::Members;
 use messages::observer::NetworkFact;
 use messages::roster::{Input, Seed};
-use messages::{Address, Micros, Mono, NetworkId, Now};
+use messages::{Address, Micros, Mono, NetworkId, Now, TicketKey};
+use naming::Naming;
 use neighbours::{Link, Neighbours};
 use offers::Offers;
 use relays::{Notify, Relays};
@@ -118,6 +130,12 @@ pub struct Roster {
     offers: Offers,
     relays: Relays,
     durable: Durable,
+    choices: Choices,
+    naming: Naming,
+    /// The ticket of the credential that this node was started with.
+    joined_by: Option<TicketKey>,
+    /// When this node took another credential: peers may refuse the earlier one for a while.
+    renewed_at: Option<Mono>,
     watched: Watched,
     /// When to drop expired members.
     sweep_at: Mono,
@@ -148,10 +166,11 @@ impl Roster {
             fact: None,
             skipped: Reasons::default(),
             entropy: ctx.entropy,
-            node: Identity {
-                seed,
-                signer: ctx.signer,
-            },
+            choices: Choices::default(),
+            naming: Naming::default(),
+            joined_by: seed.credential.own_ticket(),
+            renewed_at: None,
+            node: Identity::new(seed, ctx.signer),
         }
     }
 }
@@ -182,7 +201,11 @@ impl Machine for Roster {
             }
             Input::Judge { peer, credential } => self.on_judge(peer, &credential, step),
             Input::Active { peer } => self.on_active(peer, step),
-            Input::Ended { peer, why } => self.decide(step, |it, cx| it.ended(cx.now, peer, why)),
+            Input::Ended { peer, why } => {
+                let why = self.unless_renewed(why, step.now);
+                self.decide(step, |it, cx| it.ended(cx.now, peer, why));
+            }
+            Input::Renewed { from, credential } => self.on_renewed(from, *credential, step),
             Input::Duplicate { .. } => self.duplicate_until = Some(now.mono + DUPLICATE_SHOWN),
             Input::InUse { peer } => self.decide(step, |it, cx| it.in_use(cx, peer)),
             Input::Wanted {
@@ -272,6 +295,7 @@ impl Machine for Roster {
             self.introductions.deadline(),
             self.offers.deadline(),
             self.durable.deadline(),
+            self.naming.deadline(),
             self.watched.deadline(),
             Deadline::at(
                 self.duplicate_until,

@@ -125,6 +125,8 @@ pub(crate) struct Members {
     evicted: BTreeMap<NodeId, Credential>,
     /// How many were evicted, and the last one, for users.
     evictions: kernel::Reasons,
+    /// Counts the changes of the table.
+    edition: u64,
 }
 
 impl Members {
@@ -151,6 +153,25 @@ impl Members {
 
     pub(crate) fn len(&self) -> usize {
         self.table.len()
+    }
+
+    pub(crate) const fn edition(&self) -> u64 {
+        self.edition
+    }
+
+    /// At most so many members, each with its credential, its record, and whether it is connected:
+    /// first those that are, then those that were.
+    pub(crate) fn foremost(
+        &self,
+        most: usize,
+    ) -> impl Iterator<Item = (NodeId, &Credential, Option<&SignedRecord>, bool)> {
+        let order = [Presence::Here, Presence::Lasted, Presence::Indirect].into_iter();
+        let all = order.flat_map(|presence| {
+            let all = self.table.iter();
+            all.filter(move |(_, member)| member.presence() == presence)
+        });
+        all.take(most)
+            .map(|(peer, of)| (*peer, &of.credential, of.record.as_ref(), of.here))
     }
 
     pub(crate) fn credential(&self, peer: NodeId) -> Option<&Credential> {
@@ -267,6 +288,7 @@ impl Members {
 
     fn take(&mut self, peer: NodeId) -> Option<Member> {
         let member = self.table.remove(&peer)?;
+        self.edition += 1;
         let of = (member.provenance(), member.presence());
         self.tally.count(of, (member.seen, peer), false);
         Some(member)
@@ -278,6 +300,7 @@ impl Members {
         if !member.told {
             self.unreported.insert(peer);
         }
+        self.edition += 1;
         self.table.insert(peer, member);
     }
 

@@ -1,19 +1,22 @@
 //! The relays of the network: those that carry packets, and those of Nostr, through which members
 //! call each other. The owner names both kinds: in the ticket, and in its own record for members
-//! that joined before.
+//! that joined before. Co-owners add relays in their records, and so do invited controllers while
+//! no owner names one that carries packets.
 
 use messages::limits::RELAYS_MAX;
 use messages::ports::transport::DialError;
 use messages::roster::Seed;
-use messages::{Attempt, Capabilities, List, NodeId, NostrKey, Relay, Stamp};
+use messages::{Attempt, Capabilities, List, NodeId, NostrKey, Rank, Relay, Serves, Stamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) type RelayList = List<Relay, RELAYS_MAX>;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Relays {
+    /// Whether this node began the network.
     is_owner: bool,
+    me: NodeId,
     nostr: Option<NostrKey>,
     /// The relays of the owner's configuration, or of a member's ticket.
     configured: RelayList,
@@ -21,6 +24,8 @@ pub(crate) struct Relays {
     configured_at: Stamp,
     /// `None` until the owner's record is known.
     published: Option<Published>,
+    /// The relays that members add, this node too, and whether each member is an owner.
+    added: BTreeMap<NodeId, (bool, RelayList)>,
     /// The last call of each member.
     calls: BTreeMap<NodeId, Attempt>,
 }
@@ -51,7 +56,9 @@ impl Relays {
     pub(crate) fn new(seed: &Seed) -> Self {
         let joined = seed.credential.joined();
         Self {
-            is_owner: seed.me == seed.owner,
+            is_owner: seed.credential.rank() == Rank::Founder,
+            me: seed.me,
+            added: BTreeMap::new(),
             nostr: seed.nostr,
             configured: seed.relays.clone(),
             configured_at: Stamp(joined.map_or(0, |joined| joined.grant.grant.issued.0)),
@@ -68,31 +75,47 @@ impl Relays {
         }
     }
 
+    /// Those that owners add, or those that controllers add.
+    fn added(&self, by_owners: bool) -> impl Iterator<Item = &Relay> {
+        let such = self.added.values().filter(move |it| it.0 == by_owners);
+        such.flat_map(|(_, relays)| relays)
+    }
+
     /// The relays that carry packets between members that do not reach each other.
     pub(crate) fn carriers(&self) -> RelayList {
         let carries = |relay: &&Relay| relay.is_sound() && !relay.is_nostr();
-        List::truncated(self.named().iter().filter(carries).cloned())
+        let of_owners = distinct(self.added(true).chain(self.named()).filter(carries));
+        if !of_owners.is_empty() {
+            return of_owners;
+        }
+        distinct(self.added(false).filter(carries))
     }
 
     pub(crate) fn has_carriers(&self) -> bool {
-        self.named().iter().any(|relay| !relay.is_nostr())
+        let all = self.added(true).chain(self.added(false));
+        all.chain(self.named()).any(|relay| !relay.is_nostr())
     }
 
-    /// The relays that this node names in its own record: only the owner names any.
+    /// The relays that this node names in its own record.
     pub(crate) fn own(&self) -> RelayList {
-        if self.is_owner {
-            return self.configured.clone();
-        }
-        List::new()
+        let added = self.added.get(&self.me).into_iter().flat_map(|it| &it.1);
+        let configured = self.configured.iter().filter(|_| self.is_owner);
+        distinct(configured.chain(added))
     }
 
-    /// The network's relays of Nostr. The owner's record names them, and no ticket does: a node
+    /// Whether this node's user chose relays that anybody may use.
+    pub(crate) fn is_public_by_choice(&self) -> bool {
+        let is_public = |relay: &Relay| relay.serves == Serves::Anybody && !relay.is_nostr();
+        self.own().iter().any(is_public)
+    }
+
+    /// The network's relays of Nostr. The owners' records name them, and no ticket does: a node
     /// that joins is in nobody's record yet.
     pub(crate) fn nostr(&self) -> RelayList {
         let published = self.published.as_ref().filter(|_| !self.is_owner);
         let relays = published.map_or(&self.configured, |published| &published.relays);
         let is_for_calls = |relay: &&Relay| relay.is_sound() && relay.is_nostr();
-        List::truncated(relays.iter().filter(is_for_calls).cloned())
+        distinct(self.added(true).chain(relays).filter(is_for_calls))
     }
 
     /// The key by which the network's owner signs at relays of Nostr.
@@ -123,7 +146,7 @@ impl Relays {
     /// The owner adds relays, unless one carries packets already. The next incarnation of the
     /// roster has those of the configuration again.
     pub(crate) fn add(&mut self, relays: RelayList) -> Vec<Notify> {
-        if self.has_carriers() {
+        if self.configured.iter().any(|relay| !relay.is_nostr()) {
             return Vec::new();
         }
         // The owner's relays for calls come first: there are four places.
@@ -133,9 +156,26 @@ impl Relays {
 
     /// Takes the owner's verified record.
     pub(crate) fn learn(&mut self, stamp: Stamp, capabilities: &Capabilities) -> Vec<Notify> {
-        let (carriers, nostr) = (self.carriers(), (self.nostr(), self.owners_key()));
         let (relays, key) = (capabilities.relays.clone(), capabilities.nostr);
-        self.published = Some(Published { stamp, relays, key });
+        self.change(|it| it.published = Some(Published { stamp, relays, key }))
+    }
+
+    /// Takes the relays that a member adds and may add.
+    pub(crate) fn set_added(&mut self, by: NodeId, is_owner: bool, to: RelayList) -> Vec<Notify> {
+        if to.is_empty() && !self.added.contains_key(&by) {
+            return Vec::new();
+        }
+        self.change(|it| {
+            it.added.remove(&by);
+            if !to.is_empty() && (is_owner || by == it.me || it.added.len() < ADDED_MAX) {
+                it.added.insert(by, (is_owner, to));
+            }
+        })
+    }
+
+    fn change(&mut self, change: impl FnOnce(&mut Self)) -> Vec<Notify> {
+        let (carriers, nostr) = (self.carriers(), (self.nostr(), self.owners_key()));
+        change(self);
         let mut notify = Vec::new();
         if self.carriers() != carriers {
             notify.push(Notify::Transport);
@@ -163,10 +203,26 @@ impl Relays {
         is_new
     }
 
-    pub(crate) fn forget(&mut self, peer: NodeId) {
+    /// Forgets a node that is no member any more.
+    pub(crate) fn forget(&mut self, peer: NodeId) -> Vec<Notify> {
         self.calls.remove(&peer);
+        self.set_added(peer, false, List::new())
+    }
+
+    /// Forgets the calls of members that were evicted.
+    pub(crate) fn keep_calls_of(&mut self, is_member: impl Fn(NodeId) -> bool) {
+        self.calls.retain(|peer, _| is_member(*peer));
     }
 }
+
+/// The first ones, each once.
+fn distinct<'a>(relays: impl Iterator<Item = &'a Relay>) -> RelayList {
+    let mut known = BTreeSet::new();
+    List::truncated(relays.filter(|relay| known.insert(&relay.url)).cloned())
+}
+
+/// Controllers whose relays are kept: a network uses four relays.
+const ADDED_MAX: usize = 16;
 
 /// Whether a failed dial suggests that the peer's addresses are out of date.
 pub(crate) const fn may_have_moved(why: &DialError) -> bool {

@@ -1,5 +1,6 @@
 //! The roster's rows in the database, and their stored format.
 
+use crate::choices::Choices;
 use crate::members::Known;
 use bytes::Bytes;
 use membership::Issued;
@@ -20,6 +21,7 @@ pub(crate) enum Row {
     Member(NodeId, Option<Box<StoredMember>>),
     /// The highest stamp of this node's own record.
     Stamp(Stamp),
+    Choices(Box<Choices>),
 }
 
 impl Row {
@@ -31,6 +33,7 @@ impl Row {
                 (Table::Members, &id.0[..], stored.as_ref().and_then(encode))
             }
             Self::Stamp(stamp) => (Table::Stamps, &STAMP_ROW[..], encode(stamp)),
+            Self::Choices(choices) => (Table::Choices, CHOICES_ROW, encode(choices)),
         };
         let row = Bytes::copy_from_slice(row);
         (
@@ -53,7 +56,10 @@ impl Row {
             Table::Revoked => Self::Revoked(TicketKey(id?), from_bytes(value).ok()?),
             Table::Members => Self::Member(NodeId(id?), Some(from_bytes(value).ok()?)),
             Table::Stamps if *key.row == STAMP_ROW => Self::Stamp(from_bytes(value).ok()?),
-            Table::Stamps | Table::Records | Table::Authors | Table::Settings => return None,
+            Table::Choices if key.row == CHOICES_ROW => Self::Choices(from_bytes(value).ok()?),
+            Table::Stamps | Table::Records | Table::Authors | Table::Settings | Table::Choices => {
+                return None;
+            }
         })
     }
 }
@@ -78,3 +84,4 @@ fn read_issued(value: &[u8]) -> Option<Issued> {
 
 /// The row of a register's stamp is its kind, then its id. The register of capabilities has no id.
 const STAMP_ROW: [u8; 2] = Kind::CAPABILITIES.0.to_le_bytes();
+const CHOICES_ROW: &[u8] = b"choices";

@@ -13,8 +13,8 @@ use messages::limits::NAME_BYTES_MAX;
 use messages::ports::control::TicketRow;
 use messages::roster::Seed;
 use messages::{
-    Credential, Delegate, Grant, Label, Micros, NodeId, Right, SignedGrant, Ticket, TicketKey,
-    Wall, key_under,
+    Credential, Delegate, Digest, Grant, Label, List, Mark, Micros, NodeId, Origin, Right,
+    SignedGrant, Ticket, TicketKey, Wall, key_under, plain_name,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -41,6 +41,14 @@ pub(crate) enum Refusal {
     MayNotMakeControllers(NodeId),
     #[error("Only the network's owner can add relays. Ask {0}.")]
     MayNotNameRelays(NodeId),
+    #[error("Only the network's owner and its co-owners can change this. Ask {0}.")]
+    MayNotChoose(NodeId),
+    #[error("This computer lacks the network's key. Ask an owner to name it a co-owner again.")]
+    NoKey,
+    #[error("This network has no key of its own, so it can have no co-owners.")]
+    NoCoOwners,
+    #[error("That member is not connected.")]
+    NotConnected,
     #[error("The node is starting. Try again in a moment.")]
     Starting,
     #[error("This node is no longer a member, so its tickets are no longer valid.")]
@@ -82,12 +90,12 @@ impl Tickets {
 
     pub(crate) fn list(&self, node: &Identity, revoked: &Revocations) -> Vec<TicketRow> {
         let row = |(ticket, issued): (&TicketKey, &Issued)| TicketRow {
-            ticket: key_of(node, *ticket),
-            name: issued.name.clone(),
+            ticket: key_of(node, *ticket, issued),
+            name: Label::truncated(plain_name(&issued.name)),
             issued: issued.made,
             expires: issued.expires,
             controls: issued.controls,
-            revoked: revoked.contains(&key_of(node, *ticket)) || is_void(issued, revoked),
+            revoked: revoked.contains(&key_of(node, *ticket, issued)) || is_void(issued, revoked),
         };
         self.0.iter().map(row).collect()
     }
@@ -105,7 +113,7 @@ impl Tickets {
             Right::Member if new.controls => (Right::Controller, ISSUED_MAX),
             Right::Member => (Right::Member, ISSUED_MAX),
             Right::Controller | Right::Delegated(_) if new.controls => {
-                return Err(Refusal::MayNotMakeControllers(node.seed.owner));
+                return Err(Refusal::MayNotMakeControllers(node.founder));
             }
             right @ (Right::Controller | Right::Delegated(_)) => (right, BY_CONTROLLER_MAX),
         };
@@ -132,13 +140,14 @@ impl Tickets {
         };
         let mut issued = Issued::of(&grant);
         issued.controls = new.controls;
-        let signature = node.signer.sign(&match &right {
+        let signature = node.sign_for_network(&match &right {
             Right::Member => grant.signing_bytes(),
             Right::Controller => grant.controller_bytes(),
             Right::Delegated(by) => {
                 grant.guest_bytes(*issued.right.insert(by.by.grant.grant.ticket))
             }
         });
+        let signature = signature.ok_or(Refusal::NoKey)?;
         let ticket = Ticket {
             grant: SignedGrant { grant, signature },
             secret,
@@ -158,15 +167,65 @@ impl Tickets {
         named: TicketKey,
         is_node: bool,
     ) -> Option<Bytes> {
-        let issued = self.0.keys().find(|ticket| key_of(node, **ticket) == named);
-        if let Credential::Controller(by) = &node.seed.credential {
+        let mut all = self.0.iter();
+        let issued = all.find(|(ticket, issued)| key_of(node, **ticket, issued) == named);
+        let issued = issued.map(|(ticket, _)| ticket);
+        if let Credential::Controller(by) = &node.seed.credential
+            && !node.is_owner()
+        {
             let value: OfController = (*issued?, (**by).clone());
             return encode(&value);
         }
-        // The owner may revoke tickets that it does not know: those of controllers, and those that
-        // it issued after its folder was copied.
-        let has_others = node.seed.revokes_unknown || self.0.values().any(|of| of.controls);
+        // An owner may revoke tickets that it does not know: those of controllers and of other
+        // owners, and those that it issued after its folder was copied.
+        let has_others = node.seed.revokes_unknown
+            || node.founder != node.seed.me
+            || self.0.values().any(|of| of.controls);
         (issued.is_some() || has_others && !is_node).then(Bytes::new)
+    }
+
+    /// The ticket with which a guest may invite, and whether it is written yet. Every owner makes
+    /// the same one for all computers of a guest's ticket, each time.
+    pub(crate) fn successor(&self, node: &Identity, guest: &Credential) -> Option<(Ticket, bool)> {
+        let (origin, before) = (Origin::of(guest)?, &guest.joined()?.grant.grant);
+        let seed = Digest::of("mesh-node successor v1", &[&origin.guest.0]);
+        let seed = node.sign_for_network(&seed.0)?.to_bytes();
+        let secret = Digest::of("mesh-node successor secret v1", &[&seed]).0;
+        let grant = Grant {
+            ticket: TicketKey(SigningKey::from_bytes(&secret).verifying_key().to_bytes()),
+            name: Mark::Successor(origin).name(&before.name),
+            expires: guest.expires(),
+            ..before.clone()
+        };
+        let is_written = self.0.contains_key(&grant.ticket);
+        let has_room = || self.0.len() < ISSUED_MAX && self.successors().count() < SUCCESSORS_MAX;
+        let signature = node.sign_for_network(&grant.controller_bytes())?;
+        let ticket = Ticket {
+            grant: SignedGrant { grant, signature },
+            secret,
+            issuer: node.seed.me,
+            addrs: List::new(),
+            right: Right::Controller,
+            relays: List::new(),
+        };
+        (is_written || has_room()).then_some((ticket, is_written))
+    }
+
+    fn successors(&self) -> impl Iterator<Item = (TicketKey, Origin)> {
+        let all = self.0.iter().filter(|(_, issued)| issued.controls);
+        all.filter_map(|(ticket, issued)| Some((*ticket, Mark::of(&issued.name).origin()?)))
+    }
+
+    /// The tickets to revoke, because a successor and its guest's ticket end together. Released
+    /// nodes do not know that by themselves.
+    pub(crate) fn to_revoke(&self, revoked: &Revocations) -> Vec<TicketKey> {
+        let other = |(ticket, origin): (TicketKey, Origin)| {
+            if revoked.contains(&ticket) {
+                return (!revoked.ends(&origin)).then_some(origin.guest);
+            }
+            revoked.ends(&origin).then_some(ticket)
+        };
+        self.successors().filter_map(other).collect()
     }
 
     pub(crate) fn invariants(&self) {
@@ -184,14 +243,15 @@ pub(crate) fn right_to_issue(node: &Identity) -> Result<Right, Refusal> {
             by: (**by).clone(),
         }))),
         Credential::Owner { .. } | Credential::Ticket(_) | Credential::Delegated(_) => {
-            Err(Refusal::MayNotInvite(node.seed.owner))
+            Err(Refusal::MayNotInvite(node.founder))
         }
     }
 }
 
 /// The key by which a revocation names a ticket that this node issued.
-fn key_of(node: &Identity, ticket: TicketKey) -> TicketKey {
-    if node.is_owner() {
+fn key_of(node: &Identity, ticket: TicketKey, issued: &Issued) -> TicketKey {
+    // A co-owner may have issued tickets as a controller.
+    if node.is_owner() && issued.right.is_none() {
         return ticket;
     }
     key_under(node.seed.me, ticket)
@@ -201,3 +261,6 @@ fn key_of(node: &Identity, ticket: TicketKey) -> TicketKey {
 fn is_void(issued: &Issued, revoked: &Revocations) -> bool {
     issued.right.is_some_and(|right| revoked.contains(&right))
 }
+
+/// Guests whom one owner lets invite: each may invite others, and they must not use up its tickets.
+const SUCCESSORS_MAX: usize = ISSUED_MAX / 4;

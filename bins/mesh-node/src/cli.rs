@@ -1,5 +1,9 @@
 //! The command line.
 
+mod household;
+
+pub(crate) use household::{By, Invite, Keys, LimitCommand, PerDay, Remove};
+
 use crate::file::{below_home, read_collector};
 use crate::llama::Llama;
 use clap::builder::{PathBufValueParser, TypedValueParser};
@@ -85,24 +89,79 @@ pub(crate) enum Command {
     /// Invite nodes, list invitations, or revoke them.
     #[command(after_help = "Example: mesh-node ticket new --name laptop --expires-in 7d")]
     Ticket {
-        /// The id of a network in which this node is a controller [default: the node's own
+        /// The name or id of a network in which this node is a controller [default: the node's own
         /// network].
         #[arg(long, value_name = "ID", global = true)]
         network: Option<String>,
         #[command(subcommand)]
         command: Ticket,
     },
-    /// Join the network of a ticket, now or at the next start.
-    #[command(after_help = "Example: mesh-node join TICKET")]
+    /// Invite somebody to the network that this computer has joined, or else to its own.
+    #[command(after_help = "Example: mesh-node invite carla")]
+    Invite(Invite),
+    /// Join a network. With an invitation, the node is started unless it runs; with a ticket of
+    /// `ticket new`, it joins now or at its next start.
+    #[command(after_help = "Example: mesh-node join 4821-9037")]
     Join {
-        /// The ticket, one lowercase word, or a code of eight digits, with or without its relay.
+        /// A code of eight digits, with or without its relay, a link, or a ticket.
         ticket: String,
+        /// Do not start the node.
+        #[arg(long)]
+        no_start: bool,
     },
-    /// Leave a network and delete its data. Stop the node first.
-    #[command(after_help = "Example: mesh-node leave NETWORK")]
+    /// List the computers of a network, by name.
+    #[command(after_help = "Example: mesh-node members")]
+    Members(OfNetwork),
+    /// End the membership of a person's computers, or of one computer.
+    #[command(after_help = "Examples:\n  mesh-node remove carla\n  mesh-node remove carla/laptop")]
+    Remove(Remove),
+    /// Give a connected computer the network's key, so that the network outlives this one. Nobody
+    /// can take the key back: only a new network shuts a co-owner out.
+    #[command(after_help = "Example: mesh-node co-owner ben/desktop --yes")]
+    CoOwner {
+        /// The computer.
+        name: String,
+        /// Confirm it.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        of: OfNetwork,
+    },
+    /// Leave a network and delete its data. The node's own network is handed over to its members,
+    /// and the node begins a new one.
+    #[command(after_help = "Example: mesh-node leave --yes")]
     Leave {
-        /// The network's id, as `status` shows it.
-        network: String,
+        /// The network's name, or its id while the node is stopped [default: the one that the node
+        /// has joined, or else its own].
+        network: Option<String>,
+        /// Confirm it, and stop the node for it.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Lend nothing to any network until `resume`. Running answers move to other members.
+    #[command(after_help = "Example: mesh-node pause")]
+    Pause,
+    /// Lend again after `pause`.
+    #[command(after_help = "Example: mesh-node resume")]
+    Resume,
+    /// Show or set how much this computer gives a person in a day.
+    #[command(
+        after_help = "Examples:\n  mesh-node limit carla --requests-per-day 50\n  \
+                      mesh-node limit --tokens-per-day 100000"
+    )]
+    Limit(LimitCommand),
+    /// API keys with a name, each with a limit of its own: new, list, revoke.
+    #[command(subcommand, after_help = "Example: mesh-node keys new --name editor")]
+    Keys(Keys),
+    /// Show who has used this computer and its API, and how much.
+    #[command(after_help = "Example: mesh-node usage --by person --days 30")]
+    Usage {
+        /// So many days, today included.
+        #[arg(long, value_name = "N", default_value_t = 7)]
+        days: u64,
+        /// Add up by these, with commas [default: all of them].
+        #[arg(long, value_enum, value_delimiter = ',')]
+        by: Vec<By>,
     },
     /// Show the running node: networks, peers, models, actors.
     #[command(after_help = "Example: mesh-node status --json")]
@@ -341,7 +400,7 @@ pub(crate) struct Rewind {
 
 #[derive(Debug, Args)]
 pub(crate) struct Console {
-    /// Look into another node that has given this one access: its id, or the beginning of its id.
+    /// Look into another node that has given this one access: its name or id, or a beginning.
     #[arg(long, value_name = "ID")]
     pub(crate) node: Option<String>,
     /// Only look: no key changes anything.
@@ -468,7 +527,7 @@ pub(crate) enum Ticket {
     /// Revoke a ticket: all nodes that joined by it lose their membership.
     #[command(after_help = "Example: mesh-node ticket revoke KEY")]
     Revoke {
-        /// The ticket's key, as `ticket list` shows it, or the ticket itself.
+        /// The ticket's key or name, as `ticket list` shows them, or the ticket itself.
         ticket: String,
     },
 }
@@ -499,8 +558,8 @@ pub(crate) struct NewTicket {
 
 #[derive(Debug, Args)]
 pub(crate) struct OfNetwork {
-    /// The network's id [default: the network that the node has joined, if it has joined exactly
-    /// one; otherwise its own].
+    /// The network's name or id [default: the network that the node has joined, if it has joined
+    /// exactly one; otherwise its own].
     #[arg(long, value_name = "ID", global = true)]
     pub(crate) network: Option<String>,
 }
@@ -614,8 +673,10 @@ pub(crate) enum NetworkCommand {
     #[command(after_help = "Example: mesh-node network show --json")]
     Show,
     /// Change one: `auto-gossip on|off`, `trusted all|none|NODE,…`, `prompts newest|own`,
-    /// `accepting available|limited|busy` (whether members may use this node; limited is one job
-    /// at a time on each device), `share-files on|off` (whether members may copy its models).
+    /// `accepting available|limited|busy|when-idle` (whether members may use this node; limited is
+    /// one job at a time on each device; when-idle holds for all networks), `share-files on|off`
+    /// (whether members may copy its models). Owners also set `name NAME`, `members-invite on|off`
+    /// and `relays none|public|URL,…` (relays that this computer adds).
     #[command(after_help = "Example: mesh-node network set accepting limited")]
     Set {
         /// The setting to change.

@@ -10,19 +10,25 @@ mod conversations;
 mod devices;
 mod doctor;
 mod import;
+mod invite;
 mod library;
 mod manual;
 mod members;
 mod models;
 mod moving;
+mod owners;
 mod pull;
 mod records;
+mod remove;
 mod rewind;
+mod rules;
 mod run;
 mod service;
 mod session;
 mod status;
 mod ticket;
+mod usage;
+mod view;
 
 use crate::cli::{Cli, Command, Config as ConfigCommand, Identity, NetworkCommand, State};
 use crate::file::{self, TEMPLATE};
@@ -38,12 +44,14 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub(crate) use ticket::join_by_codes;
+pub(crate) use view::name_of;
 
 /// How often `stop` looks whether the node is gone: for 20 seconds.
 const STOP_LOOKS: u32 = 400;
 /// The time between two looks.
 const STOP_LOOK: Duration = Duration::from_millis(50);
 
+#[expect(clippy::too_many_lines, reason = "an arm for each command")]
 pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
     let home = file::home(cli.home);
     let output = match cli.command {
@@ -64,8 +72,19 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Ticket { network, command } => {
             ticket::run(&home?, network.as_deref(), command, cli.json)?
         }
-        Command::Join { ticket } => ticket::join(&home?, ticket)?,
-        Command::Leave { network } => moving::leave(&home?, &network)?,
+        Command::Invite(arguments) => invite::invite(&home?, &arguments, cli.json)?,
+        Command::Join { ticket, no_start } => invite::join(&home?, ticket, !no_start)?,
+        Command::Members(of) => owners::members(&home?, of.network.as_deref())?,
+        Command::Remove(arguments) => remove::run(&home?, &arguments)?,
+        Command::CoOwner { name, yes, of } => {
+            owners::add(&home?, of.network.as_deref(), &name, yes)?
+        }
+        Command::Leave { network, yes } => owners::leave(&home?, network.as_deref(), yes)?,
+        Command::Pause => rules::pause(&home?, true)?,
+        Command::Resume => rules::pause(&home?, false)?,
+        Command::Limit(arguments) => rules::limit(&home?, &arguments)?,
+        Command::Keys(command) => rules::keys(&home?, &command)?,
+        Command::Usage { days, by } => usage::show(&home?, days, &by)?,
         Command::Status => status::show(&home?)?,
         Command::Console(arguments) => console::run(&home?, &arguments, cli.json)?,
         Command::ChatLink { valid, end } => chat_link::run(&home?, &valid, end, cli.json)?,

@@ -39,6 +39,8 @@ pub(crate) enum NotAdmitted {
     NoList,
     #[error("you are not a member of this community: ask its operator to add your key")]
     NoMember,
+    #[error("the community's operator has removed this computer")]
+    Removed,
     #[error(transparent)]
     BadTicket(#[from] TicketError),
 }
@@ -85,6 +87,9 @@ impl Community {
     }
 
     fn welcome(&self, node: NodeId, member: &Member) -> Result<Welcome, NotAdmitted> {
+        if member.removed.contains(&node.to_string()) {
+            return Err(NotAdmitted::Removed);
+        }
         let ticket = Ticket::parse(&member.ticket)?;
         Ok(Welcome {
             name: Label::truncated(&self.name),

@@ -9,6 +9,7 @@ mod home;
 mod meetings;
 mod members;
 mod nostr_server;
+mod online;
 mod ports;
 mod serve;
 #[cfg(test)]
@@ -70,6 +71,9 @@ enum MembersCommand {
         /// name admins [default: member].
         #[arg(long, value_enum, value_name = "ROLE")]
         role: Option<Role>,
+        /// Let one removed computer of this member in again: its id, as `status` shows it.
+        #[arg(long, value_name = "ID", conflicts_with_all = ["name", "role"])]
+        computer: Option<String>,
     },
     /// End a membership: no node serves that member's nodes any more.
     #[command(after_help = "Example: mesh-relay members remove npub1…")]
@@ -77,7 +81,13 @@ enum MembersCommand {
         /// The member's public key.
         #[arg(value_name = "NPUB")]
         key: String,
+        /// Remove only this computer: its name or id, as `status` shows them.
+        #[arg(long, value_name = "NAME")]
+        computer: Option<String>,
     },
+    /// Show who is online, with which computers and models, and for how long.
+    #[command(after_help = "Example: mesh-relay members status")]
+    Status,
     /// List the members.
     #[command(after_help = "Example: mesh-relay members list")]
     List,
@@ -150,16 +160,34 @@ fn main() -> ExitCode {
 }
 
 fn change_members(home: Option<PathBuf>, command: MembersCommand) -> Result<()> {
-    let members = Members::of(&folder(home)?);
+    let home = folder(home)?;
+    let members = Members::of(&home);
     let done = match command {
-        MembersCommand::Add { key, name, role } => {
+        MembersCommand::Add {
+            key,
+            computer: Some(computer),
+            ..
+        } => {
+            members.add_computer(read_key(&key)?, &computer)?;
+            "added"
+        }
+        MembersCommand::Remove {
+            key,
+            computer: Some(computer),
+        } => &members
+            .remove_computer(read_key(&key)?, &computer)?
+            .join("\n"),
+        MembersCommand::Status => &online::status(&home)?.join("\n"),
+        MembersCommand::Add {
+            key, name, role, ..
+        } => {
             if members.add(read_key(&key)?, name, role)? {
                 "added"
             } else {
                 "this key belongs to a member already"
             }
         }
-        MembersCommand::Remove { key } => {
+        MembersCommand::Remove { key, .. } => {
             let before = members.read()?;
             let is_removed = members.remove(read_key(&key)?)?;
             if has_owner(&before) && !has_owner(&members.read()?) {

@@ -38,6 +38,9 @@ pub(crate) struct Member {
     /// Whether it is being removed: its ticket is about to be revoked, or is.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) leaves: bool,
+    /// The ids of the member's computers that are shut out one by one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) removed: Vec<String>,
 }
 
 impl Member {
@@ -303,6 +306,20 @@ impl Members {
             members.len() < MEMBERS_MAX,
             "a community has at most {MEMBERS_MAX} members"
         );
+        let ticket = self.new_ticket(key)?;
+        members.push(Member {
+            key,
+            name,
+            role: role.unwrap_or_default(),
+            ticket,
+            leaves: false,
+            removed: Vec::new(),
+        });
+        self.write(&members)?;
+        Ok(true)
+    }
+
+    fn new_ticket(&self, key: PublicKey) -> Result<String> {
         let request = Request::TicketNew {
             network: None,
             name: npub(&key),
@@ -312,15 +329,7 @@ impl Members {
         let Response::Ticket(ticket) = self.order(&request)? else {
             bail!("the relay's answer does not fit the request");
         };
-        members.push(Member {
-            key,
-            name,
-            role: role.unwrap_or_default(),
-            ticket,
-            leaves: false,
-        });
-        self.write(&members)?;
-        Ok(true)
+        Ok(ticket)
     }
 
     /// Ends the membership of this key's owner, on all nodes at once. False: there was none.
@@ -416,5 +425,6 @@ pub(crate) fn npub(key: &PublicKey) -> String {
     key.to_bech32().unwrap_or_else(|_| key.to_hex())
 }
 
+mod computers;
 #[cfg(test)]
 mod tests;

@@ -15,6 +15,7 @@ pub(crate) use requests::Change;
 use crate::admission::{Admission, now};
 use crate::home::content_of;
 use crate::members::{Members, Version};
+use crate::online::{self, Online};
 use anyhow::{Result, anyhow, ensure};
 use axum::extract::ws::{Message, WebSocket};
 use data_encoding::HEXLOWER;
@@ -80,6 +81,8 @@ struct State {
     tickets: BTreeMap<TicketKey, PublicKey>,
     /// Why the last removal did not end.
     stuck: Option<String>,
+    /// The connected nodes as their file has them; nothing before it is written.
+    online: Option<BTreeMap<NodeId, Online>>,
 }
 
 impl State {
@@ -137,6 +140,7 @@ impl NostrServer {
             failed: None,
             tickets: BTreeMap::new(),
             stuck: None,
+            online: None,
         };
         let server = Self(Arc::new(Inner {
             state: Mutex::new(state),
@@ -217,6 +221,32 @@ impl NostrServer {
             events.set_nodes(seconds(), nodes);
             events.tick(seconds());
         });
+        if let Err(why) = self.blocking(Self::write_online).await.flatten() {
+            tracing::warn!("{why:#}");
+        }
+    }
+
+    /// Writes who is connected, for `members status`, if that has changed.
+    fn write_online(&self) -> Result<()> {
+        let mut state = self.state();
+        let row = |(node, member): (&NodeId, &PublicKey)| {
+            let before = state.online.as_ref().and_then(|all| all.get(node));
+            let (name, models) = state.events.served_by(*node);
+            let online = Online {
+                node: node.to_string(),
+                member: *member,
+                name,
+                since: before.map_or_else(|| now().as_secs(), |it| it.since),
+                models,
+            };
+            (*node, online)
+        };
+        let all: BTreeMap<NodeId, Online> = state.events.nodes.iter().map(row).collect();
+        if state.online.replace(all.clone()).as_ref() == Some(&all) {
+            return Ok(());
+        }
+        drop(state);
+        online::write(&self.0.file.with_file_name(online::FILE), all.values())
     }
 
     /// Members report revocations to the relay, even those that its node does not let in.

@@ -7,7 +7,10 @@ use crate::limits::{NAME_BYTES_MAX, RELAY_URL_BYTES_MAX, RELAYS_MAX};
 use crate::observer::Snapshot;
 use crate::ports::control::TicketRow;
 use crate::wire::files::{FileAnswer, FileQuestion};
-use crate::{Address, Conversation, Label, List, NetworkId, NodeId, Relay, TicketKey, Turn, Wall};
+use crate::{
+    Address, Conversation, Label, List, Name, NetworkId, NodeId, Relay, TicketKey, Turn, Wall,
+    roster,
+};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -40,7 +43,7 @@ pub enum ProtocolError {
 /// What a user asks of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// The node as it is.
+    /// The node as it is, without the members of its networks.
     Status,
     /// Make a ticket.
     TicketNew {
@@ -168,6 +171,43 @@ pub enum Request {
         /// How far it has read.
         after: Cursor,
     },
+    /// The node as it is.
+    Look,
+    /// Ask the roster of a network.
+    Roster {
+        /// The network.
+        network: NetworkId,
+        /// What is asked.
+        request: roster::AdminRequest,
+    },
+    /// Read the rules for what the node lends again, and write what was used.
+    Rules,
+    /// Give this computer, and the person who began its own network, other names.
+    Rename {
+        /// Empty: its host name.
+        computer: Name,
+        /// Empty: none.
+        person: Name,
+    },
+    /// Give a connected member the key of a network.
+    GiveKey {
+        /// The network.
+        network: NetworkId,
+        /// The member.
+        node: NodeId,
+    },
+    /// From an owner's node: keep the key of a network.
+    TakeKey(Secret),
+}
+
+/// A secret key, which nothing prints.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secret(pub [u8; 32]);
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Secret")
+    }
 }
 
 impl Request {
@@ -178,6 +218,7 @@ impl Request {
     pub fn meaning(&self) -> (Option<Role>, Option<String>) {
         let (role, in_words) = match self {
             Self::Status
+            | Self::Look
             | Self::Watch { .. }
             | Self::Follow { .. }
             | Self::Records {
@@ -223,7 +264,12 @@ impl Request {
                 (None, format!("lets guests chat for {minutes} min"))
             }
             Self::Stop => (None, "stops the node".to_owned()),
+            Self::GiveKey { node, .. } => (None, format!("makes {} a co-owner", node.short())),
+            Self::TakeKey(_) => (None, "gives this node the key of a network".to_owned()),
             Self::At { .. }
+            | Self::Roster { .. }
+            | Self::Rules
+            | Self::Rename { .. }
             | Self::TicketNew { .. }
             | Self::TicketList { .. }
             | Self::TicketCode { .. }

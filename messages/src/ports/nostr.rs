@@ -3,7 +3,7 @@
 
 use crate::bounded::{Label, List};
 use crate::limits::{ADDRS_MAX, MODELS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
-use crate::{Call, NodeId, NostrKey, Relay};
+use crate::{Call, Name, NodeId, NostrKey, Relay};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
@@ -32,7 +32,22 @@ pub struct StatusReport {
     pub addrs: List<SocketAddr, ADDRS_MAX>,
     /// What it serves.
     pub models: ServedModels,
+    /// How much it lends.
+    pub lent: Lent,
 }
 
 /// The names of models that a node serves to members, each with its tokens of context.
 pub type ServedModels = List<(Label<NAME_BYTES_MAX>, u32), MODELS_MAX>;
+
+/// A computer, and the most that it lends to members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lent {
+    /// What the computer calls itself.
+    pub name: Name,
+    /// Requests that it computes at once.
+    pub at_once: u32,
+    /// Megabytes of main memory.
+    pub ram_mb: Option<u32>,
+    /// Megabytes on its GPUs.
+    pub vram_mb: Option<u32>,
+}

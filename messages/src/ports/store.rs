@@ -32,6 +32,8 @@ pub enum Table {
     Authors,
     /// A user's settings for a network, by name.
     Settings,
+    /// What the roster was told to keep, by name, each behind the time of its last change.
+    Choices,
 }
 
 /// A key and its value.
@@ -65,7 +67,7 @@ impl Asker {
     #[must_use]
     pub const fn owns(self, table: Table) -> bool {
         match table {
-            Table::Issued | Table::Revoked | Table::Members | Table::Stamps => {
+            Table::Issued | Table::Revoked | Table::Members | Table::Stamps | Table::Choices => {
                 matches!(self, Self::Roster(_))
             }
             Table::Records | Table::Authors | Table::Settings => {

@@ -28,6 +28,17 @@ pub enum Command {
         relays: List<Relay, RELAYS_MAX>,
         /// The proof of this node's membership, for relays that serve members alone.
         credential: Box<Credential>,
+        /// Whether this node's user chose relays that anybody may use.
+        is_public_by_choice: bool,
+    },
+    /// Count the jobs of a peer that is about to be admitted for this person.
+    Person {
+        /// The network.
+        network: NetworkId,
+        /// The peer.
+        peer: NodeId,
+        /// The name in its signed ticket.
+        person: crate::Name,
     },
     /// Tell the network's relays that tickets were revoked.
     Revoked {
@@ -182,6 +193,7 @@ impl Command {
             Self::Attach(_)
             | Self::Detach(_)
             | Self::Relays { .. }
+            | Self::Person { .. }
             | Self::Revoked { .. }
             | Self::Offer { .. }
             | Self::Ask { .. }

@@ -8,7 +8,7 @@ use crate::limits::{
     RELAYS_MAX,
 };
 use crate::wire::latest::Load;
-use crate::{Compute, ModelId, NostrKey, Pace, Relay};
+use crate::{Compute, ModelId, Name, NostrKey, Pace, Relay, Wall};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -86,6 +86,17 @@ impl FromStr for Accepting {
 #[error("write available, limited or busy")]
 pub struct BadAccepting;
 
+/// What the owners of a network have chosen for all of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Title {
+    /// The name.
+    pub name: Name,
+    /// When an owner last changed this; 0 until then.
+    pub chosen: Wall,
+    /// Whether the owners' invitations make members who cannot invite.
+    pub owners_invite_alone: bool,
+}
+
 /// What a member publishes about itself. Each field is encoded separately: one that cannot be read
 /// becomes its empty default and the rest survives.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,9 +121,9 @@ pub struct Capabilities {
     pub features: List<Label<NAME_BYTES_MAX>, FEATURES_MAX>,
     /// Where it listens.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
-    /// From the network's owner: the relays for members that cannot reach each other directly. As
-    /// the next one, it is left out where a node's status has a peer's capabilities: the first
-    /// release reads and writes none there.
+    /// The relays that it names for members that cannot reach each other directly. As all that
+    /// follow, it is left out where a node's status has a peer's capabilities: the first release
+    /// reads and writes none there.
     #[serde(skip)]
     pub relays: List<Relay, RELAYS_MAX>,
     /// The key by which it is called through relays of Nostr, if the network has any.
@@ -122,6 +133,12 @@ pub struct Capabilities {
     /// measured.
     #[serde(skip)]
     pub paces: List<Pace, MODELS_MAX>,
+    /// What the computer calls itself.
+    #[serde(skip)]
+    pub name: Name,
+    /// From members who may invite: what the network is called.
+    #[serde(skip)]
+    pub title: Title,
 }
 
 /// A model as its field encodes it: its lineage is in another field, which older programs do not
@@ -190,6 +207,8 @@ impl Capabilities {
             fields.push(field(16, &coming));
             fields.push(field(17, &percents));
         }
+        fields.extend((!self.name.is_empty()).then(|| field(18, &self.name)));
+        fields.extend((!self.title.name.is_empty()).then(|| field(19, &self.title)));
         encode_fields(&fields, CAPABILITIES_BYTES_MAX)
     }
 
@@ -224,6 +243,8 @@ impl Capabilities {
                 15 => read.paces = value(body),
                 16 => coming = value(body),
                 17 => percents = value(body),
+                18 => read.name = value(body),
+                19 => read.title = value(body),
                 _ => {}
             }
         }

@@ -44,6 +44,12 @@ fn whole() -> Capabilities {
             answer: 10 * n,
             other: 100 * n,
         })),
+        name: "laptop".into(),
+        title: crate::Title {
+            name: "Home".into(),
+            chosen: crate::Wall(5),
+            owners_invite_alone: true,
+        },
     }
 }
 
@@ -70,6 +76,8 @@ fn without(tag: u8) -> Capabilities {
         12 => left.relays = empty.relays,
         13 => left.nostr = empty.nostr,
         15 => left.paces = empty.paces,
+        18 => left.name = empty.name,
+        19 => left.title = empty.title,
         other => panic!("no such field: {other}"),
     }
     left
@@ -130,10 +138,10 @@ fn a_nodes_status_has_the_fields_of_the_first_release() {
 
 #[test]
 fn a_field_that_is_missing_leaves_its_default_and_the_rest_survives() {
-    for tag in (1..=13).chain([15]) {
+    for tag in (1..=13).chain([15, 18, 19]) {
         let mut fields = fields(&whole().encode().unwrap());
         fields.retain(|(found, _)| *found != tag);
-        assert_eq!(fields.len(), 13);
+        assert_eq!(fields.len(), 15);
         check(&fields, &without(tag));
     }
     check(&[], &Capabilities::default());
@@ -141,7 +149,7 @@ fn a_field_that_is_missing_leaves_its_default_and_the_rest_survives() {
 
 #[test]
 fn a_field_that_cannot_be_read_becomes_its_default_and_the_rest_survives() {
-    for tag in (1..=13).chain([15]) {
+    for tag in (1..=13).chain([15, 18, 19]) {
         for damage in [cut, lengthen, fill] {
             let mut fields = fields(&whole().encode().unwrap());
             for (_, body) in fields.iter_mut().filter(|(found, _)| *found == tag) {

@@ -124,7 +124,7 @@ fn title_of(model: &Model, style: Styles) -> Line<'static> {
     let up = span(Micros(model.snapshot.uptime.0));
     let node = format!(
         "mesh-node {}  version {}  up {up}  ",
-        about.node.short(),
+        model.names.node(about.node),
         plain(&about.version)
     );
     let (ready, tone) = match &about.why_not {

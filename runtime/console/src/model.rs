@@ -25,6 +25,7 @@ const LOOKS_MAX: usize = 64;
 pub(crate) struct Model {
     pub(crate) about: Option<About>,
     pub(crate) snapshot: Snapshot,
+    pub(crate) names: messages::Names,
     pub(crate) actors: BTreeMap<Address, Actor>,
     /// The tickets of the node's own network, once they were asked for.
     pub(crate) tickets: Option<Vec<TicketRow>>,
@@ -219,6 +220,7 @@ impl Model {
                     *self = Self::default();
                 }
                 self.about = Some(about);
+                self.names = snapshot.names();
                 self.snapshot = *snapshot;
                 // The events after the old cursor are not the first ones of another process.
                 if !is_other {

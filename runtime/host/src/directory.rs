@@ -3,6 +3,7 @@
 use crate::actor::{Envelope, Post};
 use crate::clock::Clock;
 use crate::locked::Locked;
+use crate::names::NameBook;
 use crate::recipient::{Gauge, Leaf, Recipient, Undelivered};
 use crate::recorder::Recorder;
 use crate::refusals::Refusals;
@@ -34,6 +35,7 @@ pub struct Directory {
     root: OnceLock<ActorRef<Supervise>>,
     requests: RequestLog,
     refusals: Refusals,
+    names: NameBook,
     recorder: Recorder,
     /// When actors last failed, and why.
     failures: Mutex<BTreeMap<Address, (Wall, Label<REASON_BYTES_MAX>)>>,
@@ -63,6 +65,7 @@ impl Directory {
             timer: Timer::default(),
             root: OnceLock::new(),
             requests: RequestLog::new(),
+            names: NameBook::default(),
             refusals: Refusals::default(),
             recorder: Recorder::default(),
             failures: Mutex::default(),
@@ -109,6 +112,7 @@ impl Directory {
         for effect in effects.drain(..) {
             self.requests.follow(&self.clock, from, &effect);
             self.refusals.follow(|| self.clock.now().mono, &effect);
+            self.names.follow(&effect);
             match effect {
                 Effect::Tell(message) => self.send(from, message),
                 slow @ (Effect::Start(_)
@@ -300,6 +304,12 @@ impl Directory {
     pub fn end_recording(&self, who: Address) -> bool {
         self.tell_host(who, Envelope::Record(None));
         self.recorder.end(who)
+    }
+
+    /// What the networks and their members are called.
+    #[must_use]
+    pub fn names(&self) -> Arc<messages::Names> {
+        self.names.get()
     }
 
     /// The steps of requests from this number on.

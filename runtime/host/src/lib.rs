@@ -10,6 +10,7 @@ mod clock;
 mod directory;
 mod driver;
 mod locked;
+mod names;
 mod panics;
 mod probes;
 mod recent;

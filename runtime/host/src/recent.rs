@@ -51,13 +51,33 @@ impl<T: Clone> Recent<T> {
 
 /// The end of a process's log. The program that sets the log up writes to it; consoles read it.
 #[derive(Clone)]
-pub struct LogTail(Arc<Mutex<Recent<LogLine>>>);
+pub struct LogTail(Arc<Mutex<Recent<LogLine>>>, Arc<Mutex<ShortNames>>);
+
+/// The names of nodes by the beginnings of their ids, as logs have them.
+type ShortNames = std::collections::BTreeMap<String, String>;
 
 impl LogTail {
     /// Adds what is written as one line.
     pub fn push(&self, line: &str) {
         let mut lines = self.0.locked();
         lines.push(LogLine::truncated(line.trim_end()));
+    }
+
+    /// Sets the names of the nodes that the log may mention.
+    pub fn set_names(&self, names: &messages::Names) {
+        let short = |(node, name): (messages::NodeId, &str)| (node.short(), name.to_owned());
+        *self.1.locked() = names.nodes().map(short).collect();
+    }
+
+    /// The nodes with a name that a line mentions: each as the line has it, and its name.
+    #[must_use]
+    pub fn names_in(&self, line: &str) -> Vec<(String, String)> {
+        let names = self.1.locked();
+        let words = line.split(|letter: char| !letter.is_ascii_alphanumeric());
+        // A colour ends with a letter, right before the id.
+        let ends = words.filter_map(|word| word.get(word.len().checked_sub(10)?..));
+        let known = ends.filter_map(|id| Some((id.to_owned(), names.get(id)?.clone())));
+        known.collect::<ShortNames>().into_iter().collect()
     }
 
     /// The lines from this number on.
@@ -70,7 +90,7 @@ impl LogTail {
 
 impl Default for LogTail {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(Recent::new(LINES_MAX))))
+        Self(Arc::new(Mutex::new(Recent::new(LINES_MAX))), Arc::default())
     }
 }
 

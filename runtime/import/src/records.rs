@@ -10,8 +10,8 @@ use kernel::{Ctx, DynMachine, Effect, Entropy, Outbox, Signer, StepInput};
 use messages::gossip_store::{AdminRequest, Input, Seed, Shared};
 use messages::observer::Asker;
 use messages::ports::control::{self, Answer};
-use messages::ports::store::{self, Command, Item, Key};
-use messages::{Kind, Message, Mono, NetworkId, Now, QueryId, Token, Wall, network_of};
+use messages::ports::store::{Command, Item, Key};
+use messages::{Kind, Message, Mono, NetworkId, Now, QueryId, Token, Wall};
 use std::sync::Arc;
 
 /// A gossip store without any other actor.
@@ -28,19 +28,14 @@ pub(crate) enum Reply {
     Write(Token, Vec<(Key, Option<Bytes>)>),
 }
 
-/// The asker to whom the rows of the node's own network belong.
-pub(crate) fn asker(signer: &NodeSigner) -> store::Asker {
-    store::Asker::GossipStore(network_of(signer.node(), ""))
-}
-
 impl Records {
     /// Opens a store over these rows.
     pub(crate) fn open(
         signer: Arc<NodeSigner>,
+        network: NetworkId,
         wall: Wall,
         rows: Vec<Item>,
     ) -> Result<Self, ImportError> {
-        let network = asker(&signer).network();
         let seed = Seed {
             network,
             me: signer.node(),

@@ -3,13 +3,14 @@
 use crate::disk::Disk;
 use crate::journal::{Journal, unfinished};
 use crate::plan::{Api, Item, Plan, Step, kept};
-use crate::records::{Records, Reply, asker};
+use crate::records::{Records, Reply};
 use crate::{ImportError, Terms};
 use catalog::{PermissionEdit, PromptEdit, edit_permission, edit_prompt, prompt};
 use driver_store::{BEGUN, HomeError, KEY_FILE, NodeSigner};
 use kernel::Signer;
 use messages::gossip_store::{AdminRequest, Fact, Setting, Shared};
 use messages::ports::control::Answer;
+use messages::ports::store::Asker;
 use messages::{Kind, SharedPrompt, ToolPermission};
 use std::sync::Arc;
 use tree::setting_row;
@@ -188,7 +189,7 @@ impl<D: Disk> Hand<'_, D> {
 
     /// Applies a setting that this home has not set.
     fn set(&mut self, setting: &Setting, aim: String) -> Result<Became, HomeError> {
-        let asker = asker(&self.signer);
+        let asker = self.asker()?;
         let (key, value) = setting_row(asker.network(), setting);
         let rows = self.disk.rows(asker)?;
         match rows.into_iter().find(|(known, _)| *known == key) {
@@ -276,12 +277,22 @@ impl<D: Disk> Hand<'_, D> {
         }
     }
 
+    /// The asker to whom the records of the node's own network belong.
+    fn asker(&mut self) -> Result<Asker, HomeError> {
+        let (network, _) = driver_store::own_network(&self.signer, |row| {
+            let rows = self.disk.rows(Asker::Roster(row.network))?;
+            Ok(rows.iter().any(|(key, _)| key == row))
+        })?;
+        Ok(Asker::GossipStore(network))
+    }
+
     fn records(&mut self) -> Result<&mut Records, ImportError> {
         let records = match self.records.take() {
             Some(open) => open,
             None => {
-                let rows = self.disk.rows(asker(&self.signer))?;
-                Records::open(Arc::clone(&self.signer), self.terms.now, rows)?
+                let asker = self.asker()?;
+                let (signer, rows) = (Arc::clone(&self.signer), self.disk.rows(asker)?);
+                Records::open(signer, asker.network(), self.terms.now, rows)?
             }
         };
         Ok(self.records.insert(records))

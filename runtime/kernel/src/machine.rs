@@ -68,6 +68,10 @@ pub trait Signer: Send + Sync + fmt::Debug {
     fn node(&self) -> NodeId;
     /// The ed25519 signature of `bytes`.
     fn sign(&self, bytes: &[u8]) -> Signature;
+    /// The signature of `bytes` by the key of a network, if the node has that key.
+    fn sign_as(&self, key: NodeId, bytes: &[u8]) -> Option<Signature> {
+        (key == self.node()).then(|| self.sign(bytes))
+    }
     /// Whether a signature is valid by `check`. The answer depends on nothing else, so a world of
     /// many nodes, which all check the same signatures, may remember it.
     fn verify(&self, signed: &Signed<'_>, check: fn(&Signed<'_>) -> bool) -> bool {

@@ -8,7 +8,7 @@ mod tickets;
 mod verify;
 
 pub use revocations::Revocations;
-pub use tickets::{BY_CONTROLLER_MAX, ISSUED_MAX, Issued, join, ticket_row};
+pub use tickets::{BY_CONTROLLER_MAX, ISSUED_MAX, Issued, founder, join, ticket_row};
 pub use verify::{
     Check, OfController, TicketFault, ed25519, revoked_ticket, verify_credential, verify_record,
     verify_revocation, verify_ticket,

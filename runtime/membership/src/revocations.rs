@@ -2,7 +2,7 @@
 
 use crate::verify::right_of;
 use crate::{BY_CONTROLLER_MAX, ISSUED_MAX};
-use messages::{Credential, SignedRecord, TicketKey};
+use messages::{Credential, Origin, SignedRecord, TicketKey};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -48,6 +48,14 @@ impl Revocations {
         let tickets = [credential.ticket(), credential.own_ticket()];
         let mut tickets = tickets.iter().flatten();
         tickets.any(|ticket| self.contains(ticket))
+            || credential.origin().is_some_and(|it| self.ends(&it))
+    }
+
+    /// Whether a ticket was revoked that a successor stands for.
+    #[must_use]
+    pub fn ends(&self, origin: &Origin) -> bool {
+        let [first, last] = origin.hosts();
+        self.contains(&origin.guest) || self.records.range(first..=last).next().is_some()
     }
 
     /// Adds a verified revocation, if there is room. When a controller's own ticket is revoked,

@@ -5,7 +5,8 @@ use ed25519_dalek::{Signer as _, SigningKey};
 use messages::limits::NAME_BYTES_MAX;
 use messages::ports::store::{Key, Table};
 use messages::{
-    Credential, Delegated, Grant, Joined, Label, NodeId, Right, Signature, Ticket, TicketKey, Wall,
+    Credential, Delegated, Digest, Grant, Joined, Label, List, Mark, NodeId, Right, Signature,
+    SignedGrant, Ticket, TicketKey, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -33,6 +34,32 @@ pub fn join(ticket: &Ticket, joiner: NodeId) -> Credential {
             joined,
         })),
     }
+}
+
+/// The credential of the node that begins a network with this secret key. Its ticket is the same at
+/// each start, whatever the person is called.
+#[must_use]
+pub fn founder(network_secret: &[u8; 32], node: NodeId, person: &str) -> Credential {
+    let key = SigningKey::from_bytes(network_secret);
+    let secret = Digest::of("mesh-node founder v1", &[network_secret]).0;
+    let grant = Grant {
+        owner: NodeId(key.verifying_key().to_bytes()),
+        label: Label::default(),
+        ticket: TicketKey(SigningKey::from_bytes(&secret).verifying_key().to_bytes()),
+        name: Mark::Founder.name(person),
+        issued: Wall(0),
+        expires: None,
+    };
+    let signature = Signature::from_bytes(&key.sign(&grant.controller_bytes()).to_bytes());
+    let ticket = Ticket {
+        grant: SignedGrant { grant, signature },
+        secret,
+        issuer: node,
+        addrs: List::new(),
+        right: Right::Controller,
+        relays: List::new(),
+    };
+    join(&ticket, node)
 }
 
 /// A ticket as its issuer stores it. The order of the fields is part of the stored format.

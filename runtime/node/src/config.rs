@@ -2,7 +2,7 @@
 
 pub use driver_llama::ModelSettings;
 use host::LogTail;
-use messages::{Neighbourhood, RelayAccess};
+use messages::{Name, Neighbourhood, RelayAccess};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
@@ -66,6 +66,15 @@ pub struct Settings {
     pub otlp: Option<String>,
     /// The end of the log, for consoles. The program that sets the log up writes to it.
     pub log: LogTail,
+}
+
+/// What members call a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Called {
+    /// The computer; empty: its host name.
+    pub computer: Name,
+    /// Its user, in the network that it owns. In others, its tickets name the person.
+    pub person: Name,
 }
 
 /// What a node is told at its start.

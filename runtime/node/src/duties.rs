@@ -1,23 +1,29 @@
 //! What the control socket asks of the node itself.
 
 use crate::admins::Admins;
+use crate::config::Called;
+use crate::hardware::host_name;
+use crate::keyring::{Keyring, OwnNetwork};
+use crate::lender::Lender;
 use crate::loading::Models;
-use crate::networks::{close_community, membership_of};
+use crate::networks::{JoinError, close_community, membership_of};
 use crate::nostr_keys::NostrKeys;
 use crate::sharing::shares_files;
 use data_encoding::HEXLOWER;
 use driver_control::{About, Duties, Kept, Response, Role};
 use driver_http::{Addresses, ApiKey, Front, Readiness, Whose};
 use driver_store::{Database, Membership, random_bytes};
-use host::{Clock, LogTail};
+use host::{Clock, Locked, LogTail};
 use kernel::Child;
 use messages::activity::{LogLine, Page};
 use messages::catalog_publisher::Machine;
+use messages::ports::management::Secret;
 use messages::roster::Seed;
-use messages::{DeviceId, Neighbourhood, NetworkId, NodeId};
+use messages::{DeviceId, List, Name, Neighbourhood, NetworkId, NodeId, Relay};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -30,6 +36,12 @@ pub(crate) struct NodeDuties {
     pub(crate) neighbourhood: Neighbourhood,
     pub(crate) nostr: NostrKeys,
     pub(crate) database: Database,
+    pub(crate) keys: Arc<Keyring>,
+    pub(crate) own: OwnNetwork,
+    /// The relays of the node's own network.
+    pub(crate) relays: Mutex<Vec<Relay>>,
+    pub(crate) called: Mutex<Called>,
+    pub(crate) lender: Lender,
     /// Whether it revokes the tickets of its own network that it does not know.
     pub(crate) revokes_unknown: bool,
     pub(crate) ready: Readiness,
@@ -42,8 +54,21 @@ pub(crate) struct NodeDuties {
 }
 
 impl NodeDuties {
-    pub(crate) fn seed(&self, membership: Membership) -> Seed {
+    /// The seeds of the rosters: the node's own network first.
+    pub(crate) fn seeds(&self) -> Result<Vec<Seed>, driver_store::HomeError> {
+        let mut own = self.own.membership(&self.called.locked().person);
+        own.relays = List::truncated(self.relays.locked().clone());
+        let joined = self.database.memberships()?.into_iter();
+        let all = std::iter::once(own).chain(joined);
+        Ok(all.map(|membership| self.seed(membership)).collect())
+    }
+
+    fn seed(&self, membership: Membership) -> Seed {
+        let computer = Some(self.called.locked().computer.clone());
         Seed {
+            computer: computer
+                .filter(|it| !it.is_empty())
+                .unwrap_or_else(host_name),
             nostr: self.nostr.shown_in(&membership),
             network: membership.network(),
             me: self.me,
@@ -80,12 +105,46 @@ impl Duties for NodeDuties {
         let wall = self.clock.now().wall;
         let membership = membership_of(ticket, self.me, wall).map_err(|error| error.to_string())?;
         let network = membership.network();
+        if network == self.own.id() {
+            return Err(JoinError::Own.to_string());
+        }
         let stored = close_community(&self.database, ticket);
         let stored = stored.and_then(|()| self.database.join(&membership));
         stored.map_err(|error| error.to_string())?;
         let seed = self.seed(membership);
         let children = tree::network_children(seed, &self.devices, &self.machine);
         Ok((network, children))
+    }
+
+    fn rename(&self, computer: Name, person: Name) -> Result<Vec<Child>, String> {
+        *self.called.locked() = Called { computer, person };
+        let seeds = self.seeds().map_err(|error| error.to_string())?.into_iter();
+        let roster = |seed| {
+            let [.., roster] = tree::network_children(seed, &self.devices, &self.machine);
+            roster
+        };
+        Ok(seeds.map(roster).collect())
+    }
+
+    fn add_relays(&self, relays: &[Relay]) {
+        let mut own = self.relays.locked();
+        if own.iter().all(Relay::is_nostr) {
+            own.extend_from_slice(relays);
+        }
+    }
+
+    fn read_rules(&self) -> Result<(), String> {
+        self.lender.read_again()
+    }
+
+    fn key_of(&self, network: NetworkId) -> Option<Secret> {
+        self.keys.secret_of(network).map(Secret)
+    }
+
+    fn take_key(&self, key: &Secret) -> Result<(), String> {
+        let joined = self.database.memberships();
+        let joined = joined.map_err(|error| error.to_string())?;
+        self.keys.take(&self.home, &key.0, &joined)
     }
 
     fn stop(&self) {

@@ -12,7 +12,7 @@ use driver_store::RedbStore;
 use driver_upstream::{Upstream, UpstreamEngine};
 use host::{Driver, DriverFactory, Port};
 use kernel::{Child, NewTree};
-use messages::{Address, DeviceId, network_of};
+use messages::{Address, DeviceId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ impl DriverFactory for Factory {
             Address::Control => {
                 let config = ControlConfig {
                     socket: Arc::clone(&self.socket),
-                    network: network_of(node.me, ""),
+                    network: node.own.id(),
                     duties: Arc::clone(node) as _,
                 };
                 Box::new(ControlSocket::new(config, port))

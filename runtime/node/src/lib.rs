@@ -8,6 +8,8 @@ mod config;
 mod duties;
 mod factory;
 mod hardware;
+mod keyring;
+mod lender;
 mod listen;
 mod llama;
 mod loading;
@@ -16,13 +18,16 @@ mod node;
 mod node_access;
 mod nostr_keys;
 mod readiness;
+mod readmission;
+mod rules;
 mod served;
 mod sharing;
 mod traces;
+mod usage;
 
 pub use admins::{Admins, AdminsError};
 pub use catalog;
-pub use config::{Config, Engine, LlamaSettings, ModelSettings, Settings};
+pub use config::{Called, Config, Engine, LlamaSettings, ModelSettings, Settings};
 pub use driver_control as control;
 pub use driver_http::{
     ApiKey, activity_json, decision_name, edit_records, meant_network, mode_name, permission_json,
@@ -36,14 +41,18 @@ pub use driver_llama::{
 };
 pub use driver_store as store;
 pub use driver_upstream::Upstream;
-pub use hardware::free_disk;
+pub use hardware::{free_disk, host_name};
 pub use host::LogTail;
+pub use keyring::{OwnNetwork, key_file};
+pub use lending;
 pub use llama::{CONTEXT_USUAL, Fit, InUse, check as check_llama, fit_of, in_use};
 pub use networks::{JoinError, close_community, membership_of};
 pub use node::{Node, StartError};
 pub use nostr_keys::{NOSTR_KEY_FILE, nostr_secret};
+pub use rules::{read_rules, write_rules};
 pub use served::remove as unserve;
 pub use traces::install_tls;
+pub use usage::{USAGE_DAYS, UsageRow, date_of, read_usage};
 
 /// Whose key it is.
 #[must_use]

@@ -7,8 +7,7 @@ use messages::gossip_store::Setting;
 use messages::roster::Contact;
 use messages::wire::latest::Deny;
 use messages::{
-    Accepting, Credential, Grant, Label, List, NodeId, RelayAccess, Right, Ticket, TicketError,
-    Wall, Welcome, network_of,
+    Accepting, Grant, Label, NodeId, Right, Ticket, TicketError, Wall, Welcome, network_of,
 };
 use std::path::Path;
 
@@ -45,6 +44,10 @@ pub fn membership_of(text: &str, me: NodeId, now: Wall) -> Result<Membership, Jo
     }
     if matches!(&ticket.right, Right::Delegated(delegate) if delegate.controller == me) {
         return Err(JoinError::Issued);
+    }
+    // An owner has signed it, with the key of its network.
+    if ticket.issuer == me {
+        return Err(JoinError::Own);
     }
     Ok(Membership {
         owner: *owner,
@@ -158,20 +161,4 @@ fn not_older(joined: Vec<Membership>, stored: &[Membership]) -> Vec<Membership> 
         known.is_some_and(|known| issued(known) > issued(new))
     };
     joined.into_iter().filter(|new| !is_older(new)).collect()
-}
-
-/// This node's own network: it exists as soon as the node does.
-pub(crate) fn own(me: NodeId, relays: &[RelayAccess]) -> Membership {
-    let label = Label::default();
-    let credential = Credential::Owner {
-        label: label.clone(),
-    };
-    Membership {
-        owner: me,
-        label,
-        credential,
-        contacts: Vec::new(),
-        relays: List::truncated(relays.iter().map(|of| of.relay.clone())),
-        name: Label::default(),
-    }
 }

@@ -1,16 +1,19 @@
 //! Starting and stopping a node.
 
-use crate::config::{Config, Engine, LlamaSettings, Settings};
+use crate::config::{Called, Config, Engine, LlamaSettings, Settings};
 use crate::duties::NodeDuties;
 use crate::factory::{EngineConfig, Factory};
-use crate::hardware::machine_of;
+use crate::hardware::{machine_of, megabytes};
+use crate::keyring::{Keyring, OwnNetwork};
+use crate::lender::{Lender, keep_lending};
 use crate::listen::{everywhere, exactly};
 use crate::llama::Capacity;
 use crate::loading::{Engines, Models};
-use crate::networks::{close_community, learn_tickets, opened_by, own};
+use crate::networks::{JoinError, close_community, learn_tickets, opened_by};
 use crate::node_access::LocalAccess;
 use crate::nostr_keys::NostrKeys;
-use crate::readiness::ReadinessCheck;
+use crate::readiness::{ReadinessCheck, snapshot_of};
+use crate::readmission::keep_asking;
 use crate::served;
 use crate::traces::{Traces, exporter};
 use driver_control::{PlaceError, Socket};
@@ -23,12 +26,13 @@ use driver_store::{
 use driver_upstream::Upstream;
 use host::{ActorSystem, ActorSystemConfig, Clock, Directory};
 use kernel::Signer;
+use messages::catalog_publisher::Machine;
 use messages::{
     Address, DeviceId, Message, NodeId, Ticket, Wall, catalog_publisher, inference_worker,
     peer_session, roster,
 };
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -87,6 +91,23 @@ impl Purpose {
         }
     }
 
+    /// The node's own network, which it cannot join.
+    fn network(
+        self,
+        signer: &NodeSigner,
+        database: &Database,
+        joined: &[Membership],
+    ) -> Result<OwnNetwork, StartError> {
+        let own = match self {
+            Self::Clients => OwnNetwork::of(signer, database)?,
+            Self::Community { .. } => OwnNetwork::of_community(signer.node()),
+        };
+        if joined.iter().any(|it| it.network() == own.id()) {
+            return Err(text(JoinError::Own));
+        }
+        Ok(own)
+    }
+
     fn front(self, config: HttpConfig) -> Result<Front, StartError> {
         match self {
             Self::Clients => Front::bind(config).map_err(text),
@@ -131,7 +152,20 @@ impl Node {
         settings: Settings,
         upstreams: Vec<Upstream>,
     ) -> Result<Self, StartError> {
-        Self::start_for(Purpose::Clients, config, settings, upstreams).await
+        Self::start_as(Called::default(), config, settings, upstreams).await
+    }
+
+    /// The same under these names.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing runs then.
+    pub async fn start_as(
+        called: Called,
+        config: Config,
+        settings: Settings,
+        upstreams: Vec<Upstream>,
+    ) -> Result<Self, StartError> {
+        Self::start_for((Purpose::Clients, called), config, settings, upstreams).await
     }
 
     /// Starts the node that owns the network of a community. It opens no port for clients, so it
@@ -150,11 +184,15 @@ impl Node {
         learn_tickets(&config.home, tickets.unwrap_or_default())?;
         let knows_members = tickets.is_some();
         let purpose = Purpose::Community { knows_members };
-        Self::start_for(purpose, config, settings, Vec::new()).await
+        let called = Called {
+            computer: messages::Name::new("relay"),
+            ..Called::default()
+        };
+        Self::start_for((purpose, called), config, settings, Vec::new()).await
     }
 
     async fn start_for(
-        purpose: Purpose,
+        (purpose, called): (Purpose, Called),
         config: Config,
         settings: Settings,
         upstreams: Vec<Upstream>,
@@ -167,25 +205,36 @@ impl Node {
         // Whatever may be refused is judged before the home remembers a network.
         let known = database.memberships()?;
         let joined = opened_by(&config.join, me, clock.now().wall, &known).map_err(text)?;
+        let own = purpose.network(&signer, &database, &joined)?;
+        let lender = Lender::open(home.path(), clock.now().wall).map_err(text)?;
         let exporter = exporter(settings.otlp.as_deref(), me)?;
-        let (engine, models) = engine_of(purpose, &config, &settings.llama, &home)?;
+        let (engine, models, vram) = engine_of(purpose, &config, &settings.llama, &home)?;
         let ready = Readiness::not_yet("the node is starting");
         let (boot, session_boot) = next_boot(&database, clock.now().wall)?;
-        let front = purpose.front(http_config(&config, clock, (me, boot), &ready)?)?;
+        let front = purpose.front(http_config(&config, clock, (me, boot), (&ready, &lender))?)?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
         join(&database, &config.join, &joined)?;
-        let networks = std::iter::once(own(me, &settings.relays)).chain(database.memberships()?);
         let upstreams: BTreeMap<_, _> = (UPSTREAM.0..).map(DeviceId).zip(upstreams).collect();
         let workers = workers_of(engine.as_ref(), &upstreams, (me, &settings.llama));
         let duties = Arc::new(NodeDuties {
             me,
             boot,
             session_boot,
-            machine: machine_of(&config.version),
+            machine: lent_of(machine_of(&config.version), &settings.llama, vram),
             devices: workers.iter().map(|worker| worker.device).collect(),
             neighbourhood: config.neighbourhood,
             nostr: NostrKeys::of(&signer, home.path()),
+            keys: Arc::new(Keyring::read(
+                home.path(),
+                signer,
+                &own,
+                &database.memberships()?,
+            )),
+            own,
+            relays: Mutex::new(settings.relays.into_iter().map(|it| it.relay).collect()),
+            called: Mutex::new(called),
+            lender,
             database,
             revokes_unknown: purpose.knows_members(),
             ready,
@@ -196,30 +245,14 @@ impl Node {
             front,
             models,
         });
-        let plan = tree::Plan {
-            networks: networks.map(|it| duties.seed(it)).collect(),
-            workers,
-            machine: duties.machine.clone(),
-            control: true,
-        };
-        let children = plan.children();
-        let expected = children.iter().map(|child| child.at).collect();
         let factory = Factory {
             node: Arc::clone(&duties),
-            transport: with_files_of(&duties, transport),
+            transport: lending_by(&duties, transport),
             socket,
             engine,
             upstreams,
         };
-        let actors = ActorSystemConfig {
-            boot,
-            entropy_seed: random_bytes().map_err(text)?,
-            signer: Arc::new(signer),
-            drivers: Arc::new(factory),
-        };
-        let system = ActorSystem::start(actors, children).await.map_err(text)?;
-        let look =
-            ReadinessCheck::begin(system.directory(), expected, home.path(), &duties.ready).await;
+        let (system, look) = start_actors(factory, workers).await?;
         Ok(Self {
             traces: exporter.and_then(|exporter| Traces::begin(exporter, system.directory())),
             system,
@@ -279,6 +312,9 @@ impl Node {
     /// Stops it gracefully, as [`Self::stop`] does, with this time for running answers to end. Then
     /// other nodes go on with them.
     pub async fn stop_after(mut self, drain: Duration) {
+        // A node that leaves forgets the names of models and members, which the usage needs.
+        let home = self.duties.home.clone();
+        let last = tokio::task::spawn_blocking(move || snapshot_of(&home)).await;
         self.look.abort_all();
         self.duties.ready.set_not_ready("the node is stopping");
         self.begin_to_leave();
@@ -298,6 +334,9 @@ impl Node {
             self.leave_peers();
         }
         self.system.stop().await;
+        if let Err(why) = self.duties.lender.write(last.ok().flatten().as_ref()) {
+            tracing::warn!("{why}");
+        }
         if let Some(traces) = self.traces {
             traces.end().await;
         }
@@ -346,6 +385,45 @@ impl Node {
     }
 }
 
+/// Starts the actors, waits until they are ready, and begins the tasks that look after them.
+async fn start_actors(
+    factory: Factory,
+    workers: Vec<inference_worker::Seed>,
+) -> Result<(ActorSystem, JoinSet<()>), StartError> {
+    let duties = Arc::clone(&factory.node);
+    let plan = tree::Plan {
+        networks: duties.seeds()?,
+        workers,
+        machine: duties.machine.clone(),
+        control: true,
+    };
+    let children = plan.children();
+    let expected = children.iter().map(|child| child.at).collect();
+    let actors = ActorSystemConfig {
+        boot: duties.boot,
+        entropy_seed: random_bytes().map_err(text)?,
+        signer: Arc::clone(&duties.keys) as _,
+        drivers: Arc::new(factory),
+    };
+    let system = ActorSystem::start(actors, children).await.map_err(text)?;
+    let directory = system.directory();
+    duties.lender.attach(directory);
+    let mut look = ReadinessCheck::begin(directory, expected, &duties.home, &duties.ready).await;
+    look.spawn(keep_lending(Arc::clone(&duties), Arc::clone(directory)));
+    look.spawn(keep_asking(duties));
+    Ok((system, look))
+}
+
+/// A machine with the memory that its models may use.
+fn lent_of(machine: Machine, settings: &LlamaSettings, vram: u64) -> Machine {
+    let most = settings.memory.and_then(megabytes);
+    Machine {
+        ram_mb: machine.ram_mb.into_iter().chain(most).min(),
+        vram_mb: megabytes(vram),
+        ..machine
+    }
+}
+
 fn text(error: impl std::fmt::Display) -> StartError {
     StartError::Config(error.to_string())
 }
@@ -363,7 +441,7 @@ fn http_config(
     config: &Config,
     clock: Clock,
     (me, boot): (NodeId, u64),
-    ready: &Readiness,
+    (ready, lender): (&Readiness, &Lender),
 ) -> Result<HttpConfig, StartError> {
     let api_key = config.api_key.as_deref().map(ApiKey::new);
     Ok(HttpConfig {
@@ -374,6 +452,7 @@ fn http_config(
         seed: random_bytes().map_err(text)?,
         version: config.version.clone(),
         api_key: api_key.transpose().map_err(text)?,
+        lending: Arc::clone(&lender.lending),
         names: config.hosts.clone(),
         origins: config.origins.clone(),
         conversations: Some(config.home.join("conversations")),
@@ -383,20 +462,21 @@ fn http_config(
     })
 }
 
-/// What serves the configured models, and those that can be unloaded; nothing where there are none.
+/// What serves the configured models, those that can be unloaded, and the bytes that they may use
+/// on GPUs; nothing where there are none.
 fn engine_of(
     purpose: Purpose,
     config: &Config,
     settings: &LlamaSettings,
     home: &Home,
-) -> Result<(Option<EngineConfig>, Models), StartError> {
+) -> Result<(Option<EngineConfig>, Models, u64), StartError> {
     let may_have_models = match config.engine {
         Engine::Scripted { .. } => !config.models.is_empty(),
         // Without a program for the engine there is none, and models cannot be added.
         Engine::Llama => !config.models.is_empty() || !config.engine_command.is_empty(),
     };
     if !may_have_models || purpose != Purpose::Clients {
-        return Ok((None, Models::default()));
+        return Ok((None, Models::default(), 0));
     }
     match config.engine {
         Engine::Scripted { rate } => {
@@ -411,7 +491,7 @@ fn engine_of(
                 device: DEVICE,
                 slots: settings.parallel.unwrap_or(SCRIPTED_SLOTS),
             };
-            Ok((Some(EngineConfig::Scripted(scripted)), Models::default()))
+            Ok((Some(EngineConfig::Scripted(scripted)), Models::default(), 0))
         }
         Engine::Llama => {
             if config.models.iter().any(|model| model == "scripted") {
@@ -427,10 +507,14 @@ fn engine_of(
             references.extend(added.into_iter().filter(|it| !config.models.contains(it)));
             let command = &config.engine_command;
             let here = Capacity::of_this_machine(command, settings).map_err(StartError::Config)?;
+            let gpus = here.chosen.iter().filter_map(|at| here.gpus.get(*at));
+            let vram = gpus
+                .map(|it| it.total.min(settings.memory.unwrap_or(u64::MAX)))
+                .sum();
             let engines = Engines::start(&references, command, (settings, here), home.path());
             let engines = engines.map_err(StartError::Config)?;
             let models = Models(Some(Arc::clone(&engines)));
-            Ok((Some(EngineConfig::Llama(engines)), models))
+            Ok((Some(EngineConfig::Llama(engines)), models, vram))
         }
     }
 }
@@ -469,10 +553,11 @@ fn workers_of(
     devices.into_iter().chain(others).map(worker).collect()
 }
 
-/// The transport that gives members the files of this node's models.
-fn with_files_of(duties: &Arc<NodeDuties>, transport: IrohConfig) -> IrohConfig {
+/// The transport that gives members answers and the files of models, by this node's rules.
+fn lending_by(duties: &Arc<NodeDuties>, transport: IrohConfig) -> IrohConfig {
     IrohConfig {
         library: Some(Arc::clone(duties) as _),
+        lending: Arc::clone(&duties.lender.lending),
         ..transport
     }
 }

@@ -48,6 +48,11 @@ impl NostrKeys {
         None
     }
 
+    /// The same for a caller that asks again and again: it logs nothing.
+    pub(crate) fn quiet_user(&self) -> Option<Identity> {
+        Identity::read(&fs::read_to_string(&self.file).ok()?)
+    }
+
     /// The key that members of a network know. Only communities have a name, and know users.
     pub(crate) fn shown_in(&self, network: &Membership) -> Option<NostrKey> {
         if network.name.is_empty() {

@@ -114,10 +114,15 @@ impl ReadinessCheck {
     /// Asks over the control socket, as a command would.
     async fn snapshot(&self) -> Option<Snapshot> {
         let home = self.home.clone();
-        match spawn_blocking(move || ask(&home, &Request::Status)).await {
-            Ok(Ok(Response::Status(_, snapshot))) => Some(*snapshot),
-            Ok(_) | Err(_) => None,
-        }
+        spawn_blocking(move || snapshot_of(&home)).await.ok()?
+    }
+}
+
+/// The snapshot of the node in this home. It waits for the answer.
+pub(crate) fn snapshot_of(home: &Path) -> Option<Snapshot> {
+    match ask(home, &Request::Look) {
+        Ok(Response::Status(_, snapshot)) => Some(*snapshot),
+        Ok(_) | Err(_) => None,
     }
 }
 

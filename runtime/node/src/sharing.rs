@@ -43,6 +43,9 @@ impl Library for NodeDuties {
             let serves = serves_members(&self.database, *network);
             shares_files(&self.database, *network) == Ok(true) && serves
         };
+        if self.lender.is_held() {
+            return refused("its user lends nothing at the moment");
+        }
         if !networks.iter().any(shares) {
             return refused("its user keeps its files");
         }

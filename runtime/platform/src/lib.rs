@@ -1,8 +1,10 @@
 //! What each operating system does in its own way: files that only their owner may use, the user
-//! that a connection belongs to, and the limits of a process that reads files of unknown authors.
+//! that a connection belongs to, whether somebody uses the computer, and the limits of a process
+//! that reads files of unknown authors.
 //!
 //! Linux' own limits are in the engine's driver: they need crates that exist for Linux alone.
 
+pub mod activity;
 pub mod connection;
 pub mod files;
 #[cfg(any(target_os = "macos", test))]

@@ -157,7 +157,7 @@ fn signaler_hears(who: Address, network: NetworkId, input: &relay_signaler::Inpu
     use relay_signaler::Input;
     who == match input {
         Input::Heard { .. } | Input::Listed { .. } | Input::Connected => Address::Nostr(network),
-        Input::Serves(_) => Address::Publisher(network),
+        Input::Serves(..) => Address::Publisher(network),
         Input::Reached { .. } | Input::NotReached { .. } | Input::Confirmed { .. } => {
             Address::Roster(network)
         }
@@ -197,6 +197,7 @@ fn transport_hears(who: Address, command: &transport::Command) -> bool {
         Command::Attach(network)
         | Command::Detach(network)
         | Command::Relays { network, .. }
+        | Command::Person { network, .. }
         | Command::Revoked { network, .. }
         | Command::Dial { network, .. } => who == Address::Roster(*network),
         Command::Offer { .. }
@@ -256,6 +257,7 @@ fn roster_hears(who: Address, network: NetworkId, input: &roster::Input) -> bool
         | Input::Duplicate { peer }
         | Input::InUse { peer }
         | Input::Introduced { from: peer, .. }
+        | Input::Renewed { from: peer, .. }
         | Input::Revoked { from: peer, .. } => Address::Session(network, *peer),
         Input::Serves(..) | Input::Load(_) | Input::Own(_) => Address::Publisher(network),
         Input::Confirm { .. } | Input::Who { .. } | Input::Offers(_) => {
@@ -275,9 +277,9 @@ fn publisher_hears(who: Address, network: NetworkId, input: &catalog_publisher::
             Address::Worker(*device)
         }
         Input::Accepting(_) => Address::GossipStore(network),
-        Input::Reached { .. } => Address::Roster(network),
+        Input::Reached { .. } | Input::Names(..) => Address::Roster(network),
         Input::Signaler => Address::Signaler(network),
-        Input::Leave => return false,
+        Input::Leave | Input::Held(_) => return false,
     }
 }
 
@@ -316,6 +318,8 @@ fn session_hears(who: Address, network: NetworkId, input: &peer_session::Input) 
         | Input::Verdict(_)
         | Input::Introduce(_)
         | Input::Revoke(_)
+        | Input::Credential(_)
+        | Input::Renew(_)
         | Input::Load(_)
         | Input::Serves(..)
         | Input::Offers(_)
@@ -354,7 +358,7 @@ fn observer_hears(who: Address, input: &Observed) -> bool {
     match input {
         Observed::Fact(key, _) | Observed::Forget(key) => {
             who == match key {
-                FactKey::Network(network) => Address::Roster(*network),
+                FactKey::Network(network) | FactKey::Members(network) => Address::Roster(*network),
                 FactKey::Peer(network, peer) => Address::Session(*network, *peer),
                 FactKey::Device(device) => Address::Worker(*device),
                 FactKey::Models => Address::Router,

@@ -52,6 +52,9 @@ impl DriverCtx<'_> {
 /// The endpoint of one boot.
 #[derive(Debug, Default)]
 pub(crate) struct Transport {
+    /// The rules for members' jobs; nothing: it counts none.
+    pub(crate) lending: Option<lending::Lending>,
+    persons: BTreeMap<(NetworkId, NodeId), messages::Name>,
     index: NodeIndex,
     links_minted: u64,
     streams_minted: u64,
@@ -129,6 +132,11 @@ impl Transport {
             Command::Detach(network) => {
                 self.networks.remove(&network);
             }
+            Command::Person {
+                network,
+                peer,
+                person,
+            } => drop(self.persons.insert((network, peer), person)),
             // The simulated network has one relay, which authenticates no node.
             Command::Relays { .. }
             | Command::Revoked { .. }

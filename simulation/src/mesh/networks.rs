@@ -25,6 +25,12 @@ impl Mesh {
 
     /// The seeds of a node's rosters in a boot.
     pub(super) fn rosters(&self, (node, boot): (NodeIndex, u64)) -> Vec<Seed> {
+        if let Some(seed) = self.household.get(&node) {
+            return vec![Seed {
+                boot,
+                ..seed.clone()
+            }];
+        }
         let me = self.id(node);
         let seed = |owner: NodeIndex| {
             // A ticket has the address of its issuer.
@@ -50,6 +56,7 @@ impl Mesh {
                 neighbourhood: self.world.plan.neighbourhood,
                 nostr: Some(key_of(me)),
                 revokes_unknown: node == owner && self.is_community(),
+                computer: messages::Name::default(),
             }
         };
         let networks = &self.world.plan.networks;

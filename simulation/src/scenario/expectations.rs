@@ -528,6 +528,7 @@ const fn kind(why: &Failure) -> Option<FailureKind> {
         Failure::NotMember(_) => FailureKind::NotMember,
         Failure::ContextExceeded { .. } => FailureKind::ContextExceeded,
         Failure::Busy { .. } => FailureKind::Busy,
+        Failure::Limited(_) => FailureKind::Limited,
         Failure::Unsupported(_) => FailureKind::Unsupported,
         Failure::ProvidersLost { .. } => FailureKind::ProvidersLost,
         Failure::DeadlineExceeded => FailureKind::DeadlineExceeded,

@@ -96,6 +96,9 @@ pub(crate) struct Reasons {
     pub(crate) children: BTreeMap<Address, ChildState>,
     /// The answers to requests of users, in order.
     pub(crate) answers: Vec<control::Answer>,
+    /// The same for commands, as they are sent: no simulated node has a control socket.
+    #[cfg(test)]
+    pub(crate) printed: Vec<control::Answer>,
 }
 
 impl Reasons {

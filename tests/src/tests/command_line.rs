@@ -95,6 +95,7 @@ fn the_status_is_the_same_on_the_management_port_and_the_command_line() {
     let word = |value: &Value| value.as_str().expect("a text").to_owned();
     let mut expected = vec![
         format!("node       {}", b.id),
+        format!("name       {}", word(&status["name"])),
         format!("version    {} (boot 1)", env!("CARGO_PKG_VERSION")),
         "ready      yes".to_owned(),
         format!("api        http://{}/v1", b.api),
@@ -108,7 +109,11 @@ fn the_status_is_the_same_on_the_management_port_and_the_command_line() {
             &network["members"],
             &network["active"],
         );
-        format!("network    {id} members {members} active {active} accepting available")
+        let line = format!("{id} members {members} active {active} accepting available");
+        format!(
+            "network    {line}\n           name {}",
+            word(&network["name"])
+        )
     }));
     let peer = &status["peers"][0];
     let path = word(&peer["path"]);
@@ -116,6 +121,7 @@ fn the_status_is_the_same_on_the_management_port_and_the_command_line() {
         "peer       {} active {path} rtt µs available",
         a.id
     ));
+    expected.push(format!("           name {}", word(&peer["name"])));
     let hardware = peer["hardware"].as_array().expect("a list");
     let hardware: Vec<String> = hardware.iter().map(word).collect();
     assert!(hardware.iter().any(|line| line.ends_with("GiB memory")));
@@ -363,7 +369,9 @@ fn the_status_names_a_member_that_is_not_reached_and_says_why() {
     b.wait_for("who is away", |status| unreached(status).len() == 1);
     assert_eq!(unreached(&b.status())[0]["node"], a.id);
     let (text, why) = (out(&b, &["status"]), "nobody answers at its addresses");
-    let line = format!("\n           not reached: {}: {why}\n", a.id);
+    let status = b.status();
+    let name = status["names"][&a.id].as_str().expect("a name");
+    let line = format!("\n           not reached: {name} {}: {why}\n", a.id);
     assert!(text.contains(&line), "{text}");
 }
 

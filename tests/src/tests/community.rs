@@ -218,3 +218,64 @@ fn a_restored_folder_lets_nobody_in_whom_the_operator_cannot_remove() {
     assert_eq!(members(&relay, &["remove", key_late]), "removed\n");
     until("a removal that counts", || !is_let_in(&late));
 }
+
+#[test]
+fn an_operator_sees_who_is_online_removes_one_computer_and_readmits_a_member() {
+    let relay = Relay::serve(&Folder::new(), 0, &["--community", "friends"]);
+    let address = relay.next_line();
+    let (tower, laptop) = (Folder::new(), Folder::new());
+    out(&tower, &["config", "set", "name", "tower"]);
+    out(&laptop, &["config", "set", "name", "laptop"]);
+    let tower = scripted(&tower, "0", &[]);
+    let key = out(&tower, &["identity", "nostr"]);
+    // Both computers are one member's.
+    let file = "identity/nostr.key";
+    fs::create_dir_all(laptop.path().join("identity")).unwrap();
+    fs::copy(tower.home.path().join(file), laptop.path().join(file)).unwrap();
+    let [laptop, other] = [laptop, Folder::new()].map(|home| Node::serve(&home, &[]));
+    let others = out(&other, &["identity", "nostr"]);
+    let (key, others) = (key.trim(), others.trim());
+    members(&relay, &["add", key]);
+    members(&relay, &["add", others]);
+    let joined = [&tower, &laptop, &other].map(|it| json_of(it, &["network", "add", &address]));
+    accept(&tower, joined[0]["network"].as_str().expect("an id"));
+    let status = |node: &Node| post(&node.api, CHAT, &chat(42, 4, false)).status;
+    until("all are served", || {
+        [&laptop, &other].map(status) == [200; 2]
+    });
+    until("the operator sees them", || {
+        let seen = members(&relay, &["status"]);
+        seen.contains(" laptop for ") && seen.contains(" s, serves scripted")
+    });
+    let mut program = Program::connect(&relay, &other);
+    let offers = program.ask(31990);
+    let offer = offers.iter().find(|it| it.content.contains("scripted"));
+    let offer = &offer.expect("an offer").content;
+    assert!(offer.contains(r#""max_concurrency":"#), "{offer}");
+    let at = format!("127.0.0.1:{}", relay.port());
+    let mut curl = Command::new("curl");
+    curl.args([
+        "-sk",
+        "--noproxy",
+        "*",
+        "-H",
+        "Accept: application/nostr+json",
+    ]);
+    let about = finish(curl.arg(format!("https://{at}"))).stdout;
+    let about: serde_json::Value = serde_json::from_slice(&about).unwrap();
+    assert!(about["iroh_relay_url"].to_string().contains(&at), "{about}");
+
+    let done = members(&relay, &["remove", key, "--computer", "laptop"]);
+    assert!(
+        done.starts_with(&format!("removed {}\n", laptop.id)),
+        "{done}"
+    );
+    until("the laptop is out", || status(&laptop) == 403);
+    assert!(!run(&laptop, &["network", "add", &address]).status.success());
+    until("the tower stays", || status(&other) == 200);
+
+    members(&relay, &["remove", others]);
+    until("the member is out", || status(&other) == 403);
+    members(&relay, &["add", others]);
+    until("it is back by itself", || status(&other) == 200);
+}

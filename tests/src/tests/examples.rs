@@ -79,7 +79,12 @@ fn every_command_of_a_relay_in_the_manual_runs() {
 
 /// Commands that do not run here, and why. Those with `…` stand for all that begin so. A test of
 /// the command line parses them.
-const LEFT_OUT: [(&str, &str); 21] = [
+const LEFT_OUT: [(&str, &str); 26] = [
+    ("invite …", "it announces the node on the local network"),
+    ("join CODE", "it starts a node"),
+    ("remove …", "it needs a household"),
+    ("co-owner …", "it needs a household"),
+    ("leave --yes", "other commands need the node"),
     ("--home …", "it serves"),
     ("serve …", "it runs until it is stopped"),
     ("run …", "it asks the hub of models"),
@@ -189,6 +194,10 @@ fn given(command: &str, word: &str, node: &Node, rest: &Folder) -> String {
             "nsec".to_owned()
         }
         ("join", "TICKET") => ticket(node),
+        ("keys", "NAME") => {
+            out(node, &["keys", "new", "--name", "old"]);
+            "old".to_owned()
+        }
         ("leave", "ID" | "NETWORK") => text(&json_of(rest, &["join", &ticket(node)])["network"]),
         ("network" | "ticket", "ID") => text(&node.status()["networks"][0]["id"]),
         ("prompts", "ID") => {

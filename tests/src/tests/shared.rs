@@ -246,7 +246,7 @@ fn what_cannot_be_done_is_a_clear_sentence() {
             &["network", "set", "trusted", "me,you"],
             "node ids with commas",
         ),
-        (&["prompts", "list", "--network", "x"], "not a network id"),
+        (&["prompts", "list", "--network", "?"], "not a network id"),
         (
             &["prompts", "list", "--network", &elsewhere],
             "not in that network",

@@ -238,6 +238,7 @@ fn reply_line(sink: &str, reply: &JobReply) -> String {
         JobReply::Beacon(beacon) => format!("beacon {sink} {}", beacon.steps),
         JobReply::Reused(reused) => format!("reused {sink} {}", reused.tokens),
         JobReply::Waits(_) => format!("waits {sink}"),
+        JobReply::Limited(_) => panic!("no worker counts days"),
         JobReply::End(end) => {
             let reason = match end.reason {
                 EndReason::Stop => "stop",

@@ -20,6 +20,8 @@ pub(super) enum Seen {
     SendGossip,
     SendDuplicate,
     SendRoom,
+    SendRenew,
+    RosterRenewed,
     CloseLink,
     OpenStream,
     RouterPeer(Contact),
@@ -76,6 +78,7 @@ impl Seen {
             Message::Roster(_, roster::Input::Ended { why, .. }) => RosterEnded(why.clone()),
             Message::Roster(_, roster::Input::Introduced { .. }) => RosterIntroduced,
             Message::Roster(_, roster::Input::Revoked { .. }) => RosterRevoked,
+            Message::Roster(_, roster::Input::Renewed { .. }) => RosterRenewed,
             Message::Roster(_, roster::Input::LinkUp { .. }) => RosterLinkUp,
             Message::Roster(_, roster::Input::Duplicate { .. }) => RosterDuplicate,
             Message::GossipStore(_, gossip_store::Input::Active(_)) => StoreActive,
@@ -112,6 +115,7 @@ impl Seen {
             ControlFrame::Gossip(_) => SendGossip,
             ControlFrame::Duplicate(()) => SendDuplicate,
             ControlFrame::Room(_) => SendRoom,
+            ControlFrame::Renew(_) => SendRenew,
         }
     }
 }

@@ -29,6 +29,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Frame { frame: ControlFrame::Revoke(_), .. } => ["Revoke of peer"],
     Input::Frame { frame: ControlFrame::Gossip(_), .. } => ["Gossip of peer"],
     Input::Frame { frame: ControlFrame::Room(_), .. } => ["Room of peer"],
+    Input::Frame { frame: ControlFrame::Renew(_), .. } => ["Renew of peer"],
     Input::Frame { frame: ControlFrame::Leave(_), .. } => ["Leave(false)", "Leave(true)"],
     Input::BadFrame { .. } => ["BadFrame"],
     Input::Path { .. } => ["Path"],
@@ -40,6 +41,8 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Verdict(Verdict::Unknown) => ["Unknown"],
     Input::Introduce(_) => ["Introduce"],
     Input::Revoke(_) => ["Revoke"],
+    Input::Renew(_) => ["Renew"],
+    Input::Credential(_) => ["Credential", "Credential, same"],
     Input::Gossip(_) => ["Gossip"],
     Input::Load(_) => ["Load"],
     Input::Room(_) => ["Room"],
@@ -266,6 +269,24 @@ fn member_rows() -> Vec<Row> {
     ]
 }
 
+/// The rows of credentials that take the place of others.
+fn renewal_rows() -> Vec<Row> {
+    let other = || Box::new(credential("other"));
+    let begins_again = except(
+        only(&[Phase::Judging, Phase::Admitting], &[SendGreeting]),
+        Phase::Active,
+        &[SendGreeting, StoreGone, RouterPeer(Silent)],
+    );
+    let same = Input::Credential(credential("mine").into());
+    let given = ControlFrame::Renew(other());
+    vec![
+        tell("Renew", Input::Renew(other()), if_active(&[SendRenew])),
+        hear("Renew of peer", given, if_active(&[RosterRenewed])),
+        tell("Credential", Input::Credential(other()), begins_again),
+        tell("Credential, same", same, nothing()),
+    ]
+}
+
 fn job_rows() -> Vec<Row> {
     let (serve, refused) = ([WorkerJob, StreamServe, Watch], Refusal::NotAdmitted);
     let served = except(
@@ -373,9 +394,15 @@ fn forget() -> Message {
 }
 
 fn rows() -> impl Iterator<Item = Row> {
-    [handshake_rows(), member_rows(), job_rows(), signal_rows()]
-        .into_iter()
-        .flatten()
+    [
+        handshake_rows(),
+        member_rows(),
+        renewal_rows(),
+        job_rows(),
+        signal_rows(),
+    ]
+    .into_iter()
+    .flatten()
 }
 
 #[test]

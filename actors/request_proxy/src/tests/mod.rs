@@ -34,6 +34,15 @@ pub(super) const fn peer(n: u8) -> Via {
     Via::Peer(NetworkId([9; 32]), NodeId([n; 32]))
 }
 
+pub(super) fn daily_limit() -> messages::DailyLimit {
+    messages::DailyLimit {
+        who: "carla".into(),
+        counted: messages::Counted::Requests,
+        most: 50,
+        retry_after_secs: 600,
+    }
+}
+
 pub(super) fn seed() -> Seed {
     Seed {
         request: REQUEST,
@@ -280,6 +289,12 @@ impl Rig {
     pub(super) fn waits(&mut self) -> Vec<Effect> {
         let attempt = self.attempt();
         self.reply(JobReply::Waits(Waits { attempt }))
+    }
+
+    pub(super) fn limit_reached(&mut self) -> Vec<Effect> {
+        let (attempt, limit) = (self.attempt(), daily_limit());
+        let limited = messages::wire::latest::Limited { attempt, limit };
+        self.reply(JobReply::Limited(limited))
     }
 
     pub(super) fn reply(&mut self, reply: JobReply) -> Vec<Effect> {

@@ -24,6 +24,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Reply(JobReply::Beacon(_)) => ["Beacon", "Beacon, still", "reply, late", "Accepted"],
     Input::Reply(JobReply::Reused(_)) => ["Reused"],
     Input::Reply(JobReply::Waits(_)) => ["Waits"],
+    Input::Reply(JobReply::Limited(_)) => ["Limited"],
     Input::Reply(JobReply::End(_)) => ["End"],
     Input::Reply(JobReply::Refused(_)) => ["Refused", "no context"],
     Input::StreamEnded { .. } => ["StreamEnded"],
@@ -109,6 +110,7 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
         "Beacon, still" => rig.beacon(1),
         "Reused" => rig.reused(1),
         "Waits" => rig.waits(),
+        "Limited" => rig.limit_reached(),
         "End" => rig.end(EndReason::Length, received),
         "Refused" => rig.refused(Refusal::EngineFailed(Label::default())),
         "no context" => {

@@ -439,3 +439,22 @@ fn who_wants_one_computer_is_told_where_it_is_not_found() {
         "{why}"
     );
 }
+
+#[test]
+fn a_request_fails_with_a_daily_limit_only_if_each_provider_names_one() {
+    for is_everywhere in [true, false] {
+        let mut rig = Rig::new(seed());
+        rig.asked(peer(1));
+        rig.limit_reached();
+        rig.asked(peer(2));
+        if is_everywhere {
+            rig.limit_reached();
+        } else {
+            rig.stream_ended();
+        }
+        rig.routed(Err(NoRoute::NoneLeft));
+        let limited = Failure::Limited(super::daily_limit());
+        let is_limited = rig.ended == Some(Err(limited));
+        assert_eq!(is_limited, is_everywhere);
+    }
+}

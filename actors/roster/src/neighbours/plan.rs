@@ -307,7 +307,10 @@ impl Plan {
             let is_needed = kept.contains(&peer) || cx.introductions.is_owed(peer);
             if self.may_go(cx.now, since, session, sessions) && !is_needed && !self.asked.has(&peer)
             {
-                by_ticket.entry(session.ticket).or_default().push(peer);
+                by_ticket
+                    .entry(session.basis.by_owner)
+                    .or_default()
+                    .push(peer);
             }
         }
         let most = by_ticket.values().map(Vec::len).max()?;

@@ -33,9 +33,8 @@ pub(super) struct Session {
     known: bool,
     /// The session's links, newest last. Its next incarnation is told of them again.
     links: Vec<Link>,
-    /// The owner's ticket that the peer was admitted by, and the peer's own ticket.
-    pub(super) ticket: Option<TicketKey>,
-    own_ticket: Option<TicketKey>,
+    /// The tickets that the peer was admitted by.
+    pub(super) basis: messages::Basis,
     /// Whether this node dialled the peer.
     pub(super) dialled: bool,
     /// The session is not asked to end before this time.
@@ -107,7 +106,7 @@ impl Sessions {
 
     /// Peers whose membership ends with this ticket.
     pub(crate) fn by_ticket(&self, ticket: TicketKey) -> Vec<NodeId> {
-        self.peers(|session| [session.ticket, session.own_ticket].contains(&Some(ticket)))
+        self.peers(|session| session.basis.depends_on(ticket))
     }
 
     /// Whether another handshake may begin. Unauthenticated peers get most of the room, but never
@@ -167,8 +166,7 @@ impl Sessions {
     /// The peer is admitted by this credential.
     pub(super) fn came_by(&mut self, peer: NodeId, credential: &Credential) {
         if let Some(session) = self.map.get_mut(&peer) {
-            session.ticket = credential.ticket();
-            session.own_ticket = credential.own_ticket();
+            session.basis = credential.basis();
         }
     }
 

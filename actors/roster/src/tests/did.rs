@@ -36,6 +36,8 @@ pub(super) enum Did {
     TellMembers,
     Confirm,
     NoProof,
+    Renew,
+    TellCredential,
 }
 
 impl Did {
@@ -74,6 +76,8 @@ impl Did {
                     peer_session::Input::Moved => Moved,
                     peer_session::Input::Release => Release,
                     peer_session::Input::Gossip(_) => Prove,
+                    peer_session::Input::Renew(_) => Renew,
+                    peer_session::Input::Credential(_) => TellCredential,
                     other => panic!("a message that no roster sends: {other:?}"),
                 },
                 Message::Control(control::Command::Answer { answer, .. }) => match &**answer {

@@ -12,6 +12,7 @@ mod offers;
 mod parts;
 mod relays;
 mod sessions;
+mod successors;
 mod table;
 mod tickets;
 mod unknown_tickets;
@@ -224,7 +225,7 @@ fn row_key(table: store::Table, row: &[u8]) -> store::Key {
 
 fn identity(me: u8) -> Identity {
     let (seed, signer) = (seed(me), Arc::new(Keys(me)));
-    Identity { seed, signer }
+    Identity::new(seed, signer)
 }
 
 /// Why a roster skips an introduction, if it does.
@@ -251,6 +252,7 @@ fn seed(me: u8) -> Seed {
         neighbourhood: Neighbourhood::DEFAULT,
         nostr: Some(NostrKey([me; 32])),
         revokes_unknown: false,
+        computer: messages::Name::default(),
     }
 }
 

@@ -124,11 +124,11 @@ fn the_gate_denies_a_revoked_ticket_and_notices_that_it_is_this_nodes() {
 
 #[test]
 fn the_gate_believes_only_the_owner_that_this_node_is_revoked_or_admitted_again() {
-    let (mut gate, seed) = (Gate::default(), seed(ME));
-    let own = [PEER, OWNER].map(|by| gate.denied(&seed, WALL, node(by), Deny::Revoked));
+    let (mut gate, me) = (Gate::default(), identity(ME));
+    let own = [PEER, OWNER].map(|by| gate.denied(&me, WALL, node(by), Deny::Revoked));
     assert_eq!(own, [OwnMembership::Unchanged, OwnMembership::Ended]);
     for (by, is_out) in [(PEER, true), (OWNER, false)] {
-        gate.admitted(&seed, WALL, node(by));
+        gate.admitted(&me, WALL, node(by));
         assert_eq!(gate.is_out(), is_out);
     }
 }

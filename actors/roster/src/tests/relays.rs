@@ -300,6 +300,7 @@ fn the_relay_of_a_community_speaks_for_its_members_and_its_own_node_needs_no_sig
         let mut bench = Fixture::new(Seed {
             relays: relays.clone(),
             owner: node(owner),
+            credential: credential(if owner == ME { OWNER } else { ME }),
             ..seed(ME)
         });
         bench.tell(Input::Bound(addrs(ME)));

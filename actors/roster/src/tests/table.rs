@@ -81,6 +81,7 @@ fn messages() -> Vec<Row> {
         always("Introduced, bad", NOTHING),
         always("Revoked", now([Write])),
         always("Revoked, bad", NOTHING),
+        always("Renewed, bad", NOTHING),
         once_loaded("Confirm, member", NOTHING, now([Confirm])),
         once_loaded("Confirm, other", NOTHING, now([NoProof])),
         once_loaded("Who", NOTHING, now([Prove])),
@@ -89,6 +90,11 @@ fn messages() -> Vec<Row> {
         ("Serves", [now([TellServes]), now([TellServes]), NOTHING]),
         ("Load", [now([TellLoad]), now([TellLoad]), NOTHING]),
         once_loaded("Own", NOTHING, now([Write])),
+    ]
+}
+
+fn requests_and_calls() -> Vec<Row> {
+    vec![
         always("TicketNew", now([Refuse])),
         once_loaded("TicketNew, owner", now([Refuse]), now([Write])),
         always("TicketList", now([Refuse])),
@@ -96,6 +102,8 @@ fn messages() -> Vec<Row> {
         always("TicketRevoke", now([Refuse])),
         once_loaded("TicketRevoke, owner", now([Refuse]), now([Write])),
         always("RelaysNew", now([Refuse])),
+        always("Renew", now([Refuse])),
+        always("Choose", now([Refuse])),
         once_loaded(
             "RelaysNew, owner",
             now([Refuse]),
@@ -189,13 +197,14 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Wanted { .. } => ["Wanted"],
     Input::Introduced { .. } => ["Introduced", "Introduced, bad"],
     Input::Revoked { .. } => ["Revoked", "Revoked, bad"],
+    Input::Renewed { .. } => ["Renewed, bad"],
     Input::Confirm { .. } => ["Confirm, member", "Confirm, other"],
     Input::Who { .. } => ["Who", "Who, unknown"],
     Input::Offers(_) => ["Offers"],
     Input::Serves(..) => ["Serves"],
     Input::Load(_) => ["Load"],
     Input::Own(_) => ["Own"],
-    Input::Admin { request: AdminRequest::TicketNew { .. }, .. } => [
+    Input::Admin { request: AdminRequest::TicketNew { .. } | AdminRequest::Invite { .. }, .. } => [
         "TicketNew",
         "TicketNew, owner",
     ],
@@ -208,6 +217,8 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
         "RelaysNew",
         "RelaysNew, owner",
     ],
+    Input::Admin { request: AdminRequest::Renew { .. }, .. } => ["Renew"],
+    Input::Admin { request: AdminRequest::Choose(_), .. } => ["Choose"],
     Input::Signaler => ["Signaler"],
     Input::Called { .. } => ["Called", "Called, other"],
     Input::Unanswered(_) => ["Unanswered"],
@@ -318,6 +329,7 @@ fn happen(bench: &mut Fixture, row: &str) -> Cell {
             record.record.stamp = Stamp(2);
             Input::Revoked { from, record }
         }
+        "Renewed, bad" => successors::renewed(PEER, joined(101, ME)),
         "Confirm, member" => confirm(credential(9)),
         "Confirm, other" => confirm(credential(8)),
         "Who" => {
@@ -364,6 +376,11 @@ fn request(bench: &mut Fixture, row: &str) -> Option<Input> {
         }
         "TicketRevoke" => tickets::revoke(ticket_key(100)),
         "RelaysNew" => relays::new_relays("meet"),
+        "Renew" => {
+            let (peer, ticket) = (node(PEER), ticket(101, None).to_string());
+            tickets::admin(AdminRequest::Renew { peer, ticket })
+        }
+        "Choose" => successors::members_invite(false),
         _ => return None,
     })
 }
@@ -578,7 +595,7 @@ const BACKOFF: (Micros, Micros) = (Micros::from_millis(700), Micros::from_millis
 
 #[test]
 fn every_input_has_its_effects_and_the_spec_page_has_the_changes_of_phase() {
-    let table = [messages(), signals()].concat();
+    let table = [messages(), requests_and_calls(), signals()].concat();
     let all = [TOLD, STARTED, DOWN, RETURNED, &["Deadline"]].concat();
     let inputs = BTreeSet::from_iter(table.iter().map(|(input, _)| *input));
     assert_eq!(inputs, BTreeSet::from_iter(all));

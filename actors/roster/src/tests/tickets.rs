@@ -31,7 +31,7 @@ pub(super) fn revoke(ticket: TicketKey) -> Input {
 }
 
 /// The owner's roster, listening, with no write in flight.
-fn owner() -> Fixture {
+pub(super) fn owner() -> Fixture {
     listening(seed(OWNER))
 }
 
@@ -63,7 +63,7 @@ pub(super) fn issue(bench: &mut Fixture, name: &str, expires: Option<Wall>) -> T
     issue_by(bench, new_ticket(name, expires))
 }
 
-fn issue_by(bench: &mut Fixture, request: Input) -> Ticket {
+pub(super) fn issue_by(bench: &mut Fixture, request: Input) -> Ticket {
     assert_eq!(bench.tell(request), [Write]);
     assert_eq!(bench.commit(true), [Reply]);
     match answers(bench).pop() {

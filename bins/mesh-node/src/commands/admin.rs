@@ -2,6 +2,7 @@
 
 use super::config;
 use super::status::snapshot_of;
+use super::view::{composed, node_of};
 use crate::cli::{Admin, RoleName};
 use crate::print::Output;
 use anyhow::{Context, Result, bail, ensure};
@@ -20,9 +21,16 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
     let (what, node) = match command {
         Admin::Grant { node, role } => {
             // A short id may be another node's, which was made to look alike.
-            let node = node.trim().to_lowercase().parse::<NodeId>();
-            let node =
-                node.context("write the whole id, as `mesh-node identity show` prints it")?;
+            let node = node
+                .trim()
+                .to_lowercase()
+                .parse::<NodeId>()
+                .ok()
+                .or_else(|| named(home, &node));
+            let node = node.context(
+                "write the whole id, as `mesh-node identity show` prints it, or the whole name, as \
+                 in ben/laptop",
+            )?;
             let role = match role {
                 RoleName::Viewer => Role::Viewer,
                 RoleName::Operator => Role::Operator,
@@ -35,7 +43,14 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
             ensure!(!text.is_empty(), "write a node's id, or its beginning");
             let granted = admins.iter().map(|(node, _)| node);
             let alike = granted.filter(|node| node.to_string().starts_with(&text));
-            let alike: Vec<NodeId> = alike.collect();
+            let mut alike: Vec<NodeId> = alike.collect();
+            if alike.is_empty() {
+                alike.extend(
+                    node_of(home, &node)
+                        .ok()
+                        .filter(|it| admins.role(*it).is_some()),
+                );
+            }
             let [node] = alike[..] else {
                 bail!("`mesh-node admin list` shows which nodes have a grant: name one of them");
             };
@@ -45,7 +60,14 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
         Admin::List => {
             let rows = admins.iter();
             let rows = rows.map(|(node, role)| json!({ "node": node.to_string(), "role": role }));
-            let lines = admins.iter().map(|(node, role)| format!("{node} {role}"));
+            let names = snapshot_of(home)
+                .map(|(_, it)| it.names())
+                .unwrap_or_default();
+            let lines = admins.iter().map(|(node, role)| {
+                let name = names.nodes().find(|(of, _)| *of == node);
+                let line = format!("{node} {role} {}", name.map_or("", |(_, name)| name));
+                line.trim_end().to_owned()
+            });
             let json = json!({ "admins": rows.collect::<Vec<_>>() });
             return Ok(Output::new(json, lines));
         }
@@ -55,25 +77,12 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
     Ok(Output::new(json, [format!("{what} {node}")]))
 }
 
-/// The node that an id names, or the beginning of one that this node is connected with.
-pub(super) fn node_of(home: &Path, text: &str) -> Result<NodeId> {
-    let text = text.trim().to_lowercase();
-    ensure!(!text.is_empty(), "write a node's id, or its beginning");
-    if let Ok(node) = text.parse() {
-        return Ok(node);
-    }
-    let (_, snapshot) = snapshot_of(home).with_context(|| {
-        format!("{text} is not a whole node id, and the connected nodes cannot be listed")
-    })?;
-    let mut alike: Vec<NodeId> = Vec::new();
-    for (_, peer, _) in snapshot.peers() {
-        if peer.to_string().starts_with(&text) && !alike.contains(&peer) {
-            alike.push(peer);
-        }
-    }
-    match alike[..] {
-        [node] => Ok(node),
-        [] => bail!("no connected node's id begins with {text}: `mesh-node status` lists them"),
-        _ => bail!("the ids of several connected nodes begin with {text}: write more of it"),
-    }
+/// The node that has just this name, with the person of a signed ticket in it.
+fn named(home: &Path, text: &str) -> Option<NodeId> {
+    let (names, text) = (
+        snapshot_of(home).ok()?.1.names(),
+        composed(text.trim()).to_lowercase(),
+    );
+    let found = names.nodes().find(|(_, name)| name.to_lowercase() == text);
+    found.map(|(node, _)| node).filter(|_| text.contains('/'))
 }

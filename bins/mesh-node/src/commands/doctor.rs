@@ -201,6 +201,7 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
     for (_, node, fact) in snapshot.peers() {
         findings.push(of_peer(node, fact, relay));
     }
+    name_all(&mut findings, snapshot);
     for (device, fact) in snapshot.devices() {
         let files = snapshot.files(device);
         findings.push(of_device(device.0, fact, files));
@@ -261,6 +262,25 @@ fn of_model(fact: &ModelFact) -> Finding {
     let is_failed = fact.state == ModelState::Failed;
     let state = if is_failed { "not served: " } else { "" };
     warning(about, format!("{state}{}", &*fact.text), next)
+}
+
+/// Puts names in the place of the ids that findings are about.
+fn name_all(findings: &mut [Finding], snapshot: &Snapshot) {
+    let names = snapshot.names();
+    let nodes = names
+        .nodes()
+        .map(|(node, name)| (node.to_string(), format!("{name} ({})", node.short())));
+    let networks = snapshot
+        .networks()
+        .map(|(id, _)| (id.short(), names.network(id)));
+    let all: std::collections::BTreeMap<String, String> = nodes.chain(networks).collect();
+    for finding in findings {
+        if let Some((kind, id)) = finding.about.split_once(' ')
+            && let Some(name) = all.get(id)
+        {
+            finding.about = format!("{kind} {name}");
+        }
+    }
 }
 
 fn of_network(

@@ -3,7 +3,7 @@
 use crate::print::{self, Output};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use messages::ports::store::Table;
-use messages::{NetworkId, NodeId, network_of};
+use messages::{NetworkId, NodeId};
 use node::id_of;
 use node::store::{
     BEGUN, Contents, Database, Home, HomeError, IDENTITY_BYTES_MAX, IMPORTING, KEY_FILE,
@@ -31,18 +31,18 @@ pub(super) fn import_identity(home: &Path, file: &Path, replace: bool) -> Result
     Ok(imported("imported", id_of(&signer), file))
 }
 
-pub(super) fn leave(home: &Path, network: &str) -> Result<Output> {
-    let network: NetworkId = network.parse().context("this is not a network id")?;
-    let node = id_of(&identity_of(home)?);
-    ensure!(
-        network != network_of(node, ""),
-        "a node cannot leave its own network: to remove the members, revoke its tickets"
-    );
+/// Leaves a network that the node has joined.
+pub(super) fn leave(home: &Path, network: NetworkId) -> Result<Output> {
     let home = Home::open(home)?;
-    ensure!(
-        Database::open(&home)?.leave(network)?,
-        "this node has not joined {network}: `mesh-node state check` lists its networks"
-    );
+    let database = Database::open(&home)?;
+    let joined = database.memberships()?;
+    let joined = joined.iter().find(|it| it.network() == network);
+    let joined = joined.with_context(|| {
+        format!("this node has not joined {network}: `mesh-node state check` lists its networks")
+    })?;
+    database.leave(network)?;
+    // Only a co-owner has it.
+    let _ = std::fs::remove_file(node::key_file(home.path(), joined.owner));
     let json = json!({ "left": network.to_string() });
     Ok(Output::new(json, [format!("left {network}")]))
 }
@@ -136,7 +136,7 @@ fn faults(contents: &BTreeMap<NetworkId, Contents>) -> Vec<String> {
 }
 
 /// The key of a home that has one.
-fn identity_of(home: &Path) -> Result<NodeSigner> {
+pub(super) fn identity_of(home: &Path) -> Result<NodeSigner> {
     if let Some(signer) = read_key(home)? {
         return Ok(signer);
     }

@@ -1,12 +1,14 @@
 //! Prompts, tool permissions and the settings of a network, of the running node.
 
 use super::status::snapshot_of;
-use super::{answer_of, other_answer};
+use super::view::{Network, name_of, network_of, node_of};
+use super::{answer_of, other_answer, rules};
 use crate::cli::{Mode, NetworkCommand, OfNetwork, Permissions, Prompts};
 use crate::print::Output;
 use anyhow::{Context, Result, bail, ensure};
 use messages::gossip_store::{AdminRequest, CHANGED, Fact, PromptPolicy, Setting, Shared, Trusted};
-use messages::{Kind, NetworkId, NodeId, ToolMode};
+use messages::roster::{self, Choice};
+use messages::{Accepting, Kind, List, NetworkId, NodeId, RelayAccess, ToolMode};
 use node::catalog::{
     EditError, Effective, PermissionEdit, PromptEdit, decide, edit_permission, edit_prompt,
     permission, permissions, prompt, prompts, remove_prompt, unset_permission,
@@ -20,7 +22,7 @@ use node::{
 use serde_json::json;
 use std::fmt::Write as _;
 use std::future::ready;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tokio::runtime::Builder;
 
 /// A client of a running node, for one of its networks.
@@ -32,10 +34,7 @@ pub(super) struct RecordsClient {
 impl RecordsClient {
     pub(super) fn new(home: PathBuf, of: &OfNetwork) -> Result<Self> {
         let network = match &of.network {
-            Some(text) => Some(
-                text.parse()
-                    .context("--network: this is not a network id")?,
-            ),
+            Some(text) => Some(network_of(&home, text).context("--network")?),
             None => {
                 let (about, snapshot) = snapshot_of(&home)?;
                 meant_network(about.node, &snapshot)
@@ -120,11 +119,12 @@ pub(super) fn of_prompts(client: &RecordsClient, command: Prompts) -> Result<Out
         }
         Prompts::List => {
             let shared = client.read(Kind::PROMPT)?;
+            let names = snapshot_of(&client.home)?.1.names();
             let lines = prompts(&shared).into_iter().map(|row| {
                 let whose = if row.author == shared.me {
                     "mine".to_owned()
                 } else {
-                    format!("of {}", row.author)
+                    format!("of {} {}", names.node(row.author), row.author)
                 };
                 format!("{} {} {whose}", row.id, row.prompt.name)
             });
@@ -228,26 +228,95 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
             let shares_files = client.shares_files()?;
             let word = |is_on| if is_on { "on" } else { "off" };
             let on = word(settings.auto_gossip);
-            let lines = [
+            let when_idle = rules::read(&client.home)?.when_idle;
+            let idle = if when_idle { ", when-idle" } else { "" };
+            let mut lines = vec![
                 format!("network     {}", shared.network),
                 format!("auto-gossip {on}"),
                 format!("trusted     {trusted}"),
                 format!("prompts     {}", policy_name(settings.prompts)),
-                format!("accepting   {}", settings.accepting.name()),
+                format!("accepting   {}{idle}", settings.accepting.name()),
                 format!("share-files {}", word(shares_files)),
             ];
-            Output::new(settings_json(&shared, Some(shares_files)), lines)
+            let json = settings_json(&shared, Some(shares_files));
+            if let Ok(network) = Network::of(&client.home, shared.network) {
+                let invite = network
+                    .me
+                    .rank
+                    .is_owner()
+                    .then_some(network.fact.members_invite);
+                lines.push(format!("name        {}", network.name()));
+                lines.extend(invite.map(|is_on| format!("members-invite {}", word(is_on))));
+            }
+            Output::new(json, lines)
         }
-        NetworkCommand::Set { setting, value } => {
-            client.ask(AdminRequest::Set(vec![setting_of(&setting, &value)?]))?;
-            done("set")
-        }
+        NetworkCommand::Set { setting, value } => set(client, &setting, &value)?,
         // This command concerns no network that the node is in.
         NetworkCommand::Add { .. } => Output::default(),
     })
 }
 
-fn setting_of(setting: &str, value: &str) -> Result<Setting> {
+fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
+    let home = &client.home;
+    if let Some((network, choice)) = client.network.zip(choice_of(setting, value)?) {
+        let request = roster::AdminRequest::Choose(choice);
+        answer_of(home, None, &Request::Roster { network, request })?;
+        return Ok(done("set"));
+    }
+    let when_idle = (setting, value) == ("accepting", "when-idle");
+    let chosen = setting_of(home, setting, if when_idle { "available" } else { value })?;
+    let lends = matches!(
+        chosen,
+        Setting::Accepting(Accepting::Available | Accepting::Limited)
+    );
+    let mut was_when_idle = false;
+    let mut set_rule = || {
+        rules::edit(home, |rules| {
+            was_when_idle = std::mem::replace(&mut rules.when_idle, when_idle);
+            Ok(())
+        })
+    };
+    // Members never get more than before or afterwards.
+    if when_idle {
+        set_rule()?;
+    }
+    client.ask(AdminRequest::Set(vec![chosen]))?;
+    if lends && !when_idle {
+        set_rule()?;
+    }
+    let mut output = done("set");
+    let has_more = || snapshot_of(home).is_ok_and(|(_, it)| it.networks().count() > 1);
+    if when_idle {
+        output =
+            output.note("In all networks, members can use this computer only while you do not.");
+    } else if was_when_idle {
+        output = output.note("This ends when-idle, in all networks.");
+    } else if (setting, value) == ("accepting", "busy") && has_more() {
+        output = output.note("This holds for one network. `mesh-node pause` holds for all.");
+    }
+    Ok(output)
+}
+
+/// A setting that concerns all members, if it is one.
+fn choice_of(setting: &str, value: &str) -> Result<Option<Choice>> {
+    Ok(Some(match (setting, value) {
+        ("name", name) => Choice::Name(name_of(name)?),
+        ("members-invite", "on") => Choice::MembersInvite(true),
+        ("members-invite", "off") => Choice::MembersInvite(false),
+        ("relays", "none") => Choice::Relays(List::new()),
+        ("relays", "public") => Choice::Relays(List::truncated(node::public_relays())),
+        ("relays", all) => {
+            let relays = all
+                .split(',')
+                .map(|it| Ok(it.parse::<RelayAccess>()?.relay));
+            let relays = List::try_from(relays.collect::<Result<Vec<_>>>()?);
+            Choice::Relays(relays.context("a network has four relays at most")?)
+        }
+        _ => return Ok(None),
+    }))
+}
+
+fn setting_of(home: &Path, setting: &str, value: &str) -> Result<Setting> {
     Ok(match (setting, value) {
         ("auto-gossip", "on") => Setting::AutoGossip(true),
         ("auto-gossip", "off") => Setting::AutoGossip(false),
@@ -258,8 +327,10 @@ fn setting_of(setting: &str, value: &str) -> Result<Setting> {
         ("trusted", "all") => Setting::Trusted(Trusted::All),
         ("trusted", "none") => Setting::Trusted(Trusted::Only(Vec::new().try_into()?)),
         ("trusted", nodes) => {
-            let wrong = || format!("trusted {nodes}: write all, none, or node ids with commas");
-            let nodes: Result<Vec<NodeId>, _> = nodes.split(',').map(str::parse).collect();
+            let wrong =
+                || format!("trusted {nodes}: write all, none, or node ids with commas, or names");
+            let nodes: Result<Vec<NodeId>, _> =
+                nodes.split(',').map(|it| node_of(home, it)).collect();
             let nodes = nodes.ok().and_then(|nodes| nodes.try_into().ok());
             Setting::Trusted(Trusted::Only(nodes.with_context(wrong)?))
         }
@@ -269,7 +340,8 @@ fn setting_of(setting: &str, value: &str) -> Result<Setting> {
         }
         _ => bail!(
             "{setting} {value}: write auto-gossip on|off, prompts newest|own, trusted \
-             all|none|NODE,…, accepting available|limited|busy, or share-files on|off"
+             all|none|NODE,…, accepting available|limited|busy|when-idle, share-files on|off, name \
+             NAME, members-invite on|off, or relays none|public|URL,…"
         ),
     })
 }

@@ -27,7 +27,7 @@ use systemd as system;
 #[cfg(windows)]
 use task as system;
 
-use super::{answer_if_running, stop};
+use super::{answer_if_running, owners, stop};
 use crate::cli::{Service as ServiceCommand, Uninstall};
 use crate::file::{self, File};
 use crate::print::Output;
@@ -193,8 +193,14 @@ pub(super) fn uninstall(home: &Path, arguments: &Uninstall) -> Result<Output> {
         let data = (has_data && !arguments.data)
             .then(|| format!("It leaves {}: add --data to remove it too", home.display()));
         let lines = [begin].into_iter().chain(parts.clone()).chain(data);
+        let lines = lines.chain(owners::warning(home));
         return Ok(Output::new(json!({ "would_remove": parts }), lines));
     }
+    let handed = match owners::hand_over(home) {
+        Ok(lines) => lines,
+        Err(why) if arguments.data => return Err(why.context("nothing is removed")),
+        Err(why) => vec![format!("its network was not handed over: {why:#}")],
+    };
     remove(&service)?;
     end(home)?;
     if arguments.data {
@@ -204,9 +210,12 @@ pub(super) fn uninstall(home: &Path, arguments: &Uninstall) -> Result<Output> {
     let lines = parts.iter().map(|part| format!("removed {part}"));
     let others = (arguments.data && home.exists())
         .then(|| format!("models and other files are left: {}", home.display()));
-    let lines = lines.chain(others);
+    let lines = handed.iter().cloned().chain(lines).chain(others);
     let lines = lines.chain([format!("the program is left: {program}")]);
-    Ok(Output::new(json!({ "removed": parts }), lines))
+    Ok(Output::new(
+        json!({ "removed": parts, "handover": handed }),
+        lines,
+    ))
 }
 
 /// Removes what the node itself has written. A home may be a folder that its user has for other
@@ -236,9 +245,15 @@ fn remove_data(home: &Path) -> Result<()> {
 
 /// The names of what a node writes into its home. The key comes last: without it the folder is no
 /// node's, and a removal that was cut off could not go on.
-const OF_NODE: [&str; 17] = [
+const OF_NODE: [&str; 23] = [
     "state.redb",
     "admins",
+    "rules.json",
+    "usage",
+    "codes.used",
+    "run.lock",
+    "run.log",
+    "run.node",
     "conversations",
     "cache",
     "imported",

@@ -38,27 +38,51 @@ impl<'a> Session<'a> {
         if answer_if_running(self.home, &Request::Status)?.is_some() {
             return Ok(());
         }
-        let log = self.home.join("run.log");
-        let errors = fs::File::create(&log).with_context(|| log.display().to_string())?;
-        let mut command = Command::new(std::env::current_exe()?);
-        let command = command.arg("--home").arg(self.home).arg("serve");
-        let command = command.stdin(Stdio::null()).stdout(Stdio::piped());
-        let mut node = command.stderr(errors).spawn()?;
-        let lines = node.stdout.take().context("the node has no output")?;
-        let mut lines = BufReader::new(lines).lines().map_while(Result::ok);
-        if lines.any(|line| line == "ready" || line.starts_with("not ready yet")) {
+        if start(self.home, &mut serve(self.home)?)? {
             let (about, _) = snapshot_of(self.home)?;
-            return Ok(fs::write(self.started(), about.boot.to_string())?);
+            fs::write(self.started(), about.boot.to_string())?;
         }
-        let _ = node.wait();
-        // Another command may have started one at the same moment.
-        if answer_if_running(self.home, &Request::Status)?.is_some() {
-            return Ok(());
-        }
-        let text = fs::read_to_string(&log).unwrap_or_default();
-        let last = text.lines().last().unwrap_or("its log is empty");
-        bail!("the node does not start: {last}")
+        Ok(())
     }
+}
+
+/// Starts a node that outlives this command and its terminal.
+pub(super) fn start_for_good(home: &Path) -> Result<()> {
+    let mut command = serve(home)?;
+    command.arg("--log-file").arg(home.join("log.txt"));
+    #[cfg(unix)]
+    std::os::unix::process::CommandExt::process_group(&mut command, 0);
+    // `CREATE_NO_WINDOW` and `CREATE_NEW_PROCESS_GROUP`.
+    #[cfg(windows)]
+    std::os::windows::process::CommandExt::creation_flags(&mut command, 0x0800_0200);
+    start(home, &mut command).map(drop)
+}
+
+fn serve(home: &Path) -> Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg("--home").arg(home).arg("serve");
+    Ok(command)
+}
+
+/// Waits until a node answers. Returns whether it is the one of this command.
+fn start(home: &Path, command: &mut Command) -> Result<bool> {
+    let log = home.join("run.log");
+    let errors = fs::File::create(&log).with_context(|| log.display().to_string())?;
+    let command = command.stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut node = command.stderr(errors).spawn()?;
+    let lines = node.stdout.take().context("the node has no output")?;
+    let mut lines = BufReader::new(lines).lines().map_while(Result::ok);
+    if lines.any(|line| line == "ready" || line.starts_with("not ready yet")) {
+        return Ok(true);
+    }
+    let _ = node.wait();
+    // Another command may have started one at the same moment.
+    if answer_if_running(home, &Request::Status)?.is_some() {
+        return Ok(false);
+    }
+    let text = fs::read_to_string(&log).unwrap_or_default();
+    let last = text.lines().last().unwrap_or("its log is empty");
+    bail!("the node does not start: {last}")
 }
 
 impl Drop for Session<'_> {

@@ -5,7 +5,7 @@ use crate::print::Output;
 use anyhow::Result;
 use messages::observer::{DeviceFact, ModelFact, ModelState, NetworkFact, PeerFact, Snapshot};
 use messages::ports::control::TicketRow;
-use messages::{Accepting, DeviceId, NetworkId};
+use messages::{Accepting, DeviceId, Names, NetworkId};
 use node::control::{About, Request, Response};
 use node::status_json;
 use serde_json::{Value, json};
@@ -15,10 +15,12 @@ use std::path::Path;
 pub(super) fn show(home: &Path) -> Result<Output> {
     let (about, snapshot) = snapshot_of(home)?;
     let why_not = about.why_not.as_deref();
-    let value = status_json(about.node, about.boot, &about.version, why_not, &snapshot);
+    let called = snapshot.names();
+    let mut value = status_json(about.node, about.boot, &about.version, why_not, &snapshot);
     let ready = why_not.map_or_else(|| "yes".to_owned(), |why| format!("no: {why}"));
     let mut lines = vec![
         format!("node       {}", about.node),
+        format!("name       {}", called.node(about.node)),
         format!("version    {} (boot {})", about.version, about.boot),
         format!("ready      {ready}"),
     ];
@@ -27,8 +29,14 @@ pub(super) fn show(home: &Path) -> Result<Output> {
         lines.push(format!("api        http://{}/v1", about.api));
         lines.push(format!("management http://{}", about.console));
     }
+    let rules = super::rules::read(home).unwrap_or_default();
+    if rules.is_paused {
+        lines.push("lending    paused, until `mesh-node resume`".to_owned());
+    } else if rules.when_idle {
+        lines.push("lending    only while nobody uses this computer".to_owned());
+    }
     let list = |key: &str| value[key].as_array().into_iter().flatten();
-    lines.extend(snapshot.networks().flat_map(of_network));
+    lines.extend(snapshot.networks().flat_map(|it| of_network(it, &called)));
     let peers = list("peers").zip(snapshot.peers());
     lines.extend(peers.flat_map(|(peer, (_, _, fact))| of_peer(peer, fact)));
     if let Some(url) = value["relay"]["url"].as_str() {
@@ -63,6 +71,7 @@ fn of_peer(peer: &Value, fact: &PeerFact) -> Vec<String> {
         peer["rtt_us"],
         text(&peer["accepting"])
     )];
+    lines.push(format!("           name {}", text(&peer["name"])));
     let hardware = peer["hardware"].as_array().into_iter().flatten();
     let hardware: Vec<&str> = hardware.map(text).collect();
     if !hardware.is_empty() {
@@ -72,7 +81,7 @@ fn of_peer(peer: &Value, fact: &PeerFact) -> Vec<String> {
 }
 
 /// A network, why it refuses this node, and the members that it does not reach.
-fn of_network((id, fact): (NetworkId, &NetworkFact)) -> Vec<String> {
+fn of_network((id, fact): (NetworkId, &NetworkFact), names: &Names) -> Vec<String> {
     let mut lines = vec![format!(
         "network    {id} members {} active {} accepting {}",
         fact.members,
@@ -81,13 +90,18 @@ fn of_network((id, fact): (NetworkId, &NetworkFact)) -> Vec<String> {
     )];
     if !fact.label.is_empty() {
         lines.push(format!("           name {}", &*fact.label));
+    } else if names.network(id) != id.short() {
+        lines.push(format!("           name {}", names.network(id)));
     }
     if let Some(why) = &fact.refused {
         let refused = if fact.is_duplicate() { "" } else { "refused: " };
         lines.push(format!("           {refused}{}", &**why));
     }
     let unreached = fact.unreached.iter();
-    lines.extend(unreached.map(|it| format!("           not reached: {}: {}", it.peer, it.why)));
+    lines.extend(unreached.map(|it| {
+        let name = names.node(it.peer);
+        format!("           not reached: {name} {}: {}", it.peer, it.why)
+    }));
     lines
 }
 
@@ -138,7 +152,10 @@ pub(super) fn tickets(rows: &[TicketRow]) -> Output {
 }
 
 pub(super) fn snapshot_of(home: &Path) -> Result<(About, Snapshot)> {
-    let Response::Status(about, snapshot) = answer_of(home, None, &Request::Status)? else {
+    // A node of an earlier release does not know the first request.
+    let answer = answer_of(home, None, &Request::Look);
+    let answer = answer.or_else(|_| answer_of(home, None, &Request::Status));
+    let Response::Status(about, snapshot) = answer? else {
         return Err(other_answer());
     };
     Ok((about, *snapshot))

@@ -1,6 +1,7 @@
 //! Tickets, and codes that stand for one: on the local network or at a relay.
 
 use super::status::{snapshot_of, tickets};
+use super::view::network_of;
 use super::{answer_if_running, answer_of, community, config, order, other_answer, seconds, wall};
 use crate::cli::{NewTicket, Ticket as Command};
 use crate::file::File;
@@ -8,12 +9,11 @@ use crate::print::{self, Output};
 use crate::relays::PUBLIC;
 use anyhow::{Context, Result, anyhow, ensure};
 use messages::{
-    Label, List, NetworkId, NodeId, PUBLIC_DIGITS, Serves, Ticket, TicketKey, Wall, network_of,
-    relay_url,
+    Label, List, NetworkId, NodeId, PUBLIC_DIGITS, Serves, Ticket, TicketKey, Wall, relay_url,
 };
 use node::control::{Request, Response};
-use node::store::{Database, Home, load_or_create, random_bytes};
-use node::{close_community, id_of, membership_of, public_relays, redeem};
+use node::store::{Database, Home, NodeSigner, load_or_create, random_bytes};
+use node::{JoinError, OwnNetwork, close_community, id_of, membership_of, public_relays, redeem};
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -42,8 +42,8 @@ pub(super) fn run(
     command: Command,
     as_json: bool,
 ) -> Result<Output> {
-    let network = network.map(str::parse).transpose();
-    let network = network.context("--network: this is not a network id")?;
+    let network = network.map(|text| network_of(home, text)).transpose();
+    let network = network.context("--network")?;
     match command {
         Command::New(new) => make(home, network, new, as_json),
         Command::List => {
@@ -56,9 +56,10 @@ pub(super) fn run(
         Command::Revoke { ticket } => {
             let (of, ticket) = match ticket.parse::<TicketKey>() {
                 Ok(key) => (None, key),
-                Err(_) => Ticket::parse(&ticket)
-                    .map(|ticket| (Some(ticket.grant.grant.network()), ticket.key()))
-                    .context("this is neither a ticket nor a ticket's key")?,
+                Err(_) => match Ticket::parse(&ticket) {
+                    Ok(ticket) => (Some(ticket.grant.grant.network()), ticket.key()),
+                    Err(_) => (None, listed(home, network, &ticket)?),
+                },
             };
             let network = network.or(of);
             order(home, &Request::TicketRevoke { network, ticket })?;
@@ -67,9 +68,30 @@ pub(super) fn run(
     }
 }
 
+/// The one valid ticket of this node that has this name, or whose name or key begins like this.
+fn listed(home: &Path, network: Option<NetworkId>, text: &str) -> Result<TicketKey> {
+    const NONE: &str = "this is neither a ticket nor a ticket's key";
+    let answer = answer_of(home, None, &Request::TicketList { network }).context(NONE)?;
+    let Response::Tickets(mut rows) = answer else {
+        return Err(other_answer());
+    };
+    let text = text.trim().to_lowercase();
+    let begins = |whole: String| whole.to_lowercase().starts_with(&text) && !text.is_empty();
+    rows.retain(|it| !it.revoked && (begins(it.name.to_string()) || begins(it.ticket.to_string())));
+    if rows.iter().any(|it| it.name.to_lowercase() == text) {
+        rows.retain(|it| it.name.to_lowercase() == text);
+    }
+    match &rows[..] {
+        [row] => Ok(row.ticket),
+        [] => Err(anyhow!("{NONE}, nor the name of one")),
+        _ => Err(anyhow!(
+            "several tickets fit: name one by its key, as `ticket list` shows it"
+        )),
+    }
+}
+
 fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) -> Result<Output> {
-    let code = new.code.then(random_bytes).transpose();
-    let code = code.context("no randomness")?.map(new_code);
+    let code = new.code.then(random_digits).transpose()?;
     let request = Request::TicketNew {
         network,
         // Users who made several codes tell their tickets apart by the first digits, which are no
@@ -82,14 +104,18 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
         controls: new.controller,
     };
     let is_own = match network {
-        Some(network) => network_of(snapshot_of(home)?.0.node, "") == network,
+        Some(network) => {
+            let (about, snapshot) = snapshot_of(home)?;
+            let mut all = snapshot.networks();
+            all.any(|(id, fact)| id == network && fact.owner == about.node)
+        }
         None => true,
     };
     if new.anywhere {
         ensure!(
             is_own,
-            "--anywhere works only for this node's own network: in another network, the owner \
-             chooses the relays"
+            "--anywhere works only for this node's own network: in another network, use \
+             `mesh-node invite --anywhere`"
         );
         use_public_relays(home)?;
     }
@@ -100,10 +126,10 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
     // The ticket names relays that anybody may use where its node has none of its own.
     let mut relays = ticket.iter().flat_map(|ticket| ticket.relays.iter());
     let is_by_public = new.anywhere && relays.any(|relay| relay.serves == Serves::Anybody);
+    let whose = if is_own { OWN_NETWORK } else { OTHER_NETWORK };
     let output = match &code {
-        Some(code) => offer(home, &ticket?, text, code)?,
+        Some(code) => offer(home, &ticket?, text, code)?.note(whose),
         None => {
-            let whose = if is_own { OWN_NETWORK } else { OTHER_NETWORK };
             let mut output = Output::new(json!({ "ticket": text }), [text]).note(whose);
             let snapshot = snapshot_of(home).ok();
             let outside = snapshot.and_then(|(_, snapshot)| snapshot.relay()?.outside);
@@ -127,8 +153,8 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
 
 /// Printed with a new ticket.
 const OWN_NETWORK: &str = "Anybody who has this invitation can join this node's own network until \
-                           it expires or you revoke it. For a network that this node joined, add \
-                           --network ID.";
+                           it expires or you revoke it. For a network that this node joined, use \
+                           `mesh-node invite`, or add --network ID.";
 const OTHER_NETWORK: &str =
     "Anybody who has this invitation can join that network until it expires or you revoke it.";
 /// The note on a code where the network's relays are public ones: those exchange no codes.
@@ -137,7 +163,7 @@ const NO_CODE_ELSEWHERE: &str = "Outside the local network, a code needs a relay
                                  too.";
 
 /// The wall time after a span like `90s`, `30m`, `12h`, `7d`.
-fn expiry(text: &str) -> Result<Wall> {
+pub(super) fn expiry(text: &str) -> Result<Wall> {
     let micros = seconds(text).and_then(|secs| secs.checked_mul(1_000_000));
     let end = micros.and_then(|micros| wall().0.checked_add(micros));
     let wrong = || format!("--expires-in {text}: write 90s, 30m, 12h or 7d");
@@ -147,6 +173,16 @@ fn expiry(text: &str) -> Result<Wall> {
 /// One line for the user who made a ticket. `is_own`: the network is this node's. `outside` is
 /// where a relay sees this node.
 fn where_it_works(ticket: &Ticket, is_own: bool, outside: Option<SocketAddr>) -> String {
+    let advice = if is_own {
+        "for friends elsewhere: mesh-node ticket new --anywhere"
+    } else {
+        "for friends elsewhere, the network's owner must name a relay."
+    };
+    reach_of(ticket, outside, advice)
+}
+
+/// The same, with this advice for a ticket that works in this house alone.
+pub(super) fn reach_of(ticket: &Ticket, outside: Option<SocketAddr>, advice: &str) -> String {
     if let Some(relay) = ticket.relays.first() {
         return format!("It works wherever {} is reached.", relay.url);
     }
@@ -155,17 +191,12 @@ fn where_it_works(ticket: &Ticket, is_own: bool, outside: Option<SocketAddr>) ->
         None if ticket.addrs.iter().all(|addr| addr.ip().is_loopback()) => {
             "It works only on this computer, because the node listens nowhere else.".to_owned()
         }
-        None if is_own => "It works in this house and over a VPN; for friends elsewhere: \
-                           mesh-node ticket new --anywhere"
-            .to_owned(),
-        None => "It works in this house and over a VPN; for friends elsewhere, the network's \
-                 owner must name a relay."
-            .to_owned(),
+        None => format!("It works in this house and over a VPN; {advice}"),
     }
 }
 
 /// Lets the running node use public relays, unless it has others.
-fn use_public_relays(home: &Path) -> Result<()> {
+pub(super) fn use_public_relays(home: &Path) -> Result<()> {
     if !has_relays(home)? {
         print::note(
             "This node has no relay of its own, so from now on it uses the public relays of \
@@ -180,7 +211,7 @@ fn use_public_relays(home: &Path) -> Result<()> {
 }
 
 /// Lets later starts use them too, unless others are configured.
-fn remember(home: &Path) -> Result<()> {
+pub(super) fn remember(home: &Path) -> Result<()> {
     if !has_relays(home)? {
         let mut relays = File::read(home)?.0.relays;
         relays.push(PUBLIC.to_owned());
@@ -226,16 +257,7 @@ fn offer(home: &Path, made: &Ticket, ticket: String, digits: &str) -> Result<Out
         order(home, &Request::TicketRevoke { network, ticket })?;
         return Err(why);
     }
-    let request = Request::TicketCode {
-        code: Label::truncated(digits),
-        ticket,
-    };
-    let Response::Offered(relays) = answer_of(home, None, &request)? else {
-        return Err(other_answer());
-    };
-    let (first, last) = digits.split_at(DIGITS / 2);
-    let code = format!("{first}-{last}");
-    let elsewhere = relays.first().map(|url| at_relay(&code, url));
+    let (code, elsewhere) = open_code(home, ticket, digits)?;
     let json = json!({ "code": code, "elsewhere": elsewhere });
     let output = Output::new(json, [&*code]).note(format!(
         "On another computer on the same local network, within ten minutes: \
@@ -247,8 +269,32 @@ fn offer(home: &Path, made: &Ticket, ticket: String, digits: &str) -> Result<Out
     })
 }
 
+/// Lets the running node exchange a code for a ticket. Returns the code as it is typed on the local
+/// network, and elsewhere.
+pub(super) fn open_code(
+    home: &Path,
+    ticket: String,
+    digits: &str,
+) -> Result<(String, Option<String>)> {
+    let request = Request::TicketCode {
+        code: Label::truncated(digits),
+        ticket,
+    };
+    let Response::Offered(relays) = answer_of(home, None, &request)? else {
+        return Err(other_answer());
+    };
+    let (first, last) = digits.split_at(DIGITS / 2);
+    let code = format!("{first}-{last}");
+    let elsewhere = relays.first().map(|url| at_relay(&code, url));
+    Ok((code, elsewhere))
+}
+
+pub(super) fn random_digits() -> Result<String> {
+    random_bytes().map(new_code).context("no randomness")
+}
+
 /// Refuses a code for a ticket that no other computer can use.
-fn check_code(ticket: &Ticket) -> Result<()> {
+pub(super) fn check_code(ticket: &Ticket) -> Result<()> {
     let is_near = ticket.addrs.iter().all(|addr| addr.ip().is_loopback());
     ensure!(
         !ticket.relays.is_empty() || ticket.addrs.is_empty() || !is_near,
@@ -315,7 +361,7 @@ pub(crate) fn join_by_codes(home: &Path, join: Vec<String>) -> Result<Vec<String
         return Ok(tickets);
     }
     let home = Home::open(home)?;
-    let me = id_of(&load_or_create(&home)?);
+    let signer = load_or_create(&home)?;
     let database = Database::open(&home)?;
     let used = std::fs::read_to_string(home.path().join(USED)).unwrap_or_default();
     let mut used: Vec<String> = used.lines().map(str::to_owned).collect();
@@ -327,7 +373,9 @@ pub(crate) fn join_by_codes(home: &Path, join: Vec<String>) -> Result<Vec<String
         }
         match ticket_of(text) {
             Ok(ticket) => {
-                database.join(&membership_of(&ticket, me, wall())?)?;
+                let joined = membership_of(&ticket, id_of(&signer), wall())?;
+                check_other(&signer, &database, joined.network())?;
+                database.join(&joined)?;
                 used.push(digits);
                 let last = &used[used.len().saturating_sub(USED_MAX)..];
                 let text = last.join("\n");
@@ -342,7 +390,7 @@ pub(crate) fn join_by_codes(home: &Path, join: Vec<String>) -> Result<Vec<String
 }
 
 /// The ticket that a text is or stands for. A code is exchanged for a ticket, and is used up then.
-fn ticket_of(text: String) -> Result<String> {
+pub(super) fn ticket_of(text: String) -> Result<String> {
     let Some(code) = code_of(&text) else {
         check_ticket(&text)?;
         return Ok(text);
@@ -358,16 +406,6 @@ fn ticket_of(text: String) -> Result<String> {
         .map_err(|why| anyhow!("{why}"))
 }
 
-pub(super) fn join(home: &Path, ticket: String) -> Result<Output> {
-    let network = join_network(home, &ticket_of(ticket)?)?;
-    let json = json!({ "network": network.to_string() });
-    let output = Output::new(json, [format!("joined {network}")]);
-    Ok(output.note(format!(
-        "This network has its own prompts, permissions and settings: to use them, add --network \
-         {network} to a command."
-    )))
-}
-
 /// Joins by a ticket's text, now or at the node's next start.
 pub(super) fn join_network(path: &Path, ticket: &str) -> Result<NetworkId> {
     let request = Request::Join {
@@ -378,11 +416,22 @@ pub(super) fn join_network(path: &Path, ticket: &str) -> Result<NetworkId> {
         Some(_) => Err(other_answer()),
         None => {
             let home = Home::open(path)?;
-            let joined = membership_of(ticket, id_of(&load_or_create(&home)?), wall())?;
+            let signer = load_or_create(&home)?;
+            let joined = membership_of(ticket, id_of(&signer), wall())?;
             let database = Database::open(&home)?;
+            check_other(&signer, &database, joined.network())?;
             close_community(&database, ticket)?;
             database.join(&joined)?;
             Ok(joined.network())
         }
     }
+}
+
+/// Refuses a ticket that a member has made for this node's own network.
+fn check_other(signer: &NodeSigner, database: &Database, network: NetworkId) -> Result<()> {
+    ensure!(
+        OwnNetwork::of(signer, database)?.id() != network,
+        JoinError::Own
+    );
+    Ok(())
 }

@@ -37,6 +37,7 @@ fn a_members_node_is_given_what_is_worth_nothing_to_others() {
         role: Role::Member,
         ticket: ticket.to_string(),
         leaves: false,
+        removed: Vec::new(),
     };
     let write = |member: &Member| {
         let list = serde_json::to_vec(&[member]).unwrap();

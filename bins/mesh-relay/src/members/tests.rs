@@ -40,6 +40,7 @@ fn a_removal_begins_only_while_the_relay_runs() {
         role: Role::Member,
         ticket: String::new(),
         leaves: false,
+        removed: Vec::new(),
     };
     members.write(std::slice::from_ref(&member)).unwrap();
     let refused = members.remove(member.key).unwrap_err().to_string();
@@ -132,6 +133,7 @@ fn a_list_that_cannot_be_read_whole_names_no_tickets() {
         role: Role::Member,
         ticket: ticket.to_owned(),
         leaves: false,
+        removed: Vec::new(),
     };
     let good = member(&ticket.to_string());
     members.write(std::slice::from_ref(&good)).unwrap();
@@ -151,6 +153,7 @@ fn a_later_ticket_that_is_revoked_ends_a_membership_too() {
         role: Role::Member,
         ticket: ticket.to_string(),
         leaves: false,
+        removed: Vec::new(),
     };
     let issued = ticket.grant.grant.issued;
     let row = |ticket, name: &PublicKey, issued| TicketRow {

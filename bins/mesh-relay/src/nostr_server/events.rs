@@ -218,6 +218,7 @@ impl Events {
                             which models they serve.",
             "self": self.keys.public_key(),
             "supported_nips": [1, 11, 40, 42, 43, 70, 98],
+            "iroh_relay_url": self.about.url,
             "software": "mesh-relay",
             "version": env!("CARGO_PKG_VERSION"),
             "limitation": {

@@ -7,11 +7,11 @@ use super::events::{ClientId, Events};
 use super::requests::Refusal;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use iroh_base::EndpointAddr;
-use messages::NodeId;
+use messages::{Name, NodeId};
 use nostr::event::{Kind, Tag};
 use nostr::key::PublicKey;
 use nostr::types::Timestamp;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,6 +50,9 @@ pub(super) struct Report {
     was_connected: bool,
     /// The names of its models, each with its tokens of context if they are known.
     models: BTreeMap<String, Option<u32>>,
+    /// What the computer calls itself.
+    name: Name,
+    caps: Caps,
 }
 
 /// The fields of a report that are published. Others are ignored.
@@ -60,6 +63,21 @@ struct Fields {
     hosted_models: Vec<String>,
     serving_models: Vec<String>,
     context_tokens: BTreeMap<String, u32>,
+    // Other programs may mean something else by these.
+    name: Value,
+    caps: Value,
+}
+
+/// The most that a node lends, as it says. Programs reject other fields.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+struct Caps {
+    #[serde(rename = "max_vram_mb", skip_serializing_if = "Option::is_none")]
+    vram_mb: Option<u32>,
+    #[serde(rename = "max_ram_mb", skip_serializing_if = "Option::is_none")]
+    ram_mb: Option<u32>,
+    #[serde(rename = "max_concurrency", skip_serializing_if = "Option::is_none")]
+    concurrency: Option<u32>,
 }
 
 impl Report {
@@ -87,6 +105,8 @@ impl Report {
             address,
             node,
             was_connected: false,
+            name: Name::new(read.name.as_str().unwrap_or_default()),
+            caps: Caps::deserialize(&read.caps).unwrap_or_default(),
             models,
         }))
     }
@@ -110,6 +130,15 @@ impl Events {
     pub(crate) fn set_nodes(&mut self, now: Timestamp, nodes: BTreeMap<NodeId, PublicKey>) {
         self.nodes = nodes;
         self.publish_offers(now);
+    }
+
+    /// What a connected node calls itself, and the models that it serves to members.
+    pub(super) fn served_by(&self, node: NodeId) -> (Name, Vec<String>) {
+        let owner = self.nodes.get(&node).and_then(|by| self.members.get(by));
+        let mut reports = owner.into_iter().flat_map(|member| &member.machines);
+        let report = reports.find(|report| report.node == Some(node));
+        let served = report.map(|it| (it.name.clone(), it.models.keys().cloned().collect()));
+        served.unwrap_or_default()
     }
 
     /// A member reports what one of its machines serves.
@@ -234,7 +263,7 @@ impl Events {
                 "d_tag": id,
                 "endpoint_id": id,
                 "iroh_relay_url": self.about.url,
-                "caps": {},
+                "caps": report.caps,
                 "models": models.collect::<Vec<_>>(),
             })
         });

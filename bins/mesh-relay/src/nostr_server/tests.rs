@@ -830,6 +830,7 @@ fn a_client_that_does_not_read_is_disconnected() {
             failed: None,
             tickets: BTreeMap::new(),
             stuck: None,
+            online: None,
         };
         let (texts, unread) = channel(OUTBOX_MAX);
         let waiting = Arc::default();

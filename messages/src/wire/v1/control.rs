@@ -184,6 +184,8 @@ pub enum ControlFrame {
     Duplicate(()),
     /// Who has room for a job that waits at the sender, or that it refused.
     Room(Room),
+    /// Another credential for the receiver, which presents it from then on.
+    Renew(Box<Credential>),
 }
 
 impl ControlFrame {
@@ -210,7 +212,8 @@ impl ControlFrame {
             | Self::Load(_)
             | Self::Leave(_)
             | Self::Duplicate(())
-            | Self::Room(_) => FRAME_BYTES,
+            | Self::Room(_)
+            | Self::Renew(_) => FRAME_BYTES,
         }
     }
 }
@@ -229,4 +232,5 @@ frames!(ControlFrame, CONTROL_FRAME_BYTES_MAX, {
     11 => Gossip(Box<Gossip>),
     12 => Duplicate(()),
     13 => Room(Room),
+    14 => Renew(Box<Credential>),
 });

@@ -5,8 +5,8 @@ use super::frame::frames;
 use crate::job::bounded_prompt;
 use crate::limits::{JOB_FRAME_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
 use crate::{
-    Compute, Digest, EndReason, Job, JobId, List, ModelId, Options, Prompt, Refusal, Sampling,
-    TokenBatch, TokenId, TraceContext, Wall,
+    Compute, DailyLimit, Digest, EndReason, Job, JobId, List, ModelId, Options, Prompt, Refusal,
+    Sampling, TokenBatch, TokenId, TraceContext, Wall,
 };
 use serde::{Deserialize, Serialize};
 
@@ -127,6 +127,16 @@ pub struct Refused {
     pub why: Refusal,
 }
 
+/// The asker's person has reached a limit of this provider. [`Refused`] follows, for nodes that
+/// skip this frame.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limited {
+    /// The attempt.
+    pub attempt: u32,
+    /// Which limit.
+    pub limit: DailyLimit,
+}
+
 /// What the serving side sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobReply {
@@ -144,6 +154,8 @@ pub enum JobReply {
     Reused(Reused),
     /// After a beacon, while the job waits.
     Waits(Waits),
+    /// First, before a refusal.
+    Limited(Limited),
 }
 
 impl JobReply {
@@ -158,6 +170,7 @@ impl JobReply {
             Self::Refused(refused) => refused.attempt,
             Self::Reused(reused) => reused.attempt,
             Self::Waits(waits) => waits.attempt,
+            Self::Limited(limited) => limited.attempt,
         }
     }
 
@@ -185,7 +198,8 @@ impl JobReply {
             | Self::End(_)
             | Self::Refused(_)
             | Self::Reused(_)
-            | Self::Waits(_) => REPLY_BYTES,
+            | Self::Waits(_)
+            | Self::Limited(_) => REPLY_BYTES,
         }
     }
 }
@@ -203,4 +217,5 @@ frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
     5 => Refused(Refused),
     6 => Reused(Reused),
     7 => Waits(Waits),
+    8 => Limited(Limited),
 });

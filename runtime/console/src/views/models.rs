@@ -99,8 +99,8 @@ fn advert_row(advert: &ModelAdvert, model: &Model) -> Row {
     let mut providers: Vec<String> = own.then(|| "this node".to_owned()).into_iter().collect();
     for (_, peer, _) in peers {
         // It may be in two networks.
-        if !providers.contains(&peer.short()) {
-            providers.push(peer.short());
+        if !providers.contains(&model.names.node(peer)) {
+            providers.push(model.names.node(peer));
         }
     }
     let served = match providers.len() {

@@ -25,16 +25,20 @@ pub(super) fn rows(model: &Model) -> Vec<Row> {
     let snapshot = &model.snapshot;
     let mut rows = Vec::new();
     for (network, of) in snapshot.networks() {
-        rows.push(network_row(network, of));
+        rows.push(network_row(network, of, model));
         for (_, peer, fact) in snapshot.peers().filter(|(at, _, _)| *at == network) {
             rows.push(peer_row((network, peer), fact, snapshot.relay(), model));
         }
-        rows.extend(of.unreached.iter().map(|it| unreached_row(network, it)));
+        rows.extend(
+            of.unreached
+                .iter()
+                .map(|it| unreached_row(network, it, model)),
+        );
     }
     rows
 }
 
-fn network_row(network: NetworkId, of: &NetworkFact) -> Row {
+fn network_row(network: NetworkId, of: &NetworkFact, model: &Model) -> Row {
     let accepting = of.accepting.map_or("unknown", Accepting::name);
     let refused = of.refused.as_deref();
     let about = match refused {
@@ -52,7 +56,7 @@ fn network_row(network: NetworkId, of: &NetworkFact) -> Row {
     details.extend(refused.map(|why| format!("refused    {why}")));
     details.extend(of.addrs.iter().map(|addr| format!("listens    {addr}")));
     // It stands in the second column too, because its own has no room on a narrow terminal.
-    let mut cells = sparse(COLUMNS, [&network.short(), accepting], &about);
+    let mut cells = sparse(COLUMNS, [&model.names.network(network), accepting], &about);
     cells[ACCEPTING] = accepting.to_owned();
     Row {
         key: network.to_string(),
@@ -99,6 +103,7 @@ fn peer_row(
     let capabilities = &fact.capabilities;
     let mut details = vec![
         format!("node       {peer}"),
+        format!("name       {}", model.names.node(peer)),
         format!("network    {network}"),
         format!("state      {state}"),
         format!("path       {path}, round trip {}", span(fact.path.rtt)),
@@ -120,7 +125,7 @@ fn peer_row(
     Row {
         key: format!("{network}/{peer}"),
         cells: vec![
-            format!("  {}", peer.short()),
+            format!("  {}", model.names.node(peer)),
             state.to_owned(),
             path.to_owned(),
             match fact.path.kind {
@@ -139,8 +144,8 @@ fn peer_row(
     }
 }
 
-fn unreached_row(network: NetworkId, Unreached { peer, why }: &Unreached) -> Row {
-    let node = format!("  {}", peer.short());
+fn unreached_row(network: NetworkId, Unreached { peer, why }: &Unreached, model: &Model) -> Row {
+    let node = format!("  {}", model.names.node(*peer));
     Row {
         key: format!("{network}/{peer}/unreached"),
         cells: sparse(COLUMNS, [&node, "not reached", "none"], &why.to_string()),

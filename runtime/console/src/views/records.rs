@@ -29,7 +29,7 @@ pub(super) fn rows(model: &Model) -> Vec<Row> {
         let own = records.own.iter();
         // Until a peer has answered that is asked for its records, nothing is known of them.
         let there = records.of.1.map(|_| "unknown".to_owned());
-        let row = |(key, stamp): (&RecordKey, &Stamp)| row(key, Some(*stamp), there.clone(), now);
+        let row = |(key, stamp): (&RecordKey, &Stamp)| row(key, Some(*stamp), there.clone(), model);
         return own.map(row).collect();
     };
     let ours = records.own.keys().chain(theirs.keys());
@@ -40,19 +40,20 @@ pub(super) fn rows(model: &Model) -> Vec<Row> {
     let differ = pairs.filter(|(_, here, there)| here != there);
     let differ: Vec<_> = differ.collect();
     let heading = match differ.is_empty() {
-        true => format!("none at {}", peer.short()),
-        false => format!("different at {}", peer.short()),
+        true => format!("none at {}", model.names.node(*peer)),
+        false => format!("different at {}", model.names.node(*peer)),
     };
     // Only the last column has room for a sentence.
     let heading = Row::heading("peer", sparse(COLUMNS, [], &heading));
     let differ = differ.into_iter().map(|(key, here, there)| {
         let there = there.map_or_else(|| "missing".to_owned(), |stamp| age(*stamp, now));
-        row(key, here.copied(), Some(there), now)
+        row(key, here.copied(), Some(there), model)
     });
     std::iter::once(heading).chain(differ).collect()
 }
 
-fn row(key: &RecordKey, here: Option<Stamp>, there: Option<String>, now: Wall) -> Row {
+fn row(key: &RecordKey, here: Option<Stamp>, there: Option<String>, model: &Model) -> Row {
+    let now = model.snapshot.wall;
     let (kind, author, id) = key;
     let known = KINDS.iter().find(|(known, _)| known == kind);
     let kind = known.map_or("other", |(_, name)| *name);
@@ -73,7 +74,7 @@ fn row(key: &RecordKey, here: Option<Stamp>, there: Option<String>, now: Wall) -
         },
         cells: vec![
             kind.to_owned(),
-            author.short(),
+            model.names.node(*author),
             here,
             there.unwrap_or_default(),
             id.clone(),

@@ -21,13 +21,13 @@ pub(super) fn rows(model: &Model) -> Vec<Row> {
 
 fn row(request: &Request, model: &Model) -> Row {
     let provider = match request.provider() {
-        Some(Some(peer)) => peer.short(),
+        Some(Some(peer)) => model.names.node(peer),
         Some(None) => "this node".to_owned(),
         None => String::new(),
     };
     let (first, last) = request.ends();
     let asked = match (&first.step, request.origin) {
-        (_, Some(origin)) => format!("for {}", origin.short()),
+        (_, Some(origin)) => format!("for {}", model.names.node(origin)),
         (Step::Received { model }, None) => model.to_string(),
         (_, None) => String::new(),
     };
@@ -39,7 +39,10 @@ fn row(request: &Request, model: &Model) -> Row {
         (_, false) => (Tone::Plain, asked),
     };
     let moved = if is_moved { ", moved" } else { "" };
-    let details = request.steps.iter().flat_map(|step| lines(step, first.at));
+    let details = request
+        .steps
+        .iter()
+        .flat_map(|step| lines(step, first.at, model));
     Row {
         key: match request.origin {
             Some(origin) => format!("{}/{}", origin, request.id),
@@ -60,12 +63,15 @@ fn row(request: &Request, model: &Model) -> Row {
 }
 
 /// A step, and the providers that the router did not choose in it.
-fn lines(RequestStep { at, step, .. }: &RequestStep, begun: Wall) -> Vec<String> {
-    let node = step.node().map(|node| node.short()).unwrap_or_default();
+fn lines(RequestStep { at, step, .. }: &RequestStep, begun: Wall, model: &Model) -> Vec<String> {
+    let node = step
+        .node()
+        .map(|node| model.names.node(node))
+        .unwrap_or_default();
     let after = span(at.since(begun));
     let line = format!("{after:>8}  {:<20} {node:<10} {step}", step.name());
     let others = step.others().iter().map(|other| {
-        let (node, why) = (other.provider.short(), other.why);
+        let (node, why) = (model.names.node(other.provider), other.why);
         format!("{:>8}  {:<20} {node:<10} {why}", "", "  not")
     });
     std::iter::once(line.trim_end().to_owned())

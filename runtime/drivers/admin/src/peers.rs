@@ -30,6 +30,10 @@ impl Handler {
     }
 
     async fn may_ask(&self, peer: NodeId, request: &Request) -> Result<(), String> {
+        if matches!(request, Request::TakeKey(_)) {
+            // Only an owner has a key that the node keeps.
+            return Ok(());
+        }
         let (wanted, _) = request.meaning();
         let own = self.config.duties.about().node.short();
         match (self.config.duties.role_of(peer), wanted) {

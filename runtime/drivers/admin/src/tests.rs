@@ -122,6 +122,23 @@ impl Duties for OneTicket {
             _ => Err("no ticket".to_owned()),
         }
     }
+    fn rename(
+        &self,
+        _computer: messages::Name,
+        _person: messages::Name,
+    ) -> Result<Vec<Child>, String> {
+        Err("no name".to_owned())
+    }
+    fn add_relays(&self, _relays: &[messages::Relay]) {}
+    fn read_rules(&self) -> Result<(), String> {
+        Err("no rules".to_owned())
+    }
+    fn key_of(&self, _network: NetworkId) -> Option<messages::ports::management::Secret> {
+        None
+    }
+    fn take_key(&self, _key: &messages::ports::management::Secret) -> Result<(), String> {
+        Err("no keys".to_owned())
+    }
     fn stop(&self) {}
     fn guests(&self, _valid: Duration) -> Result<Response, String> {
         Err("nobody is let in".to_owned())

@@ -15,6 +15,7 @@ use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
+use lending::Account;
 use messages::router::{BadWish, Wish};
 use messages::{RequestId, TraceContext};
 use serde::de::DeserializeOwned;
@@ -47,11 +48,9 @@ pub(crate) fn service(gate: Arc<Gate>, side: Side) -> Router {
 }
 
 /// Gives a request its id and its trace, and names both in the answer.
-async fn identify(
-    State(Listener { gate, side }): State<Listener>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+async fn identify(State(listener): State<Listener>, mut request: Request, next: Next) -> Response {
+    let (name, key) = guard::named_key(&listener, request.headers()).unzip();
+    let Listener { gate, side } = listener;
     let (id, at) = (gate.front.mint(), gate.port.now());
     let given = given_trace(request.headers());
     if let Some(given) = given {
@@ -70,14 +69,18 @@ async fn identify(
         let x_request_id = echo.to_str().ok();
         tracing::debug!(target: STEPS, request = %id, x_request_id, "the client's id");
     }
-    let wish = wish(request.headers());
+    let wish = wish(request.headers(), &gate);
     request.extensions_mut().insert(Arrival {
         id,
         at,
         trace,
         parent: given,
         wish,
-        tenant: gate.front.tenant(side),
+        tenant: gate.front.tenant(side, key),
+        account: match side {
+            Side::Guests => Account::Guests,
+            Side::Api | Side::Console => name.map_or(Account::Owner, Account::Key),
+        },
     });
     let mut response = next.run(request).await;
     let took = gate.port.now().mono.since(at.mono);
@@ -268,15 +271,25 @@ fn given_trace(headers: &HeaderMap) -> Option<TraceContext> {
     TraceContext::parse(value.to_str().ok()?)
 }
 
-/// Which computer the client wants.
-fn wish(headers: &HeaderMap) -> Result<Option<Wish>, BadWish> {
+/// Which computer the client wants: by its name, or by its id.
+fn wish(headers: &HeaderMap, gate: &Gate) -> Result<Option<Wish>, BadWish> {
     let mut values = headers.get_all(WISH).iter();
-    let value = values.next().map(HeaderValue::to_str);
+    let Some(value) = values.next() else {
+        return Ok(None);
+    };
     if values.next().is_some() {
         return Err(BadWish);
     }
-    let wish = value.map(|text| text.unwrap_or_default().parse());
-    wish.transpose()
+    let text = String::from_utf8_lossy(value.as_bytes()).to_lowercase();
+    let (not, named) = match text.trim().strip_prefix("not ") {
+        Some(named) => ("not ", named),
+        None => ("", &*text),
+    };
+    let names = gate.port.directory().names();
+    match names.find_node(named, names.nodes().map(|(node, _)| node)) {
+        Ok(node) => format!("{not}{}", node.short()).parse().map(Some),
+        Err(_) => text.parse().map(Some),
+    }
 }
 
 /// A client's own id where it is one, else the request's.

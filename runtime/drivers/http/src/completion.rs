@@ -30,7 +30,7 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// The most requests that are started at once for one client request: its other texts wait.
 pub(crate) const AT_ONCE: usize = 16;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Arrival {
     pub(crate) id: RequestId,
     pub(crate) at: Now,
@@ -41,6 +41,8 @@ pub(crate) struct Arrival {
     pub(crate) wish: Result<Option<Wish>, BadWish>,
     /// Salts the reuse of prompts that were read before.
     pub(crate) tenant: Digest,
+    /// For whom it is counted.
+    pub(crate) account: lending::Account,
 }
 
 /// Starts the request and waits until it is clear what to answer.
@@ -77,7 +79,7 @@ async fn shortened(
 ) -> Result<Response, ApiError> {
     for _ in 0..SHORTENED_MAX {
         let asked = ask.truncates.then(|| ask.clone());
-        let error = match answer(gate, *arrival, ask).await {
+        let error = match answer(gate, arrival, ask).await {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
@@ -90,10 +92,10 @@ async fn shortened(
         let request = arrival.id;
         tracing::debug!(target: STEPS, %request, %first, "without the oldest messages");
     }
-    answer(gate, *arrival, ask).await
+    answer(gate, arrival, ask).await
 }
 
-async fn answer(gate: &Arc<Gate>, arrival: Arrival, ask: Ask) -> Result<Response, ApiError> {
+async fn answer(gate: &Arc<Gate>, arrival: &Arrival, ask: Ask) -> Result<Response, ApiError> {
     if ask.stream {
         stream(gate, arrival, &each(gate, ask)).await
     } else {
@@ -102,7 +104,7 @@ async fn answer(gate: &Arc<Gate>, arrival: Arrival, ask: Ask) -> Result<Response
 }
 
 /// The head of a stream waits for a provider: an error before that has its own status.
-async fn stream(gate: &Arc<Gate>, arrival: Arrival, asks: &[Ask]) -> Result<Response, ApiError> {
+async fn stream(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Response, ApiError> {
     let mut calls = start(gate, arrival, 0, asks)?;
     let (call, answer) = calls.first_mut().ok_or_else(ApiError::lost)?;
     // Proxies close a connection that is silent for a minute, and a model may be loaded for longer.
@@ -121,7 +123,7 @@ async fn stream(gate: &Arc<Gate>, arrival: Arrival, asks: &[Ask]) -> Result<Resp
 }
 
 /// All answers in one body.
-async fn whole(gate: &Arc<Gate>, arrival: Arrival, asks: &[Ask]) -> Result<Response, ApiError> {
+async fn whole(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Response, ApiError> {
     let mut all: Vec<Completed> = Vec::new();
     for some in asks.chunks(AT_ONCE) {
         // They are read at the same time, because a request is given up if nobody reads its answer.
@@ -175,7 +177,7 @@ fn each(gate: &Gate, mut ask: Ask) -> Vec<Ask> {
 /// Starts these requests. `first` is the index of the first one's answer.
 fn start(
     gate: &Arc<Gate>,
-    arrival: Arrival,
+    arrival: &Arrival,
     first: usize,
     asks: &[Ask],
 ) -> Result<Vec<(Call, Answer)>, ApiError> {
@@ -198,24 +200,27 @@ fn start(
         let mut ask = ask.clone();
         // The answer keeps the rest for as long as its client reads.
         let prompt = ask.prompts.pop().ok_or_else(ApiError::lost)?;
-        let call = gate.begin(Seed {
-            request,
-            trace: arrival.trace.under(request.span()),
-            parent: arrival.parent,
-            me: config.me,
-            model: ask.model.clone(),
-            prompt,
-            arrived: arrival.at.wall,
-            temperature_e6: ask.temperature_e6,
-            top_p_e6: ask.top_p_e6,
-            seed: ask.seed,
-            max_tokens: ask.max_tokens,
-            stops: ask.stops.clone(),
-            options: ask.options.clone(),
-            wish,
-            tenant: arrival.tenant,
-            silence: Micros(u64::try_from(silence).unwrap_or(u64::MAX)),
-        })?;
+        let call = gate.begin(
+            &arrival.account,
+            Seed {
+                request,
+                trace: arrival.trace.under(request.span()),
+                parent: arrival.parent,
+                me: config.me,
+                model: ask.model.clone(),
+                prompt,
+                arrived: arrival.at.wall,
+                temperature_e6: ask.temperature_e6,
+                top_p_e6: ask.top_p_e6,
+                seed: ask.seed,
+                max_tokens: ask.max_tokens,
+                stops: ask.stops.clone(),
+                options: ask.options.clone(),
+                wish,
+                tenant: arrival.tenant,
+                silence: Micros(u64::try_from(silence).unwrap_or(u64::MAX)),
+            },
+        )?;
         Ok((call, Answer::new(ask, index, key, arrival.at.wall)))
     };
     (first..).zip(asks).map(start).collect()

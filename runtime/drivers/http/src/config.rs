@@ -32,6 +32,8 @@ pub struct HttpConfig {
     pub version: String,
     /// The key of clients. Required where other machines can reach a listener.
     pub api_key: Option<ApiKey>,
+    /// The keys that have a name, with their limits, and what clients have used.
+    pub lending: Arc<Mutex<lending::Lending>>,
     /// Host names, besides `localhost`, under which clients may call.
     pub names: Vec<String>,
     /// Sites whose pages may call the API, as browsers write them (`http://localhost:3000`); `*`:
@@ -122,6 +124,16 @@ impl ApiKey {
     /// The salt for the reuse of prompt prefixes under this key.
     pub(crate) const fn salt(&self) -> &[u8; 32] {
         &self.0.0
+    }
+
+    /// The digest by which the rules know the key with this text.
+    #[must_use]
+    pub fn digest_of(text: &str) -> Digest {
+        Self::digest(text).0
+    }
+
+    pub(crate) const fn known_by(digest: Digest) -> Self {
+        Self(digest)
     }
 
     pub(crate) fn digest(text: &str) -> Self {

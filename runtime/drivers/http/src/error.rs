@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 /// The longest wait that a client is asked for: beyond it the common libraries do not retry.
 const RETRY_MS_MAX: u32 = 120_000;
+const DAY_SECS: u32 = 86_400;
 /// The wait that is asked for where nothing better is known.
 const RETRY_MS: u32 = 1_000;
 /// The same while a model loads, which takes seconds to minutes. The common libraries try again
@@ -119,12 +120,23 @@ impl ApiError {
                 Self::new(502, "peer_failed", &message)
             }
             Failure::DeadlineExceeded => Self::timeout(),
+            Failure::Limited(limit) => Self::limited(limit),
             Failure::Stopping => Self::overloaded("this node is stopping"),
             Failure::Internal => {
                 let message = "this node lost the request by a defect of its own: try again, and \
                                report it with the x-request-id";
                 Self::new(500, "internal_error", message)
             }
+        }
+    }
+
+    /// A daily limit is reached. The time is the true one, though no library waits for so long.
+    pub(crate) fn limited(limit: &messages::DailyLimit) -> Self {
+        let message = format!("{limit}: it begins again at midnight (UTC)");
+        Self {
+            kind: "rate_limit_error",
+            retry_after_ms: Some(limit.retry_after_secs.clamp(1, DAY_SECS) * 1_000),
+            ..Self::new(429, "daily_limit_reached", &message).about(limit.counted.name())
         }
     }
 
@@ -177,6 +189,7 @@ impl ApiError {
             403 => "permission_error",
             404 => "not_found_error",
             413 => "request_too_large",
+            429 => "rate_limit_error",
             503 => "overloaded_error",
             500.. => "api_error",
             _ => "invalid_request_error",

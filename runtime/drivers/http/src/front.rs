@@ -1,6 +1,6 @@
 //! State that outlives the driver: the listening sockets, the counters, the list of models.
 
-use crate::config::{API_FLAG, CONSOLE_FLAG, HttpConfig};
+use crate::config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig};
 use crate::conversations::Conversations;
 use crate::links::{Guests, Logins};
 use crate::metrics::Metrics;
@@ -126,13 +126,13 @@ impl Front {
         self.0.addresses
     }
 
-    /// All clients with this node's key are one tenant, and its guests another; clients of other
+    /// All clients with one key are one tenant, and so are this node's guests; clients of other
     /// nodes are others again.
-    pub(crate) fn tenant(&self, side: Side) -> Digest {
+    pub(crate) fn tenant(&self, side: Side, named: Option<ApiKey>) -> Digest {
         let guests = self.0.guests.borrow().as_ref().map(|guests| guests.key);
         let key = match side {
             Side::Guests => guests,
-            Side::Api | Side::Console => self.config().api_key,
+            Side::Api | Side::Console => named.or_else(|| self.config().api_key),
         };
         let salt = key.as_ref().map_or(&[][..], |key| key.salt());
         Digest::of("mesh-node tenant", &[&self.config().me.0, salt])
@@ -238,7 +238,8 @@ fn other_loopback(at: SocketAddr) -> Option<TcpListener> {
 }
 
 fn listen(at: SocketAddr, flag: &str, config: &HttpConfig) -> Result<TcpListener, String> {
-    if !at.ip().is_loopback() && config.api_key.is_none() {
+    let has_named_keys = flag == API_FLAG && !config.lending.locked().rules.keys.is_empty();
+    if !at.ip().is_loopback() && config.api_key.is_none() && !has_named_keys {
         return Err(format!(
             "{flag} {at} can be reached from other machines, so clients must present a key: \
              configure an API key, or use a loopback address such as 127.0.0.1:{}",

@@ -2,6 +2,7 @@
 //! other sites may call the API.
 
 use crate::api::Listener;
+use crate::config::ApiKey;
 use crate::error::ApiError;
 use crate::front::{Front, Side};
 use axum::extract::{Request, State};
@@ -10,6 +11,9 @@ use axum::http::request::Parts;
 use axum::http::{Method, Uri, Version};
 use axum::middleware::Next;
 use axum::response::Response;
+use host::Locked;
+use lending::Key;
+use messages::Name;
 use platform::connection::Connection;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -37,7 +41,7 @@ pub(crate) fn host(
     };
     let authority = uri.authority().map(|it| it.as_str().as_bytes());
     // A page that only claims to be of this node does not know its key.
-    let has_key = has_key(front, headers);
+    let has_key = has_key(front, headers) || named_key(at, headers).is_some();
     // On loopback the management port requires no key, and a foreign name may resolve to it.
     let names: &[String] = match at.side {
         Side::Console if bound.ip().is_loopback() => &[],
@@ -83,9 +87,11 @@ pub(crate) fn check_json(method: &Method, headers: &HeaderMap) -> Result<(), Api
 }
 
 /// Whether the client may use this listener.
-pub(crate) fn key(at: &Listener, headers: &HeaderMap) -> Result<(), ApiError> {
-    let (front, side) = (&at.gate.front, at.side);
+pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
+    let (front, side, headers) = (&at.gate.front, at.side, request.headers());
     let wanted = match side {
+        Side::Api if named_key(at, headers).is_some() => None,
+        Side::Api if front.config().api_key.is_none() => return without_key_file(at, request),
         Side::Api => front.config().api_key,
         Side::Guests => {
             let guests = front.guests().borrow();
@@ -109,11 +115,38 @@ pub(crate) fn key(at: &Listener, headers: &HeaderMap) -> Result<(), ApiError> {
     Err(unknown_key(message))
 }
 
+/// Without a key file, a client on this computer is the owner's, whatever it sends in place of a
+/// key. All others need a named key.
+fn without_key_file(at: &Listener, request: &Request) -> Result<(), ApiError> {
+    if given(request.headers()).is_some_and(|given| given.starts_with(Key::PREFIX)) {
+        return Err(unknown_key(
+            "this key was revoked, or is one of another node",
+        ));
+    }
+    let connection = request.extensions().get::<Option<Connection>>();
+    let is_near = |it: Connection| it.client.ip().to_canonical().is_loopback();
+    let is_closed = at.gate.front.address(Side::Api).ip().is_loopback();
+    if is_closed || connection.copied().flatten().is_some_and(is_near) {
+        return Ok(());
+    }
+    let message = "this node wants one of its API keys: send it as `Authorization: Bearer KEY`";
+    Err(unknown_key(message))
+}
+
+/// The named key that a client of the API presents.
+pub(crate) fn named_key(at: &Listener, headers: &HeaderMap) -> Option<(Name, ApiKey)> {
+    let given = given(headers).filter(|it| at.side == Side::Api && it.starts_with(Key::PREFIX))?;
+    let given = ApiKey::digest(given);
+    let lending = at.gate.front.config().lending.locked();
+    let mut keys = lending.rules.keys.iter();
+    let found = keys.find(|(_, key)| ApiKey::known_by(key.digest).is(&given));
+    found.map(|(name, _)| (name.clone(), given))
+}
+
 /// Whether the client is the node's own user, who has opened a link of `mesh-node console --open`,
 /// or knows its key. Another user of this computer may ask as well.
-pub(crate) fn login(at: &Listener, headers: &HeaderMap) -> Result<(), ApiError> {
-    let front = &at.gate.front;
-    if has_key(front, headers) || is_logged_in(front, headers) {
+pub(crate) fn login(at: &Listener, request: &Request) -> Result<(), ApiError> {
+    if is_owner(&at.gate.front, request.headers()) {
         return Ok(());
     }
     let message = "log in: open the link that `mesh-node console --open` prints";
@@ -123,7 +156,7 @@ pub(crate) fn login(at: &Listener, headers: &HeaderMap) -> Result<(), ApiError> 
 /// Whether the client may change what the node publishes: its own user may, and who has the key.
 pub(crate) async fn change(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
     // A port that other computers reach has asked for the key already.
-    if login(at, &parts.headers).is_ok() {
+    if is_owner(&at.gate.front, &parts.headers) {
         return Ok(());
     }
     let connection = parts.extensions.get::<Option<Connection>>().copied();
@@ -134,6 +167,10 @@ pub(crate) async fn change(at: &Listener, parts: &Parts) -> Result<(), ApiError>
     let message = "this node belongs to another user of this computer: send its API key, or run \
                    the program as that user";
     Err(forbidden("other_user", message))
+}
+
+fn is_owner(front: &Front, headers: &HeaderMap) -> bool {
+    has_key(front, headers) || is_logged_in(front, headers)
 }
 
 fn has_key(front: &Front, headers: &HeaderMap) -> bool {

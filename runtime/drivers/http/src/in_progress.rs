@@ -9,6 +9,7 @@ use crate::render::Ending;
 use bytes::Bytes;
 use host::{Locked, Port};
 use kernel::{Child, Effect};
+use lending::{Account, Tab};
 use messages::observer::Snapshot;
 use messages::ports::control::Answer;
 use messages::ports::gateway::{Command, Place};
@@ -41,6 +42,9 @@ pub(crate) const MANAGEMENT_MAX: usize = 16;
 struct Open {
     queue: Arc<ClientQueue>,
     measured: Measured,
+    tab: Tab,
+    /// The bytes of its prompt.
+    asked: usize,
 }
 
 /// One request's client side. Dropping it early tells the request that its client is gone.
@@ -64,7 +68,7 @@ impl Gate {
         }
     }
 
-    pub(crate) fn begin(self: &Arc<Self>, seed: Seed) -> Result<Call, ApiError> {
+    pub(crate) fn begin(self: &Arc<Self>, account: &Account, seed: Seed) -> Result<Call, ApiError> {
         let id = seed.request;
         let queue = Arc::new(ClientQueue::default());
         {
@@ -73,7 +77,11 @@ impl Gate {
                 let what = "this node has too many requests in progress";
                 return Err(ApiError::overloaded(what));
             }
+            let mut lending = self.front.config().lending.locked();
+            let tab = lending.open(self.port.now().wall, account);
             let open = Open {
+                tab: tab.map_err(|limit| ApiError::limited(&limit))?,
+                asked: seed.prompt.len(),
                 queue: Arc::clone(&queue),
                 measured: Measured::new(self.port.now().mono, is_answer(&seed)),
             };
@@ -104,6 +112,8 @@ impl Gate {
                     let is_here = served_by == self.front.config().me;
                     let metrics = self.front.metrics();
                     metrics.accepted(&mut open.measured, &model.name, is_here);
+                    let lending = &self.front.config().lending;
+                    (lending.locked()).accept(&mut open.tab, model.model, served_by);
                     let queue = Arc::clone(&open.queue);
                     drop(calls);
                     queue.push(Event::Started { served_by, model });
@@ -202,18 +212,28 @@ impl Gate {
     }
 
     /// Counts a request that is over, with its last event unless the client went away before.
-    fn measure(&self, request: &Measured, last: Option<&Event>) {
-        let now = self.port.now().mono;
-        self.front.metrics().ended(request, last, now);
+    fn measure(&self, request: &Open, last: Option<&Event>) {
+        let now = self.port.now();
+        (self.front.metrics()).ended(&request.measured, last, now.mono);
+        let (prompt, answer) = if let Some(Event::Finished(Ending { usage, .. })) = last {
+            (usage.prompt.into(), usage.completion.into())
+        } else {
+            // Nobody has counted its tokens, and a client that hangs up must not get them free.
+            let (asked, taken) = (request.asked as u64, request.queue.taken());
+            (asked / BYTES_PER_TOKEN, taken.div_ceil(BYTES_PER_TOKEN))
+        };
+        let mut lending = self.front.config().lending.locked();
+        lending.spend(now.wall, &request.tab, prompt, answer);
+        lending.close(&request.tab);
     }
 
     /// Delivers the last event of a request that is finished or gone. Does nothing where the
     /// request had its last event before.
     pub(crate) fn last(&self, id: RequestId, event: Event) {
         let open = self.calls.locked().remove(&id);
-        if let Some(Open { queue, measured }) = open {
-            self.measure(&measured, Some(&event));
-            queue.push(event);
+        if let Some(open) = open {
+            self.measure(&open, Some(&event));
+            open.queue.push(event);
         }
     }
 }
@@ -246,7 +266,7 @@ impl Drop for Call {
     fn drop(&mut self) {
         let unfinished = self.gate.calls.locked().remove(&self.id);
         if let Some(open) = unfinished {
-            self.gate.measure(&open.measured, None);
+            self.gate.measure(&open, None);
             self.gate
                 .port
                 .tell(Message::Proxy(self.id, Input::ClientGone));
@@ -260,6 +280,8 @@ pub(crate) const HIGH_BYTES: usize = 16 << 10;
 /// Above this the request did not react to `Full` and is given up. The limit covers the text that
 /// may be on its way at that time: the request's mailbox and one frame of its stream.
 pub(crate) const HARD_BYTES: usize = 8 << 20;
+/// Of text in a token, in most languages.
+const BYTES_PER_TOKEN: u64 = 4;
 /// Bytes that an event counts besides its text.
 const EVENT_BYTES: usize = 64;
 

@@ -281,6 +281,12 @@ fn show_peers(registry: &mut Registry, snapshot: &Snapshot) {
     let help = "Round trip to each connected peer";
     registry.register("mesh_peer_round_trip_seconds", help, trip);
     registry.register("mesh_members", "Members of each network", members);
+    let (named, names) = (Gauges::default(), snapshot.names());
+    for (_, peer, _) in snapshot.peers() {
+        let labels = vec![("node", peer.short()), ("name", names.node(peer))];
+        named.get_or_create(&labels).set(1);
+    }
+    registry.register("mesh_peer_info", "The name of each connected peer", named);
 }
 
 fn show_devices(registry: &mut Registry, snapshot: &Snapshot) {

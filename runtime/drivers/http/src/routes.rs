@@ -9,7 +9,7 @@ use crate::links::log_in;
 use crate::models::{model, models, pull, running, show, tags, version};
 use crate::{conversations, guard, management, pages, records};
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, Method, Uri};
+use axum::http::{Method, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::{MethodRouter, get, post};
@@ -38,7 +38,7 @@ pub(crate) fn of(listener: &Listener) -> Router {
 }
 
 /// Decides by the headers whether a request goes on.
-type Check = fn(&Listener, &HeaderMap) -> Result<(), ApiError>;
+type Check = fn(&Listener, &Request) -> Result<(), ApiError>;
 
 async fn passed(
     State((at, check)): State<(Listener, Check)>,
@@ -47,7 +47,7 @@ async fn passed(
 ) -> Result<Response, ApiError> {
     // What methods there are is no secret, and a browser asks for them without the key.
     if request.method() != Method::OPTIONS {
-        check(&at, request.headers())?;
+        check(&at, &request)?;
     }
     Ok(next.run(request).await)
 }
@@ -78,6 +78,7 @@ fn api() -> Router<Listener> {
         .route("/api/pull", post(pull))
         .route("/api/show", post(show))
         .route("/api/version", get(version))
+        .route("/names/{node}", get(name_of))
         .merge(conversations::routes());
     let completions = COMPLETIONS.into_iter();
     completions.fold(routes, |routes, (path, shape)| {
@@ -90,6 +91,7 @@ fn guests() -> Router<Listener> {
     Router::new()
         .route("/v1/models", get(models))
         .route(COMPLETIONS[0].0, complete(Shape::Chat))
+        .route("/names/{node}", get(name_of))
         .merge(conversations::list_route())
 }
 
@@ -106,6 +108,17 @@ fn owners() -> Router<Listener> {
         .route("/api/activity", get(management::activity))
         .route("/api/mesh", get(management::mesh))
         .route("/api/actions", post(management::act))
+}
+
+/// What a node is called, for pages that show who answers.
+async fn name_of(
+    State(at): State<Listener>,
+    node: crate::api::Named,
+) -> Result<Response, ApiError> {
+    let node = node.ok().and_then(|node| node.0.parse().ok());
+    let node = node.ok_or_else(|| ApiError::value("path", "write a node's whole id"))?;
+    let name = at.gate.port.directory().names().node(node);
+    Ok(crate::api::ok(&serde_json::json!({ "name": name })))
 }
 
 fn complete(shape: Shape) -> MethodRouter<Listener> {

@@ -5,21 +5,24 @@ use messages::observer::{
     ChildState, DeviceFact, ModelFact, ModelState, NetworkFact, PeerFact, RelayFact, Snapshot,
 };
 use messages::ports::transport::PathKind;
-use messages::{Accepting, Address, DeviceId, ModelAdvert, NetworkId, NodeId};
+use messages::{Accepting, Address, DeviceId, MemberFact, ModelAdvert, Names, NetworkId, NodeId};
 use serde_json::{Value, json};
 
 /// A node's status. Keys are only ever added; ids are printed in full, times are in the unit that
 /// ends their name, what is unknown is `null`.
 ///
 /// ```text
-/// node, boot, version, uptime_ms
+/// node, name, boot, version, uptime_ms
+/// names        the name of each node that has one, by its id
 /// ready        whether it can serve: what `/readyz` answers
 /// why_not      why it cannot, in words
-/// networks[]   id, label, owner, members, active, addrs[], refused, accepting
+/// networks[]   id, name, computers[] (node, name, person, computer, role
+///              (owner|co-owner|controller|member|guest), connected), label, owner,
+///              members, active, addrs[], refused, accepting
 ///              (available|limited|busy: whether members may use this node),
 ///              unreached[] (node, why): members whose last dial came to nothing
-/// peers[]      node, network, phase, fresh, path (direct|relayed|none), why_relayed (as far as
-///              this node knows), addr, rtt_us, models[],
+/// peers[]      node, name, network, phase, fresh, path (direct|relayed|none), why_relayed (as far
+///              as this node knows), addr, rtt_us, models[],
 ///              streams, dropped, accepting (as its owner chose, and as busy as it is), version,
 ///              hardware[], features[], inputs[], outputs[], asr[], diarize
 /// devices[]    device, ready, why_not, note, models[], active, queued, slots, queue_max, finished,
@@ -43,10 +46,19 @@ pub fn status_json(
 ) -> Value {
     let relay = snapshot.relay();
     let networks = snapshot.networks();
-    let networks: Vec<_> = networks.map(|(id, fact)| network_json(id, fact)).collect();
+    let names = snapshot.names();
+    let network = |(id, fact)| {
+        let mut network = network_json(id, fact);
+        let members = snapshot.members().filter(|(of, _)| *of == id);
+        let members = members.flat_map(|(_, fact)| &fact.members);
+        network["name"] = names.network(id).into();
+        network["computers"] = members.map(|it| member_json(it, &names)).collect();
+        network
+    };
+    let networks: Vec<_> = networks.map(network).collect();
     let peers = snapshot.peers();
     let peers: Vec<_> = peers
-        .map(|(network, node, fact)| peer_json((network, node), fact, relay))
+        .map(|(network, node, fact)| peer_json((network, node, &names), fact, relay))
         .collect();
     let devices = snapshot.devices();
     let devices: Vec<_> = devices
@@ -54,6 +66,8 @@ pub fn status_json(
         .collect();
     json!({
         "node": me.to_string(),
+        "name": names.node(me),
+        "names": names.nodes().map(|(node, name)| (node.to_string(), name)).collect::<Value>(),
         "boot": boot,
         "version": version,
         "uptime_ms": snapshot.uptime.0 / 1_000,
@@ -164,6 +178,17 @@ fn network_json(id: NetworkId, fact: &NetworkFact) -> Value {
     })
 }
 
+fn member_json(member: &MemberFact, names: &Names) -> Value {
+    json!({
+        "node": member.node.to_string(),
+        "name": names.node(member.node),
+        "person": unless_empty(&member.person),
+        "computer": unless_empty(&member.computer),
+        "role": member.rank.name(),
+        "connected": member.is_here,
+    })
+}
+
 pub(crate) const fn path_name(kind: PathKind) -> &'static str {
     match kind {
         PathKind::Direct => "direct",
@@ -173,13 +198,14 @@ pub(crate) const fn path_name(kind: PathKind) -> &'static str {
 }
 
 fn peer_json(
-    (network, node): (NetworkId, NodeId),
+    (network, node, names): (NetworkId, NodeId, &Names),
     fact: &PeerFact,
     relay: Option<&RelayFact>,
 ) -> Value {
     let is_relayed = fact.path.kind == PathKind::Relayed;
     json!({
         "node": node.to_string(),
+        "name": names.node(node),
         "network": network.to_string(),
         "phase": &*fact.phase,
         "fresh": fact.fresh,

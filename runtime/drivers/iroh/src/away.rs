@@ -149,7 +149,12 @@ mod tests {
         let urls: [RelayUrl; 2] = named.clone().map(|relay| relay.url.parse().unwrap());
         let network = NetworkId([1; 32]);
         let label = Label::default();
-        relays.name(network, List::truncated(named), Credential::Owner { label });
+        relays.name(
+            network,
+            List::truncated(named),
+            Credential::Owner { label },
+            false,
+        );
         let see = |serving: [bool; 2]| {
             let seen = serving.map(|serves| Some((serves, Mono::default())));
             relays.set_seen(urls.iter().cloned().zip(seen).collect())

@@ -154,8 +154,11 @@ impl Shared {
         }
     }
 
+    /// Ends the ticket of a code that nobody used. That of an invitation is its link's too.
     fn revoke(&self, ticket: &str) {
-        if let Ok(made) = Ticket::parse(ticket) {
+        if let Ok(made) = Ticket::parse(ticket)
+            && made.grant.grant.mark() == messages::Mark::Plain
+        {
             let ticket = made.key();
             let request = AdminRequest::TicketRevoke { ticket };
             let query = NOBODYS;

@@ -114,7 +114,13 @@ impl Shared {
                 network,
                 relays,
                 credential,
-            } => self.relays.name(network, relays, *credential),
+                is_public_by_choice,
+            } => (self.relays).name(network, relays, *credential, is_public_by_choice),
+            Command::Person {
+                network,
+                peer,
+                person,
+            } => self.links().set_person((network, peer), person),
             Command::Offer {
                 query,
                 code,

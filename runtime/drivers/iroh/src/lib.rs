@@ -36,6 +36,10 @@
 //! An admitted peer may connect with the ALPN of consoles and ask what the control socket is asked.
 //! The control socket's driver answers those whom this node's owner has granted it.
 //!
+//! # Lending
+//! A member's job is counted here, and refused here if the owner lends nothing now or the member's
+//! person has reached a limit.
+//!
 //! # Files
 //! An admitted peer may connect with the ALPN of files, and copy the models that this node serves.
 //! Both kinds of connections end with the last session of the two nodes.
@@ -77,7 +81,7 @@ use messages::{NetworkId, Relay};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub use certificates::pinned_tls;
@@ -118,6 +122,8 @@ pub struct IrohConfig {
     pub relay_secrets: BTreeMap<Relay, [u8; 16]>,
     /// The files that members may copy; none: it gives nothing.
     pub library: Option<Arc<dyn Library>>,
+    /// The rules for the jobs of members, and what those have used.
+    pub lending: Arc<Mutex<lending::Lending>>,
     /// The state that survives a restart of the driver. All incarnations of one node's transport
     /// must share it.
     pub saved: Arc<SavedState>,
@@ -137,6 +143,7 @@ impl IrohConfig {
             port_mapping: false,
             relay_secrets: BTreeMap::new(),
             library: None,
+            lending: Arc::default(),
             saved: Arc::default(),
         }
     }

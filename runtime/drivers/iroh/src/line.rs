@@ -70,7 +70,8 @@ impl JobLine {
             JobReply::Tokens(_)
             | JobReply::Beacon(_)
             | JobReply::Reused(_)
-            | JobReply::Waits(_) => {}
+            | JobReply::Waits(_)
+            | JobReply::Limited(_) => {}
         }
     }
 

@@ -93,10 +93,23 @@ pub(crate) struct Links {
     /// The peers that a session admitted. The network's session decides on admission; this set
     /// decides what the node spends on unauthenticated peers.
     pub(crate) admitted: BTreeSet<(NetworkId, NodeId)>,
+    /// The persons whose computers the rosters have admitted.
+    pub(crate) persons: BTreeMap<(NetworkId, NodeId), messages::Name>,
     /// Dials under way, and for which networks.
     pub(crate) dials: BTreeMap<NodeId, Vec<NetworkId>>,
     /// Where incoming connections in the handshake come from.
     pub(crate) handshakes: Vec<Source>,
+}
+
+impl Links {
+    /// Notes a peer's person, and now and then forgets those of peers that have no link.
+    pub(crate) fn set_person(&mut self, of: (NetworkId, NodeId), person: messages::Name) {
+        if self.persons.len() > 2 * (self.admitted.len() + self.links.len()) {
+            let linked: BTreeSet<NodeId> = self.links.values().map(|link| link.peer).collect();
+            self.persons.retain(|(_, peer), _| linked.contains(peer));
+        }
+        self.persons.insert(of, person);
+    }
 }
 
 /// One connection.

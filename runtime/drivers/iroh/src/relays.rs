@@ -60,6 +60,7 @@ pub(crate) type Served = Option<(bool, Mono)>;
 struct Named {
     relays: Vec<(RelayUrl, Relay)>,
     credential: Credential,
+    is_public_by_choice: bool,
 }
 
 #[derive(Debug, Default)]
@@ -183,14 +184,10 @@ impl Relays {
         Some(state.networks.get(&network)?.credential.clone())
     }
 
-    /// Whether this node's user chose relays that anybody may use, for the node's own network.
+    /// Whether this node's user chose relays that anybody may use, in any network.
     pub(crate) fn are_public_by_choice(&self) -> bool {
         let state = self.state.locked();
-        let mut own = state.networks.values();
-        own.any(|named| {
-            let is_own = matches!(named.credential, Credential::Owner { .. });
-            is_own && !named.relays.iter().all(|(_, relay)| has_gate(relay))
-        })
+        state.networks.values().any(|it| it.is_public_by_choice)
     }
 
     pub(crate) fn name(
@@ -198,6 +195,7 @@ impl Relays {
         network: NetworkId,
         relays: List<Relay, RELAYS_MAX>,
         credential: Credential,
+        is_public_by_choice: bool,
     ) {
         let parsed = |relay: Relay| Some((relay.url.parse().ok()?, relay));
         let relays: Vec<_> = relays.into_vec().into_iter().filter_map(parsed).collect();
@@ -206,7 +204,12 @@ impl Relays {
         if relays.is_empty() {
             networks.remove(&network);
         } else if networks.len() < NETWORKS_MAX || networks.contains_key(&network) {
-            networks.insert(network, Named { relays, credential });
+            let named = Named {
+                relays,
+                credential,
+                is_public_by_choice,
+            };
+            networks.insert(network, named);
         }
         drop(state);
         self.changed.notify_one();

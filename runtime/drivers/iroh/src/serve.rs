@@ -10,12 +10,13 @@ use bytes::Bytes;
 use host::{Leaf, LeafPort, Locked};
 use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
 use kernel::{Mail, ReturnReason, Signal};
+use lending::JobTab;
 use messages::inference_worker::{Input, Sink};
 use messages::ports::stream::Command;
 use messages::request_proxy::Flow;
 use messages::wire::latest::{ARRIVING, Frame, JobReply, JobRequest, Preface, Purpose, Refused};
 use messages::{
-    Address, DeviceId, LinkId, Message, NetworkId, NodeId, Refusal, StreamId, peer_session,
+    Address, DeviceId, LinkId, Message, Name, NetworkId, NodeId, Refusal, StreamId, peer_session,
 };
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -118,6 +119,18 @@ impl Shared {
         let job = job.into_job();
         let line = JobLine::of(&job);
         let inbox = Arc::new(ReplyInbox::new(job.id.attempt, member.last_replies));
+        let (now, lending) = (self.port.now().wall, &self.config.lending);
+        let tab = lending
+            .locked()
+            .open_job(now, (member.peer, &member.person), &job);
+        let mut tab = match tab {
+            Ok(tab) => Metered { tab, shared: &self },
+            Err(refusal) => {
+                refusal.into_iter().for_each(|reply| drop(inbox.put(reply)));
+                let _ = inbox.write(&mut send, &line, |_| None).await;
+                return finish_out(&mut send).await;
+            }
+        };
         let leaf = self
             .port
             .leaf(Address::Stream(stream), Arc::clone(&inbox) as Arc<dyn Leaf>);
@@ -126,7 +139,7 @@ impl Shared {
         let (mut recv, mut alive) = (reader.into_recv(), member.alive);
         let stopped = send.stopped();
         let end = tokio::select! {
-            end = inbox.write(&mut send, &line) => end,
+            end = inbox.write(&mut send, &line, |replies| tab.follow(replies)) => end,
             () = inbox.lost.notified() => Err(code::LOST),
             () = inbox.report(stream, &leaf) => Err(code::LOST),
             () = cancelled(&mut recv) => Err(code::CANCELLED),
@@ -150,6 +163,7 @@ impl Shared {
         let (alive, last_replies) = (session.alive.subscribe(), session.last_replies.clone());
         links.admits(network, peer).then(|| Member {
             peer,
+            person: (links.persons.get(&(network, peer)).cloned()).unwrap_or_default(),
             stream: StreamId(links.mint()),
             alive,
             last_replies,
@@ -185,12 +199,35 @@ async fn arrival(
 /// An admitted peer that opened a stream.
 struct Member {
     peer: NodeId,
+    person: Name,
     stream: StreamId,
     alive: watch::Receiver<()>,
     last_replies: watch::Sender<()>,
     large: Arc<Semaphore>,
     /// Held as long as its job is served.
     served: Arc<()>,
+}
+
+/// A job that is counted until it ends, in whichever way.
+struct Metered<'a> {
+    tab: JobTab,
+    shared: &'a Shared,
+}
+
+impl Metered<'_> {
+    /// Counts replies. Returns the refusal that is to follow them, if the job has to move.
+    fn follow(&mut self, replies: &[JobReply]) -> Option<JobReply> {
+        let now = self.shared.port.now().wall;
+        let mut lending = self.shared.config.lending.locked();
+        let follow = |_, reply| lending.follow(now, &mut self.tab, reply);
+        replies.iter().fold(None, follow)
+    }
+}
+
+impl Drop for Metered<'_> {
+    fn drop(&mut self) {
+        self.shared.config.lending.locked().close_job(&self.tab);
+    }
 }
 
 /// The inbox of the serving end of a stream.
@@ -239,10 +276,19 @@ impl ReplyInbox {
         }
     }
 
-    /// Writes replies up to the last one.
-    async fn write(&self, send: &mut SendStream, line: &JobLine) -> Result<(), VarInt> {
+    /// Writes replies up to the last one. `follow` sees each round, and may name a last reply.
+    async fn write(
+        &self,
+        send: &mut SendStream,
+        line: &JobLine,
+        mut follow: impl FnMut(&[JobReply]) -> Option<JobReply>,
+    ) -> Result<(), VarInt> {
         loop {
             let (replies, bytes, last) = self.next().await;
+            if let Some(refusal) = follow(&replies) {
+                // A last reply is always accepted.
+                let _ = self.put(refusal);
+            }
             let encoded = replies.into_iter().map(|reply| {
                 line.replies(&reply);
                 reply.encode().map(Bytes::from)

@@ -234,6 +234,12 @@ fn report_text(report: &StatusReport, relay: &str) -> String {
         "token": address_of(report.node, &report.addrs, relay),
         "serving_models": names.collect::<Vec<_>>(),
         "context_tokens": contexts.collect::<serde_json::Map<_, _>>(),
+        "name": &*report.lent.name,
+        "caps": {
+            "max_concurrency": report.lent.at_once,
+            "max_ram_mb": report.lent.ram_mb,
+            "max_vram_mb": report.lent.vram_mb,
+        },
     });
     content.to_string()
 }

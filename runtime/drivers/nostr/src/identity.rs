@@ -2,6 +2,8 @@
 
 use messages::NostrKey;
 use nostr::key::{Keys, PublicKey, SecretKey};
+use nostr::nips::nip98::{HttpData, HttpMethod};
+use nostr::types::Url;
 use std::fmt;
 
 /// A key pair.
@@ -39,6 +41,12 @@ impl Identity {
     #[must_use]
     pub fn public(&self) -> NostrKey {
         NostrKey(self.0.public_key().to_bytes())
+    }
+
+    /// The header by which this key asks for an address (NIP-98); nothing if that is none.
+    pub async fn authorization(&self, url: &str) -> Option<String> {
+        let asked = HttpData::new(Url::parse(url).ok()?, HttpMethod::GET);
+        asked.to_authorization(&self.0).await.ok()
     }
 
     pub(crate) const fn keys(&self) -> &Keys {

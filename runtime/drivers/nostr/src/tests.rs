@@ -195,6 +195,7 @@ fn a_communitys_relay_lists_members_and_is_told_what_a_node_serves() {
         node: NodeId([2; 32]),
         addrs: call().addrs,
         models: List::truncated([(Label::truncated("smol"), 8_192)]),
+        lent: Default::default(),
     }));
     assert_eq!(talk(2).write(NOW, &report), None);
     let sent = event(&member(2).write(NOW, &report).unwrap());

@@ -9,6 +9,7 @@
 //! ├─ state.redb    the node's: one writer, kind and schema inside
 //! └─ identity/     0700
 //!    ├─ node.key   0600: the node's ed25519 secret, 64 hex digits
+//!    ├─ OWNER.key   0600: the key of a network that this node co-owns
 //!    └─ node.key.*  keys that were damaged, or replaced by an import
 //! ```
 //!
@@ -24,6 +25,7 @@ mod durable;
 mod export;
 mod home;
 mod inspect;
+mod own;
 mod tables;
 
 #[cfg(test)]
@@ -37,4 +39,5 @@ pub use home::{
     BEGUN, Home, HomeError, IMPORTING, KEY_FILE, NodeSigner, load, load_or_create, random_bytes,
     read_key,
 };
+pub use own::{left_row, own_network};
 pub use tables::SCHEMA;

@@ -165,6 +165,7 @@ pub(crate) fn encode_key(key: &Key) -> Vec<u8> {
         Table::Records => 5,
         Table::Authors => 6,
         Table::Settings => 7,
+        Table::Choices => 8,
     };
     let mut bytes = key.network.0.to_vec();
     bytes.push(table);
@@ -183,6 +184,7 @@ pub(crate) fn decode_key(bytes: &[u8]) -> Option<Key> {
         5 => Table::Records,
         6 => Table::Authors,
         7 => Table::Settings,
+        8 => Table::Choices,
         _ => return None,
     };
     Some(Key {
@@ -206,7 +208,7 @@ pub(crate) fn is_sound(key: &Key, value: &[u8]) -> bool {
         }
         Table::Revoked | Table::Records => is_id && read::<SignedRecord>(value).is_some(),
         Table::Authors => is_id && read::<Credential>(value).is_some(),
-        Table::Stamps => read::<Stamp>(value).is_some(),
+        Table::Stamps | Table::Choices => read::<Stamp>(value).is_some(),
         Table::Settings => read::<Setting>(value).is_some(),
     }
 }
@@ -220,7 +222,7 @@ pub(crate) fn replaces(key: &Key, here: &[u8], other: &[u8]) -> bool {
     }
     match key.table {
         Table::Records => version(here) < version(other),
-        Table::Stamps => read::<Stamp>(here) < read::<Stamp>(other),
+        Table::Stamps | Table::Choices => read::<Stamp>(here) < read::<Stamp>(other),
         Table::Issued | Table::Revoked | Table::Members | Table::Authors | Table::Settings => false,
     }
 }

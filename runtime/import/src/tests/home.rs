@@ -1,7 +1,7 @@
 //! Imports into homes on the real disk.
 
 use super::{folder, foreign_home, plan_of, terms};
-use crate::records::{Records, asker};
+use crate::records::Records;
 use crate::{Became, ImportError, Source, import};
 use catalog::{Decision, decide, prompts};
 use driver_store::{
@@ -36,8 +36,11 @@ fn tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn records(home: &Home) -> (Records, Database) {
     let signer = Arc::new(load(home).unwrap().unwrap());
     let database = Database::open(home).unwrap();
-    let rows = database.load(asker(&signer)).unwrap();
-    (Records::open(signer, terms().now, rows).unwrap(), database)
+    let own = driver_store::own_network(&signer, |row| Ok(database.row(row)?.is_some()));
+    let (network, _) = own.unwrap();
+    let rows = database.load(messages::ports::store::Asker::GossipStore(network));
+    let records = Records::open(signer, network, terms().now, rows.unwrap());
+    (records.unwrap(), database)
 }
 
 #[test]

@@ -37,6 +37,7 @@ pub(super) struct Stream {
     pub(super) number: StreamId,
     attempt: u32,
     pub(super) end: End,
+    tab: Option<lending::JobTab>,
 }
 
 #[derive(Debug)]
@@ -148,6 +149,17 @@ impl Transport {
         let job = request.into_job();
         let end = End::Serving(Outbox::default());
         let stream = self.begin_stream(connection, Some(number), job.id.attempt, end, ctx);
+        if let (Some(lending), Some(entry)) = (&mut self.lending, self.streams.get_mut(&stream)) {
+            let person = self
+                .persons
+                .get(&(network, peer))
+                .cloned()
+                .unwrap_or_default();
+            match lending.open_job(wall(ctx), (peer, &person), &job) {
+                Ok(tab) => entry.tab = Some(tab),
+                Err(refusal) => return refusal.iter().for_each(|it| self.reply(stream, it, ctx)),
+            }
+        }
         let input = Session::Inbound { stream, link, job };
         ctx.tell(Message::Session(network, peer, input));
         ctx.later(DECIDE_WAIT, Driven::Decided(stream));
@@ -203,7 +215,14 @@ impl Transport {
                 ctx.out
                     .watch(Address::Stream(stream), Address::Worker(device));
             }
-            Command::Reply(reply) => self.reply(stream, &reply, ctx),
+            Command::Reply(reply) => {
+                let counted = self.lending.as_mut().zip(entry.tab.as_mut());
+                let last =
+                    counted.and_then(|(lending, tab)| lending.follow(wall(ctx), tab, &reply));
+                for reply in std::iter::once(reply).chain(last) {
+                    self.reply(stream, &reply, ctx);
+                }
+            }
             Command::Refuse(why) => {
                 let refused = JobReply::Refused(Refused { attempt, why });
                 self.reply(stream, &refused, ctx);
@@ -344,6 +363,10 @@ impl Transport {
     }
 
     pub(super) fn forget_stream(&mut self, stream: StreamId, ctx: &mut DriverCtx<'_>) {
+        let tab = self.streams.get_mut(&stream).and_then(|it| it.tab.take());
+        if let Some((lending, tab)) = self.lending.as_mut().zip(tab) {
+            lending.close_job(&tab);
+        }
         let Some(entry) = self.streams.remove(&stream) else {
             return;
         };
@@ -382,9 +405,15 @@ impl Transport {
             number: number.unwrap_or(id),
             attempt,
             end,
+            tab: None,
         };
         self.streams.insert(id, stream);
         ctx.out.leaves_up.push(Address::Stream(id));
         id
     }
+}
+
+/// The world's date.
+const fn wall(ctx: &DriverCtx<'_>) -> messages::Wall {
+    messages::Wall(crate::clock::EPOCH_US + ctx.now)
 }

@@ -269,6 +269,8 @@ pub(crate) enum FailureKind {
     ContextExceeded,
     /// Every provider is full.
     Busy,
+    /// The person has reached a daily limit at every provider.
+    Limited,
     /// The engine cannot do what the request asks for.
     Unsupported,
     /// Providers failed, and no other one is tried.

@@ -116,6 +116,7 @@ impl Peer {
                 | ControlFrame::Introductions(_)
                 | ControlFrame::Load(_)
                 | ControlFrame::Revoke(_)
+                | ControlFrame::Renew(_)
                 | ControlFrame::Leave(_)
                 | ControlFrame::Gossip(_)
                 | ControlFrame::Duplicate(())

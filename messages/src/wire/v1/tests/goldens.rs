@@ -125,13 +125,13 @@ fn prefaces_have_these_bytes() {
 #[test]
 fn kinds_of_a_later_version_are_skipped_whatever_their_body() {
     for body in [&b""[..], &[0], &[0xff; 100]] {
-        for kind in (14..=u16::MAX).chain([0]) {
+        for kind in (15..=u16::MAX).chain([0]) {
             assert_eq!(ControlFrame::decode_body(kind, body), Ok(None));
         }
         for kind in [0, 3, 4, 99, u16::MAX] {
             assert_eq!(JobRequest::decode_body(kind, body), Ok(None));
         }
-        for kind in [0, 8, 9, 99, u16::MAX] {
+        for kind in [0, 9, 10, 99, u16::MAX] {
             assert_eq!(JobReply::decode_body(kind, body), Ok(None));
         }
     }

@@ -89,7 +89,11 @@ function follow(change) {
   if (isAtEnd) talk.scrollTop = talk.scrollHeight;
 }
 
-const short = (node) => node.slice(0, 10);
+async function nameOf(node) {
+  const asked = node && call(`names/${encodeURIComponent(node)}`).then((it) => it.json());
+  const known = await Promise.resolve(asked).catch(() => null);
+  return known?.name ?? node.slice(0, 10);
+}
 
 async function answer() {
   const [asked, name] = [chat, model.value];
@@ -107,14 +111,14 @@ async function answer() {
   let by = "";
   try {
     const response = await call("v1/chat/completions", options);
-    const nodes = [short(response.headers.get("x-mesh-served-by") ?? "")];
+    const nodes = [await nameOf(response.headers.get("x-mesh-served-by") ?? "")];
     say(`${nodes[0]} answers…`);
     let end = "";
     for await (const event of events(response)) {
       if (event.error) throw new Error(event.error.message);
       if (event.node) {
-        say(`${short(event.node)} goes on after ${nodes.at(-1)} was lost…`);
-        nodes.push(short(event.node));
+        nodes.push(await nameOf(event.node));
+        say(`${nodes.at(-1)} goes on after ${nodes.at(-2)} was lost…`);
         continue;
       }
       const { delta = {}, finish_reason } = event.choices?.[0] ?? {};

@@ -34,7 +34,9 @@ function make(name, { text, ...attributes } = {}, children = []) {
   return element;
 }
 
-const short = (node) => (node ?? "").slice(0, 10);
+const begin = (id) => (id ?? "").slice(0, 10);
+let names = {};
+const short = (node) => names[node] ?? begin(node);
 const micros = (us) => (us < 1000 ? `${us} µs` : span(us / 1000));
 const span = (ms) => (ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`);
 
@@ -168,7 +170,7 @@ const size = (bytes) =>
 
 // What the connection to a peer has carried, both ways.
 function traffic({ network, node }, { actors }) {
-  const address = `session/${short(network)}/${short(node)}`;
+  const address = `session/${begin(network)}/${begin(node)}`;
   const facts = actors.find((actor) => actor.address === address)?.facts;
   return facts ? size(Number(facts["bytes sent"]) + Number(facts["bytes received"])) : "";
 }
@@ -375,6 +377,7 @@ async function refresh() {
   timer = null;
   try {
     const status = await call("api/status");
+    names = status.names;
     if (status.boot !== boot) {
       [after, boot, last, missed] = [0, status.boot, null, 0];
       requests.clear();

@@ -213,6 +213,7 @@ async fn the_status_has_a_stable_schema_and_only_the_console_has_it() {
     let peer = |n, phase| {
         json!({
             "node": NodeId([n; 32]).to_string(), "network": NETWORK.to_string(), "phase": phase,
+            "name": NodeId([n; 32]).short(),
             "fresh": true, "path": "direct", "why_relayed": null, "addr": null, "rtt_us": 1_500,
             "models": ["builtin"], "streams": 4, "dropped": 0, "accepting": "busy",
             "version": "0.9.1", "hardware": ["8 cores", "32 GiB memory"],
@@ -223,10 +224,11 @@ async fn the_status_has_a_stable_schema_and_only_the_console_has_it() {
     let mut expected = json!({
         "node": ME.to_string(), "boot": BOOT, "version": "1.2.3", "uptime_ms": 61_000,
         "ready": false, "why_not": "it starts",
+        "name": ME.short(), "names": {},
         "networks": [{
             "id": NETWORK.to_string(), "label": "home", "owner": ME.to_string(),
             "members": 3, "active": 2, "addrs": ["10.0.0.1:5"], "refused": null,
-            "accepting": "limited",
+            "accepting": "limited", "name": NETWORK.short(), "computers": [],
             "unreached": [{
                 "node": NodeId([9; 32]).to_string(),
                 "why": "another node answers at its addresses",

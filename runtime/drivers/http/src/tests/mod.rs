@@ -239,6 +239,7 @@ fn has(whole: &Value, part: &Value) -> bool {
 fn config() -> HttpConfig {
     let any = "127.0.0.1:0".parse().expect("an address");
     HttpConfig {
+        lending: Arc::default(),
         api: any,
         console: any,
         me: ME,

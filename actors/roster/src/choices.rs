@@ -1,0 +1,94 @@
+//! What this node's user has set for the network, and the credential that a member has given this
+//! node since it joined. Both are one row of the database.
+
+use crate::identity::Identity;
+use crate::relays::RelayList;
+use crate::tickets::Refusal;
+use messages::roster::Choice;
+use messages::{Credential, Mark, Relay, Serves, Stamp, TicketKey, Title, Wall};
+use serde::{Deserialize, Serialize};
+
+/// The order of the fields is part of the stored format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Choices {
+    /// When they last changed: of a home's row and an export's, the later one stays.
+    changed: Stamp,
+    title: Title,
+    relays: RelayList,
+    /// The ticket that this node joined by, and the credential that it has in its place.
+    renewed: Option<(Option<TicketKey>, Credential)>,
+}
+
+impl Choices {
+    pub(crate) const fn title(&self) -> &Title {
+        &self.title
+    }
+
+    /// What this user has chosen, unless another owner has chosen since.
+    pub(crate) const fn latest<'a>(&'a self, known: &'a Title) -> &'a Title {
+        if self.title.chosen.0 > known.chosen.0 {
+            return &self.title;
+        }
+        known
+    }
+
+    pub(crate) const fn relays(&self) -> &RelayList {
+        &self.relays
+    }
+
+    /// The credential in place of this ticket's. A user who joins by another ticket means that one.
+    pub(crate) fn in_place_of(&self, joined_by: Option<TicketKey>) -> Option<&Credential> {
+        let (replaced, credential) = self.renewed.as_ref()?;
+        (*replaced == joined_by).then_some(credential)
+    }
+
+    /// The same choices with another credential.
+    pub(crate) fn renewed(&self, now: Wall, joined_by: Option<TicketKey>, to: Credential) -> Self {
+        Self {
+            renewed: Some((joined_by, to)),
+            ..self.changed_at(now)
+        }
+    }
+
+    /// The choices after a user's change. `known` is what the owners have published.
+    pub(crate) fn with(
+        &self,
+        node: &Identity,
+        (now, known): (Wall, &Title),
+        choice: Choice,
+    ) -> Result<Self, Refusal> {
+        let mut next = self.changed_at(now);
+        match choice {
+            Choice::Relays(relays) if may_name(&node.seed.credential, &relays) => {
+                next.relays = relays;
+            }
+            Choice::Relays(_) => return Err(Refusal::MayNotNameRelays(node.founder)),
+            _ if !node.is_owner() => return Err(Refusal::MayNotChoose(node.founder)),
+            Choice::MembersInvite(is_on) => next.retitle(now, known).owners_invite_alone = !is_on,
+            Choice::Name(name) => next.retitle(now, known).name = name,
+        }
+        Ok(next)
+    }
+
+    fn retitle(&mut self, now: Wall, known: &Title) -> &mut Title {
+        self.title = self.latest(known).clone();
+        // Another owner's clock may be ahead.
+        self.title.chosen = Wall(now.0.max(self.title.chosen.0.saturating_add(1)));
+        &mut self.title
+    }
+
+    fn changed_at(&self, now: Wall) -> Self {
+        Self {
+            changed: Stamp(now.0.max(self.changed.0.saturating_add(1))),
+            ..self.clone()
+        }
+    }
+}
+
+/// Whether a member may add these relays: an owner any, an invited controller public ones.
+pub(crate) fn may_name(member: &Credential, relays: &[Relay]) -> bool {
+    let is_invited = matches!(member.mark(), Mark::Invited | Mark::Successor(_));
+    let is_public = |relay: &Relay| relay.serves == Serves::Anybody && !relay.is_nostr();
+    member.rank().is_owner()
+        || is_invited && matches!(member, Credential::Controller(_)) && relays.iter().all(is_public)
+}

@@ -1,0 +1,170 @@
+//! Invitations, and the tickets that let a controller's guests invite.
+
+use super::tickets::{admin, answers, issue_by, listening, owner, revoke};
+use super::*;
+use messages::roster::{Choice, Offer};
+use messages::{Mark, Rank};
+
+const GUEST: u8 = 20;
+
+pub(super) fn members_invite(is_on: bool) -> Input {
+    admin(AdminRequest::Choose(Choice::MembersInvite(is_on)))
+}
+
+pub(super) fn renewed(from: u8, credential: Credential) -> Input {
+    let (from, credential) = (node(from), credential.into());
+    Input::Renewed { from, credential }
+}
+
+fn invite(bench: &mut Fixture, person: &str) -> Ticket {
+    let request = AdminRequest::Invite {
+        person: person.into(),
+        expires: None,
+        offer: Offer::Usual,
+    };
+    issue_by(bench, admin(request))
+}
+
+/// The owner has invited Ben, on `ME`, and Ben has invited Dora.
+struct Household {
+    owner: Fixture,
+    ben: Ticket,
+    dora: Ticket,
+}
+
+impl Household {
+    fn new() -> Self {
+        let mut owner = owner();
+        let ben = invite(&mut owner, "ben");
+        let dora = invite(&mut member(&ben), "dora");
+        Self { owner, ben, dora }
+    }
+
+    /// A computer of Dora meets the owner. Returns the credential that it is given.
+    fn meet(&mut self, computer: u8) -> Option<Credential> {
+        self.owner.admit(computer, join(&self.dora, node(computer)));
+        if !self.owner.writes().is_empty() {
+            assert_eq!(self.given(computer), None, "it is not written yet");
+            self.owner.commit(true);
+        }
+        self.given(computer)
+    }
+
+    fn given(&self, computer: u8) -> Option<Credential> {
+        let told = self.owner.told(computer);
+        told.into_iter().find_map(|input| {
+            let peer_session::Input::Renew(credential) = input else {
+                return None;
+            };
+            Some(*credential)
+        })
+    }
+}
+
+/// The roster of `ME`, which joined by this ticket.
+fn member(ticket: &Ticket) -> Fixture {
+    listening(Seed {
+        credential: join(ticket, node(ME)),
+        ..seed(ME)
+    })
+}
+
+#[test]
+fn an_owners_invitation_makes_a_controller_unless_the_owner_says_otherwise() {
+    let mut bench = owner();
+    let ben = join(&invite(&mut bench, "ben"), node(ME));
+    assert_eq!((ben.rank(), ben.person()), (Rank::Controller, "ben".into()));
+    bench.tell(members_invite(false));
+    bench.commit(true);
+    assert_eq!(answers(&mut bench), [control::Answer::Done]);
+    let carla = join(&invite(&mut bench, "carla"), node(ME));
+    assert_eq!(carla.rank(), Rank::Member);
+}
+
+#[test]
+fn all_computers_of_a_guest_get_one_successor_with_the_guests_name() {
+    let mut household = Household::new();
+    let [first, second] = [GUEST, GUEST + 1].map(|it| household.meet(it).unwrap());
+    assert_eq!(first.rank(), Rank::Controller);
+    assert_eq!(first.person(), "dora".into());
+    assert!(matches!(first.mark(), Mark::Successor(_)));
+    assert_eq!(first.ticket(), second.ticket());
+}
+
+#[test]
+fn an_owner_who_invites_alone_gives_no_successor() {
+    let mut household = Household::new();
+    household.owner.tell(members_invite(false));
+    household.owner.commit(true);
+    assert_eq!(household.meet(GUEST), None);
+}
+
+#[test]
+fn a_successor_the_guests_ticket_and_the_hosts_end_together() {
+    for ends in ["host", "guest", "successor"] {
+        let mut household = Household::new();
+        let successor = household.meet(GUEST).unwrap();
+        let Household { owner, ben, dora } = &mut household;
+        owner.sent.clear();
+        owner.tell(revoke(match ends {
+            "host" => ben.key(),
+            "guest" => dora.key(),
+            _ => successor.ticket().unwrap(),
+        }));
+        owner.commit(true);
+        for credential in [successor, join(dora, node(GUEST))] {
+            owner.tell(link_up(GUEST, 99));
+            assert_eq!(owner.verdict(GUEST, credential), REVOKED, "{ends}");
+        }
+    }
+}
+
+#[test]
+fn a_guest_takes_its_successor_and_may_invite_from_then_on() {
+    let mut household = Household::new();
+    let successor = household.meet(ME).unwrap();
+    let mut guest = member(&household.dora);
+    guest.activate(OWNER);
+    guest.sent.clear();
+    let did = guest.tell(renewed(OWNER, successor));
+    assert!(did.contains(&TellCredential), "{did:?}");
+    guest.commit(true);
+    guest.sent.clear();
+    let emil = join(&invite(&mut guest, "emil"), node(PEER));
+    assert_eq!(emil.rank(), Rank::Guest);
+}
+
+#[test]
+fn no_controller_makes_another_member_its_guest() {
+    let Household { ben, dora, .. } = Household::new();
+    // `ME` stands for the controller in `dora`, so the victim is another node.
+    let mut victim = Fixture::new(Seed {
+        me: node(PEER),
+        credential: credential(PEER),
+        ..seed(ME)
+    });
+    victim.admit(ME, join(&ben, node(ME)));
+    assert_eq!(victim.tell(renewed(ME, join(&dora, node(PEER)))), []);
+    assert_eq!(victim.on.actor.node.seed.credential, credential(PEER));
+}
+
+#[test]
+fn an_owner_revokes_a_successor_that_it_did_not_write_with_the_hosts_ticket() {
+    let mut household = Household::new();
+    let successor = household.meet(GUEST).unwrap();
+    let mut other = owner();
+    other.admit(GUEST, successor.clone());
+    invite(&mut other, "ben");
+    other.tell(revoke(household.ben.key()));
+    other.commit(true);
+    let revoked = other.on.actor.gate.revoked();
+    assert!(revoked.contains(&successor.ticket().unwrap()));
+}
+
+#[test]
+fn a_choice_that_cannot_be_written_is_tried_again() {
+    let mut bench = owner();
+    bench.tell(members_invite(false));
+    assert_eq!(bench.commit(false), [Refuse]);
+    assert!(bench.wait(Micros::from_secs(5)).contains(&Write));
+}

@@ -1,0 +1,340 @@
+//! What users ask of the roster, and what follows from it: tickets and successors, this node's own
+//! credential, choices and names.
+
+use crate::Roster;
+use crate::choices::{Choices, may_name};
+use crate::durable::What;
+use crate::effects::Step;
+use crate::gate::Skipped;
+use crate::relays::Notify;
+use crate::rows::Row;
+use crate::tickets::{NewTicket, Refusal, right_to_issue};
+use bytes::Bytes;
+use membership::Issued;
+use messages::observer::{self, Fact, FactKey};
+use messages::peer_session::{Ended, Input as ToSession, LinkLoss};
+use messages::ports::control::Answer;
+use messages::ports::transport;
+use messages::roster::{AdminRequest, Offer};
+use messages::wire::latest::Deny;
+use messages::{
+    Capabilities, Credential, List, Mark, MembersFact, Message, Micros, Mono, Name, NodeId,
+    QueryId, Rank, Stamp, Ticket, TicketKey, Title, Wall, catalog_publisher,
+};
+
+/// Requests.
+impl Roster {
+    pub(crate) fn on_admin(
+        &mut self,
+        query: QueryId,
+        request: AdminRequest,
+        step: &mut Step<'_>,
+    ) -> Result<(), Refusal> {
+        right_to_issue(&self.node)?;
+        if self.durable.is_loading() {
+            return Err(Refusal::Starting);
+        } else if self.gate.is_out() {
+            return Err(Refusal::NoMember);
+        } else if !self.durable.has_room() {
+            return Err(Refusal::Busy);
+        }
+        match request {
+            AdminRequest::TicketNew {
+                name,
+                expires,
+                controls,
+            } => self.issue(query, (Mark::Plain, &name), (expires, controls), step)?,
+            AdminRequest::Invite {
+                person,
+                expires,
+                offer,
+            } => {
+                let (mark, controls) = self.terms(offer)?;
+                self.issue(query, (mark, &person), (expires, controls), step)?;
+            }
+            AdminRequest::TicketList => {
+                let rows = self.gate.tickets().list(&self.node, self.gate.revoked());
+                step.answer(query, Answer::Tickets(rows));
+            }
+            AdminRequest::TicketRevoke { ticket } => self.withdraw(query, ticket, step)?,
+            AdminRequest::RelaysNew { .. } if self.node.founder != self.node.seed.me => {
+                return Err(Refusal::MayNotNameRelays(self.node.founder));
+            }
+            AdminRequest::RelaysNew { relays } => {
+                let whom = self.relays.add(relays);
+                self.notify(whom, step);
+                self.naming.touch();
+                step.answer(query, Answer::Done);
+            }
+            AdminRequest::Renew { peer, .. } if !self.neighbours.sessions().is_active(peer) => {
+                return Err(Refusal::NotConnected);
+            }
+            AdminRequest::Renew { peer, ticket } => {
+                let ticket = Ticket::parse(&ticket).map_err(|_| Refusal::NoSuchTicket)?;
+                let credential = membership::join(&ticket, peer);
+                step.session(peer, [ToSession::Renew(credential.into())]);
+                step.answer(query, Answer::Done);
+            }
+            AdminRequest::Choose(choice) => {
+                let known = (step.wall, self.naming.title());
+                let choices = self.choices.with(&self.node, known, choice)?;
+                self.choose(choices, Some(query), step);
+            }
+        }
+        Ok(())
+    }
+
+    const fn members_invite(&self) -> bool {
+        !self.choices.latest(self.naming.title()).owners_invite_alone
+    }
+
+    /// The mark of an invitation, and whether it makes a controller.
+    fn terms(&self, offer: Offer) -> Result<(Mark, bool), Refusal> {
+        let lets_invite = self.node.is_owner() && self.members_invite();
+        match offer {
+            Offer::Usual => Ok((Mark::Invited, lets_invite)),
+            Offer::Controller => Ok((Mark::Invited, true)),
+            Offer::CoOwner if self.node.seed.me == self.node.seed.owner => Err(Refusal::NoCoOwners),
+            Offer::CoOwner => Ok((Mark::CoOwner, true)),
+        }
+    }
+
+    fn issue(
+        &mut self,
+        query: QueryId,
+        (mark, name): (Mark, &str),
+        (expires, controls): (Option<Wall>, bool),
+        step: &mut Step<'_>,
+    ) -> Result<(), Refusal> {
+        let new = NewTicket {
+            name: mark.name(name),
+            expires,
+            controls,
+            addrs: self.advert.addrs().unwrap_or_default(),
+            relays: self.relays.carriers(),
+        };
+        let (tickets, revoked) = (self.gate.tickets(), self.gate.revoked());
+        let made = tickets.issue(&self.node, revoked, new, step.wall, &mut self.entropy);
+        let (ticket, issued) = made?;
+        let key = ticket.grant.grant.ticket;
+        let what = What::Issued(query, key, issued.clone(), ticket.to_string());
+        step.store([self.durable.commit(what, &[Row::Issued(key, issued)])]);
+        Ok(())
+    }
+
+    fn withdraw(
+        &mut self,
+        query: QueryId,
+        ticket: TicketKey,
+        step: &mut Step<'_>,
+    ) -> Result<(), Refusal> {
+        let node = &self.node;
+        let is_node = self.members.knows(NodeId(ticket.0)) || ticket.0 == node.seed.me.0;
+        let value = self.gate.tickets().revocation_value(node, ticket, is_node);
+        let value = value.ok_or(Refusal::NoSuchTicket)?;
+        if self.gate.revoked().contains(&ticket) {
+            step.answer(query, Answer::Done);
+            return Ok(());
+        }
+        let record = node.revocation(step.wall, ticket, value);
+        let record = record.ok_or(Refusal::NoKey)?;
+        let rows = [Row::Revoked(ticket, record.clone().into())];
+        let what = What::Withdrawn(query, ticket, record);
+        step.store([self.durable.commit(what, &rows)]);
+        Ok(())
+    }
+}
+
+/// Successors.
+impl Roster {
+    /// Gives an active peer a ticket with which it may invite, if it is a controller's guest.
+    pub(crate) fn promote(&mut self, peer: NodeId, step: &mut Step<'_>) {
+        let is_guest = |of: &&Credential| of.rank() == Rank::Guest && of.mark() == Mark::Invited;
+        let may = self.node.is_owner() && self.members_invite();
+        let guest = self
+            .members
+            .credential(peer)
+            .filter(|of| may && is_guest(of));
+        let found = guest.and_then(|guest| self.gate.tickets().successor(&self.node, guest));
+        let Some((ticket, is_written)) = found else {
+            return;
+        };
+        if is_written {
+            let credential = membership::join(&ticket, peer);
+            step.session(peer, [ToSession::Renew(credential.into())]);
+        } else if !self.durable.writes_successor() {
+            let (key, mut issued) = (ticket.key(), Issued::of(&ticket.grant.grant));
+            issued.controls = true;
+            let what = What::Successor(key, issued.clone());
+            step.store([self.durable.commit(what, &[Row::Issued(key, issued)])]);
+        }
+    }
+
+    pub(crate) fn promote_all(&mut self, step: &mut Step<'_>) {
+        if self.node.is_owner() && !self.durable.is_loading() {
+            for peer in self.neighbours.sessions().active_peers() {
+                self.promote(peer, step);
+            }
+        }
+    }
+
+    /// Revokes what ends with the tickets that were revoked in this step.
+    pub(crate) fn revoke_dependent(&mut self, step: &mut Step<'_>) {
+        if self.durable.is_loading() || !self.node.is_owner() {
+            return;
+        }
+        while let due @ [_, ..] = &self.gate.take_dependent()[..] {
+            for ticket in due {
+                let record = self.node.revocation(step.wall, *ticket, Bytes::new());
+                if let Some(record) = record.filter(|it| self.gate.revoked().has_room_for(it)) {
+                    self.revoke(*ticket, &record, None, step);
+                }
+            }
+        }
+    }
+}
+
+/// This node's credential and choices.
+impl Roster {
+    pub(crate) fn on_renewed(&mut self, from: NodeId, given: Credential, step: &mut Step<'_>) {
+        if self.durable.is_loading() || given == self.node.seed.credential {
+            return;
+        }
+        let rank = self.members.credential(from).map(Credential::rank);
+        let from = (from, rank.unwrap_or(Rank::Guest));
+        if !self.gate.takes(&self.node, from, &given, step.wall) {
+            return self.skipped.add(Skipped::Renewal);
+        }
+        let choices = self.choices.renewed(step.wall, self.joined_by, given);
+        self.choose(choices, None, step);
+    }
+
+    fn choose(&mut self, choices: Choices, query: Option<QueryId>, step: &mut Step<'_>) {
+        let row = Row::Choices(Box::new(choices.clone()));
+        step.store([self.durable.commit_choices(query, row)]);
+        self.set_choices(choices, step);
+        self.notify(self.relays.resync(), step);
+        self.notify([Notify::Publisher], step);
+        self.promote_all(step);
+    }
+
+    /// Puts choices in force.
+    pub(crate) fn set_choices(&mut self, choices: Choices, step: &mut Step<'_>) {
+        let renewed = choices.in_place_of(self.joined_by);
+        if let Some(credential) = renewed.filter(|it| **it != self.node.seed.credential) {
+            self.node.seed.credential = credential.clone();
+            self.renewed_at = Some(step.now);
+            self.offers.follow(step.now, self.gate.renewed());
+            for peer in self.neighbours.sessions().live_peers() {
+                self.tell_credential(peer, step);
+            }
+            for peer in self
+                .members
+                .all()
+                .into_iter()
+                .chain(self.members.contacts())
+            {
+                self.neighbours.reopen(peer);
+            }
+        }
+        let (me, is_owner) = (self.node.seed.me, self.node.is_owner());
+        let whom = self
+            .relays
+            .set_added(me, is_owner, choices.relays().clone());
+        self.choices = choices;
+        self.notify(whom, step);
+        self.naming.touch();
+    }
+
+    /// A session may have begun with another credential: before a renewal, or before this node
+    /// joined again or changed its person's name.
+    pub(crate) fn tell_credential(&self, peer: NodeId, step: &mut Step<'_>) {
+        let is_known = self.node.is_named() && !self.durable.is_loading();
+        if self.renewed_at.is_some() || is_known {
+            let credential = Box::new(self.node.seed.credential.clone());
+            step.session(peer, [ToSession::Credential(credential)]);
+        }
+    }
+
+    /// Why a session has ended. A refusal just after a renewal may be of the earlier credential.
+    pub(crate) fn unless_renewed(&self, why: Ended, now: Mono) -> Ended {
+        let is_recent = self.renewed_at.is_some_and(|at| now.since(at) < RENEWING);
+        if is_recent && why == Ended::DeniedByPeer(Deny::Revoked) {
+            return Ended::LinkLost(LinkLoss::ClosedByPeer);
+        }
+        why
+    }
+}
+
+/// Names and relays of members.
+impl Roster {
+    /// A peer is admitted.
+    pub(crate) fn note_member(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
+        if shown.rank() == Rank::Founder && self.node.founder == self.node.seed.owner {
+            self.node.founder = peer;
+        }
+        if self.node.is_named() {
+            let (network, person) = (step.network, shown.person());
+            step.transport(transport::Command::Person {
+                network,
+                peer,
+                person,
+            });
+        }
+    }
+
+    /// Takes the relays in a member's verified record, as far as the member may name any.
+    pub(crate) fn learn_relays(
+        &mut self,
+        (author, credential): (NodeId, &Credential),
+        stamp: Stamp,
+        published: &Capabilities,
+    ) -> Vec<Notify> {
+        let rank = credential.rank();
+        if rank == Rank::Founder && [author, self.node.seed.owner].contains(&self.node.founder) {
+            self.node.founder = author;
+            return self.relays.learn(stamp, published);
+        }
+        let relays = Some(&published.relays).filter(|it| may_name(credential, it));
+        let relays = relays.cloned().unwrap_or_default();
+        self.relays.set_added(author, rank.is_owner(), relays)
+    }
+
+    pub(crate) fn tell_publisher_names(&self, step: &mut Step<'_>) {
+        let seed = &self.node.seed;
+        if self.node.is_named() {
+            let repeats = seed.credential.rank() >= Rank::Controller;
+            let title = repeats.then(|| self.naming.title().clone());
+            let title: Title = title.unwrap_or_default();
+            let names = catalog_publisher::Input::Names(seed.computer.clone(), title);
+            step.tell(Message::Publisher(step.network, names));
+        }
+    }
+
+    /// Tells the observer the names, if they may have changed.
+    pub(crate) fn tell_names(&mut self, step: &mut Step<'_>) {
+        let may_tell = self.node.is_named() && !self.durable.is_loading();
+        if !may_tell || !self.naming.is_due(step.now, &self.members) {
+            return;
+        }
+        let read = self
+            .naming
+            .read(&self.node, &self.members, self.choices.title());
+        let (members, is_renamed) = read;
+        if is_renamed {
+            self.tell_publisher_names(step);
+        }
+        let community = Some(Name::new(&self.node.seed.name)).filter(|name| !name.is_empty());
+        let fact = MembersFact {
+            name: community.unwrap_or_else(|| self.naming.title().name.clone()),
+            members_invite: self.members_invite(),
+            relays: self.relays.carriers(),
+            members: List::truncated(members),
+        };
+        let (key, fact) = (FactKey::Members(step.network), Fact::Members(fact).into());
+        step.tell(Message::Observer(observer::Input::Fact(key, fact)));
+    }
+}
+
+/// Longer than a handshake may take.
+const RENEWING: Micros = Micros::from_secs(6);

@@ -1,0 +1,223 @@
+//! Who owns a network: `mesh-node members`, `co-owner` and `leave`.
+
+use super::session::Session;
+use super::status::snapshot_of;
+use super::view::{Network, composed, network_of, wait};
+use super::{moving, order, stop, wall};
+use crate::print::Output;
+use anyhow::{Context, Result, bail, ensure};
+use messages::ports::store::{Asker, Table};
+use messages::roster::Offer;
+use messages::{NetworkId, Rank};
+use node::control::Request;
+use node::store::{Database, Home, read_key};
+use node::{OwnNetwork, id_of};
+use serde_json::{Value, json};
+use std::path::Path;
+use std::time::Duration;
+
+pub(super) fn members(home: &Path, named: Option<&str>) -> Result<Output> {
+    let network = Network::meant(home, named)?;
+    let mut lines = vec![format!("network {} {}", network.name(), network.id)];
+    let mut rows: Vec<Value> = Vec::new();
+    for member in &network.fact.members {
+        let (name, role) = (network.names.node(member.node), member.rank.name());
+        let state = match member.is_here {
+            _ if member.node == network.me.node => "this computer",
+            true => "connected",
+            false => "not connected",
+        };
+        lines.push(format!(
+            "{name:<24} {role:<10} {state:<13} {}",
+            member.node.short()
+        ));
+        let (node, connected) = (member.node.to_string(), member.is_here);
+        rows.push(json!({ "node": node, "name": name, "role": role, "connected": connected }));
+    }
+    let json =
+        json!({ "network": network.id.to_string(), "name": network.name(), "members": rows });
+    Ok(Output::new(json, lines))
+}
+
+pub(super) fn add(home: &Path, named: Option<&str>, who: &str, is_sure: bool) -> Result<Output> {
+    let network = Network::meant(home, named)?;
+    let (member, title) = (network.computer(who)?, network.name());
+    let name = network.names.node(member.node);
+    ensure!(
+        network.me.rank.is_owner(),
+        "only an owner of {title} can name a co-owner"
+    );
+    // A computer chooses its own name, and may call itself as another person.
+    let whole = [&*name, &*member.person, &member.node.to_string()].map(str::to_lowercase);
+    ensure!(
+        whole.contains(&composed(who.trim()).to_lowercase()),
+        "nobody can take the key back, so write the whole name if you mean {name}"
+    );
+    ensure!(
+        has_key(&network),
+        "{title} was begun by an earlier release: its key is this computer's own, which nobody \
+         else may have. `mesh-node leave` begins a network that can have co-owners"
+    );
+    ensure!(
+        is_sure,
+        "{name} would get the key of {title}, and could then invite and remove anybody. Nobody can \
+         take the key back: only a new network shuts a co-owner out. Add --yes to go on"
+    );
+    ensure!(
+        member.is_here,
+        "{name} is not connected: try again when it is"
+    );
+    let (id, node) = (network.id, member.node);
+    order(home, &Request::GiveKey { network: id, node }).with_context(|| name.clone())?;
+    // A co-owner's membership has no end.
+    let lasting = messages::MemberFact {
+        expires: None,
+        ..member.clone()
+    };
+    if !member.rank.is_owner() && network.renew(&lasting, Offer::CoOwner)?.is_some() {
+        bail!("{name} has the key, but not yet its new ticket: run this command again");
+    }
+    let line = format!("{name} is a co-owner of {title}. Only a new network shuts it out again.");
+    Ok(Output::new(json!({ "co_owner": node.to_string() }), [line]))
+}
+
+/// Whether a network has a key of its own: then its founder has a ticket too.
+const fn has_key(network: &Network<'_>) -> bool {
+    network.me.basis.own.is_some()
+}
+
+pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<Output> {
+    moving::identity_of(home)?;
+    let session = Session::open(home)?;
+    let id = match named.map(str::parse) {
+        Some(Ok(id)) => id,
+        // Only a running node knows names.
+        Some(Err(_)) | None => {
+            session.start_node()?;
+            let named = named.map(|text| network_of(home, text));
+            named.unwrap_or_else(|| Ok(Network::meant(home, None)?.id))?
+        }
+    };
+    let is_by_id = named.is_some_and(|text| text.parse::<NetworkId>().is_ok());
+    if own_network(home)?.0 != id {
+        if !is_by_id {
+            let name = Network::of(home, id)?.name();
+            ensure!(
+                is_sure,
+                "this stops the node and leaves {name}: add --yes to go on"
+            );
+            stop(home)?;
+        }
+        return moving::leave(home, id);
+    }
+    session.start_node()?;
+    let network = Network::of(home, id)?;
+    ensure!(
+        is_sure,
+        "{} is this node's own network. {} This computer then begins a new one. Add --yes to go on",
+        network.name(),
+        afterwards(&network)
+    );
+    let mut lines = hand_over(home)?;
+    stop(home)?;
+    let (signer, home) = (moving::identity_of(home)?, Home::open(home)?);
+    let database = Database::open(&home)?;
+    OwnNetwork::of(&signer, &database)?.leave(&database, wall())?;
+    lines.push(format!("left {id}"));
+    let output = Output::new(json!({ "left": id.to_string(), "handover": lines }), lines);
+    Ok(output.note("The node is stopped. At its next start it has a new network of its own."))
+}
+
+/// The node's own network, and whether that has other members.
+fn own_network(home: &Path) -> Result<(NetworkId, bool)> {
+    if let Ok((about, snapshot)) = snapshot_of(home) {
+        let own = snapshot
+            .networks()
+            .find(|(_, fact)| fact.owner == about.node);
+        let own = own.map(|(id, fact)| (id, fact.members > 1));
+        return own.context("the node is starting: try again");
+    }
+    let signer = read_key(home)?.context("this folder has no key")?;
+    let home = Home::open(home)?;
+    let database = Database::open(&home)?;
+    let id = OwnNetwork::of(&signer, &database)?.id();
+    let mut rows = database.load(Asker::Roster(id))?.into_iter();
+    let me = id_of(&signer).0;
+    Ok((
+        id,
+        rows.any(|(key, _)| key.table == Table::Members && *key.row != me),
+    ))
+}
+
+/// What becomes of a network without this computer.
+fn afterwards(network: &Network<'_>) -> String {
+    let owners = network.others().iter().filter(|it| it.rank.is_owner());
+    let owners: Vec<String> = owners.map(|it| network.names.node(it.node)).collect();
+    if network.others().is_empty() {
+        return "It has no other members.".to_owned();
+    } else if !owners.is_empty() {
+        return format!("It goes on, owned by {}.", owners.join(" and "));
+    }
+    let advice = " To avoid that, name a co-owner first: mesh-node co-owner NAME.";
+    format!(
+        "Its members become controllers, who can invite. Without an owner, nobody can remove \
+         controllers or change relays.{}",
+        if has_key(network) { advice } else { "" }
+    )
+}
+
+/// What `uninstall` would do to the node's own network, if that has other members.
+pub(super) fn warning(home: &Path) -> Option<String> {
+    let (id, _) = own_network(home)
+        .ok()
+        .filter(|(_, has_members)| *has_members)?;
+    Some(match Network::of(home, id) {
+        Ok(network) => format!(
+            "This node owns {}. {}",
+            network.name(),
+            afterwards(&network)
+        ),
+        Err(_) => "This node owns a network. Unless that has a co-owner, its members become \
+                   controllers, and nobody can then remove controllers or change relays."
+            .to_owned(),
+    })
+}
+
+/// Makes the members of the node's own network controllers, unless another owner stays. Returns
+/// what it did. A node that does not run is started for that.
+pub(super) fn hand_over(home: &Path) -> Result<Vec<String>> {
+    let Ok((id, true)) = own_network(home) else {
+        return Ok(Vec::new());
+    };
+    let session = Session::open(home)?;
+    session.start_node()?;
+    wait(home, MEETING, |_, snapshot| {
+        let (_, fact) = snapshot.networks().find(|(of, _)| *of == id)?;
+        let is_settled = snapshot.uptime.0 > MEETING.as_micros() as u64;
+        (is_settled || fact.members > 1 && fact.active + 1 >= fact.members).then_some(())
+    })?;
+    let network = Network::of(home, id)?;
+    let mut lines = Vec::new();
+    let has_owner = network.others().iter().any(|it| it.rank.is_owner());
+    let plain = network
+        .others()
+        .iter()
+        .filter(|it| it.rank < Rank::Controller);
+    for member in plain.filter(|_| !has_owner) {
+        let name = network.names.node(member.node);
+        lines.push(match network.renew(member, Offer::Controller)? {
+            None => format!("{name} is a controller now."),
+            Some(code) => format!("{name} becomes a controller by running: mesh-node join {code}"),
+        });
+    }
+    lines.push(if has_owner {
+        format!("{}: {}", network.name(), afterwards(&network))
+    } else {
+        let name = network.name();
+        format!("{name} goes on without an owner: nobody can remove controllers or change relays.")
+    });
+    Ok(lines)
+}
+
+/// A node that has just started has met its members by then.
+const MEETING: Duration = Duration::from_secs(5);

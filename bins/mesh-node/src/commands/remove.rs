@@ -1,0 +1,127 @@
+//! `mesh-node remove`: ends the membership of a person, or of one computer.
+
+mod plan;
+
+use super::view::{Network, composed};
+use super::{order, other_answer};
+use crate::cli::Remove;
+use crate::print::{self, Output};
+use anyhow::{Result, bail, ensure};
+use messages::roster::{AdminRequest, Offer};
+use messages::{MemberFact, Name, Rank};
+use node::control::{Request, Response};
+use plan::{Plan, Whom};
+use serde_json::json;
+use std::io::{self, IsTerminal};
+use std::path::Path;
+
+pub(super) fn run(home: &Path, arguments: &Remove) -> Result<Output> {
+    let network = Network::meant(home, arguments.of.network.as_deref())?;
+    let Response::Tickets(issued) = network.ask(AdminRequest::TicketList)? else {
+        return Err(other_answer());
+    };
+    let persons = network.others().iter().map(|it| it.person.clone());
+    let invited = issued.iter().filter(|it| !it.revoked);
+    let persons = persons.chain(invited.map(|it| Name::new(&it.name)));
+    let whom = whom(&network, &arguments.name, persons.collect())?;
+    let plan = Plan::new(&network.me, network.others(), &issued, &whom);
+    let plan =
+        plan.map_err(|why| anyhow::anyhow!("{} cannot be removed: {why}", arguments.name))?;
+    let (staying, going) = ask_about_guests(&network, &plan.guests, arguments)?;
+    let name = |member: &&MemberFact| network.names.node(member.node);
+    let (mut lines, mut codes) = (Vec::new(), Vec::new());
+    // New tickets come first: nobody who stays is out for a moment.
+    for member in plan.siblings.iter().chain(&staying) {
+        let keeps_right = member.rank == Rank::Controller && network.me.rank.is_owner();
+        let offer = if keeps_right {
+            Offer::Controller
+        } else {
+            Offer::Usual
+        };
+        let name = name(member);
+        match network.renew(member, offer)? {
+            None => lines.push(format!("{name} stays, with a new ticket.")),
+            Some(code) => {
+                lines.push(format!(
+                    "{name} is away, and stays by running: mesh-node join {code}"
+                ));
+                codes.push(json!({ "name": name, "code": code.to_string() }));
+            }
+        }
+    }
+    for ticket in plan.tickets {
+        let network = Some(network.id);
+        order(home, &Request::TicketRevoke { network, ticket })?;
+    }
+    let removed: Vec<String> = plan.removed.iter().chain(&going).map(name).collect();
+    lines.push(if removed.is_empty() {
+        "The invitation is revoked.".to_owned()
+    } else {
+        format!("Removed from {}: {}.", network.name(), removed.join(", "))
+    });
+    let stayed: Vec<String> = plan.siblings.iter().chain(&staying).map(name).collect();
+    let json = json!({ "removed": removed, "stayed": stayed, "codes": codes });
+    Ok(Output::new(json, lines))
+}
+
+/// A whole name of a person means all of that person's computers. Anything else means one computer,
+/// or the one person whose name begins so.
+fn whom(network: &Network<'_>, text: &str, persons: Vec<Name>) -> Result<Whom> {
+    let lower = composed(text.trim()).to_lowercase();
+    let mut persons: Vec<Name> = persons.iter().map(Name::folded).collect();
+    persons.retain(|it| it.starts_with(&lower) && !lower.is_empty());
+    persons.sort();
+    persons.dedup();
+    let has_computer = |it: &MemberFact| it.computer.folded().starts_with(&lower);
+    match persons.first() {
+        Some(first) if **first == *lower => Ok(Whom::Person(first.clone())),
+        Some(first) if persons.len() == 1 && !network.others().iter().any(has_computer) => {
+            Ok(Whom::Person(first.clone()))
+        }
+        Some(_) | None => Ok(Whom::Computer(network.computer(text)?.node)),
+    }
+}
+
+type Members<'a> = Vec<&'a MemberFact>;
+
+/// The guests who stay, and those who go too.
+fn ask_about_guests<'a>(
+    network: &Network<'_>,
+    guests: &[&'a MemberFact],
+    arguments: &Remove,
+) -> Result<(Members<'a>, Members<'a>)> {
+    let name = |guest: &&MemberFact| network.names.node(guest.node);
+    let is_meant = |guest: &MemberFact, text: &String| {
+        *guest.person.folded() == composed(text).to_lowercase()
+            || network.computer(text).is_ok_and(|it| it.node == guest.node)
+    };
+    for text in &arguments.keep {
+        let is_guest = guests.iter().any(|guest| is_meant(guest, text));
+        ensure!(is_guest, "--keep {text}: nobody of that name would go too");
+    }
+    let is_said = arguments.keep_guests || arguments.with_guests || !arguments.keep.is_empty();
+    if is_said || guests.is_empty() {
+        let stays = |guest: &&MemberFact| {
+            arguments.keep_guests || arguments.keep.iter().any(|text| is_meant(guest, text))
+        };
+        return Ok(guests.iter().copied().partition(stays));
+    }
+    let all = guests.iter().map(name).collect::<Vec<_>>().join(", ");
+    let why = format!("these guests would go too: {all}");
+    if !io::stdin().is_terminal() {
+        bail!("{why}. Add --keep-guests, --with-guests, or --keep NAME for each who stays");
+    }
+    print::note(&format!("With {}, {why}.", arguments.name));
+    let (mut staying, mut going) = (Vec::new(), Vec::new());
+    for guest in guests {
+        print::note(&format!("Does {} stay? [Y/n]", name(guest)));
+        let mut answer = String::new();
+        ensure!(
+            io::stdin().read_line(&mut answer)? > 0,
+            "nobody was removed"
+        );
+        let goes = answer.trim().to_lowercase().starts_with('n');
+        if goes { &mut going } else { &mut staying }.push(*guest);
+    }
+    Ok((staying, going))
+}

@@ -1,0 +1,189 @@
+//! Which tickets a removal revokes, and who else depends on them. Pure.
+
+use messages::ports::control::TicketRow;
+use messages::{MemberFact, Name, NodeId, TicketKey};
+use std::collections::BTreeSet;
+
+/// Who is to be removed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Whom {
+    /// All computers of a person, by the name in lower case.
+    Person(Name),
+    Computer(NodeId),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Plan<'a> {
+    pub(super) tickets: BTreeSet<TicketKey>,
+    pub(super) removed: Vec<&'a MemberFact>,
+    /// Other computers of the same person that joined by these tickets: they stay.
+    pub(super) siblings: Vec<&'a MemberFact>,
+    /// All others that do.
+    pub(super) guests: Vec<&'a MemberFact>,
+}
+
+const OWNER: &str = "an owner has the network's key, and nobody can take it back. Only a new \
+                     network shuts an owner out: `mesh-node leave` begins one";
+const NOT_HOST: &str = "only an owner can, and the computer that made the invitation";
+const ITSELF: &str = "this computer would go too. Ask an owner";
+
+impl<'a> Plan<'a> {
+    /// `issued` are the tickets of this computer, `me`.
+    pub(super) fn new(
+        me: &MemberFact,
+        others: &'a [MemberFact],
+        issued: &[TicketRow],
+        whom: &Whom,
+    ) -> Result<Self, &'static str> {
+        let (removed, others): (Vec<_>, Vec<_>) = others.iter().partition(|it| match whom {
+            Whom::Person(name) => it.person.folded() == *name,
+            Whom::Computer(node) => it.node == *node,
+        });
+        let person = match whom {
+            Whom::Person(name) => Some(name.clone()),
+            Whom::Computer(_) => removed.first().map(|it| it.person.folded()),
+        };
+        let person = person.filter(|name| !name.is_empty());
+        let is_hers = |name: &str| Some(Name::new(name).folded()) == person;
+        let valid = || issued.iter().filter(|row| !row.revoked);
+        let mut tickets = BTreeSet::new();
+        for member in &removed {
+            if member.rank.is_owner() {
+                return Err(OWNER);
+            }
+            let may = |key: &TicketKey| me.rank.is_owner() || valid().any(|it| it.ticket == *key);
+            let its: Vec<TicketKey> = own_tickets(member).filter(may).collect();
+            its.first().ok_or(NOT_HOST)?;
+            tickets.extend(its);
+        }
+        // A removed computer may have a link that it has not used.
+        let is_used = |key| {
+            others
+                .iter()
+                .copied()
+                .chain([me])
+                .any(|it| it.basis.depends_on(key))
+        };
+        let is_person = matches!(whom, Whom::Person(_));
+        let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || !is_used(row.ticket));
+        tickets.extend(valid().filter(ends).map(|row| row.ticket));
+        // Guests of guests go too, as soon as an owner's computer hears of it.
+        let (mut ended, mut affected) = (tickets.clone(), Vec::new());
+        let mut rest = others;
+        loop {
+            let ends = |it: &&MemberFact| ended.iter().any(|key| it.basis.depends_on(*key));
+            if ends(&me) {
+                return Err(ITSELF);
+            }
+            let (next, unaffected): (Vec<_>, Vec<_>) = rest.into_iter().partition(ends);
+            if next.is_empty() {
+                break;
+            }
+            ended.extend(next.iter().filter_map(|it| it.basis.own));
+            affected.extend(next);
+            rest = unaffected;
+        }
+        // A name alone proves nothing: a stolen computer can invite in its person's name.
+        let is_sibling = |it: &&MemberFact| {
+            is_hers(&it.person) && it.basis.own.is_some_and(|own| tickets.contains(&own))
+        };
+        let (siblings, guests) = affected.into_iter().partition(is_sibling);
+        Ok(Self {
+            tickets,
+            removed,
+            siblings,
+            guests,
+        })
+    }
+}
+
+/// A member's ticket, and the one that it had as a guest.
+fn own_tickets(member: &MemberFact) -> impl Iterator<Item = TicketKey> {
+    let basis = member.basis;
+    let before = basis.origin.filter(|_| basis.own == basis.by_owner);
+    basis.own.into_iter().chain(before.map(|it| it.guest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use messages::{Basis, Label, Rank, Wall};
+
+    const fn key(byte: u8) -> TicketKey {
+        TicketKey([byte; 32])
+    }
+
+    /// A computer with its own ticket, and the owner's ticket that this depends on.
+    fn member(node: u8, person: &str, rank: Rank, [own, by_owner]: [u8; 2]) -> MemberFact {
+        MemberFact {
+            node: NodeId([node; 32]),
+            person: Name::new(person),
+            computer: Name::default(),
+            rank,
+            basis: Basis {
+                own: Some(key(own)),
+                by_owner: Some(key(by_owner)),
+                origin: None,
+            },
+            expires: None,
+            is_here: true,
+        }
+    }
+
+    fn row(ticket: u8, name: &str) -> TicketRow {
+        TicketRow {
+            ticket: key(ticket),
+            name: Label::truncated(name),
+            issued: Wall(0),
+            expires: None,
+            controls: true,
+            revoked: false,
+        }
+    }
+
+    #[test]
+    fn a_removal_ends_what_it_must_and_names_all_who_depend_on_that() {
+        let all = [
+            member(0, "anna", Rank::Founder, [10, 10]),
+            member(1, "ben", Rank::Controller, [11, 11]),
+            member(2, "Carla", Rank::Controller, [12, 12]),
+            member(3, "carla", Rank::Controller, [12, 12]),
+            member(4, "carla", Rank::Controller, [14, 14]),
+            member(5, "dora", Rank::Guest, [15, 11]),
+            member(6, "carla", Rank::Guest, [16, 12]),
+            member(7, "emil", Rank::Guest, [17, 18]),
+        ];
+        let annas = [
+            row(11, "ben"),
+            row(12, "carla"),
+            row(14, "carla"),
+            row(19, "CARLA"),
+            row(18, "ben"),
+        ];
+        let plan = |me: usize, issued: &[TicketRow], whom| {
+            let mut others = all.to_vec();
+            let me = others.remove(me);
+            let plan = Plan::new(&me, &others, issued, &whom)?;
+            let nodes = |of: &[&MemberFact]| Vec::from_iter(of.iter().map(|it| it.node.0[0]));
+            let tickets = plan.tickets.iter().map(|key| key.0[0]).collect();
+            Ok([
+                tickets,
+                nodes(&plan.removed),
+                nodes(&plan.siblings),
+                nodes(&plan.guests),
+            ])
+        };
+        let person = |name| Whom::Person(Name::new(name));
+        let all_hers = [vec![12, 14, 16, 19], vec![2, 3, 4, 6], vec![], vec![]];
+        assert_eq!(plan(0, &annas, person("carla")), Ok(all_hers));
+        let one = [vec![12, 19], vec![2], vec![3], vec![6]];
+        assert_eq!(plan(0, &annas, Whom::Computer(all[2].node)), Ok(one));
+        let with_guest = [vec![11, 18], vec![1], vec![], vec![5, 7]];
+        assert_eq!(plan(0, &annas, person("ben")), Ok(with_guest));
+        let bens = [row(15, "dora")];
+        let guest = [vec![15], vec![5], vec![], vec![]];
+        assert_eq!(plan(1, &bens, person("dora")), Ok(guest));
+        assert_eq!(plan(1, &bens, person("carla")), Err(NOT_HOST));
+        assert_eq!(plan(1, &bens, person("anna")), Err(OWNER));
+    }
+}

@@ -1,0 +1,32 @@
+//! Which network a node owns: the first of those that it can begin which it has not left.
+
+use crate::{HomeError, NodeSigner};
+use kernel::Signer;
+use messages::ports::store::{Key, Table};
+use messages::{NetworkId, network_of};
+
+/// That network and its key; no key where the node's own signs for it, as in the first releases.
+pub fn own_network(
+    node: &NodeSigner,
+    mut has_row: impl FnMut(&Key) -> Result<bool, HomeError>,
+) -> Result<(NetworkId, Option<NodeSigner>), HomeError> {
+    let mut number = u32::from(node.has_network_key());
+    loop {
+        let key = (number > 0).then(|| node.network_key(number));
+        let network = network_of(key.as_ref().unwrap_or(node).node(), "");
+        if !has_row(&left_row(network))? {
+            return Ok((network, key));
+        }
+        number += 1;
+    }
+}
+
+/// The row which says that a node has left a network that it began.
+#[must_use]
+pub fn left_row(network: NetworkId) -> Key {
+    Key {
+        network,
+        table: Table::Choices,
+        row: "left".into(),
+    }
+}

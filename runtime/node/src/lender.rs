@@ -1,0 +1,265 @@
+//! Keeps what the node lends in line with its owner's rules and the owner's own use of the
+//! computer, and writes what was used.
+
+use crate::duties::NodeDuties;
+use crate::readiness::snapshot_of;
+use crate::rules::read_rules;
+use crate::usage::{self, UsageRow, read_usage};
+use host::{Directory, Locked};
+use kernel::Source;
+use lending::{Day, Ledger, Lending, Row};
+use messages::observer::Snapshot;
+use messages::{Address, Message, ModelId, NodeId, Wall, catalog_publisher};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::{Duration, SystemTime};
+use tokio::task::spawn_blocking;
+
+#[derive(Debug)]
+pub(crate) struct Lender {
+    home: PathBuf,
+    pub(crate) lending: Arc<Mutex<Lending>>,
+    directory: OnceLock<Weak<Directory>>,
+    /// Whether the publishers were told that the owner lends nothing.
+    told: Mutex<bool>,
+    /// Held while the usage is written.
+    seen: Mutex<Seen>,
+}
+
+/// The names of the models and computers in today's rows: they may be gone when those are written.
+#[derive(Debug, Default)]
+struct Seen {
+    models: BTreeMap<ModelId, String>,
+    computers: BTreeMap<NodeId, String>,
+}
+
+impl Lender {
+    /// Reads the rules, and what was used today.
+    pub(crate) fn open(home: &Path, now: Wall) -> Result<Self, String> {
+        let today = read_usage(home, Day::of(now));
+        let today = today.inspect_err(|why| tracing::warn!("today's usage begins again: {why}"));
+        let (mut seen, mut rows) = (Seen::default(), Vec::new());
+        for named in today.unwrap_or_default() {
+            if let Some((model, node)) = named.row.of {
+                seen.models.insert(model, named.model);
+                seen.computers.insert(node, named.computer);
+            }
+            rows.push(named.row);
+        }
+        let lending = Lending {
+            rules: read_rules(home)?,
+            ledger: Ledger::restore(Day::of(now), rows),
+            // Until it is known to be idle.
+            is_in_use: true,
+            elsewhere: BTreeSet::new(),
+        };
+        Ok(Self {
+            home: home.to_owned(),
+            lending: Arc::new(Mutex::new(lending)),
+            directory: OnceLock::new(),
+            told: Mutex::new(false),
+            seen: Mutex::new(seen),
+        })
+    }
+
+    /// The actors run.
+    pub(crate) fn attach(&self, directory: &Arc<Directory>) {
+        let _ = self.directory.set(Arc::downgrade(directory));
+        self.tell_publishers();
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.lending.locked().is_held()
+    }
+
+    /// A command has changed the rules, or wants to read the usage.
+    pub(crate) fn read_again(&self) -> Result<(), String> {
+        let (rules, snapshot) = (read_rules(&self.home)?, snapshot_of(&self.home));
+        self.lending.locked().rules = rules;
+        self.look(snapshot.as_ref());
+        self.write(snapshot.as_ref())
+    }
+
+    /// Tells members that this node is busy, and finds out which of their answers can move.
+    fn look(&self, snapshot: Option<&Snapshot>) {
+        if let Some(snapshot) = snapshot {
+            self.lending.locked().elsewhere = served_elsewhere(snapshot);
+        }
+        self.tell_publishers();
+    }
+
+    /// A publisher that restarts has forgotten it, so it is repeated.
+    fn tell_publishers(&self) {
+        let mut told = self.told.locked();
+        let (is_held, directory) = (self.is_held(), self.directory.get().and_then(Weak::upgrade));
+        let Some(directory) = directory.filter(|_| is_held || *told) else {
+            return;
+        };
+        *told = is_held;
+        for who in directory.addresses() {
+            if let Address::Publisher(network) = who {
+                let held = Message::Publisher(network, catalog_publisher::Input::Held(is_held));
+                directory.apply(Source::World, &mut vec![kernel::Effect::Tell(held)]);
+            }
+        }
+    }
+
+    /// Writes the usage, if it has changed.
+    pub(crate) fn write(&self, snapshot: Option<&Snapshot>) -> Result<(), String> {
+        let mut seen = self.seen.locked();
+        let changed = self.lending.locked().ledger.take_changed();
+        for (day, rows) in changed {
+            let rows = seen.name(rows, snapshot);
+            if let Err(error) = usage::write(&self.home, day, &rows) {
+                self.lending.locked().ledger.touch();
+                return Err(format!("the usage cannot be written: {error}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Seen {
+    /// Names rows, and forgets all other names.
+    fn name(&mut self, rows: Vec<Row>, snapshot: Option<&Snapshot>) -> Vec<UsageRow> {
+        let mut known = std::mem::take(self);
+        let models = snapshot.into_iter().flat_map(Snapshot::models);
+        (known.models).extend(models.map(|it| (it.model, it.name.to_string())));
+        let names = snapshot.map(Snapshot::names).unwrap_or_default();
+        (known.computers).extend(names.nodes().map(|(node, name)| (node, name.to_owned())));
+        let name = |row: Row| {
+            let (model, computer) = row.of.map_or_else(Default::default, |(model, node)| {
+                let name = known.models.get(&model).cloned();
+                let computer = known.computers.get(&node).cloned();
+                let name = name.unwrap_or_else(|| model.short());
+                let computer = computer.unwrap_or_else(|| node.short());
+                self.models.insert(model, name.clone());
+                self.computers.insert(node, computer.clone());
+                (name, computer)
+            });
+            UsageRow {
+                row,
+                model,
+                computer,
+            }
+        };
+        rows.into_iter().map(name).collect()
+    }
+}
+
+/// The models of this node that a connected member serves too.
+fn served_elsewhere(snapshot: &Snapshot) -> BTreeSet<ModelId> {
+    let peers = snapshot.peers().filter(|(.., peer)| peer.fresh);
+    let offered: BTreeSet<_> = peers.flat_map(|(.., peer)| &peer.models).collect();
+    let own = snapshot.devices().flat_map(|(_, device)| &device.models);
+    let both = own.filter(|model| offered.contains(&model.name));
+    both.map(|model| model.model).collect()
+}
+
+/// Whether the owner uses the computer.
+#[derive(Debug, Default)]
+struct Use {
+    /// Looks for which it still counts as used, after another program has used a GPU.
+    gpu_looks: u64,
+    was_answering: bool,
+}
+
+impl Use {
+    /// `gpu` is asked only between answers: no driver tells whose work it measures.
+    fn judge(
+        &mut self,
+        since_input: Option<Duration>,
+        is_answering: bool,
+        gpu: impl FnOnce() -> Option<u64>,
+    ) -> bool {
+        let is_own = std::mem::replace(&mut self.was_answering, is_answering) || is_answering;
+        self.gpu_looks = self.gpu_looks.saturating_sub(1);
+        if !is_own && gpu().is_some_and(|percent| percent >= GPU_PERCENT) {
+            self.gpu_looks = IDLE_AFTER.as_secs() / (LOOK.as_secs() * LOOKS_AT_USE);
+        }
+        self.gpu_looks > 0 || since_input.is_some_and(|since| since < IDLE_AFTER)
+    }
+}
+
+/// Runs as long as the node.
+pub(crate) async fn keep_lending(node: Arc<NodeDuties>, directory: Arc<Directory>) {
+    let (mut usage, mut names, mut fault) = (Use::default(), Arc::default(), None);
+    for look in 0_u64.. {
+        let known = directory.names();
+        if !Arc::ptr_eq(&known, &std::mem::replace(&mut names, Arc::clone(&known))) {
+            node.log.set_names(&known);
+        }
+        let node = Arc::clone(&node);
+        let looked = spawn_blocking(move || (look_once(&node, &mut usage, look), usage));
+        let Ok((written, next)) = looked.await else {
+            return;
+        };
+        usage = next;
+        // What lasts is logged once.
+        if let Some(Err(why)) = written.as_ref().filter(|_| written != fault) {
+            tracing::warn!("{why}");
+        }
+        fault = written.or(fault);
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Returns how the write of the usage went, if it was due.
+fn look_once(node: &NodeDuties, usage: &mut Use, look: u64) -> Option<Result<(), String>> {
+    let lender = &node.lender;
+    if look.is_multiple_of(LOOKS_AT_USE) && lender.lending.locked().rules.when_idle {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_micros(node.clock.now().wall.0);
+        let (input, gpu) = (
+            platform::activity::since_input(now),
+            platform::activity::gpu_percent,
+        );
+        let is_in_use = usage.judge(input, node.models.are_answering(), gpu);
+        let before = std::mem::replace(&mut lender.lending.locked().is_in_use, is_in_use);
+        if before != is_in_use {
+            let what = if is_in_use {
+                "is in use: it lends nothing"
+            } else {
+                "is idle: it lends"
+            };
+            tracing::info!("this computer {what}");
+        }
+    }
+    let is_due = look.is_multiple_of(LOOKS_AT_USAGE) && lender.lending.locked().ledger.is_changed();
+    let snapshot = (is_due || lender.is_held()).then(|| snapshot_of(&node.home));
+    let snapshot = snapshot.flatten();
+    lender.look(snapshot.as_ref());
+    is_due.then(|| lender.write(snapshot.as_ref()))
+}
+
+const LOOK: Duration = Duration::from_secs(1);
+/// Looks between two at the owner's use, which start programs of the system.
+const LOOKS_AT_USE: u64 = 3;
+/// Looks between two writes of the usage: a crash loses as much.
+const LOOKS_AT_USAGE: u64 = 5;
+/// Somebody who reads a page, or pauses a game, is still there.
+const IDLE_AFTER: Duration = Duration::from_secs(300);
+/// A desktop and a video stay below this.
+const GPU_PERCENT: u64 = 30;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_owner_is_there_for_five_minutes_after_any_input_or_a_game_but_not_for_own_answers() {
+        let mut usage = Use::default();
+        let (secs, busy, idle) = (
+            |secs| Some(Duration::from_secs(secs)),
+            || Some(90),
+            || Some(5),
+        );
+        assert!(usage.judge(secs(299), false, idle));
+        assert!(!usage.judge(secs(300), false, idle));
+        assert!(!usage.judge(None, true, busy));
+        assert!(!usage.judge(None, false, busy), "the answer has just ended");
+        assert!(usage.judge(None, false, busy));
+        let looks = (0..1_000).take_while(|_| usage.judge(None, false, idle));
+        assert_eq!(looks.count(), 99);
+    }
+}

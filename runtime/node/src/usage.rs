@@ -1,0 +1,95 @@
+//! Who has used how much: a file for each day in the home's folder `usage`.
+
+use driver_store::replace;
+use lending::{Day, Row};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use time::OffsetDateTime;
+
+/// Days that are kept: a year can be compared with the one before for a month.
+pub const USAGE_DAYS: u64 = 400;
+
+/// A row of a day, with the names that its model and its computer had.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageRow {
+    /// Who used how much.
+    #[serde(flatten)]
+    pub row: Row,
+    /// The model.
+    pub model: String,
+    /// The computer that asked for a member's job, or that served a client's request.
+    pub computer: String,
+}
+
+/// A day as people write it: `2026-12-25`.
+#[must_use]
+pub fn date_of(day: Day) -> String {
+    let secs = i64::try_from(day.0.saturating_mul(Day::SECS)).unwrap_or(i64::MAX);
+    let moment = OffsetDateTime::from_unix_timestamp(secs);
+    let date = moment.unwrap_or(OffsetDateTime::UNIX_EPOCH).date();
+    let (year, month, day) = (date.year(), u8::from(date.month()), date.day());
+    format!("{year}-{month:02}-{day:02}")
+}
+
+fn file_of(home: &Path, day: Day) -> PathBuf {
+    home.join("usage").join(format!("{}.json", date_of(day)))
+}
+
+/// The rows of a day; none where nothing was used.
+///
+/// # Errors
+/// A sentence with the file's name.
+pub fn read_usage(home: &Path, day: Day) -> Result<Vec<UsageRow>, String> {
+    let path = file_of(home, day);
+    let read = match fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+    };
+    read.map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Writes the rows of a day. With a day's first ones, days that are too old are deleted.
+pub(crate) fn write(home: &Path, day: Day, rows: &[UsageRow]) -> io::Result<()> {
+    let (folder, path) = (home.join("usage"), file_of(home, day));
+    if !path.exists() {
+        platform::files::make_folder(&folder)?;
+        let oldest = file_of(home, Day(day.0.saturating_sub(USAGE_DAYS)));
+        let all = fs::read_dir(&folder)?.flatten().map(|file| file.path());
+        // A clock that is far ahead deletes one day at a time.
+        if let Some(old) = all.filter(|file| *file < oldest).min() {
+            let _ = fs::remove_file(old);
+        }
+    }
+    replace(&path, &serde_json::to_vec(rows)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::readiness::tests::Folder;
+    use lending::{Account, Used};
+
+    #[test]
+    fn a_day_is_read_as_it_was_written_until_it_is_too_old() {
+        let home = Folder::new("usage");
+        let row = Row {
+            account: Account::Owner,
+            of: Some((messages::ModelId([1; 32]), messages::NodeId([2; 32]))),
+            used: Used::default(),
+        };
+        let (model, computer) = ("smol".to_owned(), "desk".to_owned());
+        let rows = [UsageRow {
+            row,
+            model,
+            computer,
+        }];
+        let day = Day(20_812);
+        assert_eq!(date_of(day), "2026-12-25");
+        for (later, kept) in [(0, &rows[..]), (USAGE_DAYS, &rows), (USAGE_DAYS + 1, &[])] {
+            write(&home.0, Day(day.0 + later), &rows).unwrap();
+            assert_eq!(read_usage(&home.0, day).unwrap(), kept);
+        }
+    }
+}

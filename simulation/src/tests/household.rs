@@ -1,0 +1,238 @@
+//! A household's network, which has a key of its own, while its computers lose each other.
+
+use super::{answered, ask, finish};
+use crate::node::HOUSEHOLD_SECRET;
+use crate::{Mesh, State, secs};
+use lending::{Lending, Limit};
+use messages::ports::control::Answer;
+use messages::request_proxy::Failure;
+use messages::roster::{AdminRequest, Contact, Input, Offer, Seed};
+use messages::{
+    Counted, Credential, Label, List, Message, Neighbourhood, QueryId, Ticket, catalog_publisher,
+    network_of,
+};
+
+const ANNA: usize = 0;
+const BEN: usize = 1;
+const DORA: usize = 2;
+const CARLAS_LAPTOP: usize = 3;
+const CARLAS_DESKTOP: usize = 4;
+const EMIL: usize = 5;
+
+/// Anna's and Ben's computers have the model. Only Anna's runs.
+fn begun(seed: u64) -> Mesh {
+    let all = Vec::from_iter(ANNA..=EMIL);
+    let builder = Mesh::seed(seed).nodes(all.len()).engines(&[ANNA, BEN]);
+    let mut mesh = builder.absent(&all).untraced().build();
+    mesh.hear_reasons();
+    let credential = membership::founder(&HOUSEHOLD_SECRET, mesh.id(ANNA), "anna");
+    start(&mut mesh, ANNA, credential, None);
+    mesh
+}
+
+fn start(mesh: &mut Mesh, node: usize, credential: Credential, contact: Option<Contact>) {
+    let owner = credential.by_owner().unwrap().grant.grant.owner;
+    mesh.network = network_of(owner, "");
+    let seed = Seed {
+        network: mesh.network,
+        me: mesh.id(node),
+        boot: 0,
+        owner,
+        label: Label::default(),
+        name: Label::default(),
+        credential,
+        contacts: Vec::from_iter(contact),
+        relays: List::new(),
+        neighbourhood: Neighbourhood::DEFAULT,
+        nostr: None,
+        revokes_unknown: false,
+        computer: format!("computer-{node}").as_str().into(),
+    };
+    mesh.household.insert(node, seed);
+    mesh.start(node);
+    mesh.run_for(secs(3));
+}
+
+fn join(mesh: &mut Mesh, node: usize, ticket: &Ticket) {
+    let contact = Contact {
+        node: ticket.issuer,
+        addrs: ticket.addrs.clone(),
+    };
+    let credential = membership::join(ticket, mesh.id(node));
+    start(mesh, node, credential, Some(contact));
+}
+
+fn command(mesh: &mut Mesh, node: usize, request: AdminRequest) -> Answer {
+    let printed = |mesh: &Mesh| {
+        mesh.world.nodes[node]
+            .reasons
+            .as_ref()
+            .unwrap()
+            .printed
+            .clone()
+    };
+    let (before, query) = (printed(mesh).len(), QueryId(1));
+    let input = Input::Admin { query, request };
+    mesh.tell(node, Message::Roster(mesh.network, input));
+    assert!(mesh.run_until(secs(5), |mesh| printed(mesh).len() > before));
+    printed(mesh).remove(before)
+}
+
+fn invite(mesh: &mut Mesh, node: usize, person: &str, offer: Offer) -> Option<Ticket> {
+    let request = AdminRequest::Invite {
+        person: person.into(),
+        expires: None,
+        offer,
+    };
+    let Answer::Ticket(text) = command(mesh, node, request) else {
+        return None;
+    };
+    Some(Ticket::parse(&text).unwrap())
+}
+
+/// A host invites a person, whose computer joins.
+fn let_in(mesh: &mut Mesh, host: usize, person: &str, node: usize) -> Ticket {
+    let ticket = invite(mesh, host, person, Offer::Usual).unwrap();
+    join(mesh, node, &ticket);
+    ticket
+}
+
+fn remove(mesh: &mut Mesh, node: usize, ticket: &Ticket) {
+    let request = AdminRequest::TicketRevoke {
+        ticket: ticket.key(),
+    };
+    assert_eq!(command(mesh, node, request), Answer::Done);
+}
+
+fn lending(mesh: &mut Mesh, node: usize) -> &mut Lending {
+    let boot = mesh.world.nodes[node].boot.as_mut().unwrap();
+    boot.drivers.transport.lending.get_or_insert_default()
+}
+
+fn pause(mesh: &mut Mesh, node: usize, is_paused: bool) {
+    lending(mesh, node).rules.is_paused = is_paused;
+    let held = catalog_publisher::Input::Held(is_paused);
+    mesh.tell(node, Message::Publisher(mesh.network, held));
+    mesh.run_for(secs(2));
+}
+
+/// The node that gives a whole answer to a client of this one.
+#[track_caller]
+fn server_of(mesh: &mut Mesh, node: usize) -> usize {
+    let server = answered(mesh, node, 7).served_by;
+    server.and_then(|it| mesh.index(it)).unwrap()
+}
+
+#[track_caller]
+fn failure_of(mesh: &mut Mesh, node: usize) -> Failure {
+    let client = ask(mesh, node, 7);
+    let state = finish(mesh, client).state;
+    let State::Failed(why) = state else {
+        panic!("node {node} is served: {state:?}")
+    };
+    why
+}
+
+/// The two sides meet again, and have the time to notice.
+fn heal(mesh: &mut Mesh) {
+    mesh.heal();
+    mesh.run_for(secs(120));
+}
+
+#[test]
+fn a_members_guest_is_served_at_once_and_may_invite_when_it_has_met_an_owner() {
+    for seed in 0..4 {
+        let mut mesh = begun(seed);
+        let_in(&mut mesh, ANNA, "ben", BEN);
+        mesh.cut(&[ANNA], &[BEN, DORA]);
+        let_in(&mut mesh, BEN, "dora", DORA);
+        assert_eq!(server_of(&mut mesh, DORA), BEN);
+        assert!(invite(&mut mesh, DORA, "emil", Offer::Usual).is_none());
+        heal(&mut mesh);
+        pause(&mut mesh, BEN, true);
+        assert_eq!(server_of(&mut mesh, DORA), ANNA);
+
+        // Her right is on her disk.
+        mesh.kill(ANNA);
+        mesh.kill(DORA);
+        mesh.start(DORA);
+        mesh.run_for(secs(30));
+        pause(&mut mesh, BEN, false);
+        let_in(&mut mesh, DORA, "emil", EMIL);
+        mesh.run_for(secs(10));
+        assert_eq!(server_of(&mut mesh, EMIL), BEN);
+        assert_eq!(mesh.crashes(), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn each_computer_that_serves_counts_a_persons_requests_by_itself() {
+    let mut mesh = begun(1);
+    let_in(&mut mesh, ANNA, "ben", BEN);
+    let_in(&mut mesh, ANNA, "carla", CARLAS_LAPTOP);
+    let_in(&mut mesh, ANNA, "Carla", CARLAS_DESKTOP);
+    let_in(&mut mesh, ANNA, "dora", DORA);
+    let limit = Limit {
+        requests_per_day: Some(1),
+        tokens_per_day: None,
+    };
+    for node in [ANNA, BEN] {
+        let persons = &mut lending(&mut mesh, node).rules.persons;
+        persons.insert("carla".into(), limit);
+    }
+    mesh.cut(&[BEN], &[CARLAS_LAPTOP, CARLAS_DESKTOP]);
+    mesh.run_for(secs(30));
+    assert_eq!(server_of(&mut mesh, CARLAS_LAPTOP), ANNA);
+    heal(&mut mesh);
+    assert_eq!(server_of(&mut mesh, CARLAS_DESKTOP), BEN);
+    let Failure::Limited(limit) = failure_of(&mut mesh, CARLAS_LAPTOP) else {
+        panic!("another failure")
+    };
+    assert_eq!((limit.counted, limit.most), (Counted::Requests, 1));
+    server_of(&mut mesh, DORA);
+}
+
+#[test]
+fn a_co_owner_invites_and_removes_when_the_owner_is_gone() {
+    for seed in 0..4 {
+        let mut mesh = begun(seed);
+        let_in(&mut mesh, ANNA, "ben", BEN);
+        let laptop = let_in(&mut mesh, ANNA, "carla", CARLAS_LAPTOP);
+        let_in(&mut mesh, ANNA, "carla", CARLAS_DESKTOP);
+        let ticket = invite(&mut mesh, ANNA, "ben", Offer::CoOwner).unwrap();
+        let (peer, ticket) = (mesh.id(BEN), ticket.to_string());
+        let renew = AdminRequest::Renew { peer, ticket };
+        assert_eq!(command(&mut mesh, ANNA, renew), Answer::Done);
+        mesh.run_for(secs(3));
+        mesh.kill(ANNA);
+
+        mesh.cut(&[BEN], &[CARLAS_LAPTOP, CARLAS_DESKTOP]);
+        remove(&mut mesh, BEN, &laptop);
+        let_in(&mut mesh, BEN, "dora", DORA);
+        heal(&mut mesh);
+        assert_eq!(server_of(&mut mesh, CARLAS_DESKTOP), BEN);
+        failure_of(&mut mesh, CARLAS_LAPTOP);
+        assert!(invite(&mut mesh, DORA, "emil", Offer::Usual).is_some());
+        assert_eq!(mesh.crashes(), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn a_guest_whom_the_host_removes_behind_a_partition_loses_the_successor_too() {
+    for seed in 0..4 {
+        let mut mesh = begun(seed);
+        let_in(&mut mesh, ANNA, "ben", BEN);
+        let dora = let_in(&mut mesh, BEN, "dora", DORA);
+        mesh.run_for(secs(10));
+        let_in(&mut mesh, DORA, "emil", EMIL);
+        mesh.cut(&[BEN], &[ANNA, DORA, EMIL]);
+        remove(&mut mesh, BEN, &dora);
+        mesh.run_for(secs(30));
+        assert_eq!(server_of(&mut mesh, EMIL), ANNA);
+        heal(&mut mesh);
+        for node in [DORA, EMIL] {
+            failure_of(&mut mesh, node);
+        }
+        assert_eq!(mesh.crashes(), Vec::<String>::new());
+    }
+}

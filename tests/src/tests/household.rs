@@ -1,0 +1,289 @@
+//! A household and its friends: names, invitations, rules for what one lends, and owners who leave.
+
+use super::{build_lan, in_own_network};
+use crate::{
+    CHAT, Folder, Node, Reply, chat, get, json_of, out, post, refused_with, request_with, scripted,
+    until,
+};
+use serde_json::{Value, json};
+
+fn home(person: Option<&str>, computer: &str) -> Folder {
+    let home = Folder::new();
+    out(&home, &["config", "set", "name", computer]);
+    if let Some(person) = person {
+        out(&home, &["config", "set", "person", person]);
+    }
+    home
+}
+
+fn anna() -> Node {
+    let anna = scripted(&home(Some("anna"), "tower"), "0", &[]);
+    out(&anna, &["network", "set", "name", "Home"]);
+    anna
+}
+
+fn link(host: &Node, person: &str) -> String {
+    let invitation = json_of(host, &["invite", person]);
+    assert_eq!(invitation["name"], "Home");
+    invitation["link"].as_str().expect("a link").to_owned()
+}
+
+/// A new computer without a model, which has joined by this link.
+fn joined(computer: &str, link: &str) -> Node {
+    let node = Node::serve(&home(None, computer), &[]);
+    let said = out(&node, &["join", link]);
+    assert!(said.contains("has joined the network"), "{said}");
+    node.wait_for_model("scripted", true);
+    node
+}
+
+/// Waits until a node's list of members has a computer in this role.
+fn wait_for_role(node: &Node, name: &str, role: &str) {
+    until(&format!("{name} is {role}"), || {
+        let list = json_of(node, &["members"]);
+        let mut members = list["members"].as_array().into_iter().flatten();
+        list["name"] == "Home" && members.any(|it| it["name"] == name && it["role"] == role)
+    });
+}
+
+fn ask(node: &Node) -> Reply {
+    post(&node.api, CHAT, &chat(7, 4, false))
+}
+
+#[track_caller]
+fn is_served(node: &Node) {
+    let reply = ask(node);
+    assert_eq!(reply.status, 200, "{}", reply.text());
+}
+
+fn wait_for_refusal(node: &Node) {
+    until("it is told that it is out", || ask(node).status == 403);
+}
+
+/// The requests that `usage` has for a value of a column.
+fn requests(node: impl AsRef<std::path::Path>, by: &str, value: &str) -> Value {
+    let usage = json_of(node, &["usage", "--by", by]);
+    let mut rows = usage["usage"].as_array().into_iter().flatten();
+    let row = rows.find(|row| row[by] == value);
+    row.map_or(Value::Null, |row| row["requests"].clone())
+}
+
+#[test]
+fn a_household_invites_lends_by_its_rules_and_outlives_its_owner() {
+    let mut anna = anna();
+    let ben = scripted(&home(None, "pc"), "0", &[]);
+    out(&ben, &["pause"]);
+    let for_ben = link(&anna, "ben");
+    let said = out(&ben, &["join", &for_ben]);
+    assert!(said.contains("You can use scripted now"), "{said}");
+    let again = out(&ben, &["join", &for_ben]);
+    assert!(again.contains("Home already, as ben/pc"), "{again}");
+
+    // Ben's invitation opens the family's network, not his own.
+    let dora = joined("mac", &link(&ben, "dora"));
+    assert_eq!(
+        dora.answer(7, 4).header("x-mesh-served-by"),
+        Some(&*anna.id)
+    );
+    wait_for_role(&dora, "dora/mac", "controller");
+    let status = out(&dora, &["status"]);
+    assert!(status.contains("anna/tower"), "{status}");
+
+    out(&anna, &["pause"]);
+    until("Anna lends nothing", || ask(&dora).status != 200);
+    is_served(&anna);
+    out(&anna, &["resume"]);
+    until("Anna lends again", || ask(&dora).status == 200);
+
+    // Both of Carla's computers count as one person.
+    out(&anna, &["limit", "Carla", "--requests-per-day", "2"]);
+    let for_carla = link(&anna, "carla");
+    let [laptop, desktop] = ["laptop", "desktop"].map(|name| joined(name, &for_carla));
+    is_served(&laptop);
+    is_served(&desktop);
+    let refused = ask(&laptop);
+    assert_eq!(refused.status, 429, "{}", refused.text());
+    assert_eq!(refused.json()["error"]["code"], "daily_limit_reached");
+    assert!(refused.text().contains("requests-per-day"));
+    let wait: u32 = refused.header("retry-after").unwrap().parse().unwrap();
+    assert!((1..=86_400).contains(&wait));
+    is_served(&dora);
+    assert_eq!(requests(&anna, "person", "carla"), 2);
+
+    refused_with(&anna, &["co-owner", "ben"], "Nobody can take the key back");
+    refused_with(&anna, &["co-owner", "pc", "--yes"], "the whole name");
+    refused_with(&ben, &["co-owner", "dora", "--yes"], "only an owner");
+    out(&anna, &["co-owner", "ben/pc", "--yes"]);
+    refused_with(&anna, &["remove", "ben"], "nobody can take it back");
+    refused_with(&anna, &["leave"], "owned by ben/pc");
+    out(&anna, &["leave", "--yes"]);
+    assert!(anna.wait());
+
+    out(&ben, &["resume"]);
+    let removed = json_of(&ben, &["remove", "carla/laptop"]);
+    let expected = json!({ "removed": ["carla/laptop"], "stayed": ["carla/desktop"], "codes": [] });
+    assert_eq!(removed, expected);
+    wait_for_refusal(&laptop);
+    until("the desktop is served", || ask(&desktop).status == 200);
+    let emil = joined("book", &link(&ben, "emil"));
+    wait_for_role(&emil, "emil/book", "controller");
+    out(&ben, &["remove", "carla"]);
+    wait_for_refusal(&desktop);
+    is_served(&dora);
+}
+
+#[test]
+fn a_removal_names_the_guests_and_keeps_those_who_stay_also_if_they_are_away() {
+    let anna = anna();
+    let ben = joined("pc", &link(&anna, "ben"));
+    let [dora, mut emil, finn] = ["dora", "emil", "finn"].map(|it| joined("pc", &link(&ben, it)));
+    for guest in ["dora/pc", "emil/pc", "finn/pc"] {
+        wait_for_role(&anna, guest, "controller");
+    }
+    emil.signal("TERM");
+    assert!(emil.wait());
+    let why = refused_with(&anna, &["remove", "ben"], "would go too");
+    assert!(why.contains("dora/pc") && why.contains("finn/pc"), "{why}");
+    let keep = ["remove", "ben", "--keep", "dora", "--keep", "emil"];
+    let done = json_of(&anna, &keep);
+    assert_eq!(done["removed"], json!(["ben/pc", "finn/pc"]));
+    wait_for_refusal(&ben);
+    wait_for_refusal(&finn);
+    until("Dora stays", || ask(&dora).status == 200);
+
+    assert_eq!(done["codes"][0]["name"], "emil/pc");
+    let emil = Node::serve(&emil.home, &[]);
+    out(&emil, &["join", done["codes"][0]["code"].as_str().unwrap()]);
+    until("Emil is back", || ask(&emil).status == 200);
+}
+
+#[test]
+fn a_co_owner_keeps_to_the_choice_that_members_do_not_invite() {
+    let anna = anna();
+    out(&anna, &["network", "set", "members-invite", "off"]);
+    let ben = joined("pc", &link(&anna, "ben"));
+    wait_for_role(&ben, "anna/tower", "owner");
+    refused_with(&ben, &["invite", "dora"], "Ask anna/tower");
+    out(&anna, &["co-owner", "ben", "--yes"]);
+    assert_eq!(json_of(&ben, &["invite", "dora"])["may_invite"], false);
+}
+
+#[test]
+fn an_owner_whose_key_is_the_networks_leaves_it_to_controllers() {
+    // The key of a released home.
+    let old = home(None, "tower");
+    let key = old.path().join("identity/node.key");
+    std::fs::create_dir_all(key.parent().unwrap()).unwrap();
+    std::fs::write(key, "07".repeat(32)).unwrap();
+    let mut anna = Node::serve(&old, &[]);
+    out(&anna, &["network", "set", "name", "Home"]);
+    let ticket = out(&anna, &["ticket", "new", "--name", "ben"]);
+    let ben = scripted(&home(None, "pc"), "0", &["--join", ticket.trim()]);
+    wait_for_role(&anna, "ben/pc", "member");
+    refused_with(&anna, &["co-owner", "ben", "--yes"], "earlier release");
+    refused_with(&anna, &["leave"], "nobody can remove controllers");
+    let said = out(&anna, &["leave", "--yes"]);
+    assert!(said.contains("ben/pc is a controller now."), "{said}");
+    assert!(anna.wait());
+    is_served(&joined("mac", &link(&ben, "dora")));
+
+    let anna = Node::serve(&old, &[]);
+    let members = json_of(&anna, &["members"]);
+    assert_eq!(members["members"].as_array().map(Vec::len), Some(1));
+    assert_ne!(members["network"], json_of(&ben, &["members"])["network"]);
+}
+
+#[test]
+fn a_keys_limit_and_its_usage_survive_a_restart_and_hold_no_text() {
+    let mut node = scripted(&Folder::new(), "0", &[]);
+    let new = ["keys", "new", "--name", "editor", "--tokens-per-day", "4"];
+    let bearer = format!("Bearer {}", out(&node, &new).trim());
+    let with_key = |node: &Node| {
+        let header = ("authorization", &*bearer);
+        request_with(&node.api, ("POST", CHAT), header, &chat(7, 4, false))
+    };
+    assert_eq!(with_key(&node).status, 200);
+    is_served(&node);
+    node.signal("TERM");
+    assert!(node.wait());
+    assert_eq!(requests(&node.home, "key", "editor"), 1);
+    assert_eq!(requests(&node.home, "person", "you"), 1);
+    assert_eq!(requests(&node.home, "model", "scripted"), 2);
+    for file in std::fs::read_dir(node.home.path().join("usage")).unwrap() {
+        let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+        assert!(!text.contains("hello"), "{text}");
+    }
+
+    let node = scripted(&node.home, "0", &[]);
+    let refused = with_key(&node);
+    assert_eq!(refused.status, 429, "{}", refused.text());
+    assert!(refused.text().contains("editor") && refused.text().contains("tokens-per-day"));
+    is_served(&node);
+    out(&node, &["keys", "revoke", "editor"]);
+    assert_eq!(with_key(&node).status, 401);
+}
+
+#[test]
+fn a_pause_moves_a_running_answer_to_another_computer() {
+    let anna = scripted(&home(Some("anna"), "tower"), "40", &[]);
+    out(&anna, &["network", "set", "name", "Home"]);
+    let dora = joined("mac", &link(&anna, "dora"));
+    let ben = scripted(&home(None, "pc"), "40", &[]);
+    out(&ben, &["join", &link(&anna, "ben")]);
+    for (node, others) in [(&dora, 2), (&anna, 1), (&ben, 1)] {
+        node.wait_for_providers(others);
+    }
+    let mut stream = dora.stream(7, 400);
+    assert!(stream.read_deltas(1));
+    let is_annas = stream.header("x-mesh-served-by") == Some(&*anna.id);
+    let [first, second] = if is_annas {
+        [&anna, &ben]
+    } else {
+        [&ben, &anna]
+    };
+    out(first, &["pause"]);
+    stream.read_scripted(7, 400);
+    assert_eq!(requests(second, "person", "dora"), 1);
+}
+
+#[test]
+fn names_stand_for_ids_and_equal_ones_are_told_apart() {
+    let anna = anna();
+    let for_ben = link(&anna, "ben");
+    let [first, second] = [(); 2].map(|()| joined("pc", &for_ben));
+    let name = |node: &Node| format!("ben/pc~{}", &node.id[..4]);
+    wait_for_role(&anna, &name(&first), "controller");
+    refused_with(&anna, &["remove", "ben/pc"], &name(&second));
+    refused_with(&anna, &["invite", "<b>\u{1b}[2J"], "is no name");
+    out(&second, &["config", "set", "name", "Küche"]);
+    wait_for_role(&anna, "ben/Küche", "controller");
+    let metrics = get(&anna.console, "/metrics").text();
+    assert!(metrics.contains("ben/Küche"), "{metrics}");
+    is_served(&first);
+    until("the log has a name", || anna.home.log().contains("ben/pc"));
+    out(&anna, &["remove", "ku\u{308}"]);
+    wait_for_refusal(&second);
+}
+
+#[test]
+fn whoever_joined_by_a_code_and_is_removed_has_no_link_left() {
+    in_own_network(|| {
+        build_lan();
+        let [anna, ben] = ["tower", "pc"].map(|it| Node::serve_everywhere(&home(None, it), &[]));
+        let replaced = json_of(&anna, &["invite", "carla"]);
+        let invitation = json_of(&anna, &["invite", "ben"]);
+        let [code, link] = ["code", "link"].map(|it| invitation[it].as_str().unwrap());
+        let said = out(&ben, &["join", code]);
+        assert!(
+            said.contains("joined the network tower, as ben/pc"),
+            "{said}"
+        );
+        out(&anna, &["remove", "pc"]);
+        let again = crate::run(&ben, &["join", link]);
+        assert!(!again.status.success(), "{again:?}");
+
+        // A code that has ended leaves its link valid.
+        let said = out(&ben, &["join", replaced["link"].as_str().unwrap()]);
+        assert!(said.contains("as carla/pc"), "{said}");
+    });
+}
