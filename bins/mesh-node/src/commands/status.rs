@@ -16,7 +16,7 @@ pub(super) fn show(home: &Path) -> Result<Output> {
     let (about, snapshot) = snapshot_of(home)?;
     let why_not = about.why_not.as_deref();
     let called = snapshot.names();
-    let mut value = status_json(about.node, about.boot, &about.version, why_not, &snapshot);
+    let value = status_json(about.node, about.boot, &about.version, why_not, &snapshot);
     let ready = why_not.map_or_else(|| "yes".to_owned(), |why| format!("no: {why}"));
     let mut lines = vec![
         format!("node       {}", about.node),
