@@ -53,7 +53,18 @@ pub enum Input {
     Engine(engine::Event),
     /// From the node: it leaves. Running jobs end, waiting and new ones are refused.
     Drain,
+    /// From a request of this node, at each multiple of [`READ_EVERY`]: it has read so many tokens.
+    Read {
+        /// The sink.
+        sink: Sink,
+        /// The tokens, resumed ones included.
+        tokens: u32,
+    },
 }
+
+/// A request of this node reports its progress after so many tokens. The worker sends at most twice
+/// as many ahead, which is half of what the request's mailbox holds.
+pub const READ_EVERY: u32 = 128;
 
 /// Where a job's replies go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -91,6 +102,7 @@ impl Input {
         match self {
             Self::Job { job, .. } => Class::Data(crate::peer_session::job_weight(job)),
             Self::Sink { .. }
+            | Self::Read { .. }
             | Self::Cancel { .. }
             | Self::Attach(_)
             | Self::Engine(_)

@@ -204,6 +204,12 @@ impl InferenceWorker {
         entry.drawn = None;
     }
 
+    pub(crate) fn on_read(&mut self, sink: Sink, tokens: u32) {
+        if let Some(entry) = self.jobs.values_mut().find(|entry| entry.sink == sink) {
+            entry.taken = entry.taken.max(tokens);
+        }
+    }
+
     /// A reply came back. Any later reply would leave a gap, so none may follow.
     pub(crate) fn on_reply_lost(
         &mut self,

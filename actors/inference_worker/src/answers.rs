@@ -199,7 +199,7 @@ impl InferenceWorker {
         if self.engine.is_stepping() {
             return;
         }
-        let ids = self.jobs_that(|entry| entry.stage == Stage::Running && entry.full.is_none());
+        let ids = self.jobs_that(|entry| entry.stage == Stage::Running && entry.has_room());
         let ahead = self.beginning();
         let asks = self.engine.has_abandoned_prompt && ahead == 0;
         if ids.is_empty() && !asks {

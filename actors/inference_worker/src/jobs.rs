@@ -3,7 +3,7 @@
 
 use crate::InferenceWorker;
 use kernel::Deadline;
-use messages::inference_worker::Sink;
+use messages::inference_worker::{READ_EVERY, Sink};
 use messages::limits::TOKENS_MAX;
 use messages::wire::latest::{End, JobReply};
 use messages::{
@@ -39,6 +39,8 @@ pub(crate) struct Entry {
     pub(crate) read: u32,
     /// Since when its sink is full.
     pub(crate) full: Option<Mono>,
+    /// The position up to which a request of this node has read its tokens.
+    pub(crate) taken: u32,
 }
 
 /// How far a job is.
@@ -70,7 +72,15 @@ impl Entry {
             drawn: None,
             read: 0,
             full: None,
+            taken: count(job.resume.len()),
         }
+    }
+
+    /// Whether its sink has room for another token. A stream reports that it is full. A request
+    /// that gets no time to run cannot, so its unread tokens are counted.
+    pub(crate) fn has_room(&self) -> bool {
+        let unread = self.position.saturating_sub(self.taken);
+        self.full.is_none() && (matches!(self.sink, Sink::Stream(_)) || unread < 2 * READ_EVERY)
     }
 
     /// Whether it has no slot yet.

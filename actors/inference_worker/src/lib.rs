@@ -6,9 +6,10 @@
 //! token's position. Each device has one; it never asks a session or the engine about a job's past.
 //!
 //! # Inputs
-//! `inference_worker::Input`: jobs from sessions and requests, flow and cancel from sinks, events
-//! of the engine, `Attach` from publishers, `Drain` from the node. Signals: Down of the engine, of
-//! a sink, of the router, of the observer; messages that came back.
+//! `inference_worker::Input`: jobs from sessions and requests, flow and cancel from sinks, `Read`
+//! from requests (which is like "sink ready" in the tables), events of the engine, `Attach` from
+//! publishers, `Drain` from the node. Signals: Down of the engine, of a sink, of the router, of the
+//! observer; messages that came back.
 //!
 //! # Output
 //! The sink gets, in this order: `Accepted`, perhaps `Reused`, `Tokens` without gaps from position
@@ -246,6 +247,7 @@ impl Machine for InferenceWorker {
         match input {
             Input::Job { sink, job, limited } => self.on_job(now, (sink, limited), job, out),
             Input::Sink { sink, flow } => self.on_flow(now, sink, flow),
+            Input::Read { sink, tokens } => self.on_read(sink, tokens),
             Input::Cancel { sink, attempt } => self.on_cancel(sink, attempt, out),
             Input::Attach(network) => {
                 if self.report.attach(network) {

@@ -192,6 +192,17 @@ impl Attempt {
         self.tell(to_worker, stream::Command::Read(flow), out);
     }
 
+    /// Tells a worker of this node how many tokens are read, at the numbers that it waits for.
+    pub(crate) fn has_read(&self, tokens: u32, out: &mut Outbox) {
+        if let Via::Local(_, device) = self.via
+            && tokens.is_multiple_of(inference_worker::READ_EVERY)
+        {
+            let sink = Sink::Proxy(self.request);
+            let read = inference_worker::Input::Read { sink, tokens };
+            out.tell(Message::Worker(device, read));
+        }
+    }
+
     /// Cancels the job of the attempt of this number.
     pub(crate) fn cancel(&self, attempt: u32, out: &mut Outbox) {
         let sink = Sink::Proxy(self.request);

@@ -92,6 +92,9 @@ impl RequestProxy {
         self.filled = false;
         self.progress(now);
         let over = self.take(next);
+        if let Some(attempt) = self.phase.attempt().filter(|_| over.is_none()) {
+            attempt.has_read(self.log.len(), out);
+        }
         self.deliver(out);
         match over {
             Some(reason) => self.finish(reason, true, out),

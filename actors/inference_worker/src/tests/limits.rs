@@ -242,3 +242,23 @@ fn where_the_owner_limits_it_members_have_one_job_at_a_time_and_none_waits() {
     bench.job(own, stream(7));
     check(limited(&mut bench, 'b', 1, 2), &["begin b1.1"]);
 }
+
+#[test]
+fn a_request_of_this_node_is_sent_no_more_tokens_than_its_mailbox_holds() {
+    let mut bench = Bench::ready(1, 0, 9);
+    let (job, sink) = (id('a', 1, 1), proxy(1));
+    let is_stepped = |bench: &Bench| {
+        let steps = kernel::told!(&bench.effects, Message::Engine(_, Command::Step(_)) => ());
+        steps.count() > 0
+    };
+    bench.job(job, sink);
+    bench.began(job);
+    let mut sent = 0;
+    while is_stepped(&bench) && sent < 1_000 {
+        bench.drew(&[job]);
+        sent += 1;
+    }
+    assert_eq!(sent, 256);
+    bench.tell(Input::Read { sink, tokens: 128 });
+    assert!(is_stepped(&bench));
+}

@@ -16,7 +16,7 @@ const PHASES: [&str; 7] = [
 kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Job { .. } => ["job", "same job again", "newer try"],
     Input::Sink { flow: Flow::Full, .. } => ["sink full"],
-    Input::Sink { flow: Flow::Ready, .. } => ["sink ready"],
+    Input::Sink { flow: Flow::Ready, .. } | Input::Read { .. } => ["sink ready"],
     Input::Cancel { .. } => ["cancel"],
     Input::Attach(_) => ["attach"],
     Input::Drain => ["drain"],

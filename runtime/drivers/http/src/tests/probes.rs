@@ -12,8 +12,6 @@ use messages::{
 };
 use std::collections::BTreeMap;
 use std::iter;
-use std::thread::sleep;
-use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
 pub(super) const DEVICE: DeviceId = DeviceId(0);
@@ -116,16 +114,7 @@ impl ProbeEngine {
                 self.tell(Event::Reused { job: id, tokens });
                 Box::new(self::tokens(rest).chain(end))
             }
-            "flood" => {
-                let paced = |at| {
-                    // A faster engine would fill the request's mailbox before anybody reads it.
-                    if at % 16 == 0 {
-                        sleep(Duration::from_millis(2));
-                    }
-                    token(&"y".repeat(1024))
-                };
-                Box::new((0..number()).map(paced).chain(end))
-            }
+            "flood" => Box::new(iter::repeat_n(token(&"y".repeat(1024)), number()).chain(end)),
             "count" => Box::new(iter::repeat_n(token("x "), number()).chain(end)),
             _ => Box::new(tokens(rest).chain(end)),
         };
