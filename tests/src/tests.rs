@@ -29,6 +29,8 @@ mod real;
 mod relay;
 mod request_log;
 mod shared;
+#[cfg(feature = "llama")]
+mod split;
 mod survival;
 mod traces;
 mod upstreams;

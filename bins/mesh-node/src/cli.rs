@@ -144,6 +144,15 @@ pub(crate) enum Command {
     /// Lend again after `pause`.
     #[command(after_help = "Example: mesh-node resume")]
     Resume,
+    /// Show or set how much memory members may borrow, for a model that is too large for their
+    /// computer alone (`serve --with`).
+    #[command(after_help = "Examples:\n  mesh-node lend-memory 20GiB\n  mesh-node lend-memory off")]
+    LendMemory {
+        /// For all members together, as in 20GiB: of the GPUs, if there are any. `off` lends none,
+        /// and deletes the parts of models that were fetched.
+        #[arg(value_name = "SIZE|off")]
+        size: Option<String>,
+    },
     /// Show or set how much this computer gives a person in a day.
     #[command(
         after_help = "Examples:\n  mesh-node limit carla --requests-per-day 50\n  \

@@ -44,7 +44,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub(crate) use ticket::join_by_codes;
-pub(crate) use view::name_of;
+pub(crate) use view::{composed, name_of};
 
 /// How often `stop` looks whether the node is gone: for 20 seconds.
 const STOP_LOOKS: u32 = 400;
@@ -82,6 +82,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Leave { network, yes } => owners::leave(&home?, network.as_deref(), yes)?,
         Command::Pause => rules::pause(&home?, true)?,
         Command::Resume => rules::pause(&home?, false)?,
+        Command::LendMemory { size } => rules::lend_memory(&home?, size.as_deref())?,
         Command::Limit(arguments) => rules::limit(&home?, &arguments)?,
         Command::Keys(command) => rules::keys(&home?, &command)?,
         Command::Usage { days, by } => usage::show(&home?, days, &by)?,

@@ -1,8 +1,9 @@
 //! What the user says of llama.cpp: flags, and the table `llama` of config.toml.
 
+use crate::commands::composed;
 use crate::file::one_or_more;
 use clap::Args;
-use node::{InUse, LlamaSettings, ModelSettings};
+use node::{Helpers, InUse, LlamaSettings, ModelSettings};
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use std::fmt;
 mod tests;
 
 /// Keys of the table. All but the last two stand in the table of a single model too.
-pub(crate) const KEYS: [&str; 9] = [
+pub(crate) const KEYS: [&str; 10] = [
     "threads",
     "context",
     "parallel",
@@ -20,6 +21,7 @@ pub(crate) const KEYS: [&str; 9] = [
     "devices",
     "memory",
     "exact",
+    "with",
     "idle_unload",
     "models",
 ];
@@ -57,6 +59,11 @@ pub(crate) struct Llama {
     /// requests run at once.
     #[arg(long)]
     pub(crate) exact: bool,
+    /// Split the largest model over this computer and a member's, who allows it with `lend-memory`:
+    /// a person or a computer, as `members` shows them. Repeat for those who take over first.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    #[serde(deserialize_with = "one_or_more")]
+    pub(crate) with: Vec<String>,
     /// Free an engine's memory after so long without a request, as in 10min; the next request loads
     /// the model again [default: models stay in memory].
     #[arg(long, value_name = "TIME", value_parser = seconds)]
@@ -88,6 +95,11 @@ pub(crate) struct OfModel {
     memory: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     exact: Option<bool>,
+    #[serde(
+        deserialize_with = "one_or_more",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    with: Vec<String>,
 }
 
 /// Whether this way through the table leads to a key of it.
@@ -130,6 +142,22 @@ impl Llama {
             exact: self.exact || file.exact,
             environment: for_drivers(),
             models: file.models.iter().map(OfModel::settings).collect(),
+        }
+    }
+
+    /// With whom models are split: a flag wins over the file.
+    pub(crate) fn helpers(&self, file: &Self) -> Helpers {
+        let names = |names: &[String]| names.iter().map(|name| composed(name)).collect();
+        let models = file.models.iter();
+        Helpers {
+            largest: names(if self.with.is_empty() {
+                &file.with
+            } else {
+                &self.with
+            }),
+            models: models
+                .map(|(name, own)| (name.clone(), names(&own.with)))
+                .collect(),
         }
     }
 
@@ -194,6 +222,7 @@ fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
         ("devices", devices),
         ("memory", memory),
         ("exact", "exact = false".to_owned()),
+        ("with", "with: no model is split".to_owned()),
         (
             "idle_unload",
             "idle_unload: models stay in memory".to_owned(),
@@ -240,7 +269,7 @@ const OF_DRIVERS: [&str; 9] = [
 ];
 
 /// Bytes, as people write them: 6GiB, 6 GB, 6g, 500M, or a plain number.
-fn bytes(text: &str) -> Result<u64, String> {
+pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let end = text
         .find(|c: char| !c.is_ascii_digit())

@@ -2,4 +2,5 @@
 
 pub mod files;
 pub mod latest;
+pub mod stage;
 pub mod v1;

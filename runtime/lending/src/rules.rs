@@ -24,6 +24,8 @@ pub struct Rules {
     pub persons: BTreeMap<Name, Limit>,
     /// The API keys that have a name.
     pub keys: BTreeMap<Name, Key>,
+    /// Bytes of memory for parts of the models of members; nothing: it computes no such part.
+    pub memory: Option<u64>,
 }
 
 /// An API key that has a name.

@@ -77,6 +77,28 @@ pub struct Called {
     pub person: Name,
 }
 
+/// The members that compute the first layers of models, each by the name of a person or a computer,
+/// or by an id. Such a model is split over this computer and one of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Helpers {
+    /// Those of the largest model that the node serves at its start.
+    pub largest: Vec<String>,
+    /// Those of single models, by the models' names.
+    pub models: BTreeMap<String, Vec<String>>,
+}
+
+/// What a node may be told besides its [`Settings`]. Begin with the default: it gets more fields.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Its names.
+    pub called: Called,
+    /// Other servers, whose models it serves too.
+    pub upstreams: Vec<driver_upstream::Upstream>,
+    /// With whom it splits models.
+    pub helpers: Helpers,
+}
+
 /// What a node is told at its start.
 #[derive(Clone)]
 pub struct Config {

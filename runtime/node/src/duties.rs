@@ -51,6 +51,8 @@ pub(crate) struct NodeDuties {
     pub(crate) home: PathBuf,
     pub(crate) front: Front,
     pub(crate) models: Models,
+    /// The stages that it computes for members.
+    pub(crate) helping: driver_llama::Helping,
 }
 
 impl NodeDuties {

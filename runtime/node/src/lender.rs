@@ -214,7 +214,8 @@ fn look_once(node: &NodeDuties, usage: &mut Use, look: u64) -> Option<Result<(),
             platform::activity::since_input(now),
             platform::activity::gpu_percent,
         );
-        let is_in_use = usage.judge(input, node.models.are_answering(), gpu);
+        let is_computing = node.models.are_answering() || node.helping.is_helping();
+        let is_in_use = usage.judge(input, is_computing, gpu);
         let before = std::mem::replace(&mut lender.lending.locked().is_in_use, is_in_use);
         if before != is_in_use {
             let what = if is_in_use {

@@ -8,6 +8,7 @@ mod config;
 mod duties;
 mod factory;
 mod hardware;
+mod helping;
 mod keyring;
 mod lender;
 mod listen;
@@ -22,12 +23,15 @@ mod readmission;
 mod rules;
 mod served;
 mod sharing;
+mod splits;
 mod traces;
 mod usage;
 
 pub use admins::{Admins, AdminsError};
 pub use catalog;
-pub use config::{Called, Config, Engine, LlamaSettings, ModelSettings, Settings};
+pub use config::{
+    Called, Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings,
+};
 pub use driver_control as control;
 pub use driver_http::{
     ApiKey, activity_json, decision_name, edit_records, meant_network, mode_name, permission_json,
@@ -37,7 +41,7 @@ pub use driver_http::{
 pub use driver_iroh::{ask_to_enter, local_addresses, public_relays, redeem};
 pub use driver_llama::{
     BUILTIN, Confinement, Device, DeviceKind, ENGINE_MARKER, HAS_GPU, confinement, devices,
-    engine_main, gguf, locate, means, name_of, remember_digest, resolve,
+    engine_main, gguf, locate, means, name_of, remember_digest, remove_stages, resolve,
 };
 pub use driver_store as store;
 pub use driver_upstream::Upstream;
@@ -51,6 +55,7 @@ pub use node::{Node, StartError};
 pub use nostr_keys::{NOSTR_KEY_FILE, nostr_secret};
 pub use rules::{read_rules, write_rules};
 pub use served::remove as unserve;
+pub use split::size;
 pub use traces::install_tls;
 pub use usage::{USAGE_DAYS, UsageRow, date_of, read_usage};
 

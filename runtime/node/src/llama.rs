@@ -4,8 +4,8 @@
 use crate::config::{LlamaSettings, ModelSettings};
 use driver_llama::gguf::Header;
 use driver_llama::{
-    COMPUTING, CONTEXT_MAX, CONTEXT_MIN, Device, DeviceKind, LlamaConfig, ModelFile, Run,
-    SLOTS_MAX, THREADS_MAX, gpu_room, means,
+    COMPUTING, CONTEXT_MAX, CONTEXT_MIN, Computer, Device, DeviceKind, LlamaConfig, ModelFile, Run,
+    SLOTS_MAX, Split, THREADS_MAX, gpu_room, means,
 };
 use messages::DeviceId;
 use messages::limits::MODELS_MAX;
@@ -18,6 +18,7 @@ pub use driver_llama::CONTEXT_USUAL;
 pub(crate) use found::{Found, find_models};
 
 mod found;
+mod limits;
 mod place;
 #[cfg(test)]
 mod tests;
@@ -35,7 +36,7 @@ pub(crate) struct Capacity {
 }
 
 impl Capacity {
-    /// The resources that are available now, within the limits of the process's control group. An
+    /// The resources that are available now, within the limits that the system sets. An
     /// error where the settings name a GPU that is not there.
     pub(crate) fn of_this_machine(
         command: &[String],
@@ -48,8 +49,7 @@ impl Capacity {
         let look = RefreshKind::nothing().with_memory(MemoryRefreshKind::nothing().with_ram());
         let memory = System::new_with_specifics(look).map_or(MEMORY_UNKNOWN, |system| {
             let free = system.available_memory();
-            let group = system.cgroup_limits().map(|limits| limits.free_memory);
-            group.map_or(free, |group| free.min(group))
+            limits::left(Path::new("/")).map_or(free, |left| free.min(left))
         });
         let (gpus, separate) = gpus(command, settings)?;
         Ok(Self {
@@ -183,6 +183,7 @@ pub(crate) fn engines(
         config.gpus = gpus.collect();
         config.on_demand.clone_from(&found.on_demand);
         config.checked.clone_from(&found.checked);
+        config.advice.clone_from(&found.advice);
         config.cache = (!config.gpus.is_empty()).then(|| home.join("cache"));
         let fit = |config: &mut LlamaConfig| fit(config, settings, cores.max(1), machine.memory);
         fit(&mut config);
@@ -197,6 +198,76 @@ pub(crate) fn engines(
     // The first engine reports why the other models are not served.
     engines[0].unserved = found.unserved;
     Ok(engines)
+}
+
+/// The engine of a split model, which it takes out of `found`. It waits for its helper at each
+/// token, so it has no other model.
+pub(crate) fn split_engine(
+    found: &mut Found,
+    (device, name, split): (DeviceId, &str, Split),
+    command: &[String],
+    (settings, machine): (&LlamaSettings, &Capacity),
+    home: &Path,
+) -> Result<LlamaConfig, String> {
+    let models: Vec<ModelFile> = found
+        .models
+        .extract_if(.., |it| it.name == name)
+        .take(1)
+        .collect();
+    let settings = &for_names(settings, &models);
+    let mut config = LlamaConfig::new(device, models, command.to_vec());
+    config.gpus = computer(name, command, (settings, machine), home)?.gpus;
+    config.cache = (!config.gpus.is_empty()).then(|| home.join("cache"));
+    config.checked.clone_from(&found.checked);
+    config.split = Some(split);
+    fit(&mut config, settings, machine.cores, machine.memory);
+    Ok(config)
+}
+
+/// What a machine has for a stage of the model of this name.
+pub(crate) fn computer(
+    name: &str,
+    command: &[String],
+    (settings, machine): (&LlamaSettings, &Capacity),
+    home: &Path,
+) -> Result<Computer, String> {
+    let own = settings.models.iter().find(|(key, _)| means(key, name));
+    let own = own.map(|(_, own)| own);
+    let gpus = gpus_of(own, settings, machine)?.into_iter();
+    let gpus: Vec<Device> = gpus.map(|at| machine.gpus[at].clone()).collect();
+    let most = settings.memory.unwrap_or(u64::MAX);
+    // Other programs keep as much of the main memory as of a GPU's.
+    let free = gpus
+        .iter()
+        .map(|gpu| gpu.free)
+        .chain(gpus.is_empty().then_some(machine.memory));
+    let room = free.fold(0, |sum: u64, free| sum.saturating_add(gpu_room(free, most)));
+    let threads = own.and_then(|own| own.threads).or(settings.threads);
+    Ok(Computer {
+        room: room.min(own.and_then(|own| own.memory).unwrap_or(room)),
+        gpus,
+        threads: threads.unwrap_or(machine.cores).min(THREADS_MAX),
+        command: command.to_vec(),
+        environment: settings.environment.clone(),
+        home: home.to_owned(),
+    })
+}
+
+/// The GPUs that a model with these settings of its own may use.
+fn gpus_of(
+    own: Option<&ModelSettings>,
+    settings: &LlamaSettings,
+    machine: &Capacity,
+) -> Result<Vec<usize>, String> {
+    let layers = own.and_then(|own| own.gpu_layers).or(settings.gpu_layers);
+    let named = own.map_or(&[][..], |own| &own.devices);
+    let named = named.iter().map(|name| find(&machine.gpus, name));
+    let named = named.collect::<Result<Vec<usize>, _>>()?;
+    Ok(match (layers, named.is_empty()) {
+        (Some(0), _) => Vec::new(),
+        (_, true) => machine.chosen.clone(),
+        (_, false) => named,
+    })
 }
 
 /// A model that an engine cannot serve, not even in turns with its others, and why.
@@ -232,12 +303,8 @@ fn need(
     settings: &LlamaSettings,
     machine: &Capacity,
 ) -> Result<Need, String> {
-    let own = settings.models.get(&model.name);
-    let layers = own.and_then(|own| own.gpu_layers).or(settings.gpu_layers);
-    let named = own.map_or(&[][..], |own| &own.devices);
-    let named = named.iter().map(|name| find(&machine.gpus, name));
-    let named = named.collect::<Result<Vec<usize>, _>>();
-    let named = named.map_err(|why| format!("{}: {why}", model.name))?;
+    let gpus = gpus_of(settings.models.get(&model.name), settings, machine);
+    let gpus = gpus.map_err(|why| format!("{}: {why}", model.name))?;
     // The sizes in a file's header may be anything.
     let per_token = model.header.shape.cache_bytes_per_token();
     let context = per_token.saturating_mul(CONTEXT_SHORT);
@@ -247,11 +314,7 @@ fn need(
             .bytes()
             .saturating_add(context)
             .saturating_add(COMPUTING),
-        gpus: match (layers, named.is_empty()) {
-            (Some(0), _) => Vec::new(),
-            (_, true) => machine.chosen.clone(),
-            (_, false) => named,
-        },
+        gpus,
     })
 }
 

@@ -1,16 +1,17 @@
 //! The models of this node, which users load, add and unload while it runs.
 
-use crate::config::LlamaSettings;
-use crate::llama::{Capacity, Found, engines, find_models};
+use crate::config::{Helpers, LlamaSettings};
+use crate::llama::{Capacity, Found, computer, engines, find_models, split_engine};
 use crate::served;
+use crate::splits::{Partners, helpers_of, least};
 use driver_llama::{
-    Checked, KeepLoaded, LlamaConfig, ModelFile, Unloaded, downloads, in_home, name_of, resolve,
-    survey,
+    Checked, Computer, KeepLoaded, LlamaConfig, ModelFile, Split, Unloaded, downloads, in_home,
+    name_of, resolve, survey,
 };
 use host::Locked;
 use messages::limits::MODELS_MAX;
 use messages::{DeviceId, Micros, ModelId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -23,6 +24,9 @@ pub(crate) struct Engines {
     settings: LlamaSettings,
     /// The machine before any model was loaded.
     machine: Capacity,
+    /// The helpers of the models that are split, by the models' names.
+    splits: BTreeMap<String, Vec<String>>,
+    pub(crate) partners: Arc<Partners>,
     unloaded: Unloaded,
     keep_loaded: KeepLoaded,
     planned: Mutex<Planned>,
@@ -42,7 +46,7 @@ impl Engines {
     /// Plans the engines for these models and for the home's downloads. There is one in any case,
     /// so that models can be added. Large files that are new are digested while the node starts.
     pub(crate) fn start(
-        references: &[String],
+        (references, helpers): (&[String], &Helpers),
         command: &[String],
         (settings, machine): (&LlamaSettings, Capacity),
         home: &Path,
@@ -66,6 +70,8 @@ impl Engines {
             command: command.to_vec(),
             settings: settings.clone(),
             machine,
+            splits: helpers_of(helpers, &found)?,
+            partners: Arc::new(Partners::new(home, command, settings)),
             unloaded: Unloaded::default(),
             keep_loaded: KeepLoaded::default(),
             planned: Mutex::default(),
@@ -78,7 +84,7 @@ impl Engines {
         } else {
             all.machine.chosen.len()
         };
-        let engines = all.engines_for(&found, count)?;
+        let engines = all.engines_for(&found, count + all.splits.len())?;
         *all.planned.locked() = Planned { found, engines };
         let all = Arc::new(all);
         if unchecked.is_some() || !later.is_empty() {
@@ -99,10 +105,27 @@ impl Engines {
     /// The engines for these models, at least `count`: those without a model wait for one.
     fn engines_for(&self, found: &Found, count: usize) -> Result<Vec<LlamaConfig>, String> {
         let machine = (&self.settings, &self.machine);
-        let mut planned = engines(found.clone(), &self.command, machine, &self.home)?;
-        let idle = (0..).map(DeviceId).take(count).skip(planned.len());
-        planned
-            .extend(idle.map(|device| LlamaConfig::new(device, Vec::new(), self.command.clone())));
+        let (mut found, command, home) = (found.clone(), &self.command, &self.home);
+        let mut planned = Vec::new();
+        for (device, (name, with)) in (FIRST_SPLIT..).map(DeviceId).zip(&self.splits) {
+            let (with, members) = (with.clone(), Arc::clone(&self.partners) as _);
+            let split = (device, &**name, Split { with, members });
+            planned.push(split_engine(&mut found, split, command, machine, home)?);
+        }
+        let mut settings = self.settings.clone();
+        let is_split = |key: &String| {
+            self.splits
+                .keys()
+                .any(|name| driver_llama::means(key, name))
+        };
+        settings.models.retain(|key, _| !is_split(key));
+        let whole = engines(found, command, (&settings, &self.machine), home)?;
+        let idle = (0..)
+            .map(DeviceId)
+            .take(count.saturating_sub(planned.len()))
+            .skip(whole.len());
+        planned.extend(whole);
+        planned.extend(idle.map(|device| LlamaConfig::new(device, Vec::new(), command.clone())));
         for engine in &mut planned {
             engine.unloaded = self.unloaded.clone();
             engine.keep_loaded = self.keep_loaded.clone();
@@ -144,6 +167,30 @@ impl Engines {
         }
         planned.found = found;
         Ok(())
+    }
+
+    /// The models that are served whole, and that this computer had no room for at its start. Each
+    /// comes with that computer.
+    pub(crate) fn too_large(&self) -> Vec<(ModelFile, Computer)> {
+        let (planned, machine) = (self.planned.locked(), (&self.settings, &self.machine));
+        let whole = planned
+            .found
+            .served()
+            .filter(|model| !self.splits.contains_key(&model.name));
+        let too_large = whole.filter_map(|model| {
+            let here = computer(&model.name, &self.command, machine, &self.home).ok()?;
+            (least(model) > here.room).then(|| (model.clone(), here))
+        });
+        too_large
+            .filter(|_| !planned.found.is_unchecked())
+            .collect()
+    }
+
+    /// Has the status say this about a model too.
+    pub(crate) fn advise(&self, name: &str, advice: String) {
+        let advise = |found: &mut Found| drop(found.advice.insert(name.to_owned(), advice));
+        // The same models were planned before.
+        let _ = self.change(advise, None);
     }
 
     /// What each engine's worker is started with: its device and its requests at once.
@@ -359,6 +406,8 @@ impl Models {
     }
 }
 
+/// The device of the first split model: no computer has so many GPUs.
+const FIRST_SPLIT: u16 = 500;
 /// Bytes that are digested while somebody waits: a fraction of a second.
 const DIGESTED_AT_ONCE: u64 = 256 << 20;
 const NEEDS_RESTART: &str = "This model needs a device that the running node does not use. Add it \

@@ -1,6 +1,6 @@
 //! Starting and stopping a node.
 
-use crate::config::{Called, Config, Engine, LlamaSettings, Settings};
+use crate::config::{Called, Config, Engine, Helpers, LlamaSettings, Options, Settings};
 use crate::duties::NodeDuties;
 use crate::factory::{EngineConfig, Factory};
 use crate::hardware::{machine_of, megabytes};
@@ -152,20 +152,23 @@ impl Node {
         settings: Settings,
         upstreams: Vec<Upstream>,
     ) -> Result<Self, StartError> {
-        Self::start_as(Called::default(), config, settings, upstreams).await
+        let options = Options {
+            upstreams,
+            ..Options::default()
+        };
+        Self::start_with_options(config, settings, options).await
     }
 
-    /// The same under these names.
+    /// Starts a node with all that it can be told.
     ///
     /// # Errors
     /// [`StartError`]; nothing runs then.
-    pub async fn start_as(
-        called: Called,
+    pub async fn start_with_options(
         config: Config,
         settings: Settings,
-        upstreams: Vec<Upstream>,
+        options: Options,
     ) -> Result<Self, StartError> {
-        Self::start_for((Purpose::Clients, called), config, settings, upstreams).await
+        Self::start_for(Purpose::Clients, config, settings, options).await
     }
 
     /// Starts the node that owns the network of a community. It opens no port for clients, so it
@@ -188,14 +191,18 @@ impl Node {
             computer: messages::Name::new("relay"),
             ..Called::default()
         };
-        Self::start_for((purpose, called), config, settings, Vec::new()).await
+        let options = Options {
+            called,
+            ..Options::default()
+        };
+        Self::start_for(purpose, config, settings, options).await
     }
 
     async fn start_for(
-        (purpose, called): (Purpose, Called),
+        purpose: Purpose,
         config: Config,
         settings: Settings,
-        upstreams: Vec<Upstream>,
+        options: Options,
     ) -> Result<Self, StartError> {
         let home = Home::open(&config.home)?;
         let signer = load_or_create(&home)?;
@@ -208,15 +215,20 @@ impl Node {
         let own = purpose.network(&signer, &database, &joined)?;
         let lender = Lender::open(home.path(), clock.now().wall).map_err(text)?;
         let exporter = exporter(settings.otlp.as_deref(), me)?;
-        let (engine, models, vram) = engine_of(purpose, &config, &settings.llama, &home)?;
+        let (engine, models, vram) =
+            engine_of(purpose, &config, (&settings.llama, &options.helpers), &home)?;
         let ready = Readiness::not_yet("the node is starting");
         let (boot, session_boot) = next_boot(&database, clock.now().wall)?;
         let front = purpose.front(http_config(&config, clock, (me, boot), (&ready, &lender))?)?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
         join(&database, &config.join, &joined)?;
-        let upstreams: BTreeMap<_, _> = (UPSTREAM.0..).map(DeviceId).zip(upstreams).collect();
+        let upstreams: BTreeMap<_, _> = (UPSTREAM.0..)
+            .map(DeviceId)
+            .zip(options.upstreams)
+            .collect();
         let workers = workers_of(engine.as_ref(), &upstreams, (me, &settings.llama));
+        let networks = database.memberships()?;
         let duties = Arc::new(NodeDuties {
             me,
             boot,
@@ -225,15 +237,10 @@ impl Node {
             devices: workers.iter().map(|worker| worker.device).collect(),
             neighbourhood: config.neighbourhood,
             nostr: NostrKeys::of(&signer, home.path()),
-            keys: Arc::new(Keyring::read(
-                home.path(),
-                signer,
-                &own,
-                &database.memberships()?,
-            )),
+            keys: Arc::new(Keyring::read(home.path(), signer, &own, &networks)),
             own,
             relays: Mutex::new(settings.relays.into_iter().map(|it| it.relay).collect()),
-            called: Mutex::new(called),
+            called: Mutex::new(options.called),
             lender,
             database,
             revokes_unknown: purpose.knows_members(),
@@ -244,6 +251,7 @@ impl Node {
             home: home.path().to_owned(),
             front,
             models,
+            helping: driver_llama::Helping::default(),
         });
         let factory = Factory {
             node: Arc::clone(&duties),
@@ -410,6 +418,9 @@ async fn start_actors(
     duties.lender.attach(directory);
     let mut look = ReadinessCheck::begin(directory, expected, &duties.home, &duties.ready).await;
     look.spawn(keep_lending(Arc::clone(&duties), Arc::clone(directory)));
+    if let Some(engines) = &duties.models.0 {
+        look.spawn(crate::splits::keep_advising(Arc::clone(engines)));
+    }
     look.spawn(keep_asking(duties));
     Ok((system, look))
 }
@@ -467,7 +478,7 @@ fn http_config(
 fn engine_of(
     purpose: Purpose,
     config: &Config,
-    settings: &LlamaSettings,
+    (settings, helpers): (&LlamaSettings, &Helpers),
     home: &Home,
 ) -> Result<(Option<EngineConfig>, Models, u64), StartError> {
     let may_have_models = match config.engine {
@@ -511,7 +522,12 @@ fn engine_of(
             let vram = gpus
                 .map(|it| it.total.min(settings.memory.unwrap_or(u64::MAX)))
                 .sum();
-            let engines = Engines::start(&references, command, (settings, here), home.path());
+            let engines = Engines::start(
+                (&references, helpers),
+                command,
+                (settings, here),
+                home.path(),
+            );
             let engines = engines.map_err(StartError::Config)?;
             let models = Models(Some(Arc::clone(&engines)));
             Ok((Some(EngineConfig::Llama(engines)), models, vram))
@@ -553,9 +569,14 @@ fn workers_of(
     devices.into_iter().chain(others).map(worker).collect()
 }
 
-/// The transport that gives members answers and the files of models, by this node's rules.
+/// The transport that gives members answers, files and stages, by this node's rules.
 fn lending_by(duties: &Arc<NodeDuties>, transport: IrohConfig) -> IrohConfig {
+    let engines = duties.models.0.as_ref();
     IrohConfig {
+        stages: engines
+            .map(|it| Arc::clone(&it.partners.stages))
+            .unwrap_or_default(),
+        stage_host: Some(Arc::clone(duties) as _),
         library: Some(Arc::clone(duties) as _),
         lending: Arc::clone(&duties.lender.lending),
         ..transport

@@ -29,7 +29,7 @@ pub(crate) fn shares_files(database: &Database, network: NetworkId) -> Result<bo
 }
 
 /// Whether members of a network may use the models.
-fn serves_members(database: &Database, network: NetworkId) -> bool {
+pub(crate) fn serves_members(database: &Database, network: NetworkId) -> bool {
     let (key, _) = setting_row(network, &Setting::Accepting(Accepting::Busy));
     let row = database.row(&key).ok();
     let busy = Setting::Accepting(Accepting::Busy);

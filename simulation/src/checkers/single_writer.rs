@@ -184,7 +184,9 @@ fn worker_hears(who: Address, device: DeviceId, input: &inference_worker::Input)
             Sink::Stream(_) => matches!(who, Address::Session(..)),
             Sink::Proxy(request) => who == Address::Proxy(*request),
         },
-        Input::Sink { sink, .. } | Input::Read { sink, .. } | Input::Cancel { sink, .. } => who == sink.address(),
+        Input::Sink { sink, .. } | Input::Read { sink, .. } | Input::Cancel { sink, .. } => {
+            who == sink.address()
+        }
         Input::Attach(network) => who == Address::Publisher(*network),
         Input::Engine(_) => who == Address::Engine(device),
         Input::Drain => false,

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// A model that `make real` has made.
-fn file(name: &str) -> PathBuf {
+pub(super) fn file(name: &str) -> PathBuf {
     #[expect(
         clippy::disallowed_methods,
         reason = "the make target says where they are"

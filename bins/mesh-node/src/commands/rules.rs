@@ -1,4 +1,4 @@
-//! Rules for what one lends: `mesh-node pause`, `resume`, `limit` and `keys`.
+//! Rules for what one lends: `mesh-node pause`, `resume`, `lend-memory`, `limit` and `keys`.
 
 use super::view::name_of;
 use super::{answer_if_running, config};
@@ -43,6 +43,36 @@ pub(super) fn pause(home: &Path, is_paused: bool) -> Result<Output> {
         (false, false) => "resumed: members can use this computer, as each network's settings say",
     };
     Ok(Output::new(json!({ "paused": is_paused }), [line]))
+}
+
+pub(super) fn lend_memory(home: &Path, size: Option<&str>) -> Result<Output> {
+    let memory = match size.map(str::trim) {
+        None => read(home)?.memory,
+        Some(off) if off.eq_ignore_ascii_case("off") || off == "0" => None,
+        Some(size) => {
+            let bytes = crate::llama::bytes(size)
+                .ok()
+                .filter(|bytes| *bytes >= 1 << 20);
+            Some(
+                bytes
+                    .context("write a whole number with its unit, as in 20GiB or 500MiB, or off")?,
+            )
+        }
+    };
+    if size.is_some() {
+        edit(home, |rules| {
+            rules.memory = memory;
+            Ok(())
+        })?;
+        if memory.is_none() {
+            node::remove_stages(home);
+        }
+    }
+    let line = match memory.map(node::size) {
+        Some(size) => format!("members may borrow {size} of memory, for parts of their models"),
+        None => "members may borrow no memory".to_owned(),
+    };
+    Ok(Output::new(json!({ "memory": memory }), [line]))
 }
 
 pub(super) fn limit(home: &Path, command: &LimitCommand) -> Result<Output> {

@@ -35,6 +35,11 @@ pub(super) fn show(home: &Path) -> Result<Output> {
     } else if rules.when_idle {
         lines.push("lending    only while nobody uses this computer".to_owned());
     }
+    if let Some(memory) = rules.memory.map(node::size) {
+        lines.push(format!(
+            "lending    {memory} of memory, for parts of members' models"
+        ));
+    }
     let list = |key: &str| value[key].as_array().into_iter().flatten();
     lines.extend(snapshot.networks().flat_map(|it| of_network(it, &called)));
     let peers = list("peers").zip(snapshot.peers());

@@ -186,7 +186,7 @@ pub(crate) fn name_of(text: &str) -> Result<Name> {
 }
 
 /// Some systems write an accent behind its letter.
-pub(super) fn composed(text: &str) -> String {
+pub(crate) fn composed(text: &str) -> String {
     let composer = ComposingNormalizerBorrowed::new_nfc();
     composer.normalize(text).into_owned()
 }

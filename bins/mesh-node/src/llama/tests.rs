@@ -41,6 +41,7 @@ fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
         "# llama.parallel = 4",
         "# llama.gpu_layers = 0",
         "# llama.devices: the processor, because no GPU can be used",
+        "# llama.with: no model is split",
         "# llama.idle_unload: models stay in memory",
     ];
     assert_eq!(file.others(&Llama::default(), &used), left);

@@ -8,6 +8,7 @@ use crate::links::{LINKS_MAX, Source, UNAUTHENTICATED_MAX, UNPROVED_MAX};
 use crate::shared::{Counts, Shared, code};
 use iroh::endpoint::{Incoming, IncomingAddr};
 use messages::wire::files::FILES_ALPN;
+use messages::wire::stage::STAGE_ALPN;
 use messages::{Micros, Mono};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,8 +43,8 @@ impl Shared {
     }
 
     async fn shake_hands(self: Arc<Self>, incoming: Incoming, source: Source) {
-        let server = is_for_files(&incoming).then(|| self.server_for_files());
-        let accepting = match server.flatten() {
+        let server = bulk_alpn(&incoming).and_then(|alpn| self.server_for_bulk(alpn));
+        let accepting = match server {
             Some(server) => incoming.accept_with(server),
             None => incoming.accept(),
         };
@@ -65,6 +66,9 @@ impl Shared {
             }
             Some(conn) if conn.alpn() == FILES_ALPN => {
                 self.spawn(Arc::clone(&self).give_files(conn));
+            }
+            Some(conn) if conn.alpn() == STAGE_ALPN => {
+                self.spawn(Arc::clone(&self).host_stage(conn));
             }
             Some(conn) => drop(self.add_link(&mut links, conn, Some(source))),
             None => self.counts().handshakes.add_one(),
@@ -88,11 +92,13 @@ impl Shared {
     }
 }
 
-/// Whether the first packet of a connection asks for files.
-fn is_for_files(incoming: &Incoming) -> bool {
+/// The protocol that the first packet of a connection asks for, if it is that of files or stages.
+fn bulk_alpn(incoming: &Incoming) -> Option<&'static [u8]> {
     let alpns = incoming.decrypt().and_then(|packet| packet.alpns());
-    let first = alpns.and_then(|mut alpns| alpns.next()?.ok());
-    first.is_some_and(|alpn| alpn == FILES_ALPN)
+    let first = alpns.and_then(|mut alpns| alpns.next()?.ok())?;
+    [FILES_ALPN, STAGE_ALPN]
+        .into_iter()
+        .find(|alpn| first == *alpn)
 }
 
 /// The rejections that the log has, and when it may have more.

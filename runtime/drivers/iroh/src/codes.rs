@@ -7,7 +7,6 @@
 
 pub(crate) mod exchange;
 
-use crate::admin::ADMIN_ALPN;
 use crate::relays::question;
 use crate::shared::{Shared, code};
 use exchange::{Exchange, HELLO_BYTES, PROOF_BYTES, Role};
@@ -19,7 +18,6 @@ use iroh_mdns_address_lookup::MdnsAddressLookup;
 use messages::limits::{RELAY_URL_BYTES_MAX, RELAYS_MAX};
 use messages::ports::control::Answer;
 use messages::roster::{AdminRequest, Input};
-use messages::wire::latest::ALPN;
 use messages::{Label, List, Meeting, PUBLIC_DIGITS, Pass, QueryId, Serves, Ticket};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -116,8 +114,8 @@ impl Shared {
         if let Some(earlier) = earlier {
             earlier.end();
         }
-        let alpns = [ALPN, ADMIN_ALPN, CODE_ALPN];
-        endpoint.set_alpns(alpns.map(<[u8]>::to_vec).to_vec());
+        let alpns = crate::endpoint::ALPNS.into_iter().chain([CODE_ALPN]);
+        endpoint.set_alpns(alpns.map(<[u8]>::to_vec).collect());
         let relays = self.offer_at_relays(&offer, offer.digits()).await;
         let refusal = match &announced {
             Err(why) if relays.is_empty() => Some(format!(

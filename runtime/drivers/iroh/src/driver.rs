@@ -33,6 +33,7 @@ impl IrohTransport {
             return Err("the transport's keep-alive must be shorter than its idle time".to_owned());
         }
         let shared = Shared::new(config, port);
+        shared.config.stages.attach(&shared);
         Ok(Self { shared })
     }
 

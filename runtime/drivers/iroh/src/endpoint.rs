@@ -17,12 +17,16 @@ use iroh_mdns_address_lookup::{MdnsAddressLookup, MdnsAddressLookupBuilder};
 use messages::limits::{ADDRS_MAX, NETWORKS_MAX};
 use messages::wire::files::FILES_ALPN;
 use messages::wire::latest::ALPN;
+use messages::wire::stage::STAGE_ALPN;
 use messages::{List, NetworkId, roster};
 use netwatch::ip::LocalAddresses;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
+
+/// The protocols that a node always answers.
+pub(crate) const ALPNS: [&[u8]; 4] = [ALPN, ADMIN_ALPN, FILES_ALPN, STAGE_ALPN];
 
 /// The unread bytes that one stream may hold. With a round trip of 100 ms a stream still carries
 /// 640 KB a second, which is ten times what the fastest tokens need, and a prompt of 64 KB arrives
@@ -96,7 +100,7 @@ impl Shared {
         let mut builder = hermetic(secret, Arc::clone(&self.relays.pins))
             .net_report_config(probes)
             .transport_config(self.transport_config()?.build())
-            .alpns([ALPN, ADMIN_ALPN, FILES_ALPN].map(<[u8]>::to_vec).to_vec());
+            .alpns(ALPNS.map(<[u8]>::to_vec).to_vec());
         if self.config.mdns {
             builder = builder.address_lookup(on_local_network());
         }
@@ -112,15 +116,16 @@ impl Shared {
         Ok(builder)
     }
 
-    /// How a connection for files is accepted. It carries gigabytes, so larger packets are worth
-    /// their probes, and a piece is sent whole before the next one.
-    pub(crate) fn server_for_files(&self) -> Option<Arc<ServerConfig>> {
-        let transport = self.transport_config().ok()?;
+    /// How a connection for files or for a stage is accepted. It carries gigabytes, so larger
+    /// packets are worth their probes, and a piece is sent whole before the next one.
+    pub(crate) fn server_for_bulk(&self, alpn: &[u8]) -> Option<Arc<ServerConfig>> {
+        let mut transport = self.transport_config().ok()?;
+        if alpn == STAGE_ALPN {
+            transport = transport.stream_receive_window(crate::stages::WINDOW);
+        }
         let transport = transport.mtu_discovery_config(Some(MtuDiscoveryConfig::default()));
-        let server = self
-            .endpoint
-            .get()?
-            .create_server_config_builder(vec![FILES_ALPN.to_vec()]);
+        let server = self.endpoint.get()?;
+        let server = server.create_server_config_builder(vec![alpn.to_vec()]);
         let server = server.set_transport_config(transport.send_fairness(false).build());
         Some(Arc::new(server.build()))
     }

@@ -44,6 +44,10 @@
 //! An admitted peer may connect with the ALPN of files, and copy the models that this node serves.
 //! Both kinds of connections end with the last session of the two nodes.
 //!
+//! # Stages
+//! An admitted peer may connect with the ALPN of stages, to have this node compute a part of its
+//! model. The transport only carries the bytes, until the last session of the two nodes ends.
+//!
 //! # After restart
 //! Links and streams of an earlier incarnation are closed. A `Send` on such a link is answered with
 //! `LinkDown`, because [`SavedState`] remembers its peer. The port number stays the same.
@@ -70,6 +74,7 @@ mod relays;
 mod resolver;
 mod serve;
 mod shared;
+mod stages;
 mod symmetric_nat;
 mod upkeep;
 
@@ -90,6 +95,7 @@ pub use endpoint::local_addresses;
 pub use joining::{ask_to_enter, redeem};
 pub use relays::public_relays;
 pub use shared::SavedState;
+pub use stages::{StageHost, StageLink, Stages};
 
 /// What this node gives of the files of its models.
 pub trait Library: fmt::Debug + Send + Sync {
@@ -122,6 +128,10 @@ pub struct IrohConfig {
     pub relay_secrets: BTreeMap<Relay, [u8; 16]>,
     /// The files that members may copy; none: it gives nothing.
     pub library: Option<Arc<dyn Library>>,
+    /// What computes parts of the models of members; none: nothing does.
+    pub stage_host: Option<Arc<dyn StageHost>>,
+    /// By which this node connects to the helpers of its own models.
+    pub stages: Arc<Stages>,
     /// The rules for the jobs of members, and what those have used.
     pub lending: Arc<Mutex<lending::Lending>>,
     /// The state that survives a restart of the driver. All incarnations of one node's transport
@@ -143,6 +153,8 @@ impl IrohConfig {
             port_mapping: false,
             relay_secrets: BTreeMap::new(),
             library: None,
+            stage_host: None,
+            stages: Arc::default(),
             lending: Arc::default(),
             saved: Arc::default(),
         }

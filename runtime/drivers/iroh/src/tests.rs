@@ -9,4 +9,5 @@ mod files;
 mod hostile;
 mod jobs;
 mod links;
+mod stages;
 mod world;

@@ -65,6 +65,10 @@ pub struct LlamaConfig {
     pub replaced: Replaced,
     /// Whether the engine computes answers.
     pub running: Running,
+    /// With whom it serves its one model; nothing if it computes its models alone.
+    pub split: Option<crate::Split>,
+    /// What the status says besides about the models of these names.
+    pub advice: BTreeMap<String, String>,
 }
 
 /// How long models stay in memory after their last request. All engines of a node share it. An
@@ -360,6 +364,8 @@ impl LlamaConfig {
             unloaded: Unloaded::default(),
             replaced: Replaced::default(),
             running: Running::default(),
+            split: None,
+            advice: BTreeMap::new(),
         }
     }
 
@@ -598,7 +604,7 @@ pub const THREADS_MAX: u32 = 512;
 /// llama.cpp's own limit of sequences (`LLAMA_MAX_SEQ`).
 pub const SLOTS_MAX: u32 = 256;
 /// llama.cpp's own default of a physical batch.
-const CHUNK_MAX: u32 = 512;
+pub(crate) const CHUNK_MAX: u32 = 512;
 /// Enough for a prompt and an answer of some words.
 pub const CONTEXT_MIN: u32 = 16;
 /// The limit of a request.

@@ -4,6 +4,7 @@ mod held;
 mod models;
 mod report;
 mod session;
+mod split;
 
 use crate::config::LlamaConfig;
 use crate::process::memory_of;
@@ -12,6 +13,7 @@ use held::Held;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput, View};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
+use messages::wire::stage::Call;
 use messages::{
     DeviceId, Job, JobId, Label, List, Message, ModelAdvert, ModelId, Mono, Refusal,
     inference_worker,
@@ -147,6 +149,8 @@ struct Shared {
     held_changes: Notify,
     /// What the node's status was told last.
     reported: Mutex<Reported>,
+    /// Takes the calls that the child makes of its helper.
+    calls: Mutex<Option<mpsc::Sender<Call>>>,
 }
 
 #[derive(Debug, Default)]
@@ -196,6 +200,7 @@ impl Shared {
             to_child,
             held_changes: Notify::new(),
             reported: Mutex::default(),
+            calls: Mutex::default(),
         }
     }
 
@@ -381,7 +386,11 @@ impl Shared {
     }
 
     fn send(&self, command: Command) {
-        if self.to_child.try_send(ToChild::Command(command)).is_err() {
+        self.send_frame(ToChild::Command(command));
+    }
+
+    fn send_frame(&self, frame: ToChild) {
+        if self.to_child.try_send(frame).is_err() {
             let why = "the engine's process does not take its commands";
             self.port.fail(why.to_owned());
         }
@@ -466,6 +475,13 @@ impl Shared {
             self.tell(event);
         }
         Ok(())
+    }
+
+    /// Passes a call on to the helper. A child makes one at a time, and only that of a split model.
+    fn on_call(&self, call: Call) -> Result<(), &'static str> {
+        let calls = self.calls.locked();
+        let calls = calls.as_ref().ok_or(OUT_OF_TURN)?;
+        calls.try_send(call).map_err(|_| OUT_OF_TURN)
     }
 
     /// A model is being loaded, or will be: the jobs that wait for it are told that it moves.

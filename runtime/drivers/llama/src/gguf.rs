@@ -4,17 +4,30 @@
 //! or allocated for it. A file that passes is well-formed. Whether its model works is only known in
 //! the engine's process, which may crash because of it.
 
+mod architectures;
 mod facts;
 mod foreign;
+mod layout;
+mod stages;
+mod view;
 
 #[cfg(test)]
 pub(crate) mod forge;
 #[cfg(test)]
 mod tests;
 
+#[cfg(all(test, feature = "llama"))]
+pub(crate) use architectures::ARCHITECTURES;
+pub(crate) use layout::{Layout, Table};
+pub(crate) use stages::sample;
+pub(crate) use view::{Reader, View};
+
 use facts::{Facts, Source};
+use layout::{Pair, Tensor};
+use messages::wire::stage::Sample;
 use std::collections::BTreeSet;
 use std::io::Read;
+use view::Piece;
 
 /// The metadata of a GGUF file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,8 +175,8 @@ impl Shape {
 /// # Errors
 /// Returns a [`GgufError`], which describes the problem in a sentence.
 pub fn read_header(file: impl Read, length: u64) -> Result<Header, GgufError> {
-    let (facts, tensors) = read(file, length)?;
-    facts.header(tensors)
+    let Parsed { facts, tensors, .. } = read(file, length)?;
+    facts.header(tensors.len())
 }
 
 /// Reads and checks the header of any part of a split model, of `length` bytes: only the first part
@@ -172,11 +185,18 @@ pub fn read_header(file: impl Read, length: u64) -> Result<Header, GgufError> {
 /// # Errors
 /// Returns a [`GgufError`], which describes the problem in a sentence.
 pub fn read_part(file: impl Read, length: u64) -> Result<(Option<Split>, usize), GgufError> {
-    let (facts, tensors) = read(file, length)?;
-    Ok((facts.split()?, tensors))
+    let Parsed { facts, tensors, .. } = read(file, length)?;
+    Ok((facts.split()?, tensors.len()))
 }
 
-fn read(file: impl Read, length: u64) -> Result<(Facts, usize), GgufError> {
+/// The header of one file.
+struct Parsed {
+    facts: Facts,
+    pairs: Vec<Pair>,
+    tensors: Vec<Tensor>,
+}
+
+fn read(file: impl Read, length: u64) -> Result<Parsed, GgufError> {
     if length == 0 {
         return Err(GgufError::Empty);
     }
@@ -197,24 +217,33 @@ fn read(file: impl Read, length: u64) -> Result<(Facts, usize), GgufError> {
         version => return unsupported(&format!("its version is {version}, not 2 or 3")),
     }
     let tensors = source.count("tensors", TENSORS_MAX, TENSOR_BYTES_MIN)?;
-    let pairs = source.count("keys", PAIRS_MAX, PAIR_BYTES_MIN)?;
-    let mut facts = Facts::default();
+    let count = source.count("keys", PAIRS_MAX, PAIR_BYTES_MIN)?;
+    let (mut facts, mut pairs) = (Facts::default(), Vec::new());
     let mut keys = BTreeSet::new();
-    for _ in 0..pairs {
+    for _ in 0..count {
         let key = source.text("a key", KEY_BYTES_MAX)?;
         if key.is_empty() || !keys.insert(key.clone()) {
             return damaged(&format!("the key '{key}' is empty or stands in it twice"));
         }
-        facts.take(key, &mut source)?;
+        let start = source.position();
+        facts.take(key.clone(), &mut source)?;
+        let value = start..source.position();
+        pairs.push(Pair { key, value });
     }
     let alignment = facts.alignment()?;
-    if tensors > 0 {
-        check_tensors(&mut source, tensors, alignment)?;
-    } else if facts.split()?.is_none() {
+    let tensors = if tensors > 0 {
+        check_tensors(&mut source, tensors, alignment)?
+    } else if facts.split()?.is_some() {
         // The first part of a split model may contain only the keys.
+        Vec::new()
+    } else {
         return damaged("it holds no tensors");
-    }
-    Ok((facts, tensors))
+    };
+    Ok(Parsed {
+        facts,
+        pairs,
+        tensors,
+    })
 }
 
 /// Checks that each tensor begins where the one before it ends, as llama.cpp demands, and that all
@@ -223,8 +252,8 @@ fn check_tensors<R: Read>(
     source: &mut Source<R>,
     tensors: usize,
     alignment: u64,
-) -> Result<(), GgufError> {
-    let mut names = BTreeSet::new();
+) -> Result<Vec<Tensor>, GgufError> {
+    let (mut names, mut found) = (BTreeSet::new(), Vec::new());
     let mut end = 0_u64;
     let mut padded = 0_u64;
     for _ in 0..tensors {
@@ -234,7 +263,7 @@ fn check_tensors<R: Read>(
                 "the tensor '{name}' has no name or stands in it twice"
             ));
         }
-        let bytes = tensor_bytes(&name, source)?;
+        let (shape, kind, bytes) = tensor_form(&name, source)?;
         let offset = source.u64()?;
         if offset != padded {
             return damaged(&format!(
@@ -247,12 +276,23 @@ fn check_tensors<R: Read>(
             return damaged(&format!("the tensor '{name}' fits no file"));
         };
         (end, padded) = (sum, next);
+        found.push((name, shape, kind, offset, bytes));
     }
     let data = source.position().next_multiple_of(alignment);
     let whole = u128::from(data) + u128::from(end);
     let there = u128::from(source.length);
     if whole <= there {
-        return Ok(());
+        let tensor = |(name, shape, kind, offset, length)| {
+            let (file, at) = (0, data + offset);
+            let data = Piece::Range { file, at, length };
+            Tensor {
+                name,
+                shape,
+                kind,
+                data,
+            }
+        };
+        return Ok(found.into_iter().map(tensor).collect());
     }
     let percent = there * 100 / whole;
     damaged(&format!(
@@ -260,19 +300,20 @@ fn check_tensors<R: Read>(
     ))
 }
 
-/// Reads a tensor's shape and type. Returns its size in bytes.
-fn tensor_bytes<R: Read>(name: &str, source: &mut Source<R>) -> Result<u64, GgufError> {
+/// Reads a tensor's shape and type. Returns them with its size in bytes.
+fn tensor_form<R: Read>(
+    name: &str,
+    source: &mut Source<R>,
+) -> Result<(Vec<u64>, u32, u64), GgufError> {
     let dimensions = source.u32()?;
     if dimensions == 0 || dimensions > DIMENSIONS_MAX {
         return damaged(&format!("the tensor '{name}' has {dimensions} dimensions"));
     }
     let mut elements = 1_u64;
-    let mut row = 0;
-    for dimension in 0..dimensions {
+    let mut shape = Vec::new();
+    for _ in 0..dimensions {
         let size = source.u64()?;
-        if dimension == 0 {
-            row = size;
-        }
+        shape.push(size);
         elements = match elements.checked_mul(size) {
             Some(elements) if elements > 0 && elements < ELEMENTS_MAX => elements,
             Some(_) | None => return damaged(&format!("the tensor '{name}' has no real size")),
@@ -284,14 +325,14 @@ fn tensor_bytes<R: Read>(name: &str, source: &mut Source<R>) -> Result<u64, Gguf
             "the tensor '{name}' is of the unknown type {kind}"
         ));
     };
-    if row % block != 0 {
+    if shape[0] % block != 0 {
         return damaged(&format!(
             "a row of the tensor '{name}' is no whole number of blocks"
         ));
     }
     (elements / block).checked_mul(bytes).map_or_else(
         || damaged(&format!("the tensor '{name}' has no real size")),
-        Ok,
+        |bytes| Ok((shape, kind, bytes)),
     )
 }
 

@@ -5,13 +5,16 @@
 //! untrusted peer.
 
 use crate::config::{Room, Run};
+use crate::gguf::{Table, View};
 use crate::process::Device;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::{Command, Event};
+use messages::wire::stage::{Call, Reply};
 use messages::{Label, List, ModelId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Read};
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// A message to the child.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -24,6 +27,10 @@ pub(crate) enum ToChild {
     List,
     /// The first frame, instead of Load: drop all privileges, report what holds, and end.
     Confine,
+    /// A call of the owner, to a helper's process.
+    Call(Call),
+    /// A part of the helper's reply, to the owner's process.
+    Reply(Reply),
 }
 
 /// The configuration of the child.
@@ -55,6 +62,17 @@ pub(crate) struct ModelSetup {
     pub(crate) embeds: bool,
     /// Whether its first request loads it, and not the start of the process.
     pub(crate) waits: bool,
+    /// The layers that are computed here, if the model is split.
+    pub(crate) stage: Option<StageSetup>,
+}
+
+/// A stage of a split model.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StageSetup {
+    /// Its file, in ranges of the model's files.
+    pub(crate) view: View,
+    /// The embeddings of a helper; nothing at the owner.
+    pub(crate) table: Option<Table>,
 }
 
 /// Where a model is, and how much of it.
@@ -92,6 +110,10 @@ pub(crate) enum FromChild {
         holds: List<Label<REASON_BYTES_MAX>, RULES_MAX>,
         lacks: List<Label<REASON_BYTES_MAX>, RULES_MAX>,
     },
+    /// The owner's process needs its helper.
+    Call(Call),
+    /// A part of the reply of a helper's process.
+    Reply(Reply),
 }
 
 /// A frame with its length before it.
@@ -120,6 +142,18 @@ pub(crate) fn receive(mut socket: impl Read, max: usize) -> Result<Option<Vec<u8
     let mut body = vec![0; body_length(u32::from_le_bytes(length), max)?];
     let read = socket.read_exact(&mut body);
     read.map(|()| Some(body)).map_err(|error| error.to_string())
+}
+
+/// The next frame of a child; nothing if it has ended.
+pub(crate) async fn read_frame(
+    pipe: &mut (impl AsyncRead + Unpin),
+) -> Result<Option<FromChild>, &'static str> {
+    let Ok(length) = pipe.read_u32_le().await else {
+        return Ok(None);
+    };
+    let mut body = vec![0; body_length(length, FRAME_BYTES_MAX)?];
+    let read = pipe.read_exact(&mut body).await.ok();
+    read.map(|_| decode(&body)).transpose()
 }
 
 /// Decodes a frame's body, which must be one whole message.

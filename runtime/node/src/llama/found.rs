@@ -2,7 +2,7 @@
 
 use driver_llama::{Checked, ModelFile, Surveyed, Unserved, survey};
 use messages::ModelId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// The models of a node, and those that cannot be served, which do not affect the others.
@@ -14,6 +14,8 @@ pub(crate) struct Found {
     pub(super) unserved: Vec<Unserved>,
     /// The progress of the digests, while some models have provisional ids.
     pub(super) checked: Option<Checked>,
+    /// With whom the models of these names would fit.
+    pub(crate) advice: BTreeMap<String, String>,
 }
 
 /// Models whose files take a while to be digested.
@@ -126,6 +128,13 @@ impl Found {
 
     pub(crate) fn is_on_demand(&self, id: ModelId) -> bool {
         self.on_demand.contains(&id)
+    }
+
+    /// The models that are loaded at the start.
+    pub(crate) fn served(&self) -> impl Iterator<Item = &ModelFile> {
+        self.models
+            .iter()
+            .filter(|model| !self.is_on_demand(model.id()))
     }
 
     /// Whether some model is loaded at the start.

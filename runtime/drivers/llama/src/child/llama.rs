@@ -6,7 +6,9 @@
 
 use super::heartbeat::Heartbeat;
 use super::native;
-use crate::protocol::{ModelSetup, Placed, Setup};
+use super::partner::{self, Caller, Partner};
+use super::stage::{self, Tap};
+use crate::protocol::{ModelSetup, Placed, Setup, StageSetup};
 use crate::sampling::{Draw, sample};
 use llama_cpp_2::context::LlamaContext;
 use llama_cpp_2::context::params::LlamaContextParams;
@@ -18,6 +20,7 @@ use llama_cpp_2::token::LlamaToken;
 use llama_cpp_2::token_type::LlamaTokenAttr;
 use llama_cpp_2::vocab::VocabType;
 use llama_cpp_2::{DecodeError, LlamaStateSeqFlags, SeqState};
+use split::{Mirror, Saved};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::{Arc, OnceLock};
@@ -50,6 +53,24 @@ pub(super) struct Weights {
     context: LlamaContextParams,
     /// The number of layers that are wholly on GPUs.
     layers: u32,
+    tap: Option<&'static Tap>,
+    partner: Option<Partner>,
+    /// The sequences of its context, and whether they are exact.
+    sequences: (usize, bool),
+}
+
+/// The state of a sequence, which can be restored.
+#[derive(Debug)]
+pub(super) struct State {
+    cells: SeqState,
+    /// Its tokens, if a helper has the other part of it.
+    tokens: Option<Saved>,
+}
+
+impl State {
+    pub(super) fn bytes(&self) -> usize {
+        self.cells.byte_len()
+    }
 }
 
 /// The vocabulary of a model, which all threads may use.
@@ -77,6 +98,10 @@ pub(super) struct Llama {
     pub(super) window: Option<Window>,
     /// Tokens that the model's author forbids.
     suppressed: Vec<usize>,
+    /// The way of rows into a stage of a split model, and out of it.
+    pub(super) tap: Option<&'static Tap>,
+    /// Computes the layers before those of the owner's stage.
+    partner: Option<Partner>,
 }
 
 impl Weights {
@@ -87,6 +112,9 @@ impl Weights {
         heartbeat: &Arc<Heartbeat>,
     ) -> Result<Self, String> {
         let backend = backend()?;
+        if let Some(stage) = &setup.stage {
+            return Self::read_stage(stage, setup, all, heartbeat);
+        }
         let (params, context) = params(setup, all)?;
         let layers = u32::try_from(params.n_gpu_layers()).unwrap_or(u32::MAX);
         // Some layers fit on the GPU only in part: a mixture's experts are left out first.
@@ -109,7 +137,46 @@ impl Weights {
             },
             model,
             context,
+            tap: None,
+            partner: None,
+            sequences: (wide(setup.run.slots), setup.run.exact),
         })
+    }
+
+    /// Its plan has room for all of it, on the GPUs if there are any.
+    fn read_stage(
+        stage: &StageSetup,
+        setup: &ModelSetup,
+        all: &Setup,
+        heartbeat: &Heartbeat,
+    ) -> Result<Self, String> {
+        let model = stage::load(&stage.view, &setup.parts, &devices(all)?, heartbeat)?;
+        let model: &'static LlamaModel = Box::leak(Box::new(model));
+        let (layer, outputs) = match stage.table {
+            Some(_) => (model.n_layer().checked_sub(1), 0),
+            None => (None, setup.run.slots + split::GUESSES_MAX),
+        };
+        let (tap, context) = Tap::install(context_params(setup, all), layer, outputs);
+        Ok(Self {
+            model,
+            context,
+            layers: if all.gpus.is_empty() {
+                0
+            } else {
+                layers_of(model)
+            },
+            tap: Some(tap),
+            partner: None,
+            sequences: (wide(setup.run.slots), setup.run.exact),
+        })
+    }
+
+    /// The same behind a helper, if there is one.
+    pub(super) fn helped_by(self, call: Option<Caller>) -> Self {
+        let (slots, exact) = self.sequences;
+        let mirror = Mirror::new(slots, exact);
+        let partner = call.map(|call| Partner { mirror, call });
+        Self { partner, ..self }
     }
 
     pub(super) const fn vocabulary(&self) -> Vocabulary {
@@ -147,6 +214,8 @@ impl Llama {
             cuts,
             window: window(model),
             suppressed: suppressed.collect(),
+            tap: weights.tap,
+            partner: weights.partner,
             context,
         })
     }
@@ -160,7 +229,15 @@ impl Llama {
                 .add(LlamaToken(place.token), position, &[slot], place.wanted)
                 .map_err(|_| Fault::Failed("too many tokens for a batch".to_owned()))?;
         }
-        if let Err(error) = self.context.decode(&mut self.batch) {
+        if let Some((partner, tap)) = self.partner.as_mut().zip(self.tap) {
+            tap.feed(partner.read(places)?);
+        }
+        let mut decoded = self.context.decode(&mut self.batch);
+        if decoded.is_ok() && self.tap.is_some_and(|tap| !tap.was_fed()) {
+            // llama.cpp cuts a batch that finds no room as a whole.
+            decoded = Err(DecodeError::NoKvCacheSlot);
+        }
+        if let Err(error) = decoded {
             // Some of the tokens may be in the caches: all are removed again.
             for part in places.chunk_by(|one, next| one.slot == next.slot) {
                 self.keep(part[0].slot, part[0].position);
@@ -211,13 +288,18 @@ impl Llama {
     /// Keeps the first `keep` tokens of a sequence, or none if the model cannot keep a part.
     /// Returns the number of tokens kept.
     pub(super) fn keep(&mut self, slot: usize, keep: usize) -> usize {
-        let (slot, from) = (Some(narrow(slot)), Some(narrow(keep)));
-        if self.context.clear_kv_cache_seq(slot, from, None) == Ok(true) {
-            return keep;
+        let (sequence, from) = (Some(narrow(slot)), Some(narrow(keep)));
+        let kept = if self.context.clear_kv_cache_seq(sequence, from, None) == Ok(true) {
+            keep
+        } else {
+            // Removing a whole sequence always succeeds.
+            let _ = self.context.clear_kv_cache_seq(sequence, None, None);
+            0
+        };
+        if let Some(partner) = &mut self.partner {
+            partner.mirror.keep(partner::slot(slot), narrow(kept));
         }
-        // Removing a whole sequence always succeeds.
-        let _ = self.context.clear_kv_cache_seq(slot, None, None);
-        0
+        kept
     }
 
     /// Whether a sequence surely has all of its tokens: llama.cpp reuses the cells of those that
@@ -236,23 +318,38 @@ impl Llama {
     /// tokens that it has then.
     pub(super) fn copy(&mut self, from: usize, to: usize, count: usize) -> usize {
         self.keep(to, 0);
-        let (from, to, end) = (signed(from), signed(to), Some(narrow(count)));
-        let copied = self.context.copy_kv_cache_seq(from, to, Some(0), end);
-        copied.map_or(0, |()| count)
+        let end = Some(narrow(count));
+        let copied = self
+            .context
+            .copy_kv_cache_seq(signed(from), signed(to), Some(0), end);
+        let copied = copied.map_or(0, |()| count);
+        if let Some(partner) = &mut self.partner {
+            partner
+                .mirror
+                .copy(partner::slot(from), partner::slot(to), narrow(copied));
+        }
+        copied
     }
 
-    /// The state of a sequence, as bytes that can be restored.
-    pub(super) fn save(&self, slot: usize) -> Option<SeqState> {
+    pub(super) fn save(&mut self, slot: usize) -> Option<State> {
         let none = LlamaStateSeqFlags::empty();
-        self.context.state_seq_get(signed(slot), none).ok()
+        let cells = self.context.state_seq_get(signed(slot), none).ok()?;
+        let tokens = self
+            .partner
+            .as_mut()
+            .map(|it| it.mirror.save(partner::slot(slot)));
+        Some(State { cells, tokens })
     }
 
     /// Restores the state of another sequence, and keeps the first `keep` tokens of it. Returns the
     /// number of tokens that the sequence has then.
-    pub(super) fn restore(&mut self, slot: usize, state: &SeqState, keep: usize) -> usize {
+    pub(super) fn restore(&mut self, slot: usize, state: &State, keep: usize) -> usize {
         self.keep(slot, 0);
         // If the cells are full, a part of the state may be there.
-        let is_restored = self.context.state_seq_set(state, signed(slot)).is_ok();
+        let is_restored = self
+            .context
+            .state_seq_set(&state.cells, signed(slot))
+            .is_ok();
         // A recurrent state is lost if a computation fails, and the saved one is empty then.
         let length = self.length(slot);
         // llama.cpp saves only the tokens that the last one sees. Exact results need each token in
@@ -266,14 +363,18 @@ impl Llama {
             None => length == keep + 1,
         };
         let has_enough = first == 0 || !self.exact && sees_enough;
-        match is_restored && length >= keep && has_enough {
-            true => self.keep(slot, keep),
-            false => self.keep(slot, 0),
+        let is_usable = is_restored && length >= keep && has_enough;
+        let kept = self.keep(slot, if is_usable { keep } else { 0 });
+        if let Some((partner, tokens)) = self.partner.as_mut().zip(state.tokens.as_ref()) {
+            partner
+                .mirror
+                .restore(partner::slot(slot), tokens, narrow(kept));
         }
+        kept
     }
 
     /// The number of tokens that a sequence has read.
-    fn length(&self, slot: usize) -> usize {
+    pub(super) fn length(&self, slot: usize) -> usize {
         let last = self.context.kv_cache_seq_pos_max(signed(slot));
         usize::try_from(last + 1).unwrap_or(0)
     }
@@ -367,11 +468,7 @@ fn params(
     setup: &ModelSetup,
     all: &Setup,
 ) -> Result<(LlamaModelParams, LlamaContextParams), String> {
-    // If a driver does not start, the list is shorter, and another device would have its index.
-    let places = all.gpus.iter().map(|name| {
-        native::place_of(name).ok_or_else(|| format!("the driver of {name} does not start"))
-    });
-    let places = places.collect::<Result<Vec<usize>, _>>()?;
+    let places = devices(all)?;
     let model = || {
         let params = LlamaModelParams::default().with_devices(&places);
         params.map_err(|error| error.to_string())
@@ -385,6 +482,15 @@ fn params(
         Some(layers) => Ok((model()?.with_n_gpu_layers(layers), context)),
         None => super::fit::fit(setup, model, context),
     }
+}
+
+/// The indexes of an engine's GPUs in llama.cpp's list.
+fn devices(all: &Setup) -> Result<Vec<usize>, String> {
+    // If a driver does not start, the list is shorter, and another device would have its index.
+    let places = all.gpus.iter().map(|name| {
+        native::place_of(name).ok_or_else(|| format!("the driver of {name} does not start"))
+    });
+    places.collect()
 }
 
 fn context_params(setup: &ModelSetup, all: &Setup) -> LlamaContextParams {
@@ -478,7 +584,7 @@ pub(super) fn pick(logits: &[f32], draw: Draw) -> Result<i32, String> {
 }
 
 /// llama.cpp, started once in this process.
-fn backend() -> Result<&'static LlamaBackend, String> {
+pub(super) fn backend() -> Result<&'static LlamaBackend, String> {
     static BACKEND: OnceLock<Option<LlamaBackend>> = OnceLock::new();
     let started = BACKEND.get_or_init(|| {
         native::log_warnings();

@@ -5,7 +5,7 @@ use super::chat::Chat;
 use super::form::{Forms, Held};
 use super::heartbeat::now;
 use super::job::Running;
-use super::llama::{Fault, Llama, Place, Vocabulary, Weights, alone, narrow, pick, wide};
+use super::llama::{Fault, Llama, Place, State, Vocabulary, Weights, alone, narrow, pick, wide};
 use super::no_calls::NoCalls;
 use super::plan::{self, Pace, Parts, guess};
 use super::prompt::Tokenizer;
@@ -14,7 +14,6 @@ use super::state_cache::{StateCache, common};
 use crate::protocol::{ModelSetup, Placed, Setup};
 use crate::sampling::{Draw, scores};
 use data_encoding::BASE64;
-use llama_cpp_2::SeqState;
 use messages::limits::TOKEN_BYTES_MAX;
 use messages::ports::engine::Drawn;
 use messages::{
@@ -35,7 +34,7 @@ pub(super) struct Model {
     /// The number of sequences.
     slots: usize,
     /// The states of read prompts and ended jobs.
-    cache: StateCache<SeqState>,
+    cache: StateCache<State>,
     pace: Pace,
     /// The number of prompt tokens that are read at once, if each job is computed alone.
     exact: Option<usize>,
@@ -661,7 +660,7 @@ impl Model {
         if count >= WORTH_WAITING
             && let Some(state) = job.slot.and_then(|slot| self.llama.save(slot))
         {
-            let bytes = u64::try_from(state.byte_len()).unwrap_or(u64::MAX);
+            let bytes = u64::try_from(state.bytes()).unwrap_or(u64::MAX);
             let tokens = job.tokens[..count].to_vec();
             self.cache.put(job.tenant, tokens, state, bytes);
         }
@@ -747,6 +746,7 @@ const WARM_UP: [usize; 3] = [16, 64, 512];
 const EXACT_CHUNK: usize = 128;
 /// The maximum number of parallel answers with guesses: more are a full batch by themselves.
 const GUESS_WITH: usize = 4;
+const _: () = assert!(GUESS_WITH * plan::GUESS_MAX <= split::GUESSES_MAX as usize);
 /// The most tokens with which a template begins an answer: a role, and marks around thoughts.
 const BEGIN_OF_ANSWER: usize = 16;
 /// The minimum number of common tokens for which a job waits until another job has read them: fewer

@@ -143,7 +143,7 @@ const SAME: usize = 3;
 /// token.
 const LOOK_BACK: usize = 16_384;
 /// More tokens at once are read as slowly as a prompt.
-const GUESS_MAX: usize = 8;
+pub(super) const GUESS_MAX: usize = 8;
 /// The pause after a wrong guess: text that repeats nothing costs at most one guess in this many
 /// tokens.
 const PAUSE: usize = 16;

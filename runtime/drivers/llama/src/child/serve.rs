@@ -144,8 +144,8 @@ impl Engine {
                     self.idle = false;
                     self.on_command(command);
                 }
-                Ok(Input::Frame(ToChild::Load(_) | ToChild::List | ToChild::Confine)) => {
-                    super::sandbox::log("what only the first frame may ask is ignored");
+                Ok(Input::Frame(_)) => {
+                    super::sandbox::log("a frame that is no command is ignored");
                 }
                 Ok(Input::Read {
                     model,
@@ -355,7 +355,7 @@ pub(super) fn render_all(
     inputs: &SyncSender<Input>,
     heartbeat: &Heartbeat,
 ) {
-    let ask = |question: &Question<'_>| heartbeat.rendering(|| chat.ask(question));
+    let ask = |question: &Question<'_>| heartbeat.waiting(|| chat.ask(question));
     for (job, tokenizer) in chats {
         if let Some(job) = job.upgrade() {
             let asked = tokenizer.prompt(&job, &ask);

@@ -3,8 +3,8 @@
 use crate::config::{LlamaConfig, Unfit, Wishes};
 use crate::models::ModelFile;
 use crate::protocol::Placed;
-use messages::ModelId;
 use messages::observer::ModelState;
+use messages::{Digest, ModelId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,10 @@ pub(super) struct Models {
     pub(super) known: BTreeSet<ModelId>,
     /// The running child's build, and numbers that no other child has.
     pub(super) child: (String, [u64; 3]),
+    /// What goes where, or why a helper is waited for, if the engine's model is split.
+    pub(super) split: Option<String>,
+    /// The name of its helper, and what that one's results depend on.
+    pub(super) helper: Option<(String, Digest)>,
     /// The models of the running child.
     planned: Vec<ModelId>,
     /// The models that their user loads, until they are in memory.
@@ -198,6 +202,16 @@ impl Models {
             self.leave_out(id, ModelState::Failed, why);
         }
         self.woken.remove(&id);
+    }
+
+    /// A model cannot be split, whoever helps.
+    pub(super) fn on_not_split(&mut self, id: ModelId, why: String) {
+        self.leave_out(id, ModelState::Failed, why);
+    }
+
+    /// The name of the helper, if the engine's model is split.
+    pub(super) fn helper(&self) -> Option<&str> {
+        self.helper.as_ref().map(|(name, _)| &**name)
     }
 
     /// The child has ended without a fault. Its models are offered meanwhile, and the next child

@@ -81,7 +81,8 @@ impl Models {
     /// The note that users see about a child that serves: restrictions come first.
     fn note(&self, config: &LlamaConfig) -> String {
         let places = config.models.iter().filter_map(|model| {
-            let (is_whole, text) = place(config, model, *self.placed.get(&model.id())?);
+            let (is_whole, text) =
+                place(config, model, *self.placed.get(&model.id())?, self.helper());
             Some((is_whole, format!("{} {text}", model.name)))
         });
         let mut places: Vec<(bool, String)> = places.collect();
@@ -100,7 +101,10 @@ impl Models {
             let settings = [run.threads, config.chunk, placed.layers, exact];
             // Inexact results equal those of no other child.
             let unique = if run.exact {
-                Vec::new()
+                self.helper
+                    .iter()
+                    .flat_map(|(_, digest)| digest.0)
+                    .collect()
             } else {
                 child.map(u64::to_le_bytes).concat()
             };
@@ -157,12 +161,22 @@ impl Models {
         } else if let Some(unfit) = self.unfit.get(&id) {
             unfit.clone()
         } else if let Some(placed) = self.placed.get(&id) {
-            (ModelState::Loaded, place(config, model, *placed).1)
+            (
+                ModelState::Loaded,
+                place(config, model, *placed, self.helper()).1,
+            )
+        } else if let Some(text) = self.split.as_ref().filter(|_| !self.waits(id)) {
+            let read = self
+                .loading
+                .map(|(_, permille)| format!("{} % are read; ", permille / 10));
+            loading(read.unwrap_or_default() + text)
         } else if let Some((_, permille)) = self.loading.filter(|(which, _)| *which == id) {
             loading(format!("{} % are read", permille / 10))
         } else if self.waits(id) {
             let text = "it is not in memory: its next request loads it";
             (ModelState::Unloaded, text.to_owned())
+        } else if config.split.is_some() {
+            loading("it looks for a helper".to_owned())
         } else {
             loading("it waits for others".to_owned())
         }
@@ -173,7 +187,10 @@ impl Models {
         let fact = |name: &str, state, text: &str| ModelFact {
             name: Label::truncated(name),
             state,
-            text: Label::truncated(text),
+            text: Label::truncated(&match config.advice.get(name) {
+                Some(advice) => format!("{text}; {advice}"),
+                None => text.to_owned(),
+            }),
         };
         let unserved = config.unserved.iter();
         let unserved = unserved.map(|of| fact(&of.name, ModelState::Failed, &of.why));
@@ -198,7 +215,12 @@ impl Models {
 
 /// Where a model runs, how long a request may be, and why not longer. Also returns whether there is
 /// no restriction.
-pub(super) fn place(config: &LlamaConfig, model: &ModelFile, placed: Placed) -> (bool, String) {
+pub(super) fn place(
+    config: &LlamaConfig,
+    model: &ModelFile,
+    placed: Placed,
+    helper: Option<&str>,
+) -> (bool, String) {
     let (context, layers, all) = (placed.context, placed.layers, placed.layers_all);
     let gpus: Vec<&str> = config.gpus.iter().map(|gpu| &*gpu.name).collect();
     let gpus = gpus.join(", ");
@@ -213,6 +235,14 @@ pub(super) fn place(config: &LlamaConfig, model: &ModelFile, placed: Placed) -> 
         0 => "on the processor".to_owned(),
         some if some < all => format!("{some} of {all} layers on {gpus}{full}"),
         _ => format!("on {gpus}"),
+    };
+    let at = match helper {
+        Some(helper) => {
+            let theirs = (model.header.shape.block_count + 1).saturating_sub(all);
+            let here = all.saturating_sub(1);
+            format!("{theirs} layers on {helper}, {here} here {at}")
+        }
+        None => at,
     };
     let longest = config.longest(model);
     let most = model.header.context_length;

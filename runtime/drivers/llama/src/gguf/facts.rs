@@ -268,7 +268,7 @@ impl Facts {
         }
     }
 
-    fn number(&self, key: &str) -> Option<u32> {
+    pub(super) fn number(&self, key: &str) -> Option<u32> {
         self.numbers.get(key).copied()
     }
 

@@ -1,0 +1,211 @@
+//! What the owner of a split model and its helper tell each other, on a connection of their own. It
+//! has one stream, and each frame is a length of four bytes and a postcard value.
+//!
+//! The helper computes the model's first layers: it gets token ids, and returns one row of numbers
+//! for each, the hidden state.
+
+use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
+use crate::{Digest, Label, List, ModelId};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The ALPN of connections for stages.
+pub const STAGE_ALPN: &[u8] = b"mesh-node/stage/1";
+/// Bytes of rows or of a file in one frame. Each frame is a sign of life, and a path of 200 kbit/s
+/// carries one before the other end is given up.
+pub const PIECE_BYTES: usize = 64 << 10;
+/// Bytes of a frame: a piece, or the largest call.
+pub const FRAME_BYTES_MAX: usize = PIECE_BYTES + 64;
+/// Tokens of one call: llama.cpp's largest usual batch.
+pub const TOKENS_MAX: usize = 512;
+/// Sequences of a model: llama.cpp's own limit.
+pub const SLOTS_MAX: usize = 256;
+/// Changes before one call: each sequence may end, be saved, and begin again.
+pub const CHANGES_MAX: usize = 8 * SLOTS_MAX;
+
+/// A frame from the owner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToHelper {
+    /// The first frame: what the helper can offer for this model.
+    Ask(Ask),
+    /// The owner is still there.
+    Alive,
+    /// Asks for so many bytes, to measure the path.
+    Echo(u32),
+    /// Has the helper load its stage.
+    Load(Stage),
+    /// The next bytes of the stage's file.
+    Piece(Bytes),
+    /// Has the helper compute. The next call follows the whole reply.
+    Call(Call),
+}
+
+/// A frame from the helper.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FromHelper {
+    /// The last frame: why it does not help, as a clause that follows its name.
+    Refused(Label<REASON_BYTES_MAX>),
+    /// The answer to Ask.
+    Offer(Offer),
+    /// It makes progress, or has nothing to do.
+    Alive,
+    /// The answer to Echo.
+    Echo(Bytes),
+    /// It lacks the stage's file from this byte on.
+    Fetch(u64),
+    /// The stage is in memory. Identical results depend on the digest.
+    Loaded(Digest),
+    /// The reply to a call, or a part of it.
+    Reply(Reply),
+    /// The last frame, in answer to Ask: it has so many bytes of memory, and its user lends none.
+    NotLent(u64),
+}
+
+/// The model for which an owner looks for a helper.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ask {
+    /// Its id.
+    pub model: ModelId,
+    /// Its name, under which the helper may have its file.
+    pub name: Label<NAME_BYTES_MAX>,
+    /// What the helper measures its speed with; nothing if the owner has its plan already.
+    pub sample: Option<Sample>,
+}
+
+/// Made-up layers that are computed like those of a model.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sample {
+    /// ggml's number for the type of the weights.
+    pub kind: u32,
+    /// Numbers of a row.
+    pub width: u32,
+    /// The number of layers.
+    pub layers: u32,
+}
+
+/// What a computer has for a stage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offer {
+    /// Bytes of memory.
+    pub room: u64,
+    /// Whether that is the memory of GPUs.
+    pub is_gpu: bool,
+    /// Bytes of weights that it computes in a second, for one token; 0 without a sample.
+    pub speed: u64,
+    /// The number of layers of a stage whose file it has fetched before.
+    pub fetched: Option<u32>,
+}
+
+/// The first layers of a model, and the room for their caches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stage {
+    /// The number of layers.
+    pub layers: u32,
+    /// Tokens of one sequence.
+    pub context: u32,
+    /// The number of sequences.
+    pub slots: u32,
+    /// Whether each sequence has cells of its own. Otherwise all share those of one.
+    pub exact: bool,
+    /// Bytes of its file.
+    pub bytes: u64,
+}
+
+/// One computation of the helper.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Call {
+    /// What has happened to the sequences since the last call. It is applied in any case.
+    pub changes: List<Change, CHANGES_MAX>,
+    /// The tokens to read. Each is the next one of its sequence.
+    pub tokens: List<Token, TOKENS_MAX>,
+    /// Whether the owner has read them before, and needs no rows.
+    pub is_replay: bool,
+}
+
+/// A token of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    /// Its number in the vocabulary.
+    pub id: u32,
+    /// Its sequence.
+    pub slot: u16,
+    /// Its position there.
+    pub position: u32,
+    /// Whether it is the last one of a batch. Identical results need the same batches.
+    pub ends_batch: bool,
+}
+
+/// A change of a sequence. A helper that lacks what it needs keeps less, never anything else.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// It keeps its first tokens.
+    Keep {
+        /// The sequence.
+        slot: u16,
+        /// The number of tokens.
+        count: u32,
+    },
+    /// It becomes the first tokens of another one.
+    Copy {
+        /// The other sequence.
+        from: u16,
+        /// The sequence.
+        slot: u16,
+        /// The number of tokens.
+        count: u32,
+    },
+    /// Its state is kept for as long as there is room.
+    Save {
+        /// The sequence.
+        slot: u16,
+        /// The number of the state.
+        key: u64,
+    },
+    /// It becomes the first tokens of a saved state.
+    Restore {
+        /// The sequence.
+        slot: u16,
+        /// The number of the state.
+        key: u64,
+        /// The number of tokens.
+        count: u32,
+    },
+}
+
+/// The reply to a call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    /// The next bytes of the rows: numbers of 32 bits, the lowest byte first. More follows.
+    Rows(Bytes),
+    /// All tokens are read, and all rows are sent.
+    Done,
+    /// Nothing is read, because a sequence lacks earlier tokens. These are the lengths of all.
+    Behind(List<u32, SLOTS_MAX>),
+    /// The cells are full, and not all tokens are read.
+    Full,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::files::encode;
+
+    #[test]
+    fn the_largest_call_and_a_piece_fit_a_frame() {
+        let (slot, count) = (u16::MAX, u32::MAX);
+        let key = u64::MAX;
+        let token = Token {
+            id: count,
+            slot,
+            position: count,
+            ends_batch: true,
+        };
+        let call = ToHelper::Call(Call {
+            changes: List::truncated([Change::Restore { slot, key, count }; CHANGES_MAX]),
+            tokens: List::truncated([token; TOKENS_MAX]),
+            is_replay: true,
+        });
+        let rows = FromHelper::Reply(Reply::Rows(vec![0; PIECE_BYTES].into()));
+        assert!(encode(&call).len().max(encode(&rows).len()) <= FRAME_BYTES_MAX);
+    }
+}

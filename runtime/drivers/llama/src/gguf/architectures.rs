@@ -1,0 +1,80 @@
+//! The architectures that can be split. A test computes each of them in two stages and as a whole,
+//! and demands identical logits.
+
+/// What a cut must know of an architecture.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Architecture {
+    /// As `general.architecture` has it.
+    pub(crate) name: &'static str,
+    /// llama.cpp derives the kind of a layer from its number, and the kinds repeat after so many.
+    pub(super) period: u32,
+    /// Whether all layers of a period but the last have a sliding window, if the file states one.
+    pub(super) slides: bool,
+    /// Whether embeddings are multiplied by the root of their width.
+    pub(super) scales: bool,
+    /// A number of layers for which llama.cpp computes in another way, which a stage would lose.
+    pub(super) special: Option<u32>,
+}
+
+const fn plain(name: &'static str) -> Architecture {
+    Architecture {
+        name,
+        period: 1,
+        slides: false,
+        scales: false,
+        special: None,
+    }
+}
+
+const fn sliding(name: &'static str, period: u32) -> Architecture {
+    Architecture {
+        period,
+        slides: true,
+        ..plain(name)
+    }
+}
+
+pub(crate) const ARCHITECTURES: [Architecture; 18] = [
+    plain("llama"),
+    plain("mistral3"),
+    plain("qwen2"),
+    plain("qwen3"),
+    plain("qwen2moe"),
+    plain("qwen3moe"),
+    plain("phi3"),
+    plain("glm4"),
+    plain("command-r"),
+    plain("hunyuan-moe"),
+    plain("minimax-m2"),
+    plain("seed_oss"),
+    plain("starcoder2"),
+    sliding("gpt-oss", 2),
+    sliding("cohere2", 4),
+    sliding("olmo2", 4),
+    Architecture {
+        scales: true,
+        special: Some(62),
+        ..sliding("gemma3", 6)
+    },
+    // Every fourth layer has no rotary positions.
+    Architecture {
+        period: 4,
+        ..plain("smollm3")
+    },
+];
+
+/// The architecture of this name, for a model with so many layers.
+pub(super) fn find(name: &str, layers: u32) -> Result<Architecture, String> {
+    let Some(found) = ARCHITECTURES.iter().find(|known| known.name == name) else {
+        let all = ARCHITECTURES.map(|known| known.name).join(", ");
+        return Err(format!(
+            "its architecture {name} is not tested in two parts; these are: {all}"
+        ));
+    };
+    if found.special.is_some_and(|special| layers >= special) {
+        return Err(format!(
+            "llama.cpp computes {name} of {layers} layers only as a whole"
+        ));
+    }
+    Ok(*found)
+}

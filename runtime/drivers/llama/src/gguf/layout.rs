@@ -1,0 +1,272 @@
+//! Where the keys and tensors of a model are in its files, and what its layers cost.
+
+use super::architectures::{self, Architecture};
+use super::facts::Facts;
+use super::view::Piece;
+use super::{Header, Parsed, Sample, block_of};
+use serde::{Deserialize, Serialize};
+use split::{Costs, Layer};
+use std::collections::BTreeMap;
+use std::io::{BufReader, Read, Seek, SeekFrom};
+use std::ops::Range;
+
+/// A key with its value.
+#[derive(Clone, Debug)]
+pub(super) struct Pair {
+    pub(super) key: String,
+    /// The value with its type before it, in the first file.
+    pub(super) value: Range<u64>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Tensor {
+    pub(super) name: String,
+    pub(super) shape: Vec<u64>,
+    pub(super) kind: u32,
+    pub(super) data: Piece,
+}
+
+impl Tensor {
+    /// Its layer, and the rest of its name.
+    pub(super) fn layer(&self) -> Option<(u32, &str)> {
+        let (layer, rest) = self.name.strip_prefix("blk.")?.split_once('.')?;
+        Some((layer.parse().ok()?, rest))
+    }
+}
+
+/// A model that can be split, or a stage of one.
+#[derive(Debug)]
+pub(crate) struct Layout {
+    pub(super) header: Header,
+    pub(super) architecture: Architecture,
+    pub(super) pairs: Vec<Pair>,
+    /// The values with an element for each layer: the type of an element, and their bytes.
+    pub(super) by_layer: BTreeMap<String, (u32, Vec<u8>)>,
+    pub(super) tensors: Vec<Tensor>,
+    facts: Facts,
+}
+
+/// The embeddings of a helper, behind the tensors of its stage. llama.cpp does not see them: it
+/// would compute logits with them for each token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) at: u64,
+    pub(crate) kind: u32,
+    pub(crate) rows: u32,
+    pub(crate) row_bytes: usize,
+    /// Whether each number is multiplied by the root of the width.
+    pub(crate) scales: bool,
+}
+
+impl Layout {
+    /// Reads and checks the headers of a model's files.
+    pub(crate) fn read<R: Read + Seek>(files: &mut [R]) -> Result<Self, String> {
+        let (mut first, mut tensors) = (None, Vec::new());
+        for (index, file) in files.iter_mut().enumerate() {
+            let length = file.seek(SeekFrom::End(0)).map_err(text)?;
+            file.rewind().map_err(text)?;
+            let mut parsed = super::read(BufReader::new(file), length).map_err(text)?;
+            for tensor in &mut parsed.tensors {
+                if let Piece::Range { file, .. } = &mut tensor.data {
+                    *file = index;
+                }
+            }
+            tensors.append(&mut parsed.tensors);
+            first.get_or_insert(parsed);
+        }
+        let Parsed { facts, pairs, .. } = first.ok_or("it has no file")?;
+        let header = facts.header(tensors.len()).map_err(text)?;
+        let layers = header.shape.block_count;
+        let mut layout = Self {
+            architecture: architectures::find(&header.architecture, layers)?,
+            header,
+            pairs,
+            by_layer: BTreeMap::new(),
+            tensors,
+            facts,
+        };
+        layout.check()?;
+        layout.by_layer = layout.read_by_layer(&mut files[0]).map_err(text)?;
+        Ok(layout)
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        let shape = self.header.shape;
+        let is_beyond = |it: &Tensor| it.layer().is_some_and(|(at, _)| at >= shape.block_count);
+        let is_table = |it: &Tensor| it.shape.len() == 2 && it.shape[0] == u64::from(self.width());
+        if self.header.embeds() != Ok(false) {
+            Err("only models that write text can be split")
+        } else if UNSPLIT
+            .iter()
+            .any(|key| self.number(key).is_some_and(|it| it > 0))
+        {
+            Err("it has layers of a kind that is not tested in two parts")
+        } else if !(1..=LAYERS_MAX).contains(&shape.block_count)
+            || !(1..=WIDTH_MAX).contains(&self.width())
+            || self.tensors.iter().any(is_beyond)
+            || !self.tensor(EMBEDDINGS).is_some_and(is_table)
+        {
+            Err("its layers are not those that its header states")
+        } else {
+            Ok(())
+        }
+    }
+
+    fn read_by_layer(
+        &self,
+        file: &mut (impl Read + Seek),
+    ) -> std::io::Result<BTreeMap<String, (u32, Vec<u8>)>> {
+        let layers = u64::from(self.header.shape.block_count);
+        let mut found = BTreeMap::new();
+        for Pair { key, value } in &self.pairs {
+            let length = value.end - value.start;
+            let is_own = key.starts_with(&self.key("")) && !key.contains(".rope.dimension");
+            if !is_own || length > ARRAY_HEAD as u64 + layers * 8 {
+                continue;
+            }
+            let mut bytes = vec![0; length as usize];
+            file.seek(SeekFrom::Start(value.start))?;
+            file.read_exact(&mut bytes)?;
+            if let [9, 0, 0, 0, kind @ (0..=7 | 10..=12), 0, 0, 0, rest @ ..] = &bytes[..]
+                && let Some(elements) = rest.strip_prefix(&layers.to_le_bytes())
+            {
+                found.insert(key.clone(), (u32::from(*kind), elements.to_vec()));
+            }
+        }
+        Ok(found)
+    }
+
+    /// A key of its architecture.
+    pub(super) fn key(&self, end: &str) -> String {
+        format!("{}.{end}", self.architecture.name)
+    }
+
+    fn number(&self, end: &str) -> Option<u32> {
+        self.facts.number(&self.key(end))
+    }
+
+    pub(super) fn tensor(&self, name: &str) -> Option<&Tensor> {
+        self.tensors.iter().find(|tensor| tensor.name == name)
+    }
+
+    pub(super) const fn width(&self) -> u32 {
+        self.header.shape.embedding_length
+    }
+
+    /// The number of layers after which their kinds repeat, and the window of each.
+    fn windows(&self) -> (u32, Vec<Option<u32>>) {
+        let Architecture { slides, period, .. } = self.architecture;
+        let layers = self.header.shape.block_count;
+        let window = self.number("attention.sliding_window");
+        let window = window.filter(|window| slides && *window > 0);
+        if let Some((_, flags)) = self.by_layer.get(&self.key(PATTERN)) {
+            let flags = flags.chunks(flags.len() / layers as usize);
+            let windows = flags.map(|flag| window.filter(|_| flag[0] != 0));
+            return (period, windows.collect());
+        }
+        let period = self.number(PATTERN).filter(|_| slides).unwrap_or(period);
+        let slides = |at: u32| period == 0 || at % period < period - 1;
+        let windows = (0..layers).map(|at| window.filter(|_| slides(at)));
+        (period.max(1), windows.collect())
+    }
+
+    pub(crate) fn costs(&self) -> Costs {
+        let (period, windows) = self.windows();
+        let layers = windows.into_iter().map(|window| Layer {
+            window,
+            ..Layer::default()
+        });
+        let shape = self.header.shape;
+        let mut costs = Costs {
+            layers: layers.collect(),
+            period,
+            width: self.width(),
+            cell: shape.cache_bytes_per_token() / u64::from(shape.block_count),
+            ..Costs::default()
+        };
+        let used = u64::from(self.number("expert_used_count").unwrap_or(1));
+        for tensor in &self.tensors {
+            let bytes = tensor.data.len();
+            let Some((at, name)) = tensor.layer() else {
+                let is_apart = tensor.name == EMBEDDINGS && self.tensor(OUTPUT).is_some();
+                *(if is_apart {
+                    &mut costs.table
+                } else {
+                    &mut costs.head
+                }) += bytes;
+                continue;
+            };
+            let experts = tensor.shape.get(2).copied().unwrap_or(1);
+            let layer = &mut costs.layers[at as usize];
+            layer.bytes += bytes;
+            layer.active += bytes / experts * used.min(experts);
+            if name.starts_with("ffn_down") && name.ends_with(".weight") {
+                costs.widest = costs.widest.max(tensor.shape[0] * used.min(experts));
+            }
+        }
+        costs.vocabulary = self.tensor(EMBEDDINGS).map_or(0, |table| table.shape[1]);
+        costs
+    }
+
+    /// Layers that are computed like this model's, and too large for a processor's caches.
+    pub(crate) fn sample(&self) -> Sample {
+        let mut kinds = BTreeMap::new();
+        for tensor in self.tensors.iter().filter(|it| it.layer().is_some()) {
+            *kinds.entry(tensor.kind).or_insert(0) += tensor.data.len();
+        }
+        let all: u64 = kinds.values().sum();
+        let most = kinds.into_iter().max_by_key(|(_, bytes)| *bytes);
+        let mut sample = Sample {
+            kind: most.map_or(0, |(kind, _)| kind),
+            width: self.width().next_multiple_of(256),
+            layers: 1,
+        };
+        let one = super::stages::sample(sample).map_or(u64::MAX, |view| view.len());
+        let layers = (all / 4).min(SAMPLE_BYTES) / one;
+        sample.layers = u32::try_from(layers)
+            .unwrap_or(1)
+            .clamp(1, SAMPLE_LAYERS_MAX);
+        sample
+    }
+
+    /// The embeddings of a helper's stage, whose file has this length.
+    pub(crate) fn table(&self, length: u64) -> Option<Table> {
+        let (kind, rows) = (
+            self.facts.number(TABLE_KIND)?,
+            self.facts.number(TABLE_ROWS)?,
+        );
+        let (block, bytes) = block_of(kind)?;
+        let width = Some(u64::from(self.width())).filter(|width| width % block == 0)?;
+        let row_bytes = width / block * bytes;
+        Some(Table {
+            at: length.checked_sub(row_bytes * u64::from(rows))?,
+            kind,
+            rows,
+            row_bytes: usize::try_from(row_bytes).ok()?,
+            scales: self.architecture.scales,
+        })
+    }
+}
+
+fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}
+
+pub(super) const EMBEDDINGS: &str = "token_embd.weight";
+pub(super) const OUTPUT: &str = "output.weight";
+/// The keys that describe a [`Table`].
+pub(super) const TABLE_KIND: &str = "mesh.table.type";
+pub(super) const TABLE_ROWS: &str = "mesh.table.rows";
+const PATTERN: &str = "attention.sliding_window_pattern";
+/// Keys for layers that predict further tokens, or that take parts of an image.
+const UNSPLIT: [&str; 2] = ["nextn_predict_layers", "n_deepstack_layers"];
+/// The bytes before the elements of an array: its type, theirs, and their number.
+const ARRAY_HEAD: usize = 16;
+/// llama.cpp's own limit.
+const LAYERS_MAX: u32 = 512;
+/// That of the widest published model. The rows of a call then have 32 MiB.
+pub(super) const WIDTH_MAX: u32 = 16_384;
+/// Several times the largest caches of processors and GPUs at home.
+const SAMPLE_BYTES: u64 = 384 << 20;
+/// More layers tell nothing more.
+pub(super) const SAMPLE_LAYERS_MAX: u32 = 16;

@@ -1,0 +1,199 @@
+//! Some layers of a model as a GGUF file of their own: a made-up header before ranges of the
+//! model's files. llama.cpp takes it for a smaller model.
+
+use super::layout::{
+    EMBEDDINGS, Layout, OUTPUT, SAMPLE_LAYERS_MAX, TABLE_KIND, TABLE_ROWS, Tensor, WIDTH_MAX,
+};
+use super::view::{Piece, View};
+use super::{Sample, block_of};
+use std::ops::Range;
+
+/// Keys, each with the type and the bytes of its value.
+type Pairs = Vec<(String, Piece)>;
+
+impl Layout {
+    /// The helper's stage: the first layers, without a vocabulary, and the embeddings behind them.
+    pub(crate) fn first(&self, cut: u32) -> View {
+        let (mut pairs, mut tensors) = self.range(0..cut);
+        pairs.retain(|(key, _)| !key.starts_with("tokenizer.") && *key != self.key("vocab_size"));
+        tensors.retain(|tensor| tensor.name != "output.bias");
+        for tensor in &mut tensors {
+            if [EMBEDDINGS, OUTPUT].contains(&&*tensor.name) {
+                *tensor = zeros(&tensor.name, &[self.width(), UNUSED_TOKENS], F32);
+            }
+        }
+        let Some(table) = self.tensor(EMBEDDINGS) else {
+            return View::default();
+        };
+        let rows = u32::try_from(table.shape[1]).unwrap_or(u32::MAX);
+        pairs.extend(no_vocabulary(self.architecture.name, (table.kind, rows)));
+        let mut view = write(pairs, tensors);
+        view.push(table.data.clone());
+        view
+    }
+
+    /// The owner's stage: the other layers, and all else.
+    pub(crate) fn last(&self, cut: u32) -> View {
+        let (pairs, tensors) = self.range(cut..self.header.shape.block_count);
+        write(pairs, tensors)
+    }
+
+    /// The model with these layers alone, numbered from 0.
+    fn range(&self, layers: Range<u32>) -> (Pairs, Vec<Tensor>) {
+        let count = layers.end - layers.start;
+        // They describe the files, or a stage.
+        let is_dropped = |key: &str| {
+            key.starts_with("split.") || key.starts_with("mesh.") || key == "general.alignment"
+        };
+        let pairs = self.pairs.iter().filter(|pair| !is_dropped(&pair.key));
+        let pairs = pairs.map(|pair| {
+            let value = if pair.key == self.key("block_count") {
+                number(count)
+            } else if let Some((kind, all)) = self.by_layer.get(&pair.key) {
+                let each = all.len() / self.header.shape.block_count as usize;
+                let some = &all[layers.start as usize * each..layers.end as usize * each];
+                let head = [ARRAY, *kind, count, 0].map(u32::to_le_bytes).concat();
+                Piece::Bytes([&head, some].concat())
+            } else {
+                let (file, at, length) = (0, pair.value.start, pair.value.end - pair.value.start);
+                Piece::Range { file, at, length }
+            };
+            (pair.key.clone(), value)
+        });
+        let tensors = self
+            .tensors
+            .iter()
+            .filter_map(|tensor| match tensor.layer() {
+                Some((at, rest)) => layers.contains(&at).then(|| Tensor {
+                    name: format!("blk.{}.{rest}", at - layers.start),
+                    ..tensor.clone()
+                }),
+                None => Some(tensor.clone()),
+            });
+        (pairs.collect(), tensors.collect())
+    }
+}
+
+/// A helper's stage whose weights are zeros; nothing if there is no such sample.
+pub(crate) fn sample(
+    Sample {
+        kind,
+        width,
+        layers,
+    }: Sample,
+) -> Option<View> {
+    block_of(kind)?;
+    let is_wide = (1..=WIDTH_MAX).contains(&width) && width % 256 == 0;
+    if !is_wide || !(1..=SAMPLE_LAYERS_MAX).contains(&layers) {
+        return None;
+    }
+    let numbers = [
+        ("context_length", 256),
+        ("embedding_length", width),
+        ("block_count", layers),
+        ("feed_forward_length", 3 * width),
+        ("attention.head_count", width / 64),
+        ("attention.head_count_kv", width / 256),
+    ];
+    let numbers = numbers.map(|(key, value)| (format!("llama.{key}"), number(value)));
+    let epsilon = Piece::Bytes([FLOAT.to_le_bytes(), 1e-5_f32.to_le_bytes()].concat());
+    let mut pairs = vec![
+        ("general.architecture".to_owned(), text("llama")),
+        ("llama.attention.layer_norm_rms_epsilon".to_owned(), epsilon),
+    ];
+    pairs.extend(numbers.into_iter().chain(no_vocabulary("llama", (F32, 1))));
+    let mut tensors = vec![
+        zeros(EMBEDDINGS, &[width, UNUSED_TOKENS], F32),
+        zeros("output_norm.weight", &[width], F32),
+    ];
+    for at in 0..layers {
+        let name = |name: &str| format!("blk.{at}.{name}.weight");
+        tensors.extend(["attn_norm", "ffn_norm"].map(|it| zeros(&name(it), &[width], F32)));
+        let matrices = [
+            ("attn_q", [width, width]),
+            ("attn_k", [width, width / 4]),
+            ("attn_v", [width, width / 4]),
+            ("attn_output", [width, width]),
+            ("ffn_gate", [width, 3 * width]),
+            ("ffn_up", [width, 3 * width]),
+            ("ffn_down", [3 * width, width]),
+        ];
+        tensors.extend(matrices.map(|(it, shape)| zeros(&name(it), &shape, kind)));
+    }
+    let mut view = write(pairs, tensors);
+    view.push(Piece::Zeros(4 * u64::from(width)));
+    Some(view)
+}
+
+/// The keys of a stage whose embeddings are of this type and number.
+fn no_vocabulary(architecture: &str, (kind, rows): (u32, u32)) -> Pairs {
+    vec![
+        ("tokenizer.ggml.model".to_owned(), text("none")),
+        (format!("{architecture}.vocab_size"), number(UNUSED_TOKENS)),
+        (TABLE_KIND.to_owned(), number(kind)),
+        (TABLE_ROWS.to_owned(), number(rows)),
+    ]
+}
+
+fn write(pairs: Pairs, tensors: Vec<Tensor>) -> View {
+    let mut view = View::default();
+    let counts = [tensors.len(), pairs.len()].map(|count| (count as u64).to_le_bytes());
+    view.push(Piece::Bytes(
+        [&b"GGUF\x03\0\0\0"[..], &counts.concat()].concat(),
+    ));
+    for (key, value) in pairs {
+        view.push(Piece::Bytes(with_length(&key)));
+        view.push(value);
+    }
+    let mut offset = 0_u64;
+    for tensor in &tensors {
+        let mut row = with_length(&tensor.name);
+        row.extend((tensor.shape.len() as u32).to_le_bytes());
+        row.extend(tensor.shape.iter().flat_map(|size| size.to_le_bytes()));
+        row.extend(tensor.kind.to_le_bytes());
+        row.extend(offset.to_le_bytes());
+        view.push(Piece::Bytes(row));
+        offset += tensor.data.len().next_multiple_of(ALIGNMENT);
+    }
+    for tensor in tensors {
+        view.align(ALIGNMENT);
+        view.push(tensor.data);
+    }
+    view.align(ALIGNMENT);
+    view
+}
+
+fn zeros(name: &str, shape: &[u32], kind: u32) -> Tensor {
+    let shape: Vec<u64> = shape.iter().copied().map(u64::from).collect();
+    let (block, bytes) = block_of(kind).unwrap_or((1, 0));
+    Tensor {
+        name: name.to_owned(),
+        data: Piece::Zeros(shape.iter().product::<u64>() / block * bytes),
+        shape,
+        kind,
+    }
+}
+
+fn with_length(text: &str) -> Vec<u8> {
+    [&(text.len() as u64).to_le_bytes(), text.as_bytes()].concat()
+}
+
+fn number(value: u32) -> Piece {
+    Piece::Bytes([U32, value].map(u32::to_le_bytes).concat())
+}
+
+fn text(value: &str) -> Piece {
+    Piece::Bytes([&TEXT.to_le_bytes(), &with_length(value)[..]].concat())
+}
+
+// The types of values.
+const U32: u32 = 4;
+const FLOAT: u32 = 6;
+const TEXT: u32 = 8;
+const ARRAY: u32 = 9;
+/// The type of a tensor.
+const F32: u32 = 0;
+/// The format's default.
+const ALIGNMENT: u64 = 32;
+/// The vocabulary that llama.cpp demands of a helper's stage.
+const UNUSED_TOKENS: u32 = 32;

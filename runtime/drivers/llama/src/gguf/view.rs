@@ -1,0 +1,122 @@
+//! A file that exists nowhere: made-up bytes between ranges of real files.
+
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::Path;
+
+/// The contents of such a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct View {
+    /// Each piece, behind the position at which it ends.
+    pieces: Vec<(u64, Piece)>,
+}
+
+/// Some bytes of a view.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Piece {
+    Bytes(Vec<u8>),
+    Zeros(u64),
+    /// A range of the file with this index.
+    Range {
+        file: usize,
+        at: u64,
+        length: u64,
+    },
+}
+
+impl Piece {
+    pub(crate) const fn len(&self) -> u64 {
+        match self {
+            Self::Bytes(bytes) => bytes.len() as u64,
+            Self::Zeros(length) | Self::Range { length, .. } => *length,
+        }
+    }
+}
+
+impl View {
+    /// One file as it is.
+    pub(crate) fn whole(length: u64) -> Self {
+        let (file, at) = (0, 0);
+        let pieces = vec![(length, Piece::Range { file, at, length })];
+        Self { pieces }
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.pieces.last().map_or(0, |(end, _)| *end)
+    }
+
+    pub(crate) fn push(&mut self, piece: Piece) {
+        let end = self.len().saturating_add(piece.len());
+        match (self.pieces.last_mut(), piece) {
+            (Some((before, Piece::Bytes(bytes))), Piece::Bytes(more)) => {
+                bytes.extend(more);
+                *before = end;
+            }
+            (_, piece) if piece.len() > 0 => self.pieces.push((end, piece)),
+            _ => {}
+        }
+    }
+
+    /// Adds zeros up to the next multiple.
+    pub(crate) fn align(&mut self, to: u64) {
+        self.push(Piece::Zeros(self.len().next_multiple_of(to) - self.len()));
+    }
+
+    /// Opens the files that its ranges are of.
+    pub(crate) fn open(&self, files: &[impl AsRef<Path>]) -> io::Result<Reader> {
+        Ok(Reader {
+            files: files.iter().map(File::open).collect::<Result<_, _>>()?,
+            view: self.clone(),
+            position: 0,
+        })
+    }
+}
+
+/// Reads a view like a file.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    files: Vec<File>,
+    view: View,
+    position: u64,
+}
+
+impl Read for Reader {
+    /// Reads from one piece, so that a buffer takes no bytes that nobody wants.
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let pieces = &self.view.pieces;
+        let next = pieces.partition_point(|(end, _)| *end <= self.position);
+        let Some((end, piece)) = pieces.get(next) else {
+            return Ok(0);
+        };
+        let left = end - self.position;
+        let within = piece.len() - left;
+        let count = buffer
+            .len()
+            .min(usize::try_from(left).unwrap_or(usize::MAX));
+        let buffer = &mut buffer[..count];
+        match piece {
+            Piece::Bytes(bytes) => buffer.copy_from_slice(&bytes[within as usize..][..count]),
+            Piece::Zeros(_) => buffer.fill(0),
+            Piece::Range { file, at, .. } => {
+                let file = self.files.get_mut(*file).ok_or(io::ErrorKind::NotFound)?;
+                file.seek(SeekFrom::Start(at + within))?;
+                file.read_exact(buffer)?;
+            }
+        }
+        self.position += count as u64;
+        Ok(count)
+    }
+}
+
+impl Seek for Reader {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let position = match to {
+            SeekFrom::Start(position) => Some(position),
+            SeekFrom::End(by) => self.view.len().checked_add_signed(by),
+            SeekFrom::Current(by) => self.position.checked_add_signed(by),
+        };
+        self.position = position.ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(self.position)
+    }
+}

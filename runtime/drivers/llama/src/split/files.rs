@@ -1,0 +1,181 @@
+//! Stages as files in the folder `stages` of a home: those that a helper has fetched, and on
+//! Windows, whose C library reads only real files, all others.
+
+use crate::gguf::{Layout, Table, View};
+use messages::{ModelId, NodeId};
+use std::fs::{self, File};
+use std::io::{self, BufReader};
+use std::path::{Path, PathBuf};
+
+/// A stage: its bytes, and the files that they are of.
+#[derive(Clone, Debug)]
+pub(crate) struct Source {
+    pub(crate) view: View,
+    pub(crate) files: Vec<PathBuf>,
+}
+
+impl Source {
+    pub(super) fn of_file(path: PathBuf, length: u64) -> Self {
+        Self {
+            view: View::whole(length),
+            files: vec![path],
+        }
+    }
+
+    /// Checks a helper's stage, and finds its embeddings.
+    pub(super) fn check(&self) -> Result<(Layout, Table), String> {
+        let reader = self
+            .view
+            .open(&self.files)
+            .map_err(|error| error.to_string())?;
+        let layout = Layout::read(&mut [reader])?;
+        let table = layout
+            .table(self.view.len())
+            .ok_or("the stage has no embeddings")?;
+        Ok((layout, table))
+    }
+
+    /// The same as llama.cpp can read it on this system.
+    pub(super) fn readable(self, home: &Path, name: &str) -> Result<Self, String> {
+        if cfg!(unix) || self.view == View::whole(self.view.len()) {
+            return Ok(self);
+        }
+        self.written(home, name)
+    }
+
+    /// The same as a file of this name, which is written once.
+    fn written(&self, home: &Path, name: &str) -> Result<Self, String> {
+        let (path, length) = (path(home, name), self.view.len());
+        if !has(&path, length) {
+            let unfinished = prepare(&path, length)?;
+            let written = self.view.open(&self.files).and_then(|reader| {
+                let mut file = File::create(&unfinished)?;
+                io::copy(&mut BufReader::with_capacity(1 << 20, reader), &mut file)?;
+                finish(&file, &path)
+            });
+            written.map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+        Ok(Self::of_file(path, length))
+    }
+}
+
+/// The beginning of the names of stages that were fetched from a node. What one node has sent is
+/// never used for another.
+pub(super) fn fetched_from(owner: NodeId, model: ModelId) -> String {
+    format!("{owner}-{}-", &model.to_string()[..32])
+}
+
+/// The number of layers of a stage whose name begins so, if there is one or a part of one.
+pub(super) fn layers_of(home: &Path, beginning: &str) -> Option<u32> {
+    let layers = |path: &PathBuf| {
+        path.file_stem()?
+            .to_str()?
+            .strip_prefix(beginning)?
+            .parse()
+            .ok()
+    };
+    newest_first(&home.join(FOLDER)).iter().find_map(layers)
+}
+
+pub(super) fn path(home: &Path, name: &str) -> PathBuf {
+    home.join(FOLDER).join(format!("{name}.stage"))
+}
+
+pub(super) fn has(path: &Path, length: u64) -> bool {
+    fs::metadata(path).is_ok_and(|facts| facts.len() == length)
+}
+
+/// Makes room for a file. Returns the path at which it is written, where a part of it may be.
+pub(super) fn prepare(path: &Path, length: u64) -> Result<PathBuf, String> {
+    let (folder, unfinished) = (
+        path.parent().unwrap_or(path),
+        path.with_extension(UNFINISHED),
+    );
+    fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    let others = newest_first(folder)
+        .into_iter()
+        .filter(|it| *it != unfinished);
+    for old in others.skip(FILES_MAX - 1) {
+        // Windows keeps one that is in use.
+        let _ = fs::remove_file(old);
+    }
+    let there = fs::metadata(&unfinished).map_or(0, |facts| facts.len());
+    let needed = length.saturating_sub(there).saturating_add(DISK_SPARE);
+    match platform::files::free_space(folder) {
+        Ok(free) if free < needed => {
+            let [free, needed] = [free, needed].map(split::size);
+            Err(format!(
+                "its disk has {free} free, and its part takes {needed}"
+            ))
+        }
+        Ok(_) | Err(_) => Ok(unfinished),
+    }
+}
+
+/// Gives a file that is complete its name.
+pub(super) fn finish(file: &File, path: &Path) -> io::Result<()> {
+    file.sync_all()?;
+    fs::rename(path.with_extension(UNFINISHED), path)
+}
+
+/// Deletes the files of stages. They are fetched or written again when they are needed.
+pub fn remove_stages(home: &Path) {
+    // There may be none, and Windows keeps one that is in use.
+    let _ = fs::remove_dir_all(home.join(FOLDER));
+}
+
+fn newest_first(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    paths.sort_by_cached_key(|path| fs::metadata(path).and_then(|it| it.modified()).ok());
+    paths.reverse();
+    paths
+}
+
+const FOLDER: &str = "stages";
+const UNFINISHED: &str = "unfinished";
+/// Two stages, and on Windows the sample that measures the computer. Each may have many gigabytes.
+const FILES_MAX: usize = 3;
+/// What a disk keeps free for the node's database and for other programs.
+const DISK_SPARE: u64 = 256 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gguf::forge::Forge;
+    use crate::models::tests::Home;
+
+    #[test]
+    fn a_stage_of_a_model_in_several_files_is_written_once_and_old_ones_make_room() {
+        let home = Home::new("stage-files");
+        let layout_of = |name: &str, parts: Vec<Forge>| {
+            let paths = (0..parts.len()).map(|at| home.0.join(format!("{name}{at}")));
+            let paths: Vec<PathBuf> = paths.collect();
+            (paths.iter().zip(parts)).for_each(|(path, it)| fs::write(path, it.bytes()).unwrap());
+            let mut opened: Vec<File> = paths.iter().map(|it| File::open(it).unwrap()).collect();
+            let view = Layout::read(&mut opened).unwrap().first(1);
+            Source { view, files: paths }
+        };
+        let one = layout_of("one", vec![Forge::tiny(1)]);
+        let three = layout_of("three", Forge::tiny(1).split(3));
+        let bytes = |source: &Source, name| {
+            let written = source.written(&home.0, name).unwrap();
+            assert_eq!(written.check().unwrap().1, source.check().unwrap().1);
+            fs::read(&written.files[0]).unwrap()
+        };
+        assert_eq!(bytes(&one, "a-1"), bytes(&three, "b-1"));
+        assert_eq!(
+            [layers_of(&home.0, "a-"), layers_of(&home.0, "c-")],
+            [Some(1), None]
+        );
+        bytes(&one, "c-1");
+        bytes(&one, "d-1");
+        assert_eq!(newest_first(&home.0.join(FOLDER)).len(), FILES_MAX);
+        fs::remove_file(&one.files[0]).unwrap();
+        assert!(one.written(&home.0, "d-1").is_ok());
+        let why = prepare(&path(&home.0, "huge"), u64::MAX).unwrap_err();
+        assert!(why.starts_with("its disk has "), "{why}");
+        remove_stages(&home.0);
+        assert_eq!(layers_of(&home.0, "d-"), None);
+    }
+}

@@ -1,0 +1,235 @@
+//! The process that computes a helper's stage, or a sample of one.
+
+use super::files::Source;
+use super::{Computer, blocking};
+use crate::config::{Room, Run};
+use crate::gguf::{self, Table};
+use crate::log::Log;
+use crate::pipes::{reading, writing};
+use crate::process::{self, Starting};
+use crate::protocol::{FromChild, ModelSetup, Setup, StageSetup, ToChild, encode, read_frame};
+use messages::wire::stage::{Call, Reply, Sample, Stage, Token};
+use messages::{Digest, List, ModelId};
+use std::time::Duration;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+/// Dropping it kills the process.
+pub(super) struct StageProcess {
+    /// Its frames, and then why it has ended.
+    frames: mpsc::Receiver<Result<FromChild, String>>,
+    input: Box<dyn AsyncWrite + Send + Unpin>,
+    _reader: JoinSet<()>,
+}
+
+/// The setup of a process for a stage.
+pub(super) fn setup_of(
+    source: Source,
+    table: Option<Table>,
+    stage: Stage,
+    mut model: ModelSetup,
+) -> ModelSetup {
+    // Only models and homes with paths in UTF-8 are used.
+    let files = source
+        .files
+        .iter()
+        .map(|path| path.to_string_lossy().into_owned());
+    model.parts = files.collect();
+    let (context, cells, view) = (stage.context, stage.context, source.view);
+    model.room = Room { context, cells };
+    (model.run.slots, model.run.exact) = (stage.slots, stage.exact);
+    model.stage = Some(StageSetup { view, table });
+    model
+}
+
+impl StageProcess {
+    /// Starts it and waits until the stage is in memory, with so many bytes for saved states.
+    /// Returns a digest of what its results depend on.
+    pub(super) async fn load(
+        computer: &Computer,
+        (source, table): (Source, Table),
+        stage: Stage,
+        state_cache: u64,
+    ) -> Result<(Self, Digest), String> {
+        let model = ModelSetup {
+            id: ModelId([0; 32]),
+            parts: Vec::new(),
+            room: Room {
+                context: 0,
+                cells: 0,
+            },
+            template: None,
+            run: Run {
+                threads: computer.threads,
+                slots: stage.slots,
+                exact: stage.exact,
+                gpu_layers: None,
+                context_max: stage.context,
+                keeps_context: true,
+            },
+            spare: 0,
+            state_cache,
+            embeds: false,
+            waits: false,
+            stage: None,
+        };
+        let cache = (!computer.gpus.is_empty()).then(|| computer.home.join("cache"));
+        let setup = Setup {
+            chunk: crate::config::CHUNK_MAX,
+            gpus: computer
+                .gpus
+                .iter()
+                .map(|gpu| gpu.name.to_string())
+                .collect(),
+            cache: cache
+                .as_ref()
+                .map(|path| path.to_string_lossy().into_owned()),
+            models: vec![setup_of(source, Some(table), stage, model)],
+        };
+        let environment = process::environment(&computer.environment, cache.as_deref());
+        let starting = process::start("stage".to_owned(), computer.command.clone(), environment)?;
+        let mut process = Self::attach(starting).await?;
+        process.send(&ToChild::Load(Box::new(setup))).await?;
+        loop {
+            if let FromChild::Loaded { build, .. } = process.next().await? {
+                let settings = [computer.threads, stage.layers]
+                    .map(u32::to_le_bytes)
+                    .concat();
+                let digest = Digest::of("mesh-node stage v1", &[build.as_bytes(), &settings]);
+                return Ok((process, digest));
+            }
+        }
+    }
+
+    async fn attach(starting: Starting) -> Result<Self, String> {
+        let text = |error: std::io::Error| error.to_string();
+        let Starting {
+            keeper,
+            lines,
+            ended,
+        } = starting;
+        let lines = timeout(SILENCE_MAX, lines).await.ok().and_then(Result::ok);
+        let lines = lines.ok_or("its engine does not start")??;
+        let mut log = Log::new(reading(lines.log).map_err(text)?, "stage".to_owned());
+        let mut output = reading(lines.pipes.input).map_err(text)?;
+        let (sender, frames) = mpsc::channel(FRAMES_MAX);
+        let mut reader = JoinSet::new();
+        reader.spawn(async move {
+            let forward = async {
+                while let Ok(Some(frame)) = read_frame(&mut output).await
+                    && sender.send(Ok(frame)).await.is_ok()
+                {}
+                drop(keeper);
+            };
+            tokio::join!(forward, log.follow());
+            let how = ended.await.unwrap_or_default();
+            let _ = sender
+                .send(Err(format!("its engine {how}: {}", log.last)))
+                .await;
+        });
+        Ok(Self {
+            frames,
+            input: Box::new(writing(lines.pipes.output).map_err(text)?),
+            _reader: reader,
+        })
+    }
+
+    async fn send(&mut self, frame: &ToChild) -> Result<(), String> {
+        let frame = encode(frame)?;
+        // The next frame says why a process has ended that takes nothing.
+        let written = timeout(SILENCE_MAX, self.input.write_all(&frame)).await;
+        written.map(drop).map_err(|_| SILENT.to_owned())
+    }
+
+    /// The next frame of a process that owes one.
+    async fn next(&mut self) -> Result<FromChild, String> {
+        let next = timeout(SILENCE_MAX, self.frames.recv()).await;
+        next.ok().flatten().ok_or(SILENT)?
+    }
+
+    /// Waits until a process ends that owes nothing. Returns the reason.
+    pub(super) async fn ended(&mut self) -> String {
+        loop {
+            match self.frames.recv().await {
+                Some(Ok(_)) => {}
+                Some(Err(why)) => return why,
+                None => return SILENT.to_owned(),
+            }
+        }
+    }
+
+    pub(super) async fn call(&mut self, call: Call) -> Result<(), String> {
+        self.send(&ToChild::Call(call)).await
+    }
+
+    /// The next part of the reply to a call.
+    pub(super) async fn reply(&mut self) -> Result<Reply, String> {
+        loop {
+            if let FromChild::Reply(reply) = self.next().await? {
+                return Ok(reply);
+            }
+        }
+    }
+}
+
+/// The bytes of weights that a computer computes in a second, for one token.
+pub(super) async fn speed(computer: &Computer, sample: Sample) -> Result<u64, String> {
+    let view = gguf::sample(sample).ok_or("the sample is malformed")?;
+    let (bytes, home) = (view.len(), computer.home.clone());
+    if bytes > computer.room {
+        // No stage fits either, which the plan says.
+        return Ok(0);
+    }
+    let source = blocking(move || {
+        let Sample {
+            kind,
+            width,
+            layers,
+        } = sample;
+        let source = Source {
+            view,
+            files: Vec::new(),
+        };
+        let (_, table) = source.check()?;
+        let name = format!("sample-{kind}-{width}-{layers}");
+        Ok((source.readable(&home, &name)?, table))
+    });
+    let stage = Stage {
+        layers: sample.layers,
+        context: 256,
+        slots: 1,
+        exact: false,
+        bytes,
+    };
+    let (mut process, _) = StageProcess::load(computer, source.await?, stage, 0).await?;
+    let mut times = Vec::new();
+    for position in 0..STEPS {
+        let (begin, id, slot, ends_batch) = (Instant::now(), 0, 0, true);
+        let tokens = List::truncated([Token {
+            id,
+            slot,
+            position,
+            ends_batch,
+        }]);
+        process
+            .call(Call {
+                tokens,
+                ..Call::default()
+            })
+            .await?;
+        while let Reply::Rows(_) = process.reply().await? {}
+        times.push(begin.elapsed());
+    }
+    times.sort_unstable();
+    Ok((bytes as f64 / times[times.len() / 2].as_secs_f64()) as u64)
+}
+
+const SILENT: &str = "its engine gives no sign";
+/// A process that makes progress sends a beacon every 100 ms. As for the engines of a node.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// Frames on their way: the pipe holds more.
+const FRAMES_MAX: usize = 4;
+/// Tokens of a measurement. The first ones are slow on a GPU, so the median counts.
+const STEPS: u32 = 15;

@@ -1,0 +1,226 @@
+//! The built-in model over two nodes: a helper computes its first layers.
+
+use super::builtin::{COUNT, chat, children, counted};
+use crate::{
+    CHAT, Folder, Node, Stream, json_of, out, post, refused_with, signal, stream, ticket, until,
+};
+use serde_json::{Value, json};
+use std::fs;
+use std::path::Path;
+
+const BUILTIN: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../runtime/drivers/llama/model/builtin.gguf"
+);
+
+/// A computer of this name in the network of `host`.
+fn member(name: &str, host: &Node, more: &[&str]) -> Node {
+    let home = Folder::new();
+    out(&home, &["config", "set", "name", name]);
+    // Other tests need the cores too.
+    let usual = ["--threads", "1", "--join", &ticket(host)];
+    Node::serve(&home, &[&usual[..], more].concat())
+}
+
+fn helper(name: &str, host: &Node) -> Node {
+    let node = member(name, host, &[]);
+    out(&node, &["lend-memory", "1GiB"]);
+    node
+}
+
+fn owner(host: &Node, more: &[&str]) -> Node {
+    let split = ["--model", "builtin", "--with", "BEN"];
+    member("anna", host, &[&split[..], more].concat())
+}
+
+#[track_caller]
+fn says(node: &Node, text: &str) {
+    until(text, || out(node, &["status"]).contains(text));
+}
+
+fn counting(client: &Node) -> Stream {
+    client.wait_for_model("builtin", true);
+    let mut answer = stream(&client.api, CHAT, &chat(COUNT, true));
+    assert!(answer.read_deltas(2), "{:?}", answer.errors);
+    answer
+}
+
+#[track_caller]
+fn is_whole(mut answer: Stream) {
+    answer.read_all();
+    assert_eq!((answer.errors, answer.text), (Vec::new(), counted()));
+}
+
+fn stages(node: &Node) -> usize {
+    fs::read_dir(node.home.path().join("stages")).map_or(0, Iterator::count)
+}
+
+#[test]
+fn an_answer_goes_on_with_a_third_computer_when_its_helper_is_killed_or_frozen() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let mut ben = helper("ben", &client);
+    let anna = owner(&client, &[]);
+    says(&anna, "layers on ben");
+    assert!(anna.home.log().contains("tokens/s, with "), "the plan");
+    assert_eq!(stages(&ben), 1);
+    let carla = helper("carla", &client);
+    anna.wait_for_peers(3);
+
+    let answer = counting(&client);
+    ben.kill();
+    is_whole(answer);
+    says(&anna, "layers on carla");
+
+    let _ben = Node::serve(&ben.home, &["--threads", "1"]);
+    let answer = counting(&client);
+    carla.signal("STOP");
+    is_whole(answer);
+    says(&anna, "layers on ben");
+}
+
+#[test]
+fn with_nobody_left_the_client_gets_one_error_and_the_model_comes_back_with_its_helper() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let mut ben = helper("ben", &client);
+    let anna = owner(&client, &[]);
+    let mut answer = counting(&client);
+    ben.kill();
+    answer.read_all();
+    assert_eq!(answer.errors.len(), 1, "{}", answer.text);
+    assert!(counted().starts_with(&answer.text));
+    says(&anna, "it needs a helper: BEN is not connected");
+    client.wait_for_model("builtin", false);
+    assert_eq!(children(&anna), [0; 0], "its memory is free");
+    let _ben = Node::serve(&ben.home, &[]);
+    is_whole(counting(&client));
+}
+
+#[test]
+fn another_provider_goes_on_when_the_owner_is_killed_and_the_helper_frees_its_memory() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let ben = helper("ben", &client);
+    let mut anna = owner(&client, &[]);
+    client.wait_for_model("builtin", true);
+    let _dora = member("dora", &client, &["--model", "builtin"]);
+    client.wait_for_providers(2);
+    let mut answer = counting(&client);
+    while answer.header("x-mesh-served-by") != Some(&anna.id) {
+        // A computer that is busy leaves the next question to the other one.
+        let _busy = std::mem::replace(&mut answer, counting(&client));
+    }
+    anna.kill();
+    is_whole(answer);
+    until("the stage ends", || children(&ben).is_empty());
+}
+
+#[test]
+fn nothing_is_computed_without_the_consent_of_the_helpers_user() {
+    let ben = Folder::new();
+    out(&ben, &["config", "set", "name", "ben"]);
+    let ben = Node::serve(&ben, &[]);
+    let anna = owner(&ben, &[]);
+    says(
+        &anna,
+        "ben: it lends no memory: `mesh-node lend-memory SIZE`",
+    );
+    refused_with(&ben, &["lend-memory", "20"], "as in 20GiB");
+    out(&ben, &["lend-memory", "2 MB"]);
+    says(&anna, "ben: it has 2 MiB to lend, and its part takes ");
+    assert_eq!((children(&ben).len(), stages(&ben)), (0, 0));
+    out(&ben, &["lend-memory", "1GiB"]);
+    assert_eq!(
+        json_of(&ben, &["lend-memory"]),
+        json!({ "memory": 1 << 30 })
+    );
+    says(&ben, "lending    1.0 GiB of memory");
+    is_whole(counting(&anna));
+    out(&ben, &["pause"]);
+    until("the stage ends", || children(&ben).is_empty());
+    out(&ben, &["resume"]);
+    is_whole(counting(&anna));
+    out(&ben, &["lend-memory", "off"]);
+    until("the stage ends", || children(&ben).is_empty());
+    assert_eq!(stages(&ben), 0);
+}
+
+#[test]
+fn exact_answers_and_their_likelihoods_are_those_of_the_whole_model_whenever_the_helper_dies() {
+    let whole = Node::serve(
+        &Folder::new(),
+        &["--model", "builtin", "--exact", "--threads", "1"],
+    );
+    let client = Node::serve(&Folder::new(), &[]);
+    let helpers = [helper("ben", &client), helper("carla", &client)];
+    let anna = owner(&client, &["--exact"]);
+    let mut body: Value = serde_json::from_str(&chat(COUNT, false)).unwrap();
+    (body["temperature"], body["seed"], body["logprobs"]) = (json!(0.5), json!(7), json!(true));
+    let ask = |node: &Node| {
+        node.wait_for_model("builtin", true);
+        post(&node.api, CHAT, &body.to_string()).json()["choices"][0].take()
+    };
+    let expected = ask(&whole);
+    assert!(
+        expected["logprobs"]["content"][100].is_object(),
+        "{expected}"
+    );
+    assert_eq!(ask(&client), expected);
+    anna.wait_for_peers(3);
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            let asked = scope.spawn(|| ask(&client));
+            std::thread::sleep(std::time::Duration::from_millis(100));
+            helpers
+                .iter()
+                .flat_map(children)
+                .for_each(|it| signal(it, "KILL"));
+            assert_eq!(asked.join().unwrap(), expected);
+        }
+    });
+    assert!(anna.home.log().contains("has lost its helper"));
+}
+
+#[test]
+fn a_helper_reads_its_own_file_and_a_conversation_is_not_read_twice() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let ben = helper("ben", &client);
+    let models = ben.home.path().join("models");
+    fs::create_dir_all(&models).unwrap();
+    fs::copy(BUILTIN, models.join("Tiny.gguf")).unwrap();
+    let home = Folder::new();
+    let table = "[llama.models.tiny]\nwith = \"ben\"\n";
+    fs::write(home.path().join("config.toml"), table).unwrap();
+    let model = format!("tiny={}", Path::new(BUILTIN).display());
+    let anna = Node::serve(&home, &["--model", &model, "--join", &ticket(&client)]);
+    says(&anna, "layers on ben");
+    client.wait_for_model("tiny", true);
+    let ask = || {
+        post(
+            &client.api,
+            CHAT,
+            &chat(COUNT, false).replace("builtin", "tiny"),
+        )
+        .json()
+    };
+    ask();
+    let second = ask();
+    assert_eq!(second["choices"][0]["message"]["content"], counted());
+    assert!(second["usage"]["prompt_tokens_details"]["cached_tokens"].as_u64() > Some(20));
+    assert_eq!(stages(&ben), 0);
+}
+
+#[cfg(feature = "real")]
+#[test]
+fn a_model_that_does_not_fit_says_who_has_room_and_one_that_is_not_tested_says_so() {
+    let client = Node::serve(&Folder::new(), &["--memory", "2MiB"]);
+    let [smol, embed] =
+        ["smol.gguf", "embed.gguf"].map(|it| super::real::file(it).display().to_string());
+    let anna = member("anna", &client, &["--model", &smol, "--memory", "135MiB"]);
+    says(&anna, "no connected computer has room for the rest");
+    let _ben = member("ben", &client, &[]);
+    says(
+        &anna,
+        "it would fit with ben: add --with ben, after `lend-memory` there",
+    );
+    let dora = member("dora", &client, &["--model", &embed, "--with", "ben"]);
+    says(&dora, "is not tested in two parts; these are: llama, ");
+}
