@@ -5,7 +5,7 @@
 
 speed   tokens/s beside the whole model, and beside llama.cpp's server with its RPC back end if
         LLAMA_SERVER and RPC_SERVER name those programs
-path    the time of a step with a round trip of 0.5 and 30 ms; needs root, and netem in the kernel
+path    the time of a step with a round trip of 0.5 and 30 ms; needs root
 memory  the predicted memory beside the peak with a full context, and the bytes that are read
 kills   an exact answer whose helper is killed at every token
 house   three nodes that `prlimit` keeps from holding the model, a fourth that asks, and a kill
@@ -14,16 +14,21 @@ Run `path` in a network namespace of its own: `unshare --net tools/bench/split.p
 """
 
 import argparse
+import fcntl
 import http.client
 import json
 import os
 import re
+import select
 import signal
 import statistics
+import struct
 import subprocess
 import sys
 import tempfile
+import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -43,6 +48,7 @@ class Lab:
         self.nodes: dict[str, subprocess.Popen[bytes]] = {}
         self.ports: dict[str, int] = {}
         self.ticket: list[str] = []
+        self.hosts: dict[str, str] = {}
 
     def run(self, name: str, *words: str) -> str:
         command = [self.given.node, "--home", str(self.folder / name), *words]
@@ -53,10 +59,10 @@ class Lab:
         self.run(name, "config", "set", "name", name)
         command = [*within, self.given.node, "--home", str(self.folder / name), "serve"]
         command += ["--api", f"127.0.0.1:{port}", "--console", "127.0.0.1:0"]
-        command += ["--listen", "127.0.0.1:0", *self.ticket, *more]
+        command += ["--listen", f"{self.hosts.get(name, '127.0.0.1')}:0", *self.ticket, *more]
         with open(self.folder / f"{name}.log", "w") as log:
             self.nodes[name] = subprocess.Popen(command, stdout=log, stderr=log)
-        until_ready(port, "/v1/models", b"data")
+        self.wait(name, "(?m)^ready")
         self.ticket = self.ticket or ["--join", self.run(name, "ticket", "new").strip()]
         return Target(name, port, self.model.stem)
 
@@ -81,7 +87,7 @@ class Lab:
         return target
 
     def wait(self, name: str, pattern: str) -> re.Match[str]:
-        for _ in range(6000):
+        for _ in range(3000):
             log = (self.folder / f"{name}.log").read_text()
             if found := re.search(pattern, log):
                 return found
@@ -134,18 +140,45 @@ def step(target: Target, seed: int) -> float:
     return (end - first) / (count - 1)
 
 
+def tunnel(name: str) -> int:
+    device = os.open("/dev/net/tun", os.O_RDWR)
+    # TUNSETIFF, for packets of IP without a prefix.
+    fcntl.ioctl(device, 0x400454CA, struct.pack("16sH", name.encode(), 0x1001))
+    return device
+
+
+def forward(ends: list[int], delay: list[float]) -> None:
+    """Carries packets between two tunnels, each after so many seconds."""
+    waiting: deque[tuple[float, int, bytes]] = deque()
+    while True:
+        wait = max(0.0, waiting[0][0] - time.perf_counter()) if waiting else None
+        for end in select.select(ends, [], [], wait)[0]:
+            waiting.append((time.perf_counter() + delay[0], sum(ends) - end, os.read(end, 65536)))
+        while waiting and waiting[0][0] <= time.perf_counter():
+            os.write(*waiting.popleft()[1:])
+
+
 def path(lab: Lab) -> None:
     if len(Path("/proc/net/dev").read_text().splitlines()) > 3:
-        sys.exit("this part slows down the loopback: run it with `unshare --net`")
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    lab.helper("ben")
+        sys.exit("this part makes interfaces: run it with `unshare --net`")
+    ends, delay = [tunnel("near"), tunnel("far")], [0.0]
+    far = lab.nodes["far"] = subprocess.Popen(["unshare", "--net", "sleep", "infinity"])
+    time.sleep(0.5)
+    there = ("nsenter", "--net", "--target", str(far.pid))
+    subprocess.run(["ip", "link", "set", "far", "netns", str(far.pid)], check=True)
+    lab.hosts = {"anna": "10.47.0.1", "ben": "10.47.0.2"}
+    for within, name, host in (((), "near", "anna"), (there, "far", "ben")):
+        address = f"addr add {lab.hosts[host]}/24 dev {name}"
+        for line in ("link set lo up", address, f"link set {name} up"):
+            subprocess.run([*within, "ip", *line.split()], check=True)
+    threading.Thread(target=forward, args=(ends, delay), daemon=True).start()
+    lab.helper("ben", within=there)
     split, whole = lab.serve("anna", "--with", "ben"), lab.whole()
     for trip in (0.5, 30):
-        netem = f"tc qdisc replace dev lo root netem delay {trip / 2}ms rate 1gbit"
-        subprocess.run(netem.split(), check=True)
+        delay[0] = trip / 2e3
         steps = [(step(split, seed), step(whole, seed)) for seed in range(ROUNDS)]
         ours, alone = (statistics.median(of) * 1e3 for of in zip(*steps))
-        # The bytes of a row take less than 0.3 ms, and count against the split.
+        # The time of a row's bytes counts against the split.
         row(f"ms of a step at {trip} ms: split, whole + round trip", ours, alone + trip)
 
 
@@ -207,6 +240,7 @@ def house(lab: Lab) -> None:
     lab.helper("carla", within=limit)
     lab.serve("anna", "--with", "ben", within=limit)
     print(lab.wait("anna", r"layers 1 to .*")[0])
+    lab.wait("anna", "ben helps")
     until_ready(client.port, "/v1/models", lab.model.stem.encode())
     times = []
     for _ in pieces(client, STORY, 32):

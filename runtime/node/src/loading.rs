@@ -78,6 +78,14 @@ impl Engines {
             dropped: Mutex::default(),
             offering: Mutex::default(),
         };
+        let whole = found
+            .served()
+            .filter(|it| !all.splits.contains_key(&it.name));
+        let taken = whole.map(least).fold(0, u64::saturating_add);
+        if taken > 0 && !all.splits.is_empty() {
+            let room = computer("", command, (settings, &all.machine), home)?.room;
+            let _ = all.partners.left.set(room.saturating_sub(taken));
+        }
         // No worker can be added later, and the first model may be served by each GPU.
         let count = if found.serves_any() {
             1

@@ -419,6 +419,7 @@ async fn start_actors(
     let mut look = ReadinessCheck::begin(directory, expected, &duties.home, &duties.ready).await;
     look.spawn(keep_lending(Arc::clone(&duties), Arc::clone(directory)));
     if let Some(engines) = &duties.models.0 {
+        let _ = engines.partners.node.set(Arc::downgrade(&duties));
         look.spawn(crate::splits::keep_advising(Arc::clone(engines)));
     }
     look.spawn(keep_asking(duties));

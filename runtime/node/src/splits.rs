@@ -1,9 +1,11 @@
 //! This node as the owner of split models: which members may help, and with whom a model would fit.
 
 use crate::config::{Helpers, LlamaSettings};
+use crate::duties::NodeDuties;
 use crate::llama::{Capacity, Found, computer};
 use crate::loading::Engines;
 use crate::readiness::snapshot_of;
+use crate::sharing::shares_files;
 use driver_iroh::Stages;
 use driver_llama::{Computer, Connecting, Members, ModelFile, means, rooms};
 use messages::observer::Snapshot;
@@ -11,7 +13,7 @@ use messages::{MemberFact, Name, Names, NodeId};
 use split::{Candidate, size};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 
@@ -22,6 +24,11 @@ pub(crate) struct Partners {
     command: Vec<String>,
     settings: LlamaSettings,
     pub(crate) stages: Arc<Stages>,
+    /// The node, once it runs.
+    pub(crate) node: OnceLock<Weak<NodeDuties>>,
+    /// Bytes that the models which are served whole leave, if there are any: they load at the same
+    /// time, so the free memory does not show them.
+    pub(crate) left: OnceLock<u64>,
 }
 
 impl Partners {
@@ -31,6 +38,8 @@ impl Partners {
             command: command.to_vec(),
             settings: settings.clone(),
             stages: Arc::default(),
+            node: OnceLock::new(),
+            left: OnceLock::new(),
         }
     }
 }
@@ -40,7 +49,14 @@ impl Members for Partners {
         let Some(snapshot) = snapshot_of(&self.home) else {
             return Vec::new();
         };
-        let networks = snapshot.members().map(|(_, fact)| &fact.members[..]);
+        let node = self.node.get().and_then(Weak::upgrade);
+        let shares = |network| {
+            node.as_ref()
+                .is_some_and(|it| shares_files(&it.database, network) == Ok(true))
+        };
+        let networks = snapshot
+            .members()
+            .map(|(id, fact)| (&fact.members[..], shares(id)));
         candidates(networks, &snapshot.names(), named)
     }
 
@@ -52,32 +68,38 @@ impl Members for Partners {
     fn computer(&self, model: &str) -> Result<Computer, String> {
         let (command, settings) = (&self.command, &self.settings);
         let machine = Capacity::of_this_machine(command, settings)?;
-        computer(model, command, (settings, &machine), &self.home)
+        let mut computer = computer(model, command, (settings, &machine), &self.home)?;
+        computer.room = self
+            .left
+            .get()
+            .map_or(computer.room, |left| computer.room.min(*left));
+        Ok(computer)
     }
 }
 
 /// The connected computers that the user has named, in that order, and then the others of their
 /// networks. A helper sees the tokens of all requests, so no other network stands by. Each list of
-/// members begins with this node.
+/// members begins with this node, and comes with whether files are shared there.
 fn candidates<'a>(
-    networks: impl Iterator<Item = &'a [MemberFact]>,
+    networks: impl Iterator<Item = (&'a [MemberFact], bool)>,
     names: &Names,
     named: &[String],
 ) -> Vec<Candidate> {
     let rank = |member: &MemberFact| named.iter().position(|text| is_meant(text, member, names));
-    let others = networks.filter_map(|members| members.get(1..));
-    let chosen = others.filter(|members| members.iter().any(|it| rank(it).is_some()));
-    let here = chosen.flatten().filter(|member| member.is_here);
-    let mut ranked: Vec<_> = here
-        .map(|it| (rank(it).unwrap_or(usize::MAX), it.node))
-        .collect();
+    let others = networks.filter_map(|(members, shares)| Some((members.get(1..)?, shares)));
+    let chosen = others.filter(|(members, _)| members.iter().any(|it| rank(it).is_some()));
+    let all = chosen.flat_map(|(members, shares)| members.iter().map(move |it| (it, shares)));
+    let here = all.filter(|(member, _)| member.is_here);
+    let ranked = here.map(|(it, shares)| (rank(it).unwrap_or(usize::MAX), !shares, it.node));
+    let mut ranked: Vec<_> = ranked.collect();
     ranked.sort_unstable();
     let mut seen = BTreeSet::new();
-    ranked.retain(|(_, node)| seen.insert(*node));
-    let candidate = |(rank, node)| Candidate {
+    ranked.retain(|(.., node)| seen.insert(*node));
+    let candidate = |(rank, is_kept, node): (usize, bool, NodeId)| Candidate {
         node,
         name: names.node(node),
         is_named: rank < usize::MAX,
+        may_fetch: rank < usize::MAX || !is_kept,
     };
     ranked.into_iter().map(candidate).collect()
 }
@@ -238,7 +260,12 @@ mod tests {
         let names = Names::of((1..).map(|id| NetworkId([id; 32])).zip(&networks));
         let asked = |named: &[&str]| {
             let named: Vec<String> = named.iter().map(|it| (*it).to_owned()).collect();
-            let found = candidates(networks.iter().map(|it| &it.members[..]), &names, &named);
+            let found = candidates(
+                networks.iter().map(|it| (&it.members[..], false)),
+                &names,
+                &named,
+            );
+            assert!(found.iter().all(|it| it.may_fetch == it.is_named));
             found
                 .iter()
                 .map(|it| (it.node.0[0], it.is_named))

@@ -15,6 +15,8 @@ pub struct Candidate {
     pub name: String,
     /// Whether the owner's user has named it. Others stand by.
     pub is_named: bool,
+    /// Whether it may be sent its stage: the user has named it, or shares files with it.
+    pub may_fetch: bool,
 }
 
 /// What happens to a [`Splitter`].
@@ -22,6 +24,8 @@ pub struct Candidate {
 pub enum Input {
     /// These computers may be asked now, the preferred ones first.
     Candidates(Vec<Candidate>),
+    /// The owner has so many bytes of memory now. It counts until there is a plan.
+    Room(u64),
     /// The helper has sent a frame.
     Frame(FromHelper),
     /// The connection to the helper has ended, or was not made, for this reason.
@@ -75,6 +79,8 @@ pub struct Splitter {
     call: Option<Call>,
     /// Since when no helper has been of use.
     alone_since: Option<Mono>,
+    /// Whether one has been: answers may wait for the next.
+    has_served: bool,
     /// The reason that was given last for having no plan.
     waits: Option<String>,
 }
@@ -85,6 +91,8 @@ struct Failure {
     /// When it may be asked again.
     until: Mono,
     why: String,
+    /// Whether it would have helped, after a while.
+    is_put_off: bool,
 }
 
 #[derive(Debug)]
@@ -133,6 +141,7 @@ impl Splitter {
             helper: None,
             call: None,
             alone_since: Some(now),
+            has_served: false,
             waits: None,
         }
     }
@@ -144,6 +153,10 @@ impl Splitter {
             Input::Candidates(candidates) => {
                 self.candidates = candidates;
                 self.forget_failures(now);
+                Ok(())
+            }
+            Input::Room(room) => {
+                self.own.room = room;
                 Ok(())
             }
             Input::Frame(frame) => self.on_frame(now, frame, &mut out),
@@ -158,10 +171,20 @@ impl Splitter {
         if let Err(loss) = went {
             self.lose(now, loss, &mut out);
         }
-        if self.helper.is_none() {
+        if self.has_served && self.alone(now) >= PAUSE_MAX {
+            let name = self.helper.as_ref().map_or("", |helper| &helper.who.name);
+            out.push(Effect::Alone(format!(
+                "it needs a helper: {name} is still getting its part"
+            )));
+        } else if self.helper.is_none() {
             self.find(now, &mut out);
         }
         out
+    }
+
+    /// For how long no helper has been of use.
+    fn alone(&self, now: Mono) -> Micros {
+        now.since(self.alone_since.unwrap_or(now))
     }
 
     /// The reasons of computers that have left are of use for a while.
@@ -198,6 +221,8 @@ impl Splitter {
         frame: FromHelper,
         out: &mut Vec<Effect>,
     ) -> Result<(), Loss> {
+        // The lost helper may be back in a moment, and another one may have the file.
+        let is_early = self.has_served && self.alone(now) < FETCH_AFTER;
         let Some(helper) = &mut self.helper else {
             return Ok(());
         };
@@ -215,6 +240,8 @@ impl Splitter {
                 let (offer, trips) = (*offer, std::mem::take(trips));
                 self.measure(now, offer, trips, out)
             }
+            (FromHelper::Fetch(_), _) if !helper.who.may_fetch => Err(Loss::soon(NOT_SHARED)),
+            (FromHelper::Fetch(_), _) if is_early => Err(Loss(PUT_OFF.to_owned(), FETCH_AFTER)),
             (FromHelper::Fetch(from), Phase::Loading(fetches @ false)) => {
                 *fetches = true;
                 out.push(Effect::SendFile(from));
@@ -225,13 +252,14 @@ impl Splitter {
                 out.push(Effect::Helped(helper.who.name.clone(), digest));
                 // With a call, it is of use once it has replied.
                 self.alone_since = self.alone_since.filter(|_| self.call.is_some());
+                self.has_served |= self.alone_since.is_none();
                 self.send_call(now, out);
                 Ok(())
             }
             (FromHelper::Reply(reply), Phase::Ready(rows)) => {
                 let call = self.call.as_ref().ok_or_else(|| Loss::soon(OUT_OF_TURN))?;
                 if let Some(last) = gather(rows, reply, call, self.costs.width)? {
-                    (self.call, self.alone_since) = (None, None);
+                    (self.call, self.alone_since, self.has_served) = (None, None, true);
                     out.push(Effect::Reply(std::mem::take(rows).into(), last));
                 }
                 Ok(())
@@ -322,9 +350,11 @@ impl Splitter {
     }
 
     fn lose(&mut self, now: Mono, Loss(why, rest): Loss, out: &mut Vec<Effect>) {
-        let Some(Helper { who, .. }) = self.helper.take() else {
+        let Some(Helper { who, phase, .. }) = self.helper.take() else {
             return;
         };
+        let is_put_off = why == PUT_OFF;
+        let is_wanted = who.is_named || is_put_off || matches!(phase, Phase::Ready(_));
         let why = format!("{}: {why}", who.name);
         out.push(Effect::Close(why.clone()));
         if self.alone_since.is_none() {
@@ -332,19 +362,31 @@ impl Splitter {
             self.failures.clear();
             self.alone_since = Some(now);
         }
-        let until = now + if who.is_named { rest } else { RETRY_LATER };
-        let at = now;
-        self.failures.insert(who.node, Failure { at, until, why });
+        let until = now + if is_wanted { rest } else { RETRY_LATER };
+        let failure = Failure {
+            at: now,
+            until,
+            why,
+            is_put_off,
+        };
+        self.failures.insert(who.node, failure);
     }
 
     /// Asks the next candidate: one that has not failed, or the one that did so longest ago.
     fn find(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        let alone = now.since(self.alone_since.unwrap_or(now));
+        let alone = self.alone(now);
         let is_over = self.plan.is_some() && alone >= ALONE_MAX;
         let failure = |who: &Candidate| self.failures.get(&who.node);
         let candidates = self.candidates.iter().filter(|who| {
             let has_turn = who.is_named || self.plan.is_some() || alone >= NAMED_FIRST;
-            has_turn && failure(who).is_none_or(|it| !is_over && it.until <= now)
+            has_turn
+                && failure(who).is_none_or(|it| {
+                    if is_over {
+                        it.is_put_off
+                    } else {
+                        it.until <= now
+                    }
+                })
         });
         let next = candidates.min_by_key(|who| (failure(who).map(|it| it.at), !who.is_named));
         if let Some(who) = next.cloned() {
@@ -419,6 +461,8 @@ fn too_small(offer: Offer, bytes: u64) -> Loss {
 }
 
 const NOT_LENT: &str = "it lends no memory: `mesh-node lend-memory SIZE` there allows it";
+const NOT_SHARED: &str = "it lacks the file, and share-files is off here";
+const PUT_OFF: &str = "it would have to fetch its part";
 const OUT_OF_TURN: &str = "it has answered what was not asked";
 
 /// Each end sends a frame at least this often.
@@ -433,6 +477,11 @@ const ANSWER_MAX: Micros = Micros::from_secs(900);
 const LOAD_MAX: Micros = Micros::from_secs(9 * 3_600);
 /// How long answers wait for a lost helper to come back, once all others have been asked.
 const ALONE_MAX: Micros = Micros::from_secs(10);
+/// How long answers wait for a helper that has its stage, before one fetches it.
+const FETCH_AFTER: Micros = Micros::from_secs(4);
+/// How long they wait for a helper that gets ready: it reads 20 GB from a disk or a cable. After
+/// that they go on at other providers, and the model loads from the beginning.
+const PAUSE_MAX: Micros = Micros::from_secs(300);
 /// How long the named computers have to connect before others are asked.
 const NAMED_FIRST: Micros = Micros::from_secs(10);
 /// When a named computer is asked again: its user may be typing the command that allows it.

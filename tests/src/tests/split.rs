@@ -176,7 +176,7 @@ fn exact_answers_and_their_likelihoods_are_those_of_the_whole_model_whenever_the
             assert_eq!(asked.join().unwrap(), expected);
         }
     });
-    assert!(anna.home.log().contains("has lost its helper"));
+    assert!(anna.home.log().contains("is not helped by ben: its engine"));
 }
 
 #[test]

@@ -130,8 +130,9 @@ impl Shared {
     }
 }
 
-/// Bytes on their way: a gigabit a second over a round trip of 30 ms.
-pub(crate) const WINDOW: VarInt = VarInt::from_u32(4 << 20);
+/// Bytes on their way: 200 Mbit/s over a round trip of 30 ms. QUIC's library ends a connection on
+/// which more than 1,024 packets of a stream are unread, so the window must be smaller.
+pub(crate) const WINDOW: VarInt = VarInt::from_u32(768 << 10);
 const UNREACHED: &str = "that node cannot be reached at the moment";
 /// How long the first or the last bytes of a stream take.
 const STREAM_WAIT: Duration = Duration::from_secs(3);

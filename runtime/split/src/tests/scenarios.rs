@@ -2,7 +2,7 @@
 
 use super::offer;
 use super::world::{Caches, Health, SLOTS, World};
-use crate::{Effect, Mirror, Unread};
+use crate::{Effect, Input, Mirror, Unread};
 use Health::{Frozen, Idle, Killed, NotLending, Older, Replies, Well};
 use bytes::Bytes;
 use messages::wire::stage::{CHANGES_MAX, Reply, Token};
@@ -116,16 +116,55 @@ fn the_second_helper_may_die_while_it_reads_the_text_again() {
     }
 }
 
-#[test]
-fn a_helper_that_comes_back_goes_on() {
-    let mut world = ready(&[Well]);
-    let answer = answer(&mut world, |world, call| {
-        if call == 9 {
-            world.caches = Caches::default();
-            world.caches.exact = true;
+/// The connection to the helper breaks before these calls, and the helper stays well.
+fn hiccups(at: &[usize]) -> impl FnMut(&mut World, usize) {
+    move |world, call| {
+        if at.contains(&call) {
+            world.tell(Input::Closed("a stall".to_owned()));
         }
-    });
-    assert_eq!(answer, Ok(unbroken()));
+    }
+}
+
+#[test]
+fn a_helper_that_comes_back_goes_on_whether_it_is_named_or_not() {
+    for helpers in [&[Well][..], &[Killed, Well]] {
+        assert_eq!(
+            answer(&mut ready(helpers), hiccups(&[9, 20])),
+            Ok(unbroken())
+        );
+    }
+}
+
+#[test]
+fn a_stage_is_fetched_in_the_middle_of_an_answer_only_if_nobody_has_it() {
+    let lacking = |seconds| {
+        let mut world = ready(&[Well, Well]);
+        world.lacking = (vec![1], Micros::from_secs(seconds));
+        world
+    };
+    let mut world = lacking(200);
+    assert_eq!(answer(&mut world, hiccups(&[9])), Ok(unbroken()));
+    assert_eq!((world.connected, world.now.0 / 1_000_000), (Some(0), 2));
+    assert_eq!(answer(&mut lacking(200), strike(Frozen, 9)), Ok(unbroken()));
+    let why = answer(&mut lacking(999), strike(Killed, 9)).unwrap_err();
+    assert_eq!(why, "it needs a helper: pc1 is still getting its part");
+    let mut world = lacking(1);
+    world.shares = false;
+    world.meet();
+    let why = answer(&mut world, strike(Killed, 9)).unwrap_err();
+    assert!(
+        why.ends_with("pc1: it lacks the file, and share-files is off here"),
+        "{why}"
+    );
+}
+
+#[test]
+fn the_plan_follows_the_memory_that_the_owner_has_by_then() {
+    let mut world = ready(&[Well]);
+    world.tell(Input::Room(1));
+    assert!(waits(&mut world).contains("this computer has 1 MiB itself"));
+    world.tell(Input::Room(offer(32).room));
+    assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
 }
 
 #[test]

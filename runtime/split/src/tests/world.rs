@@ -83,6 +83,10 @@ pub(super) struct World {
     pub(super) helpers: Vec<(Health, Offer)>,
     /// The time that each frame of a helper takes, one after the other.
     pub(super) delay: Micros,
+    /// The helpers that lack the file, and how long it takes to send it.
+    pub(super) lacking: (Vec<usize>, Micros),
+    /// Whether helpers that are not named may fetch it.
+    pub(super) shares: bool,
     pub(super) caches: Caches,
     pub(super) connected: Option<usize>,
     frames: VecDeque<(Mono, FromHelper)>,
@@ -103,6 +107,8 @@ impl World {
             splitter: Splitter::new(Mono(0), model, ask, offer(32), "pc0"),
             helpers: helpers.iter().map(|it| (*it, offer(32))).collect(),
             delay: Micros(500),
+            lacking: (vec![0], Micros::ZERO),
+            shares: true,
             caches: Caches {
                 exact,
                 ..Caches::default()
@@ -122,6 +128,7 @@ impl World {
             node: NodeId([at; 32]),
             name: format!("pc{at}"),
             is_named: at == 0,
+            may_fetch: at == 0 || self.shares,
         });
         self.tell(Input::Candidates(candidates.collect()));
     }
@@ -177,7 +184,7 @@ impl World {
         self.frames.push_back((free + self.delay, frame));
     }
 
-    fn tell(&mut self, input: Input) {
+    pub(super) fn tell(&mut self, input: Input) {
         for effect in self.splitter.handle(self.now, input) {
             match effect {
                 Effect::Open(node) => {
@@ -189,9 +196,17 @@ impl World {
                 }
                 Effect::Close(_) => (self.connected, self.frames) = (None, VecDeque::new()),
                 Effect::Send(frame) => self.on_frame(&frame),
-                Effect::Load(_) => self.send(FromHelper::Fetch(7)),
+                Effect::Load(_) if self.lacking.0.contains(&self.connected.unwrap()) => {
+                    self.send(FromHelper::Fetch(7));
+                }
+                Effect::Load(_) => self.send(FromHelper::Loaded(Digest([0; 32]))),
                 Effect::SendFile(from) => {
                     assert_eq!(from, 7);
+                    self.lacking.0.retain(|it| Some(*it) != self.connected);
+                    for second in 1..self.lacking.1.0 / 1_000_000 {
+                        let at = self.now + Micros::from_secs(second);
+                        self.frames.push_back((at, FromHelper::Alive));
+                    }
                     self.send(FromHelper::Loaded(Digest([0; 32])));
                 }
                 Effect::Planned(..)

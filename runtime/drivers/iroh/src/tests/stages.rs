@@ -41,8 +41,14 @@ async fn only_a_member_has_a_stream_and_only_until_its_session_ends() {
 
     let (link, _) = pair(&mut a, &mut b).await;
     let (mut read, mut write) = stages.connect(b.id).await.unwrap();
-    write.write_u8(7).await.unwrap();
-    assert_eq!(read.read_u8().await.unwrap(), 7);
+    // Both ends have full windows before anything is read.
+    let (sent, mut back) = (vec![7; 12 << 20], vec![0; 12 << 20]);
+    let late = async {
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        read.read_exact(&mut back).await
+    };
+    tokio::try_join!(write.write_all(&sent), late).unwrap();
+    assert!(back == sent);
     assert_eq!(*echo.0.locked(), [(a.id, vec![NETWORK])]);
     a.command(close(link, NETWORK));
     assert!(read.read_u8().await.is_err());

@@ -3,12 +3,14 @@
 use super::Shared;
 use super::models::Models;
 use super::session::Ended;
-use crate::protocol::{Setup, ToChild};
+use crate::gguf::Layout;
+use crate::models::ModelFile;
+use crate::protocol::{ModelSetup, Setup, ToChild};
 use crate::split::Split;
 use crate::split::owner::Owner;
 use host::Locked;
 use messages::wire::stage::Reply;
-use split::{Effect, Plan};
+use split::Effect;
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, channel};
@@ -52,6 +54,8 @@ impl Shared {
             why = self.while_helped(&mut owner, models) => {
                 self.wait_for_helper(&why, &mut models.locked());
                 models.locked().on_cut();
+                // The next plan counts on the child's memory.
+                tokio::time::sleep(END_WAIT).await;
                 Ok(Ended::MadeRoom)
             }
         };
@@ -60,23 +64,48 @@ impl Shared {
         ended
     }
 
-    /// Waits until there is a plan. Returns the owner's stage.
+    /// Waits until there is a plan. Returns the owner's stage, or why the model is never split.
     async fn prepare_split(
         &self,
         split: &Split,
         setup: &Setup,
         models: &Mutex<Models>,
-    ) -> Result<(Owner, crate::protocol::ModelSetup), String> {
-        let (config, whole) = (self.config(), setup.models[0].clone());
-        let file = config.model(whole.id).ok_or("its file is gone")?;
+    ) -> Result<(Owner, ModelSetup), String> {
+        let whole = &setup.models[0];
+        let file = self
+            .config()
+            .model(whole.id)
+            .ok_or("its file is gone")?
+            .clone();
+        loop {
+            let layout = Owner::layout(file.clone()).await?;
+            match self
+                .plan_split(split, (file.clone(), layout), whole, models)
+                .await
+            {
+                Ok(prepared) => return Ok(prepared),
+                Err(why) => self.wait_for_helper(&why, &mut models.locked()),
+            }
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn plan_split(
+        &self,
+        split: &Split,
+        (file, layout): (ModelFile, Layout),
+        whole: &ModelSetup,
+        models: &Mutex<Models>,
+    ) -> Result<(Owner, ModelSetup), String> {
+        let (config, name) = (self.config(), file.name.clone());
         let (sender, calls) = channel(1);
         *self.calls.locked() = Some(sender);
-        let model = (file.clone(), config.run(file), config.longest(file));
-        let mut owner = Owner::new(split, model, self.port.clone(), calls).await?;
-        let plan: Plan = loop {
+        let run = (config.run(&file), config.longest(&file));
+        let mut owner = Owner::new(split, (file, layout), run, self.port.clone(), calls).await?;
+        let plan = loop {
             let effect = owner.next().await;
             if let Effect::Planned(plan, text) = effect {
-                tracing::info!(target: "node::models", "{}: {text}", file.name);
+                tracing::info!(target: "node::models", "{name}: {text}");
                 let mut models = models.locked();
                 (models.split, models.helper) = (Some(text), None);
                 self.report(&models);
@@ -86,21 +115,18 @@ impl Shared {
             }
         };
         // Where the stage is written first, the helper is told meanwhile that the owner is alive.
-        let stage = owner.setup(plan, whole);
+        let stage = owner.setup(plan, whole.clone());
         let stage = tokio::select! {
-            stage = stage => stage,
-            why = self.while_helped(&mut owner, models) => {
-                tracing::warn!(target: "node::models", "{}: {why}", file.name);
-                return Box::pin(self.prepare_split(split, setup, models)).await;
-            }
+            stage = stage => stage?,
+            why = self.while_helped(&mut owner, models) => return Err(why),
         };
-        Ok((owner, stage?))
+        Ok((owner, stage))
     }
 
     /// Passes calls and replies on. Returns why nobody is left.
     async fn while_helped(&self, owner: &mut Owner, models: &Mutex<Models>) -> String {
         let name = self.split_name();
-        let mut is_helped = false;
+        let mut said = String::new();
         loop {
             match owner.next().await {
                 Effect::Reply(rows, last) => {
@@ -113,14 +139,15 @@ impl Shared {
                 }
                 Effect::Helped(helper, digest) => {
                     tracing::info!(target: "node::models", "{name}: {helper} helps");
-                    is_helped = true;
+                    said.clear();
                     let mut models = models.locked();
                     models.helper = Some((helper, digest));
                     self.announce(&models);
                     self.report(&models);
                 }
-                Effect::Close(why) if std::mem::take(&mut is_helped) => {
-                    tracing::warn!(target: "node::models", "{name} has lost its helper {why}");
+                Effect::Close(why) if why != said => {
+                    tracing::warn!(target: "node::models", "{name} is not helped by {why}");
+                    said = why;
                 }
                 Effect::Alone(why) => return why,
                 Effect::Open(_)
@@ -166,3 +193,7 @@ impl Shared {
 const ROWS_BYTES: usize = 1 << 20;
 /// Well below the time after which a request suspects its provider.
 const MOVES_EVERY: Duration = Duration::from_millis(250);
+/// When this computer is measured again after that has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// What the system takes to free the memory of a killed process.
+const END_WAIT: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ pub(crate) struct Architecture {
     pub(super) slides: bool,
     /// Whether embeddings are multiplied by the root of their width.
     pub(super) scales: bool,
-    /// A number of layers for which llama.cpp computes in another way, which a stage would lose.
+    /// From so many layers on, llama.cpp computes in another way, which a stage would lose.
     pub(super) special: Option<u32>,
 }
 
@@ -43,7 +43,10 @@ pub(crate) const ARCHITECTURES: [Architecture; 18] = [
     plain("qwen3moe"),
     plain("phi3"),
     plain("glm4"),
-    plain("command-r"),
+    Architecture {
+        special: Some(64),
+        ..plain("command-r")
+    },
     plain("hunyuan-moe"),
     plain("minimax-m2"),
     plain("seed_oss"),

@@ -78,9 +78,9 @@ impl Helping {
         let (to, mut from_work) = mpsc::channel(FRAMES_MAX);
         let read = async {
             while let Ok(Ok(frame)) = timeout(OWNER_SILENCE, receive(&mut input)).await {
-                // The work may be over, and its last frame on its way.
+                // A slow disk holds the owner up. Work that is over has its last frame on the way.
                 if frame != ToHelper::Alive {
-                    let _ = timeout(OWNER_SILENCE, to_work.send(frame)).await;
+                    let _ = to_work.send(frame).await;
                 }
             }
         };

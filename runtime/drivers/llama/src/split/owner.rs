@@ -10,7 +10,7 @@ use crate::protocol::ModelSetup;
 use host::Port;
 use messages::wire::stage::{Ask, Call, FromHelper, Offer, PIECE_BYTES, Stage, ToHelper};
 use messages::{Label, NodeId};
-use split::{Candidate, Effect, Input, Plan, Splitter, Wish};
+use split::{Effect, Input, Plan, Splitter, Wish};
 use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::io::{Read, Seek, SeekFrom};
@@ -30,13 +30,16 @@ pub(crate) struct Owner {
     port: Port,
     /// The calls of the owner's engine.
     calls: mpsc::Receiver<Call>,
-    candidates: mpsc::Receiver<Vec<Candidate>>,
+    /// What changes around it.
+    changes: mpsc::Receiver<Input>,
     connection: Option<Connection>,
     /// The stage that the helper loads.
     stage: Option<Source>,
     effects: VecDeque<Effect>,
     ticks: Interval,
     _looking: JoinSet<()>,
+    /// Watches the free memory, until there is a plan.
+    measuring: JoinSet<()>,
 }
 
 /// The connection to a helper. Dropping it ends it.
@@ -53,26 +56,39 @@ enum Outgoing {
 }
 
 impl Owner {
-    /// Reads the model's layout, and measures this computer.
-    pub(crate) async fn new(
-        split: &Split,
-        (model, run, context): (ModelFile, Run, u32),
-        port: Port,
-        calls: mpsc::Receiver<Call>,
-    ) -> Result<Self, String> {
-        let (members, file) = (Arc::clone(&split.members), model.clone());
-        let found = blocking(move || Ok((file.layout()?, members.computer(&file.name)?)));
-        let (layout, computer) = found.await?;
-        let (costs, sample) = (layout.costs(), layout.sample());
+    /// The layout of a model, or why it can never be split.
+    pub(crate) async fn layout(model: ModelFile) -> Result<Layout, String> {
+        let layout = blocking(move || model.layout()).await?;
+        let costs = layout.costs();
         if costs.layers.len() <= costs.period as usize {
             return Err("it has too few layers to be split".to_owned());
         }
+        Ok(layout)
+    }
+
+    /// Measures this computer. What keeps it from that may pass.
+    pub(crate) async fn new(
+        split: &Split,
+        (model, layout): (ModelFile, Layout),
+        (run, context): (Run, u32),
+        port: Port,
+        calls: mpsc::Receiver<Call>,
+    ) -> Result<Self, String> {
+        let (members, name) = (Arc::clone(&split.members), model.name.clone());
+        let computer = blocking(move || members.computer(&name)).await?;
+        let (costs, sample) = (layout.costs(), layout.sample());
         let own = Offer {
             room: computer.room,
             is_gpu: !computer.gpus.is_empty(),
             speed: speed(&computer, sample).await?,
             fetched: None,
         };
+        if own.speed == 0 {
+            return Err(format!(
+                "this computer has only {} of memory for it",
+                split::size(own.room)
+            ));
+        }
         let wish = Wish {
             context,
             keeps_context: run.keeps_context,
@@ -83,8 +99,13 @@ impl Owner {
             sample: Some(sample),
             ..ask_for(&model)
         };
-        let (sender, candidates) = mpsc::channel(1);
-        let mut looking = JoinSet::new();
+        let (sender, changes) = mpsc::channel(1);
+        let (mut looking, mut measuring) = (JoinSet::new(), JoinSet::new());
+        measuring.spawn(watch_room(
+            split.clone(),
+            model.name.clone(),
+            sender.clone(),
+        ));
         looking.spawn(look_for_candidates(split.clone(), sender));
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -97,7 +118,8 @@ impl Owner {
             members: Arc::clone(&split.members),
             port,
             calls,
-            candidates,
+            changes,
+            measuring,
             connection: None,
             stage: None,
             effects: VecDeque::new(),
@@ -119,11 +141,16 @@ impl Owner {
                 // What has arrived counts before the time that has passed.
                 biased;
                 Some(call) = self.calls.recv() => Input::Call(call),
-                Some(candidates) = self.candidates.recv() => Input::Candidates(candidates),
+                Some(input) = self.changes.recv() => input,
                 Some(input) = from_helper => input,
                 _ = self.ticks.tick() => Input::Tick,
             };
             let now = self.port.now().mono;
+            if let Input::Room(room) = input
+                && !self.measuring.is_empty()
+            {
+                self.computer.room = room;
+            }
             let is_frame = matches!(input, Input::Frame(_));
             self.effects.extend(self.splitter.handle(now, input));
             if is_frame {
@@ -175,11 +202,13 @@ impl Owner {
                 Outgoing::Frame(ToHelper::Load(Stage { bytes, ..stage }))
             }
             Effect::SendFile(from) => Outgoing::File(self.stage.clone()?, from),
-            Effect::Planned(..)
-            | Effect::Helped(..)
-            | Effect::Reply(..)
-            | Effect::Waits(_)
-            | Effect::Alone(_) => return Some(effect),
+            Effect::Planned(..) => {
+                self.measuring = JoinSet::new();
+                return Some(effect);
+            }
+            Effect::Helped(..) | Effect::Reply(..) | Effect::Waits(_) | Effect::Alone(_) => {
+                return Some(effect);
+            }
         };
         let to = &self.connection.as_ref()?.to;
         // Signs of life leave room for the one frame that matters at a time.
@@ -277,13 +306,23 @@ fn ask_for(model: &ModelFile) -> Ask {
     }
 }
 
-async fn look_for_candidates(split: Split, sender: mpsc::Sender<Vec<Candidate>>) {
+async fn look_for_candidates(split: Split, sender: mpsc::Sender<Input>) {
     loop {
         let Split { with, members } = split.clone();
         if let Ok(candidates) = blocking(move || Ok(members.candidates(&with))).await {
-            let _ = sender.send(candidates).await;
+            let _ = sender.send(Input::Candidates(candidates)).await;
         }
         sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn watch_room(split: Split, model: String, sender: mpsc::Sender<Input>) {
+    loop {
+        sleep(MEASURE_EVERY).await;
+        let (members, model) = (Arc::clone(&split.members), model.clone());
+        if let Ok(computer) = blocking(move || members.computer(&model)).await {
+            let _ = sender.send(Input::Room(computer.room)).await;
+        }
     }
 }
 
@@ -339,6 +378,8 @@ pub async fn rooms(
 const TICK: Duration = Duration::from_millis(125);
 /// How soon a computer that has connected is asked.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// With GPUs, each look at the free memory starts a process.
+const MEASURE_EVERY: Duration = Duration::from_secs(10);
 /// Frames that wait in each direction.
 const FRAMES_MAX: usize = 16;
 /// A computer with GPUs asks their drivers for an offer.
