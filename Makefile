@@ -86,12 +86,13 @@ openai:
 	tools/clients/install.sh openai "$(TARGET)/clients/openai"
 	$(CLIENTS) openai
 
-browser: ## The chat page and the console in Chromium, while a node is killed
-	cargo build --locked $(LEAN) --bins
+browser: ## A household's stories in Chromium, with nodes that are killed
+	cargo build --locked $(ALL) --bins
 	mkdir -p "$(TARGET)/browser" && cp tools/browser/package.json "$(TARGET)/browser"
 	npm install --silent --no-audit --no-fund --prefix "$(TARGET)/browser"
 	node tools/browser/chat.mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
-	node tools/browser/console.mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
+	node tools/browser/inside.mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
+	node tools/browser/household.mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
 
 nostr: ## Communities and calls, with a client and a relay of Nostr from npm
 	cargo build --locked $(ALL) --bins

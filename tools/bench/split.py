@@ -195,11 +195,13 @@ def memory(lab: Lab) -> None:
     row("MiB: read by both engines, the file", read / 2**20, lab.model.stat().st_size / 2**20)
     # The state of an ended request comes on top, and has room of its own.
     peaks = [0, 0]
-    for _ in pieces(target, words(1800, 1), 64):
+    for _ in pieces(target, words(1500, 1), 64):
         peaks = [field(pid, "status", "VmHWM") for pid in engines]
         break
-    for name, (number, unit), peak in zip(("helper", "owner"), (plan.group(1, 2), plan.group(3, 4)), peaks):
-        row(f"MiB of the {name}: predicted, used", float(number) * (1024 if unit == "G" else 1), peak / 1024)
+    planned = (plan.group(1, 2), plan.group(3, 4))
+    for name, (number, unit), peak in zip(("helper", "owner"), planned, peaks):
+        predicted = float(number) * (1024 if unit == "G" else 1)
+        row(f"MiB of the {name}: predicted, used", predicted, peak / 1024)
 
 
 def pieces(target: Target, text: str, tokens: int) -> Iterator[str]:
@@ -252,7 +254,9 @@ def house(lab: Lab) -> None:
     print(f"{len(times)} of 32 tokens, with a pause of {pause:.1f} s")
 
 
-PARTS: dict[str, Callable[[Lab], None]] = {it.__name__: it for it in (speed, path, memory, kills, house)}
+PARTS: dict[str, Callable[[Lab], None]] = {
+    it.__name__: it for it in (speed, path, memory, kills, house)
+}
 
 
 def main() -> None:

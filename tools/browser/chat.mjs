@@ -3,70 +3,144 @@
 // chat.mjs PROGRAM FOLDER: pictures of the page stay in the folder.
 
 import assert from "node:assert/strict";
-import { folder, inBrowser } from "./nodes.mjs";
+import { inBrowser, look, press, run, three } from "./nodes.mjs";
 
-await inBrowser(async (page, nodes, faults) => {
-  await page.goto(nodes[2].api.replace("/v1", "/chat"));
-  const model = page.getByLabel("Model");
-  while ((await model.locator("option").count()) === 0) {
-    await page.waitForTimeout(100);
-    await model.dispatchEvent("focus");
-  }
+const MARKDOWN = `## Steps
+
+1. **Boil** the *water* &amp; wait
+2. Add \`salt\`, see [this](https://example.org) and [that](javascript:alert(1))
+
+| Thing | Amount |
+|---|--:|
+| Pasta | 500 g |
+
+\`\`\`python
+print("<b>hi</b>")
+\`\`\`
+
+<img src="https://example.org/a.png" onerror="alert(1)">
+
+![picture](https://example.org/b.png)
+`;
+
+// An answer that no small model can be made to give, as the node sends one.
+function stream(text, finish_reason) {
+  const choices = [...text.match(/[^]{1,7}/g).map((content) => ({ delta: { content } }))];
+  const events = [...choices, { finish_reason }].map((it) => JSON.stringify({ choices: [it] }));
+  return { contentType: "text/event-stream", body: `data: ${events.join("\n\ndata: ")}\n\n` };
+}
+
+await inBrowser(async (open, faults) => {
+  const nodes = await three();
+  run("c", "prompts", "add", "--name", "Pirate", "--system", "Talk like a pirate.");
+  const permissions = ["clipboard-read", "clipboard-write"];
+  const page = await open(nodes[2].api.replace("/v1", "/chat"), { permissions });
+  await page.getByLabel("Model").locator("option").waitFor({ state: "attached" });
+  const [box, state] = [page.getByLabel("Your message", { exact: true }), page.getByRole("status")];
+  const [dialog, answer] = [page.getByRole("dialog"), page.getByLabel("Answer").last()];
+  const send = (text) => box.fill(text).then(() => page.keyboard.press("Enter"));
+  const growing = page.locator("[aria-busy] .prose p").filter({ hasText: /.{20}/ });
+  let [reply, sent] = [null, null];
+  await page.route("**/chat/completions", (route) => {
+    const body = route.request().postDataJSON();
+    sent = body.messages.map(({ content }) => content);
+    return reply ? reply(route) : route.continue({ postData: { ...body, seed: 1 } });
+  });
 
   // What is stopped before its first word is there to be sent again, with what was written since.
-  const box = page.getByLabel("Your message");
-  await page.route("**/chat/completions", () => {});
-  await box.fill("<b>Hello</b>");
-  await page.keyboard.press("Enter");
+  reply = () => {};
+  await send("<b>Hello</b>");
   await box.fill("again");
-  await page.getByRole("button", { name: "Stop" }).click();
-  await page.getByText("stopped").waitFor();
+  await press(page, "Stop");
+  await page.getByText("Stopped.").waitFor();
   assert.equal(await box.inputValue(), "<b>Hello</b>\nagain");
-  await page.unroute("**/chat/completions");
 
-  await box.fill("<b>Hello</b>");
-  await page.keyboard.press("Enter");
-  const answer = page.locator("article").nth(1);
-  const state = page.getByRole("status");
-  await page.waitForFunction(() => document.querySelectorAll("article")[1]?.innerText.length > 20);
-  const [by] = (await state.innerText()).split(" ");
-  const server = nodes.find((node) => node.node.startsWith(by));
+  reply = null;
+  await send("<b>Hello</b>");
+  await growing.waitFor();
+  const by = (await state.innerText()).replace(" answers…", "");
+  const { names } = await (await fetch(`${nodes[2].management}/api/status`)).json();
+  const server = nodes.find(({ node }) => (names[node] ?? node.slice(0, 10)) === by);
   assert.ok(server && server !== nodes[2], `${by} answers`);
   server.child.kill("SIGKILL");
-  await page.getByText(`goes on after ${by} was lost`).waitFor();
+  await page.getByText(`took over: ${by} was lost`).waitFor();
   await answer.locator("footer").waitFor();
-  assert.match(await answer.locator("footer").innerText(), new RegExp(`by ${by}, then `));
-  assert.equal(await page.locator("article").first().innerText(), "<b>Hello</b>", "text stays text");
+  assert.ok((await answer.locator("footer").innerText()).includes(`by ${by}, then `));
+  assert.equal(await page.locator(".own .raw").innerText(), "<b>Hello</b>", "text stays text");
   assert.equal(await state.innerText(), "");
-  await page.screenshot({ path: `${folder}/light.png` });
 
-  await page.emulateMedia({ colorScheme: "dark" });
-  await page.setViewportSize({ width: 360, height: 640 });
-  await page.screenshot({ path: `${folder}/dark-phone.png` });
-
-  // The node keeps the chat.
-  const said = await answer.innerText();
-  await page.getByRole("button", { name: "Delete" }).waitFor();
+  // The node keeps the chat, and the same question has the same answer without a loss.
+  const said = await answer.locator(".prose").innerText();
+  await page.getByRole("button", { name: "Delete <b>Hello</b>" }).waitFor();
   await page.reload();
+  assert.equal(await answer.locator(".prose").innerText(), said);
+  await press(page, "Regenerate");
+  await growing.waitFor();
+  await answer.locator("footer").filter({ hasNotText: "then" }).waitFor();
+  assert.equal(await answer.locator(".prose").innerText(), said);
+
+  // An edited question, with a shared prompt, is answered in Markdown.
+  await press(page, "Instructions");
+  await dialog.getByLabel("Shared prompt").selectOption("Pirate");
+  await press(dialog, "Save");
+  reply = (route) => route.fulfill(stream(MARKDOWN, "stop"));
+  await press(page, "Edit");
+  await dialog.getByRole("textbox").fill("How to cook?");
+  await press(dialog, "Send");
+  await answer.getByRole("cell", { name: "500 g" }).waitFor();
   await answer.locator("footer").waitFor();
-  assert.equal(await answer.innerText(), said);
-  await page.getByRole("button", { name: "New chat" }).click();
-  assert.equal(await page.locator("article").count(), 0);
-  await page.getByLabel("Earlier chats").selectOption("<b>Hello</b>");
-  await answer.locator("footer").waitFor();
-  assert.equal(await answer.innerText(), said);
-  page.once("dialog", (dialog) => dialog.accept());
-  await page.getByRole("button", { name: "Delete" }).click();
-  await page.getByLabel("Earlier chats").waitFor({ state: "hidden" });
+  assert.deepEqual(sent, ["Talk like a pirate.", "How to cook?"]);
+  assert.equal(await answer.locator("li").first().innerText(), "Boil the water & wait");
+  assert.deepEqual(await answer.getByRole("link").allInnerTexts(), ["this", "picture"]);
+  assert.equal(await answer.locator("img, b").count(), 0);
+  await press(answer, "Copy the code");
+  assert.equal(await page.evaluate(() => navigator.clipboard.readText()), 'print("<b>hi</b>")');
+  await look(page, "chat");
+
+  // Each failure is a sentence, and has a next step.
+  const error = { code: "service_unavailable", message: "every computer that has it is busy" };
+  reply = (route) => route.fulfill({ status: 503, json: { error } });
+  await send("And then?");
+  await page.getByText("Every computer that has this model is busy.").waitFor();
+  assert.match(faults.splice(0).join(), /503/);
+  reply = (route) => route.fulfill(stream("Then you", "length"));
+  await press(page, "Try again");
+  await page.getByText("The answer ran out of room").waitFor();
+  assert.equal(await box.inputValue(), "");
+  reply = (route) => route.fulfill(stream("Then you eat.", "stop"));
+  await press(page, "Leave out the oldest messages");
+  await page.getByText("did not see the first 2 messages").waitFor();
+  assert.deepEqual(sent, ["Talk like a pirate.", "And then?"]);
+
+  // A chat that somebody leaves while it is answered is kept, and found by its words.
+  reply = null;
+  await press(page, "New chat");
+  await send("Who is there?");
+  await growing.waitFor();
+  await press(page, "New chat");
+  const chats = page.getByLabel("Chats", { exact: true }).getByRole("listitem");
+  await chats.nth(1).waitFor();
+  assert.equal(await chats.count(), 2, "an edit makes no second chat");
+  await page.getByLabel("Search chats").fill("PASTA");
+  await chats.nth(1).waitFor({ state: "detached" });
+  await press(chats, "How to cook?");
+  await page.getByText("Then you eat.").waitFor();
+  await press(chats, "Delete How to cook?");
+  await press(dialog, "Delete");
+  await page.getByText("No chat has these words.").waitFor();
   assert.equal(await page.locator("article").count(), 0);
 
-  // Also one that somebody leaves while it is answered.
-  await box.fill("Who is there?");
-  await page.keyboard.press("Enter");
-  await page.waitForFunction(() => document.querySelectorAll("article")[1]?.innerText.length > 20);
-  await page.getByRole("button", { name: "New chat" }).click();
-  await page.getByLabel("Earlier chats").selectOption("Who is there?");
-  await page.waitForFunction(() => document.querySelectorAll("article")[1]?.innerText.length > 20);
-  assert.deepEqual(faults, []);
+  // A text that grows looks like the whole one, and no text holds the page up.
+  const { whole, grown, lengths } = await page.evaluate(async (text) => {
+    const { Growing, markdown } = await import("./chat/markdown.js");
+    const growing = new Growing();
+    for (const letter of text) growing.add(letter);
+    const parts = (element) => [...element.querySelectorAll(":not(div)")].map((it) => it.outerHTML);
+    const odd = ["> ", "- ", "*a ", "[", "`a", "**"].map((it) => `${it.repeat(20_000)}x`);
+    const lengths = odd.map((it) => markdown(it).textContent.length);
+    return { whole: parts(markdown(text)), grown: parts(growing.element), lengths };
+  }, MARKDOWN.repeat(3));
+  assert.deepEqual(grown, whole);
+  assert.ok(lengths.every((length) => length > 19_000), `${lengths}`);
   console.log("an answer in the browser outlasted its server");
 });

@@ -56,6 +56,8 @@ def main():
         # Copies differ in how their lines are broken.
         text = same.setdefault(" ".join(text.split()), text)
         found.setdefault(text, []).append(name)
+    marked = pathlib.Path(__file__).parents[2] / "runtime/drivers/http/src/pages/marked.LICENSE"
+    found[marked.read_text().strip()] = ["marked (MIT), in the pages for browsers"]
     print("mesh-node itself is under MIT or Apache-2.0, at your option. Inside are:\n")
     for text, names in found.items():
         text = text or "The crate has no text of its own: its licence is the one named above."

@@ -103,7 +103,8 @@ pub(crate) enum Command {
     /// `ticket new`, it joins now or at its next start.
     #[command(after_help = "Example: mesh-node join 4821-9037")]
     Join {
-        /// A code of eight digits, with or without its relay, a link, or a ticket.
+        /// A code of eight digits, with or without its relay, a link, or a ticket; `-` reads it
+        /// from the standard input.
         ticket: String,
         /// Do not start the node.
         #[arg(long)]
@@ -341,6 +342,9 @@ pub(crate) enum ModelsCommand {
     /// List the models that Ollama, LM Studio, llama.cpp and the hub's own cache keep on this disk.
     #[command(after_help = "Example: mesh-node models find")]
     Find,
+    /// Say how each model on this disk fits this computer now, and which ones to download.
+    #[command(after_help = "Example: mesh-node models fit")]
+    Fit,
     /// Take a model of this node out of memory, until it is loaded again or the node restarts.
     #[command(after_help = "Example: mesh-node models unload qwen3-8b")]
     Unload {

@@ -9,6 +9,7 @@ mod console;
 mod conversations;
 mod devices;
 mod doctor;
+mod fit;
 mod import;
 mod invite;
 mod library;

@@ -141,7 +141,12 @@ fn model() -> Model {
 
 #[test]
 fn the_tree_of_actors_shows_what_failed_and_what_restarts() {
-    let text = after(&model(), "");
+    assert_eq!(
+        after(&model(), ""),
+        after(&model(), "2"),
+        "peers come first"
+    );
+    let text = after(&model(), "1");
     for parts in [
         ["version 0.1.0", "ready"],
         ["Engine 0", "failed"],
@@ -174,7 +179,7 @@ fn the_oldest_message_waits_since_the_first_look_that_counted_it() {
 fn an_action_asks_first_and_a_console_that_only_looks_has_none() {
     let model = model();
     let mut screen = Screen::default();
-    press(&mut screen, &model, "/roster\n");
+    press(&mut screen, &model, "1/roster\n");
     assert_eq!(press(&mut screen, &model, "r"), Outcome::Stay);
     assert!(matches!(screen.mode, Mode::Confirm(_)));
     assert!(shown(&model, &mut screen).contains("y/n"));
@@ -187,7 +192,7 @@ fn an_action_asks_first_and_a_console_that_only_looks_has_none() {
         colours: true,
     };
     let mut screen = Screen::new(options);
-    press(&mut screen, &model, "/roster\n");
+    press(&mut screen, &model, "1/roster\n");
     assert_eq!(press(&mut screen, &model, "ry"), Outcome::Stay);
     assert!(!shown(&model, &mut screen).contains("y/n"));
 }
@@ -340,7 +345,7 @@ fn the_first_heading_is_seen_again_with_the_first_row() {
     let workers = (1..40).map(|device| Address::Worker(DeviceId(device)));
     let running = workers.map(|worker| (worker, ChildState::Running { starts: 1 }));
     model.snapshot.children.extend(running);
-    for (keys, is_seen) in [("", true), ("G", false), ("g", true)] {
+    for (keys, is_seen) in [("1", true), ("G", false), ("g", true)] {
         press(&mut screen, &model, keys);
         let text = shown(&model, &mut screen);
         assert_eq!(text.contains("\ngateway"), is_seen, "{keys}: {text}");
@@ -376,7 +381,7 @@ fn a_request_that_failed_says_why_in_its_row() {
 
 #[test]
 fn the_details_of_an_actor_show_its_state() {
-    let text = after(&model(), "/roster\n\n");
+    let text = after(&model(), "1/roster\n\n");
     check(&text, &["phase", "open"]);
     check(&text, &["members", "17"]);
 }
@@ -440,7 +445,7 @@ fn a_network_of_one_member_says_so() {
 #[test]
 fn the_details_of_a_row_that_is_gone_give_way_to_the_table() {
     let (mut model, mut screen) = (model(), Screen::new(Options::default()));
-    press(&mut screen, &model, "\n");
+    press(&mut screen, &model, "1\n");
     shown(&model, &mut screen);
     assert!(matches!(screen.mode, Mode::Details(_)));
     model.snapshot.children.clear();
@@ -510,7 +515,7 @@ fn a_node_that_started_again_is_read_from_its_beginning() {
 fn what_others_write_cannot_move_the_cursor_and_small_terminals_hold() {
     let model = model();
     let mut screen = Screen::default();
-    press(&mut screen, &model, "/engine\nj\n");
+    press(&mut screen, &model, "1/engine\nj\n");
     check(&shown(&model, &mut screen), &["no GPU [2J"]);
     for (width, height) in [(1, 1), (3, 2), (20, 4), (300, 100)] {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
@@ -571,7 +576,7 @@ fn a_node_of_an_earlier_release_is_known_by_what_it_answers_and_not_by_its_words
 fn keys_leave_it_from_everywhere() {
     let model = model();
     let control_c = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-    for keys in ["", "?", "/ab", ":ab", "\n", "/roster\njr"] {
+    for keys in ["", "?", "/ab", ":ab", "\n", "1/roster\njr"] {
         let mut screen = Screen::default();
         press(&mut screen, &model, keys);
         assert_eq!(screen.on_key(control_c, &model), Outcome::Quit, "{keys:?}");

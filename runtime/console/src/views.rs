@@ -17,9 +17,9 @@ use messages::{Accepting, Address, Micros, NetworkId, NodeId, TicketKey};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum View {
     /// The supervision tree.
-    #[default]
     Actors,
-    /// Networks and whom this node reaches there.
+    /// Networks, the computers that this node reaches there, and their models.
+    #[default]
     Peers,
     /// Models, who serves them, and the devices of this node.
     Models,

@@ -93,9 +93,15 @@ pub struct Row {
     pub of: Option<(ModelId, NodeId)>,
     /// How much.
     pub used: Used,
+    /// The same by the hours of the day, in UTC.
+    #[serde(default)]
+    pub hours: Hours,
 }
 
-type Rows = BTreeMap<Option<(ModelId, NodeId)>, Used>;
+/// Amounts by the hours of a day.
+pub type Hours = BTreeMap<u8, Used>;
+
+type Rows = BTreeMap<Option<(ModelId, NodeId)>, (Used, Hours)>;
 
 #[derive(Debug, Default)]
 struct Entry {
@@ -108,6 +114,7 @@ struct Entry {
 #[derive(Debug, Default)]
 pub struct Ledger {
     day: Day,
+    hour: u8,
     accounts: BTreeMap<Account, Entry>,
     rows: usize,
     is_changed: bool,
@@ -123,10 +130,18 @@ impl Ledger {
             rows: rows.len(),
             ..Self::default()
         };
-        for Row { account, of, used } in rows {
+        for Row {
+            account,
+            of,
+            used,
+            hours,
+        } in rows
+        {
             let entry = ledger.accounts.entry(account).or_default();
             entry.total.add(used);
-            entry.rows.entry(of).or_default().add(used);
+            let row = entry.rows.entry(of).or_default();
+            row.0.add(used);
+            row.1.extend(hours);
         }
         ledger
     }
@@ -150,10 +165,11 @@ impl Ledger {
 
     fn all_rows(&self) -> Vec<Row> {
         let rows = self.accounts.iter().flat_map(|(account, entry)| {
-            entry.rows.iter().map(|(of, used)| Row {
+            entry.rows.iter().map(|(of, (used, hours))| Row {
                 account: account.clone(),
                 of: *of,
                 used: *used,
+                hours: hours.clone(),
             })
         });
         rows.collect()
@@ -171,6 +187,7 @@ impl Ledger {
                 ..Self::default()
             };
         }
+        self.hour = (now.as_secs() % Day::SECS / 3_600) as u8;
         self.day
     }
 
@@ -213,14 +230,16 @@ impl Ledger {
             .entry(has_place.then_some(of))
             .or_insert_with(|| {
                 self.rows += 1;
-                Used::default()
+                Default::default()
             });
-        row.add(used);
+        row.0.add(used);
+        row.1.entry(self.hour).or_default().add(used);
         self.is_changed = true;
     }
 }
 
 /// Accounts of a day, besides those that the rules name: twice the largest community.
 pub(crate) const ACCOUNTS_MAX: usize = 4_096;
-/// Rows of a day that name a model and a computer: its file has a megabyte or two.
+/// Rows of a day that name a model and a computer: its file has a megabyte or two, and up to ten
+/// times as much if all of them are used around the clock.
 pub(crate) const ROWS_MAX: usize = 4_096;

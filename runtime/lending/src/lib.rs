@@ -9,7 +9,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-pub use ledger::{Account, Day, Ledger, Row, Used};
+pub use ledger::{Account, Day, Hours, Ledger, Row, Used};
 pub use rules::{KEYS_MAX, Key, Limit, PERSONS_MAX, Rules};
 
 use messages::wire::latest::{JobReply, Limited, Refused};

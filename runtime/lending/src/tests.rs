@@ -91,3 +91,31 @@ fn made_up_persons_share_one_limit_and_take_bounded_room() {
     let requests = rows.iter().map(|row| row.used.requests);
     assert_eq!(requests.sum::<u64>(), served as u64);
 }
+
+#[test]
+fn what_is_used_is_known_by_the_hour_also_after_a_restart() {
+    let at = |hour: u64| messages::Wall((86_400 + hour * 3_600 + 59) * 1_000_000);
+    let mut lending = Lending::default();
+    let mut tab = lending.open(at(2), &Account::Owner).unwrap();
+    lending.accept(
+        &mut tab,
+        messages::ModelId([1; 32]),
+        messages::NodeId([2; 32]),
+    );
+    lending.spend(at(2), &tab, 5, 1);
+    let (day, rows) = lending.ledger.take_changed().remove(0);
+    lending.ledger = crate::Ledger::restore(day, rows);
+    lending.spend(at(23), &tab, 0, 7);
+    let hours = lending
+        .ledger
+        .take_changed()
+        .remove(0)
+        .1
+        .remove(0)
+        .hours
+        .into_iter();
+    let hours: Vec<_> = hours
+        .map(|(hour, used)| (hour, used.requests, used.tokens()))
+        .collect();
+    assert_eq!(hours, [(2, 1, 6), (23, 0, 7)]);
+}

@@ -97,6 +97,9 @@ pub struct Options {
     pub upstreams: Vec<driver_upstream::Upstream>,
     /// With whom it splits models.
     pub helpers: Helpers,
+    /// The program `mesh-node`, whose commands the node's page runs.
+    /// Without it the page changes little.
+    pub program: Option<PathBuf>,
 }
 
 /// What a node is told at its start.

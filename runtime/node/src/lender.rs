@@ -2,6 +2,7 @@
 //! computer, and writes what was used.
 
 use crate::duties::NodeDuties;
+use crate::presence::Presence;
 use crate::readiness::snapshot_of;
 use crate::rules::read_rules;
 use crate::usage::{self, UsageRow, read_usage};
@@ -20,6 +21,8 @@ use tokio::task::spawn_blocking;
 pub(crate) struct Lender {
     home: PathBuf,
     pub(crate) lending: Arc<Mutex<Lending>>,
+    /// Who was there, which the same task looks at.
+    pub(crate) presence: Arc<Presence>,
     directory: OnceLock<Weak<Directory>>,
     /// Whether the publishers were told that the owner lends nothing.
     told: Mutex<bool>,
@@ -57,6 +60,7 @@ impl Lender {
         Ok(Self {
             home: home.to_owned(),
             lending: Arc::new(Mutex::new(lending)),
+            presence: Arc::new(Presence::open(home)),
             directory: OnceLock::new(),
             told: Mutex::new(false),
             seen: Mutex::new(seen),
@@ -191,7 +195,23 @@ pub(crate) async fn keep_lending(node: Arc<NodeDuties>, directory: Arc<Directory
             node.log.set_names(&known);
         }
         let node = Arc::clone(&node);
-        let looked = spawn_blocking(move || (look_once(&node, &mut usage, look), usage));
+        let sessions = directory.addresses().into_iter().filter_map(|who| {
+            let Address::Session(_, peer) = who else {
+                return None;
+            };
+            Some(peer)
+        });
+        // A session begins before its peer is admitted, and only members have names.
+        let sessions: BTreeSet<NodeId> = sessions.collect();
+        let here = known
+            .nodes()
+            .map(|(node, _)| node)
+            .filter(|it| sessions.contains(it));
+        let here = here.collect();
+        let looked = spawn_blocking(move || {
+            node.lender.presence.note(node.clock.now().wall, here);
+            (look_once(&node, &mut usage, look), usage)
+        });
         let Ok((written, next)) = looked.await else {
             return;
         };

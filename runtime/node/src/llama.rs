@@ -406,6 +406,21 @@ pub fn fit_of(
     Ok(fit_on(&machine, header, length, settings))
 }
 
+/// The same for several models, each by itself.
+///
+/// # Errors
+/// The settings name a GPU that is not there.
+pub fn fits_of(
+    models: &[(Header, u64)],
+    (settings, command): (&LlamaSettings, &[String]),
+) -> Result<Vec<Fit>, String> {
+    let machine = Capacity::of_this_machine(command, settings)?;
+    Ok(models
+        .iter()
+        .map(|(header, length)| fit_on(&machine, header, *length, settings))
+        .collect())
+}
+
 fn fit_on(machine: &Capacity, header: &Header, length: u64, settings: &LlamaSettings) -> Fit {
     let most = settings.memory.unwrap_or(u64::MAX);
     let gpus = machine.chosen.iter().map(|at| machine.gpus[*at].free);

@@ -177,13 +177,13 @@ impl Engines {
         Ok(())
     }
 
-    /// The models that are served whole, and that this computer had no room for at its start. Each
+    /// The models that are not split, and that this computer had no room for at its start. Each
     /// comes with that computer.
     pub(crate) fn too_large(&self) -> Vec<(ModelFile, Computer)> {
         let (planned, machine) = (self.planned.locked(), (&self.settings, &self.machine));
         let whole = planned
             .found
-            .served()
+            .all()
             .filter(|model| !self.splits.contains_key(&model.name));
         let too_large = whole.filter_map(|model| {
             let here = computer(&model.name, &self.command, machine, &self.home).ok()?;

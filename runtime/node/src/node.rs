@@ -219,7 +219,8 @@ impl Node {
             engine_of(purpose, &config, (&settings.llama, &options.helpers), &home)?;
         let ready = Readiness::not_yet("the node is starting");
         let (boot, session_boot) = next_boot(&database, clock.now().wall)?;
-        let front = purpose.front(http_config(&config, clock, (me, boot), (&ready, &lender))?)?;
+        let http = http_config((&config, &options), clock, (me, boot), (&ready, &lender));
+        let front = purpose.front(http?)?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
         join(&database, &config.join, &joined)?;
@@ -450,7 +451,7 @@ fn next_boot(database: &Database, now: Wall) -> Result<(u64, u64), StartError> {
 }
 
 fn http_config(
-    config: &Config,
+    (config, options): (&Config, &Options),
     clock: Clock,
     (me, boot): (NodeId, u64),
     (ready, lender): (&Readiness, &Lender),
@@ -468,7 +469,12 @@ fn http_config(
         names: config.hosts.clone(),
         origins: config.origins.clone(),
         conversations: Some(config.home.join("conversations")),
-        node: Arc::new(LocalAccess::new(config.home.clone(), clock)),
+        node: Arc::new(LocalAccess::new(
+            config.home.clone(),
+            clock,
+            options.program.clone(),
+            Arc::clone(&lender.presence),
+        )),
         ready: ready.clone(),
         limits: HttpLimits::DEFAULT,
     })

@@ -1,14 +1,17 @@
 //! What the management port needs of the node: whom peers are connected to, as far as they let this
 //! node look in, and what the node's user has it do.
 
+use crate::presence::Presence;
 use driver_control::{ClientError, ProtocolError, Request, Response, ask, ask_at};
 use driver_http::{Links, NoAnswer, NodeAccess, links_of};
 use host::Clock;
 use host::Locked;
-use messages::{Micros, Mono, NodeId};
+use messages::{Micros, Mono, NodeId, Wall};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Mutex;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
 use tokio::task::JoinSet;
 
 /// An answer holds for this long: a page that shows connections is as late as that.
@@ -24,6 +27,8 @@ const ASKED_MAX: usize = 4;
 pub(crate) struct LocalAccess {
     home: PathBuf,
     clock: Clock,
+    program: Option<PathBuf>,
+    presence: Arc<Presence>,
     state: Mutex<State>,
 }
 
@@ -62,8 +67,15 @@ impl Known {
 }
 
 impl LocalAccess {
-    pub(crate) fn new(home: PathBuf, clock: Clock) -> Self {
+    pub(crate) fn new(
+        home: PathBuf,
+        clock: Clock,
+        program: Option<PathBuf>,
+        presence: Arc<Presence>,
+    ) -> Self {
         Self {
+            program,
+            presence,
             home,
             clock,
             state: Mutex::default(),
@@ -72,6 +84,26 @@ impl LocalAccess {
 }
 
 impl NodeAccess for LocalAccess {
+    fn program(&self) -> Option<Command> {
+        let mut command = Command::new(self.program.as_ref()?);
+        command.arg("--home").arg(&self.home).arg("--json");
+        // `CREATE_NO_WINDOW`.
+        #[cfg(windows)]
+        std::os::windows::process::CommandExt::creation_flags(&mut command, 0x0800_0000);
+        Some(command)
+    }
+
+    fn addresses(&self) -> Vec<IpAddr> {
+        driver_iroh::local_addresses()
+            .into_iter()
+            .map(IpAddr::from)
+            .collect()
+    }
+
+    fn last_seen(&self) -> BTreeMap<NodeId, Wall> {
+        self.presence.last_seen()
+    }
+
     fn ask(&self, request: &Request) -> Result<Response, NoAnswer> {
         ask(&self.home, request).or_else(|error| match error {
             // It was not sent.

@@ -15,12 +15,18 @@ pub const USAGE_DAYS: u64 = 400;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRow {
     /// Who used how much.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "through_json")]
     pub row: Row,
     /// The model.
     pub model: String,
     /// The computer that asked for a member's job, or that served a client's request.
     pub computer: String,
+}
+
+/// The hours are keys, which JSON writes as text, and which `flatten` alone cannot read as numbers.
+fn through_json<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Row, D::Error> {
+    let row = serde_json::Value::deserialize(from)?;
+    serde_json::from_value(row).map_err(serde::de::Error::custom)
 }
 
 /// A day as people write it: `2026-12-25`.
@@ -78,6 +84,7 @@ mod tests {
             account: Account::Owner,
             of: Some((messages::ModelId([1; 32]), messages::NodeId([2; 32]))),
             used: Used::default(),
+            hours: [(3, Used::default())].into(),
         };
         let (model, computer) = ("smol".to_owned(), "desk".to_owned());
         let rows = [UsageRow {

@@ -75,8 +75,8 @@ impl Costs {
     /// Bytes that a helper takes for a stage when its context is full.
     #[must_use]
     pub fn helper(&self, stage: Stage, is_gpu: bool) -> u64 {
-        let process = if is_gpu { GPU_DRIVER } else { PROCESS };
-        sum([self.range(0..stage.layers, stage), process])
+        let own = if is_gpu { GPU_DRIVER } else { PROCESS };
+        sum([self.range(0..stage.layers, stage), own])
     }
 
     /// Bytes that the owner takes beside that stage.

@@ -2,10 +2,10 @@
 //! that has granted it.
 
 use crate::{
-    Folder, Node, binary, finish, json_of, out, pair, refused, refused_with, request_with,
+    Folder, Node, binary, finish, json_of, out, pair, post, refused, refused_with, request_with,
     scripted, until,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::process::{Command, Output};
 
 fn types(status: &Value) -> Vec<&str> {
@@ -134,4 +134,40 @@ fn a_recorded_actor_runs_again_in_the_simulator() {
     assert!(test.status.success(), "{test:?}");
     out(&node, &["rewind", "router", "--end"]);
     refused(&node, &["rewind", "router", "other.steps"]);
+}
+
+#[test]
+fn the_page_has_the_nodes_program_set_limits_and_tell_who_used_it_at_which_hour() {
+    let node = scripted(&Folder::new(), "0", &[]);
+    let link = json_of(&node, &["console", "--open"])["link"].take();
+    let link = link.as_str().and_then(|it| it.split('#').nth(1));
+    let opened = post(
+        &node.console,
+        "/api/login",
+        &json!({ "link": link }).to_string(),
+    );
+    let key = format!("Bearer {}", opened.json()["key"].as_str().expect("a key"));
+    let task = |task: Value| {
+        let (route, key) = (("POST", "/api/tasks"), ("Authorization", &*key));
+        request_with(&node.console, route, key, &task.to_string()).json()
+    };
+    task(json!({ "task": "limit", "person": "Ben", "requests_per_day": 3 }));
+    task(json!({ "task": "limit", "person": "Ben", "tokens_per_day": 9 }));
+    let limit = json_of(&node, &["limit"])["persons"]["ben"].take();
+    assert!(
+        limit["tokens_per_day"] == 9 && limit["requests_per_day"].is_null(),
+        "{limit}"
+    );
+    let refused = task(json!({ "task": "lend_memory", "size": "much" }));
+    assert!(
+        refused["error"]["message"].to_string().contains("20GiB"),
+        "{refused}"
+    );
+
+    drop(node.answer(1, 8));
+    until("the request is counted in its hour", || {
+        let usage = task(json!({ "task": "usage", "days": 2 }));
+        let mut hours = usage["usage"][0]["hours"].as_object().into_iter().flatten();
+        hours.any(|(_, used)| used["answer_tokens"] == 8)
+    });
 }

@@ -57,6 +57,9 @@ pub(crate) struct LimitCommand {
     /// No limit.
     #[arg(long, conflicts_with = "PerDay")]
     pub(crate) none: bool,
+    /// Keep no other limit than those that are named now.
+    #[arg(long)]
+    pub(crate) only: bool,
     /// The same limit as everybody else.
     #[arg(long, requires = "person", conflicts_with_all = ["PerDay", "none"])]
     pub(crate) unset: bool,

@@ -6,8 +6,8 @@ use node::{Device, DeviceKind};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Advice {
     /// The least memory of a computer, and of a GPU, for it, in GB.
-    computer: u64,
-    gpu: u64,
+    pub(super) computer: u64,
+    pub(super) gpu: u64,
     /// Its name for people.
     pub(super) name: &'static str,
     /// What gets it.
@@ -15,7 +15,7 @@ pub(super) struct Advice {
 }
 
 /// The smallest first.
-const ALL: [Advice; 4] = [
+pub(super) const ALL: [Advice; 4] = [
     Advice {
         computer: 0,
         gpu: 0,

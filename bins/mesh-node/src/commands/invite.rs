@@ -16,7 +16,7 @@ use qrcode::render::unicode::Dense1x2;
 use qrcode::{EcLevel, QrCode};
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Read};
 use std::path::Path;
 use std::time::Duration;
 
@@ -142,7 +142,7 @@ fn reach(network: &Network<'_>, ticket: &Ticket) -> String {
 }
 
 pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output> {
-    let text = ticket_of(text)?;
+    let text = ticket_of(if text == "-" { piped()? } else { text })?;
     let grant = Ticket::parse(&text).ok().map(|ticket| ticket.grant.grant);
     let is_invitation = grant.as_ref().is_some_and(|it| it.mark() != Mark::Plain);
     let was_member = grant
@@ -172,6 +172,13 @@ pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output>
         );
     }
     describe(home, network, was_member, output)
+}
+
+/// The code or the link on the standard input, where other users of this computer cannot read it.
+fn piped() -> Result<String> {
+    let text = std::io::read_to_string(std::io::stdin().take(LINK_BYTES_MAX));
+    let text = text.context("the standard input is no text in UTF-8")?;
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
 }
 
 fn is_member(home: &Path, network: NetworkId) -> bool {
@@ -225,6 +232,8 @@ fn describe(home: &Path, id: NetworkId, was_member: bool, mut output: Output) ->
             None => "No member is reached yet: `mesh-node doctor` says why.".to_owned(),
         }));
     output.is_failure = refused.is_some();
+    output.json["refused"] = refused.as_deref().into();
+    output.json["reached"] = met.is_some().into();
     output.json["name"] = name.into();
     output.json["models"] = models.into();
     Ok(output)
@@ -234,3 +243,5 @@ fn describe(home: &Path, id: NetworkId, was_member: bool, mut output: Output) ->
 const MEETING: Duration = Duration::from_secs(8);
 /// The first member introduces the others, and those are dialled.
 const OFFERS: Duration = Duration::from_secs(2);
+/// Several times the longest link.
+const LINK_BYTES_MAX: u64 = 64 << 10;

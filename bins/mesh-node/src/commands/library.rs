@@ -16,7 +16,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-fn row(model: &Kept) -> Value {
+pub(super) fn row(model: &Kept) -> Value {
     json!({
         "name": model.name,
         "bytes": model.bytes,
@@ -27,7 +27,7 @@ fn row(model: &Kept) -> Value {
 }
 
 /// Lines with the first column as wide as its longest text.
-fn columns(rows: Vec<[String; 3]>) -> Vec<String> {
+pub(super) fn columns(rows: Vec<[String; 3]>) -> Vec<String> {
     let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max();
     let [first, second] = [0, 1].map(|at| width(at).unwrap_or_default());
     let line = |[one, two, three]: &[String; 3]| {

@@ -15,6 +15,7 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
         Some(ModelsCommand::Load { model }) => (model, true),
         Some(ModelsCommand::Unload { model }) => (model, false),
         Some(ModelsCommand::Find) => return Ok(library::find(home)),
+        Some(ModelsCommand::Fit) => return super::fit::show(home),
         None => return list(home),
     };
     let named = if is_loaded {

@@ -78,7 +78,7 @@ pub(super) fn lend_memory(home: &Path, size: Option<&str>) -> Result<Output> {
 pub(super) fn limit(home: &Path, command: &LimitCommand) -> Result<Output> {
     let person = command.person.as_deref().map(name_of).transpose()?;
     let person = person.map(|name| name.folded());
-    let is_change = command.per_day.is_set() || command.none || command.unset;
+    let is_change = command.per_day.is_set() || command.none || command.unset || command.only;
     let rules = edit(home, |rules| {
         let everybody = rules.everybody;
         let limit = match person {
@@ -92,7 +92,7 @@ pub(super) fn limit(home: &Path, command: &LimitCommand) -> Result<Output> {
             Some(person) => rules.persons.entry(person).or_insert(everybody),
             None => &mut rules.everybody,
         };
-        let kept = if command.per_day.is_set() {
+        let kept = if command.per_day.is_set() && !command.only {
             *limit
         } else {
             Limit::default()

@@ -245,10 +245,11 @@ fn remove_data(home: &Path) -> Result<()> {
 
 /// The names of what a node writes into its home. The key comes last: without it the folder is no
 /// node's, and a removal that was cut off could not go on.
-const OF_NODE: [&str; 24] = [
+const OF_NODE: [&str; 25] = [
     "state.redb",
     "admins",
     "rules.json",
+    "seen.json",
     "stages",
     "usage",
     "codes.used",

@@ -5,7 +5,7 @@ use crate::cli::By;
 use crate::print::Output;
 use anyhow::{Error, Result};
 use node::control::Request;
-use node::lending::{Account, Day, Used};
+use node::lending::{Account, Day, Hours, Used};
 use node::{USAGE_DAYS, UsageRow, date_of, read_usage};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -18,14 +18,20 @@ pub(super) fn show(home: &Path, days: u64, by: &[By]) -> Result<Output> {
     let by = if by.is_empty() { &ALL } else { by };
     let today = Day::of(wall()).0;
     let mut sums: BTreeMap<Vec<String>, Used> = BTreeMap::new();
+    let mut hours: BTreeMap<Vec<String>, Hours> = BTreeMap::new();
     for day in ((today + 1).saturating_sub(days.min(USAGE_DAYS))..=today).map(Day) {
         for row in read_usage(home, day).map_err(Error::msg)? {
             let cells = by.iter().map(|by| cell(*by, day, &row));
-            sums.entry(cells.collect()).or_default().add(row.row.used);
+            let cells: Vec<String> = cells.collect();
+            let own = hours.entry(cells.clone()).or_default();
+            (row.row.hours.iter())
+                .for_each(|(hour, used)| own.entry(*hour).or_default().add(*used));
+            sums.entry(cells).or_default().add(row.row.used);
         }
     }
     let object = |(cells, used): (&Vec<String>, &Used)| {
         let mut object = json!(used);
+        object["hours"] = json!(hours.get(cells));
         for (by, cell) in by.iter().zip(cells) {
             object[title(*by)] = json!(Some(cell).filter(|it| !it.is_empty()));
         }

@@ -35,8 +35,8 @@ fn row(request: &Request, model: &Model) -> Row {
     let is_moved = steps.any(|it| matches!(it.step, Step::Lost { .. }));
     let (tone, about) = match (&last.step, is_moved) {
         (why @ Step::Failed { .. }, _) => (Tone::Fault, format!("{asked}: {why}")),
-        (_, true) => (Tone::Slow, asked),
-        (_, false) => (Tone::Plain, asked),
+        (step, true) if !step.is_last() => (Tone::Slow, asked),
+        _ => (Tone::Plain, asked),
     };
     let moved = if is_moved { ", moved" } else { "" };
     let details = request

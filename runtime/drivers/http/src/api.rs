@@ -79,7 +79,7 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
         tenant: gate.front.tenant(side, key),
         account: match side {
             Side::Guests => Account::Guests,
-            Side::Api | Side::Console => name.map_or(Account::Owner, Account::Key),
+            Side::Api | Side::Console | Side::Phone => name.map_or(Account::Owner, Account::Key),
         },
     });
     let mut response = next.run(request).await;
@@ -141,7 +141,7 @@ async fn check(State(at): State<Listener>, mut request: Request, next: Next) -> 
     );
     let mut response = error.render(match at.side {
         Side::Api | Side::Guests => uri.path(),
-        Side::Console => "",
+        Side::Console | Side::Phone => "",
     });
     let headers = response.headers_mut();
     if let Some(Ok(methods)) = methods.map(HeaderValue::try_from) {

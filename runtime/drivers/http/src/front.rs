@@ -2,7 +2,8 @@
 
 use crate::config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig};
 use crate::conversations::Conversations;
-use crate::links::{Guests, Logins};
+use crate::downloads::Downloads;
+use crate::links::{Door, Logins};
 use crate::metrics::Metrics;
 use crate::models::Models;
 use crate::records::prompt_id;
@@ -48,6 +49,8 @@ pub(crate) enum Side {
     Console,
     /// A port for guests, while there is one.
     Guests,
+    /// A port for the phone of the node's user, while there is one.
+    Phone,
 }
 
 #[derive(Debug)]
@@ -61,7 +64,9 @@ struct Shared {
     /// Draws the traces of requests that come without one.
     traces: Mutex<Entropy>,
     metrics: Metrics,
-    guests: watch::Sender<Option<Guests>>,
+    guests: watch::Sender<Option<Door>>,
+    phone: watch::Sender<Option<Door>>,
+    downloads: Downloads,
     logins: Mutex<Logins>,
     conversations: Option<Arc<Conversations>>,
     models: Mutex<Arc<Models>>,
@@ -114,6 +119,8 @@ impl Front {
             traces,
             metrics: Metrics::default(),
             guests: watch::Sender::new(None),
+            phone: watch::Sender::new(None),
+            downloads: Downloads::default(),
             logins: Mutex::default(),
             conversations,
             models: Mutex::default(),
@@ -132,14 +139,23 @@ impl Front {
         let guests = self.0.guests.borrow().as_ref().map(|guests| guests.key);
         let key = match side {
             Side::Guests => guests,
-            Side::Api | Side::Console => named.or_else(|| self.config().api_key),
+            Side::Api | Side::Console | Side::Phone => named.or_else(|| self.config().api_key),
         };
         let salt = key.as_ref().map_or(&[][..], |key| key.salt());
         Digest::of("mesh-node tenant", &[&self.config().me.0, salt])
     }
 
-    pub(crate) fn guests(&self) -> &watch::Sender<Option<Guests>> {
-        &self.0.guests
+    /// The port for a phone, or else that for guests.
+    pub(crate) fn door(&self, side: Side) -> &watch::Sender<Option<Door>> {
+        if side == Side::Phone {
+            &self.0.phone
+        } else {
+            &self.0.guests
+        }
+    }
+
+    pub(crate) fn downloads(&self) -> &Downloads {
+        &self.0.downloads
     }
 
     pub(crate) fn logins(&self) -> MutexGuard<'_, Logins> {
@@ -165,10 +181,11 @@ impl Front {
         match side {
             Side::Api => addresses.api,
             Side::Console => addresses.console,
-            Side::Guests => {
-                let guests = self.0.guests.borrow();
-                guests.as_ref().map_or(NOWHERE, |guests| guests.at)
-            }
+            Side::Guests | Side::Phone => self
+                .door(side)
+                .borrow()
+                .as_ref()
+                .map_or(NOWHERE, |door| door.at),
         }
     }
 
@@ -189,6 +206,8 @@ impl Front {
     pub(crate) fn close(&self) {
         // Guests leave with them.
         let _ = self.dismiss();
+        self.0.phone.send_replace(None);
+        self.0.downloads.end_all();
         *self.0.listeners.locked() = None;
     }
 

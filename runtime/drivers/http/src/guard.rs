@@ -46,7 +46,7 @@ pub(crate) fn host(
     let names: &[String] = match at.side {
         Side::Console if bound.ip().is_loopback() => &[],
         // A link has an address and no name.
-        Side::Guests => &[],
+        Side::Guests | Side::Phone => &[],
         Side::Api | Side::Console => &front.config().names,
     };
     for named in [Some(host.as_bytes()), authority].into_iter().flatten() {
@@ -94,10 +94,11 @@ pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
         Side::Api if front.config().api_key.is_none() => return without_key_file(at, request),
         Side::Api => front.config().api_key,
         Side::Guests => {
-            let guests = front.guests().borrow();
+            let guests = front.door(side).borrow();
             let message = "this link is not valid any more: ask for a new one";
             Some(guests.as_ref().ok_or_else(|| unknown_key(message))?.key)
         }
+        Side::Phone => return login(at, request),
         Side::Console if front.address(side).ip().is_loopback() => None,
         Side::Console if is_logged_in(front, headers) => None,
         Side::Console => front.config().api_key,
@@ -143,25 +144,43 @@ pub(crate) fn named_key(at: &Listener, headers: &HeaderMap) -> Option<(Name, Api
     found.map(|(name, _)| (name.clone(), given))
 }
 
-/// Whether the client is the node's own user, who has opened a link of `mesh-node console --open`,
-/// or knows its key. Another user of this computer may ask as well.
+/// Whether the client is the node's own user, who has logged in, or knows its key. Another user of
+/// this computer may ask as well.
 pub(crate) fn login(at: &Listener, request: &Request) -> Result<(), ApiError> {
-    if is_owner(&at.gate.front, request.headers()) {
-        return Ok(());
-    }
-    let message = "log in: open the link that `mesh-node console --open` prints";
-    Err(ApiError::new(401, "login_required", message))
+    let is_in = is_owner(at, request.headers());
+    is_in.then_some(()).ok_or_else(|| not_logged_in(at.side))
+}
+
+pub(crate) fn not_logged_in(side: Side) -> ApiError {
+    let message = if side == Side::Phone {
+        "log in: scan a new code from the page on the node's computer"
+    } else {
+        "log in: open the link that `mesh-node console --open` prints"
+    };
+    ApiError::new(401, "login_required", message)
+}
+
+/// Whether a request comes from a browser that the node's own user runs on this computer. A proxy
+/// of that user asks for others, and says so, or passes on the site that they see.
+pub(crate) async fn is_own_browser(parts: &Parts) -> bool {
+    let text = |name| parts.headers.get(name).and_then(|it| it.to_str().ok());
+    let site = text("origin").and_then(|site| site.strip_prefix("http://"));
+    let is_direct = ["forwarded", "x-forwarded-for", "x-real-ip"]
+        .iter()
+        .all(|it| text(it).is_none());
+    is_direct && site.is_some() && site == text("host") && is_own_user(parts).await
+}
+
+async fn is_own_user(parts: &Parts) -> bool {
+    let connection = parts.extensions.get::<Option<Connection>>().copied();
+    let is_own = spawn_blocking(move || connection.flatten().is_some_and(|it| it.is_own()));
+    is_own.await.unwrap_or(false)
 }
 
 /// Whether the client may change what the node publishes: its own user may, and who has the key.
 pub(crate) async fn change(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
     // A port that other computers reach has asked for the key already.
-    if is_owner(&at.gate.front, &parts.headers) {
-        return Ok(());
-    }
-    let connection = parts.extensions.get::<Option<Connection>>().copied();
-    let is_own = spawn_blocking(move || connection.flatten().is_some_and(|it| it.is_own()));
-    if is_own.await.unwrap_or(false) {
+    if is_owner(at, &parts.headers) || is_own_user(parts).await {
         return Ok(());
     }
     let message = "this node belongs to another user of this computer: send its API key, or run \
@@ -169,7 +188,16 @@ pub(crate) async fn change(at: &Listener, parts: &Parts) -> Result<(), ApiError>
     Err(forbidden("other_user", message))
 }
 
-fn is_owner(front: &Front, headers: &HeaderMap) -> bool {
+/// A phone has a key of its own, which ends with its port and opens no other.
+fn is_owner(at: &Listener, headers: &HeaderMap) -> bool {
+    let front = &at.gate.front;
+    if at.side == Side::Phone {
+        let key = front.door(at.side).borrow().as_ref().map(|door| door.key);
+        let key = key.filter(|_| Some(at.gate.port.now().wall) < front.logins().phone_ends);
+        return key
+            .zip(given(headers))
+            .is_some_and(|(key, given)| key.matches(given));
+    }
     has_key(front, headers) || is_logged_in(front, headers)
 }
 

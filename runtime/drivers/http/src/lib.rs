@@ -12,9 +12,11 @@
 
 mod api;
 mod ask;
+mod commands;
 mod completion;
 mod config;
 mod conversations;
+mod downloads;
 mod error;
 mod front;
 mod guard;

@@ -1,19 +1,22 @@
-//! Links that let people in: guests to a port of their own, which has the chat page, and browsers
-//! of the node's user to the management port. On loopback that port has no key, and every user of
-//! the computer reaches it.
+//! Links that let people in: guests to a port of their own, which has the chat page; browsers of
+//! the node's user to the management port; and that user's phone to a port of its own, which has
+//! the same page. On loopback the management port has no key, and every user of the computer
+//! reaches it.
 
 use crate::api::{Listener, Sent, ok};
 use crate::config::ApiKey;
 use crate::error::ApiError;
 use crate::front::{Front, Side};
 use crate::in_progress::Gate;
-use crate::server;
+use crate::{guard, server};
 use axum::extract::State;
+use axum::http::request::Parts;
 use axum::response::Response;
 use data_encoding::HEXLOWER;
-use messages::Digest;
+use messages::{Digest, Wall};
+use qrcode::{Color, EcLevel, QrCode};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -21,11 +24,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+/// A port on every IPv4 interface that is open for a while.
 #[derive(Clone, Debug)]
-pub(crate) struct Guests {
-    /// Where they connect.
+pub(crate) struct Door {
     pub(crate) at: SocketAddr,
-    /// What their link holds.
+    /// What its visitors present.
     pub(crate) key: ApiKey,
     listener: Arc<TcpListener>,
     until: Instant,
@@ -37,11 +40,15 @@ impl Front {
     /// # Errors
     /// One sentence: the system has no port.
     pub fn invite(&self, key: ApiKey, valid: Duration) -> Result<u16, String> {
+        self.open_door(Side::Guests, key, valid)
+    }
+
+    fn open_door(&self, side: Side, key: ApiKey, valid: Duration) -> Result<u16, String> {
         let failed = |error: std::io::Error| format!("no port can be opened: {error}");
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).map_err(failed)?;
         listener.set_nonblocking(true).map_err(failed)?;
         let at = listener.local_addr().map_err(failed)?;
-        self.guests().send_replace(Some(Guests {
+        self.door(side).send_replace(Some(Door {
             at,
             key,
             listener: Arc::new(listener),
@@ -50,10 +57,16 @@ impl Front {
         Ok(at.port())
     }
 
+    /// A secret that follows from a text, and that only this node can make.
+    fn secret(&self, text: &str) -> String {
+        let secret = Digest::of("mesh-node login", &[&self.config().seed, text.as_bytes()]);
+        HEXLOWER.encode(&secret.0)
+    }
+
     /// Closes the port for guests. Says whether there was one.
     #[must_use]
     pub fn dismiss(&self) -> bool {
-        self.guests().send_replace(None).is_some()
+        self.door(Side::Guests).send_replace(None).is_some()
     }
 
     /// A link to the console page that logs one browser in. `secret` is random, and new.
@@ -75,34 +88,34 @@ impl Front {
     }
 }
 
-/// Serves guests while there is a port for them.
-pub(crate) async fn serve_guests(gate: Arc<Gate>, mut stopping: watch::Receiver<bool>) {
-    let mut guests = gate.front.guests().subscribe();
+/// Serves guests, or a phone, while there is a port for them.
+pub(crate) async fn serve_door(gate: Arc<Gate>, side: Side, mut stopping: watch::Receiver<bool>) {
+    let mut door = gate.front.door(side).subscribe();
     loop {
         let invited = tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return,
-            invited = guests.wait_for(Option::is_some) => invited.ok().and_then(|it| it.clone()),
+            invited = door.wait_for(Option::is_some) => invited.ok().and_then(|it| it.clone()),
         };
         let Some(invited) = invited else { return };
         let listener = invited.listener.try_clone();
         let Ok(listener) = listener.and_then(tokio::net::TcpListener::from_std) else {
-            tracing::warn!("the port for guests cannot be used");
-            gate.front.guests().send_replace(None);
+            tracing::warn!("the port for guests or for a phone cannot be used");
+            gate.front.door(side).send_replace(None);
             continue;
         };
         let (end, ends) = watch::channel(false);
-        let serving = server::run(Arc::clone(&gate), Side::Guests, listener, ends);
+        let serving = server::run(Arc::clone(&gate), side, listener, ends);
         let until = async {
             tokio::select! {
                 _ = stopping.wait_for(|stop| *stop) => {}
-                changed = timeout_at(invited.until, guests.changed()) => if changed.is_err() {
-                    let is_same = |open: &mut Guests| open.at == invited.at;
-                    let all = gate.front.guests();
+                changed = timeout_at(invited.until, door.changed()) => if changed.is_err() {
+                    let is_same = |open: &mut Door| open.at == invited.at;
+                    let all = gate.front.door(side);
                     all.send_if_modified(|open| open.take_if(is_same).is_some());
                 }
             }
-            // Ends the server, and with it the connections of earlier guests.
+            // Ends the server, and with it the connections of earlier visitors.
             end.send_replace(true);
         };
         tokio::join!(until, serving);
@@ -124,6 +137,10 @@ const BROWSERS_MAX: usize = 64;
 pub(crate) struct Logins {
     links: VecDeque<(ApiKey, Instant)>,
     browsers: VecDeque<ApiKey>,
+    /// The link for a phone, until it is opened.
+    phone: Option<(ApiKey, Instant)>,
+    /// When its time ends. The timer of its port stands still while the computer sleeps.
+    pub(crate) phone_ends: Option<Wall>,
 }
 
 impl Logins {
@@ -154,27 +171,112 @@ impl Logins {
 
 #[derive(Deserialize)]
 pub(crate) struct Opened {
-    link: String,
+    link: Option<String>,
 }
 
-/// `POST /api/login`: gives the page that was opened by a link a key of its own.
+/// `POST /api/login`: gives a page a key of its own, if a link has opened it, or if the node's own
+/// user runs its browser on this computer.
 pub(crate) async fn log_in(
     State(at): State<Listener>,
+    parts: Parts,
     Sent(Opened { link }): Sent<Opened>,
 ) -> Result<Response, ApiError> {
-    let front = &at.gate.front;
-    if !front.logins().open(Instant::now(), &link) {
-        let message = "this link was opened before, or is too old: `mesh-node console --open` \
-                       makes a new one";
-        return Err(ApiError::new(403, "used_link", message));
-    }
+    let (front, now) = (&at.gate.front, Instant::now());
+    let Some(link) = link else {
+        // What only forwards a port looks like a browser. Its owner sets a key.
+        let is_keyed = front.config().api_key.is_some();
+        if at.side != Side::Console || is_keyed || !guard::is_own_browser(&parts).await {
+            return Err(guard::not_logged_in(at.side));
+        }
+        // All of that user's browsers share a key, so none of them logs another one out.
+        return admit(front, &front.secret("the node's own user"));
+    };
     // The key does not follow from the link, which stays in histories and on screens.
-    let key = Digest::of("mesh-node login", &[&front.config().seed, link.as_bytes()]);
-    let key = HEXLOWER.encode(&key.0);
-    let browser = ApiKey::new(&key).map_err(|_| ApiError::lost())?;
-    front.logins().admit(browser);
+    let key = front.secret(&format!("link {link}"));
+    let is_it = |(known, until): &mut (ApiKey, Instant)| known.matches(&link) && *until > now;
+    if at.side == Side::Phone && front.logins().phone.take_if(is_it).is_some() {
+        return Ok(ok(&json!({ "key": key, "phone": true })));
+    }
+    if at.side == Side::Console && front.logins().open(now, &link) {
+        return admit(front, &key);
+    }
+    let message =
+        "this link was opened before, or is too old: make a new one on the node's computer";
+    Err(ApiError::new(403, "used_link", message))
+}
+
+fn admit(front: &Front, key: &str) -> Result<Response, ApiError> {
+    let mut logins = front.logins();
+    if !logins.knows(key) {
+        logins.admit(ApiKey::digest(key));
+    }
     Ok(ok(&json!({ "key": key })))
 }
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ForPhone {
+    minutes: u32,
+}
+
+/// `POST /api/phone`: opens a port for so many minutes, and answers with the `links` that log one
+/// phone in, and the `qr` code of the first. An earlier port ends, also with 0.
+pub(crate) async fn open_for_phone(
+    State(at): State<Listener>,
+    Sent(ForPhone { minutes }): Sent<ForPhone>,
+) -> Result<Response, ApiError> {
+    let front = &at.gate.front;
+    if minutes > PHONE_MINUTES_MAX {
+        return Err(ApiError::value(
+            "minutes",
+            "a phone is logged in for a day at most",
+        ));
+    }
+    front.door(Side::Phone).send_replace(None);
+    front.logins().phone = None;
+    if minutes == 0 {
+        return Ok(ok(&json!({ "ended": true })));
+    }
+    let refused = |why: &str| ApiError::new(409, "refused", why);
+    let addresses = front.config().node.addresses();
+    if addresses.is_empty() {
+        return Err(refused(
+            "this computer is not connected to a network: connect it first",
+        ));
+    }
+    let mut link = front.secret(&format!("phone {}", front.mint()));
+    link.truncate(32);
+    let key = ApiKey::digest(&front.secret(&format!("link {link}")));
+    let valid = Duration::from_mins(minutes.into());
+    let port = front
+        .open_door(Side::Phone, key, valid)
+        .map_err(|why| refused(&why))?;
+    let ends = Wall(at.gate.port.now().wall.0 + u64::from(minutes) * 60_000_000);
+    front.logins().phone_ends = Some(ends);
+    front.logins().phone = Some((ApiKey::digest(&link), Instant::now() + LINK_TIME));
+    let links: Vec<String> = addresses
+        .iter()
+        .map(|ip| format!("http://{ip}:{port}/#{link}"))
+        .collect();
+    Ok(ok(&json!({ "qr": qr_code(&links[0]), "links": links })))
+}
+
+/// The rows of a QR code, with 1 for a dark module; null if the text is too long for one.
+pub(crate) fn qr_code(text: &str) -> Value {
+    let Ok(code) = QrCode::with_error_correction_level(text, EcLevel::L) else {
+        return Value::Null;
+    };
+    let row = |modules: &[Color]| {
+        modules
+            .iter()
+            .map(|it| it.select('1', '0'))
+            .collect::<String>()
+    };
+    code.to_colors().chunks(code.width()).map(row).collect()
+}
+
+/// A port that nobody remembers is not open for long: its traffic is not encrypted.
+const PHONE_MINUTES_MAX: u32 = 24 * 60;
 
 #[cfg(test)]
 mod tests {

@@ -12,11 +12,13 @@ use messages::gossip_store::CHANGED;
 use messages::observer::{self, ModelFact, ModelState, Snapshot};
 use messages::ports::management::{Request, Response as Answer};
 use messages::ports::transport::PathKind;
-use messages::{Message, NodeId};
+use messages::{Message, NodeId, Wall};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
@@ -63,6 +65,14 @@ pub(crate) async fn status(State(at): State<Listener>) -> Result<Response, ApiEr
     let why_not = why_not.as_deref();
     let body = status_json(config.me, config.boot, version, why_not, &snapshot);
     Ok(ok(&body))
+}
+
+/// `GET /api/seen`: `seen` has the milliseconds since 1970 at which each member last had a session
+/// with this node, by its id.
+pub(crate) async fn seen(State(at): State<Listener>) -> Response {
+    let seen = at.gate.front.config().node.last_seen().into_iter();
+    let seen = seen.map(|(node, at)| (node.to_string(), at.0 / 1_000));
+    ok(&json!({ "seen": seen.collect::<BTreeMap<_, _>>() }))
 }
 
 /// The work of the actors, and the steps of requests after a cursor.
@@ -128,6 +138,21 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     /// # Errors
     /// There is no answer.
     fn ask(&self, request: &Request) -> Result<Answer, NoAnswer>;
+
+    /// The node's own program, for a command on its home that prints JSON; nothing if it has none.
+    fn program(&self) -> Option<Command> {
+        None
+    }
+
+    /// The addresses of this computer in its local networks.
+    fn addresses(&self) -> Vec<IpAddr> {
+        Vec::new()
+    }
+
+    /// When each member last had a session with this node.
+    fn last_seen(&self) -> BTreeMap<NodeId, Wall> {
+        BTreeMap::new()
+    }
 }
 
 /// Why a node does not answer a request of management.

@@ -1,5 +1,5 @@
-//! Pages for browsers, which ask this node as any other program does: a chat at the API, a console
-//! at the management port.
+//! Pages for browsers, which ask this node as any other program does: a chat at the API, and the
+//! page for the node's user at the management port, which has that chat too.
 
 use crate::api::Listener;
 use crate::front::Side;
@@ -9,37 +9,63 @@ use axum::http::header::{self, HeaderName};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-/// A part of a page: its path, its type and its text.
-type Part = (&'static str, &'static str, &'static str);
+/// The name of a file, and its text.
+type File = (&'static str, &'static str);
 
-const CHAT: [Part; 3] = [
-    ("/chat", HTML, include_str!("chat/page.html")),
-    ("/chat/page.css", CSS, include_str!("chat/page.css")),
-    ("/chat/page.js", SCRIPT, include_str!("chat/page.js")),
+macro_rules! files {
+    ($($name:literal),+) => { &[$(($name, include_str!(concat!("pages/", $name)))),+] };
+}
+
+/// What both pages load.
+const BOTH: &[File] = files![
+    "page.css",
+    "api.js",
+    "dom.js",
+    "chat.js",
+    "markdown.js",
+    "marked.js"
 ];
-const CONSOLE: [Part; 3] = [
-    ("/", HTML, include_str!("console/page.html")),
-    ("/console/page.css", CSS, include_str!("console/page.css")),
-    ("/console/page.js", SCRIPT, include_str!("console/page.js")),
+const VIEWS: &[File] = files![
+    "computers.js",
+    "invitations.js",
+    "people.js",
+    "models.js",
+    "usage.js",
+    "inside.js",
+    "node.js"
 ];
+/// Each page with the script that it begins with.
+const CHAT: &[File] = files!["chat.html", "chat-page.js"];
+const CONSOLE: &[File] = files!["console.html", "console-page.js"];
 
 /// The page of a listener. Nothing in it is a secret: the API refuses a client without the key.
 pub(crate) fn routes(side: Side) -> Router<Listener> {
-    let parts = match side {
-        Side::Api | Side::Guests => CHAT,
-        Side::Console => CONSOLE,
+    let (path, folder, own, views) = match side {
+        Side::Api | Side::Guests => ("/chat", "chat", CHAT, &[][..]),
+        Side::Console | Side::Phone => ("/", "console", CONSOLE, VIEWS),
     };
-    let serve = |routes: Router<Listener>, (path, content_type, text): Part| {
+    let serve = |routes: Router<Listener>, path: &str, content_type: &'static str, text| {
         let answer = async move || (HEADERS, [(header::CONTENT_TYPE, content_type)], text);
         routes.route(path, get(answer))
     };
-    parts.into_iter().fold(Router::new(), serve)
+    let files = BOTH
+        .iter()
+        .chain(views)
+        .copied()
+        .chain([("page.js", own[1].1)]);
+    files.fold(
+        serve(Router::new(), path, HTML, own[0].1),
+        |routes, (name, text)| {
+            let content_type = if name.ends_with(".css") { CSS } else { SCRIPT };
+            serve(routes, &format!("/{folder}/{name}"), content_type, text)
+        },
+    )
 }
 
 /// The way from a path of the chat page that ends with a slash: the page's links begin in the
 /// folder that it stands in, so that another server can show it below a path of its own.
 pub(crate) fn moved(side: Side, path: &str) -> Option<Response> {
-    let is_moved = side != Side::Console && path == "/chat/";
+    let is_moved = matches!(side, Side::Api | Side::Guests) && path == "/chat/";
     let to = [(header::LOCATION, "../chat")];
     is_moved.then(|| (StatusCode::PERMANENT_REDIRECT, to).into_response())
 }
@@ -54,7 +80,8 @@ const HEADERS: [(HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
-         connect-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'",
+         connect-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'; \
+         require-trusted-types-for 'script'",
     ),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::REFERRER_POLICY, "no-referrer"),

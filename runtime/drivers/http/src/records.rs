@@ -91,6 +91,24 @@ async fn list_prompts(records: Records) -> Result<Response, ApiError> {
     Ok(ok(&prompts_json(&records.read(Kind::PROMPT).await?)))
 }
 
+/// `GET /chat/prompts`: those that are in force in any network, for a chat page.
+pub(crate) async fn prompts_of_all_networks(
+    axum::extract::State(at): axum::extract::State<Listener>,
+    headers: axum::http::HeaderMap,
+) -> Result<Response, ApiError> {
+    // A named key is for answers: its holder need not be a member.
+    if crate::guard::named_key(&at, &headers).is_some() {
+        return Ok(ok(&json!({ "prompts": [] })));
+    }
+    let mut all = Vec::new();
+    for (network, _) in crate::management::snapshot(&at.gate).await?.networks() {
+        let gate = Arc::clone(&at.gate);
+        let shared = Records { gate, network }.read(Kind::PROMPT).await?;
+        all.extend(prompts(&shared).iter().map(|row| prompt_json(&shared, row)));
+    }
+    Ok(ok(&json!({ "prompts": all })))
+}
+
 async fn add_prompt(
     Editable(records): Editable,
     Sent(body): Sent<PromptBody>,

@@ -5,9 +5,9 @@ use crate::ask::{Ask, Shape};
 use crate::completion::{self, Arrival};
 use crate::error::ApiError;
 use crate::front::Side;
-use crate::links::log_in;
+use crate::links::{log_in, open_for_phone};
 use crate::models::{model, models, pull, running, show, tags, version};
-use crate::{conversations, guard, management, pages, records};
+use crate::{commands, conversations, downloads, guard, management, pages, records};
 use axum::extract::{Request, State};
 use axum::http::{Method, Uri};
 use axum::middleware::{Next, from_fn_with_state};
@@ -27,9 +27,15 @@ pub(crate) fn of(listener: &Listener) -> Router {
         }
         Side::Console => {
             let login = open.route("/api/login", post(log_in));
-            let known = login.merge(owners().layer(only(guard::login)));
+            // A phone cannot give itself more time.
+            let owners = owners().route("/api/phone", post(open_for_phone));
+            let known = login.merge(owners.layer(only(guard::login)));
             (known.route("/readyz", ready()), console())
         }
+        Side::Phone => (
+            open.route("/api/login", post(log_in)),
+            console().merge(owners()),
+        ),
         Side::Guests => (open, guests()),
     };
     let closed = closed.fallback(no_route).layer(only(guard::key));
@@ -78,8 +84,7 @@ fn api() -> Router<Listener> {
         .route("/api/pull", post(pull))
         .route("/api/show", post(show))
         .route("/api/version", get(version))
-        .route("/names/{node}", get(name_of))
-        .merge(conversations::routes());
+        .merge(beside_chats());
     let completions = COMPLETIONS.into_iter();
     completions.fold(routes, |routes, (path, shape)| {
         routes.route(path, complete(shape))
@@ -104,10 +109,28 @@ fn console() -> Router<Listener> {
 
 /// What the node does for whom, and the buttons of its page, are for its own user.
 fn owners() -> Router<Listener> {
+    let chat = beside_chats()
+        .route("/v1/models", get(models))
+        .route(COMPLETIONS[0].0, complete(Shape::Chat));
     Router::new()
         .route("/api/activity", get(management::activity))
         .route("/api/mesh", get(management::mesh))
+        .route("/api/seen", get(management::seen))
         .route("/api/actions", post(management::act))
+        .route("/api/tasks", post(commands::run))
+        .route(
+            "/api/downloads",
+            get(downloads::list).post(downloads::change),
+        )
+        .nest("/console", chat)
+}
+
+/// What a chat page asks besides models and answers.
+fn beside_chats() -> Router<Listener> {
+    Router::new()
+        .route("/names/{node}", get(name_of))
+        .route("/chat/prompts", get(records::prompts_of_all_networks))
+        .merge(conversations::routes())
 }
 
 /// What a node is called, for pages that show who answers.
@@ -158,7 +181,7 @@ async fn no_route(State(at): State<Listener>, uri: Uri) -> ApiError {
              /api/tags, /api/ps, /health, /readyz, and /chat for browsers"
         }
         Side::Guests => "there is only a chat here: open the link as you got it",
-        Side::Console => {
+        Side::Console | Side::Phone => {
             "there is no such route here: this port answers GET / for browsers, GET /api/status, \
              /api/activity, /api/mesh, /api/prompts, /api/prompts/{id}, /api/permissions, \
              /api/permissions/{tool}, /api/network, GET /metrics, /health and /readyz, POST \

@@ -50,8 +50,10 @@ impl HttpGateway {
             let (gate, stopping) = (Arc::clone(&self.gate), self.stopping.subscribe());
             self.servers.spawn(run(gate, side, listener, stopping));
         }
-        let (gate, stopping) = (Arc::clone(&self.gate), self.stopping.subscribe());
-        self.servers.spawn(links::serve_guests(gate, stopping));
+        for side in [Side::Guests, Side::Phone] {
+            let (gate, stopping) = (Arc::clone(&self.gate), self.stopping.subscribe());
+            self.servers.spawn(links::serve_door(gate, side, stopping));
+        }
         Ok(())
     }
 

@@ -130,6 +130,10 @@ impl Found {
         self.on_demand.contains(&id)
     }
 
+    pub(crate) fn all(&self) -> impl Iterator<Item = &ModelFile> {
+        self.models.iter()
+    }
+
     /// The models that are loaded at the start.
     pub(crate) fn served(&self) -> impl Iterator<Item = &ModelFile> {
         self.models

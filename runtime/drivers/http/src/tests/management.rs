@@ -412,6 +412,12 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
         ("GET", "/api/activity", ""),
         ("GET", "/api/mesh", ""),
         ("POST", "/api/actions", &*restart),
+        ("GET", "/api/seen", ""),
+        ("GET", "/api/downloads", ""),
+        ("POST", "/api/tasks", r#"{"task":"rules"}"#),
+        ("POST", "/api/phone", r#"{"minutes":1}"#),
+        ("GET", "/console/v1/models", ""),
+        ("POST", "/console/v1/chat/completions", "{}"),
     ] {
         let answer = Client::once(stage.at.console, method, path, JSON, body).await;
         answer.is("401 login_required");
@@ -448,6 +454,60 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
     }
     let plain = act("Content-Type: text/plain", "{}").await;
     plain.is("415 unsupported_content");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_browser_of_the_nodes_own_user_needs_no_link_unless_a_proxy_is_between() {
+    let stage = Stage::new().await;
+    let host = format!("localhost:{}", stage.at.console.port());
+    let own = format!("{JSON}\nHost: {host}\nOrigin: http://{host}");
+    let log_in = async |headers: &str| {
+        Client::once(stage.at.console, "POST", "/api/login", headers, "{}").await
+    };
+    let key = log_in(&own).await.json()["key"].take();
+    let known = format!("Authorization: Bearer {}", key.as_str().expect("a key"));
+    let mut client = stage.console().await;
+    client.get("/console/v1/models", &known).await.is("200");
+    for headers in [JSON, &format!("{own}\nX-Forwarded-For: 192.0.2.1")] {
+        log_in(headers).await.is("401 login_required");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_phones_link_works_once_and_its_key_only_at_its_port_until_that_ends() {
+    let stage = Stage::new().await;
+    let (mut owner, known) = logged_in(&stage).await;
+    let headers = format!("{known}\n{JSON}");
+    let mut open = async |minutes: u32| {
+        let body = json!({ "minutes": minutes }).to_string();
+        owner.request("POST", "/api/phone", &headers, &body).await
+    };
+    open(24 * 60 + 1).await.is("400 invalid_value minutes");
+    let opened = open(60).await.json();
+    let link = opened["links"][0].as_str().expect("a link");
+    let (at, link) = link["http://".len()..].split_once("/#").expect("a secret");
+    let mut phone = Client::connect(at.parse().expect("an address")).await;
+    phone
+        .get("/api/status", &known)
+        .await
+        .is("401 login_required");
+    let body = json!({ "link": link }).to_string();
+    let key = phone
+        .request("POST", "/api/login", JSON, &body)
+        .await
+        .json();
+    let again = phone.request("POST", "/api/login", JSON, &body).await;
+    again.is("403 used_link");
+    let key = format!(
+        "Authorization: Bearer {}",
+        key["key"].as_str().expect("a key")
+    );
+    phone.get("/api/activity", &key).await.is("200");
+    let elsewhere = stage.console().await.get("/api/activity", &key).await;
+    elsewhere.is("401 login_required");
+    assert_eq!(phone.get("/api/phone", &key).await.status(), 404);
+    open(0).await.is("200");
+    phone.closed().await;
 }
 
 fn load_of(model: &str) -> String {

@@ -284,6 +284,10 @@ impl NodeAccess for Shown {
         Ok(Answer::Refused(format!("{request:?}")))
     }
 
+    fn addresses(&self) -> Vec<std::net::IpAddr> {
+        vec![std::net::Ipv4Addr::LOCALHOST.into()]
+    }
+
     fn connections(&self, peers: &[NodeId]) -> Vec<(NodeId, Links)> {
         let links = [(ME, PathKind::Direct), (NodeId([8; 32]), PathKind::Relayed)];
         let shown = |peer: &NodeId| (*peer, Links::from(links));

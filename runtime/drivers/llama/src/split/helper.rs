@@ -160,7 +160,8 @@ impl Helping {
             // The model's name comes from a member. The log has names in place of ids.
             let name = owner.short();
             let (model, layers, all) = (ask.name.escape_debug(), stage.layers, size(all));
-            tracing::info!(target: "node::models", "{name} borrows {all}: {layers} layers of {model}");
+            let line = format!("{name} borrows {all}: {layers} layers of {model}");
+            tracing::info!(target: "node::models", "{line}");
             frames.send(FromHelper::Loaded(digest)).await?;
             compute(process, frames).await
         };
@@ -241,10 +242,11 @@ impl Helping {
                     frames.send(FromHelper::Echo(bytes.into())).await?;
                 }
                 ToHelper::Load(stage) => {
+                    // The embeddings take no memory, and never more than the layers.
+                    let most = computer.room.saturating_mul(2).saturating_add(TABLE_MOST);
                     let is_sized = (1..=SLOTS_MAX).contains(&stage.slots)
                         && (1..=CONTEXT_MAX).contains(&stage.context)
-                        // The embeddings take no memory, and never more than the layers.
-                        && stage.bytes <= computer.room.saturating_mul(2).saturating_add(TABLE_MOST);
+                        && stage.bytes <= most;
                     return is_sized
                         .then_some(stage)
                         .ok_or_else(|| TOO_LARGE.to_owned());

@@ -1,0 +1,416 @@
+// A chat with the models of the network, and the list of those that the node keeps.
+
+import { Refusal, ask, call, random, silence } from "./api.js";
+import * as dom from "./dom.js";
+import { Growing, markdown } from "./markdown.js";
+
+const { actions, button, copyButton, dialog, field, fill, make, sentence } = dom;
+
+const fresh = () => ({ id: random(8), turns: [], system: "", stored: [], leftOut: 0 });
+let chat = fresh();
+// What the paths of the node's routes begin with, and what somebody without a model is offered.
+let [base, noModel] = ["", null];
+// What ends the answer that is being written, and what is fulfilled once it is kept.
+let running = null;
+// The chat that is about to be shown, if any.
+let opening = null;
+// Guests leave nothing on a node.
+let keeps = false;
+
+const model = make("select", { "aria-label": "Model" });
+const talk = make("div", { class: "talk", role: "log", "aria-label": "Conversation", tabindex: 0 });
+const state = make("p", { role: "status" });
+const steps = actions();
+const label = "Your message";
+const text = make("textarea", { rows: 2, "aria-label": label, placeholder: label });
+const sending = button("Send", () => void send(), { class: "main" });
+const stopping = button("Stop", () => (running?.stop.abort(), text.focus()), { hidden: true });
+const search = make("input", { type: "search", "aria-label": "Search chats" });
+const kept = make("ul");
+const list = make("aside", { "aria-label": "Chats", hidden: true }, [search, kept]);
+const listing = button("Chats", () => showList(listing.ariaExpanded !== "true"), {
+  class: "listing",
+  hidden: true,
+});
+const instructing = button("Instructions", instruct);
+const bar = actions(listing, model, instructing, button("New chat", begin));
+const root = make("div", { class: "chat" }, [
+  list,
+  make("div", { class: "open" }, [
+    bar,
+    talk,
+    make("div", { class: "state" }, [state, steps]),
+    make("div", { class: "ask" }, [text, sending, stopping]),
+  ]),
+]);
+
+function showList(isShown) {
+  listing.ariaExpanded = isShown;
+  root.classList.toggle("listed", isShown);
+}
+
+// Says how things stand, and offers what can be done next.
+function say(what, kind = "", ...next) {
+  [state.textContent, state.className] = [what, kind];
+  steps.replaceChildren(...next.filter(Boolean));
+}
+
+// Another computer goes on with the answer.
+const MOVED = ": served by ";
+
+// The events of an answer, as many at a time as have arrived.
+async function* events(response) {
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (;;) {
+    const { value, done } = await reader.read().catch((error) => {
+      throw error.name === "AbortError" ? error : silence();
+    });
+    if (done) return;
+    const lines = (rest + value).split("\n");
+    rest = lines.pop();
+    yield lines.flatMap((line) => {
+      if (line.startsWith("data: {")) return JSON.parse(line.slice(6));
+      return line.startsWith(MOVED) ? { node: line.slice(MOVED.length) } : [];
+    });
+  }
+}
+
+// Keeps the end in view, unless somebody reads further up.
+function follow(change) {
+  const isAtEnd = talk.scrollHeight - talk.scrollTop - talk.clientHeight < 60;
+  change();
+  if (isAtEnd) talk.scrollTop = talk.scrollHeight;
+}
+
+async function nameOf(node) {
+  const known = node && (await ask(`${base}names/${encodeURIComponent(node)}`).catch(() => null));
+  return known?.name ?? node.slice(0, 10);
+}
+
+const thoughts = (thought) =>
+  make("details", { hidden: !thought }, [
+    make("summary", { text: "Thoughts" }),
+    make("div", { class: "raw" }, [new Text(thought)]),
+  ]);
+
+function article(turn, at, turns) {
+  const { role, content, by, thought } = turn;
+  const copy = copyButton(content, "the message");
+  if (role === "user") {
+    const tools = actions(copy, button("Edit", () => edit(at), { class: "small" }));
+    const said = make("div", { class: "raw", text: content });
+    return make("article", { class: "own", "aria-label": "You" }, [said, tools]);
+  }
+  const again = () => void answer(turns.slice(0, at));
+  const last = at === turns.length - 1 && button("Regenerate", again, { class: "small" });
+  const footer = make("footer", {}, [make("span", { text: by }), actions(copy, last)]);
+  const parts = [thought && thoughts(thought), markdown(content), footer];
+  return make("article", { "aria-label": "Answer" }, parts);
+}
+
+function showTurns(turns) {
+  const empty = make("p", { class: "empty", text: "What you ask is answered by your network." });
+  fill(talk, turns.length ? turns.map(article) : [empty]);
+}
+
+// Has a model write into `written`, and shows it while it grows. Returns why it has ended.
+async function stream(of, turns, written, signal) {
+  const said = turns.slice(of.leftOut).map(({ role, content }) => ({ role, content }));
+  const messages = of.system ? [{ role: "system", content: of.system }, ...said] : said;
+  const body = { model: model.value, messages, stream: true };
+  const response = await call(`${base}v1/chat/completions`, { body, signal });
+  const nodes = [await nameOf(response.headers.get("x-mesh-served-by") ?? "")];
+  signal.throwIfAborted();
+  const [growing, thinking] = [new Growing(), thoughts("")];
+  // A screen reader reads it once it is whole.
+  const attributes = { "aria-label": "Answer", "aria-busy": true };
+  talk.append(make("article", attributes, [thinking, growing.element]));
+  say(`${nodes[0]} answers…`);
+  let end = null;
+  for await (const some of events(response)) {
+    let [more, thought] = ["", ""];
+    for (const { node, choices } of some) {
+      if (node) {
+        nodes.push(await nameOf(node));
+        if (of === chat) say(`${nodes.at(-1)} took over: ${nodes.at(-2)} was lost.`);
+      }
+      more += choices?.[0]?.delta?.content ?? "";
+      thought += choices?.[0]?.delta?.reasoning_content ?? "";
+      end = choices?.[0]?.finish_reason ?? end;
+    }
+    written.by = `${body.model}, by ${nodes.join(", then ")}`;
+    written.content += more;
+    written.thought += thought;
+    follow(() => {
+      thinking.hidden = !written.thought;
+      thinking.lastChild.firstChild.appendData(thought);
+      if (more) growing.add(more);
+    });
+    const error = some.find((event) => event.error)?.error;
+    if (error) throw new Refusal(error.message, error.code);
+  }
+  if (written.content) return end;
+  throw new Refusal("The model gave no answer.", end === "length" && "context_length_exceeded");
+}
+
+// Says why there is no whole answer, and offers the next step.
+function explain({ name, code, message }, turns) {
+  const retry = () => {
+    if (text.value === turns.at(-1).content) text.value = "";
+    void answer(turns);
+  };
+  const again = button("Try again", retry);
+  const choose = () => (model.focus(), model.showPicker?.());
+  const other = model.length > 1 && button("Choose another model", choose);
+  if (name === "AbortError") return say("Stopped.");
+  if (code === "context_length_exceeded" || code === "length") {
+    const earlier = (turns.length - 1 - chat.leftOut) / 2;
+    const shorten = () => {
+      chat.leftOut += 2 * Math.ceil(earlier / 2);
+      retry();
+    };
+    const what = code === "length" ? "The answer ran out of room" : "There is no room to answer";
+    const why = earlier >= 1 ? "this chat is too long for the model" : "ask for less at a time";
+    const shorter = earlier >= 1 && button("Leave out the oldest messages", shorten);
+    const rewrite = chat.turns.length >= turns.length && (() => edit(turns.length - 1));
+    const next = [shorter, rewrite && button("Edit the question", rewrite), other];
+    return say(`${what}: ${why}.`, "fault", ...next, button("Begin a new chat", begin));
+  }
+  const known = [
+    [/is busy/, "Every computer that has this model is busy."],
+    [/is loading/, "The model is still being loaded."],
+    [/live node|last node|served neither/, "No computer that has this model is awake."],
+    [/request failed/, "The computer that answered was lost, and no other one could take over."],
+  ];
+  const why = known.find(([words]) => words.test(message))?.[1] ?? sentence(message);
+  say(why, "fault", code !== "daily_limit_reached" && again, other);
+}
+
+// Has the last of these turns answered. They replace the chat's once there is an answer.
+async function answer(turns) {
+  const of = chat;
+  running?.stop.abort();
+  await running?.kept;
+  if (running || of !== chat) return;
+  const { promise, resolve } = Promise.withResolvers();
+  running = { stop: new AbortController(), kept: promise };
+  opening = null;
+  showTurns(turns);
+  talk.scrollTop = talk.scrollHeight;
+  [sending.hidden, stopping.hidden] = [true, false];
+  say("Waiting for a computer…");
+  const written = { role: "assistant", content: "", by: "", thought: "" };
+  const failure = await stream(of, turns, written, running.stop.signal).then(
+    (end) => end === "length" && { code: end },
+    (error) => error,
+  );
+  const isNew = turns.at(-1) !== of.turns[turns.length - 1];
+  // A part of an answer does not take the place of a whole one: both chats are kept.
+  if (failure && written.content && of.turns.length >= turns.length) {
+    Object.assign(of, { id: random(8), stored: [] });
+  }
+  // A question that was left is there when its chat is opened again.
+  const isLeft = of !== chat && of.turns.length < turns.length;
+  if (written.content) of.turns = [...turns, written];
+  else if (isLeft) of.turns = turns;
+  // Somebody who looks at another chat is told nothing of this one.
+  if (of === chat) {
+    // The question is there to be sent again.
+    if (isNew && !written.content) {
+      text.value = [turns.at(-1).content, text.value].filter(Boolean).join("\n");
+    }
+    follow(() => showTurns(of.turns));
+    if (failure) explain(failure, turns);
+    else say(of.leftOut ? `The model did not see the first ${of.leftOut} messages.` : "");
+  }
+  [sending.hidden, stopping.hidden] = [false, true];
+  if (written.content || isLeft) await keep(of);
+  running = null;
+  resolve();
+}
+
+async function send() {
+  if (!model.value) await listModels();
+  if (!stopping.hidden || !model.value || !text.value.trim()) return;
+  const turns = [...chat.turns, { role: "user", content: text.value }];
+  text.value = "";
+  text.focus();
+  await answer(turns);
+}
+
+function edit(at) {
+  const earlier = chat.turns.slice(0, at);
+  const hint = "What follows it in this chat is replaced by the new answer.";
+  const value = chat.turns[at]?.content;
+  const submit = ({ content }) => {
+    chat.leftOut = Math.min(chat.leftOut, at);
+    void answer([...earlier, { role: "user", content }]);
+  };
+  const message = field("Message", "content", { rows: 6, required: true, value, hint });
+  dialog("Edit your message", [message], { action: "Send", submit });
+}
+
+async function instruct() {
+  const { prompts = [] } = keeps ? await ask(`${base}chat/prompts`) : {};
+  const hint = "The model reads this before each message of this chat.";
+  const system = field("System prompt", "system", { rows: 8, value: chat.system, hint });
+  const options = [["", "None"], ...prompts.map(({ name }, at) => [at, name])];
+  const shared = prompts.length > 0 && dom.choice("Shared prompt", "shared", options);
+  const submit = async (values) => {
+    chat.system = values.system.trim();
+    text.value ||= prompts[values.shared]?.user ?? "";
+    instructing.classList.toggle("set", Boolean(chat.system));
+    if (chat.turns.length && !running) await keep(chat);
+  };
+  const box = dialog("Instructions", [shared, system], { action: "Save", submit });
+  box.querySelector("select")?.addEventListener("change", ({ target }) => {
+    box.querySelector("textarea").value = prompts[target.value]?.system ?? "";
+  });
+}
+
+async function keep(of) {
+  of.isUnsaved = true;
+  if (!keeps || of.isDeleted) return;
+  const messages = of.turns.map(({ role, content, by }) => ({ role, content, by }));
+  try {
+    const body = { messages, system: of.system, replaces: of.stored };
+    await call(`${base}chat/conversations/${of.id}`, { method: "PUT", body });
+  } catch (error) {
+    if (error.status !== 409) return say(`This chat is not kept. ${error.message}`, "fault");
+    // It went on in another tab: both are kept.
+    Object.assign(of, { id: random(8), stored: [] });
+    return keep(of);
+  }
+  Object.assign(of, { stored: messages, isUnsaved: false });
+  // It is there again after a reload.
+  if (of === chat) sessionStorage.setItem("conversation", of.id);
+  await listKept();
+}
+
+async function listKept() {
+  const words = search.value.trim();
+  // A path takes no dots alone.
+  const path = words ? `search/${encodeURIComponent(`${words} `)}` : "conversations";
+  const { conversations } = await ask(`${base}chat/${path}`).catch(() => ({}));
+  if (conversations === undefined || words !== search.value.trim()) return [];
+  keeps = conversations !== null;
+  list.hidden = listing.hidden = !keeps;
+  const rows = (conversations ?? []).map(({ id, title }) =>
+    make("li", { "data-key": id }, [
+      button(title, () => open(id), { "aria-current": id === chat.id }),
+      button("×", () => forget(id, title), { "aria-label": `Delete ${title}` }),
+    ]),
+  );
+  const none = words ? "No chat has these words." : "Your chats are kept here.";
+  fill(kept, rows.length ? rows : [make("li", { class: "quiet", text: none })]);
+  return conversations ?? [];
+}
+
+function forget(id, title) {
+  dom.askFirst("Delete this chat?", title, "Delete", async () => {
+    const shown = id === chat.id ? chat : {};
+    shown.isDeleted = true;
+    if (shown === chat) running?.stop.abort();
+    await call(`${base}chat/conversations/${id}`, { method: "DELETE" }).catch((error) => {
+      shown.isDeleted = false;
+      throw error;
+    });
+    await (shown === chat ? begin() : listKept());
+  });
+}
+
+// Shows a chat: a new one, or one that the node keeps.
+function show(next) {
+  running?.stop.abort();
+  [opening, chat] = [null, next];
+  if (chat.turns.length) sessionStorage.setItem("conversation", chat.id);
+  else sessionStorage.removeItem("conversation");
+  // A question without an answer is there to be sent again.
+  if (chat.turns.at(-1)?.role === "user") {
+    const { content } = chat.turns.pop();
+    text.value ||= content;
+  }
+  instructing.classList.toggle("set", Boolean(chat.system));
+  showTurns(chat.turns);
+  showList(false);
+  talk.scrollTop = talk.scrollHeight;
+  say("");
+}
+
+async function open(id) {
+  if (id === chat.id) return showList(false);
+  opening = id;
+  const { messages, system } = await ask(`${base}chat/conversations/${id}`);
+  // Somebody may have asked for another one, or sent a question.
+  if (opening === id) show({ ...fresh(), id, turns: [...messages], stored: messages, system });
+  await listKept();
+}
+
+async function begin() {
+  show(fresh());
+  text.focus();
+  await listKept();
+}
+
+async function listModels() {
+  const had = model.length;
+  try {
+    const { data } = await ask(`${base}v1/models`);
+    const chosen = model.value || localStorage.getItem("model");
+    const names = data.filter((entry) => !entry.mesh?.embeds).map((entry) => entry.id);
+    if (names.join() !== [...model.options].map(({ value }) => value).join()) {
+      model.replaceChildren(...names.map((name) => new Option(name, name, false, name === chosen)));
+    }
+    if (!names.length) say("No computer that is awake has a model.", "fault", noModel);
+    else if (!had && state.className) say("");
+    return true;
+  } catch (error) {
+    say(sentence(error.message), "fault");
+    return error.code !== "no_key";
+  }
+}
+
+// How often a chat without a model looks for one.
+const MODELS_EVERY_MS = 2_000;
+
+async function waitForModels() {
+  const mayAsk = model.length || !root.isConnected || (await listModels());
+  if (mayAsk) setTimeout(waitForModels, MODELS_EVERY_MS);
+}
+
+text.addEventListener("keydown", (event) => {
+  // A phone has no other way to begin a line.
+  const isPhone = matchMedia("(pointer: coarse)").matches;
+  if (event.key !== "Enter" || event.shiftKey || event.isComposing || isPhone) return;
+  event.preventDefault();
+  send();
+});
+// Each search reads all chats, so it waits for a pause in the typing.
+search.addEventListener("input", () => {
+  clearTimeout(search.timer);
+  search.timer = setTimeout(listKept, 200);
+});
+search.placeholder = "Search";
+model.addEventListener("change", () => localStorage.setItem("model", model.value));
+model.addEventListener("focus", listModels);
+addEventListener("beforeunload", (event) => {
+  if (running || chat.isUnsaved) event.preventDefault();
+});
+
+let isBegun = false;
+
+// Shows the chat in `parent`. It goes on where it was, also while another view is shown.
+export async function enter(parent, routes = "", offer = null) {
+  [base, noModel] = [routes, offer];
+  parent.append(root);
+  talk.scrollTop = talk.scrollHeight;
+  if (isBegun) return listModels();
+  isBegun = true;
+  const last = sessionStorage.getItem("conversation");
+  showTurns([]);
+  showList(false);
+  await waitForModels();
+  const isThere = (await listKept()).some(({ id }) => id === last);
+  if (isThere && !chat.turns.length && !running) await open(last);
+}
