@@ -54,6 +54,10 @@ await inBrowser(async (open, faults) => {
   assert.ok(await page.getByText("node/gateway").isVisible(), "the tree has branches");
   await look(page, "inside");
 
+  await page.getByRole("link", { name: "Computers" }).click();
+  await page.getByRole("row").filter({ hasText: by }).getByText(/\d tokens\/s/).waitFor();
+  await page.getByRole("link", { name: "Inside" }).click();
+
   const router = page.locator("#actors tbody tr").filter({ hasText: "router" }).first();
   await router.getByRole("button", { name: "Restart" }).click();
   await press(page.getByRole("dialog"), "Restart");

@@ -209,7 +209,9 @@ fn the_owner_says_what_it_waits_for_and_goes_on_when_that_comes() {
     world.helpers[0].0 = NotLending;
     assert!(waits(&mut world).contains("`mesh-node lend-memory SIZE` there"));
     world.helpers[0] = (Well, offer(4));
-    assert!(waits(&mut world).contains("it has 4.0 GiB to lend, and its part takes 9.2 GiB"));
+    // Ten layers, each with four exact caches of the shortest context.
+    let expected = "it needs a helper: pc0: it has 4.0 GiB to lend, and its part takes 10.7 GiB";
+    assert_eq!(waits(&mut world), expected);
     world.helpers[0].1 = offer(32);
     assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
 }

@@ -183,7 +183,8 @@ function explain({ name, code, message }, turns) {
     [/live node|last node|served neither/, "No computer that has this model is awake."],
     [/request failed/, "The computer that answered was lost, and no other one could take over."],
   ];
-  const why = known.find(([words]) => words.test(message))?.[1] ?? sentence(message);
+  const own = sentence(message.replace("-per-day", " a day"));
+  const why = known.find(([words]) => words.test(message))?.[1] ?? own;
   say(why, "fault", code !== "daily_limit_reached" && again, other);
 }
 

@@ -32,7 +32,8 @@ function row(network, computer) {
   const peer = status.peers.find((it) => it.node === computer.node && it.network === network.id);
   const models = isThis ? status.devices.flatMap((device) => device.models) : (peer?.models ?? []);
   const [state, kind] = stateOf(computer, peer);
-  const [name, paused] = [computer.computer ?? computer.name, !rules.value?.paused];
+  // The whole name tells computers apart that call themselves the same.
+  const [name, paused] = [computer.name.replace(`${computer.person}/`, ""), !rules.value?.paused];
   const leaves = () => remove(computer.name, computer.node, [network]);
   const mayRemove = mayInvite(network) && computer.role !== "owner";
   const buttons = isThis

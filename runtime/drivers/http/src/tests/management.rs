@@ -482,7 +482,7 @@ async fn a_phones_link_works_once_and_its_key_only_at_its_port_until_that_ends()
         let body = json!({ "minutes": minutes }).to_string();
         owner.request("POST", "/api/phone", &headers, &body).await
     };
-    open(24 * 60 + 1).await.is("400 invalid_value minutes");
+    open(24 * 60 + 1).await.is("400 invalid_value at minutes");
     let opened = open(60).await.json();
     let link = opened["links"][0].as_str().expect("a link");
     let (at, link) = link["http://".len()..].split_once("/#").expect("a secret");
