@@ -200,7 +200,8 @@ fn a_restored_folder_lets_nobody_in_whom_the_operator_cannot_remove() {
     until("the removal in the list", || {
         !listed().contains(key_removed)
     });
-    assert!(relay.home.log().contains(key_removed));
+    // The relay reports a removal after it has written the list.
+    until("its report", || relay.home.log().contains(key_removed));
     for node in [&late, &removed] {
         let refused = enter(node);
         let why = String::from_utf8(refused.stderr).expect("text");

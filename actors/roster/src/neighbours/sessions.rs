@@ -31,6 +31,8 @@ pub(super) struct Session {
     state: State,
     /// Whether the peer was known when the session began.
     known: bool,
+    /// Whether this incarnation of the roster started it, and so knows which credential it shows.
+    is_own: bool,
     /// The session's links, newest last. Its next incarnation is told of them again.
     links: Vec<Link>,
     /// The tickets that the peer was admitted by.
@@ -127,6 +129,7 @@ impl Sessions {
     pub(super) fn begin(&mut self, peer: NodeId, known: bool, link: Option<Link>) -> Vec<Decision> {
         let session = Session {
             known,
+            is_own: link.is_some(),
             dialled: link.is_some_and(|link| link.dialled),
             links: Vec::from_iter(link),
             ..Session::default()
@@ -197,7 +200,8 @@ impl Sessions {
         self.set(peer, State::Ending(None));
         // A node that joined again has sessions that began with its earlier ticket. A peer that
         // refuses the new ticket denies it in the next handshake.
-        let is_of_old = matches!(state, State::Active(_))
+        let is_own = self.map.get(&peer).is_some_and(|session| session.is_own);
+        let is_of_old = (!is_own || matches!(state, State::Active(_)))
             && matches!(why, Ended::DeniedByPeer(Deny::Revoked | Deny::Expired));
         kernel::sometimes!(is_of_old, "roster: a membership ends under a session");
         let (lasted, why) = (state.lasted(now), if is_of_old { RESET } else { why });

@@ -220,6 +220,21 @@ fn who_joined_again_shows_its_new_ticket_before_it_takes_itself_for_refused() {
     assert!(!steps.contains(&Dial), "{steps:?}");
 }
 
+/// `join` replaces the roster, while a session may still show the ticket before.
+#[test]
+fn the_refusal_of_a_handshake_that_an_earlier_roster_began_is_not_held_against_this_one() {
+    for was_judged in [false, true] {
+        let mut bench = Fixture::new(seed(ME));
+        if was_judged {
+            bench.tell(judge(OWNER, credential(OWNER)));
+        }
+        bench.part(OWNER, Ended::DeniedByPeer(Deny::Revoked));
+        assert!(!bench.on.actor.gate.is_out());
+        let steps = bench.wait(Micros::from_secs(10));
+        assert!(steps.contains(&Dial), "{steps:?}");
+    }
+}
+
 /// Seeds with slow disks found this: revoked members were served until the disk had answered.
 #[test]
 fn a_revocation_from_a_peer_holds_before_the_disk_has_it_and_is_passed_on_once() {
