@@ -13,6 +13,8 @@ LEAN := --workspace --no-default-features --features simulation/conformance
 # Where the models are that some tests take.
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export MESH_MODELS := $(TARGET)/models
+MODELS := tools/models/fetch.sh "$(MESH_MODELS)" && \
+  tools/models/media/fetch.sh "$(MESH_MODELS)/media"
 # Long runs are worth a build of their own.
 SIM := cargo run --locked --release -q -p mesh-sim --
 # Short ones take what the tests have built: it is half as fast.
@@ -59,11 +61,11 @@ docs:
 
 # Some tests start the programs, and some take real models.
 unit:
-	$(if $(findstring real,$(ALL)),tools/models/fetch.sh "$(MESH_MODELS)")
+	$(if $(findstring real,$(ALL)),$(MODELS))
 	cargo build --locked $(ALL) --bins && .ci/tests $(ALL)
 
 real: ## Fetch and make model files as people have them, and run the tests that take them
-	tools/models/fetch.sh "$(MESH_MODELS)"
+	$(MODELS)
 	cargo build --locked $(ALL) --bins && .ci/tests $(ALL) real
 
 GPU := --package mesh-node --package system-tests \
@@ -87,12 +89,14 @@ openai:
 	$(CLIENTS) openai
 
 browser: ## A household's stories in Chromium, with nodes that are killed
+	$(MODELS)
 	cargo build --locked $(ALL) --bins
 	mkdir -p "$(TARGET)/browser" && cp tools/browser/package.json "$(TARGET)/browser"
 	npm install --silent --no-audit --no-fund --prefix "$(TARGET)/browser"
 	node tools/browser/chat.mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
 	node tools/browser/inside.mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
 	node tools/browser/household.mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
+	node tools/browser/media.mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
 
 nostr: ## Communities and calls, with a client and a relay of Nostr from npm
 	cargo build --locked $(ALL) --bins

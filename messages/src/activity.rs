@@ -378,7 +378,7 @@ fn known_at_first(others: &List<Other, OTHERS_MAX>) -> List<Other, OTHERS_MAX> {
     let is_known = |other: &&Other| {
         !matches!(
             other.why,
-            WhyNot::Unwanted | WhyNot::Unread | WhyNot::Slower | WhyNot::MoreOwn
+            WhyNot::Unwanted | WhyNot::Unread | WhyNot::Slower | WhyNot::MoreOwn | WhyNot::TextOnly
         )
     };
     List::truncated(others.iter().filter(is_known).copied())

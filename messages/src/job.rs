@@ -1,8 +1,13 @@
 //! One inference job and its results.
 
+mod media;
 mod options;
+mod segment;
 
+pub use media::{Attachment, Media, MediaKind, OtherBytes, Passage};
+pub(crate) use options::OptionFields;
 pub use options::{Form, Options, Output};
+pub use segment::Segment;
 
 use crate::bounded::{Label, List, TooLong};
 use crate::limits::{

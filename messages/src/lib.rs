@@ -60,8 +60,9 @@ pub use ids::{
 };
 pub use invitation::{Basis, Mark, Origin, Rank, plain_name};
 pub use job::{
-    ChatMessage, Compute, Counted, DailyLimit, EndReason, Form, Job, Options, Output, Prompt,
-    Refusal, Role, Sampling, TokenBatch, TokenId, TokenPiece, Usage,
+    Attachment, ChatMessage, Compute, Counted, DailyLimit, EndReason, Form, Job, Media, MediaKind,
+    Options, OtherBytes, Output, Passage, Prompt, Refusal, Role, Sampling, Segment, TokenBatch,
+    TokenId, TokenPiece, Usage,
 };
 pub use meeting::{Meeting, OFFERS_NAMED_MAX, PUBLIC_DIGITS};
 pub use members::{MemberFact, MembersFact, Names, NotFound};

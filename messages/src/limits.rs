@@ -29,6 +29,12 @@ pub const FORM_BYTES_MAX: usize = 128 * 1024;
 pub const VARIABLES_BYTES_MAX: usize = 4 * 1024;
 /// Tokens whose likelihood a request changes: OpenAI's API allows 300.
 pub const BIASES_MAX: usize = 300;
+/// Pictures of one job: at some hundred tokens each, more fill every usual context.
+pub const ATTACHMENTS_MAX: usize = 64;
+/// Bytes of a job's files together: an hour of sound as phones record it, or plain at 16 kHz.
+pub const MEDIA_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// Bytes of a language's code or name: the longest that Whisper knows has 14.
+pub const LANGUAGE_BYTES_MAX: usize = 16;
 /// Models one node advertises.
 pub const MODELS_MAX: usize = 64;
 /// Models of one engine that users are shown: those that it serves, and as many that it cannot.
@@ -103,6 +109,7 @@ const _: () = assert!(
             + FORM_BYTES_MAX
             + VARIABLES_BYTES_MAX
             + BIASES_MAX * 2 * NUMBER_BYTES_MAX
+            + ATTACHMENTS_MAX * (1 + 32 + NUMBER_BYTES_MAX)
             <= JOB_FRAME_BYTES_MAX,
     "a job that was taken could not be resumed elsewhere"
 );

@@ -4,8 +4,8 @@ use crate::bounded::{Label, List};
 use crate::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
 use crate::wire::latest::{Load, Room};
 use crate::{
-    Accepting, Class, Coalesce, Compute, DeviceId, Micros, ModelAdvert, ModelId, NetworkId, NodeId,
-    Paces, RequestId,
+    Accepting, Class, Coalesce, Compute, DeviceId, MediaKind, Micros, ModelAdvert, ModelId,
+    NetworkId, NodeId, Paces, RequestId,
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -132,6 +132,8 @@ pub struct Query {
     pub context_above: u32,
     /// Whether the provider must take jobs with options.
     pub options: bool,
+    /// What the provider's model must take besides text.
+    pub media: Option<MediaKind>,
     /// Which computer the client wants.
     pub wish: Option<Wish>,
     /// The conversation that it continues.
@@ -159,6 +161,7 @@ impl Query {
             exclude: List::new(),
             context_above: 0,
             options: false,
+            media: None,
             wish: None,
             turn: Turn::default(),
             prompt: 0,
@@ -499,6 +502,9 @@ pub enum WhyNot {
     /// It has more requests of this node.
     #[error("has more requests of this node")]
     MoreOwn,
+    /// Its model does not take the request's pictures or sound.
+    #[error("takes no such pictures or sound")]
+    TextOnly,
 }
 
 /// Why nobody can serve a request now, as the log and consoles say it. New reasons come last: a

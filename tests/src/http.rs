@@ -95,7 +95,43 @@ pub fn ask(address: &str, path: &str, body: &str) -> impl FnOnce() -> Reply + us
 
 /// `POST` whose answer is an event stream.
 pub fn stream(address: &str, path: &str, body: &str) -> Stream {
-    let mut reader = send(address, ("POST", path), &[], body).expect("the node listens");
+    stream_of(send(address, ("POST", path), &[], body).expect("the node listens"))
+}
+
+/// `POST` of a file.
+pub fn upload(address: &str, path: &str, file: &[u8]) -> Reply {
+    let answer = send_bytes(address, ("POST", path), &[], file).and_then(whole);
+    answer.expect("a whole answer in time")
+}
+
+/// Asks for the words of a recording, with these fields.
+pub fn transcribe(address: &str, file: &[u8], fields: &[(&str, &str)]) -> Reply {
+    whole(send_form(address, file, fields)).expect("a whole answer in time")
+}
+
+/// The same as an event stream.
+pub fn transcribe_streamed(address: &str, file: &[u8], fields: &[(&str, &str)]) -> Stream {
+    stream_of(send_form(
+        address,
+        file,
+        &[fields, &[("stream", "true")]].concat(),
+    ))
+}
+
+fn send_form(address: &str, file: &[u8], fields: &[(&str, &str)]) -> BufReader<TcpStream> {
+    let fields = fields.iter().map(|(name, value)| (*name, value.as_bytes()));
+    let mut form = Vec::new();
+    for (name, value) in fields.chain([("file", file)]) {
+        let head = format!("--next\r\ncontent-disposition: form-data; name=\"{name}\"\r\n\r\n");
+        form.extend([head.as_bytes(), value, b"\r\n"].concat());
+    }
+    form.extend(b"--next--\r\n");
+    let kind = [("content-type", "multipart/form-data; boundary=next")];
+    let sent = send_bytes(address, ("POST", "/v1/audio/transcriptions"), &kind, &form);
+    sent.expect("the node listens")
+}
+
+fn stream_of(mut reader: BufReader<TcpStream>) -> Stream {
     let (first, headers) = head(&mut reader).expect("a head in time");
     Stream {
         reader,
@@ -162,7 +198,8 @@ impl Stream {
         let choice = &event["choices"][0];
         let thoughts = choice["delta"]["reasoning_content"].as_str();
         self.thoughts.push_str(thoughts.unwrap_or_default());
-        let text = choice["delta"]["content"].as_str().unwrap_or_default();
+        let text = choice["delta"]["content"].as_str();
+        let text = text.or_else(|| event["delta"].as_str()).unwrap_or_default();
         if !text.is_empty() {
             self.waited();
             self.deltas += 1;
@@ -200,18 +237,28 @@ fn send(
     more: &[(&str, &str)],
     body: &str,
 ) -> io::Result<BufReader<TcpStream>> {
+    let more = [&[("content-type", "application/json")], more].concat();
+    send_bytes(address, (method, path), &more, body.as_bytes())
+}
+
+fn send_bytes(
+    address: &str,
+    (method, path): (&str, &str),
+    more: &[(&str, &str)],
+    body: &[u8],
+) -> io::Result<BufReader<TcpStream>> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(READ_WAIT))?;
     let more = more
         .iter()
         .map(|(name, value)| format!("{name}: {value}\r\n"));
     let text = format!(
-        "{method} {path} HTTP/1.1\r\nhost: {address}\r\ncontent-type: application/json\r\n\
-         content-length: {}\r\nconnection: close\r\n{}\r\n{body}",
+        "{method} {path} HTTP/1.1\r\nhost: {address}\r\n\
+         content-length: {}\r\nconnection: close\r\n{}\r\n",
         body.len(),
         more.collect::<String>()
     );
-    stream.write_all(text.as_bytes())?;
+    stream.write_all(&[text.as_bytes(), body].concat())?;
     Ok(BufReader::new(stream))
 }
 

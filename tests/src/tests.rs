@@ -20,6 +20,8 @@ mod household;
 #[cfg(feature = "llama")]
 mod hub;
 mod local;
+#[cfg(feature = "real")]
+mod media;
 mod mesh;
 mod moving;
 mod nostr;

@@ -116,7 +116,8 @@ def until_ready(port, path, what, seconds=120):
 EMBEDDED = """
 import sys, time, xllamacpp
 params = xllamacpp.CommonParams()
-params.model.path, threads, parallel, context, port = sys.argv[1], *map(int, sys.argv[2:])
+params.model.path, params.mmproj.path = sys.argv[1:3]
+threads, parallel, context, port = map(int, sys.argv[3:])
 params.cpuparams.n_threads = params.cpuparams_batch.n_threads = threads
 params.n_parallel, params.n_ctx = parallel, context
 params.kv_unified, params.hostnames, params.port = True, ["127.0.0.1"], port
@@ -125,23 +126,25 @@ time.sleep(10**6)
 """
 
 
-def llama_server(model, threads, port, children, parallel, context):
+def llama_server(model, threads, port, children, parallel, context, projector=""):
     """A context of 0 is the model's own."""
     parallel, context = str(parallel), str(context)
     program = os.environ.get("LLAMA_SERVER")
     if program:
         command = [program, "-m", model, "-t", str(threads), "-np", parallel, "-c", context]
         command += ["--host", "127.0.0.1", "--port", str(port), "-kvu"]
+        command += ["--mmproj", projector] if projector else []
     else:
-        command = [sys.executable, "-c", EMBEDDED, model, str(threads), parallel, context]
+        command = [sys.executable, "-c", EMBEDDED, model, projector, str(threads), parallel, context]
         command.append(str(port))
     quiet = subprocess.DEVNULL
     children.append(subprocess.Popen(command, stdout=quiet, stderr=quiet, stdin=quiet))
     until_ready(port, "/v1/models", b"data")
 
 
-def nodes(program, model, threads, folder, ports, children):
+def nodes(program, model, threads, folder, ports, children, listed=None):
     """Two nodes: one serves, the other one is asked."""
+    listed = (listed or Path(model).stem).encode()
     serving, asked = ports
 
     def start(name, port, *more):
@@ -152,12 +155,12 @@ def nodes(program, model, threads, folder, ports, children):
         until_ready(port, "/v1/models", b"data")
 
     start("serving", serving, "--model", model, "--threads", str(threads))
-    until_ready(serving, "/v1/models", Path(model).stem.encode())
+    until_ready(serving, "/v1/models", listed)
     ticket = subprocess.run(
         [program, "--home", f"{folder}/serving", "ticket", "new"], capture_output=True, check=True
     )
     start("asked", asked, "--join", ticket.stdout.decode().strip())
-    until_ready(asked, "/v1/models", Path(model).stem.encode())
+    until_ready(asked, "/v1/models", listed)
 
 
 def main():

@@ -43,10 +43,10 @@ windows() {
 unix() {
   cp "$built/mesh-node" "$new"
   case $system in
-    darwin) cp "$llama"/lib/lib{llama,ggml}*.dylib "$llama"/backends/*.so "$new/lib" ;;
+    darwin) cp "$llama"/lib/lib{llama,mtmd,ggml}*.dylib "$llama"/backends/*.so "$new/lib" ;;
     linux)
       # Links of libraries become files: some programs unpack no links.
-      for library in "$llama"/lib*/lib{llama,ggml}*.so.0; do
+      for library in "$llama"/lib*/lib{llama,mtmd,ggml}*.so.0; do
         cp -L "$library" "$new/lib"
       done
       cp "$llama"/backends/*.so "$new/lib"

@@ -22,11 +22,20 @@ def texts(folder, licence=""):
             yield path.read_text(errors="replace").strip().replace("\r\n", "\n")
 
 
+def whisper_licence(command):
+    """whisper.cpp is compiled from the source of a crate that is not linked."""
+    driver = ["--manifest-path=runtime/drivers/llama/Cargo.toml", "--features=whisper-source"]
+    packages = json.loads(subprocess.check_output(command + driver))["packages"]
+    crate = next(one for one in packages if one["name"] == "whisper-rs-sys")
+    return next(texts(pathlib.Path(crate["manifest_path"]).with_name("whisper.cpp")))
+
+
 def main():
     """Goes through the crates that this program is built from."""
     target, features = sys.argv[1:]
     wanted = ["cargo", "metadata", "--locked", "--format-version=1", f"--filter-platform={target}"]
     wanted += ["--manifest-path=bins/mesh-node/Cargo.toml", f"--features={features}"]
+    whisper = whisper_licence(wanted[:5])
     metadata = json.loads(subprocess.check_output(wanted))
     nodes = {node["id"]: node for node in metadata["resolve"]["nodes"]}
     packages = {package["id"]: package for package in metadata["packages"]}
@@ -52,12 +61,15 @@ def main():
                 if path.is_file():
                     inner = path.read_text(errors="replace").strip()
                     found.setdefault(inner, []).append(str(path.relative_to(folder)))
+        if package["license"] == "MPL-2.0":
+            name += f", whose source is at {package['repository']}"
         text = "\n\n".join(texts(folder, package["license"]))
         # Copies differ in how their lines are broken.
         text = same.setdefault(" ".join(text.split()), text)
         found.setdefault(text, []).append(name)
     marked = pathlib.Path(__file__).parents[2] / "runtime/drivers/http/src/pages/marked.LICENSE"
     found[marked.read_text().strip()] = ["marked (MIT), in the pages for browsers"]
+    found.setdefault(whisper, []).append("whisper.cpp (MIT)")
     print("mesh-node itself is under MIT or Apache-2.0, at your option. Inside are:\n")
     for text, names in found.items():
         text = text or "The crate has no text of its own: its licence is the one named above."

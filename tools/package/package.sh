@@ -13,7 +13,7 @@ built=$folder/dist
 # What llama.cpp finds here may be missing where the program runs, and a node fetches nothing by it.
 export CMAKE_DISABLE_FIND_PACKAGE_OpenSSL=TRUE
 # The build of llama.cpp does not replace those of an earlier one.
-rm -f "$folder"/{,x86_64-pc-windows-gnu/}dist/{,deps/,examples/}{,lib}{ggml,llama}*.{so*,dll}
+rm -f "$folder"/{,x86_64-pc-windows-gnu/}dist/{,deps/,examples/}{,lib}{ggml,llama,mtmd}*.{so*,dll}
 build=(cargo build --locked --profile dist -p mesh-node --features)
 
 # RUSTFLAGS replaces the flags of .cargo/config.toml, which build for this machine alone. Libraries

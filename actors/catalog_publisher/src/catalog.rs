@@ -148,9 +148,15 @@ impl Catalog {
         let paces: Vec<Pace> = llms.iter().map(|it| self.pace_of(it.model)).collect();
         let is_measured = paces.iter().any(|pace| *pace != Pace::default());
         let (addrs, relays, nostr) = self.reached.clone().unwrap_or_default();
+        let mut inputs = vec!["text"];
+        for input in llms.iter().flat_map(|model| model.lineage.inputs()) {
+            inputs.extend((!inputs.contains(input)).then_some(*input));
+        }
+        let hearing = llms.iter().filter(|model| model.lineage.hears());
         Capabilities {
+            asr: List::truncated(hearing.map(|model| model.name.clone())),
             llms: List::truncated(llms),
-            inputs: text(),
+            inputs: List::truncated(inputs.into_iter().map(Label::truncated)),
             outputs: text(),
             accepting: self.accepting().unwrap_or(Accepting::Busy),
             name: self.names.0.clone(),
@@ -218,8 +224,8 @@ impl Catalog {
 
     /// The value of this node's own record, which introduces it to its neighbours. What has no room
     /// in it is left out: first how fast it computes, then hardware, from the last entry on, then
-    /// features, then families and modes, and at last models, which have records of their own as
-    /// well.
+    /// features, the names of speech models, families and modes, and at last models, which have
+    /// records of their own as well.
     pub(crate) fn own(&self) -> Bytes {
         let mut all = self.capabilities();
         loop {
@@ -233,6 +239,9 @@ impl Catalog {
             let had_some = hardware.pop().is_some();
             all.hardware = List::truncated(hardware);
             if had_some || !std::mem::take(&mut all.features).is_empty() {
+                continue;
+            }
+            if !std::mem::take(&mut all.asr).is_empty() {
                 continue;
             }
             if all

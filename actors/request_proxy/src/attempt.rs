@@ -40,6 +40,7 @@ pub(crate) struct Attempt {
     /// Doubles with each provider that was left under suspicion, so that the request does not
     /// alternate between two slow providers until its attempts are spent.
     slack: u64,
+    has_media: bool,
 }
 
 /// What the provider has replied.
@@ -65,7 +66,9 @@ impl Attempt {
         out: &mut Outbox,
     ) -> Self {
         let request = job.id.request;
-        let is_long = job.prompt.len() > LONG_BYTES && matches!(via, Via::Peer(..));
+        let has_media = job.options.media.kind().is_some();
+        let bytes = job.prompt.len() + job.options.media.length();
+        let is_long = bytes > LONG_BYTES && matches!(via, Via::Peer(..));
         let first_wait = if is_long { LONG_WAIT } else { REPLY_WAIT };
         match via {
             Via::Local(_, device) => {
@@ -103,7 +106,18 @@ impl Attempt {
             closing: None,
             pace: Pace::default(),
             slack,
+            has_media,
         }
+    }
+
+    /// How long the provider may have no token for the job, although its engine advances.
+    const fn token_wait(&self) -> Micros {
+        let wait = if self.has_media {
+            MEDIA_WAIT
+        } else {
+            TOKEN_WAIT
+        };
+        wait.times(self.slack)
     }
 
     /// The stream to a remote provider is open: the provider's time to reply starts now. Returns
@@ -143,7 +157,7 @@ impl Attempt {
     pub(crate) fn accept(&mut self, now: Mono, compute: Compute) {
         self.reply = Reply::Accepted(compute);
         self.put_off(now);
-        self.dry = now + TOKEN_WAIT.times(self.slack);
+        self.dry = now + self.token_wait();
     }
 
     /// The job runs, or waits. Returns true if that ends a suspicion: the engine has advanced since
@@ -167,7 +181,7 @@ impl Attempt {
         self.pace.arrive(now);
         self.progress = now;
         self.due = now + self.gap_max();
-        self.dry = now + TOKEN_WAIT.times(self.slack);
+        self.dry = now + self.token_wait();
     }
 
     /// The provider has replied.
@@ -182,7 +196,7 @@ impl Attempt {
         self.pace.pause();
         self.progress = now;
         self.due = now + self.gap_max().max(REPLY_WAIT);
-        self.dry = self.dry.max(now + TOKEN_WAIT.times(self.slack));
+        self.dry = self.dry.max(now + self.token_wait());
     }
 
     /// Tells the source of the tokens to stop, or to go on.
@@ -351,6 +365,9 @@ const SILENCE_MAX: Micros = Micros::from_secs(10);
 /// search for another provider starts although the engine advances: it may read another client's
 /// long prompt.
 const TOKEN_WAIT: Micros = Micros::from_secs(10);
+/// The same for a job with pictures or sound: a processor takes a minute for a large photo, or for
+/// half a minute of speech with a large model. Another provider would begin again.
+const MEDIA_WAIT: Micros = Micros::from_secs(120);
 /// The same before the job is accepted: it may wait in a queue, or its own prompt is long. A job
 /// that moves to another provider loses its place, so this is a multiple of the time an answer
 /// takes.

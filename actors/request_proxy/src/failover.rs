@@ -42,6 +42,7 @@ impl RequestProxy {
             exclude: self.search.excluded(now, suspected),
             context_above: self.length_known(),
             options: self.seed.options.are_needed(),
+            media: self.seed.options.media.kind(),
             wish: self.seed.wish,
             turn: turn(&self.seed),
             prompt: self.length_known().max(self.length_guessed()),

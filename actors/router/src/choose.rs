@@ -239,6 +239,7 @@ fn bar(query: &Query, via: Via, report: &Report, advert: &ModelAdvert) -> Option
     let mute = query.resumable && !advert.compute.resumable;
     let short = advert.context <= query.context_above;
     let outdated = query.options && !report.options;
+    let is_text_only = query.media.is_some_and(|it| !advert.lineage.takes(it));
     kernel::sometimes!(excluded, "router: a provider is excluded");
     kernel::sometimes!(!report.is_fresh(), "router: a provider is silent");
     kernel::sometimes!(is_quiet, "router: a provider does not answer its pings");
@@ -253,6 +254,7 @@ fn bar(query: &Query, via: Via, report: &Report, advert: &ModelAdvert) -> Option
         (mute, WhyNot::CannotResume),
         (short, WhyNot::ShortContext),
         (outdated, WhyNot::Outdated),
+        (is_text_only, WhyNot::TextOnly),
     ];
     let first = bars.into_iter().find(|(is_barred, _)| *is_barred);
     first.map(|(_, why)| why)

@@ -36,7 +36,7 @@ pub(crate) struct Names {
 }
 
 /// Names in order, then ids; of one model this node's own advert comes first.
-type Rank = (Name, ModelId, Place, Digest);
+type Rank = (Name, ModelId, Place, (Digest, bool));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Place {
@@ -92,11 +92,11 @@ impl Names {
     }
 
     /// Each model by the name that means it, in order, with the longest context that a provider has
-    /// for it: longer requests go there. If there are too many, some that only peers serve are left
-    /// out, first those that do not keep their plain name.
+    /// for it, and with sight if one has that: such requests go there. If there are too many, some
+    /// that only peers serve are left out, first those that do not keep their plain name.
     pub(crate) fn models(&self) -> List<ModelAdvert, LISTED_MAX> {
         let mut last: Option<(&Name, ModelId)> = None;
-        let mut listed: Vec<(Place, bool, &ModelAdvert, u32)> = Vec::new();
+        let mut listed: Vec<(Place, bool, &ModelAdvert, (u32, bool))> = Vec::new();
         // Programs wait in the list for a model, and then ask at once.
         let there = self.listed.iter();
         let there = there.filter(|(_, (advert, _))| !advert.compute.is_coming());
@@ -104,8 +104,14 @@ impl Names {
             let before = last.replace((name, *model));
             if before != last {
                 let is_further = before.is_some_and(|(before, _)| before == name);
-                listed.push((*place, is_further, advert, advert.context));
-            } else if let Some((.., known, context)) = listed.last_mut() {
+                listed.push((
+                    *place,
+                    is_further,
+                    advert,
+                    (advert.context, advert.lineage.sees),
+                ));
+            } else if let Some((.., known, (context, sees))) = listed.last_mut() {
+                *sees |= advert.lineage.sees;
                 *context = advert.context.max(*context);
                 // Some provider has it in memory.
                 if !known.compute.is_loaded() {
@@ -118,8 +124,9 @@ impl Names {
             listed.sort_by_key(|(place, is_further, ..)| (*place, *is_further));
             listed.truncate(LISTED_MAX);
         }
-        let named = |(.., advert, context): (_, _, &ModelAdvert, _)| ModelAdvert {
+        let named = |(.., advert, (context, sees)): (_, _, &ModelAdvert, _)| ModelAdvert {
             name: self.of(advert),
+            lineage: advert.lineage.clone().seeing(sees),
             context,
             ..advert.clone()
         };
@@ -184,7 +191,7 @@ fn key(standing: Standing, advert: &ModelAdvert) -> (Name, Standing, ModelId) {
 
 fn rank(place: Place, advert: &ModelAdvert) -> Rank {
     let (name, compute) = (advert.name.clone(), advert.compute.digest);
-    (name, advert.model, place, compute)
+    (name, advert.model, place, (compute, advert.lineage.sees))
 }
 
 /// The name, cut where both have no room, and the digits, which are never cut.

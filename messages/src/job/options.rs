@@ -2,7 +2,7 @@
 
 use crate::bounded::{List, TooLong};
 use crate::limits::{BIASES_MAX, FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
-use crate::{Text, TokenId};
+use crate::{Media, Text, TokenId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -31,6 +31,26 @@ pub struct Options {
     /// nothing. At most [`VARIABLES_BYTES_MAX`].
     #[serde(deserialize_with = "bounded::<_, VARIABLES_BYTES_MAX>")]
     pub variables: Text,
+    /// Pictures or a recording. Only a provider whose model takes them is asked.
+    pub media: Media,
+}
+
+/// [`Options`] as a frame has them: nodes that know no media read this form.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Options")]
+pub(crate) struct OptionFields {
+    output: Output,
+    form: Form,
+    top_k: u32,
+    min_p_e6: Option<u32>,
+    frequency_penalty_e6: i32,
+    presence_penalty_e6: i32,
+    repeat_penalty_e6: u32,
+    biases: List<(TokenId, i32), BIASES_MAX>,
+    #[serde(deserialize_with = "bounded::<_, VARIABLES_BYTES_MAX>")]
+    variables: Text,
+    #[serde(skip)]
+    media: Media,
 }
 
 /// What an answer consists of. It is always text, so that another provider can resume it.
@@ -103,13 +123,14 @@ impl Options {
         !needed.are_none()
     }
 
-    /// About how many bytes they take in a queue.
+    /// About how many bytes they take in a queue. The bytes of media are shared, and count against
+    /// a budget of whoever received them.
     #[must_use]
     pub fn weight(&self) -> usize {
         let form = match &self.form {
             Form::Free => 0,
             Form::Json(text) | Form::Grammar(text) | Form::Calls { tools: text, .. } => text.len(),
         };
-        form + self.variables.len() + self.biases.len() * 8
+        form + self.variables.len() + self.biases.len() * 8 + self.media.files.len() * 72
     }
 }

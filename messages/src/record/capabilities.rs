@@ -157,7 +157,11 @@ impl Capabilities {
         let models = self.llms.iter();
         let (loaded, resting): (Vec<&ModelAdvert>, Vec<_>) =
             models.partition(|model| model.compute.is_loaded());
-        let lineage: Vec<&Lineage> = loaded.iter().map(|model| &model.lineage).collect();
+        // Released nodes compare modes, so sight has a field of its own.
+        let kin = |model: &&ModelAdvert| model.lineage.clone().seeing(false);
+        let lineage: Vec<Lineage> = loaded.iter().map(kin).collect();
+        let sees = loaded.iter().chain(&resting).map(|of| of.lineage.sees);
+        let sees: Vec<bool> = sees.collect();
         let plain = |of: &&ModelAdvert| (of.model, of.name.clone(), of.compute, of.context);
         let llms: Vec<PlainAdvert> = loaded.iter().map(plain).collect();
         let mut fields = vec![
@@ -172,10 +176,7 @@ impl Capabilities {
             field(9, &self.features),
             field(10, &self.addrs),
         ];
-        if lineage
-            .iter()
-            .any(|lineage| **lineage != Lineage::default())
-        {
+        if lineage.iter().any(|it| *it != Lineage::default()) {
             fields.push(field(11, &lineage));
         }
         if !self.relays.is_empty() {
@@ -189,9 +190,8 @@ impl Capabilities {
             .filter_map(|of| Some((of.model, of.compute.percent_read()?)))
             .unzip();
         if !resting.is_empty() {
-            let resting = resting.into_iter().cloned();
-            let plain = |of: ModelAdvert| (of.model, of.name, of.context, of.lineage);
-            let resting: Vec<RestingAdvert> = resting.map(plain).collect();
+            let plain = |of: &&ModelAdvert| (of.model, of.name.clone(), of.context, kin(of));
+            let resting: Vec<RestingAdvert> = resting.iter().map(plain).collect();
             fields.push(field(14, &resting));
         }
         if !self.paces.is_empty() && self.paces.len() == self.llms.len() {
@@ -209,6 +209,7 @@ impl Capabilities {
         }
         fields.extend((!self.name.is_empty()).then(|| field(18, &self.name)));
         fields.extend((!self.title.name.is_empty()).then(|| field(19, &self.title)));
+        fields.extend(sees.contains(&true).then(|| field(20, &sees)));
         encode_fields(&fields, CAPABILITIES_BYTES_MAX)
     }
 
@@ -224,6 +225,7 @@ impl Capabilities {
         let mut resting: List<RestingAdvert, MODELS_MAX> = List::new();
         let mut coming: List<ModelId, MODELS_MAX> = List::new();
         let mut percents: List<u8, MODELS_MAX> = List::new();
+        let mut sees: List<bool, MODELS_MAX> = List::new();
         for Field { tag, body } in &decode_fields(bytes, CAPABILITIES_BYTES_MAX)? {
             match tag {
                 1 => llms = value(body),
@@ -245,6 +247,7 @@ impl Capabilities {
                 17 => percents = value(body),
                 18 => read.name = value(body),
                 19 => read.title = value(body),
+                20 => sees = value(body),
                 _ => {}
             }
         }
@@ -271,7 +274,11 @@ impl Capabilities {
             context,
             lineage,
         });
-        read.llms = List::truncated(llms.into_iter().map(whole).chain(resting));
+        let mut all: Vec<ModelAdvert> = llms.into_iter().map(whole).chain(resting).collect();
+        if sees.len() == all.len() {
+            (all.iter_mut().zip(sees)).for_each(|(model, sees)| model.lineage.sees = sees);
+        }
+        read.llms = List::truncated(all);
         if read.paces.len() != read.llms.len() {
             // They belong to other models.
             read.paces = List::new();

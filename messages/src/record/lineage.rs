@@ -1,5 +1,6 @@
 //! A model's family, and what it was made for.
 
+use crate::MediaKind;
 use crate::bounded::Label;
 use crate::limits::LINEAGE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
@@ -7,16 +8,49 @@ use serde::{Deserialize, Serialize};
 /// A family and a mode, both in lower case: `FAMILY:MODE` means any model of both. Either may be
 /// unknown: then `FAMILY:MODE` does not match the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(from = "Written", into = "Written")]
 pub struct Lineage {
     /// The family: `qwen2.5`.
     pub family: Label<LINEAGE_BYTES_MAX>,
     /// What it was made for: `instruct`.
     pub mode: Label<LINEAGE_BYTES_MAX>,
+    /// Whether it takes pictures at this provider.
+    pub sees: bool,
+}
+
+/// The released form, which has two texts: a mode ends with [`SEES`] if the model does.
+#[derive(Serialize, Deserialize)]
+struct Written(Label<LINEAGE_BYTES_MAX>, Label<LINEAGE_BYTES_MAX>);
+
+/// No mode has a slash of its own.
+const SEES: &str = "/image";
+
+impl From<Lineage> for Written {
+    fn from(Lineage { family, mode, sees }: Lineage) -> Self {
+        if !sees {
+            return Self(family, mode);
+        }
+        let mode = &mode[..mode.floor_char_boundary(LINEAGE_BYTES_MAX - SEES.len())];
+        Self(family, Label::truncated(&format!("{mode}{SEES}")))
+    }
+}
+
+impl From<Written> for Lineage {
+    fn from(Written(family, mode): Written) -> Self {
+        let seeing = mode.strip_suffix(SEES).map(Label::truncated);
+        Self {
+            family,
+            sees: seeing.is_some(),
+            mode: seeing.unwrap_or(mode),
+        }
+    }
 }
 
 impl Lineage {
     /// The mode of models that turn texts into vectors.
     pub const EMBEDDING: &'static str = "embedding";
+    /// The mode of models that turn speech into text.
+    pub const TRANSCRIPTION: &'static str = "transcription";
 
     /// The names in a model's file: in lower case, without blanks, cut to what a label holds.
     #[must_use]
@@ -24,6 +58,38 @@ impl Lineage {
         Self {
             family: plain(family),
             mode: plain(mode),
+            sees: false,
+        }
+    }
+
+    /// The same for a model that takes pictures, or does not.
+    #[must_use]
+    pub fn seeing(self, sees: bool) -> Self {
+        Self { sees, ..self }
+    }
+
+    /// Whether a model of such lineage turns speech into text, and does nothing else.
+    #[must_use]
+    pub fn hears(&self) -> bool {
+        *self.mode == *Self::TRANSCRIPTION
+    }
+
+    /// Whether a job with such media may go to the model.
+    #[must_use]
+    pub fn takes(&self, kind: MediaKind) -> bool {
+        match kind {
+            MediaKind::Picture => self.sees,
+            MediaKind::Sound => self.hears(),
+        }
+    }
+
+    /// What the model takes, as users read it.
+    #[must_use]
+    pub fn inputs(&self) -> &'static [&'static str] {
+        match (self.hears(), self.sees) {
+            (true, _) => &["audio"],
+            (false, true) => &["text", "image"],
+            (false, false) => &["text"],
         }
     }
 

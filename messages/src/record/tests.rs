@@ -342,3 +342,27 @@ fn released_programs_read_only_the_models_that_are_in_memory() {
     let read = Capabilities::decode(&known).unwrap();
     assert_eq!(read.llms.to_vec(), [advert(1)]);
 }
+
+#[test]
+fn sight_reaches_members_and_consoles_and_changes_no_mode_for_released_nodes() {
+    let model = |n, compute, sees| ModelAdvert {
+        compute,
+        lineage: Lineage::new("smol", "instruct").seeing(sees),
+        ..advert(n)
+    };
+    let loaded = advert(1).compute;
+    let llms = [
+        model(1, loaded, false),
+        model(2, loaded, true),
+        model(3, Compute::NOT_LOADED, true),
+    ];
+    let all = Capabilities {
+        llms: List::truncated(llms.clone()),
+        ..Capabilities::default()
+    };
+    let value = all.encode().unwrap();
+    assert_eq!(Capabilities::decode(&value).unwrap(), all);
+    assert!(!value.windows(5).any(|bytes| bytes == b"image"));
+    let told = postcard::to_stdvec(&llms[1]).unwrap();
+    assert_eq!(crate::read_whole(&told).as_ref(), Some(&llms[1]));
+}

@@ -146,6 +146,16 @@ impl FileHasher {
     }
 }
 
+/// What users call a model of Whisper, by the name of its file: `ggml-small.bin` is
+/// `whisper-small`. Nothing if the file is named otherwise.
+#[must_use]
+pub fn whisper_name(file: &str) -> Option<String> {
+    let size = file.strip_prefix("ggml-")?.strip_suffix(".bin")?;
+    let sizes = ["tiny", "base", "small", "medium", "large", "distil"];
+    let is_known = sizes.iter().any(|known| size.starts_with(known));
+    is_known.then(|| format!("whisper-{size}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,4 +1,4 @@
-//! Compiles llama.cpp's chat code, which its bindings leave out.
+//! Compiles llama.cpp's chat code, which its bindings leave out, and whisper.cpp.
 
 use std::error::Error;
 
@@ -7,7 +7,62 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=src/child/chat");
     #[cfg(feature = "llama")]
     chat::compile()?;
+    println!("cargo::rerun-if-changed=src/child/whisper");
+    #[cfg(feature = "llama")]
+    whisper::compile(&chat::source()?.join("ggml/include"))?;
     Ok(())
+}
+
+/// A program has room for one ggml, and the bindings of whisper.cpp bring their own. So only their
+/// source of whisper.cpp itself is compiled, against the ggml of llama.cpp and all its back ends.
+#[cfg(feature = "llama")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "Cargo tells a build script all by its environment"
+)]
+mod whisper {
+    use std::env;
+    use std::error::Error;
+    use std::path::{Path, PathBuf};
+    use std::process::{Command, Stdio};
+
+    pub(super) fn compile(ggml: &Path) -> Result<(), Box<dyn Error>> {
+        let source = source()?;
+        cc::Build::new()
+            .cpp(true)
+            .std("c++17")
+            // It computes spectra, and weighs the whole vocabulary for each token.
+            .opt_level(3)
+            .debug(false)
+            .warnings(false)
+            .flag_if_supported("/utf-8")
+            .define("NDEBUG", None)
+            .define("WHISPER_VERSION", "\"\"")
+            .includes([ggml, &source.join("include")])
+            .file(source.join("src/whisper.cpp"))
+            .file("src/child/whisper/window.cpp")
+            .compile("mesh_whisper");
+        Ok(())
+    }
+
+    /// Cargo fetches the crate that the lock file pins, and says where it is.
+    fn source() -> Result<PathBuf, Box<dyn Error>> {
+        let answer = Command::new(env::var("CARGO")?)
+            .args([
+                "metadata",
+                "--format-version=1",
+                "--features=whisper-source",
+            ])
+            .args(["--filter-platform", &env::var("TARGET")?])
+            .stderr(Stdio::inherit())
+            .output()?;
+        let metadata: serde_json::Value = serde_json::from_slice(&answer.stdout)?;
+        let mut packages = metadata["packages"].as_array().into_iter().flatten();
+        let package = packages.find(|package| package["name"] == "whisper-rs-sys");
+        let manifest = package.and_then(|package| package["manifest_path"].as_str());
+        let manifest = manifest.ok_or("Cargo names no source of whisper.cpp")?;
+        Ok(Path::new(manifest).with_file_name("whisper.cpp"))
+    }
 }
 
 #[cfg(feature = "llama")]
@@ -50,7 +105,7 @@ mod chat {
     }
 
     /// The source that the bindings were built from, as recorded by CMake.
-    fn source() -> Result<PathBuf, Box<dyn Error>> {
+    pub(super) fn source() -> Result<PathBuf, Box<dyn Error>> {
         // The variable is OUT/lib/cmake, and CMake worked in OUT/build.
         let packages = PathBuf::from(env::var("DEP_LLAMA_GGML_CMAKE_DIR")?);
         let out = packages

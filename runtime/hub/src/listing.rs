@@ -1,5 +1,6 @@
 //! The models among the files of a repository.
 
+use messages::wire::files::whisper_name;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -131,7 +132,8 @@ pub fn projector(files: &[RemoteFile]) -> Option<&RemoteFile> {
 
 fn is_model(path: &str) -> bool {
     let name = path.to_ascii_lowercase();
-    name.ends_with(".gguf") && !["mmproj", "imatrix"].iter().any(|part| name.contains(part))
+    let is_other = ["mmproj", "imatrix"].iter().any(|part| name.contains(part));
+    name.ends_with(".gguf") && !is_other || whisper_name(path).is_some()
 }
 
 /// The common beginning of a split model's paths, and the number of its files.
@@ -142,8 +144,15 @@ pub(crate) fn split(path: &str) -> Option<(&str, usize)> {
     (is_number(number) && is_number(count)).then(|| Some((stem, count.parse().ok()?)))?
 }
 
-/// The quantisation that a name holds: the last word that looks like one.
+/// The quantisation that a name holds: the last word that looks like one. Whisper's models of all
+/// sizes share one repository, so their size counts too.
 fn quant_of(path: &str) -> String {
+    if let Some(size) = whisper_name(path)
+        .as_ref()
+        .and_then(|it| it.split_once('-'))
+    {
+        return size.1.to_ascii_uppercase();
+    }
     let name = path.rsplit('/').next().unwrap_or(path).to_ascii_uppercase();
     let name = name.strip_suffix(".GGUF").unwrap_or(&name);
     let mut words = name.split(['-', '.', ' ']);
@@ -215,6 +224,7 @@ mod tests {
             ("model-f16.gguf", "F16"),
             ("phi_3_q4_0.gguf", "Q4_0"),
             ("ggml-model.gguf", ""),
+            ("ggml-large-v3-turbo-q5_0.bin", "LARGE-V3-TURBO-Q5_0"),
         ] {
             assert_eq!(quant_of(name), quant, "{name}");
         }

@@ -83,7 +83,8 @@ fn file_of(rest: &str) -> Option<String> {
         "tree" | "discussions" | "commits" => return None,
         _ => rest,
     };
-    let is_model = file.to_ascii_lowercase().ends_with(".gguf");
+    let is_model = file.to_ascii_lowercase().ends_with(".gguf")
+        || messages::wire::files::whisper_name(file).is_some();
     is_model.then(|| file.replace("%20", " "))
 }
 

@@ -2,6 +2,7 @@
 
 use crate::listing::split;
 use crate::name::{HubName, Pick};
+use messages::wire::files::whisper_name;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fs;
@@ -195,6 +196,9 @@ fn stem_of(path: &Path) -> String {
 #[must_use]
 pub fn model_name(file: &str) -> String {
     let name = file.rsplit('/').next().unwrap_or(file);
+    if let Some(name) = whisper_name(name) {
+        return name;
+    }
     let whole = split(name).map(|(stem, _)| stem);
     let name = whole.unwrap_or_else(|| name.strip_suffix(".gguf").unwrap_or(name));
     name.to_owned()
@@ -207,7 +211,8 @@ fn is_model(path: &Path) -> bool {
         .rsplit_once("-of-")
         .is_some_and(|(rest, _)| !rest.ends_with("-00001"));
     let is_other = ["mmproj", "imatrix"].iter().any(|part| name.contains(part));
-    name.ends_with(".gguf") && !is_later && !is_other && !name.starts_with('.')
+    let is_known = name.ends_with(".gguf") || whisper_name(&name).is_some();
+    is_known && !is_later && !is_other && !name.starts_with('.')
 }
 
 /// The model of a file, by the file's name.

@@ -474,6 +474,7 @@ fn http_config(
             clock,
             options.program.clone(),
             Arc::clone(&lender.presence),
+            config.engine_command.clone(),
         )),
         ready: ready.clone(),
         limits: HttpLimits::DEFAULT,

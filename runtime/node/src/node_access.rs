@@ -30,6 +30,8 @@ pub(crate) struct LocalAccess {
     program: Option<PathBuf>,
     presence: Arc<Presence>,
     state: Mutex<State>,
+    /// What starts an engine's process, which reads documents too.
+    engine_command: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -72,8 +74,10 @@ impl LocalAccess {
         clock: Clock,
         program: Option<PathBuf>,
         presence: Arc<Presence>,
+        engine_command: Vec<String>,
     ) -> Self {
         Self {
+            engine_command,
             program,
             presence,
             home,
@@ -91,6 +95,10 @@ impl NodeAccess for LocalAccess {
         #[cfg(windows)]
         std::os::windows::process::CommandExt::creation_flags(&mut command, 0x0800_0000);
         Some(command)
+    }
+
+    fn document(&self, file: &[u8], most: usize) -> Result<(String, Vec<String>), String> {
+        driver_llama::read_document(&self.engine_command, file, most)
     }
 
     fn addresses(&self) -> Vec<IpAddr> {

@@ -58,7 +58,7 @@ impl Library for NodeDuties {
             Some(model) => match model.unchanged() {
                 Ok(()) => {
                     let files: Vec<_> = model.parts_with_lengths().collect();
-                    answer((&model.name, &files), question)
+                    answer((&model.name, &files), model.unchanged_projector(), question)
                 }
                 Err(why) => refused(&why),
             },
@@ -70,10 +70,16 @@ impl Library for NodeDuties {
     }
 }
 
-/// Answers a question about a model with this name and these files, each with its length.
-fn answer((name, files): (&str, &[(&Path, u64)]), question: FileQuestion) -> FileAnswer {
+/// Answers a question about a model with this name and these files, each with its length. Its
+/// projector comes last.
+fn answer(
+    (name, parts): (&str, &[(&Path, u64)]),
+    projector: Option<(&Path, u64)>,
+    question: FileQuestion,
+) -> FileAnswer {
+    let files = &[parts, projector.as_slice()].concat();
     let answer = match question {
-        FileQuestion::Files(_) => Ok(FileAnswer::Files(rows(name, files))),
+        FileQuestion::Files(_) => Ok(FileAnswer::Files(rows(name, files, parts.len()))),
         FileQuestion::Digests(from) => digests(files, from).map(FileAnswer::Digests),
         FileQuestion::Piece(piece) => {
             let read = pieces(files, piece).and_then(|mut pieces| pieces.next().transpose());
@@ -88,8 +94,8 @@ fn refused(why: &str) -> FileAnswer {
 }
 
 /// The files under names that any folder takes. They may have others here: programs such as Ollama
-/// name them by their digests.
-fn rows(model: &str, files: &[(&Path, u64)]) -> List<FileRow, PARTS_MAX> {
+/// name them by their digests. The first `count` are the model's own.
+fn rows(model: &str, files: &[(&Path, u64)], count: usize) -> List<FileRow, PARTS_MAX> {
     let plain = |c: char| {
         if c.is_control() || "/\\:*?\"<>|".contains(c) {
             '-'
@@ -99,9 +105,9 @@ fn rows(model: &str, files: &[(&Path, u64)]) -> List<FileRow, PARTS_MAX> {
     };
     let model: String = model.trim_start_matches('.').chars().map(plain).collect();
     let model: Label<STEM_BYTES_MAX> = Label::truncated(&model);
-    let count = files.len();
     let row = |(at, (_, bytes)): (usize, &(&Path, u64))| {
         let name = match count {
+            _ if at == count => format!("mmproj-{}.gguf", &*model),
             1 => format!("{}.gguf", &*model),
             _ => format!("{}-{:05}-of-{count:05}.gguf", &*model, at + 1),
         };
@@ -161,15 +167,22 @@ mod tests {
             name: Label::truncated("my-tiny-1b.gguf"),
             bytes: bytes.len() as u64,
         };
-        let rows = answer(("my/tiny:1b", &files), FileQuestion::Files(model));
+        let rows = answer(("my/tiny:1b", &files), None, FileQuestion::Files(model));
         assert_eq!(rows, FileAnswer::Files(List::truncated([row])));
+        let seeing = answer(("a", &files), Some((&path, 7)), FileQuestion::Files(model));
+        let rows = [("a.gguf", bytes.len() as u64), ("mmproj-a.gguf", 7)];
+        let rows = rows.map(|(name, bytes)| FileRow {
+            name: Label::truncated(name),
+            bytes,
+        });
+        assert_eq!(seeing, FileAnswer::Files(List::truncated(rows)));
         let (first, second) = bytes.split_at(PIECE_BYTES);
-        let digests = |from| answer(("", &files), FileQuestion::Digests(at(0, from)));
+        let digests = |from| answer(("", &files), None, FileQuestion::Digests(at(0, from)));
         let both = List::truncated([first, second].map(digest_of));
         assert_eq!(digests(0), FileAnswer::Digests(both));
         let last = List::truncated([digest_of(second)]);
         assert_eq!(digests(1), FileAnswer::Digests(last));
-        let piece = |file, piece| answer(("", &files), FileQuestion::Piece(at(file, piece)));
+        let piece = |file, piece| answer(("", &files), None, FileQuestion::Piece(at(file, piece)));
         assert_eq!(piece(0, 0), FileAnswer::Piece(first.to_vec().into()));
         assert_eq!(piece(0, 1), FileAnswer::Piece(second.to_vec().into()));
         assert_eq!(piece(0, 2), FileAnswer::Piece(Vec::new().into()));

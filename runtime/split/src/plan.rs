@@ -198,13 +198,16 @@ impl Wish {
     }
 }
 
-/// Bytes as users read them: `1.5 GiB`.
+/// Bytes as users read them, rounded up by 1 % at most from 100 MiB: `1.53 GiB`, `17.4 GiB`.
 #[must_use]
 pub fn size(bytes: u64) -> String {
+    let hundredths = (u128::from(bytes) * 100).div_ceil(1 << 30);
     if bytes < 1 << 30 {
         format!("{} MiB", bytes.div_ceil(1 << 20))
+    } else if hundredths < 1_000 && !hundredths.is_multiple_of(10) {
+        format!("{}.{:02} GiB", hundredths / 100, hundredths % 100)
     } else {
-        let tenths = (u128::from(bytes) * 10).div_ceil(1 << 30);
+        let tenths = hundredths.div_ceil(10);
         format!("{}.{} GiB", tenths / 10, tenths % 10)
     }
 }

@@ -43,6 +43,8 @@ pub enum EngineFault {
     OtherTokens,
     /// From now on it gives no token ids, so that no other engine can go on with its answers.
     NoTokenIds,
+    /// From now on its model takes pictures.
+    Sees,
 }
 
 /// The properties of a device.
@@ -56,6 +58,7 @@ pub(crate) struct Device {
     pub(crate) prefill_us: u64,
     pub(crate) other_tokens: bool,
     pub(crate) no_token_ids: bool,
+    pub(crate) sees: bool,
 }
 
 impl Device {
@@ -69,6 +72,7 @@ impl Device {
             EngineFault::SlowPrefill(span) => self.prefill_us = span.0,
             EngineFault::OtherTokens => self.other_tokens = true,
             EngineFault::NoTokenIds => self.no_token_ids = true,
+            EngineFault::Sees => self.sees = true,
             EngineFault::Wedge | EngineFault::Crash | EngineFault::Stall(_) => {}
         }
     }
@@ -155,7 +159,7 @@ impl Engine {
     }
 
     pub(crate) fn fault(&mut self, now: Time, fault: EngineFault, out: &mut DriverOut) {
-        let gave_ids = !self.device.no_token_ids;
+        let offered = (self.device.no_token_ids, self.device.sees);
         self.device.set(fault);
         match fault {
             EngineFault::None => {
@@ -166,7 +170,10 @@ impl Engine {
                 }
             }
             EngineFault::Wedge => self.wedged = true,
-            EngineFault::SlowPrefill(_) | EngineFault::OtherTokens | EngineFault::NoTokenIds => {}
+            EngineFault::SlowPrefill(_)
+            | EngineFault::OtherTokens
+            | EngineFault::NoTokenIds
+            | EngineFault::Sees => {}
             EngineFault::Stall(span) => {
                 let stall = self.stall.get_or_insert_default();
                 stall.until = stall.until.max(now + span.0);
@@ -180,7 +187,7 @@ impl Engine {
                 out.leaves_down.push((Address::Engine(self.id), exit));
             }
         }
-        if gave_ids == self.device.no_token_ids && now >= self.loaded {
+        if offered != (self.device.no_token_ids, self.device.sees) && now >= self.loaded {
             self.is_ready(out);
         }
     }
@@ -251,6 +258,7 @@ impl Engine {
     fn is_ready(&self, out: &mut DriverOut) {
         let mut advert = self.device.model.advert();
         advert.compute.resumable &= !self.device.no_token_ids;
+        advert.lineage.sees = self.device.sees;
         let models = List::truncated([advert]);
         self.event(Event::Ready { models }, out);
     }
@@ -276,6 +284,11 @@ impl Engine {
         let context = scripted::CONTEXT_TOKENS;
         if prompt >= context {
             let why = Refusal::ContextExceeded { context, prompt };
+            return self.event(Event::Rejected { job: job.id, why }, out);
+        }
+        let is_unseen = |bytes: &bytes::Bytes| bytes.is_empty() || !self.device.sees;
+        if job.options.media.contents().any(is_unseen) {
+            let why = Refusal::Unsupported(Label::truncated("it does not see the picture"));
             return self.event(Event::Rejected { job: job.id, why }, out);
         }
         // An engine that is not fit to go on with an answer goes on with a wrong text.

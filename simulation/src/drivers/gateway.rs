@@ -7,8 +7,8 @@ use kernel::{Effect, Signal};
 use messages::ports::gateway::{Command, Place, Resumption};
 use messages::request_proxy::{Failure, Flow, Input, Seed};
 use messages::{
-    Address, ChatMessage, Digest, EndReason, Label, List, Message, Micros, ModelAdvert, NodeId,
-    Options, Prompt, RequestId, Role, Text, TraceContext, Usage, Wall,
+    Address, Attachment, ChatMessage, Digest, EndReason, Label, List, Media, MediaKind, Message,
+    Micros, ModelAdvert, NodeId, Options, Prompt, RequestId, Role, Text, TraceContext, Usage, Wall,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ pub struct Ask {
     max_tokens: Option<u32>,
     stops: Vec<String>,
     top_k: u32,
+    media: Media,
     silence: Micros,
 }
 
@@ -54,6 +55,7 @@ impl Ask {
             max_tokens: None,
             stops: Vec::new(),
             top_k: 0,
+            media: Media::default(),
             silence: PATIENCE,
         }
     }
@@ -97,6 +99,12 @@ impl Ask {
         self
     }
 
+    /// Adds a picture of so many bytes.
+    pub fn picture(mut self, bytes: usize) -> Self {
+        self.media = Media::of([Attachment::new(MediaKind::Picture, vec![1; bytes].into())]);
+        self
+    }
+
     /// Adds a text that ends the answer.
     pub fn stop(mut self, text: &str) -> Self {
         self.stops.push(text.to_owned());
@@ -131,6 +139,7 @@ impl Ask {
             stops: List::truncated(self.stops.iter().map(|stop| Label::truncated(stop))),
             options: Options {
                 top_k: self.top_k,
+                media: self.media.clone(),
                 ..Options::default()
             },
             wish: None,

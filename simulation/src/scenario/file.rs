@@ -398,6 +398,8 @@ pub(crate) struct AskPart {
     /// Limits the choice of each token, which nodes of the first release cannot do.
     #[serde(default)]
     pub(crate) top_k: u32,
+    /// Bytes of a picture that comes with the prompt.
+    pub(crate) picture: Option<usize>,
     /// Bytes of the prompt. By default the prompt is one word.
     pub(crate) prompt: Option<usize>,
     /// The model to ask for. The default is `scripted`.
@@ -429,6 +431,7 @@ impl AskPart {
             tokens: None,
             stop: None,
             top_k: 0,
+            picture: None,
             prompt: None,
             model: None,
             text: None,

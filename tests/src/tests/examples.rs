@@ -33,6 +33,7 @@ fn every_request_in_the_manual_is_answered() {
         // The model of an example is one that its reader has.
         let words = words.iter().map(|word| {
             let word = word.replace(*shown, &format!("//{at}"));
+            let word = word.replace("talk.m4a", "samples/minute.opus");
             word.replace("builtin", "scripted")
         });
         let words: Vec<String> = words.collect();
@@ -42,8 +43,9 @@ fn every_request_in_the_manual_is_answered() {
         let answer = String::from_utf8_lossy(&output.stdout).into_owned();
         let value: Value = serde_json::from_str(&answer)
             .unwrap_or_else(|error| panic!("{page}: {words:?}: {error}: {answer}"));
-        // No scripted model makes vectors.
-        let is_other = words.iter().any(|word| word.ends_with("/v1/embeddings"));
+        // No scripted model makes vectors, or hears.
+        let is_route = |route| words.iter().any(|word| word.ends_with(route));
+        let is_other = is_route("/v1/embeddings") || is_route("/v1/audio/transcriptions");
         let error = value.get("error").map(|error| error["code"].as_str());
         let expected = is_other.then_some(Some("model_not_found"));
         assert_eq!(error, expected, "{page}: {words:?}: {answer}");

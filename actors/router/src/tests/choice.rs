@@ -222,6 +222,25 @@ fn a_job_with_options_goes_to_who_takes_them() {
     assert_eq!(rig.route(asks()).unwrap_err(), NoRoute::NoneLeft);
 }
 
+#[test]
+fn a_picture_goes_to_who_sees_it() {
+    let mut seeing = advert("m", 1, "cpu");
+    seeing.lineage.sees = true;
+    let asks = |kind| Query {
+        media: Some(kind),
+        ..query(1, "m")
+    };
+    let far = PeerState {
+        load: load(3, 0),
+        ..peer(2, &[seeing])
+    };
+    let mut rig = knowing([peer(1, &[advert("m", 1, "cpu")]), far]);
+    let chosen = rig.route(asks(messages::MediaKind::Picture));
+    assert_eq!(chosen.unwrap().via, peer_via(2));
+    let chosen = rig.route(asks(messages::MediaKind::Sound));
+    assert_eq!(chosen.unwrap_err(), NoRoute::NoneLeft);
+}
+
 fn not_member() -> NoRoute {
     NoRoute::NotMember(Label::truncated("friends"))
 }

@@ -9,7 +9,7 @@ use crate::print::{self, Output};
 use anyhow::{Context, Result, ensure};
 use messages::observer::Snapshot;
 use messages::roster::{AdminRequest, Choice, Offer};
-use messages::{List, Mark, Name, NetworkId, Rank, Right, Ticket, Wall};
+use messages::{Grant, List, Mark, Name, NetworkId, Rank, Right, Ticket, Wall};
 use node::lending::Day;
 use node::store::{Database, Home};
 use qrcode::render::unicode::Dense1x2;
@@ -148,8 +148,9 @@ pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output>
     let was_member = grant
         .as_ref()
         .is_some_and(|it| is_member(home, it.network()));
-    // A ticket would take from a co-owner what it is.
-    let kept = grant.filter(|it| was_member && node::key_file(home, it.owner).exists());
+    // A ticket would take from a co-owner what it is, and a join ends the network's sessions.
+    let stays = |it: &Grant| node::key_file(home, it.owner).exists() || is_connected_by(home, it);
+    let kept = grant.filter(|it| was_member && stays(it));
     let network = kept.map_or_else(|| join_network(home, &text), |it| Ok(it.network()))?;
     let json = json!({ "network": network.to_string(), "was_member": was_member });
     let mut output = Output::new(json, [format!("joined {network}")]);
@@ -179,6 +180,17 @@ fn piped() -> Result<String> {
     let text = std::io::read_to_string(std::io::stdin().take(LINK_BYTES_MAX));
     let text = text.context("the standard input is no text in UTF-8")?;
     Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
+
+/// Whether the running node has sessions that this very ticket admits it to.
+fn is_connected_by(home: &Path, grant: &Grant) -> bool {
+    let id = grant.network();
+    snapshot_of(home).is_ok_and(|(_, snapshot)| {
+        let own = snapshot.members().find(|(of, _)| *of == id);
+        let own = own.and_then(|(_, fact)| fact.members.first()?.basis.own);
+        let mut networks = snapshot.networks();
+        own == Some(grant.ticket) && networks.any(|(of, fact)| of == id && fact.active > 0)
+    })
 }
 
 fn is_member(home: &Path, network: NetworkId) -> bool {

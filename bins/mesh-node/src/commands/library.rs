@@ -154,6 +154,7 @@ pub(super) fn show(home: &Path, named: &str) -> Result<Output> {
     json["layers"] = json!(shape.block_count);
     json["chat_template"] = json!(header.chat_template);
     let chats = match (header.embeds(), &header.chat_template) {
+        _ if header.hears() => "turns speech into text",
         (Ok(true), _) => "turns texts into vectors",
         (_, Some(_)) => "chats",
         (_, None) => "continues texts: it has no template for chats",
@@ -230,10 +231,12 @@ pub(super) fn remove(home: &Path, named: &str) -> Result<Output> {
     let reference = model.reference();
     node::unserve(home, |known| known == reference).context("served")?;
     let folder = model.path.parent();
-    let others = shelf.models.iter().filter(|it| it.path != model.path);
-    let is_last = !others
-        .clone()
-        .any(|it| it.repo == model.repo && it.owner == model.owner);
+    let mut others = shelf.models.iter().filter(|it| it.path != model.path);
+    // What was copied from members has no repository, and a folder for each model.
+    let is_last = !others.any(|it| match model.repo {
+        Some(_) => it.repo == model.repo && it.owner == model.owner,
+        None => folder.is_none_or(|folder| it.path.starts_with(folder)),
+    });
     if let Some(folder) = folder.filter(|folder| is_last && !is_busy(folder)) {
         // What is left is by which the model sees, or a download that was given up.
         let _ = fs::remove_dir_all(folder);

@@ -64,6 +64,7 @@ fn list(home: &Path) -> Result<Output> {
             "context": model.context,
             "family": &*model.lineage.family,
             "mode": &*model.lineage.mode,
+            "inputs": model.lineage.inputs(),
         })
     });
     let rows: Vec<Value> = rows.collect();

@@ -48,8 +48,11 @@ pub(super) fn run(home: &Path, named: &str, as_json: bool) -> Result<Output> {
         print::line(&json!({ "model": name, "path": path }).to_string());
         return Ok(Output::default());
     }
-    let line =
-        format!("{name} is there. The first request loads it, for example `mesh-node run {name}`.");
+    let example = match name.starts_with("whisper-") {
+        true => "by Speak in the chat of `mesh-node console --open`".to_owned(),
+        false => format!("`mesh-node run {name}`"),
+    };
+    let line = format!("{name} is there. The first request loads it, for example {example}.");
     Ok(Output::new(json!(null), [line]))
 }
 
@@ -91,6 +94,7 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<PathBuf> {
         );
     }
     let folder = Shelf::downloads(home).join(spelled_before(home, &model.repo));
+    let sight = projector(&files);
     let chosen = match &model.pick {
         Pick::Quant(text) => by_quant(&found, text),
         Pick::File(file) => {
@@ -100,7 +104,7 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<PathBuf> {
         // A download that was cut goes on, whatever else would fit now.
         Pick::Best => match found.iter().find(|it| is_begun(&it.files, &folder)) {
             Some(begun) => Some(begun),
-            None => Some(best(home, &hub, &model.repo, &found)?),
+            None => Some(best(home, (&hub, &model.repo), &found, sight)?),
         },
     };
     let Some(chosen) = chosen else {
@@ -112,7 +116,7 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<PathBuf> {
         bail!("{} has no such model, but {}", model.repo, names.join(", "));
     };
     let mut wanted = chosen.files.clone();
-    wanted.extend(projector(&files).cloned());
+    wanted.extend(sight.cloned());
     let members = with_the_same(home, &chosen.files)?;
     let title = format!("{}:{}", model.repo, chosen.quant);
     let sources = Sources {
@@ -163,7 +167,11 @@ fn with_the_same(home: &Path, files: &[RemoteFile]) -> Result<Option<Members>> {
         return Ok(None);
     };
     let lengths = files.iter().map(|file| file.bytes);
-    let found = files_of(home, &name, model)?.ok();
+    let mut found = files_of(home, &name, model)?.ok();
+    // A member's projector may be another one than the hub's.
+    found
+        .iter_mut()
+        .for_each(|it| it.files.truncate(files.len()));
     Ok(found.filter(|it| it.files.iter().map(|file| file.bytes).eq(lengths)))
 }
 
@@ -238,7 +246,16 @@ fn spelled_before(home: &Path, repo: &str) -> String {
 
 /// The model with the finest weights that this computer can serve with a usual context. Weights of
 /// more than 8 bits take twice the memory for nothing that anybody would notice.
-fn best<'a>(home: &Path, hub: &Hub, repo: &str, found: &'a [Variant]) -> Result<&'a Variant> {
+fn best<'a>(
+    home: &Path,
+    (hub, repo): (&Hub, &str),
+    found: &'a [Variant],
+    projector: Option<&RemoteFile>,
+) -> Result<&'a Variant> {
+    // Larger models of Whisper are slower than speech on a usual processor.
+    if let Some(usual) = found.iter().find(|it| it.quant == "SMALL") {
+        return Ok(usual);
+    }
     let (config, _) = File::read(home)?;
     let settings = config.llama.settings(&config.llama);
     let command = file::engine_command()?;
@@ -249,7 +266,8 @@ fn best<'a>(home: &Path, hub: &Hub, repo: &str, found: &'a [Variant]) -> Result<
     let header = gguf::read_header(header, first.bytes);
     let header = header.map_err(|why| anyhow!("{}: {why}", first.path))?;
     let fit = |variant: &Variant, settings: &LlamaSettings| {
-        let fit = node::fit_of(&header, variant.bytes(), (settings, &command));
+        let bytes = variant.bytes() + projector.map_or(0, |file| file.bytes);
+        let fit = node::fit_of(&header, bytes, (settings, &command));
         fit.map_err(|why| anyhow!(why))
     };
     let usual = header.context_length.min(CONTEXT_USUAL);

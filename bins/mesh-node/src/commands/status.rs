@@ -172,6 +172,14 @@ fn names(model: &Value) -> String {
     if let (Some(family), Some(mode)) = (model["family"].as_str(), model["mode"].as_str()) {
         let _ = write!(names, "  {family}:{mode}");
     }
+    let inputs = model["inputs"].as_array().into_iter().flatten();
+    for input in inputs.filter(|input| *input != "text") {
+        let _ = write!(
+            names,
+            "  (takes {}s)",
+            text(input).replace("audio", "recording")
+        );
+    }
     if model["loaded"] == false {
         names.push_str("  (not in memory: its first request loads it)");
     }

@@ -2,13 +2,14 @@
 //! the stream: no frame can overtake it.
 
 use super::frame::frames;
-use crate::job::bounded_prompt;
+use crate::job::{OptionFields, bounded_prompt};
 use crate::limits::{JOB_FRAME_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
 use crate::{
-    Compute, DailyLimit, Digest, EndReason, Job, JobId, List, ModelId, Options, Prompt, Refusal,
-    Sampling, TokenBatch, TokenId, TraceContext, Wall,
+    Compute, DailyLimit, Digest, EndReason, Job, JobId, List, Media, ModelId, Options, Prompt,
+    Refusal, Sampling, TokenBatch, TokenId, TraceContext, Wall,
 };
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// What the asking side sends: once, first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +18,22 @@ pub enum JobRequest {
     Open(Box<PlainJob>),
     /// A job with options, for peers that announce [`super::control::Hello::OPTIONS`]: others skip
     /// it.
-    OpenWith(Box<Job>),
+    OpenWith(Box<JobWithOptions>),
+    /// A job with media, for peers whose model takes them. The bytes of its files follow the frame.
+    OpenWithMedia(Box<MediaJob>),
+}
+
+/// A [`Job`] without media.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobWithOptions(PlainJob, #[serde(with = "OptionFields")] Options);
+
+/// A [`Job`] whose files have no bytes yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MediaJob(JobWithOptions, #[serde(deserialize_with = "valid")] Media);
+
+fn valid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Media, D::Error> {
+    let media = Some(Media::deserialize(deserializer)?).filter(Media::is_valid);
+    media.ok_or_else(|| D::Error::custom("no job has such files"))
 }
 
 /// A [`Job`] as every node knows it: without options.
@@ -43,10 +59,15 @@ struct PlainFields {
 }
 
 impl From<Box<Job>> for JobRequest {
-    fn from(job: Box<Job>) -> Self {
-        match job.options.are_none() {
-            true => Self::Open(Box::new(PlainJob(*job))),
-            false => Self::OpenWith(job),
+    fn from(mut job: Box<Job>) -> Self {
+        let mut options = std::mem::take(&mut job.options);
+        let (media, plain) = (std::mem::take(&mut options.media), PlainJob(*job));
+        if !media.files.is_empty() {
+            Self::OpenWithMedia(Box::new(MediaJob(JobWithOptions(plain, options), media)))
+        } else if options.are_none() {
+            Self::Open(Box::new(plain))
+        } else {
+            Self::OpenWith(Box::new(JobWithOptions(plain, options)))
         }
     }
 }
@@ -55,10 +76,13 @@ impl JobRequest {
     /// The job that is asked for.
     #[must_use]
     pub fn into_job(self) -> Box<Job> {
-        match self {
-            Self::OpenWith(job) => job,
-            Self::Open(plain) => Box::new(plain.0),
-        }
+        let (JobWithOptions(PlainJob(job), options), media) = match self {
+            Self::Open(plain) => return Box::new(plain.0),
+            Self::OpenWith(with) => (*with, Media::default()),
+            Self::OpenWithMedia(with) => (with.0, with.1),
+        };
+        let options = Options { media, ..options };
+        Box::new(Job { options, ..job })
     }
 }
 
@@ -206,7 +230,8 @@ impl JobReply {
 
 frames!(JobRequest, JOB_FRAME_BYTES_MAX, {
     1 => Open(Box<PlainJob>),
-    2 => OpenWith(Box<Job>),
+    2 => OpenWith(Box<JobWithOptions>),
+    3 => OpenWithMedia(Box<MediaJob>),
 });
 
 frames!(JobReply, REPLY_FRAME_BYTES_MAX, {

@@ -1,20 +1,21 @@
 //! What every request passes on the way to its route and back: its id and trace, the checks of its
 //! client, and errors in the client's protocol.
 
+pub(crate) use crate::body::Whole;
+use crate::body::{Room, Unread};
 use crate::completion::Arrival;
 use crate::error::ApiError;
 use crate::front::Side;
 use crate::in_progress::Gate;
 use crate::{guard, pages, routes};
 use axum::Router;
-use axum::body::{Body, Bytes, HttpBody};
+use axum::body::{Body, HttpBody};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequest, Path, Request, State};
 use axum::http::header::{self, HeaderMap, HeaderValue};
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
 use lending::Account;
 use messages::router::{BadWish, Wish};
 use messages::{RequestId, TraceContext};
@@ -22,10 +23,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::time::timeout;
 
-/// U+FEFF in UTF-8.
-const MARK: &[u8] = b"\xEF\xBB\xBF";
 /// The longest `x-request-id` of a client that is echoed.
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
@@ -76,6 +74,7 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
         trace,
         parent: given,
         wish,
+        room: Room::default(),
         tenant: gate.front.tenant(side, key),
         account: match side {
             Side::Guests => Account::Guests,
@@ -94,10 +93,6 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
     headers.insert("openai-processing-ms", HeaderValue::from(took.as_millis()));
     response
 }
-
-/// Whether a part of the request's body is still to come.
-#[derive(Clone, Debug)]
-struct Unread(Arc<AtomicBool>);
 
 /// Refuses requests that name another host, and writes errors as the client's protocol has them.
 async fn check(State(at): State<Listener>, mut request: Request, next: Next) -> Response {
@@ -198,48 +193,6 @@ pub(crate) fn ok(body: &Value) -> Response {
 /// The text in a path's only parameter, unless it is no percent-encoded UTF-8.
 pub(crate) type Named = Result<Path<String>, PathRejection>;
 
-/// The whole body of a request, within the limits of size and time.
-pub(crate) struct Whole(pub(crate) Bytes);
-
-impl FromRequest<Listener> for Whole {
-    type Rejection = ApiError;
-
-    async fn from_request(request: Request, at: &Listener) -> Result<Self, ApiError> {
-        let limits = at.gate.front.config().limits;
-        let plain = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"identity");
-        let mut encodings = request.headers().get_all(header::CONTENT_ENCODING).iter();
-        if !encodings.all(plain) {
-            let message = "send the body as it is, without a Content-Encoding";
-            return Err(ApiError::new(415, "unsupported_encoding", message));
-        }
-        let unread = request.extensions().get::<Unread>().cloned();
-        let body = request.into_body();
-        // A client that waits for leave to send its body need not send this one.
-        if body.size_hint().lower() > limits.body_bytes as u64 {
-            return Err(too_large(limits.body_bytes));
-        }
-        let whole = Limited::new(body, limits.body_bytes).collect();
-        let whole = timeout(limits.body_time, whole).await.map_err(|_| {
-            let message = "the body did not arrive in time: send it again";
-            ApiError::new(408, "timeout", message)
-        })?;
-        let whole = whole.map_err(|error| {
-            if error.is::<LengthLimitError>() {
-                return too_large(limits.body_bytes);
-            }
-            let message = "the body is incomplete, or its chunked encoding is wrong";
-            ApiError::new(400, "invalid_body", message)
-        })?;
-        if let Some(Unread(unread)) = unread {
-            unread.store(false, Ordering::Relaxed);
-        }
-        let whole = whole.to_bytes();
-        // Some programs on Windows begin every text with a byte-order mark.
-        let marked = whole.starts_with(MARK).then(|| whole.slice(MARK.len()..));
-        Ok(Self(marked.unwrap_or(whole)))
-    }
-}
-
 /// A JSON body.
 pub(crate) struct Sent<T>(pub(crate) T);
 
@@ -255,11 +208,6 @@ impl<T: DeserializeOwned> FromRequest<Listener> for Sent<T> {
         })?;
         Ok(Self(body))
     }
-}
-
-fn too_large(most: usize) -> ApiError {
-    let message = format!("the body exceeds {most} bytes: shorten the request");
-    ApiError::new(413, "payload_too_large", &message)
 }
 
 /// The client's trace. The standard has a malformed or repeated header count as absent.

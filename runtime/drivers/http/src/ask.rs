@@ -7,8 +7,10 @@ mod fields;
 mod gbnf;
 mod ollama;
 mod options;
+mod pictures;
 mod prompt;
 mod responses;
+mod speech;
 
 use crate::completion::AT_ONCE;
 use crate::error::ApiError;
@@ -18,7 +20,10 @@ use messages::limits::{
     MESSAGES_MAX, NAME_BYTES_MAX, PROMPT_BYTES_MAX, STOP_BYTES_MAX, STOPS_MAX, TOKENS_MAX,
 };
 use messages::tools::RESULT_OPEN;
-use messages::{ChatMessage, Form, Label, List, Options, Output, Prompt, Role, Text};
+use messages::{
+    ChatMessage, Form, Label, List, Media, ModelAdvert, Options, Output, Passage, Prompt, Role,
+    Text,
+};
 use options::Variables;
 use prompt::{Conversation, Tools};
 use serde_json::value::RawValue;
@@ -42,6 +47,18 @@ pub(crate) enum Shape {
     OllamaVector,
     /// `/tokenize`, as vLLM and llama.cpp's server have it.
     Tokens,
+    /// The words of a recording.
+    Transcript(TranscriptForm),
+}
+
+/// The forms of a transcript in OpenAI's API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TranscriptForm {
+    Json,
+    Text,
+    Srt,
+    Vtt,
+    VerboseJson,
 }
 
 /// A completion request.
@@ -73,15 +90,32 @@ pub(crate) struct Ask {
     pub(crate) truncates: bool,
     /// For how many seconds the model is to stay in memory after the request.
     pub(crate) keep_alive: Option<u64>,
+    /// The parameter of a picture that the model must see to answer.
+    pub(crate) asked_picture: Option<String>,
 }
 
 impl Shape {
+    /// Whether its requests may have pictures.
+    pub(crate) const fn has_pictures(self) -> bool {
+        matches!(
+            self,
+            Self::Chat
+                | Self::Responses
+                | Self::Messages
+                | Self::Count
+                | Self::OllamaChat
+                | Self::OllamaText
+                | Self::Tokens
+        )
+    }
+
     /// The parameter that holds the prompt.
     pub(crate) const fn prompt_param(self) -> &'static str {
         match self {
             Self::Chat | Self::Messages | Self::Count | Self::OllamaChat => "messages",
             Self::Text | Self::OllamaText | Self::OllamaVector | Self::Tokens => "prompt",
             Self::Responses | Self::Vectors | Self::OllamaVectors => "input",
+            Self::Transcript(_) => "file",
         }
     }
 }
@@ -111,6 +145,7 @@ impl Ask {
                 Self::vectors(shape, &top_level(body, KNOWN_OF_TEXTS)?)
             }
             Shape::Tokens => Self::tokens(&top_level(body, KNOWN_OF_TEXTS)?),
+            Shape::Transcript(_) => Err(speech::no_form()),
         }
     }
 
@@ -181,9 +216,17 @@ impl Ask {
     /// A request for a model, with the way in which its tokens are drawn.
     fn new(shape: Shape, fields: &Fields<'_>) -> Result<Self, ApiError> {
         options::check(shape, fields)?;
-        let mut ask = Self {
+        let mut ask = Self::plain(shape, model(fields)?);
+        ask.stream = fields.flag("stream")?.unwrap_or(false);
+        ask.parse_sampling(fields)?;
+        ask.parse_response_format(fields)?;
+        Ok(ask)
+    }
+
+    fn plain(shape: Shape, model: Label<NAME_BYTES_MAX>) -> Self {
+        Self {
             shape,
-            model: model(fields)?,
+            model,
             prompts: Vec::new(),
             has_several_prompts: false,
             temperature_e6: millionths(TEMPERATURE),
@@ -191,7 +234,7 @@ impl Ask {
             seed: None,
             max_tokens: None,
             stops: List::new(),
-            stream: fields.flag("stream")?.unwrap_or(false),
+            stream: false,
             include_usage: false,
             tools: Vec::new(),
             options: Options::default(),
@@ -201,10 +244,8 @@ impl Ask {
             vectors_as_text: false,
             truncates: false,
             keep_alive: None,
-        };
-        ask.parse_sampling(fields)?;
-        ask.parse_response_format(fields)?;
-        Ok(ask)
+            asked_picture: None,
+        }
     }
 
     fn parse_sampling(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
@@ -260,7 +301,46 @@ impl Ask {
         }
         conversation.instruct(&instructions);
         self.tools = names;
-        self.ask_for(conversation.prompt(self.shape.prompt_param())?)
+        self.ask_about(conversation)
+    }
+
+    fn ask_about(&mut self, mut conversation: Conversation) -> Result<(), ApiError> {
+        let mut pictures = std::mem::take(&mut conversation.pictures);
+        self.asked_picture = pictures.asked.take();
+        let (newest, older) = pictures.split();
+        let prompt = conversation.prompt(self.shape.prompt_param())?;
+        self.options.media = newest;
+        self.ask_for(
+            older
+                .iter()
+                .fold(prompt, |prompt, it| it.unseen_in(&prompt)),
+        )
+    }
+
+    /// Fits the request to what its model takes at any provider. One that sees nothing reads words
+    /// in the places of earlier pictures.
+    ///
+    /// # Errors
+    /// 400 if the model cannot answer without what it does not take.
+    pub(crate) fn fit(&mut self, model: &ModelAdvert) -> Result<(), ApiError> {
+        let (name, media) = (&*model.name, &mut self.options.media);
+        if media.kind().is_none_or(|kind| model.lineage.takes(kind)) {
+            return Ok(());
+        }
+        if matches!(self.shape, Shape::Transcript(_)) {
+            let message = format!("{name} hears no speech: name a model of Whisper, or whisper-1");
+            return Err(ApiError::value("model", &message));
+        }
+        if let Some(param) = &self.asked_picture {
+            let message = format!(
+                "{name} sees no pictures: choose a model with `image` among its inputs in \
+                 /v1/models, or put its mmproj file beside it"
+            );
+            return Err(ApiError::value(param, &message));
+        }
+        let media = std::mem::take(media);
+        self.prompts = self.prompts.iter().map(|it| media.unseen_in(it)).collect();
+        Ok(())
     }
 
     /// The same request with a shorter prompt, where its client lets it be cut. `context` is how
@@ -274,13 +354,33 @@ impl Ask {
         let keep = |length: usize| length * context as usize / prompt as usize * 3 / 4;
         // Of several texts the longest one is too long, and others may be.
         let longest = keep(self.prompts.iter().map(Prompt::len).max()?);
+        let asked_about = self.pictures_of_last();
         for asked in &mut self.prompts {
             *asked = match asked {
                 Prompt::Raw(_) => cut(asked, longest, &self.options.output)?,
                 Prompt::Chat(_) => cut(asked, keep(asked.len()), &self.options.output)?,
             };
         }
-        Some(self)
+        if let Some(Prompt::Chat(messages)) = self.prompts.first() {
+            let files = self.options.media.files.iter().cloned();
+            self.options.media = Media::of(files.filter(|file| {
+                let alone = Media::of([file.clone()]);
+                messages.iter().any(|it| alone.is_in(&it.content))
+            }));
+        }
+        // An answer without the picture of its question would be made up.
+        (self.pictures_of_last() == asked_about).then_some(self)
+    }
+
+    fn pictures_of_last(&self) -> usize {
+        let Some(Prompt::Chat(messages)) = self.prompts.first() else {
+            return 0;
+        };
+        let text = messages.last().map_or(&[][..], |it| &it.content.0);
+        let text = String::from_utf8_lossy(text);
+        let passages = self.options.media.passages(&text);
+        let is_picture = |it: &&Passage<'_>| matches!(it, Passage::Picture(_));
+        passages.iter().filter(is_picture).count()
     }
 
     fn ask_for_each(&mut self, texts: Vec<String>) -> Result<(), ApiError> {

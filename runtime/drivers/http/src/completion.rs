@@ -2,6 +2,7 @@
 
 use crate::api::{STEPS, WISH, reply};
 use crate::ask::Ask;
+use crate::body::Room;
 use crate::error::ApiError;
 use crate::in_progress::{Call, Event, Gate};
 use crate::management::{self, loading};
@@ -9,6 +10,7 @@ use crate::models::is_alike;
 use crate::render::{Answer, Completed, Provider};
 use crate::sse::{Choices, EventStream};
 use axum::http::HeaderValue;
+use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use messages::ports::management::{Request, Response as Done};
 use messages::request_proxy::{Failure, Seed};
@@ -43,14 +45,19 @@ pub(crate) struct Arrival {
     pub(crate) tenant: Digest,
     /// For whom it is counted.
     pub(crate) account: lending::Account,
+    /// The memory that its body takes beyond a usual one's, until its last answer is over.
+    pub(crate) room: Room,
 }
 
 /// Starts the request and waits until it is clear what to answer.
 pub(crate) async fn run(
     gate: &Arc<Gate>,
     mut arrival: Arrival,
-    ask: Ask,
+    mut ask: Ask,
 ) -> Result<Response, ApiError> {
+    if let Some(model) = gate.front.models().find(&ask.model) {
+        ask.fit(model)?;
+    }
     let (first, keep_alive) = (arrival.id, ask.keep_alive);
     let model = ask.model.to_string();
     // A request that only frees the model's memory must not load it first.
@@ -137,8 +144,11 @@ async fn whole(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Resp
         }
     }
     all.sort_by_key(|completed| completed.answer.index);
-    let body = reply(200, Answer::whole(&all)?);
+    let mut body = reply(200, Answer::whole(&all)?);
     let first = all.into_iter().next();
+    if let Some(kind) = first.as_ref().and_then(|it| it.answer.type_of_whole()) {
+        (body.headers_mut()).insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    }
     Ok(served_by(
         body,
         first.and_then(|completed| completed.answer.provider),
@@ -200,7 +210,7 @@ fn start(
         let mut ask = ask.clone();
         // The answer keeps the rest for as long as its client reads.
         let prompt = ask.prompts.pop().ok_or_else(ApiError::lost)?;
-        let call = gate.begin(
+        let mut call = gate.begin(
             &arrival.account,
             Seed {
                 request,
@@ -221,6 +231,7 @@ fn start(
                 silence: Micros(u64::try_from(silence).unwrap_or(u64::MAX)),
             },
         )?;
+        call.room = arrival.room.clone();
         Ok((call, Answer::new(ask, index, key, arrival.at.wall)))
     };
     (first..).zip(asks).map(start).collect()

@@ -54,12 +54,16 @@ pub struct HttpConfig {
 pub struct HttpLimits {
     /// Bytes of a request's body: a largest prompt (960 KiB), most of its characters escaped.
     pub body_bytes: usize,
+    /// Bytes of a body with pictures or a document: a dozen photos in base64.
+    pub pictures_bytes: usize,
+    /// Bytes of all bodies over `body_bytes` that are held at once: four of the longest recordings.
+    pub large_bytes: usize,
     /// Bytes of a request's head: as much as comparable servers accept.
     pub head_bytes: usize,
     /// From the first wait for a request to the end of its head, so also how long an idle
     /// connection is kept: longer than common clients keep theirs.
     pub head_time: Duration,
-    /// From the end of the head to the end of the body: a largest body over a slow line.
+    /// For each `body_bytes` of a body, from the end of the head on: as much over a slow line.
     pub body_time: Duration,
     /// From one token to the next, while the provider's engine works: a computer without a GPU
     /// reads the longest prompts for most of an hour.
@@ -81,6 +85,8 @@ impl HttpLimits {
     /// The default limits.
     pub const DEFAULT: Self = Self {
         body_bytes: 4 << 20,
+        pictures_bytes: 64 << 20,
+        large_bytes: 512 << 20,
         head_bytes: 64 << 10,
         head_time: Duration::from_secs(30),
         body_time: Duration::from_secs(30),

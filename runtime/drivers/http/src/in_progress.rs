@@ -2,6 +2,7 @@
 //!
 //! Each client has a queue of events, which is limited in bytes, and always emptied completely.
 
+use crate::body::Room;
 use crate::error::ApiError;
 use crate::front::Front;
 use crate::metrics::Measured;
@@ -14,7 +15,9 @@ use messages::observer::Snapshot;
 use messages::ports::control::Answer;
 use messages::ports::gateway::{Command, Place};
 use messages::request_proxy::{Failure, Flow, Input, Seed};
-use messages::{Address, Message, ModelAdvert, NodeId, Output, QueryId, RequestId};
+use messages::{
+    Address, Media, MediaKind, Message, ModelAdvert, NodeId, Output, QueryId, RequestId,
+};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -32,6 +35,10 @@ pub(crate) struct Gate {
     pub(crate) snapshots: watch::Sender<(QueryId, Arc<Snapshot>)>,
     /// Requests of management that may wait for the node at once.
     pub(crate) management: Arc<Semaphore>,
+    /// The KiB of large bodies that may be held at once.
+    pub(crate) large: Arc<Semaphore>,
+    /// The documents that may be read at once.
+    pub(crate) documents: Arc<Semaphore>,
 }
 
 /// Each waits on a thread of its own, beside those of the disk. Half of the places of the control
@@ -43,7 +50,7 @@ struct Open {
     queue: Arc<ClientQueue>,
     measured: Measured,
     tab: Tab,
-    /// The bytes of its prompt.
+    /// The bytes of its prompt, and of as much text as its files are likely to count for.
     asked: usize,
 }
 
@@ -55,11 +62,14 @@ pub(crate) struct Call {
     queue: Arc<ClientQueue>,
     /// Events that are out of the queue.
     pub(crate) waiting: IntoIter<Event>,
+    pub(crate) room: Room,
 }
 
 impl Gate {
     pub(crate) fn new(front: Front, port: Port) -> Self {
         Self {
+            large: Arc::new(Semaphore::new(front.config().limits.large_bytes / 1024)),
+            documents: Arc::new(Semaphore::new(crate::documents::AT_ONCE)),
             front,
             port,
             calls: Mutex::default(),
@@ -81,7 +91,7 @@ impl Gate {
             let tab = lending.open(self.port.now().wall, account);
             let open = Open {
                 tab: tab.map_err(|limit| ApiError::limited(&limit))?,
-                asked: seed.prompt.len(),
+                asked: seed.prompt.len() + as_text(&seed.options.media),
                 queue: Arc::clone(&queue),
                 measured: Measured::new(self.port.now().mono, is_answer(&seed)),
             };
@@ -96,6 +106,7 @@ impl Gate {
             id,
             queue,
             waiting: IntoIter::default(),
+            room: Room::default(),
         })
     }
 
@@ -235,6 +246,14 @@ impl Gate {
             self.measure(&open, Some(&event));
             open.queue.push(event);
         }
+    }
+}
+
+/// A picture has some hundred tokens. A second of compressed sound has some 8 kB, and ten tokens.
+fn as_text(media: &Media) -> usize {
+    match media.kind() {
+        Some(MediaKind::Sound) => media.length() / 200,
+        Some(MediaKind::Picture) | None => media.files.len() * 1_024,
     }
 }
 

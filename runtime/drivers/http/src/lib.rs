@@ -12,10 +12,12 @@
 
 mod api;
 mod ask;
+mod body;
 mod commands;
 mod completion;
 mod config;
 mod conversations;
+mod documents;
 mod downloads;
 mod error;
 mod front;

@@ -144,6 +144,14 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
         None
     }
 
+    /// The text of a document, of at most `most` bytes, and what it lacks.
+    ///
+    /// # Errors
+    /// A sentence for its sender.
+    fn document(&self, _file: &[u8], _most: usize) -> Result<(String, Vec<String>), String> {
+        Err("this node reads no documents".to_owned())
+    }
+
     /// The addresses of this computer in its local networks.
     fn addresses(&self) -> Vec<IpAddr> {
         Vec::new()

@@ -76,6 +76,22 @@ impl Models {
         self.named(id).or_else(|| self.alike(id))
     }
 
+    /// The model for a recording. Programs have OpenAI's names built in, and get any that hears.
+    pub(crate) fn for_speech(&self, id: &str) -> Result<Label<NAME_BYTES_MAX>, ApiError> {
+        let id = Label::truncated(id);
+        let is_any = ["", "whisper", "whisper-1"].contains(&&*id) || id.ends_with("-transcribe");
+        if !is_any || self.find(&id).is_some() {
+            return Ok(id);
+        }
+        let hearing = self.iter().filter(|it| it.lineage.hears());
+        let found = hearing.min_by_key(|it| !it.compute.is_loaded());
+        found.map(|it| it.name.clone()).ok_or_else(|| {
+            let message = "no connected computer has a model for speech: `mesh-node pull \
+                           ggerganov/whisper.cpp` gets one";
+            ApiError::new(404, "model_not_found", message).about("model")
+        })
+    }
+
     /// The name of the model that a client means, where no model has exactly this name.
     pub(crate) fn corrected(&self, id: &str) -> Option<Label<NAME_BYTES_MAX>> {
         match self.named(id) {
@@ -109,6 +125,7 @@ pub(crate) fn is_alike(name: &str, id: &str) -> bool {
 
 fn model_json(advert: &ModelAdvert, since: Wall) -> Value {
     let mut about = json!({ "digest": advert.model.to_string(), "context": advert.context });
+    about["inputs"] = json!(advert.lineage.inputs());
     if advert.lineage.embeds() {
         about["embeds"] = Value::Bool(true);
     }
@@ -242,22 +259,24 @@ pub(crate) async fn show(
         family => family,
     };
     let context = format!("{family}.context_length");
+    let capabilities: &[&str] = match &advert.lineage {
+        lineage if lineage.embeds() => &["embedding"],
+        lineage if lineage.hears() => &["audio"],
+        lineage if lineage.sees => &["completion", "tools", "vision"],
+        _ => &["completion", "tools"],
+    };
     Ok(ok(&json!({
-            "modelfile": "",
-            "parameters": "",
-            "template": "",
-            "details": details(advert),
-            "model_info": {
-                "general.architecture": family,
-                "general.basename": &*advert.name,
-                context: advert.context,
-            },
-            "capabilities": if advert.lineage.embeds() {
-    &["embedding"][..]
-    } else {
-    &["completion", "tools"]
-    },
-        })))
+        "modelfile": "",
+        "parameters": "",
+        "template": "",
+        "details": details(advert),
+        "model_info": {
+            "general.architecture": family,
+            "general.basename": &*advert.name,
+            context: advert.context,
+        },
+        "capabilities": capabilities,
+    })))
 }
 
 /// The release of Ollama whose API this is: programs refuse older ones, VS Code those before 0.6.4.

@@ -21,6 +21,7 @@ const BOTH: &[File] = files![
     "page.css",
     "api.js",
     "dom.js",
+    "attachments.js",
     "chat.js",
     "markdown.js",
     "marked.js"

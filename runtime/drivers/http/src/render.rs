@@ -4,11 +4,12 @@ mod anthropic;
 mod ollama;
 mod openai;
 mod responses;
+mod speech;
 mod texts;
 
 pub(crate) use ollama::date;
 
-use crate::ask::{Ask, Shape};
+use crate::ask::{Ask, Shape, TranscriptForm};
 use crate::error::ApiError;
 use crate::parts::{Part, Reader, Whole};
 use bytes::Bytes;
@@ -136,8 +137,21 @@ impl Answer {
             Shape::Vectors => return texts::of_openai(answer, all),
             Shape::OllamaVectors => return texts::of_ollama(answer, all),
             Shape::OllamaVector => return texts::one_of_ollama(first),
+            Shape::Transcript(form) => return Ok(speech::whole(first, form)),
         };
         Ok(body.to_string())
+    }
+
+    /// The type of a whole answer that is no JSON.
+    pub(crate) const fn type_of_whole(&self) -> Option<&'static str> {
+        let Shape::Transcript(form) = self.ask.shape else {
+            return None;
+        };
+        match form {
+            TranscriptForm::Json | TranscriptForm::VerboseJson => None,
+            TranscriptForm::Text | TranscriptForm::Srt => Some("text/plain; charset=utf-8"),
+            TranscriptForm::Vtt => Some("text/vtt; charset=utf-8"),
+        }
     }
 
     pub(crate) const fn content_type(&self) -> &'static str {
@@ -159,6 +173,7 @@ impl Answer {
             Shape::Responses => Box::new(responses::Stream::new(self)),
             Shape::Messages | Shape::Count => Box::new(anthropic::Stream::new(self)),
             Shape::OllamaChat | Shape::OllamaText => Box::new(ollama::Stream(self)),
+            Shape::Transcript(form) => Box::new(speech::Stream::new(self, form)),
         }
     }
 

@@ -1,19 +1,25 @@
 //! Which request goes where, on each of the listeners.
 
-use crate::api::{Listener, Whole};
+use crate::api::Listener;
 use crate::ask::{Ask, Shape};
+use crate::body::Holds;
 use crate::completion::{self, Arrival};
 use crate::error::ApiError;
 use crate::front::Side;
 use crate::links::{log_in, open_for_phone};
 use crate::models::{model, models, pull, running, show, tags, version};
-use crate::{commands, conversations, downloads, guard, management, pages, records};
+use crate::{
+    body, commands, conversations, documents, downloads, guard, management, pages, records,
+};
 use axum::extract::{Request, State};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
+use messages::limits::MEDIA_BYTES_MAX;
+use tokio::task::spawn_blocking;
 
 pub(crate) fn of(listener: &Listener) -> Router {
     let only = |check: Check| from_fn_with_state((listener.clone(), check), passed);
@@ -73,7 +79,7 @@ pub(crate) const COMPLETIONS: [(&str, Shape); 11] = [
     ("/api/embeddings", Shape::OllamaVector),
 ];
 const OTHERS: &str = "/v1/models /api/tags /api/ps /api/pull /api/show /api/version /chat /health \
-    /readyz";
+    /readyz /v1/audio/transcriptions /v1/audio/translations";
 
 fn api() -> Router<Listener> {
     let routes = Router::new()
@@ -84,6 +90,7 @@ fn api() -> Router<Listener> {
         .route("/api/pull", post(pull))
         .route("/api/show", post(show))
         .route("/api/version", get(version))
+        .route("/v1/audio/translations", transcribe(true))
         .merge(beside_chats());
     let completions = COMPLETIONS.into_iter();
     completions.fold(routes, |routes, (path, shape)| {
@@ -98,6 +105,14 @@ fn guests() -> Router<Listener> {
         .route(COMPLETIONS[0].0, complete(Shape::Chat))
         .route("/names/{node}", get(name_of))
         .merge(conversations::list_route())
+        .merge(into_text())
+}
+
+/// What turns the files of a chat page into text.
+fn into_text() -> Router<Listener> {
+    Router::new()
+        .route("/v1/audio/transcriptions", transcribe(false))
+        .route("/chat/documents", post(documents::read))
 }
 
 fn console() -> Router<Listener> {
@@ -131,6 +146,7 @@ fn beside_chats() -> Router<Listener> {
         .route("/names/{node}", get(name_of))
         .route("/chat/prompts", get(records::prompts_of_all_networks))
         .merge(conversations::routes())
+        .merge(into_text())
 }
 
 /// What a node is called, for pages that show who answers.
@@ -146,10 +162,45 @@ async fn name_of(
 
 fn complete(shape: Shape) -> MethodRouter<Listener> {
     let run = async move |State(at): State<Listener>,
-                          Extension(arrival): Extension<Arrival>,
-                          Whole(body): Whole| {
-        let ask = Ask::parse(shape, &body)?;
-        drop(body);
+                          Extension(mut arrival): Extension<Arrival>,
+                          request: Request| {
+        let holds = if shape.has_pictures() {
+            Holds::Pictures
+        } else {
+            Holds::Text
+        };
+        let json;
+        (json, arrival.room) = body::read(request, &at, holds).await?;
+        let is_large = json.len() > at.gate.front.config().limits.body_bytes;
+        let parse = move || Ask::parse(shape, &body::unmarked(json));
+        let ask = if is_large {
+            // Other connections do not wait for it.
+            spawn_blocking(parse)
+                .await
+                .map_err(|_| ApiError::lost())??
+        } else {
+            parse()?
+        };
+        completion::run(&at.gate, arrival, ask).await
+    };
+    post(run)
+}
+
+/// `translates`: the words are wanted in English.
+fn transcribe(translates: bool) -> MethodRouter<Listener> {
+    let run = async move |State(at): State<Listener>,
+                          Extension(mut arrival): Extension<Arrival>,
+                          request: Request| {
+        let kind = request.headers().get(CONTENT_TYPE);
+        let kind = kind
+            .and_then(|it| it.to_str().ok())
+            .unwrap_or_default()
+            .to_owned();
+        let most = MEDIA_BYTES_MAX + at.gate.front.config().limits.body_bytes;
+        let form;
+        (form, arrival.room) = body::read(request, &at, Holds::File(most)).await?;
+        let mut ask = Ask::transcript(&kind, form, translates).await?;
+        ask.model = at.gate.front.models().for_speech(&ask.model)?;
         completion::run(&at.gate, arrival, ask).await
     };
     post(run)
@@ -177,8 +228,9 @@ async fn no_route(State(at): State<Listener>, uri: Uri) -> ApiError {
         Side::Api => {
             "there is no such route here: this port answers GET /v1/models, GET /v1/models/{id}, \
              POST /v1/chat/completions, /v1/completions, /v1/responses, /v1/messages, \
-             /v1/embeddings, /tokenize, /api/chat, /api/generate, /api/embed and /api/show, GET \
-             /api/tags, /api/ps, /health, /readyz, and /chat for browsers"
+             /v1/embeddings, /v1/audio/transcriptions, /tokenize, /api/chat, /api/generate, \
+             /api/embed and /api/show, GET /api/tags, /api/ps, /health, /readyz, and /chat for \
+             browsers"
         }
         Side::Guests => "there is only a chat here: open the link as you got it",
         Side::Console | Side::Phone => {

@@ -31,8 +31,8 @@ use serde_json::{Value, json};
 /// relay        url, connected, refused, outside (this node's address as it sees it), symmetric
 ///              (whether the router gives each connection another one), ahead (seconds of this
 ///              node's clock before the relay's); null where there is none
-/// models[]     id, digest, context, family, mode, loaded (whether it is in memory somewhere: if
-///              not, its first request loads it)
+/// models[]     id, digest, context, family, mode, inputs[] (text|image|audio),
+///              loaded (whether it is in memory somewhere: if not, its first request loads it)
 /// actors[]     address, type (as in the sources: `Roster`, `InferenceWorker`, …), branch (of the
 ///              supervision tree), state (running|restarting|failed|gone), starts, why
 /// ```
@@ -265,6 +265,7 @@ fn model_json(advert: &ModelAdvert) -> Value {
         "context": advert.context,
         "family": unless_empty(&advert.lineage.family),
         "mode": unless_empty(&advert.lineage.mode),
+        "inputs": advert.lineage.inputs(),
         "loaded": advert.compute.is_loaded(),
     })
 }

@@ -109,6 +109,19 @@ impl<F: Frame> FrameReader<F> {
         timeout(SHARE_WAIT, self.take_share()).await.map_err(late)
     }
 
+    /// Appends the bytes that follow the last frame until there are so many. Dropping it loses
+    /// nothing, and the caller bounds the wait.
+    pub(crate) async fn rest(&mut self, bytes: &mut Vec<u8>, length: usize) -> Result<(), Ended> {
+        loop {
+            let count = self.buffer.len().min(length - bytes.len());
+            bytes.extend_from_slice(&self.buffer.split_to(count));
+            if bytes.len() == length {
+                return Ok(());
+            }
+            self.fill().await?;
+        }
+    }
+
     /// How many bytes of the next frame have arrived.
     pub(crate) fn here(&self) -> usize {
         self.buffer.len()

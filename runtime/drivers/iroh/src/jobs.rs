@@ -1,7 +1,7 @@
 //! The asking side of job streams.
 
 use crate::control::{Unopened, open_now, reset};
-use crate::frames::{FrameReader, write_out};
+use crate::frames::{FrameReader, Unwritten, write_out};
 use crate::line::JobLine;
 use crate::links::DRAIN_WAIT;
 use crate::shared::{Shared, code};
@@ -69,6 +69,7 @@ impl Shared {
         job: Box<Job>,
     ) -> Result<(Ask, JobStream), Unopened> {
         let (attempt, line) = (job.id.attempt, JobLine::of(&job));
+        let files: Vec<Bytes> = job.options.media.contents().cloned().collect();
         let frame = JobRequest::from(job).encode();
         let frame = frame.map_err(|_| Unopened::Gone)?;
         let mut links = self.links();
@@ -92,19 +93,20 @@ impl Shared {
             .port
             .leaf(Address::Stream(id), Arc::clone(&inbox) as Arc<dyn Leaf>);
         leaf.watch(Address::Proxy(request));
+        let bytes = [vec![preface, Bytes::from(frame)], files].concat();
         let ask = Ask {
             id,
             request,
             attempt,
             provider: peer,
             line,
-            arriving: (preface.len() + frame.len()) / 1024,
+            arriving: bytes.iter().map(Bytes::len).sum::<usize>() / 1024,
             alive,
             inbox,
             leaf,
         };
         let stream = JobStream {
-            bytes: vec![preface, Bytes::from(frame)],
+            bytes,
             send,
             reader: FrameReader::sharing(recv, large),
         };
@@ -128,7 +130,7 @@ struct Ask {
 
 /// The stream itself.
 struct JobStream {
-    /// The preface and the request.
+    /// The preface, the request and its files.
     bytes: Vec<Bytes>,
     send: SendStream,
     reader: FrameReader<JobReply>,
@@ -158,7 +160,9 @@ impl Ask {
     /// Writes the request, then reads replies up to the last one. An error is the code with which
     /// the stream ends: the job was cancelled, or its last reply will not arrive.
     async fn exchange(&mut self, stream: &mut JobStream) -> Result<(), VarInt> {
-        self.send_job(stream).await?;
+        if !self.send_job(stream).await? {
+            return Ok(());
+        }
         stream.bytes = Vec::new();
         let mut flow = self.inbox.flow.subscribe();
         let mut accepted = false;
@@ -193,17 +197,31 @@ impl Ask {
         }
     }
 
-    /// Writes the request. Meanwhile its provider may only report that the request is arriving.
-    async fn send_job(&mut self, stream: &mut JobStream) -> Result<(), VarInt> {
+    /// Writes the request. Meanwhile its provider may report that the request is arriving, or
+    /// refuse it before its files have. Returns whether the job goes on.
+    async fn send_job(&mut self, stream: &mut JobStream) -> Result<bool, VarInt> {
         let mut written = pin!(write_out(&mut stream.send, &mut stream.bytes));
         loop {
             let reply = tokio::select! {
                 biased;
-                written = &mut written => return written.map_err(|_| code::LOST),
+                written = &mut written => match written {
+                    // The stream has a refusal, or is reset.
+                    Ok(()) | Err(Unwritten::Stopped) => return Ok(true),
+                    Err(Unwritten::Stalled) => return Err(code::LOST),
+                },
                 reply = stream.reader.next() => reply,
             };
             match reply {
                 Ok(JobReply::Beacon(ARRIVING)) => self.is_arriving()?,
+                Ok(reply @ (JobReply::Limited(_) | JobReply::Refused(_)))
+                    if reply.attempt() == self.attempt =>
+                {
+                    let last = reply.is_last();
+                    self.deliver(reply).await?;
+                    if last {
+                        return Ok(false);
+                    }
+                }
                 Ok(_) | Err(_) => return Err(code::LOST),
             }
         }

@@ -54,6 +54,7 @@
 
 mod admin;
 mod admission;
+mod arrival;
 mod away;
 mod certificates;
 mod codes;

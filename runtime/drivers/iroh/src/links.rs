@@ -42,6 +42,8 @@ const SESSION_STREAMS: u32 = 16;
 /// The incomplete large frames of job streams that a link's readers hold, in KiB: nine of the
 /// largest jobs. A peer that begins more of them and does not end them blocks only itself.
 const LARGE_KIB_MAX: usize = 16 * 1024;
+/// The files of one link's jobs that are held, in KiB: two of the largest, or fifty photos.
+const MEDIA_KIB_MAX: usize = 2 * messages::limits::MEDIA_BYTES_MAX / 1024;
 /// How long data that has arrived may still be read after a connection ends.
 pub(crate) const DRAIN_WAIT: Duration = Duration::from_millis(500);
 
@@ -125,6 +127,8 @@ pub(crate) struct Link {
     pub(crate) early_streams: u32,
     /// The budget of job streams for incomplete large frames, in KiB.
     pub(crate) large: Arc<Semaphore>,
+    /// The budget of the peer's jobs for their files, in KiB.
+    pub(crate) media: Arc<Semaphore>,
     /// Shared with each job that this node serves on the link.
     pub(crate) served: Arc<()>,
     pub(crate) direct: DirectPath,
@@ -306,6 +310,7 @@ impl Shared {
             sessions: BTreeMap::new(),
             early_streams: 0,
             large: Arc::new(Semaphore::new(LARGE_KIB_MAX)),
+            media: Arc::new(Semaphore::new(MEDIA_KIB_MAX)),
             served: Arc::default(),
             direct: DirectPath::default(),
         };

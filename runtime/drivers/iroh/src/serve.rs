@@ -1,6 +1,7 @@
 //! Streams that a peer opened: what they are for, and the serving side of jobs, which has a bounded
 //! queue of replies and a task that writes them.
 
+use crate::arrival;
 use crate::control::reset;
 use crate::frames::{FrameReader, Unwritten, finish_out, write_out};
 use crate::line::JobLine;
@@ -14,14 +15,15 @@ use lending::JobTab;
 use messages::inference_worker::{Input, Sink};
 use messages::ports::stream::Command;
 use messages::request_proxy::Flow;
-use messages::wire::latest::{ARRIVING, Frame, JobReply, JobRequest, Preface, Purpose, Refused};
+use messages::wire::latest::{Frame, JobReply, Preface, Purpose, Refused};
 use messages::{
-    Address, DeviceId, LinkId, Message, Name, NetworkId, NodeId, Refusal, StreamId, peer_session,
+    Address, DeviceId, Job, LinkId, Message, Name, NetworkId, NodeId, Refusal, StreamId,
+    peer_session,
 };
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
 impl Shared {
@@ -109,28 +111,29 @@ impl Shared {
         let mut reader = FrameReader::sharing(recv, member.large);
         // A job that waits for others to arrive still has its own time afterwards.
         let job = match reader.ready(HEAD_WAIT).await {
-            Ok(()) => timeout(ARRIVAL_MAX, arrival(&mut reader, &mut send)).await,
-            Err(_) => Ok(None),
+            Ok(()) => arrival::job(&mut reader, &mut send).await,
+            Err(_) => None,
         };
-        let Ok(Some(job)) = job else {
+        let Some(mut job) = job else {
             self.counts().unread_jobs.add_one();
             return reset(&mut send, reader.recv_mut(), code::BAD);
         };
-        let job = job.into_job();
         let line = JobLine::of(&job);
         let inbox = Arc::new(ReplyInbox::new(job.id.attempt, member.last_replies));
-        let (now, lending) = (self.port.now().wall, &self.config.lending);
-        let tab = lending
-            .locked()
-            .open_job(now, (member.peer, &member.person), &job);
-        let mut tab = match tab {
-            Ok(tab) => Metered { tab, shared: &self },
+        // A job is refused before its files are read.
+        let mut tab = match self.meter((member.peer, &member.person), &member.media, &job) {
+            Ok(tab) => tab,
             Err(refusal) => {
                 refusal.into_iter().for_each(|reply| drop(inbox.put(reply)));
                 let _ = inbox.write(&mut send, &line, |_| None).await;
                 return finish_out(&mut send).await;
             }
         };
+        let files = arrival::files(&mut job.options.media, &mut reader, &mut send);
+        if files.await.is_none() {
+            self.counts().unread_jobs.add_one();
+            return reset(&mut send, reader.recv_mut(), code::BAD);
+        }
         let leaf = self
             .port
             .leaf(Address::Stream(stream), Arc::clone(&inbox) as Arc<dyn Leaf>);
@@ -153,11 +156,32 @@ impl Shared {
         drop(member.served);
     }
 
+    /// Counts a job against the budgets for files and the owner's rules, or refuses it.
+    fn meter(
+        &self,
+        asker: (NodeId, &Name),
+        budget: &Arc<Semaphore>,
+        job: &Job,
+    ) -> Result<Metered<'_>, Vec<JobReply>> {
+        let Some(room) = arrival::room(&job.options.media, [budget, &self.media]) else {
+            let (attempt, retry_after_ms) = (job.id.attempt, RETRY_AFTER_MS);
+            let why = Refusal::Busy { retry_after_ms };
+            return Err(vec![JobReply::Refused(Refused { attempt, why })]);
+        };
+        let now = self.port.now().wall;
+        Ok(Metered {
+            tab: self.config.lending.locked().open_job(now, asker, job)?,
+            shared: self,
+            _room: room,
+        })
+    }
+
     /// The peer that opened the stream, if its session admitted that peer.
     fn member(&self, link: LinkId, network: NetworkId) -> Option<Member> {
         let mut links = self.links();
         let found = links.links.get(&link)?;
         let (large, served) = (Arc::clone(&found.large), Arc::clone(&found.served));
+        let media = Arc::clone(&found.media);
         let session = links.session(link, network)?;
         let peer = session.end.peer;
         let (alive, last_replies) = (session.alive.subscribe(), session.last_replies.clone());
@@ -168,32 +192,10 @@ impl Shared {
             alive,
             last_replies,
             large,
+            media,
             served,
         })
     }
-}
-
-/// Waits for a job as long as more of it arrives, and tells its asker so. Over a slow path a long
-/// prompt takes minutes, and a silent provider could not be told from one that is gone.
-async fn arrival(
-    reader: &mut FrameReader<JobRequest>,
-    send: &mut SendStream,
-) -> Option<JobRequest> {
-    let (mut here, mut still) = (0, 0);
-    while still < STILL_MAX {
-        if let Ok(job) = timeout(ARRIVING_EVERY, reader.next()).await {
-            return job.ok();
-        }
-        let before = std::mem::replace(&mut here, reader.here());
-        if here < before + ARRIVING_BYTES {
-            still += 1;
-            continue;
-        }
-        still = 0;
-        let beacon = JobReply::Beacon(ARRIVING).encode().ok()?;
-        write_out(send, &mut [Bytes::from(beacon)]).await.ok()?;
-    }
-    None
 }
 
 /// An admitted peer that opened a stream.
@@ -204,6 +206,7 @@ struct Member {
     alive: watch::Receiver<()>,
     last_replies: watch::Sender<()>,
     large: Arc<Semaphore>,
+    media: Arc<Semaphore>,
     /// Held as long as its job is served.
     served: Arc<()>,
 }
@@ -212,6 +215,8 @@ struct Member {
 struct Metered<'a> {
     tab: JobTab,
     shared: &'a Shared,
+    /// The memory for its files.
+    _room: Vec<OwnedSemaphorePermit>,
 }
 
 impl Metered<'_> {
@@ -446,14 +451,6 @@ impl Leaf for ReplyInbox {
 const PREFACE_WAIT: Duration = Duration::from_secs(5);
 /// The head of a request follows the preface.
 const HEAD_WAIT: Duration = Duration::from_secs(10);
-/// How often a job's asker is told that it arrives: well under the second that the asker waits.
-const ARRIVING_EVERY: Duration = Duration::from_millis(300);
-/// The bytes that must arrive in that time to count as progress.
-const ARRIVING_BYTES: usize = 1024;
-/// Enough for the largest job at 3 KiB a second.
-const ARRIVAL_MAX: Duration = Duration::from_secs(600);
-/// After this many intervals without progress, 10 s in all, the job is given up.
-const STILL_MAX: u32 = 33;
 /// The queued bytes at which the worker is told Full: some hundred steps of the fastest engine.
 const HIGH_WATER: usize = 64 * 1024;
 /// The queued bytes at which it is told Ready: enough to write until the worker reacts.

@@ -30,6 +30,8 @@ pub(crate) struct Shared {
     pub(crate) codes: Codes,
     pub(crate) consoles: Consoles,
     pub(crate) files: Files,
+    /// The budget of all peers' jobs for their files, in KiB.
+    pub(crate) media: Arc<tokio::sync::Semaphore>,
     links: Mutex<Links>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -49,6 +51,7 @@ impl Shared {
             codes: Codes::default(),
             consoles: Consoles::default(),
             files: Files::default(),
+            media: Arc::new(tokio::sync::Semaphore::new(crate::arrival::NODE_KIB_MAX)),
             links,
             tasks,
         })

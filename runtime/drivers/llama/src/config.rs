@@ -386,6 +386,11 @@ impl LlamaConfig {
         self.models.is_empty() && self.unserved.is_empty()
     }
 
+    /// Whether a model is to take pictures. A split one has no way for them.
+    pub(crate) const fn sees(&self, model: &ModelFile) -> bool {
+        model.projector.is_some() && self.split.is_none()
+    }
+
     /// How a model is run.
     #[must_use]
     pub fn run(&self, model: &ModelFile) -> Run {
@@ -482,6 +487,10 @@ impl LlamaConfig {
     /// an equal part of the rest. If there is less memory than that, all models get the same.
     fn shares(&self) -> Vec<u64> {
         let own = |model: &ModelFile| {
+            // What a model for speech takes does not grow with more.
+            if model.header.hears() {
+                return Some(self.least(model).saturating_sub(model.bytes()));
+            }
             let memory = self.own(model).memory?;
             Some(memory.saturating_sub(model.bytes()))
         };
@@ -507,6 +516,10 @@ impl LlamaConfig {
         let run = self.run(model);
         let affordable = self.affordable(model, bytes);
         let longest = self.longest(model);
+        if model.header.hears() {
+            let (context, cells) = (longest, 0);
+            return Room { context, cells };
+        }
         let context = longest.min((affordable / own_cells(run)).max(CONTEXT_LEAST));
         let mut shared = run.slots.saturating_mul(CELLS_PER_REQUEST);
         if self.gpus.is_empty() && !self.is_limited() && self.own(model).memory.is_none() {
@@ -539,7 +552,7 @@ impl LlamaConfig {
     #[must_use]
     pub fn lacks_memory(&self, at: usize) -> bool {
         let (model, share) = (&self.models[at], self.shares()[at]);
-        self.affordable(model, share) < self.least_cells(model)
+        !model.header.hears() && self.affordable(model, share) < self.least_cells(model)
     }
 
     fn least_cells(&self, model: &ModelFile) -> u32 {
@@ -551,6 +564,8 @@ impl LlamaConfig {
     #[must_use]
     pub fn longest(&self, model: &ModelFile) -> u32 {
         let most = match self.own(model).context {
+            // The length of a recording costs no memory.
+            _ if model.header.hears() => CONTEXT_MAX,
             // Such a model reads a text at once, which takes memory quadratic in its length.
             None if model.embeds() => self.all.context_max.min(EMBEDDED_MAX),
             _ => self.run(model).context_max,

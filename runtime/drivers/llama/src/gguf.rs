@@ -10,6 +10,7 @@ mod foreign;
 mod layout;
 mod stages;
 mod view;
+mod whisper;
 
 #[cfg(test)]
 pub(crate) mod forge;
@@ -120,6 +121,12 @@ pub enum GgufError {
 }
 
 impl Header {
+    /// Whether the model turns speech into text.
+    #[must_use]
+    pub fn hears(&self) -> bool {
+        self.architecture == whisper::ARCHITECTURE
+    }
+
     /// Whether the model turns texts into vectors, and does not continue them, by its architecture
     /// and the keys `attention.causal` and `pooling_type`, as the pinned llama.cpp reads them. An
     /// unknown architecture is taken for one that continues text.
@@ -170,13 +177,27 @@ impl Shape {
 }
 
 /// Reads and checks the header of a file of `length` bytes: a whole model, or the first part of a
-/// split one.
+/// split one. A model of Whisper has a format of its own, and gets a header all the same.
 ///
 /// # Errors
 /// Returns a [`GgufError`], which describes the problem in a sentence.
-pub fn read_header(file: impl Read, length: u64) -> Result<Header, GgufError> {
-    let Parsed { facts, tensors, .. } = read(file, length)?;
+pub fn read_header(mut file: impl Read, length: u64) -> Result<Header, GgufError> {
+    let mut head = Vec::new();
+    let mut beginning = file.by_ref().take(length.min(whisper::HEAD_BYTES));
+    beginning.read_to_end(&mut head)?;
+    if let Some(header) = whisper::header(&head, length) {
+        return header;
+    }
+    let Parsed { facts, tensors, .. } = read(head.chain(file), length)?;
     facts.header(tensors.len())
+}
+
+/// Reads and checks the header of a projector. Returns the width of the model that it is for, or 0
+/// if it does not say; nothing if the file is no projector for pictures.
+pub(crate) fn read_projector(file: impl Read, length: u64) -> Option<u32> {
+    let facts = read(file, length).ok()?.facts;
+    let width = facts.number("clip.vision.projection_dim").unwrap_or(0);
+    (facts.number("clip.has_vision_encoder") == Some(1)).then_some(width)
 }
 
 /// Reads and checks the header of any part of a split model, of `length` bytes: only the first part

@@ -7,6 +7,7 @@
 use crate::config::{Room, Run};
 use crate::gguf::{Table, View};
 use crate::process::Device;
+use bytes::Bytes;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::{Command, Event};
 use messages::wire::stage::{Call, Reply};
@@ -31,6 +32,17 @@ pub(crate) enum ToChild {
     Call(Call),
     /// A part of the helper's reply, to the owner's process.
     Reply(Reply),
+    /// The first frame, instead of Load: turn a file of `length` bytes into a text of at most
+    /// `most`, and end.
+    Document { length: usize, most: usize },
+    /// A part of the files that follow a job, or of a document.
+    Piece(Bytes),
+}
+
+/// The frames of a file.
+pub(crate) fn pieces(file: &[u8]) -> impl Iterator<Item = ToChild> {
+    let pieces = file.chunks(PIECE_BYTES);
+    pieces.map(|piece| ToChild::Piece(Bytes::copy_from_slice(piece)))
 }
 
 /// The configuration of the child.
@@ -60,10 +72,23 @@ pub(crate) struct ModelSetup {
     pub(crate) state_cache: u64,
     /// Whether it turns texts into vectors.
     pub(crate) embeds: bool,
+    /// Whether it turns speech into text.
+    pub(crate) hears: bool,
+    /// The file with which it sees.
+    pub(crate) projector: Option<String>,
     /// Whether its first request loads it, and not the start of the process.
     pub(crate) waits: bool,
     /// The layers that are computed here, if the model is split.
     pub(crate) stage: Option<StageSetup>,
+}
+
+impl Setup {
+    /// All files that the child reads.
+    #[cfg(all(feature = "llama", unix))]
+    pub(crate) fn files(&self) -> impl Iterator<Item = &String> {
+        let models = self.models.iter();
+        models.flat_map(|model| model.parts.iter().chain(&model.projector))
+    }
 }
 
 /// A stage of a split model.
@@ -86,6 +111,8 @@ pub(crate) struct Placed {
     pub(crate) layers_all: u32,
     /// Bytes of the GPUs' memory that are in use, by this model and by others, and all of them.
     pub(crate) memory: Option<(u64, u64)>,
+    /// Whether its projector is loaded.
+    pub(crate) sees: bool,
 }
 
 /// A message from the child. `model` is the index of a model in its [`Setup`].
@@ -114,6 +141,8 @@ pub(crate) enum FromChild {
     Call(Call),
     /// A part of the reply of a helper's process.
     Reply(Reply),
+    /// The text of a document and what it lacks, or why there is none.
+    Document(Result<(String, Vec<String>), String>),
 }
 
 /// A frame with its length before it.
@@ -171,6 +200,8 @@ const LENGTH_BYTES: usize = 4;
 /// A job with the longest prompt (960 KiB) and the longest resume log (131,072 ids of up to five
 /// bytes), or the templates of many models, with room for the rest.
 pub(crate) const FRAME_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// A part of a file: small beside the limit of a frame, and large beside its cost.
+const PIECE_BYTES: usize = 256 * 1024;
 /// llama.cpp takes 16 GPUs.
 pub(crate) const DEVICES_MAX: usize = 32;
 /// One each for files, system calls and limits, and room for as many again.

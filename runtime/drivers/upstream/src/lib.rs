@@ -27,7 +27,7 @@ use messages::{
     Prompt, Refusal, TokenId, TokenPiece, inference_worker,
 };
 use models::{Kind, Offered};
-use request::{Request, request};
+use request::{Request, is_about_pictures, request, without_pictures};
 use reqwest::Response;
 use reqwest::header::CONTENT_TYPE;
 use serde_json::Value;
@@ -119,10 +119,12 @@ impl UpstreamEngine {
     }
 
     fn begin(&mut self, job: &Job) -> Result<(), Refusal> {
-        let asked = {
+        let (asked, unseen) = {
             let (kind, names) = &*self.shared.offered.locked();
             let model = names.get(&job.model).ok_or(Refusal::NoModel)?;
-            request(job, &model.id, *kind)?
+            let unseen = without_pictures(job).filter(|_| model.sees.is_none());
+            let unseen = unseen.and_then(|job| request(&job, &model.id, *kind).ok());
+            (request(job, &model.id, *kind)?, unseen)
         };
         let (sender, drawn) = mpsc::channel(AHEAD);
         let begun = Begun {
@@ -140,7 +142,15 @@ impl UpstreamEngine {
             let ended = if is_vector {
                 shared.embed(&asked, &mut begun, &sender).await
             } else {
-                shared.answer(&asked, most, &mut begun, &sender).await
+                match (
+                    shared.answer(&asked, most, &mut begun, &sender).await,
+                    unseen,
+                ) {
+                    (Err(why), Some(unseen)) if begun.is_some() && is_about_pictures(&why) => {
+                        shared.answer(&unseen, most, &mut begun, &sender).await
+                    }
+                    (ended, _) => ended,
+                }
             };
             if let Err(Refusal::EngineFailed(why)) = &ended {
                 // Who asked hears only that it failed.
@@ -252,7 +262,11 @@ impl Shared {
         for model in &mut models {
             // Ollama says it for those in memory only.
             let known = self.offered.locked().1.get(&model.advert().model).cloned();
-            model.context = known.map_or(model.context, |known| known.context);
+            match known {
+                Some(known) => (model.context, model.sees) = (known.context, known.sees),
+                None if kind == Kind::Ollama => model.sees = self.sees_at_ollama(&model.id).await,
+                None => {}
+            }
         }
         if let Some(route) = kind.limits()
             && let Ok(text) = self.server.get(route).await
@@ -264,6 +278,19 @@ impl Shared {
         *self.offered.locked() = (kind, ids.zip(models).collect());
         adverts.dedup();
         Ok(adverts)
+    }
+
+    /// Ollama says for one model at a time whether it sees.
+    async fn sees_at_ollama(&self, model: &str) -> Option<bool> {
+        let asked = Request {
+            path: "/api/show",
+            body: serde_json::json!({ "model": model }),
+            in_turns: None,
+            in_words: None,
+        };
+        let text = async { whole(self.server.ask(&asked).await.ok()?).await.ok() };
+        let said: Value = serde_json::from_str(&timeout(LIST_MAX, text).await.ok()??).ok()?;
+        Some(said["capabilities"].as_array()?.contains(&"vision".into()))
     }
 
     /// Sends signs of life while the server loads a model, or reads a long prompt. It shows none

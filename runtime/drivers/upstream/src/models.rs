@@ -32,6 +32,8 @@ pub(crate) struct Offered {
     pub(crate) context: u32,
     /// Whether it turns texts into vectors.
     pub(crate) embeds: bool,
+    /// Whether it takes pictures; nothing if the server does not say, and is to be tried.
+    pub(crate) sees: Option<bool>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -69,6 +71,7 @@ pub(crate) fn read(text: &str) -> Option<(Kind, Vec<Offered>)> {
             Kind::LmStudio | Kind::LlamaCpp | Kind::Vllm | Kind::Mesh | Kind::Other => CONTEXT,
         }),
         embeds: embeds(&entry.id),
+        sees: None,
         id: entry.id,
     });
     Some((kind, models.collect()))
@@ -92,7 +95,7 @@ impl Kind {
         }
     }
 
-    /// Takes the lengths from what it says there.
+    /// Takes the lengths from what it says there, and which models see.
     pub(crate) fn read_limits(self, text: &str, models: &mut [Offered]) {
         let Ok(said) = serde_json::from_str::<Value>(text) else {
             return;
@@ -113,7 +116,16 @@ impl Kind {
                 Self::Vllm | Self::Mesh | Self::Other => None,
             }
         };
+        let sees = |id: &str| match self {
+            Self::LmStudio => {
+                let entry = said["data"].as_array()?.iter().find(|it| it["id"] == id)?;
+                Some(entry["type"].as_str()? == "vlm")
+            }
+            Self::LlamaCpp => said["modalities"]["vision"].as_bool(),
+            Self::Ollama | Self::Vllm | Self::Mesh | Self::Other => None,
+        };
         for model in models {
+            model.sees = sees(&model.id).or(model.sees);
             let context = context_of(&model.id).and_then(|tokens| u32::try_from(tokens).ok());
             model.context = context.filter(|it| *it > 0).unwrap_or(model.context);
         }
@@ -145,7 +157,7 @@ impl Offered {
                 resumable: false,
             },
             context: self.context,
-            lineage: Lineage::new(family, mode),
+            lineage: Lineage::new(family, mode).seeing(self.sees.unwrap_or(!self.embeds)),
         }
     }
 }

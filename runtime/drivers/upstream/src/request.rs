@@ -1,8 +1,10 @@
 //! A job as a request of OpenAI's API. Pure.
 
 use crate::models::Kind;
+use data_encoding::BASE64;
 use dialogue::Dialogue;
-use messages::{Form, Job, Label, Output, Prompt, Refusal, Text};
+use messages::tools::RESULT_OPEN;
+use messages::{ChatMessage, Form, Job, Label, Media, Output, Passage, Prompt, Refusal, Text};
 use serde_json::{Map, Value, json};
 
 /// What is sent to the server.
@@ -51,6 +53,63 @@ impl Request {
     }
 }
 
+/// The job with words in the places of its pictures, for a server that turns out to see none.
+/// Nothing if it has no pictures, or its question has one.
+pub(crate) fn without_pictures(job: &Job) -> Option<Job> {
+    let (Prompt::Chat(messages), media) = (&job.prompt, &job.options.media) else {
+        return None;
+    };
+    let last = &messages.last()?.content;
+    let is_asked = media.is_in(last) && !last.0.starts_with(RESULT_OPEN.as_bytes());
+    (media.kind().is_some() && !is_asked).then(|| {
+        let mut job = job.clone();
+        job.prompt = std::mem::take(&mut job.options.media).unseen_in(&job.prompt);
+        job
+    })
+}
+
+/// Whether a server may have refused a request for its pictures. llama.cpp's calls that a failure.
+pub(crate) fn is_about_pictures(refusal: &Refusal) -> bool {
+    let words = ["image", "mmproj", "multimodal"];
+    matches!(refusal, Refusal::Unsupported(_))
+        || matches!(refusal, Refusal::EngineFailed(why) if words.iter().any(|it| why.contains(it)))
+}
+
+/// Gives each message that has marks of pictures a list of parts instead of its text. A picture is
+/// sent where its mark stands first, so that no text multiplies it.
+fn show_pictures(messages: &mut Value, media: &Media) {
+    let mut shown = std::collections::BTreeSet::new();
+    let messages = messages.as_array_mut().into_iter().flatten();
+    for content in messages.filter_map(|message| message.get_mut("content")) {
+        let passages = media.passages(content.as_str().unwrap_or_default());
+        if passages.iter().all(|it| matches!(it, Passage::Words(_))) {
+            continue;
+        }
+        let parts = passages.into_iter().map(|passage| match passage {
+            Passage::Words(text) => json!({ "type": "text", "text": text }),
+            Passage::Picture(file) if shown.insert(file.digest()) => {
+                let (kind, data) = (kind_of(file.bytes()), BASE64.encode(file.bytes()));
+                let url = format!("data:image/{kind};base64,{data}");
+                json!({ "type": "image_url", "image_url": { "url": url } })
+            }
+            Passage::Picture(_) => json!({ "type": "text", "text": "[a picture from above]" }),
+        });
+        *content = parts.collect();
+    }
+}
+
+/// A picture's format, by its first bytes.
+const fn kind_of(file: &[u8]) -> &'static str {
+    match file {
+        [0x89, ..] => "png",
+        [b'G', ..] => "gif",
+        [b'R', ..] => "webp",
+        [b'B', ..] => "bmp",
+        [0, ..] => "heic",
+        _ => "jpeg",
+    }
+}
+
 /// Writes a job for the model of this name there.
 pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refusal> {
     if !job.resume.is_empty() {
@@ -80,18 +139,17 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
             ));
         }
         (Output::Text, Prompt::Chat(messages)) => {
-            let plain = Dialogue::plain(messages);
-            let with_tools = Dialogue::with_tools(messages);
-            if with_tools.is_some() {
-                in_words = serde_json::to_value(&plain.messages).ok();
+            let dialogue;
+            (dialogue, in_turns, in_words) = forms_of(messages);
+            let mut chat = chat(&dialogue, &job.options.form, kind)?;
+            let forms = [
+                chat.get_mut("messages"),
+                in_turns.as_mut(),
+                in_words.as_mut(),
+            ];
+            for messages in forms.into_iter().flatten() {
+                show_pictures(messages, &job.options.media);
             }
-            let dialogue = with_tools.unwrap_or(plain);
-            let mut turns = dialogue.clone();
-            turns.begin_with_user();
-            if turns != dialogue {
-                in_turns = serde_json::to_value(&turns.messages).ok();
-            }
-            let chat = chat(&dialogue, &job.options.form, kind)?;
             ("/v1/chat/completions", chat)
         }
         (Output::Scores(_) | Output::Tokens | Output::Embedding, _) => {
@@ -120,6 +178,18 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         in_turns,
         in_words,
     })
+}
+
+/// A conversation, with its messages in turns and with its tools in words where that differs.
+fn forms_of(messages: &[ChatMessage]) -> (Dialogue, Option<Value>, Option<Value>) {
+    let written = |dialogue: &Dialogue| serde_json::to_value(&dialogue.messages).ok();
+    let (plain, with_tools) = (Dialogue::plain(messages), Dialogue::with_tools(messages));
+    let in_words = with_tools.as_ref().and_then(|_| written(&plain));
+    let dialogue = with_tools.unwrap_or(plain);
+    let mut turns = dialogue.clone();
+    turns.begin_with_user();
+    let in_turns = (turns != dialogue).then(|| written(&turns)).flatten();
+    (dialogue, in_turns, in_words)
 }
 
 /// Sets how tokens are drawn: as at every other provider.
@@ -244,7 +314,7 @@ const SEEDS: u64 = 1 << 31;
 mod tests {
     use super::*;
     use messages::tools::{TOOLS_CLOSE, TOOLS_OPEN};
-    use messages::{ChatMessage, JobId, List, NodeId, RequestId, Role, TokenId};
+    use messages::{JobId, List, NodeId, RequestId, Role, TokenId};
 
     fn job(messages: &[(Role, &str)]) -> Job {
         let messages = messages.iter().map(|(role, text)| ChatMessage {
@@ -264,6 +334,30 @@ mod tests {
 
     fn body(job: &Job) -> Value {
         request(job, "m", Kind::Other).unwrap().body
+    }
+
+    #[test]
+    fn a_picture_goes_out_once_in_its_place_and_an_earlier_one_can_be_left_out() {
+        let picture = messages::Attachment::new(messages::MediaKind::Picture, "GIF".into());
+        let shown = format!("{0}What?{0}", picture.mark());
+        let with = |messages: &[(Role, &str)]| {
+            let mut asked = job(messages);
+            asked.options.media = Media::of([picture.clone()]);
+            asked
+        };
+        let asked = with(&[(Role::User, &shown)]);
+        let parts = json!([
+            { "type": "image_url", "image_url": { "url": "data:image/gif;base64,R0lG" } },
+            { "type": "text", "text": "What?" },
+            { "type": "text", "text": "[a picture from above]" },
+        ]);
+        assert_eq!(body(&asked)["messages"][0]["content"], parts);
+        assert_eq!(without_pictures(&asked), None);
+        let later = without_pictures(&with(&[(Role::User, &shown), (Role::User, "So?")]));
+        let words = format!("{0}What?{0}", messages::Attachment::UNSEEN);
+        assert_eq!(body(&later.unwrap())["messages"][0]["content"], words);
+        let failed = |why| is_about_pictures(&Refusal::EngineFailed(Label::truncated(why)));
+        assert!(failed("image input is not supported") && !failed("out of memory"));
     }
 
     #[test]

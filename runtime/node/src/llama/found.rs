@@ -114,8 +114,9 @@ impl Found {
         if known.name != model.name && !known.also.contains(&model.name) {
             known.also.push(model.name.clone());
         }
-        // Its file was deleted, and is there again.
-        if known.unchanged().is_err() {
+        // Its file was deleted and is there again, or its projector has come since.
+        let has_gained = known.unchanged_projector().is_none() && model.projector().is_some();
+        if has_gained || known.unchanged().is_err() {
             model.name.clone_from(&known.name);
             model.also.clone_from(&known.also);
             *known = model;

@@ -8,7 +8,7 @@ use kernel::{Exit, ReturnReason, Signal};
 use messages::peer_session::Input as Session;
 use messages::ports::stream::Command;
 use messages::request_proxy::{Flow, Input as Proxy};
-use messages::wire::latest::{Frame, JobReply, JobRequest, Refused};
+use messages::wire::latest::{Frame, HEADER_BYTES, Header, JobReply, JobRequest, Refused};
 use messages::{
     Address, Job, LinkId, Message, Micros, NetworkId, NodeId, Refusal, RequestId, StreamId,
 };
@@ -70,7 +70,7 @@ impl Transport {
     ) {
         let attempt = job.id.attempt;
         let bytes = JobRequest::from(Box::new(job.clone())).encode();
-        let (Some(entry), Ok(bytes)) = (self.links.get(&link), bytes) else {
+        let (Some(entry), Ok(mut bytes)) = (self.links.get(&link), bytes) else {
             let input = Session::OpenFailed {
                 request,
                 attempt,
@@ -78,6 +78,7 @@ impl Transport {
             };
             return ctx.tell(Message::Session(network, peer, input));
         };
+        bytes.extend(job.options.media.contents().flatten());
         let (connection, to) = (entry.connection, entry.peer_index);
         let end = End::Asking(Inbox {
             request,
@@ -143,10 +144,9 @@ impl Transport {
             return;
         };
         let peer = entry.peer;
-        let Ok(Some(request)) = decode::<JobRequest>(bytes) else {
+        let Some(job) = job_of(bytes) else {
             return;
         };
-        let job = request.into_job();
         let end = End::Serving(Outbox::default());
         let stream = self.begin_stream(connection, Some(number), job.id.attempt, end, ctx);
         if let (Some(lending), Some(entry)) = (&mut self.lending, self.streams.get_mut(&stream)) {
@@ -416,4 +416,13 @@ impl Transport {
 /// The world's date.
 const fn wall(ctx: &DriverCtx<'_>) -> messages::Wall {
     messages::Wall(crate::clock::EPOCH_US + ctx.now)
+}
+
+/// The job of a request's frame, with the files that follow it.
+fn job_of(bytes: &[u8]) -> Option<Box<Job>> {
+    let header = Header::parse(*bytes.first_chunk()?, JobRequest::BYTES_MAX).ok()?;
+    let (frame, files) = bytes.split_at_checked(HEADER_BYTES + header.body)?;
+    let mut job = decode::<JobRequest>(frame).ok()??.into_job();
+    job.options.media.fill(files.to_vec().into()).ok()?;
+    Some(job)
 }

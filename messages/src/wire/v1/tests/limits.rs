@@ -206,3 +206,28 @@ fn values_out_of_their_range_are_refused() {
     // A number over 64 bits.
     assert!(ControlFrame::decode_body(5, &[0xff; 10]).is_err());
 }
+
+#[test]
+fn a_jobs_frame_names_its_files_without_their_bytes_and_within_their_limit() {
+    use crate::{Attachment, Media, MediaKind};
+    let read = |kinds: &[MediaKind]| {
+        let [plain, ..] = super::samples::requests();
+        let mut job = plain.into_job();
+        let file = |kind: &MediaKind| Attachment::new(*kind, vec![7; 100_000].into());
+        job.options.top_k = 4;
+        job.options.media = Media::of(kinds.iter().map(file));
+        let frame = JobRequest::from(job.clone()).encode().unwrap();
+        assert!(frame.len() < 1_000);
+        let mut read = JobRequest::decode_body(3, &frame[HEADER_BYTES..])
+            .ok()??
+            .into_job();
+        let filled = read
+            .options
+            .media
+            .fill(vec![7; 100_000 * kinds.len()].into());
+        Some(filled.is_ok() && read == job)
+    };
+    assert_eq!(read(&[MediaKind::Picture; 2]), Some(true));
+    assert_eq!(read(&[MediaKind::Sound]), Some(true));
+    assert_eq!(read(&[MediaKind::Sound; 2]), None);
+}

@@ -138,6 +138,7 @@ pub(super) fn requests() -> [JobRequest; 3] {
     };
     let with = Job {
         options: Options {
+            media: crate::Media::default(),
             output: Output::Scores(5),
             form: Form::Calls {
                 tools: Text::from("[]"),

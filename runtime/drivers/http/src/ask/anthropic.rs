@@ -16,7 +16,7 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
     // The older name is at the top level.
     ask.parse_format_object(fields, "output_format")?;
     let mut conversation = Conversation::default();
-    let system = text(fields, "system", true)?;
+    let system = text(fields, "system", true, &mut conversation)?;
     if !system.is_empty() {
         conversation.add(Role::System, system);
     }
@@ -49,7 +49,8 @@ fn read(message: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<
         }
     };
     if message.kind("content") != Some(Kind::Array) {
-        into.add(role, text(message, "content", is_last)?);
+        let text = text(message, "content", is_last, into)?;
+        into.add(role, text);
         return Ok(());
     }
     // Results come before the user's text about them, and text before the calls that it announces.
@@ -60,17 +61,17 @@ fn read(message: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<
             Some("tool_use") => calls.push(block),
             Some("tool_result") => {
                 let id = chat::id(&block, "tool_use_id");
-                // A picture that a tool has found ends nothing: the model is told that it is there.
-                into.result(&text(&block, "content", false)?, id.as_deref());
+                // A picture that a tool has found ends nothing, also if the model cannot see.
+                let result = text(&block, "content", false, into)?;
+                into.result(&result, id.as_deref());
             }
             Some("thinking") => into.think(&block.string("thinking")?.unwrap_or_default()),
             Some("search_result") => said.push(found(&block)?),
-            Some(kind @ ("image" | "document")) if !is_last => {
-                said.push(chat::stand_in(kind).to_owned());
-            }
-            Some("image" | "document") | None => {
-                let message = "only texts, calls of tools and their results are supported: send no \
-                               images or documents";
+            Some("image") => said.push(into.pictures.part(&block, is_last)?),
+            Some("document") if !is_last => said.push(chat::stand_in("document").to_owned()),
+            Some("document") | None => {
+                let message = "only texts, pictures, calls of tools and their results are \
+                               supported: send no documents";
                 return Err(ApiError::value(&block.path("type"), message));
             }
             // Other tools run elsewhere.
@@ -91,7 +92,12 @@ fn read(message: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<
 }
 
 /// A text, or the texts of a list of blocks. `is_last`: the model is to answer it.
-fn text(fields: &Fields<'_>, name: &str, is_last: bool) -> Result<String, ApiError> {
+fn text(
+    fields: &Fields<'_>,
+    name: &str,
+    is_last: bool,
+    of: &mut Conversation,
+) -> Result<String, ApiError> {
     if fields.kind(name) != Some(Kind::Array) {
         return Ok(fields.string(name)?.unwrap_or_default());
     }
@@ -101,9 +107,10 @@ fn text(fields: &Fields<'_>, name: &str, is_last: bool) -> Result<String, ApiErr
         texts.push(match kind.as_deref() {
             Some("text") => block.string("text")?.unwrap_or_default(),
             Some("search_result") => found(&block)?,
+            Some("image") => of.pictures.part(&block, is_last)?,
             Some(kind) if !is_last => chat::stand_in(kind).to_owned(),
             Some(_) | None => {
-                let message = "only blocks of type `text` are supported here: send no images";
+                let message = "only blocks of the types `text` and `image` are supported here";
                 return Err(ApiError::value(&block.path("type"), message));
             }
         });

@@ -1,6 +1,7 @@
 //! The messages and tools of a chat.
 
 use super::fields::{Fields, Kind, is_empty, kind};
+use super::pictures::Pictures;
 use super::prompt::{Choice, Conversation, Tools, join};
 use crate::error::ApiError;
 use messages::limits::MESSAGES_MAX;
@@ -8,7 +9,7 @@ use messages::{List, Role};
 use serde_json::value::RawValue;
 
 /// Parts of one message's content: more are a mistake.
-const PARTS_MAX: usize = 1024;
+pub(super) const PARTS_MAX: usize = 1024;
 
 pub(super) fn messages(fields: &Fields<'_>) -> Result<Conversation, ApiError> {
     let must = format_args!("be an array of 1 to {MESSAGES_MAX} messages");
@@ -110,28 +111,26 @@ fn message(
     into: &mut Conversation,
 ) -> Result<(), ApiError> {
     let fields = Fields::parse_at(format!("messages[{at}]"), value, KNOWN)?;
-    let mut unread = Vec::new();
-    for name in ["audio", "images"] {
-        if fields.raw(name).is_some_and(|value| !is_empty(value)) {
-            if is_last {
-                let message = format!("`{name}` of a message is not supported: leave it out");
-                return Err(ApiError::unsupported(&fields.path(name), &message));
-            }
-            unread.push(stand_in(name));
-        }
+    let has_audio = fields.raw("audio").is_some_and(|value| !is_empty(value));
+    if has_audio && is_last {
+        return Err(ApiError::unsupported(&fields.path("audio"), NO_SOUND));
     }
     let role = role(&fields)?;
-    let mut content = match fields.kind("content") {
+    // A picture that a tool has found ends nothing: a model that cannot see is told of it.
+    let is_asked = is_last && role != Role::Tool;
+    let mut content = into.pictures.list(&fields, is_asked)?;
+    content += &match fields.kind("content") {
         Some(Kind::Text) => fields.string("content")?.unwrap_or_default(),
-        // A picture that a tool has found ends nothing: the model is told that it is there.
-        Some(Kind::Array) => parts(&fields, "content", &["text"], is_last && role != Role::Tool)?,
-        None if matches!(role, Role::Assistant | Role::Tool) => String::new(),
+        Some(Kind::Array) => parts(&fields, "content", &["text"], is_asked, &mut into.pictures)?,
+        None if matches!(role, Role::Assistant | Role::Tool) || !content.is_empty() => {
+            String::new()
+        }
         Some(Kind::Number | Kind::Flag | Kind::Object) | None => {
             return Err(fields.wrong("content", "be a string or an array of parts"));
         }
     };
-    for line in unread {
-        join(&mut content, line);
+    if has_audio {
+        join(&mut content, stand_in("audio"));
     }
     if role == Role::Tool {
         into.result(&content, id(&fields, "tool_call_id").as_deref());
@@ -145,7 +144,16 @@ fn message(
         for part in list(&fields, "content", "text thinking type").unwrap_or_default() {
             if matches!(id(&part, "type").as_deref(), Some("thinking" | "reasoning")) {
                 let text = id(&part, "thinking").or_else(|| id(&part, "text"));
-                let within = || parts(&part, "thinking", &["text"], false).ok();
+                let within = || {
+                    parts(
+                        &part,
+                        "thinking",
+                        &["text"],
+                        false,
+                        &mut Pictures::default(),
+                    )
+                    .ok()
+                };
                 into.think(&text.or_else(within).unwrap_or_default());
             }
         }
@@ -188,10 +196,9 @@ pub(super) fn role(fields: &Fields<'_>) -> Result<Role, ApiError> {
 }
 
 /// What a model reads in place of a part of an earlier message that it cannot read: otherwise one
-/// picture would end every conversation that it was sent to.
+/// file would end every conversation that it was sent to.
 pub(super) fn stand_in(kind: &str) -> &'static str {
     match kind {
-        "image" | "image_url" | "images" | "input_image" => "[a picture that you cannot see]",
         "audio" | "audio_url" | "input_audio" => "[a recording that you cannot hear]",
         "video" | "video_url" | "input_video" => "[a video that you cannot see]",
         "document" | "file" | "input_file" => "[a file that you cannot read]",
@@ -199,27 +206,35 @@ pub(super) fn stand_in(kind: &str) -> &'static str {
     }
 }
 
-/// The texts of all parts, each on a line of its own as llama.cpp's server has them. `is_last`: the
-/// model is to answer this message, so there must be nothing in it that the model cannot read.
+/// The texts of all parts, each on a line of its own as llama.cpp's server has them, with the marks
+/// of pictures between them. `is_last`: the model is to answer this message, so there must be
+/// nothing in it that the model cannot read.
 pub(super) fn parts(
     fields: &Fields<'_>,
     name: &str,
     types: &[&str],
     is_last: bool,
+    pictures: &mut Pictures,
 ) -> Result<String, ApiError> {
     let path = fields.path(name);
     let must = format_args!("be a string or an array of at most {PARTS_MAX} parts");
     let raw: Option<List<&RawValue, PARTS_MAX>> = fields.typed(name, must)?;
-    let mut text = String::new();
+    let (mut text, mut follows_picture) = (String::new(), false);
     for (at, part) in raw.iter().flat_map(|parts| parts.iter()).enumerate() {
         let path = format!("{path}[{at}]");
         if kind(part) != Kind::Object {
             return Err(fields.wrong(name, must).about(&path));
         }
-        let part = Fields::parse_at(path, part, "refusal text type")?;
+        let part = Fields::parse_at(path, part, "image_url refusal source text type")?;
         let kind = part.string("type")?;
         // Output of models: reasoning, which is read apart, and refusals.
         if matches!(kind.as_deref(), Some("thinking" | "reasoning")) {
+            continue;
+        }
+        let is_picture = matches!(kind.as_deref(), Some("image" | "image_url" | "input_image"));
+        let begins_line = !std::mem::replace(&mut follows_picture, is_picture) && at > 0;
+        if is_picture {
+            text.push_str(&pictures.part(&part, is_last)?);
             continue;
         }
         if kind.as_deref() == Some("refusal") {
@@ -231,12 +246,12 @@ pub(super) fn parts(
                 join(&mut text, stand_in(&kind));
                 continue;
             }
-            let message = "only parts of type `text` are supported: send no images, audio or files";
+            let message = "only texts and pictures are supported as parts: send no audio or files";
             return Err(ApiError::value(&part.path("type"), message));
         }
         match part.string("text")? {
             Some(more) => {
-                if at > 0 {
+                if begins_line {
                     text.push('\n');
                 }
                 text.push_str(&more);
@@ -252,6 +267,7 @@ pub(super) fn parts(
 
 const KNOWN: &str = "audio content function_call images reasoning reasoning_content role thinking \
     tool_call_id tool_calls";
+const NO_SOUND: &str = "`audio` of a message is not supported: use /v1/audio/transcriptions";
 const FUNCTION: &str = "description name parameters";
 const ALLOWED: &str = "allowed_tools mode tools type";
 const CALL: &str = "arguments name";

@@ -5,34 +5,24 @@ use super::options::Variables;
 use super::prompt::Conversation;
 use super::{Ask, Shape, chat, options, stops, tokens};
 use crate::error::ApiError;
-use messages::{Prompt, Role, Text};
+use messages::{Form, Prompt, Role, Text};
 
 pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
     let mut ask = Ask::new(shape, fields)?;
     ask.stream = fields.flag("stream")?.unwrap_or(true);
-    let is_nothing = |value: &str| value == "\"\"";
-    match (fields.kind("format"), fields.raw("format")) {
-        (Some(Kind::Object), Some(schema)) if !is_empty(schema) => {
-            ask.options.form = options::json("format", schema)?;
-        }
-        (Some(Kind::Text), Some(format)) if format.get() == "\"json\"" => {
-            ask.options.form = options::any_object();
-        }
-        (None, _) => {}
-        (Some(_), Some(format)) if is_nothing(format.get()) || is_empty(format) => {}
-        (Some(_), _) => {
-            let message = "`format` must be \"json\" or a schema";
-            return Err(ApiError::value("format", message));
-        }
-    }
-    for name in ["images", "suffix"] {
-        if fields
+    ask.options.form = form(fields)?.unwrap_or(ask.options.form);
+    let has = |name| {
+        fields
             .raw(name)
-            .is_some_and(|value| !is_empty(value) && !is_nothing(value.get()))
-        {
-            let message = format!("`{name}` is not supported yet: leave it out");
-            return Err(ApiError::unsupported(name, &message));
-        }
+            .is_some_and(|it| !is_empty(it) && !is_nothing(it.get()))
+    };
+    if has("suffix") {
+        let message = "`suffix` is not supported yet: leave it out";
+        return Err(ApiError::unsupported("suffix", message));
+    }
+    if has("images") && (shape == Shape::OllamaChat || fields.flag("raw")? == Some(true)) {
+        let message = "`images` belongs into a message, or beside a prompt that is not `raw`";
+        return Err(ApiError::unsupported("images", message));
     }
     if let Some(options) = fields.object("options", OPTIONS)? {
         options::check(shape, &options)?;
@@ -51,7 +41,7 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
     let asked = if shape == Shape::OllamaChat {
         fields.raw("messages").is_some_and(|all| !is_empty(all))
     } else {
-        fields.raw("prompt").is_some_and(|it| !is_nothing(it.get()))
+        fields.raw("prompt").is_some_and(|it| !is_nothing(it.get())) || has("images")
     };
     if !asked {
         // Any prompt will do where no answer is wanted.
@@ -74,9 +64,31 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
     if let Some(system) = fields.string("system")?.filter(|system| !system.is_empty()) {
         conversation.add(Role::System, system);
     }
-    conversation.add(Role::User, prompt);
-    ask.ask_for(conversation.prompt("prompt")?)?;
+    let marks = conversation.pictures.list(fields, true)?;
+    conversation.add(Role::User, marks + &prompt);
+    ask.ask_about(conversation)?;
     Ok(ask)
+}
+
+fn is_nothing(value: &str) -> bool {
+    value == "\"\""
+}
+
+fn form(fields: &Fields<'_>) -> Result<Option<Form>, ApiError> {
+    match (fields.kind("format"), fields.raw("format")) {
+        (Some(Kind::Object), Some(schema)) if !is_empty(schema) => {
+            options::json("format", schema).map(Some)
+        }
+        (Some(Kind::Text), Some(format)) if format.get() == "\"json\"" => {
+            Ok(Some(options::any_object()))
+        }
+        (None, _) => Ok(None),
+        (Some(_), Some(format)) if is_nothing(format.get()) || is_empty(format) => Ok(None),
+        (Some(_), _) => {
+            let message = "`format` must be \"json\" or a schema";
+            Err(ApiError::value("format", message))
+        }
+    }
 }
 
 /// How many seconds a model stays in memory after the request: a number, or a text such as `5m`,

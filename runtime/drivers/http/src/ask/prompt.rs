@@ -6,6 +6,7 @@
 //! its model was trained to call tools describes them in that form.
 
 use super::fields::Fields;
+use super::pictures::Pictures;
 use crate::error::ApiError;
 use crate::parts::Offered;
 use crate::render::quoted;
@@ -27,6 +28,7 @@ pub(super) struct Conversation {
     calls: Vec<Option<String>>,
     /// The results of its calls so far, each with the position of its call.
     results: Vec<(usize, String)>,
+    pub(super) pictures: Pictures,
 }
 
 #[derive(Debug)]

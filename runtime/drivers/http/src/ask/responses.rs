@@ -53,7 +53,7 @@ fn read(item: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<(),
     match item.string("type")?.as_deref() {
         Some("message") | None => {
             let role = chat::role(item)?;
-            let text = text(item, "content", is_last)?;
+            let text = text(item, "content", is_last, into)?;
             into.add(role, text);
         }
         Some("function_call") => {
@@ -63,7 +63,8 @@ fn read(item: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<(),
         }
         Some("function_call_output" | "custom_tool_call_output") => {
             let id = chat::id(item, "call_id");
-            into.result(&text(item, "output", false)?, id.as_deref());
+            let output = text(item, "output", false, into)?;
+            into.result(&output, id.as_deref());
         }
         Some("custom_tool_call") => {
             let name = item.string("name")?.unwrap_or_default();
@@ -92,10 +93,15 @@ fn read(item: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<(),
     Ok(())
 }
 
-fn text(item: &Fields<'_>, name: &str, is_last: bool) -> Result<String, ApiError> {
+fn text(
+    item: &Fields<'_>,
+    name: &str,
+    is_last: bool,
+    of: &mut Conversation,
+) -> Result<String, ApiError> {
     let types = &["input_text", "output_text", "text"];
     match item.kind(name) {
-        Some(Kind::Array) => chat::parts(item, name, types, is_last),
+        Some(Kind::Array) => chat::parts(item, name, types, is_last, &mut of.pictures),
         Some(_) | None => Ok(item.string(name)?.unwrap_or_default()),
     }
 }

@@ -31,10 +31,13 @@ export function silence() {
 // Asks the node, with the key of a login or the one that its owner has set.
 export async function call(path, { body, ...options } = {}) {
   const key = sessionStorage.getItem("key") ?? localStorage.getItem("login") ?? "";
-  const headers = { "Content-Type": "application/json", "X-Mesh-Browser": browser };
+  const isFile = body instanceof Blob || body instanceof FormData;
+  const headers = { "X-Mesh-Browser": browser };
+  if (!isFile) headers["Content-Type"] = "application/json";
   // No key has other letters, and no header takes them.
   if (/^[ -~]+$/.test(key)) headers.Authorization = `Bearer ${key}`;
-  const sent = { method: body ? "POST" : "GET", body: JSON.stringify(body), headers, ...options };
+  const method = body ? "POST" : "GET";
+  const sent = { method, body: isFile ? body : JSON.stringify(body), headers, ...options };
   const response = await fetch(path, sent).catch((error) => {
     throw error.name === "AbortError" ? error : silence();
   });

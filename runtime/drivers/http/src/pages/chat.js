@@ -1,6 +1,7 @@
 // A chat with the models of the network, and the list of those that the node keeps.
 
 import { Refusal, ask, call, random, silence } from "./api.js";
+import { Tray, dataUrl, forModel, join, keysOf, pictures, shown, split } from "./attachments.js";
 import * as dom from "./dom.js";
 import { Growing, markdown } from "./markdown.js";
 
@@ -23,6 +24,10 @@ const state = make("p", { role: "status" });
 const steps = actions();
 const label = "Your message";
 const text = make("textarea", { rows: 2, "aria-label": label, placeholder: label });
+const write = (more, isFirst) => (text.value += isFirst && text.value ? ` ${more}` : more);
+const tray = new Tray({ say, write, events, base: () => base });
+// The names of the models that take pictures.
+let seeing = [];
 const sending = button("Send", () => void send(), { class: "main" });
 const stopping = button("Stop", () => (running?.stop.abort(), text.focus()), { hidden: true });
 const search = make("input", { type: "search", "aria-label": "Search chats" });
@@ -38,9 +43,13 @@ const root = make("div", { class: "chat" }, [
   list,
   make("div", { class: "open" }, [
     bar,
+    // A model's headings may begin at the third level.
+    make("h2", { class: "unseen", text: "Messages" }),
     talk,
     make("div", { class: "state" }, [state, steps]),
+    tray.element,
     make("div", { class: "ask" }, [text, sending, stopping]),
+    make("div", { class: "actions attach" }, tray.buttons),
   ]),
 ]);
 
@@ -71,6 +80,8 @@ async function* events(response) {
     rest = lines.pop();
     yield lines.flatMap((line) => {
       if (line.startsWith("data: {")) return JSON.parse(line.slice(6));
+      const [, heard, of] = line.match(/^: heard (\S+) of (\S+) s$/) ?? [];
+      if (of) return { heard: Number(heard), of: Number(of) };
       return line.startsWith(MOVED) ? { node: line.slice(MOVED.length) } : [];
     });
   }
@@ -96,12 +107,14 @@ const thoughts = (thought) =>
 
 function article(turn, at, turns) {
   const { role, content, by, thought } = turn;
-  const copy = copyButton(content, "the message");
   if (role === "user") {
-    const tools = actions(copy, button("Edit", () => edit(at), { class: "small" }));
-    const said = make("div", { class: "raw", text: content });
-    return make("article", { class: "own", "aria-label": "You" }, [said, tools]);
+    const { said, parts } = split(content);
+    const editing = button("Edit", () => edit(at), { class: "small" });
+    const words = said && make("div", { class: "raw", text: said });
+    const all = [...parts.map(shown), words, actions(copyButton(said, "the message"), editing)];
+    return make("article", { class: "own", "aria-label": "You" }, all);
   }
+  const copy = copyButton(content, "the message");
   const again = () => void answer(turns.slice(0, at));
   const last = at === turns.length - 1 && button("Regenerate", again, { class: "small" });
   const footer = make("footer", {}, [make("span", { text: by }), actions(copy, last)]);
@@ -116,7 +129,10 @@ function showTurns(turns) {
 
 // Has a model write into `written`, and shows it while it grows. Returns why it has ended.
 async function stream(of, turns, written, signal) {
-  const said = turns.slice(of.leftOut).map(({ role, content }) => ({ role, content }));
+  const said = turns.slice(of.leftOut).map(({ role, content }) => ({
+    role,
+    content: role === "user" ? forModel(content) : content,
+  }));
   const messages = of.system ? [{ role: "system", content: of.system }, ...said] : said;
   const body = { model: model.value, messages, stream: true };
   const response = await call(`${base}v1/chat/completions`, { body, signal });
@@ -157,7 +173,7 @@ async function stream(of, turns, written, signal) {
 // Says why there is no whole answer, and offers the next step.
 function explain({ name, code, message }, turns) {
   const retry = () => {
-    if (text.value === turns.at(-1).content) text.value = "";
+    if (join(text.value, tray.parts) === turns.at(-1).content) clear();
     void answer(turns);
   };
   const again = button("Try again", retry);
@@ -176,6 +192,12 @@ function explain({ name, code, message }, turns) {
     const rewrite = chat.turns.length >= turns.length && (() => edit(turns.length - 1));
     const next = [shorter, rewrite && button("Edit the question", rewrite), other];
     return say(`${what}: ${why}.`, "fault", ...next, button("Begin a new chat", begin));
+  }
+  if (/sees no pictures/.test(message)) {
+    const take = () => ((model.value = seeing[0]), retry());
+    const next = seeing.length > 0 && button(`Ask ${seeing[0]}`, take);
+    const who = next ? "This model sees no" : "No model that is awake sees";
+    return say(`${who} pictures.`, "fault", next);
   }
   const known = [
     [/is busy/, "Every computer that has this model is busy."],
@@ -219,7 +241,9 @@ async function answer(turns) {
   if (of === chat) {
     // The question is there to be sent again.
     if (isNew && !written.content) {
-      text.value = [turns.at(-1).content, text.value].filter(Boolean).join("\n");
+      const { said, parts } = split(turns.at(-1).content);
+      text.value = [said, text.value].filter(Boolean).join("\n");
+      tray.set([...new Set([...parts, ...tray.parts])]);
     }
     follow(() => showTurns(of.turns));
     if (failure) explain(failure, turns);
@@ -231,11 +255,18 @@ async function answer(turns) {
   resolve();
 }
 
+function clear() {
+  text.value = "";
+  tray.set([]);
+}
+
 async function send() {
   if (!model.value) await listModels();
-  if (!stopping.hidden || !model.value || !text.value.trim()) return;
-  const turns = [...chat.turns, { role: "user", content: text.value }];
-  text.value = "";
+  const content = join(text.value, tray.parts);
+  if (!stopping.hidden || !model.value || !content.trim()) return;
+  if (tray.reading) return say("A file is still being read: send in a moment.");
+  const turns = [...chat.turns, { role: "user", content }];
+  clear();
   text.focus();
   await answer(turns);
 }
@@ -243,12 +274,12 @@ async function send() {
 function edit(at) {
   const earlier = chat.turns.slice(0, at);
   const hint = "What follows it in this chat is replaced by the new answer.";
-  const value = chat.turns[at]?.content;
+  const { said: value, parts } = split(chat.turns[at]?.content ?? "");
   const submit = ({ content }) => {
     chat.leftOut = Math.min(chat.leftOut, at);
-    void answer([...earlier, { role: "user", content }]);
+    void answer([...earlier, { role: "user", content: join(content, parts) }]);
   };
-  const message = field("Message", "content", { rows: 6, required: true, value, hint });
+  const message = field("Message", "content", { rows: 6, required: !parts.length, value, hint });
   dialog("Edit your message", [message], { action: "Send", submit });
 }
 
@@ -277,16 +308,44 @@ async function keep(of) {
   try {
     const body = { messages, system: of.system, replaces: of.stored };
     await call(`${base}chat/conversations/${of.id}`, { method: "PUT", body });
+    // The node takes the pictures that a kept chat names.
+    of.stored = messages;
+    await keepPictures(of);
   } catch (error) {
     if (error.status !== 409) return say(`This chat is not kept. ${error.message}`, "fault");
     // It went on in another tab: both are kept.
     Object.assign(of, { id: random(8), stored: [] });
     return keep(of);
   }
-  Object.assign(of, { stored: messages, isUnsaved: false });
+  of.isUnsaved = false;
   // It is there again after a reload.
   if (of === chat) sessionStorage.setItem("conversation", of.id);
   await listKept();
+}
+
+const pathsOf = (id, turns) =>
+  turns
+    .flatMap(({ content }) => keysOf(content))
+    .map((key) => [key, `${base}chat/conversations/${id}/pictures/${key}`]);
+
+// The paths of the pictures that the node has.
+const keptPictures = new Set();
+
+async function keepPictures({ id, turns }) {
+  for (const [key, path] of pathsOf(id, turns)) {
+    if (keptPictures.has(path) || !pictures.has(key)) continue;
+    const bytes = Uint8Array.from(atob(pictures.get(key).split(",")[1]), (it) => it.charCodeAt(0));
+    await call(path, { method: "PUT", body: new Blob([bytes]) });
+    keptPictures.add(path);
+  }
+}
+
+async function fetchPictures(id, turns) {
+  for (const [key, path] of pathsOf(id, turns)) {
+    const response = !pictures.has(key) && (await call(path).catch(() => null));
+    if (response) pictures.set(key, await dataUrl(await response.blob()));
+    if (response) keptPictures.add(path);
+  }
 }
 
 async function listKept() {
@@ -329,8 +388,9 @@ function show(next) {
   else sessionStorage.removeItem("conversation");
   // A question without an answer is there to be sent again.
   if (chat.turns.at(-1)?.role === "user") {
-    const { content } = chat.turns.pop();
-    text.value ||= content;
+    const { said, parts } = split(chat.turns.pop().content);
+    text.value ||= said;
+    if (!tray.parts.length) tray.set(parts);
   }
   instructing.classList.toggle("set", Boolean(chat.system));
   showTurns(chat.turns);
@@ -343,6 +403,7 @@ async function open(id) {
   if (id === chat.id) return showList(false);
   opening = id;
   const { messages, system } = await ask(`${base}chat/conversations/${id}`);
+  await fetchPictures(id, messages);
   // Somebody may have asked for another one, or sent a question.
   if (opening === id) show({ ...fresh(), id, turns: [...messages], stored: messages, system });
   await listKept();
@@ -359,7 +420,10 @@ async function listModels() {
   try {
     const { data } = await ask(`${base}v1/models`);
     const chosen = model.value || localStorage.getItem("model");
-    const names = data.filter((entry) => !entry.mesh?.embeds).map((entry) => entry.id);
+    const taking = (input) =>
+      data.filter(({ mesh }) => !mesh.embeds && mesh.inputs.includes(input)).map(({ id }) => id);
+    const names = taking("text");
+    seeing = taking("image");
     if (names.join() !== [...model.options].map(({ value }) => value).join()) {
       model.replaceChildren(...names.map((name) => new Option(name, name, false, name === chosen)));
     }
@@ -387,6 +451,20 @@ text.addEventListener("keydown", (event) => {
   event.preventDefault();
   send();
 });
+text.addEventListener("paste", (event) => {
+  // Office programs add a picture of the text that they copy.
+  const { files, types } = event.clipboardData;
+  if (!files.length || types.includes("text/rtf")) return;
+  event.preventDefault();
+  void tray.take([...files]);
+});
+for (const name of ["dragover", "drop"]) {
+  root.addEventListener(name, (event) => {
+    if (!event.dataTransfer.types.includes("Files")) return;
+    event.preventDefault();
+    if (name === "drop") void tray.take([...event.dataTransfer.files]);
+  });
+}
 // Each search reads all chats, so it waits for a pause in the typing.
 search.addEventListener("input", () => {
   clearTimeout(search.timer);

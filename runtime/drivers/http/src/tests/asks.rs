@@ -305,7 +305,7 @@ fn prompts_are_texts() {
         [{ "role": "user", "content": ["x"] }, ".content[0]"],
         [{ "role": "user", "content": [{ "type": "text" }] }, ".content[0].text"],
         [{ "role": "user", "content": [{ "type": "text", "text": "x" }, picture] },
-            ".content[1].type"],
+            ".content[1].image_url.url"],
         [{ "role": "user", "content": [sound] }, ".content[0].type"],
         [{ "role": "assistant", "content": null, "tool_calls": ["x"] }, ".tool_calls[0]"],
     ]);

@@ -87,7 +87,7 @@ async fn a_picture_that_no_model_sees_ends_no_later_request() {
     );
     let film = json!({ "role": "user", "content": [{ "type": "video_url", "video_url": {} }] });
     for (path, name, first, wanted) in [
-        (CHAT, "messages", shown, format!("Look\n{see}")),
+        (CHAT, "messages", shown, format!("Look{see}")),
         (
             CHAT,
             "messages",
@@ -107,7 +107,7 @@ async fn a_picture_that_no_model_sees_ends_no_later_request() {
             "/api/chat",
             "messages",
             json!({ "role": "user", "content": "Look", "images": ["aGk="] }),
-            format!("Look\n{see}"),
+            format!("{see}Look"),
         ),
     ] {
         let texts = texts(&mut stage, path, &json!({ name: [first, next] })).await;

@@ -84,7 +84,7 @@ async fn a_huge_body_is_refused_and_the_answer_arrives() {
     }
     assert_eq!(client.response(false).await.status(), 413);
     // A client that sends `Expect` gets the error before it sends the body.
-    let asks = format!("{POST}Expect: 100-continue\r\nContent-Length: 9000000\r\n\r\n");
+    let asks = format!("{POST}Expect: 100-continue\r\nContent-Length: 90000000\r\n\r\n");
     let mut client = stage.send(asks).await;
     assert_eq!(client.response(false).await.status(), 413);
 }

@@ -9,6 +9,7 @@ mod costs;
 mod errors;
 mod hostile;
 mod management;
+mod media;
 mod probes;
 mod streams;
 mod tools;

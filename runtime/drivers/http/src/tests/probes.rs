@@ -142,7 +142,9 @@ impl Driver for ProbeEngine {
         }
         match command {
             Command::Attach => {
-                let models = ["builtin", "scripted", "org/quant"].map(advert);
+                let mut models = ["builtin", "scripted", "org/quant"].map(advert);
+                models[0].lineage.sees = true;
+                models[2].lineage.mode = Label::truncated(messages::Lineage::TRANSCRIPTION);
                 let models = List::truncated(models);
                 self.tell(Event::Ready { models });
             }

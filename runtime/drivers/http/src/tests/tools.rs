@@ -304,7 +304,7 @@ async fn what_clients_ask_besides_answers_is_told() {
     let (question, builtin) = (script("say x"), json!({ "model": "builtin" }));
     let loaded = json!({ "done": true, "done_reason": "load" });
     let about = json!({ "unknown.context_length": 4096, "general.basename": "builtin" });
-    let about = json!({ "capabilities": ["completion", "tools"], "model_info": about });
+    let about = json!({ "capabilities": ["completion", "tools", "vision"], "model_info": about });
     let table = json!([
         ["/v1/messages/count_tokens", question, { "input_tokens": 5 }],
         // Ollama's clients send this request to load a model.

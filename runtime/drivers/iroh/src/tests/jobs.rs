@@ -6,7 +6,7 @@ use super::world::{
 };
 use kernel::{Effect, How, ReturnReason, Signal};
 use messages::inference_worker::{Input as WorkerInput, Sink};
-use messages::limits::PROMPT_BYTES_MAX;
+use messages::limits::{MEDIA_BYTES_MAX, PROMPT_BYTES_MAX};
 use messages::peer_session::Input;
 use messages::ports::stream;
 use messages::ports::transport::Command;
@@ -15,8 +15,8 @@ use messages::wire::latest::{
     ARRIVING, Beacon, ControlFrame, End, Frame as _, JobReply, JobRequest, Purpose, Refused,
 };
 use messages::{
-    Address, DeviceId, EndReason, LinkId, List, Message, Refusal, StreamId, TokenBatch, TokenId,
-    TokenPiece,
+    Address, Attachment, DeviceId, EndReason, LinkId, List, Media, MediaKind, Message, Refusal,
+    StreamId, TokenBatch, TokenId, TokenPiece,
 };
 
 const DEVICE: DeviceId = DeviceId(0);
@@ -415,4 +415,56 @@ async fn the_largest_prompt_crosses_from_node_to_node() {
     a.open(link, b.id, long_job(a.id));
     let (_, job) = b.inbound().await;
     assert_eq!(job, long_job(a.id));
+}
+
+fn with_pictures(mut job: Box<messages::Job>, pictures: &[bytes::Bytes]) -> Box<messages::Job> {
+    let picture = |bytes: &bytes::Bytes| Attachment::new(MediaKind::Picture, bytes.clone());
+    job.options.media = Media::of(pictures.iter().map(picture));
+    job
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_that_no_frame_holds_follow_their_job() {
+    let (mut a, mut b) = (Node::start(1).await, Node::start(2).await);
+    let (link, _) = pair(&mut a, &mut b).await;
+    let large: Vec<u8> = (0..3_000_000_u32).map(|at| (at % 251) as u8).collect();
+    let sent = with_pictures(job(a.id, 1, 1), &[large.into(), "small".into()]);
+    a.open(link, b.id, sent.clone());
+    assert_eq!(b.inbound().await.1, sent);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_announces_more_files_than_its_budget_is_refused_before_they_are_read() {
+    let mut node = Node::start(2).await;
+    let (conn, _control, _recv, _) = member(&mut node).await;
+    let part = bytes::Bytes::from(vec![0; MEDIA_BYTES_MAX / 64]);
+    let largest = with_pictures(job(id_of(9), 1, 1), &vec![part; 64]);
+    let frame = JobRequest::from(largest).encode().unwrap();
+    let (mut streams, mut replies) = (Vec::new(), tokio::task::JoinSet::new());
+    for _ in 0..3 {
+        let (mut send, mut recv) = stream_for(&conn, Purpose::Job, NETWORK).await;
+        within_patience(send.write_all(&frame)).await.unwrap();
+        replies.spawn(async move { recv.read_to_end(100).await.ok() });
+        streams.push(send);
+    }
+    let why = Refusal::Busy {
+        retry_after_ms: 1_000,
+    };
+    let busy = JobReply::Refused(Refused { attempt: 1, why }).encode();
+    let first = within_patience(replies.join_next()).await;
+    assert_eq!(first.unwrap().unwrap(), busy.ok());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_that_comes_while_files_are_sent_reaches_the_request() {
+    let mut node = Node::start(2).await;
+    let (conn, _control, _recv, link) = member(&mut node).await;
+    let sent = with_pictures(job(node.id, 1, 1), &[vec![0; 20_000_000].into()]);
+    node.open(link, id_of(9), sent);
+    let (mut send, _unread) = within_patience(conn.accept_bi()).await.unwrap();
+    let why = Refusal::Draining;
+    let refused = JobReply::Refused(Refused { attempt: 1, why });
+    let frame = refused.encode().unwrap();
+    within_patience(send.write_all(&frame)).await.unwrap();
+    assert_eq!(reply(&mut node).await, refused);
 }

@@ -6,6 +6,7 @@ use super::llama::narrow;
 use super::no_calls::NoCalls;
 use super::plan::GuessRate;
 use super::reader::Reader;
+use super::sight::{Pictures, Shown};
 use super::transcript::Turn;
 use crate::sampling::{Biases, Draw};
 use messages::ports::engine::Drawn;
@@ -16,6 +17,7 @@ use std::collections::VecDeque;
 #[derive(Debug, Default)]
 pub(super) struct Asked {
     pub(super) tokens: Vec<i32>,
+    pub(super) pictures: Pictures,
     /// Whether they end where the model's thoughts begin.
     pub(super) thinks: bool,
     pub(super) calls: Option<Calls>,
@@ -31,12 +33,13 @@ pub(super) struct Asked {
 }
 
 pub(super) struct Running {
-    /// The index of its model among the loaded ones.
-    pub(super) model: usize,
+    /// The index of its model among the loaded ones; nothing if that hears a recording.
+    pub(super) model: Option<usize>,
     /// Its sequence, once its prompt is being read.
     pub(super) slot: Option<usize>,
     /// Prompt, resumed and drawn tokens, in order.
     pub(super) tokens: Vec<i32>,
+    pub(super) pictures: Pictures,
     /// The number of prompt tokens.
     pub(super) prompt: usize,
     /// The number of prompt tokens that were cached already, until this is reported.
@@ -90,7 +93,7 @@ pub(super) struct Running {
 
 impl Running {
     /// Creates a job of the model with this index, whose prompt has these tokens.
-    pub(super) fn new(job: &Job, asked: Asked, model: usize, order: u64) -> Self {
+    pub(super) fn new(job: &Job, asked: Asked, model: Option<usize>, order: u64) -> Self {
         let prompt = asked.tokens.len();
         let wanted = job.max_tokens.map(usize::try_from);
         let wanted = wanted.and_then(Result::ok).unwrap_or(usize::MAX);
@@ -103,6 +106,7 @@ impl Running {
             end,
             wanted: end,
             tokens: asked.tokens,
+            pictures: asked.pictures,
             reused: None,
             read: 0,
             tenant: job.tenant,
@@ -144,7 +148,28 @@ impl Running {
 
     /// The number of tokens of its prompt that one computation may read.
     pub(super) fn prompt_part(&self) -> usize {
-        self.pending().min(self.lends_at.saturating_sub(self.read))
+        let end = self.lends_at.min(self.text_end());
+        self.pending().min(end.saturating_sub(self.read))
+    }
+
+    /// The index of the next picture's first token, which no computation of text passes.
+    fn text_end(&self) -> usize {
+        let next = self.pictures.next(self.read);
+        next.map_or(usize::MAX, |picture| picture.at)
+    }
+
+    /// The picture that is to be read next, if that is no text.
+    pub(super) fn picture(&self) -> Option<&Shown> {
+        let next = self.pictures.next(self.read);
+        next.filter(|picture| picture.at == self.read && self.pending() > 0)
+    }
+
+    /// Makes its sequence hold so many tokens, or all before the picture that this would cut.
+    /// `change` gets their number of positions, and returns it, or 0 if the sequence is empty then.
+    pub(super) fn set_read(&mut self, count: usize, change: impl FnOnce(usize) -> usize) {
+        let count = self.pictures.whole(count);
+        let is_kept = change(self.pictures.position(count)) > 0;
+        self.read = if is_kept { count } else { 0 };
     }
 
     /// Whether only the last token is unread.
@@ -188,7 +213,8 @@ impl Running {
     pub(super) fn exact_part(&self, chunk: usize) -> usize {
         let prompt_end = self.prompt.saturating_sub(1);
         if self.read < prompt_end {
-            ((self.read / chunk + 1) * chunk).min(prompt_end) - self.read
+            let end = (self.read / chunk + 1) * chunk;
+            end.min(prompt_end).min(self.text_end()) - self.read
         } else {
             1
         }
@@ -222,7 +248,10 @@ impl Running {
     /// Sets the answer to the prompt's own tokens.
     pub(super) fn answer_with_prompt(&mut self, sent: usize) {
         let numbers = self.tokens[..self.prompt].iter();
-        let text: String = numbers.map(|token| format!("{token}\n")).collect();
+        // A picture has no tokens of the vocabulary.
+        let text: String = numbers
+            .map(|token| format!("{}\n", token.max(&0)))
+            .collect();
         self.answer_with(&text, sent);
     }
 
@@ -250,7 +279,7 @@ pub(super) mod tests {
             tokens: vec![0; prompt],
             ..Asked::default()
         };
-        let mut running = Running::new(&job(ModelId([0; 32]), n), asked, 0, n);
+        let mut running = Running::new(&job(ModelId([0; 32]), n), asked, Some(0), n);
         running.tokens.resize(prompt + resumed, 0);
         running
     }

@@ -3,10 +3,13 @@
 //! llama.cpp checks the tokens, sequences and positions of a batch itself. It aborts the process if
 //! a batch is larger than the context was made for, which the size of [`Llama`]'s own batch
 //! prevents.
+//!
+//! Sequences are measured in positions. Each token has one, except those of some models' pictures.
 
 use super::heartbeat::Heartbeat;
 use super::native;
 use super::partner::{self, Caller, Partner};
+use super::sight::Sight;
 use super::stage::{self, Tap};
 use crate::protocol::{ModelSetup, Placed, Setup, StageSetup};
 use crate::sampling::{Draw, sample};
@@ -16,6 +19,7 @@ use llama_cpp_2::llama_backend::LlamaBackend;
 use llama_cpp_2::llama_batch::LlamaBatch;
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_2::model::params::LlamaModelParams;
+use llama_cpp_2::mtmd::{MtmdContext, MtmdEvalError, MtmdInputChunks};
 use llama_cpp_2::token::LlamaToken;
 use llama_cpp_2::token_type::LlamaTokenAttr;
 use llama_cpp_2::vocab::VocabType;
@@ -57,6 +61,8 @@ pub(super) struct Weights {
     partner: Option<Partner>,
     /// The sequences of its context, and whether they are exact.
     sequences: (usize, bool),
+    /// Its projector, if it has one that works.
+    pub(super) sight: Option<Sight>,
 }
 
 /// The state of a sequence, which can be restored.
@@ -130,7 +136,19 @@ impl Weights {
         if model.n_vocab() <= 0 {
             return Err("the model has no vocabulary".to_owned());
         }
+        // A projector that does not fit costs the model its sight, and nothing else.
+        let sight = setup.projector.as_ref().and_then(|path| {
+            let sight = Sight::read(
+                path,
+                model,
+                &all.gpus,
+                (setup.run.threads, context.n_batch()),
+            );
+            let log = |why: &String| super::sandbox::log(&format!("{path} is not used: {why}"));
+            sight.inspect_err(log).ok()
+        });
         Ok(Self {
+            sight,
             layers: match all.gpus.is_empty() {
                 true => 0,
                 false => layers.min(layers_of(model)).saturating_sub(parted),
@@ -166,6 +184,7 @@ impl Weights {
                 layers_of(model)
             },
             tap: Some(tap),
+            sight: None,
             partner: None,
             sequences: (wide(setup.run.slots), setup.run.exact),
         })
@@ -208,6 +227,7 @@ impl Llama {
                 layers: weights.layers,
                 layers_all: layers_of(model),
                 memory: None,
+                sees: false,
             },
             exact: setup.run.exact,
             shares: !setup.run.exact && cuts,
@@ -250,6 +270,23 @@ impl Llama {
             });
         }
         Ok(())
+    }
+
+    /// Reads a picture into a sequence that ends before this position. After a fault the sequence
+    /// may hold a part of it.
+    pub(super) fn look(
+        &mut self,
+        picture: &MtmdInputChunks,
+        projector: &mut MtmdContext,
+        slot: usize,
+        position: usize,
+    ) -> Result<(), Fault> {
+        let (position, slot, batch) = (signed(position), signed(slot), signed(self.batch_max));
+        match picture.eval_chunks(projector, &mut self.context, position, slot, batch, false) {
+            Ok(_) => Ok(()),
+            Err(MtmdEvalError::EvalFailure(NO_CELLS)) => Err(Fault::Full),
+            Err(error) => Err(Fault::Failed(format!("a picture was not read: {error}"))),
+        }
     }
 
     /// Draws the next token from the logits of a row of the last batch.
@@ -608,6 +645,8 @@ pub(super) fn wide(number: u32) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
+/// What llama.cpp answers to a batch without room.
+const NO_CELLS: i32 = 1;
 /// llama.cpp rounds the cells of a sequence up to this.
 const CELLS: u32 = 256;
 

@@ -40,19 +40,24 @@ pub(super) struct Model {
     exact: Option<usize>,
     /// The constraints for forms, created at their first use.
     forms: OnceCell<Result<Forms, String>>,
+    /// Whether the last computation read a picture: then texts have their turn.
+    has_looked: bool,
 }
 
 impl Model {
     /// Creates a model from its weights, and lets it draw a token as a test.
     pub(super) fn new(
-        weights: Weights,
+        mut weights: Weights,
         setup: &ModelSetup,
         all: &Setup,
         chat: &Arc<Chat>,
     ) -> Result<Self, String> {
         let vocabulary = weights.vocabulary();
+        let sight = weights.sight.take();
         let mut llama = Llama::new(weights, setup)?;
-        let tokenizer = Tokenizer::new(vocabulary, setup, llama.placed.context, chat)?;
+        llama.placed.sees = sight.is_some();
+        let mut tokenizer = Tokenizer::new(vocabulary, setup, llama.placed.context, chat)?;
+        tokenizer.sight = sight;
         if setup.embeds {
             llama.embed(&vocabulary.tokenize_whole("hello"))?;
         } else {
@@ -76,6 +81,7 @@ impl Model {
             pace: Pace::unknown(),
             exact,
             forms: OnceCell::new(),
+            has_looked: false,
         })
     }
 
@@ -114,11 +120,14 @@ impl Model {
             let checkpoint = self.checkpoint(job).filter(|at| job.read < *at);
             job.lends_at = job.lends_at.min(checkpoint.unwrap_or(usize::MAX));
         }
+        if !std::mem::take(&mut self.has_looked) && self.look(jobs, turn) {
+            return true;
+        }
         let mut may_guess = true;
         loop {
             let parts = self.plan(jobs, answers);
             if parts.is_empty() {
-                return false;
+                return self.look(jobs, turn);
             }
             let guesses = if may_guess {
                 self.guess(jobs, &parts)
@@ -149,6 +158,35 @@ impl Model {
         }
     }
 
+    /// Reads the next picture of the oldest job that has come to one. Returns whether there is one.
+    fn look(&mut self, jobs: &mut [&mut Running], turn: u64) -> bool {
+        let due = jobs.iter().enumerate();
+        let due = due.filter_map(|(at, job)| Some((job.order, at, job.slot?, job.picture()?)));
+        let next = due.min_by_key(|(order, ..)| *order);
+        let (Some((_, at, slot, picture)), Some(sight)) = (next, &self.tokenizer.sight) else {
+            return false;
+        };
+        let (read, tokens) = (jobs[at].read, picture.size.tokens);
+        let position = jobs[at].pictures.position(read);
+        match sight.look(picture, &mut self.llama, (slot, position)) {
+            Ok(()) => {
+                let job = &mut *jobs[at];
+                (job.read, job.served) = (read + tokens, turn);
+                if self.checkpoint(job) == Some(job.read) {
+                    self.store(job, job.read);
+                }
+            }
+            Err(fault) => {
+                jobs[at].set_read(read, |positions| self.llama.keep(slot, positions));
+                if fault != Fault::Full || !self.make_room(jobs) {
+                    jobs[at].over = Some(Drawn::Failed(failed(fault.to_string())));
+                }
+            }
+        }
+        self.has_looked = true;
+        true
+    }
+
     /// Turns the text of the next job into a vector.
     fn embed(&mut self, jobs: &mut [&mut Running]) -> bool {
         let waiting = jobs.iter_mut().filter(|job| job.over.is_none());
@@ -168,7 +206,7 @@ impl Model {
 
     fn plan(&self, jobs: &[&mut Running], answers: bool) -> Parts {
         let ready = jobs.iter().enumerate().map(|(at, job)| (at, &**job));
-        let ready = ready.filter(|(_, job)| job.slot.is_some());
+        let ready = ready.filter(|(_, job)| job.slot.is_some() && job.picture().is_none());
         match self.exact {
             Some(chunk) => plan::alone(ready, chunk),
             None => plan::together(
@@ -204,23 +242,27 @@ impl Model {
             let prompt = &me.tokens[..me.prompt.saturating_sub(1)];
             let shares = self.llama.shares;
             let lenders = jobs.iter().filter(|job| shares && job.tenant == me.tenant);
+            let same = |job: &Running| me.pictures.whole(common(&job.tokens[..job.read], prompt));
             let lent = lenders
-                .filter_map(|job| Some((common(&job.tokens[..job.read], prompt), job.slot?)))
-                .filter(|(count, from)| self.llama.lends(*from, *count));
+                .filter_map(|job| Some((same(job), job.slot?)))
+                .filter(|(count, from)| self.llama.lends(*from, me.pictures.position(*count)));
             let (lent, from) = lent.max().unwrap_or_default();
             // An ended job of the same conversation may have read more of it.
-            let mut read = match self.cache.find(me.tenant, prompt, lent) {
-                Some((state, length)) => self.llama.restore(slot, state, length),
-                None => 0,
-            };
-            if read < lent {
-                read = self.llama.copy(from, slot, lent);
+            let kept = self.cache.find(me.tenant, prompt, lent);
+            let job = &mut *jobs[at];
+            job.read = 0;
+            if let Some((state, length)) = kept {
+                job.set_read(length, |positions| {
+                    self.llama.restore(slot, state, positions)
+                });
+            }
+            if job.read < lent {
+                job.set_read(lent, |positions| self.llama.copy(from, slot, positions));
             }
             // A job that was evicted for an older job finds its own tokens in the cache.
-            let is_new = me.served == 0;
-            let job = &mut *jobs[at];
-            (job.slot, job.read) = (Some(slot), read);
-            job.reused = Some(narrow(read)).filter(|read| *read > 0 && is_new);
+            let is_new = job.served == 0;
+            job.slot = Some(slot);
+            job.reused = Some(narrow(job.read)).filter(|read| *read > 0 && is_new);
         }
     }
 
@@ -235,7 +277,9 @@ impl Model {
             self.llama.shares && older && reads
         });
         let same = others.filter_map(|(at, other)| {
-            let same = common(&other.tokens[..other.prompt], prompt);
+            let same = me
+                .pictures
+                .whole(common(&other.tokens[..other.prompt], prompt));
             (same >= other.read + WORTH_WAITING).then_some((same, at))
         });
         same.max()
@@ -257,6 +301,8 @@ impl Model {
             // The last token of the answer is drawn, not guessed.
             let room = job.end.saturating_sub(job.tokens.len() + 1);
             let guess = guess(&job.tokens, job.guess_rate.next().min(room).min(free));
+            // Nobody writes a picture.
+            let guess = guess.split(|token| *token < 0).next().unwrap_or_default();
             free -= guess.len();
             guess.to_vec()
         };
@@ -303,7 +349,7 @@ impl Model {
         }
         job.guess_rate.learn(guess.len(), right);
         if let Some(slot) = job.slot.filter(|_| right < guess.len()) {
-            job.read = self.llama.keep(slot, job.read);
+            job.set_read(job.read, |positions| self.llama.keep(slot, positions));
         }
     }
 
@@ -651,6 +697,11 @@ impl Model {
     /// answer began, because a template leaves out the thoughts of earlier answers.
     fn checkpoint(&self, job: &Running) -> Option<usize> {
         let at = job.prompt.saturating_sub(BEGIN_OF_ANSWER);
+        // A picture before a short question is kept too.
+        let cut = job.pictures.next(job.pictures.whole(at));
+        let at = cut
+            .filter(|it| it.at < at)
+            .map_or(at, |it| it.at + it.size.tokens);
         let is_kept = !self.llama.cuts && self.exact.is_none() && at >= WORTH_WAITING;
         is_kept.then_some(at)
     }
@@ -676,11 +727,12 @@ fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Vec<i32>]) -> Vec<Pla
         let Some(slot) = job.slot else { continue };
         let last = (job.read + part).min(job.tokens.len());
         let tokens = job.tokens[job.read..last].iter().chain(guess);
-        places.extend((job.read..).zip(tokens).map(|(position, token)| Place {
+        let first = job.pictures.position(job.read);
+        places.extend(tokens.enumerate().map(|(at, token)| Place {
             token: *token,
             slot,
-            position,
-            wanted: position + 1 >= job.tokens.len(),
+            position: first + at,
+            wanted: job.read + at + 1 >= job.tokens.len(),
         }));
     }
     places

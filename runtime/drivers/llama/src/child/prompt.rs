@@ -17,10 +17,12 @@ use super::llama::{Vocabulary, narrow};
 use super::model::{digest, unsupported};
 use super::no_calls::NoCalls;
 use super::reader;
+use super::sight::{Pictures, Sight};
 use crate::protocol::ModelSetup;
 use dialogue::Dialogue;
-use messages::tools::CALL_OPEN;
-use messages::{ChatMessage, Form, Job, Output, Prompt, Refusal, Text};
+use messages::limits::TOKENS_MAX;
+use messages::tools::{CALL_OPEN, RESULT_OPEN};
+use messages::{Attachment, ChatMessage, Form, Job, Media, Output, Passage, Prompt, Refusal, Text};
 use serde_json::Value;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +44,7 @@ pub(super) struct Tokenizer {
     pub(super) context: u32,
     /// Whether the model turns texts into vectors, and draws no tokens.
     pub(super) embeds: bool,
+    pub(super) sight: Option<Sight>,
     /// The number of messages that the template takes too long to render together with tools.
     too_many: AtomicUsize,
 }
@@ -119,6 +122,7 @@ impl Tokenizer {
             longest: lengths.max().unwrap_or(0).max(1),
             context,
             embeds: setup.embeds,
+            sight: None,
             too_many: AtomicUsize::new(usize::MAX),
             vocabulary,
             template,
@@ -324,14 +328,7 @@ impl Tokenizer {
         let pieces = marks.cut(&rendered);
         let last = pieces.last().filter(|(_, is_special)| *is_special);
         let thinks = last.is_some_and(|(text, _)| self.marks.open_thoughts(text));
-        let mut tokens = Vec::new();
-        for (text, is_special) in pieces {
-            if is_special {
-                tokens.extend(self.vocabulary.tokenize(text, true))
-            } else {
-                self.plain(text, &mut tokens)
-            }
-        }
+        let (mut tokens, pictures) = self.tokenize(&pieces, job)?;
         if let Some(begun) = &begun {
             if let Some(thoughts) = self.template.thoughts.as_ref().filter(|_| thinks) {
                 let close = format!("\n{}\n\n", thoughts.close);
@@ -342,9 +339,9 @@ impl Tokenizer {
                 no_calls.take(begun.as_bytes());
             }
         }
-        self.begin(&mut tokens)?;
         Ok(Asked {
-            tokens,
+            tokens: self.ending_with_text(tokens)?,
+            pictures,
             thinks: thinks && begun.is_none(),
             calls,
             calls_singly: written != Written::Nothing,
@@ -352,6 +349,74 @@ impl Tokenizer {
             is_transcript: self.template.is_transcript,
             goes_on: begun.is_some(),
         })
+    }
+
+    /// The tokens of a rendered text, with its pictures in the places of their marks.
+    fn tokenize(
+        &self,
+        pieces: &[(&str, bool)],
+        job: &Job,
+    ) -> Result<(Vec<i32>, Pictures), Refusal> {
+        // The token that begins every text comes first, so that pictures keep their indexes.
+        let first = self.vocabulary.first();
+        let (mut tokens, mut pictures) = (Vec::from_iter(first), Pictures::default());
+        let mut is_first = true;
+        for (text, is_special) in pieces {
+            for passage in job.options.media.passages(text) {
+                match passage {
+                    Passage::Words(text) if *is_special => {
+                        tokens.extend(self.vocabulary.tokenize(text, true));
+                    }
+                    Passage::Words(text) => self.plain(text, &mut tokens),
+                    Passage::Picture(file) => self.show(file, job, (&mut tokens, &mut pictures))?,
+                }
+                // A template may have written it itself.
+                if std::mem::take(&mut is_first)
+                    && first.is_some()
+                    && tokens.get(1) == first.as_ref()
+                {
+                    tokens.remove(0);
+                }
+            }
+        }
+        Ok((tokens, pictures))
+    }
+
+    /// Appends a picture. One that cannot be decoded is refused in a question, and is words
+    /// anywhere else: otherwise it would end its conversation.
+    fn show(
+        &self,
+        file: &Attachment,
+        job: &Job,
+        (tokens, pictures): (&mut Vec<i32>, &mut Pictures),
+    ) -> Result<(), Refusal> {
+        let sight = self.sight.as_ref().ok_or_else(|| unsupported(NO_SIGHT))?;
+        // A text may repeat a mark far more often than any context has room.
+        if tokens.len() > TOKENS_MAX {
+            return Err(self.exceeded(narrow(tokens.len())));
+        }
+        let Err(why) = sight.show(file, job.tenant, (tokens, pictures)) else {
+            return Ok(());
+        };
+        let last = match &job.prompt {
+            Prompt::Chat(messages) => messages.last().map(|it| &it.content),
+            Prompt::Raw(_) => None,
+        };
+        let question = last.filter(|text| !text.0.starts_with(RESULT_OPEN.as_bytes()));
+        if question.is_some_and(|text| Media::of([file.clone()]).is_in(text)) {
+            return Err(unsupported(why));
+        }
+        self.plain(Attachment::UNSEEN, tokens);
+        Ok(())
+    }
+
+    /// The next token is drawn from the logits of a text's.
+    fn ending_with_text(&self, mut tokens: Vec<i32>) -> Result<Vec<i32>, Refusal> {
+        if tokens.last().is_some_and(|token| *token < 0) {
+            self.plain("\n", &mut tokens);
+        }
+        let ends_so = tokens.last().is_some_and(|token| *token >= 0);
+        ends_so.then_some(tokens).ok_or_else(|| unsupported(EMPTY))
     }
 
     /// The prompt of a conversation in the order in which it came, or else in one that the template
@@ -558,6 +623,7 @@ const ARRANGEMENTS: [&[fn(&mut Dialogue)]; 7] = [
 const LONG: usize = 100;
 const NO_VARIABLES: &str = "the variables for the chat template are no JSON object";
 const NO_MARKS: &str = "the messages hold too many characters of a private plane";
+const NO_SIGHT: &str = "the model sees no pictures here: it needs its mmproj file beside it";
 const EMPTY: &str = "there is nothing to continue";
 /// The beginning of a text that is too long, of which the tokens are counted: a hundredth of a
 /// second.

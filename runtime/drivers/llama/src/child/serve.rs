@@ -4,12 +4,13 @@ use super::chat::{Chat, Question};
 use super::heartbeat::Heartbeat;
 use super::job::{Asked, Running};
 use super::llama::{Weights, narrow};
-use super::model::{Model, digest, failed};
+use super::model::{Model, digest, failed, unsupported};
 use super::native;
 use super::prompt::Tokenizer;
-use crate::protocol::{FromChild, Setup, ToChild};
+use super::speech::{Heard, Listener};
+use crate::protocol::{FromChild, Placed, Setup, ToChild};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
-use messages::{Form, Job, JobId, Output, Prompt, Refusal};
+use messages::{Form, Job, JobId, MediaKind, ModelId, Output, Prompt, Refusal};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc::{Receiver, Sender, SyncSender, TryRecvError};
@@ -33,6 +34,10 @@ pub(super) enum Input {
     },
     /// The chat of a job was rendered.
     Rendered(Arc<Job>, Result<Asked, Refusal>),
+    /// The model for speech with this index is loaded, or cannot be.
+    Listens(u16, Result<Listener, String>),
+    /// A job with a recording has made progress.
+    Heard(Arc<Job>, Heard),
 }
 
 /// A chat that is to be rendered if its job still exists then.
@@ -45,6 +50,10 @@ pub(super) struct Engine {
     build: String,
     /// The loaded models, in the order in which they were read.
     models: Vec<Model>,
+    /// The loaded models for speech.
+    listeners: BTreeMap<ModelId, Listener>,
+    /// The jobs that they hear.
+    recordings: BTreeMap<JobId, Arc<Job>>,
     chat: Arc<Chat>,
     /// Renders chats in parallel to the computations.
     templates: Sender<Unrendered>,
@@ -88,6 +97,8 @@ impl Engine {
             build: native::build(&setup.gpus),
             setup,
             models: Vec::new(),
+            listeners: BTreeMap::new(),
+            recordings: BTreeMap::new(),
             chat: Arc::new(chat),
             templates,
             waiting: BTreeMap::new(),
@@ -107,13 +118,34 @@ impl Engine {
         let make = |weights| Model::new(weights, setup, &self.setup, &self.chat);
         let made = self.heartbeat.during(|| weights.and_then(make));
         let placed = made.map(|model| {
-            let mut placed = model.placed();
-            if placed.layers > 0 {
-                placed.memory = native::memory_of(&self.setup.gpus);
-            }
+            let placed = model.placed();
             self.models.push(model);
             placed
         });
+        self.on_loaded(index, placed);
+    }
+
+    fn add_listener(&mut self, index: u16, listener: Result<Listener, String>) {
+        let setup = &self.setup.models[usize::from(index)];
+        let placed = listener.map(|listener| {
+            self.listeners.insert(setup.id, listener);
+            Placed {
+                context: setup.room.context,
+                // It is on one GPU as a whole, or on none.
+                layers: u32::from(!self.setup.gpus.is_empty()),
+                layers_all: 1,
+                memory: None,
+                sees: false,
+            }
+        });
+        self.on_loaded(index, placed);
+    }
+
+    /// Reports a model, and begins the jobs that have waited for it.
+    fn on_loaded(&mut self, index: u16, mut placed: Result<Placed, String>) {
+        if let Some(placed) = placed.as_mut().ok().filter(|it| it.layers > 0) {
+            placed.memory = native::memory_of(&self.setup.gpus);
+        }
         self.reading.remove(&index);
         let why = placed.as_ref().err().map(failed);
         self.heartbeat.loaded(index, placed, &self.build);
@@ -160,6 +192,8 @@ impl Engine {
                     self.idle = false;
                     self.on_rendered(&job, asked);
                 }
+                Ok(Input::Listens(model, listener)) => self.add_listener(model, listener),
+                Ok(Input::Heard(job, heard)) => self.on_heard(&job, heard),
                 Err(TryRecvError::Disconnected) if self.idle => return,
                 Err(TryRecvError::Empty | TryRecvError::Disconnected) => self.compute(),
             }
@@ -184,12 +218,24 @@ impl Engine {
 
     fn begin(&mut self, job: Box<Job>) -> Result<(), Refusal> {
         self.end(job.id);
+        if let Some(listener) = self.listeners.get(&job.model) {
+            let job: Arc<Job> = Arc::from(job);
+            // Its thread lives as long as this one.
+            let _ = listener.send(Arc::downgrade(&job));
+            self.recordings.insert(job.id, job);
+            return Ok(());
+        }
         let mut models = self.models.iter().enumerate();
         let found = models.find(|(_, model)| model.id == job.model);
         let Some((index, model)) = found else {
             return self.hold(job);
         };
         model.gives(job.options.output)?;
+        if job.options.media.kind() == Some(MediaKind::Sound) {
+            return Err(unsupported(
+                "it hears no speech: transcripts come from models of Whisper",
+            ));
+        }
         if matches!(job.prompt, Prompt::Raw(_)) {
             let ask = |question: &Question<'_>| self.chat.ask(question);
             let asked = model.tokenizer.prompt(&job, &ask)?;
@@ -227,6 +273,38 @@ impl Engine {
         }
     }
 
+    fn on_heard(&mut self, job: &Arc<Job>, heard: Heard) {
+        // The job may have ended, or have begun again.
+        let known = self.recordings.get(&job.id);
+        if !known.is_some_and(|known| Arc::ptr_eq(known, job)) {
+            return;
+        }
+        match heard {
+            Heard::Rejected(why) => {
+                self.end(job.id);
+                self.send(Event::Rejected { job: job.id, why });
+            }
+            Heard::Began(prompt_tokens) => {
+                self.begun += 1;
+                let running = Running::new(job, Asked::default(), None, self.begun);
+                self.jobs.insert(job.id, running);
+                let file = job.options.media.files.first();
+                self.send(Event::Began {
+                    job: job.id,
+                    prompt: file.map(|file| file.digest()).unwrap_or_default(),
+                    prompt_tokens,
+                });
+            }
+            Heard::Drawn(drawn) => {
+                if let Some(running) = self.jobs.get_mut(&job.id) {
+                    running.drawn.extend(drawn);
+                    let is_end = |last: &mut Drawn| !matches!(last, Drawn::Token(_));
+                    running.over = running.drawn.pop_back_if(is_end);
+                }
+            }
+        }
+    }
+
     fn start(&mut self, job: &Job, index: usize, asked: Asked) -> Result<(), Refusal> {
         let model = &self.models[index];
         let output = job.options.output;
@@ -236,7 +314,7 @@ impl Engine {
             *several &= !asked.calls_singly;
         }
         self.begun += 1;
-        let mut running = Running::new(job, asked, index, self.begun);
+        let mut running = Running::new(job, asked, Some(index), self.begun);
         let prompt_tokens = narrow(running.prompt);
         // A vector takes no room after the prompt, and counting tokens takes no room at all.
         let answer = u32::from(!model.tokenizer.embeds);
@@ -283,7 +361,7 @@ impl Engine {
             self.turn += 1;
             let at = usize::try_from(self.turn % count).unwrap_or(0);
             let model = &mut self.models[at];
-            let mine = self.jobs.values_mut().filter(|job| job.model == at);
+            let mine = self.jobs.values_mut().filter(|job| job.model == Some(at));
             let mut mine: Vec<&mut Running> = mine.collect();
             let turn = self.turn;
             let heartbeat = Arc::clone(&self.heartbeat);
@@ -333,10 +411,13 @@ impl Engine {
     fn end(&mut self, id: JobId) {
         self.waiting.remove(&id);
         self.held.remove(&id);
+        self.recordings.remove(&id);
         let Some(job) = self.jobs.remove(&id) else {
             return;
         };
-        self.models[job.model].release(&job);
+        if let Some(model) = job.model {
+            self.models[model].release(&job);
+        }
         // Now there is room for the jobs that lost their cells.
         for other in self.jobs.values_mut().filter(|it| it.model == job.model) {
             other.waits = false;
@@ -358,7 +439,8 @@ pub(super) fn render_all(
     let ask = |question: &Question<'_>| heartbeat.waiting(|| chat.ask(question));
     for (job, tokenizer) in chats {
         if let Some(job) = job.upgrade() {
-            let asked = tokenizer.prompt(&job, &ask);
+            // Large pictures take seconds.
+            let asked = heartbeat.during(|| tokenizer.prompt(&job, &ask));
             if inputs.send(Input::Rendered(job, asked)).is_err() {
                 return;
             }

@@ -88,7 +88,12 @@ impl<S> StateCache<S> {
         let mine = (0..self.kept.len()).filter(|at| self.kept[*at].tenant == tenant);
         let found = mine.filter_map(|at| {
             let kept = &self.kept[at].tokens;
-            let common = common(kept, prompt) / self.unit * self.unit;
+            let common = common(kept, prompt);
+            // A computation also ends where a picture does, whose tokens are negative.
+            let is_end = |at: &usize| {
+                at.is_multiple_of(self.unit) || prompt[at - 1] < 0 && kept.get(*at) >= Some(&0)
+            };
+            let common = (0..=common).rev().find(is_end).unwrap_or(0);
             (self.is_cut || common == kept.len()).then_some((common, at))
         });
         let (length, at) = found.max().filter(|(length, _)| *length > known)?;
@@ -116,6 +121,17 @@ mod tests {
     fn found(cache: &mut StateCache<u8>, tenant: Digest, prompt: &[i32]) -> Option<(u8, usize)> {
         let found = cache.find(tenant, prompt, 0);
         found.map(|(state, length)| (*state, length))
+    }
+
+    #[test]
+    fn an_exact_state_is_cut_where_a_computation_has_ended() {
+        let mut cache = StateCache::new(100, 4, true);
+        cache.put(ME, vec![1, 2, -3, -4, -5, -6, 7, 8, 9], 1, 10);
+        assert_eq!(
+            found(&mut cache, ME, &[1, 2, -3, -4, -5, -6, 7]),
+            Some((1, 6))
+        );
+        assert_eq!(found(&mut cache, ME, &[1, 2, -3, -4, -5]), Some((1, 4)));
     }
 
     #[test]

@@ -108,8 +108,12 @@ impl Models {
             } else {
                 child.map(u64::to_le_bytes).concat()
             };
+            let projector = model.projector.iter().filter(|_| placed.sees);
+            let weights = projector.fold(model.digest.0.to_vec(), |all, it| {
+                [&all, &it.digest.0[..]].concat()
+            });
             let parts: [&[u8]; 5] = [
-                &model.digest.0,
+                &weights,
                 &placed.context.to_le_bytes(),
                 build.as_bytes(),
                 &settings.map(u32::to_le_bytes).concat(),
@@ -123,8 +127,12 @@ impl Models {
         let names = config.models.iter().filter_map(|model| {
             let id = model.id();
             Some(match self.placed.get(&id) {
-                Some(placed) => model.adverts(placed.context, compute(model, placed)),
-                None => model.adverts(*self.resting.get(&id)?, Compute::NOT_LOADED),
+                Some(placed) => model.adverts(placed.context, compute(model, placed), placed.sees),
+                None => model.adverts(
+                    *self.resting.get(&id)?,
+                    Compute::NOT_LOADED,
+                    config.sees(model),
+                ),
             })
         });
         let mut adverts: Vec<_> = names.flat_map(|it| it.into_iter().enumerate()).collect();
@@ -147,7 +155,11 @@ impl Models {
             // Each change is a record for every member, so there are ten at most.
             let tenths = loading.map_or(0, |(_, permille)| permille / 100).min(9);
             let percent = u8::try_from(tenths * 10).unwrap_or_default();
-            model.adverts(config.longest(model), Compute::coming(percent))
+            model.adverts(
+                config.longest(model),
+                Compute::coming(percent),
+                config.sees(model),
+            )
         });
         adverts.collect()
     }
@@ -257,7 +269,18 @@ pub(super) fn place(
     };
     let memory = placed.memory.map(in_use).unwrap_or_default();
     let is_whole = context >= longest && (config.gpus.is_empty() || layers >= all);
-    (is_whole, format!("{at}, context {context}{why}{memory}"))
+    if model.header.hears() {
+        return (true, format!("{at}, hears speech{memory}"));
+    }
+    let sight = match (placed.sees, config.sees(model)) {
+        (true, _) => ", sees pictures",
+        (false, true) => ", sees no pictures: its mmproj file does not load",
+        (false, false) => "",
+    };
+    (
+        is_whole,
+        format!("{at}, context {context}{why}{sight}{memory}"),
+    )
 }
 
 /// How full the memory of the GPUs is, with this model and all else that is there.
@@ -315,6 +338,7 @@ mod tests {
             why: "it is no file".to_owned(),
         }];
         let placed = Placed {
+            sees: false,
             context: 2_048,
             layers: 0,
             layers_all: 3,

@@ -3,6 +3,7 @@
 
 use super::BUILTIN;
 use messages::limits::NAME_BYTES_MAX;
+use messages::wire::files::whisper_name;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
@@ -31,6 +32,11 @@ pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
         folder.join(reference)
     };
     if let Some(found) = find(&place)? {
+        return Ok(found);
+    }
+    if let Some(size) = reference.strip_prefix("whisper-").filter(|_| !is_path)
+        && let Some(found) = find(&folder.join(format!("ggml-{size}.bin")))?
+    {
         return Ok(found);
     }
     // The home comes first, so that a file in the current folder never replaces one of the home's
@@ -67,7 +73,8 @@ fn models_below(folder: PathBuf, depth_max: u32) -> Vec<PathBuf> {
     while let Some((folder, depth)) = folders.pop() {
         let entries = fs::read_dir(&folder).into_iter().flatten().flatten();
         for path in entries.take(ENTRIES_MAX).map(|entry| entry.path()) {
-            if path.extension().is_some_and(|ending| ending == "gguf") {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            if name.ends_with(".gguf") || whisper_name(&name).is_some() {
                 found.extend(whole(&path).map(|first| (depth, first)));
             } else if depth < depth_max && path.is_dir() && !path.is_symlink() {
                 folders.push((path, depth + 1));
@@ -80,7 +87,7 @@ fn models_below(folder: PathBuf, depth_max: u32) -> Vec<PathBuf> {
 /// Folders below `models`: `hub/ORG/REPO/FOLDER`.
 const DEPTH_MAX: u32 = 4;
 /// Entries of a folder: more than any collection of models has.
-const ENTRIES_MAX: usize = 10_000;
+pub(super) const ENTRIES_MAX: usize = 10_000;
 
 /// The two parts of `NAME=PATH`.
 pub(super) fn named(reference: &str) -> Option<(&str, &str)> {
@@ -321,6 +328,9 @@ pub(super) fn parts_of(file: &Path) -> Vec<PathBuf> {
 /// model.
 pub(super) fn model_name(file: &Path) -> String {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
+    if let Some(name) = whisper_name(&name) {
+        return name;
+    }
     let whole = || file.file_stem().unwrap_or_default().to_string_lossy();
     split(&name).map_or_else(|| whole().into_owned(), |(stem, _)| stem.to_owned())
 }

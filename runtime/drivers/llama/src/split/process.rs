@@ -37,6 +37,8 @@ pub(super) fn setup_of(
         .iter()
         .map(|path| path.to_string_lossy().into_owned());
     model.parts = files.collect();
+    // A helper takes tokens, and a picture has none.
+    model.projector = None;
     let (context, cells, view) = (stage.context, stage.context, source.view);
     model.room = Room { context, cells };
     (model.run.slots, model.run.exact) = (stage.slots, stage.exact);
@@ -72,6 +74,8 @@ impl StageProcess {
             spare: 0,
             state_cache,
             embeds: false,
+            hears: false,
+            projector: None,
             waits: false,
             stage: None,
         };

@@ -74,8 +74,7 @@ fn confine(setup: &Setup) -> Result<Confinement, String> {
 }
 
 fn confine_files(setup: &Setup) -> Result<RulesetStatus, RulesetError> {
-    let files = setup.models.iter().flat_map(|model| model.parts.iter());
-    let readable = files.map(|file| &**file).chain(MACHINE);
+    let readable = setup.files().map(|file| &**file).chain(MACHINE);
     let gpu = !setup.gpus.is_empty();
     let libraries = if gpu { GPU_READABLE } else { &[] };
     let devices = if gpu { GPU_WRITABLE } else { &[] };

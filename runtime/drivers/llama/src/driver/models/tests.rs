@@ -2,6 +2,7 @@ use super::*;
 use crate::config::together::tests::sized;
 
 const PLACED: Placed = Placed {
+    sees: false,
     context: 8_192,
     layers: 0,
     layers_all: 3,

@@ -1,0 +1,70 @@
+//! The answer to a recording: a line of text for each segment, so that it travels, and is resumed,
+//! as every other answer.
+
+use std::fmt;
+
+/// What was said between two times. Times are hundredths of a second.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Segment {
+    /// When it begins.
+    pub start: u32,
+    /// When it ends: all before is heard.
+    pub end: u32,
+    /// The length of the whole recording.
+    pub of: u32,
+    /// The language's name in English, in one word.
+    pub language: String,
+    /// The mean logarithm of its tokens' probabilities, in thousandths.
+    pub logprob_e3: i32,
+    /// The probability that nobody speaks, in thousandths.
+    pub no_speech_e3: u32,
+    /// The words, in one line, with the blank before them if the language has one. Empty if the
+    /// segment only tells the progress.
+    pub text: String,
+}
+
+impl Segment {
+    /// The prompt tokens that a second of sound counts for.
+    pub const TOKENS_PER_SECOND: u32 = 10;
+
+    /// Reads a line without its end.
+    #[must_use]
+    pub fn parse(line: &str) -> Option<Self> {
+        let mut fields = line.splitn(7, '\t');
+        Some(Self {
+            start: fields.next()?.parse().ok()?,
+            end: fields.next()?.parse().ok()?,
+            of: fields.next()?.parse().ok()?,
+            language: fields.next()?.to_owned(),
+            logprob_e3: fields.next()?.parse().ok()?,
+            no_speech_e3: fields.next()?.parse().ok()?,
+            text: fields.next()?.to_owned(),
+        })
+    }
+}
+
+impl fmt::Display for Segment {
+    /// Its line, with the end.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = self.text.replace(char::is_control, " ");
+        let (start, end, of, language) = (self.start, self.end, self.of, &self.language);
+        let (logprob, no_speech) = (self.logprob_e3, self.no_speech_e3);
+        write!(f, "{start}\t{end}\t{of}\t{language}\t")?;
+        writeln!(f, "{logprob}\t{no_speech}\t{text}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Segment;
+
+    #[test]
+    fn a_segment_is_one_line_whatever_was_said() {
+        let line = "0\t250\t6000\tgerman\t-310\t20\t Grüß Gott";
+        let read = Segment::parse(line).unwrap();
+        assert_eq!((read.end, read.logprob_e3), (250, -310));
+        let text = " Grüß\nGott".to_owned();
+        assert_eq!(Segment { text, ..read }.to_string(), format!("{line}\n"));
+        assert_eq!(Segment::parse("0\t250\t6000\tgerman"), None);
+    }
+}

@@ -1,0 +1,116 @@
+//! Requests for the words of a recording: forms, as OpenAI's API takes them.
+
+use super::{Ask, Shape, TranscriptForm, millionths};
+use crate::error::ApiError;
+use axum::body::{Body, Bytes};
+use messages::limits::MEDIA_BYTES_MAX;
+use messages::{Attachment, Label, Media, MediaKind, Prompt, Text};
+use std::collections::BTreeMap;
+
+impl Ask {
+    /// Reads a form. `translates`: its words are wanted in English.
+    ///
+    /// # Errors
+    /// 400 with the field's name, or 413.
+    pub(crate) async fn transcript(
+        content_type: &str,
+        body: Bytes,
+        translates: bool,
+    ) -> Result<Self, ApiError> {
+        let (file, fields) = read_form(content_type, body).await?;
+        let field = |name: &str| fields.get(name).map_or("", String::as_str);
+        let word = |name: &str| field(name).to_ascii_lowercase();
+        let form = match &*word("response_format") {
+            "" | "json" => TranscriptForm::Json,
+            "text" => TranscriptForm::Text,
+            "srt" => TranscriptForm::Srt,
+            "vtt" => TranscriptForm::Vtt,
+            "verbose_json" => TranscriptForm::VerboseJson,
+            _ => {
+                return Err(wrong(
+                    "response_format",
+                    "json, text, srt, vtt or verbose_json",
+                ));
+            }
+        };
+        let model =
+            Label::try_from(field("model")).map_err(|_| wrong("model", "a model's name"))?;
+        let mut ask = Self::plain(Shape::Transcript(form), model);
+        ask.stream = match &*word("stream") {
+            "" | "false" | "0" => false,
+            "true" | "1" => true,
+            _ => return Err(wrong("stream", "true or false")),
+        };
+        let temperature = match field("temperature") {
+            "" => Some(0.0),
+            text => text.parse().ok().filter(|it| (0.0..=1.0).contains(it)),
+        };
+        ask.temperature_e6 = millionths(temperature.ok_or_else(|| wrong("temperature", "0 to 1"))?);
+        // Browsers write `de-DE`.
+        let language = word("language");
+        let language = language.split(['-', '_']).next().filter(|it| *it != "auto");
+        let language = Label::try_from(language.unwrap_or_default());
+        ask.options.media = Media {
+            language: language.map_err(|_| wrong("language", "a code such as en or de"))?,
+            translates,
+            ..Media::of([Attachment::new(MediaKind::Sound, file)])
+        };
+        ask.ask_for(Prompt::Raw(Text::from(field("prompt"))))?;
+        Ok(ask)
+    }
+}
+
+/// The file of a form, and its other fields.
+async fn read_form(
+    content_type: &str,
+    body: Bytes,
+) -> Result<(Bytes, BTreeMap<String, String>), ApiError> {
+    let boundary = multer::parse_boundary(content_type).map_err(|_| no_form())?;
+    let mut form = multer::Multipart::new(Body::from(body).into_data_stream(), boundary);
+    let (mut file, mut fields) = (Bytes::new(), BTreeMap::new());
+    for _ in 0..=FIELDS_MAX {
+        let Some(field) = form.next_field().await.map_err(|_| no_form())? else {
+            if file.is_empty() {
+                return Err(wrong("file", "a recording"));
+            }
+            return Ok((file, fields));
+        };
+        let name = field.name().unwrap_or_default().to_owned();
+        let value = field.bytes().await.map_err(|_| no_form())?;
+        match (&*name, value.len()) {
+            ("file", 0..=MEDIA_BYTES_MAX) => file = value,
+            ("file", _) => {
+                let message = format!("the file exceeds {MEDIA_BYTES_MAX} bytes: send it in parts");
+                return Err(ApiError::new(413, "payload_too_large", &message).about("file"));
+            }
+            (_, 0..=FIELD_BYTES_MAX) => {
+                fields.insert(name, String::from_utf8_lossy(&value).trim().to_owned());
+            }
+            _ => {
+                return Err(wrong(
+                    &name,
+                    &format!("at most {FIELD_BYTES_MAX} bytes long"),
+                ));
+            }
+        }
+    }
+    Err(wrong(
+        "body",
+        &format!("a form of at most {FIELDS_MAX} fields"),
+    ))
+}
+
+fn wrong(name: &str, what: &str) -> ApiError {
+    ApiError::value(name, &format!("`{name}` must be {what}"))
+}
+
+pub(super) fn no_form() -> ApiError {
+    let message =
+        "send a whole form as multipart/form-data, with the recording in its field `file`";
+    ApiError::new(400, "invalid_body", message)
+}
+
+/// The API has a dozen.
+const FIELDS_MAX: usize = 64;
+/// A hint of some pages.
+const FIELD_BYTES_MAX: usize = 64 * 1024;

@@ -1,0 +1,159 @@
+//! The bodies of requests, within the limits of size and time. Those with files may be large, and
+//! share one budget of memory.
+
+use crate::api::Listener;
+use crate::error::ApiError;
+use axum::body::{Bytes, HttpBody};
+use axum::extract::{FromRequest, Request};
+use axum::http::header::{self, HeaderValue};
+use http_body_util::BodyExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, timeout_at};
+
+/// Whether a part of the request's body is still to come.
+#[derive(Clone, Debug)]
+pub(crate) struct Unread(pub(crate) Arc<AtomicBool>);
+
+/// A body's part of the budget, which is free again once nobody holds this.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Room {
+    _held: Option<Arc<OwnedSemaphorePermit>>,
+}
+
+/// The whole body of a request that has no files.
+pub(crate) struct Whole(pub(crate) Bytes);
+
+impl FromRequest<Listener> for Whole {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, at: &Listener) -> Result<Self, ApiError> {
+        Ok(Self(unmarked(read(request, at, Holds::Text).await?.0)))
+    }
+}
+
+/// What a body may hold, which sets its limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Holds {
+    Text,
+    /// JSON with pictures in base64. Its other bytes have the limit of a text, because a parser
+    /// makes many times as much memory of them.
+    Pictures,
+    /// A file of at most so many bytes.
+    File(usize),
+}
+
+/// Counts the bytes of JSON that are no part of a long word of base64.
+#[derive(Debug, Default)]
+struct BesidePictures {
+    seen: usize,
+    /// The length of the last word so far.
+    word: usize,
+    count: usize,
+}
+
+impl BesidePictures {
+    /// The count for all of the text so far.
+    fn of(&mut self, json: &[u8]) -> usize {
+        for byte in &json[std::mem::replace(&mut self.seen, json.len())..] {
+            if byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'-' | b'_' | b'\\') {
+                self.word += 1;
+            } else {
+                let word = std::mem::take(&mut self.word);
+                self.count += 1 + if word < WORD_MIN { word } else { 0 };
+            }
+        }
+        self.count
+    }
+}
+
+/// Reads a body.
+pub(crate) async fn read(
+    request: Request,
+    at: &Listener,
+    holds: Holds,
+) -> Result<(Bytes, Room), ApiError> {
+    let limits = at.gate.front.config().limits;
+    let most = match holds {
+        Holds::Text => limits.body_bytes,
+        Holds::Pictures => limits.pictures_bytes,
+        Holds::File(most) => most,
+    };
+    let plain = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"identity");
+    let mut encodings = request.headers().get_all(header::CONTENT_ENCODING).iter();
+    if !encodings.all(plain) {
+        let message = "send the body as it is, without a Content-Encoding";
+        return Err(ApiError::new(415, "unsupported_encoding", message));
+    }
+    let unread = request.extensions().get::<Unread>().cloned();
+    let mut body = request.into_body();
+    // A client that waits for leave to send its body need not send this one.
+    if body.size_hint().lower() > most as u64 {
+        return Err(too_large(most));
+    }
+    let (mut whole, mut held) = (Vec::new(), None::<OwnedSemaphorePermit>);
+    let (begin, mut beside) = (Instant::now(), BesidePictures::default());
+    loop {
+        let parts = u32::try_from(whole.len() / limits.body_bytes + 1).unwrap_or(u32::MAX);
+        let frame = timeout_at(begin + limits.body_time * parts, body.frame()).await;
+        let late = |_| {
+            ApiError::new(
+                408,
+                "timeout",
+                "the body did not arrive in time: send it again",
+            )
+        };
+        let Some(frame) = frame.map_err(late)? else {
+            break;
+        };
+        let frame = frame.map_err(|_| {
+            let message = "the body is incomplete, or its chunked encoding is wrong";
+            ApiError::new(400, "invalid_body", message)
+        })?;
+        whole.extend_from_slice(&frame.into_data().unwrap_or_default());
+        if whole.len() > most {
+            return Err(too_large(most));
+        }
+        let usual = limits.body_bytes;
+        if holds == Holds::Pictures && whole.len() > usual && beside.of(&whole) > usual {
+            let message =
+                format!("the body exceeds {usual} bytes besides its pictures: shorten it");
+            return Err(ApiError::new(413, "payload_too_large", &message));
+        }
+        let kib = whole.len().saturating_sub(limits.body_bytes) / 1024;
+        if let more @ 1.. = kib - held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) {
+            let budget = Arc::clone(&at.gate.large);
+            let more = budget.try_acquire_many_owned(u32::try_from(more).unwrap_or(u32::MAX));
+            let more =
+                more.map_err(|_| ApiError::overloaded("this node holds too many large files"))?;
+            match &mut held {
+                Some(held) => held.merge(more),
+                None => held = Some(more),
+            }
+        }
+    }
+    if let Some(Unread(unread)) = unread {
+        unread.store(false, Ordering::Relaxed);
+    }
+    Ok((
+        whole.into(),
+        Room {
+            _held: held.map(Arc::new),
+        },
+    ))
+}
+
+/// Some programs on Windows begin every text with a byte-order mark.
+pub(crate) fn unmarked(text: Bytes) -> Bytes {
+    let rest = text.strip_prefix("\u{feff}".as_bytes());
+    rest.map(|rest| text.slice_ref(rest)).unwrap_or(text)
+}
+
+fn too_large(most: usize) -> ApiError {
+    let message = format!("the body exceeds {most} bytes: shorten the request");
+    ApiError::new(413, "payload_too_large", &message)
+}
+
+/// Longer than any word, and shorter than any picture but an icon.
+const WORD_MIN: usize = 1_024;

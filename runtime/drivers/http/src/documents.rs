@@ -1,0 +1,33 @@
+//! Turns a document of the chat page into text, which the page sends as a part of a message.
+
+use crate::api::{Listener, ok};
+use crate::body::{self, Holds};
+use crate::error::ApiError;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use serde_json::json;
+use std::sync::Arc;
+use tokio::task::spawn_blocking;
+
+/// Each takes a process, and may take gigabytes.
+pub(crate) const AT_ONCE: usize = 2;
+/// Some 60,000 tokens: few models that people run have room for more.
+const TEXT_BYTES_MAX: usize = 240 * 1024;
+
+pub(crate) async fn read(
+    State(at): State<Listener>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let config = at.gate.front.config();
+    let (file, room) = body::read(request, &at, Holds::File(config.limits.pictures_bytes)).await?;
+    let turn = Arc::clone(&at.gate.documents).try_acquire_owned();
+    let turn = turn.map_err(|_| ApiError::overloaded("this node reads other documents"))?;
+    let node = Arc::clone(&config.node);
+    let read = spawn_blocking(move || {
+        let _held = (turn, room);
+        node.document(&file, TEXT_BYTES_MAX)
+    });
+    let read = read.await.map_err(|_| ApiError::lost())?;
+    let (text, left_out) = read.map_err(|why| ApiError::new(400, "unreadable_document", &why))?;
+    Ok(ok(&json!({ "text": text, "left_out": left_out })))
+}

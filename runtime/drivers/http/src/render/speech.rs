@@ -1,0 +1,188 @@
+//! The words of a recording, in the forms of OpenAI's API.
+
+use super::{Answer, Completed, Ending, Events, write_event};
+use crate::ask::TranscriptForm;
+use crate::parts::{Part, Reader};
+use messages::request_proxy::Failure;
+use messages::{NodeId, Segment};
+use serde_json::{Value, json};
+
+/// A transcript as it grows: events with the text that each segment adds, and comments with the
+/// progress, which clients skip.
+#[derive(Debug)]
+pub(super) struct Stream {
+    answer: Answer,
+    writer: Writer,
+    /// A line without its end.
+    begun: String,
+}
+
+/// The text of segments in one form.
+#[derive(Debug)]
+struct Writer {
+    form: TranscriptForm,
+    text: String,
+    count: usize,
+}
+
+impl Writer {
+    fn new(form: TranscriptForm) -> Self {
+        let text = if form == TranscriptForm::Vtt {
+            "WEBVTT\n\n"
+        } else {
+            ""
+        };
+        let (text, count) = (text.to_owned(), 0);
+        Self { form, text, count }
+    }
+
+    /// Adds a segment that has words. Returns what it adds to the text.
+    fn add(&mut self, segment: &Segment) -> String {
+        self.count += 1;
+        let times = |comma| {
+            [segment.start, segment.end]
+                .map(|it| clock(it, comma))
+                .join(" --> ")
+        };
+        let words = segment.text.trim();
+        let more = match self.form {
+            TranscriptForm::Srt => {
+                format!(
+                    "{}\n{}\n{}\n\n",
+                    self.count,
+                    times(','),
+                    words.replace("-->", "->")
+                )
+            }
+            TranscriptForm::Vtt => {
+                let words = words.replace('&', "&amp;").replace('<', "&lt;");
+                format!("{}\n{}\n\n", times('.'), words.replace('>', "&gt;"))
+            }
+            TranscriptForm::Json | TranscriptForm::Text | TranscriptForm::VerboseJson => {
+                let is_first = self.count == 1;
+                if is_first {
+                    words
+                } else {
+                    segment.text.trim_end()
+                }
+                .to_owned()
+            }
+        };
+        self.text.push_str(&more);
+        more
+    }
+}
+
+/// Hundredths of a second, as subtitles write them.
+fn clock(time: u32, comma: char) -> String {
+    let (hours, minutes, seconds) = (time / 360_000, time / 6_000 % 60, time / 100 % 60);
+    format!(
+        "{hours:02}:{minutes:02}:{seconds:02}{comma}{:02}0",
+        time % 100
+    )
+}
+
+fn seconds(time: u32) -> f64 {
+    f64::from(time) / 100.0
+}
+
+fn usage(ending: Ending) -> Value {
+    let seconds = ending.usage.prompt.div_ceil(Segment::TOKENS_PER_SECOND);
+    json!({ "type": "duration", "seconds": seconds })
+}
+
+pub(super) fn whole(completed: &Completed, form: TranscriptForm) -> String {
+    let lines = completed.text();
+    let all: Vec<Segment> = lines.split('\n').filter_map(Segment::parse).collect();
+    let said = all.iter().filter(|it| !it.text.trim().is_empty());
+    let mut writer = Writer::new(form);
+    said.clone().for_each(|segment| drop(writer.add(segment)));
+    let (text, usage) = (writer.text, usage(completed.ending));
+    match form {
+        TranscriptForm::Srt | TranscriptForm::Vtt => text,
+        TranscriptForm::Text => text + "\n",
+        TranscriptForm::Json => json!({ "text": text, "usage": usage }).to_string(),
+        TranscriptForm::VerboseJson => {
+            let ask = &completed.answer.ask;
+            let segments = said.enumerate().map(|(id, it)| {
+                json!({
+                    "id": id, "seek": it.start, "start": seconds(it.start), "end": seconds(it.end),
+                    "text": it.text, "tokens": [], "compression_ratio": 1.0,
+                    "temperature": f64::from(ask.temperature_e6) / 1e6,
+                    "avg_logprob": f64::from(it.logprob_e3) / 1e3,
+                    "no_speech_prob": f64::from(it.no_speech_e3) / 1e3,
+                })
+            });
+            let last = all.last();
+            let duration =
+                last.map_or_else(|| usage["seconds"].clone(), |it| seconds(it.of).into());
+            json!({
+                "task": if ask.options.media.translates { "translate" } else { "transcribe" },
+                "language": last.map_or("", |it| &it.language),
+                "duration": duration,
+                "text": text, "segments": segments.collect::<Vec<_>>(), "usage": usage,
+            })
+            .to_string()
+        }
+    }
+}
+
+impl Stream {
+    pub(super) fn new(answer: Answer, form: TranscriptForm) -> Self {
+        Self {
+            answer,
+            writer: Writer::new(form),
+            begun: String::new(),
+        }
+    }
+}
+
+fn write_delta(delta: &str, out: &mut Vec<u8>) {
+    write_event(
+        &json!({ "type": "transcript.text.delta", "delta": delta }),
+        out,
+    );
+}
+
+impl Events for Stream {
+    fn begin(&mut self, out: &mut Vec<u8>) {
+        if !self.writer.text.is_empty() {
+            write_delta(&self.writer.text, out);
+        }
+    }
+
+    fn text(&mut self, text: &str, _: &mut Reader, out: &mut Vec<u8>) {
+        self.begun.push_str(text);
+        let ended = text
+            .rfind('\n')
+            .map_or(0, |at| self.begun.len() - text.len() + at + 1);
+        for segment in self.begun[..ended].split('\n').filter_map(Segment::parse) {
+            let (heard, of) = (seconds(segment.end), seconds(segment.of));
+            out.extend(format!(": heard {heard} of {of} s\n").bytes());
+            if !segment.text.trim().is_empty() {
+                write_delta(&self.writer.add(&segment), out);
+            }
+        }
+        self.begun.drain(..ended);
+    }
+
+    /// The reader of chats gets none of the text.
+    fn part(&mut self, _: Part<'_>, _: &mut Vec<u8>) {}
+
+    fn moved(&mut self, to: NodeId, out: &mut Vec<u8>) {
+        out.extend(format!(": served by {to}\n").bytes());
+    }
+
+    fn end(&mut self, _: Ending, out: &mut Vec<u8>) {
+        write_event(
+            &json!({ "type": "transcript.text.done", "text": self.writer.text }),
+            out,
+        );
+    }
+
+    fn error(&mut self, failure: &Failure, out: &mut Vec<u8>) {
+        let mut event = self.answer.error(failure).object();
+        event["type"] = "error".into();
+        write_event(&event, out);
+    }
+}

@@ -1,0 +1,273 @@
+//! Turns recordings into text, on a thread of the model's own: a window may take a processor half a
+//! minute, and no answer of another model waits for it. Recordings take turns, a window each.
+//!
+//! Each token of the answer is the line of one [`Segment`]. Its id says where that ends, and in
+//! which language, so another provider goes on from the last id alone.
+
+use super::heartbeat::Heartbeat;
+use super::model::{failed, unsupported};
+use super::serve::Input;
+use super::whisper::{Language, Manner, Whisper, Window};
+use crate::protocol::{ModelSetup, Setup};
+use media::{RATE, Recording};
+use messages::limits::{TOKEN_BYTES_MAX, TOKENS_MAX};
+use messages::ports::engine::Drawn;
+use messages::{EndReason, Job, MediaKind, Prompt, Refusal, Segment, TokenId, TokenPiece};
+use std::collections::VecDeque;
+use std::ffi::CString;
+use std::sync::mpsc::{Receiver, Sender, SyncSender, channel};
+use std::sync::{Arc, Weak};
+
+/// Takes the jobs of one model. A job that nobody holds any more is dropped.
+pub(super) type Listener = Sender<Weak<Job>>;
+
+/// The progress of a job.
+#[derive(Debug)]
+pub(super) enum Heard {
+    Rejected(Refusal),
+    /// Its recording can be read, and counts as so many tokens.
+    Began(u32),
+    /// Tokens, and perhaps the end.
+    Drawn(Vec<Drawn>),
+}
+
+/// Loads a model, lets it hear a window as a test, and starts its thread.
+pub(super) fn listen(
+    setup: &ModelSetup,
+    all: &Setup,
+    heartbeat: &Arc<Heartbeat>,
+    inputs: &SyncSender<Input>,
+) -> Result<Listener, String> {
+    super::llama::backend()?;
+    let mut whisper = Whisper::read(&setup.parts[0], &all.gpus, setup.run.threads)?;
+    let english = Manner {
+        language: Some(Language::ENGLISH),
+        ..Manner::default()
+    };
+    whisper.hear(&[0.0; RATE as usize], &english)?;
+    let (listener, jobs) = channel();
+    let (heartbeat, inputs) = (Arc::clone(heartbeat), inputs.clone());
+    super::thread("speech", move || {
+        hear_all(&mut whisper, &jobs, &heartbeat, &inputs);
+    })?;
+    Ok(listener)
+}
+
+fn hear_all(
+    whisper: &mut Whisper,
+    jobs: &Receiver<Weak<Job>>,
+    heartbeat: &Heartbeat,
+    inputs: &SyncSender<Input>,
+) -> Option<()> {
+    let mut turns: VecDeque<(Weak<Job>, Transcript)> = VecDeque::new();
+    let tell = |job, heard| inputs.send(Input::Heard(job, heard)).ok();
+    loop {
+        let first = if turns.is_empty() {
+            Some(jobs.recv().ok()?)
+        } else {
+            None
+        };
+        let new = first.into_iter().chain(jobs.try_iter());
+        for job in new.filter_map(|job| job.upgrade()) {
+            match heartbeat.during(|| Transcript::new(&job, whisper.knows_only_english())) {
+                Ok(transcript) => {
+                    let tokens = (transcript.length * Segment::TOKENS_PER_SECOND).div_ceil(100);
+                    turns.push_back((Arc::downgrade(&job), transcript));
+                    tell(job, Heard::Began(tokens))?;
+                }
+                Err(why) => tell(job, Heard::Rejected(why))?,
+            }
+        }
+        if let Some((held, mut transcript)) = turns.pop_front()
+            && let Some(job) = held.upgrade()
+        {
+            let hear = |samples: &[f32], manner: &Manner| whisper.hear(samples, manner);
+            let drawn = heartbeat.during(|| transcript.next(hear));
+            let drawn = drawn.unwrap_or_else(|why| vec![Drawn::Failed(why)]);
+            if matches!(drawn.last(), Some(Drawn::Token(_))) {
+                turns.push_back((held, transcript));
+            }
+            tell(job, Heard::Drawn(drawn))?;
+        }
+    }
+}
+
+/// One recording, and how far it is heard. Times are hundredths of a second.
+#[derive(Debug)]
+struct Transcript {
+    recording: Recording,
+    manner: Manner,
+    length: u32,
+    /// The time of the first of `samples`.
+    at: u32,
+    samples: Vec<f32>,
+}
+
+impl Transcript {
+    fn new(job: &Job, knows_only_english: bool) -> Result<Self, Refusal> {
+        let media = &job.options.media;
+        let file = media.files.first();
+        let file = file.filter(|_| media.kind() == Some(MediaKind::Sound));
+        let (Some(file), Prompt::Raw(hint)) = (file, &job.prompt) else {
+            return Err(unsupported(ONLY_SPEECH));
+        };
+        let recording = Recording::open(file.bytes()).map_err(unsupported)?;
+        let length = (recording.seconds() * 100.0).ceil() as u32;
+        if length > LENGTH_MAX {
+            return Err(unsupported(TOO_LONG));
+        }
+        let (from, found) = job.resume.last().map_or((0, None), |id| place_of(*id));
+        let language = match (&*media.language, knows_only_english) {
+            ("" | "en" | "english", true) => Some(Language::ENGLISH),
+            (_, true) => return Err(unsupported("this model knows only English")),
+            ("", false) => found,
+            (name, false) => Some(Language::named(name).ok_or_else(|| unsupported(NO_LANGUAGE))?),
+        };
+        // The model reads the end of a long hint.
+        let hint = &hint.0[hint.0.len().saturating_sub(HINT_BYTES_MAX)..];
+        let hint = String::from_utf8_lossy(hint).replace('\0', " ");
+        let mut transcript = Self {
+            recording,
+            manner: Manner {
+                language,
+                translates: media.translates,
+                hint: CString::new(hint).unwrap_or_default(),
+                temperature: (job.sampling.temperature_e6 as f32 / 1e6).min(1.0),
+            },
+            length,
+            at: 0,
+            samples: Vec::new(),
+        };
+        // Seeking is not exact in all formats, and decoding takes a thousandth of the time.
+        while transcript.at < from.min(LENGTH_MAX) {
+            transcript.fill()?;
+            transcript.advance((from - transcript.at).min(WINDOW));
+        }
+        Ok(transcript)
+    }
+
+    /// Reads a window and a second beyond it, so that the model knows that the recording goes on.
+    /// Returns whether there may be more.
+    fn fill(&mut self) -> Result<bool, Refusal> {
+        let wanted = (WINDOW + 100) as usize * SAMPLES;
+        let read = self.recording.read(&mut self.samples, wanted);
+        read.map_err(unsupported)
+    }
+
+    fn advance(&mut self, time: u32) {
+        let count = self.samples.len().min(time as usize * SAMPLES);
+        self.samples.drain(..count);
+        self.at += time;
+    }
+
+    /// Hears the next window. The result ends with a token unless the answer is over.
+    fn next(
+        &mut self,
+        hear: impl FnOnce(&[f32], &Manner) -> Result<Window, String>,
+    ) -> Result<Vec<Drawn>, Refusal> {
+        let goes_on = self.fill()?;
+        if self.at > LENGTH_MAX {
+            return Err(unsupported(TOO_LONG));
+        }
+        let here = u32::try_from(self.samples.len() / SAMPLES).unwrap_or(u32::MAX);
+        // The model makes up words for silence.
+        let window = if self.samples.iter().all(|it| it.abs() < SILENT) {
+            Window {
+                has_more: here > WINDOW,
+                ..Window::default()
+            }
+        } else {
+            hear(&self.samples, &self.manner).map_err(failed)?
+        };
+        self.manner.language = self.manner.language.or(window.language);
+        let (mut drawn, mut heard) = (Vec::new(), 0);
+        for mut segment in window.segments {
+            // Lines follow each other, so that an id tells which ones a client has.
+            let start = segment.start.clamp(heard, here);
+            heard = segment.end.clamp(start, here);
+            (segment.start, segment.end) = (self.at + start, self.at + heard);
+            if !["", "[BLANK_AUDIO]"].contains(&segment.text.trim()) {
+                drawn.extend(in_lines(&segment).map(|line| self.token(line)));
+            }
+        }
+        if !goes_on && !window.has_more {
+            drawn.push(Drawn::End(EndReason::Stop));
+            return Ok(drawn);
+        }
+        // The words that a window cuts are heard whole in the next one.
+        self.advance(if heard == 0 {
+            WINDOW
+        } else {
+            heard.max(STEP_MIN)
+        });
+        drawn.push(self.token(Segment {
+            start: self.at,
+            end: self.at,
+            ..Segment::default()
+        }));
+        Ok(drawn)
+    }
+
+    fn token(&self, segment: Segment) -> Drawn {
+        let language = self.manner.language;
+        let segment = Segment {
+            of: self.length.max(segment.end),
+            language: language.map(Language::name).unwrap_or_default(),
+            ..segment
+        };
+        Drawn::Token(TokenPiece {
+            id: id_of(segment.end, language),
+            bytes: segment.to_string().into(),
+        })
+    }
+}
+
+/// A segment in parts that fit a token, which share its time.
+fn in_lines(whole: &Segment) -> impl Iterator<Item = Segment> {
+    let (text, mut from) = (&whole.text, 0);
+    let time =
+        move |at: usize| whole.start + (whole.end - whole.start) * at as u32 / text.len() as u32;
+    std::iter::from_fn(move || {
+        let end = text.floor_char_boundary(from + TEXT_BYTES_MAX);
+        let begin = std::mem::replace(&mut from, end);
+        (begin < end).then(|| Segment {
+            start: time(begin),
+            end: time(end),
+            text: text[begin..end].to_owned(),
+            ..whole.clone()
+        })
+    })
+}
+
+/// The highest byte is the language's number and 1, or 0 while that is unknown.
+fn id_of(end: u32, language: Option<Language>) -> TokenId {
+    let language = language.map_or(0, |it| u32::from(it.number()) + 1);
+    TokenId(language << 24 | end)
+}
+
+fn place_of(TokenId(id): TokenId) -> (u32, Option<Language>) {
+    let number = id.to_be_bytes()[0].checked_sub(1);
+    (id & 0xff_ffff, number.and_then(Language::numbered))
+}
+
+/// Samples in a hundredth of a second.
+const SAMPLES: usize = RATE as usize / 100;
+/// What the model hears at once.
+const WINDOW: u32 = 3_000;
+/// The least progress of a window, so that a recording's cost grows with its length alone.
+const STEP_MIN: u32 = 100;
+/// Three hours: their tokens, and two lines for each second, fit a request.
+const LENGTH_MAX: u32 = 3 * 3_600 * 100;
+const _: () = assert!(LENGTH_MAX / 100 * (Segment::TOKENS_PER_SECOND + 2) < TOKENS_MAX as u32);
+/// 60 dB below the loudest sample: nobody speaks so softly.
+const SILENT: f32 = 0.001;
+/// Whisper reads 224 tokens of a hint.
+const HINT_BYTES_MAX: usize = 2_048;
+/// The rest of a line has five numbers and a language.
+const TEXT_BYTES_MAX: usize = TOKEN_BYTES_MAX - 96;
+const ONLY_SPEECH: &str = "it turns speech into text: send a recording to /v1/audio/transcriptions";
+const TOO_LONG: &str = "the recording is longer than three hours: send it in parts";
+const NO_LANGUAGE: &str = "the model knows no such language: write its code, such as en or de";
+
+#[cfg(test)]
+mod tests;

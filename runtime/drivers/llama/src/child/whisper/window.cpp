@@ -1,0 +1,57 @@
+// whisper.cpp for one window of sound at a time. Its own parameters are large structures, which
+// change between releases: Rust sees only these functions, and those that take numbers.
+
+#include "whisper.h"
+
+#include <exception>
+
+extern "C" {
+
+// `gpu` counts the GPUs of ggml's list; below 0 the processor computes.
+whisper_context * mesh_whisper_open(const char * path, int gpu) {
+    whisper_context_params params = whisper_context_default_params();
+    params.use_gpu = gpu >= 0;
+    params.gpu_device = gpu >= 0 ? gpu : 0;
+    try {
+        return whisper_init_from_file_with_params(path, params);
+    } catch (const std::exception &) {
+        return nullptr;
+    }
+}
+
+// Hears the first 30 seconds. Returns 1 if they leave some of the samples unheard, 0 if not, and
+// less if it fails. `language` may be null.
+int mesh_whisper_hear(whisper_context * context, const float * samples, int count, int threads,
+                      const char * language, bool translates, const char * hint,
+                      float temperature) {
+    whisper_full_params params = whisper_full_default_params(WHISPER_SAMPLING_GREEDY);
+    params.n_threads = threads;
+    params.language = language;
+    params.translate = translates;
+    params.initial_prompt = *hint ? hint : nullptr;
+    params.temperature = temperature;
+    params.print_progress = false;
+    // Windows of other jobs come between those of one, and a lost one is heard again elsewhere.
+    params.no_context = true;
+    int begun = 0;
+    params.encoder_begin_callback_user_data = &begun;
+    params.encoder_begin_callback = [](whisper_context *, whisper_state *, void * begun) {
+        return ++*static_cast<int *>(begun) == 1;
+    };
+    try {
+        return whisper_full(context, params, samples, count) != 0 ? -1 : begun > 1;
+    } catch (const std::exception &) {
+        return -1;
+    }
+}
+
+// The mean logarithm of the probabilities of a segment's tokens.
+float mesh_whisper_logprob(whisper_context * context, int segment) {
+    const int count = whisper_full_n_tokens(context, segment);
+    float sum = 0;
+    for (int token = 0; token < count; ++token) {
+        sum += whisper_full_get_token_data(context, segment, token).plog;
+    }
+    return count > 0 ? sum / count : 0;
+}
+}

@@ -1,0 +1,64 @@
+//! The header of a model of Whisper, in the format of whisper.cpp: a magic number and eleven sizes.
+
+use super::{GgufError, Header, Shape};
+use messages::limits::TOKENS_MAX;
+
+/// No GGUF file of llama.cpp has a slash in its architecture.
+pub(super) const ARCHITECTURE: &str = "openai/whisper";
+pub(super) const HEAD_BYTES: u64 = 48;
+
+/// The header of a file of `length` bytes that begins so; nothing if it is of another kind. The
+/// language models of that time have the same magic number, and other sizes.
+pub(super) fn header(head: &[u8], length: u64) -> Option<Result<Header, GgufError>> {
+    let (numbers, _) = head.strip_prefix(b"lmgg")?.as_chunks();
+    let numbers: Vec<u32> = numbers.iter().map(|it| u32::from_le_bytes(*it)).collect();
+    let [51_864..=51_866, 1_500, width, _, layers, _, _, _, _, _, _] = numbers[..] else {
+        return None;
+    };
+    // whisper.cpp takes a file without weights for a model that hears nothing.
+    if length < LENGTH_MIN {
+        return Some(Err(GgufError::Truncated));
+    }
+    Some(Ok(Header {
+        architecture: ARCHITECTURE.to_owned(),
+        name: None,
+        basename: Some("whisper".to_owned()),
+        finetune: None,
+        context_length: TOKENS_MAX as u32,
+        chat_template: None,
+        tensors: 0,
+        shape: Shape {
+            block_count: layers,
+            embedding_length: width,
+            ..Shape::default()
+        },
+        causal: true,
+        reserves: false,
+        pooling_type: 0,
+        split: None,
+    }))
+}
+
+/// The smallest model has twice as much, with four bits a weight.
+const LENGTH_MIN: u64 = 10_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::super::{GgufError, read_header};
+
+    #[test]
+    fn a_model_of_whisper_is_told_from_other_files_of_ggml() {
+        let read = |vocabulary: u32, length| {
+            let sizes = [vocabulary, 1_500, 384, 6, 4, 448, 384, 6, 4, 80, 1];
+            let head = [*b"lmgg"].into_iter().chain(sizes.map(u32::to_le_bytes));
+            let file: Vec<u8> = head.flatten().chain([0; 1_000]).collect();
+            read_header(&file[..], length).map(|header| header.hears())
+        };
+        assert_eq!(read(51_865, 77_000_000), Ok(true));
+        assert_eq!(read(51_865, 600_000), Err(GgufError::Truncated));
+        assert!(matches!(
+            read(32_000, 77_000_000),
+            Err(GgufError::Foreign(_))
+        ));
+    }
+}

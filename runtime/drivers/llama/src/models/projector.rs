@@ -1,0 +1,127 @@
+//! Finds the file with which a model sees: a projector, which has `mmproj` in its name.
+
+use super::Stamp;
+use super::find::ENTRIES_MAX;
+use crate::gguf::{self, Header};
+use messages::Digest;
+use std::fs::{self, File};
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
+
+/// The projector of a model. It is no part of the model's id: a node without it serves the same
+/// model, and takes no pictures.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Projector {
+    pub(crate) path: PathBuf,
+    pub(crate) digest: Digest,
+    pub(super) stamp: Stamp,
+}
+
+/// The projector beside a model's files, without its digest. Repositories keep a model of several
+/// files in a folder of its own, and its projector above that.
+pub(super) fn beside(files: &[PathBuf], header: &Header) -> Option<Projector> {
+    let model = files.first()?;
+    let folders = model.ancestors().skip(1).take(files.len().min(2));
+    let entries = folders.filter_map(|folder| fs::read_dir(folder).ok());
+    let paths = entries.flat_map(|it| it.flatten().take(ENTRIES_MAX).map(|it| it.path()));
+    let paths: Vec<PathBuf> = paths.collect();
+    candidates(&paths, model).find_map(|(words, path)| {
+        let path = platform::files::whole(path).ok()?;
+        let stamp = Stamp::of(&path).ok().filter(|_| path.to_str().is_some())?;
+        let width = gguf::read_projector(BufReader::new(File::open(&path).ok()?), stamp.length)?;
+        // Some state a width that is not their model's, and then their name has to do.
+        let fits = words > 0 || width == header.shape.embedding_length;
+        let digest = Digest::default();
+        fits.then_some(Projector {
+            path,
+            digest,
+            stamp,
+        })
+    })
+}
+
+/// The files that may be a model's projector, the likeliest first, each with the number of words
+/// that it has of the model's name. Among models of several families one without any is nobody's.
+fn candidates<'a>(paths: &'a [PathBuf], model: &Path) -> impl Iterator<Item = (usize, &'a Path)> {
+    let family = |path: &Path| {
+        let words = words(path)?;
+        let is_other = |word: &String| ["mmproj", "imatrix"].contains(&&**word);
+        let is_model = words.last()? == "gguf" && !words.iter().any(is_other);
+        words.into_iter().next().filter(|_| is_model)
+    };
+    let own = family(model);
+    let mut families = paths.iter().filter_map(|path| family(path));
+    let is_mixed = families.any(|it| Some(&it) != own.as_ref());
+    let mut named: Vec<(usize, &Path)> = paths
+        .iter()
+        .filter_map(|path| Some((words_in_common(path, model)?, &**path)))
+        .filter(|(words, _)| *words > 0 || !is_mixed)
+        .collect();
+    named.sort_by_key(|(words, path)| (std::cmp::Reverse(*words), *path));
+    named.into_iter()
+}
+
+fn words(path: &Path) -> Option<Vec<String>> {
+    let name = path.file_name()?.to_str()?.to_ascii_lowercase();
+    let words = name.split(|c: char| !c.is_alphanumeric());
+    Some(words.map(str::to_owned).collect())
+}
+
+/// How many words of a model's name a projector's name has. Nothing if the file is no projector, or
+/// names another model.
+fn words_in_common(file: &Path, model: &Path) -> Option<usize> {
+    let (mut own, model) = (words(file)?, words(model)?);
+    if own.pop()? != "gguf" || !own.iter().any(|word| word == "mmproj") {
+        return None;
+    }
+    let is_quant = |word: &str| {
+        word.strip_prefix('q')
+            .is_some_and(|it| it.parse::<u8>().is_ok())
+    };
+    let mut after_quant = false;
+    own.retain(|word| {
+        // `Q8_0`, `Q4_K_M`.
+        after_quant = is_quant(word) || after_quant && word.len() == 1;
+        !after_quant && !GENERAL.contains(&&**word)
+    });
+    own.iter()
+        .all(|word| model.contains(word))
+        .then_some(own.len())
+}
+
+/// Words that name no model.
+const GENERAL: [&str; 8] = ["", "mmproj", "model", "f16", "fp16", "bf16", "f32", "fp32"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_projector_without_a_name_is_for_a_folder_of_one_family() {
+        let (any, named) = ("mmproj-F16.gguf", "mmproj-gemma-3.gguf");
+        for (other, expected) in [
+            ("gemma-3-Q8_0.gguf", &[named, any][..]),
+            ("qwen3-Q8_0.gguf", &[named]),
+        ] {
+            let paths = ["gemma-3-Q4_0.gguf", other, any, named, "README.md"].map(PathBuf::from);
+            let found = candidates(&paths, &paths[0]).map(|(_, path)| path);
+            assert!(found.eq(expected.iter().map(Path::new)), "{other}");
+        }
+    }
+
+    #[test]
+    fn a_projector_is_for_the_model_that_it_names_or_for_any() {
+        let model = Path::new("a/SmolVLM-256M-Instruct-Q4_K_M.gguf");
+        for (file, expected) in [
+            ("mmproj-SmolVLM-256M-Instruct-Q8_0.gguf", Some(3)),
+            ("smolvlm-256m.MMPROJ-f16.GGUF", Some(2)),
+            ("mmproj-model-f16.gguf", Some(0)),
+            ("mmproj-BF16.gguf", Some(0)),
+            ("mmproj-SmolVLM-500M-Instruct-f16.gguf", None),
+            ("mmproj-F16.gguf.part", None),
+            ("SmolVLM-256M-Instruct-Q8_0.gguf", None),
+        ] {
+            assert_eq!(words_in_common(Path::new(file), model), expected, "{file}");
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! A picture's pixels, as its sender sees them: upright, and on white.
+
+use crate::guarded;
+use image::metadata::Orientation;
+use image::{DynamicImage, ImageDecoder, ImageError, ImageReader, Limits, RgbImage, RgbaImage};
+use std::io::Cursor;
+
+/// A decoded picture.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Picture {
+    /// Pixels of a row.
+    pub width: u32,
+    /// Rows.
+    pub height: u32,
+    /// Red, green and blue of each pixel, row after row.
+    pub pixels: Vec<u8>,
+}
+
+/// Decodes PNG, JPEG, WebP, HEIC, BMP or the first frame of a GIF, whatever its sender calls it.
+///
+/// # Errors
+/// A sentence for the sender.
+pub fn read_picture(bytes: &[u8]) -> Result<Picture, String> {
+    guarded("picture", || {
+        let mut image = match bytes.get(4..12).and_then(|it| it.strip_prefix(b"ftyp")) {
+            Some(b"avif" | b"avis") => return Err(UNKNOWN.to_owned()),
+            Some(_) => heic(bytes)?,
+            None => common(bytes)?,
+        };
+        if image.width().max(image.height()) > SIDE_MAX {
+            image = image.thumbnail(SIDE_MAX, SIDE_MAX);
+        }
+        let image = on_white(image);
+        Ok(Picture {
+            width: image.width(),
+            height: image.height(),
+            pixels: image.into_raw(),
+        })
+    })
+}
+
+fn common(bytes: &[u8]) -> Result<DynamicImage, String> {
+    let why = |error| match error {
+        ImageError::Unsupported(_) => UNKNOWN.to_owned(),
+        ImageError::Limits(_) => TOO_LARGE.to_owned(),
+        ImageError::Decoding(_)
+        | ImageError::Encoding(_)
+        | ImageError::Parameter(_)
+        | ImageError::IoError(_) => DAMAGED.to_owned(),
+    };
+    let reader = ImageReader::new(Cursor::new(bytes)).with_guessed_format();
+    let mut reader = reader.map_err(|_| DAMAGED)?;
+    reader.limits(Limits::default());
+    let mut decoder = reader.into_decoder().map_err(why)?;
+    check_size(decoder.dimensions())?;
+    let orientation = decoder.orientation().unwrap_or(Orientation::NoTransforms);
+    let mut image = DynamicImage::from_decoder(decoder).map_err(why)?;
+    image.apply_orientation(orientation);
+    Ok(image)
+}
+
+fn heic(bytes: &[u8]) -> Result<DynamicImage, String> {
+    let why = |error| format!("the HEIC picture cannot be read, send it as JPEG: {error}");
+    let info = heic_rs::probe(bytes).map_err(why)?;
+    check_size((info.width, info.height))?;
+    let options = heic_rs::DecodeOptions::default()
+        .with_layout(heic_rs::PixelLayout::Rgba8)
+        .with_alpha(true)
+        .with_max_pixels(Some(PIXELS_MAX));
+    let image = heic_rs::decode(bytes, &options).map_err(why)?;
+    let image = RgbaImage::from_raw(image.width, image.height, image.data);
+    let mut image = DynamicImage::from(image.ok_or(DAMAGED)?);
+    // Where the container turns it, as with phones, its EXIF only says the same again.
+    if info.rotation == heic_rs::Rotation::None && info.mirror.is_none() {
+        let file = heic_rs::context::Context::open(bytes).ok();
+        let exif = file.and_then(|file| file.exif(info.primary_item).ok()?);
+        let orientation = exif.and_then(Orientation::from_exif_chunk);
+        image.apply_orientation(orientation.unwrap_or(Orientation::NoTransforms));
+    }
+    Ok(image)
+}
+
+fn check_size((width, height): (u32, u32)) -> Result<(), &'static str> {
+    match u64::from(width) * u64::from(height) {
+        0 => Err(DAMAGED),
+        1..=PIXELS_MAX => Ok(()),
+        _ => Err(TOO_LARGE),
+    }
+}
+
+/// Transparent pixels are often black, and so is the text on them.
+fn on_white(image: DynamicImage) -> RgbImage {
+    if !image.color().has_alpha() {
+        return image.into_rgb8();
+    }
+    let image = image.into_rgba8();
+    let mut white = RgbImage::new(image.width(), image.height());
+    for (shown, pixel) in white.pixels_mut().zip(image.pixels()) {
+        let [red, green, blue, alpha] = pixel.0;
+        let mixed = |part: u8| 255 - (u16::from(255 - part) * u16::from(alpha) / 255) as u8;
+        shown.0 = [red, green, blue].map(mixed);
+    }
+    white
+}
+
+/// The 50 megapixels of a phone's largest usual setting, with room to spare: 256 MB of memory.
+const PIXELS_MAX: u64 = 64_000_000;
+/// No model looks at more, and each would scale the rest down more slowly.
+const SIDE_MAX: u32 = 4_096;
+const UNKNOWN: &str =
+    "the picture is not PNG, JPEG, WebP, HEIC, GIF or BMP: send it as one of these";
+const TOO_LARGE: &str = "the picture has more than 64 megapixels: send a smaller one";
+const DAMAGED: &str = "the picture is damaged or incomplete";

@@ -1,0 +1,131 @@
+//! Files of other people's encoders (`samples/make.sh`), whole and damaged.
+
+use super::*;
+use bytes::Bytes;
+use image::{ImageFormat, Rgba, RgbaImage};
+use std::io::Cursor;
+
+const PICTURES: &str = "upright.png upright.webp upright.gif turned.jpg turned.heic phone.heic";
+const TONES: &str =
+    "tone.wav tone.mp3 tone.m4a safari.mp4 chromium.webm tone.opus tone.ogg tone.flac";
+const DOCUMENTS: &str = "letter.docx letter.pdf";
+
+fn sample(name: &str) -> Vec<u8> {
+    std::fs::read(format!("{}/samples/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+}
+
+fn png(image: &RgbaImage) -> Vec<u8> {
+    let mut file = Cursor::new(Vec::new());
+    image.write_to(&mut file, ImageFormat::Png).unwrap();
+    file.into_inner()
+}
+
+fn samples(file: Vec<u8>) -> Result<(f64, Vec<f32>), String> {
+    let (mut recording, mut all) = (Recording::open(&Bytes::from(file))?, Vec::new());
+    recording.read(&mut all, 10 * RATE as usize)?;
+    Ok((recording.seconds(), all))
+}
+
+#[test]
+fn each_picture_is_upright() {
+    for name in PICTURES.split(' ') {
+        let picture = read_picture(&sample(name)).unwrap();
+        assert_eq!((picture.width, picture.height), (64, 128), "{name}");
+        let at = |row: usize| [0, 1, 2].map(|it| picture.pixels[(row * 64 + 32) * 3 + it] / 200);
+        assert_eq!([at(20), at(100)], [[1, 0, 0], [0, 0, 1]], "{name}");
+    }
+}
+
+#[test]
+fn what_is_transparent_is_white_and_a_long_side_is_scaled() {
+    let clear = read_picture(&png(&RgbaImage::from_pixel(1, 1, Rgba([0, 0, 0, 0]))));
+    assert_eq!(clear.unwrap().pixels, [255; 3]);
+    let long = read_picture(&png(&RgbaImage::new(8_192, 2))).unwrap();
+    assert_eq!((long.width, long.height), (4_096, 1));
+}
+
+#[test]
+fn a_picture_of_too_many_pixels_is_refused_by_its_header() {
+    let mut gif = sample("upright.gif");
+    gif[6..10].copy_from_slice(&[0x10, 0x27, 0x10, 0x27]);
+    assert!(read_picture(&gif).unwrap_err().contains("64 megapixels"));
+    assert!(read_picture(b"<svg/>").unwrap_err().contains("not PNG"));
+}
+
+#[test]
+fn each_recording_has_its_tone_and_its_length() {
+    for name in TONES.split(' ') {
+        let (seconds, all) = samples(sample(name)).unwrap();
+        for seconds in [seconds, all.len() as f64 / f64::from(RATE)] {
+            assert!((0.95..1.15).contains(&seconds), "{name}: {seconds}");
+        }
+        let half = &all[4_000..12_000];
+        let rises = half.windows(2).filter(|it| it[0] < 0.0 && it[1] >= 0.0);
+        assert!((218..=222).contains(&rises.count()), "{name}");
+    }
+}
+
+#[test]
+fn a_recording_is_decoded_no_further_than_it_is_read() {
+    let mut recording = Recording::open(&sample("tone.m4a").into()).unwrap();
+    let mut some = Vec::new();
+    assert_eq!(recording.read(&mut some, 2_000), Ok(true));
+    assert!((2_000..3_000).contains(&some.len()), "{}", some.len());
+    assert_eq!(recording.read(&mut some, 20_000), Ok(false));
+}
+
+#[test]
+fn documents_give_their_text_and_say_what_it_lacks() {
+    for name in DOCUMENTS.split(' ') {
+        let document = read_document(&sample(name), 1_000).unwrap();
+        assert!(document.text.contains("under the blue pot"), "{document:?}");
+        let has_scan = document
+            .left_out
+            .contains(&"1 of 2 pages, which are scans".to_owned());
+        assert_eq!(has_scan, name.ends_with(".pdf"), "{document:?}");
+    }
+    let cut = read_document("äöüß".as_bytes(), 3).unwrap();
+    assert_eq!(cut.text, "ä");
+    assert_eq!(cut.left_out, ["the last 63 % of its text"]);
+    let refused = read_document(&sample("upright.png"), 9).unwrap_err();
+    assert!(refused.contains("no PDF"), "{refused}");
+}
+
+#[test]
+fn a_text_is_read_as_editors_save_it() {
+    let wide = "\u{feff}Grüße\r\n"
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes);
+    let marked = "\u{feff}Grüße\n".into();
+    for file in [wide.collect(), marked, b"Gr\xfc\xdfe\r\n".to_vec()] {
+        assert_eq!(read_document(&file, 99).unwrap().text, "Grüße\n");
+    }
+}
+
+#[test]
+fn a_damaged_file_is_read_or_refused() {
+    let (mut random, mut refused) = (0x9e37_79b9_7f4a_7c15_u64, 0);
+    let mut below = |end: usize| {
+        random = random
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        (random >> 33) as usize % end
+    };
+    for name in [PICTURES, TONES, DOCUMENTS].join(" ").split(' ') {
+        for round in 0..20 {
+            let mut file = sample(name);
+            let at = below(file.len().min(if round % 2 == 0 { 600 } else { 1 << 20 }));
+            file[at] = below(256) as u8;
+            file.truncate(if round % 5 == 0 { at } else { file.len() });
+            let is_refused = if PICTURES.contains(name) {
+                read_picture(&file).is_err()
+            } else if TONES.contains(name) {
+                samples(file).is_err()
+            } else {
+                read_document(&file, 1_000).is_err()
+            };
+            refused += usize::from(is_refused);
+        }
+    }
+    assert!((30..270).contains(&refused), "{refused} of 320");
+}

@@ -1,0 +1,85 @@
+// Pictures, speech and documents in the chat page of a computer that has no model.
+//
+// media.mjs PROGRAM FOLDER: MESH_MODELS names the folder that `make real` fills.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { inBrowser, look, press, run, serve } from "./nodes.mjs";
+
+const path = (name) => new URL(`../../${name}`, import.meta.url).pathname;
+const model = (name) => ["--model", `${process.env.MESH_MODELS}/media/${name}`];
+
+await inBrowser(async (open) => {
+  const client = await serve("c");
+  const joined = ["--join", run("c", "ticket", "new").trim(), ...model("quick/smolvlm.gguf")];
+  const providers = [await serve("a", ...joined), await serve("b", ...joined)];
+  await serve("d", ...joined.slice(0, 2), ...model("ggml-tiny.bin"));
+  const page = await open(client.api.replace("/v1", "/chat"));
+  page.setDefaultTimeout(90_000);
+  await page.getByLabel("Model").locator("option").waitFor({ state: "attached" });
+  const box = page.getByLabel("Your message", { exact: true });
+  await page.route("**/chat/completions", (route) => {
+    const postData = { ...route.request().postDataJSON(), temperature: 0, max_tokens: 120 };
+    return route.continue({ postData });
+  });
+  const give = (how, name, type) =>
+    box.evaluate(
+      (box, [how, bytes, name, type]) => {
+        const files = new DataTransfer();
+        files.items.add(new File([new Uint8Array(bytes)], name, { type }));
+        const all = { bubbles: true, cancelable: true, clipboardData: files, dataTransfer: files };
+        box.dispatchEvent(how === "paste" ? new ClipboardEvent(how, all) : new DragEvent(how, all));
+      },
+      [how, [...readFileSync(path(name))], name.split("/").at(-1), type],
+    );
+
+  // A pasted picture is described by another computer, which is killed in the middle.
+  await give("paste", "tests/samples/stop.png", "image/png");
+  await page.getByLabel("Attached").getByRole("img").waitFor();
+  await box.fill("Describe the sign in detail.");
+  const [response] = await Promise.all([
+    page.waitForResponse("**/chat/completions"),
+    press(page, "Send"),
+  ]);
+  await page.locator("[aria-busy] .prose p").filter({ hasText: /.{10}/ }).waitFor();
+  providers.find(({ node }) => node === response.headers()["x-mesh-served-by"]).child.kill(9);
+  const answer = page.getByLabel("Answer").filter({ hasText: ", then " });
+  assert.match(await answer.innerText(), /stop/i);
+
+  // The chat has its picture after a reload.
+  await page.getByLabel("Chats").getByRole("button", { name: /^Describe/ }).waitFor();
+  await page.reload();
+  const isDecoded = (image) => image.decode().then(() => image.naturalWidth);
+  assert.equal(await page.getByLabel("You", { exact: true }).getByRole("img").evaluate(isDecoded), 512);
+
+  // A dropped document becomes text, and the page says what it lacks.
+  await give("drop", "runtime/media/samples/letter.pdf", "application/pdf");
+  await page.getByText("1 of 2 pages, which are scans").waitFor();
+  assert.match(await page.getByLabel("Attached").textContent(), /under the blue pot/);
+  await look(page, "media");
+  await press(page, "Remove letter.pdf");
+
+  // What the microphone hears is the next message. Here it hears a recording.
+  await page.evaluate(
+    (bytes) => {
+      navigator.mediaDevices.getUserMedia = async () => {
+        const sound = new AudioContext();
+        const buffer = await sound.decodeAudioData(new Uint8Array(bytes).buffer);
+        const speaker = new AudioBufferSourceNode(sound, { buffer });
+        const { stream } = speaker.connect(sound.createMediaStreamDestination());
+        speaker.start(0, 0, 5);
+        speaker.onended = () => (window.hasSpoken = true);
+        return stream;
+      };
+    },
+    [...readFileSync(path("tests/samples/minute.opus"))],
+  );
+  await press(page, "Speak");
+  while (!(await page.evaluate(() => window.hasSpoken))) await page.waitForTimeout(100);
+  await press(page, "Done");
+  while (!/morning/i.test(await box.inputValue())) {
+    assert.doesNotMatch(await page.getByRole("status").innerText(), /left out|No words/);
+    await page.waitForTimeout(100);
+  }
+});
+console.log("media: ok");
