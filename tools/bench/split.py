@@ -109,6 +109,8 @@ def rates(targets: list[Target], count: int) -> list[float]:
     for seed in range(ROUNDS):
         texts = [STORY + words(4, seed * 99 + count + at) for at in range(count)]
         found.append([target.together(texts, 32)[0] for target in targets])
+        # A round of eight takes two cores minutes.
+        print(f"{count} at once:", *(f"{it:.2f}" for it in found[-1]), file=sys.stderr)
     return [statistics.median(of) for of in zip(*found)]
 
 
