@@ -14,6 +14,7 @@ use split::Effect;
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, channel};
+use tokio::sync::oneshot;
 
 impl Shared {
     /// Finds a helper, and serves with one child until that is lost or outdated, or nobody helps.
@@ -49,15 +50,21 @@ impl Shared {
             self.announce(&models.locked());
             self.open(vec![id]);
         }
+        // The helper gets signs of life while the child starts and ends, too.
+        let (sender, reason) = oneshot::channel();
+        let helped = async {
+            let _ = sender.send(self.while_helped(&mut owner, models).await);
+            std::future::pending().await
+        };
+        let alone = async {
+            let why = reason.await.unwrap_or_default();
+            self.wait_for_helper(&why, &mut models.locked());
+            models.locked().on_cut();
+            Ended::MadeRoom
+        };
         let ended = tokio::select! {
-            ended = self.serve(setup, commands, models) => ended,
-            why = self.while_helped(&mut owner, models) => {
-                self.wait_for_helper(&why, &mut models.locked());
-                models.locked().on_cut();
-                // The next plan counts on the child's memory.
-                tokio::time::sleep(END_WAIT).await;
-                Ok(Ended::MadeRoom)
-            }
+            ended = self.serve(setup, commands, models, alone) => ended,
+            never = helped => never,
         };
         // A reply for that child is meaningless to the next one.
         while commands.try_recv().is_ok() {}
@@ -195,5 +202,3 @@ const ROWS_BYTES: usize = 1 << 20;
 const MOVES_EVERY: Duration = Duration::from_millis(250);
 /// When this computer is measured again after that has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// What the system takes to free the memory of a killed process.
-const END_WAIT: Duration = Duration::from_secs(1);

@@ -17,7 +17,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 /// What a helper needs of its node, about one member that asks. Each call may block.
@@ -46,13 +46,15 @@ pub struct Helping {
     measured: tokio::sync::Mutex<Option<(Sample, u64)>>,
 }
 
-/// The memory of one connection.
+/// The memory of one connection. It counts until the process that has taken it has ended.
 #[derive(Debug)]
 struct Loan {
     of: (NodeId, ModelId),
     bytes: AtomicU64,
     /// The owner has connected again, so it has given this connection up.
     replaced: Notify,
+    /// Closes when the loan is dropped.
+    ended: watch::Sender<()>,
 }
 
 /// The frames of one connection, without the signs of life.
@@ -156,7 +158,8 @@ impl Helping {
             if self.lent() > limit {
                 return Err("it has lent its memory to another computer".to_owned());
             }
-            let (process, digest) = StageProcess::load(&computer, source, stage, states).await?;
+            let loaded = StageProcess::load(&computer, source, stage, states, Arc::clone(&loan));
+            let (process, digest) = loaded.await?;
             // The model's name comes from a member. The log has names in place of ids.
             let name = owner.short();
             let (model, layers, all) = (ask.name.escape_debug(), stage.layers, size(all));
@@ -178,6 +181,7 @@ impl Helping {
             of,
             bytes: AtomicU64::new(0),
             replaced: Notify::new(),
+            ended: watch::Sender::new(()),
         });
         let earlier: Vec<Arc<Loan>> = {
             let mut loans = self.loans.locked();
@@ -192,9 +196,10 @@ impl Helping {
         };
         for earlier in earlier {
             earlier.replaced.notify_one();
-            if earlier.bytes.swap(0, Ordering::Relaxed) > 0 {
-                sleep(END_WAIT).await;
-            }
+            let mut ended = earlier.ended.subscribe();
+            drop(earlier);
+            // Memory that is not free by then is not offered.
+            let _ = timeout(FREE_WAIT, ended.changed()).await;
         }
         loan
     }
@@ -389,8 +394,8 @@ const TOO_LARGE: &str = "its part is larger than what it has offered";
 const OWNER_SILENCE: Duration = Duration::from_secs(15);
 /// How soon a pause, or a lower limit, takes effect.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// What the system takes to free the memory of a killed process.
-const END_WAIT: Duration = Duration::from_secs(1);
+/// What the system may take to free the memory of a large stage, on a GPU too.
+const FREE_WAIT: Duration = Duration::from_secs(8);
 /// Frames that wait in each direction: a mebibyte.
 const FRAMES_MAX: usize = 16;
 /// Bytes of a stage that are written at once.
@@ -401,3 +406,29 @@ const SYNC_BYTES: u64 = 64 << 20;
 const TABLE_MOST: u64 = 4 << 30;
 /// The tensors of a stage outside its layers: a norm, and two tables of 32 rows.
 const HEAD_MAX: u64 = 8 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_new_connection_waits_for_the_memory_of_the_one_that_it_replaces() {
+        let (helping, owner) = (Helping::default(), NodeId([1; 32]));
+        let [model, other] = [2, 3].map(|byte| (owner, ModelId([byte; 32])));
+        let (earlier, other) = (helping.begin(model).await, helping.begin(other).await);
+        earlier.bytes.store(10, Ordering::Relaxed);
+        other.bytes.store(1, Ordering::Relaxed);
+        let next = async {
+            helping.begin(model).await;
+            helping.lent()
+        };
+        let ends = async {
+            earlier.replaced.notified().await;
+            tokio::task::yield_now().await;
+            let lent = helping.lent();
+            drop(earlier);
+            lent
+        };
+        assert_eq!(tokio::join!(next, ends), (1, 11));
+    }
+}

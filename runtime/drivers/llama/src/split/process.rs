@@ -48,12 +48,13 @@ pub(super) fn setup_of(
 
 impl StageProcess {
     /// Starts it and waits until the stage is in memory, with so many bytes for saved states.
-    /// Returns a digest of what its results depend on.
+    /// Returns a digest of what its results depend on. `guard` is dropped when that memory is free.
     pub(super) async fn load(
         computer: &Computer,
         (source, table): (Source, Table),
         stage: Stage,
         state_cache: u64,
+        guard: impl Send + 'static,
     ) -> Result<(Self, Digest), String> {
         let model = ModelSetup {
             id: ModelId([0; 32]),
@@ -93,7 +94,8 @@ impl StageProcess {
             models: vec![setup_of(source, Some(table), stage, model)],
         };
         let environment = process::environment(&computer.environment, cache.as_deref());
-        let starting = process::start("stage".to_owned(), computer.command.clone(), environment)?;
+        let command = computer.command.clone();
+        let starting = process::start("stage".to_owned(), command, environment, guard)?;
         let mut process = Self::attach(starting).await?;
         process.send(&ToChild::Load(Box::new(setup))).await?;
         loop {
@@ -207,7 +209,7 @@ pub(super) async fn speed(computer: &Computer, sample: Sample) -> Result<u64, St
         exact: false,
         bytes,
     };
-    let (mut process, _) = StageProcess::load(computer, source.await?, stage, 0).await?;
+    let (mut process, _) = StageProcess::load(computer, source.await?, stage, 0, ()).await?;
     let mut times = Vec::new();
     for position in 0..STEPS {
         let (begin, id, slot, ends_batch) = (Instant::now(), 0, 0, true);
