@@ -2,8 +2,8 @@
 
 use crate::listing::split;
 use crate::name::{HubName, Pick};
+use driver_llama::OllamaManifest;
 use messages::wire::files::whisper_name;
-use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -309,7 +309,7 @@ fn of_ollama(root: &Path) -> Vec<Kept> {
         let [registry, namespace, model, tag] = parts[..] else {
             return None;
         };
-        let blob = blob_of(&manifest)?;
+        let blob = OllamaManifest::read(&manifest)?.weights()?;
         let short = match (registry, namespace) {
             ("registry.ollama.ai", "library") => model.to_owned(),
             ("registry.ollama.ai", _) => format!("{namespace}/{model}"),
@@ -322,28 +322,6 @@ fn of_ollama(root: &Path) -> Vec<Kept> {
         kept(name, root.join("blobs").join(blob), Owner::Ollama)
     };
     found.filter_map(model).collect()
-}
-
-/// The name of the file with the weights.
-fn blob_of(manifest: &Path) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Manifest {
-        layers: Vec<Layer>,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Layer {
-        media_type: String,
-        digest: String,
-    }
-    let is_short = fs::metadata(manifest).is_ok_and(|facts| facts.len() <= MANIFEST_MAX);
-    let text = is_short.then(|| fs::read(manifest).ok())??;
-    let manifest: Manifest = serde_json::from_slice(&text).ok()?;
-    let mut layers = manifest.layers.into_iter();
-    let weights = layers.find(|layer| layer.media_type == "application/vnd.ollama.image.model")?;
-    let digest = weights.digest.strip_prefix("sha256:")?;
-    let is_digest = digest.len() == 64 && digest.bytes().all(|c| c.is_ascii_hexdigit());
-    is_digest.then(|| format!("sha256-{digest}"))
 }
 
 /// What a folder holds, in order.
@@ -388,5 +366,3 @@ const MEMBERS: &str = "_members";
 const DEPTH: u32 = 4;
 /// Entries of a folder: more than any collection of models has.
 const ENTRIES_MAX: usize = 10_000;
-/// Bytes of a manifest, which has a dozen rows.
-const MANIFEST_MAX: u64 = 1 << 20;

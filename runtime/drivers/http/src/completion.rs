@@ -55,7 +55,11 @@ pub(crate) async fn run(
     mut arrival: Arrival,
     mut ask: Ask,
 ) -> Result<Response, ApiError> {
-    if let Some(model) = gate.front.models().find(&ask.model) {
+    if let Some(model) = gate
+        .front
+        .models()
+        .taking(&ask.model, ask.options.media.kind())
+    {
         ask.fit(model)?;
     }
     let (first, keep_alive) = (arrival.id, ask.keep_alive);

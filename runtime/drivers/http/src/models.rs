@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::Uri;
 use axum::response::Response;
 use messages::limits::NAME_BYTES_MAX;
-use messages::{Label, Micros, ModelAdvert, Wall};
+use messages::{Label, MediaKind, Micros, ModelAdvert, Wall};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -63,8 +63,14 @@ impl Models {
             ..Self::default()
         };
         let meant = &known.find(model)?.name;
-        let (_, at) = self.gone.iter().find(|(it, _)| it.name == *meant)?;
-        (now.0.saturating_sub(at.0) < GONE.0).then_some(*at)
+        let (_, at) = self.just_gone(now).find(|(it, _)| it.name == *meant)?;
+        Some(*at)
+    }
+
+    /// The models that left not long ago.
+    fn just_gone(&self, now: Wall) -> impl Iterator<Item = &(ModelAdvert, Wall)> {
+        let gone = self.gone.iter();
+        gone.filter(move |(_, at)| now.0.saturating_sub(at.0) < GONE.0)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &ModelAdvert> {
@@ -76,15 +82,38 @@ impl Models {
         self.named(id).or_else(|| self.alike(id))
     }
 
+    /// The same, but of a family one that takes such media, as the router chooses.
+    pub(crate) fn taking(&self, id: &str, kind: Option<MediaKind>) -> Option<&ModelAdvert> {
+        let found = self.find(id)?;
+        let is_family = &*found.name != id;
+        let mut family = self
+            .iter()
+            .filter(|it| is_family && it.lineage.is_meant_by(id));
+        family
+            .find(|it| kind.is_some_and(|kind| it.lineage.takes(kind)))
+            .or(Some(found))
+    }
+
     /// The model for a recording. Programs have OpenAI's names built in, and get any that hears.
-    pub(crate) fn for_speech(&self, id: &str) -> Result<Label<NAME_BYTES_MAX>, ApiError> {
+    pub(crate) fn for_speech(
+        &self,
+        id: &str,
+        now: Wall,
+    ) -> Result<Label<NAME_BYTES_MAX>, ApiError> {
         let id = Label::truncated(id);
         let is_any = ["", "whisper", "whisper-1"].contains(&&*id) || id.ends_with("-transcribe");
         if !is_any || self.find(&id).is_some() {
             return Ok(id);
         }
-        let hearing = self.iter().filter(|it| it.lineage.hears());
-        let found = hearing.min_by_key(|it| !it.compute.is_loaded());
+        let hears = |it: &&ModelAdvert| it.lineage.hears();
+        let served = self.iter().filter(hears);
+        // By the name of one that loads, or has left, the client is told to try again.
+        let away = self
+            .coming
+            .iter()
+            .chain(self.just_gone(now).map(|(it, _)| it));
+        let found = served.min_by_key(|it| !it.compute.is_loaded());
+        let found = found.into_iter().chain(away).find(hears);
         found.map(|it| it.name.clone()).ok_or_else(|| {
             let message = "no connected computer has a model for speech: `mesh-node pull \
                            ggerganov/whisper.cpp` gets one";
@@ -289,7 +318,42 @@ const GONE_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
-    use super::{in_name, is_quantization, is_size};
+    use super::*;
+    use messages::{Compute, Lineage, ModelId};
+
+    fn advert(name: &str, lineage: Lineage, compute: Compute) -> ModelAdvert {
+        ModelAdvert {
+            model: ModelId([0; 32]),
+            name: Label::truncated(name),
+            compute,
+            context: 0,
+            lineage,
+        }
+    }
+
+    #[test]
+    fn a_family_sees_if_one_of_its_models_does() {
+        let family = [("small", false), ("large", true)].map(|(name, sees)| {
+            let lineage = Lineage::new("gemma", "it").seeing(sees);
+            advert(name, lineage, Compute::NOT_LOADED)
+        });
+        let models = Models::default().next(family.to_vec(), Wall(1));
+        let taking = |id| &*models.taking(id, Some(MediaKind::Picture)).unwrap().name;
+        assert_eq!([taking("gemma:it"), taking("small")], ["large", "small"]);
+    }
+
+    #[test]
+    fn any_model_for_speech_is_also_one_that_loads_or_has_just_left() {
+        let lineage = Lineage::new("whisper", Lineage::TRANSCRIPTION);
+        let with = |compute| vec![advert("whisper-tiny", lineage.clone(), compute)];
+        let loading = Models::default().next(with(Compute::coming(10)), Wall(1));
+        let served = loading.next(with(Compute::NOT_LOADED), Wall(1));
+        let left = served.next(Vec::new(), Wall(1));
+        for models in [&loading, &served, &left] {
+            assert_eq!(&*models.for_speech("", Wall(2)).unwrap(), "whisper-tiny");
+        }
+        assert!(left.for_speech("", Wall(1 + GONE.0)).is_err());
+    }
 
     #[test]
     fn the_size_and_the_weights_are_read_from_the_names_that_files_have() {

@@ -262,10 +262,11 @@ impl Shared {
         for model in &mut models {
             // Ollama says it for those in memory only.
             let known = self.offered.locked().1.get(&model.advert().model).cloned();
-            match known {
-                Some(known) => (model.context, model.sees) = (known.context, known.sees),
-                None if kind == Kind::Ollama => model.sees = self.sees_at_ollama(&model.id).await,
-                None => {}
+            if let Some(known) = known {
+                (model.context, model.sees) = (known.context, known.sees);
+            }
+            if kind == Kind::Ollama && model.sees.is_none() {
+                model.sees = self.sees_at_ollama(&model.id).await;
             }
         }
         if let Some(route) = kind.limits()

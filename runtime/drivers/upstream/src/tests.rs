@@ -5,6 +5,7 @@ use messages::{EndReason, Form, Output, Prompt, Refusal, Role};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 use world::{DEVICE, Seen, World, chat, says};
@@ -430,6 +431,25 @@ async fn ollama_is_known_by_its_version_where_its_models_are_from_elsewhere() {
         say(stream, "200 OK", text);
     });
     assert_eq!(start(&address, None).await.attach().await.context, 8_192);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ollama_is_asked_again_whether_a_model_sees_until_it_has_said() {
+    static IS_BUSY: AtomicBool = AtomicBool::new(true);
+    let (address, _asked) = server(|asked, stream| {
+        let text = match asked.line.split(' ').nth(1).unwrap_or_default() {
+            "/api/show" if IS_BUSY.swap(false, Ordering::Relaxed) => "",
+            "/api/show" => r#"{"capabilities":["completion"]}"#,
+            _ => r#"{"data":[{"id":"a","owned_by":"library"}]}"#,
+        };
+        say(stream, "200 OK", text);
+    });
+    let mut world = start(&address, None).await;
+    assert!(world.attach().await.lineage.sees);
+    let Seen::Event(Event::Ready { models, .. }) = world.seen().await else {
+        panic!("no new list")
+    };
+    assert!(!models[0].lineage.sees);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -382,7 +382,7 @@ impl Tokenizer {
         Ok((tokens, pictures))
     }
 
-    /// Appends a picture. One that cannot be decoded is refused in a question, and is words
+    /// Appends a picture. One that the model cannot see is refused in a question, and is words
     /// anywhere else: otherwise it would end its conversation.
     fn show(
         &self,
@@ -390,12 +390,12 @@ impl Tokenizer {
         job: &Job,
         (tokens, pictures): (&mut Vec<i32>, &mut Pictures),
     ) -> Result<(), Refusal> {
-        let sight = self.sight.as_ref().ok_or_else(|| unsupported(NO_SIGHT))?;
         // A text may repeat a mark far more often than any context has room.
         if tokens.len() > TOKENS_MAX {
             return Err(self.exceeded(narrow(tokens.len())));
         }
-        let Err(why) = sight.show(file, job.tenant, (tokens, pictures)) else {
+        let sight = self.sight.as_ref().ok_or_else(|| NO_SIGHT.to_owned());
+        let Err(why) = sight.and_then(|it| it.show(file, job.tenant, (tokens, pictures))) else {
             return Ok(());
         };
         let last = match &job.prompt {

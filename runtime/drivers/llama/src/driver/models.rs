@@ -33,6 +33,8 @@ pub(super) struct Models {
     pub(super) split: Option<String>,
     /// The name of its helper, and what that one's results depend on.
     pub(super) helper: Option<(String, Digest)>,
+    /// The models that saw nothing when they were last in memory.
+    blind: BTreeSet<ModelId>,
     /// The models of the running child.
     planned: Vec<ModelId>,
     /// The models that their user loads, until they are in memory.
@@ -96,6 +98,12 @@ impl Models {
         }
         for model in &new.models {
             let id = model.id();
+            if old
+                .model(id)
+                .is_none_or(|it| it.projector != model.projector)
+            {
+                self.blind.remove(&id);
+            }
             let is_unloaded = self.wishes.is_unloaded(id);
             let is_wanted = self.wishes.is_wanted_since(&before, id) && !is_unloaded;
             let is_changed = !is_same(model, old) || is_unloaded != before.is_unloaded(id);
@@ -192,6 +200,13 @@ impl Models {
         self.loading = None;
         self.forget(id);
         self.placed.insert(id, placed);
+        self.blind.retain(|blind| *blind != id);
+        self.blind.extend((!placed.sees).then_some(id));
+    }
+
+    /// Whether a model that is not in memory is expected to see: its projector may not load.
+    pub(super) fn may_see(&self, config: &LlamaConfig, model: &ModelFile) -> bool {
+        config.sees(model) && !self.blind.contains(&model.id())
     }
 
     /// The child cannot load a model. If an earlier child could, and this one tried for a request,

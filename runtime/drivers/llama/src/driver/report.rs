@@ -131,7 +131,7 @@ impl Models {
                 None => model.adverts(
                     *self.resting.get(&id)?,
                     Compute::NOT_LOADED,
-                    config.sees(model),
+                    self.may_see(config, model),
                 ),
             })
         });

@@ -1,7 +1,8 @@
-//! Finds the file with which a model sees: a projector, which has `mmproj` in its name.
+//! Finds the file with which a model sees: a projector, which has `mmproj` in its name, or a row in
+//! a manifest of Ollama.
 
-use super::Stamp;
 use super::find::ENTRIES_MAX;
+use super::{Stamp, ollama};
 use crate::gguf::{self, Header};
 use messages::Digest;
 use std::fs::{self, File};
@@ -25,12 +26,15 @@ pub(super) fn beside(files: &[PathBuf], header: &Header) -> Option<Projector> {
     let entries = folders.filter_map(|folder| fs::read_dir(folder).ok());
     let paths = entries.flat_map(|it| it.flatten().take(ENTRIES_MAX).map(|it| it.path()));
     let paths: Vec<PathBuf> = paths.collect();
-    candidates(&paths, model).find_map(|(words, path)| {
+    let declared = ollama::projector(model);
+    let named = candidates(&paths, model).map(|(words, path)| (words > 0, path));
+    let mut all = declared.iter().map(|path| (true, &**path)).chain(named);
+    all.find_map(|(is_named, path)| {
         let path = platform::files::whole(path).ok()?;
         let stamp = Stamp::of(&path).ok().filter(|_| path.to_str().is_some())?;
         let width = gguf::read_projector(BufReader::new(File::open(&path).ok()?), stamp.length)?;
         // Some state a width that is not their model's, and then their name has to do.
-        let fits = words > 0 || width == header.shape.embedding_length;
+        let fits = is_named || width == header.shape.embedding_length;
         let digest = Digest::default();
         fits.then_some(Projector {
             path,
@@ -95,6 +99,18 @@ const GENERAL: [&str; 8] = ["", "mmproj", "model", "f16", "fp16", "bf16", "f32",
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Projector {
+        /// One without a file.
+        pub(crate) fn planned() -> Self {
+            let (length, modified) = (0, None);
+            Self {
+                path: PathBuf::new(),
+                digest: Digest::default(),
+                stamp: Stamp { length, modified },
+            }
+        }
+    }
 
     #[test]
     fn a_projector_without_a_name_is_for_a_folder_of_one_family() {

@@ -370,3 +370,40 @@ fn links_keep_the_names_by_which_parts_are_found() {
     assert_eq!(model.parts, links, "the folder's links are resolved");
     assert_eq!(model.name, "big");
 }
+
+#[test]
+fn a_model_of_ollama_sees_by_the_projector_of_its_own_manifest() {
+    let home = Home::new("ollama");
+    let blob = |digit: &str| home.0.join(format!("blobs/sha256-{}", digit.repeat(64)));
+    let mut projector = Forge::tiny(3);
+    projector.set("clip.has_vision_encoder", Value::Bool(true));
+    fs::create_dir(home.0.join("blobs")).unwrap();
+    for (digit, file) in [
+        ("1", Forge::tiny(1)),
+        ("2", Forge::tiny(2)),
+        ("3", projector),
+    ] {
+        fs::write(blob(digit), file.bytes()).unwrap();
+    }
+    let layer = |kind: &str, digit: &str| {
+        let digest = format!("sha256:{}", digit.repeat(64));
+        let kind = format!("application/vnd.ollama.image.{kind}");
+        serde_json::json!({ "mediaType": kind, "digest": digest })
+    };
+    let folder = home.0.join("manifests/registry.ollama.ai/library/tiny");
+    fs::create_dir_all(&folder).unwrap();
+    for (tag, layers) in [
+        ("blind", vec![layer("model", "2")]),
+        ("plain", vec![layer("model", "1")]),
+        ("seeing", vec![layer("model", "1"), layer("projector", "3")]),
+    ] {
+        let manifest = serde_json::json!({ "layers": layers });
+        fs::write(folder.join(tag), manifest.to_string()).unwrap();
+    }
+    let projector_of = |digit| {
+        let model = resolve(&format!("tiny={}", blob(digit).display()), &home.0).unwrap();
+        model.projector().map(|(path, _)| path.to_owned())
+    };
+    assert_eq!(projector_of("1"), Some(blob("3").canonicalize().unwrap()));
+    assert_eq!(projector_of("2"), None);
+}

@@ -3,7 +3,9 @@
 
 #include "whisper.h"
 
+#include <cstdio>
 #include <exception>
+#include <memory>
 
 extern "C" {
 
@@ -12,8 +14,20 @@ whisper_context * mesh_whisper_open(const char * path, int gpu) {
     whisper_context_params params = whisper_context_default_params();
     params.use_gpu = gpu >= 0;
     params.gpu_device = gpu >= 0 ? gpu : 0;
+    // Built by MinGW, whisper.cpp itself opens no path with a letter outside of ASCII.
+    const std::unique_ptr<FILE, int (*)(FILE *)> file(ggml_fopen(path, "rb"), fclose);
+    whisper_model_loader loader = {
+        file.get(),
+        [](void * file, void * to, size_t bytes) {
+            return fread(to, 1, bytes, static_cast<FILE *>(file));
+        },
+        [](void * file) {
+            return feof(static_cast<FILE *>(file)) || ferror(static_cast<FILE *>(file));
+        },
+        [](void *) {},
+    };
     try {
-        return whisper_init_from_file_with_params(path, params);
+        return file ? whisper_init_with_params(&loader, params) : nullptr;
     } catch (const std::exception &) {
         return nullptr;
     }

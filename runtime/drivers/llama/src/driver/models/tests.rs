@@ -1,5 +1,7 @@
 use super::*;
 use crate::config::together::tests::sized;
+use crate::models::projector::Projector;
+use messages::ports::engine::Event;
 
 const PLACED: Placed = Placed {
     sees: false,
@@ -135,4 +137,30 @@ fn only_a_model_that_was_in_memory_before_is_tried_again_at_its_next_request() {
     let restart = models.follow(&config, &config, config.wishes());
     assert_eq!(restart, Restart::AfterAnswers, "its user tries it again");
     assert_eq!(run(&mut models, &config, &[]), [a]);
+}
+
+#[test]
+fn a_model_whose_projector_did_not_load_rests_without_sight_until_it_has_another() {
+    let (plain, [a]) = engine([4]);
+    let mut config = plain.clone();
+    config.models[0].projector = Some(Projector::planned());
+    let mut models = Models::new(&config);
+    let sees = |models: &mut Models| {
+        models.on_ended(false);
+        let mut offer = models.offer(&config).into_iter();
+        offer.any(|event| matches!(event, Event::Ready { models, .. } if models[0].lineage.sees))
+    };
+    run(&mut models, &config, &[]);
+    assert!(!sees(&mut models));
+    models.follow(&plain, &config, config.wishes());
+    assert!(sees(&mut models));
+    models.on_placed(a, PLACED);
+    models.on_placed(
+        a,
+        Placed {
+            sees: true,
+            ..PLACED
+        },
+    );
+    assert!(sees(&mut models));
 }
