@@ -83,6 +83,8 @@ jobs:
           path: target/package
       - if: runner.os == 'Windows'
         run: choco install --no-progress make
+      - if: matrix.container
+        run: apt-get update && apt-get install --yes python3-venv
       - run: make try PYTHON=${{ runner.os == 'Windows' && 'python' || 'python3' }}
       - if: matrix.name == 'linux-x86_64'
         run: |

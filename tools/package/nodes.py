@@ -1,7 +1,10 @@
 """Nodes of a program, on any system."""
 
+import base64
 import json
 import os
+import pathlib
+import shutil
 import subprocess
 import time
 import urllib.error
@@ -9,6 +12,7 @@ import urllib.request
 
 # A busy machine takes seconds for what takes one tenth, and Wine's first start half a minute.
 PATIENCE = 120.0
+SAMPLES = pathlib.Path(__file__).resolve().parents[2] / "tests/samples"
 
 
 class Node:
@@ -45,19 +49,25 @@ class Node:
         """What it says of itself and of others."""
         return json.loads(self.run("status", "--json"))
 
-    def ask(self, text="Reply with exactly one word: PONG"):
+    def named(self, path):
+        """A path of this computer as its program takes it."""
+        return str(path)
+
+    def ask(self, text="Reply with exactly one word: PONG", model="builtin"):
         """An answer by its API, and who gave it."""
-        with self.post(text, False) as answer:
+        with self.post(text, False, model) as answer:
             said = json.load(answer)["choices"][0]["message"]["content"]
             return said, answer.headers["x-mesh-served-by"]
 
-    def post(self, text, is_streamed):
-        """Sends a request. A model may not be in memory yet, or its node not be known."""
-        body = {"model": "builtin", "temperature": 0, "stream": is_streamed}
+    def post(self, text, is_streamed, model="builtin"):
+        """Sends a question."""
+        body = {"model": model, "temperature": 0, "stream": is_streamed}
         body["messages"] = [{"role": "user", "content": text}]
-        headers = {"content-type": "application/json"}
-        url = self.facts["api"] + "/chat/completions"
-        request = urllib.request.Request(url, json.dumps(body).encode(), headers)
+        return self.send("/chat/completions", json.dumps(body).encode(), "application/json")
+
+    def send(self, path, body, kind):
+        """Sends a request. A model may not be in memory yet, or its node not be known."""
+        request = urllib.request.Request(self.facts["api"] + path, body, {"content-type": kind})
         begin = time.monotonic()
         while True:
             try:
@@ -80,6 +90,26 @@ def answers(server, client):
     assert said == pong, said
     print("ok  an answer over two nodes")
     print(server.run("devices"))
+
+
+def sees_and_hears(server, client, folder):
+    """A picture and a recording, with the models that `make real` fetches. The server is stopped
+    before and after."""
+    fetched, models = pathlib.Path(os.environ["MESH_MODELS"], "media"), folder / "Jörg Müller"
+    shutil.copytree(fetched / "quick", models)
+    shutil.copy(fetched / "ggml-tiny.bin", models)
+    files = [server.named(models / name) for name in ("smolvlm.gguf", "ggml-tiny.bin")]
+    server.serve(*(f"--model={file}" for file in files), f"--join={client.run('ticket', 'new')}")
+    url = "data:image/png;base64," + base64.b64encode((SAMPLES / "stop.png").read_bytes()).decode()
+    parts = [{"type": "image_url", "image_url": {"url": url}}]
+    said, _ = client.ask([*parts, {"type": "text", "text": "What word is written here?"}], "smolvlm")
+    assert "stop" in said.lower(), said
+    head = b'--end\r\ncontent-disposition: form-data; name="file"; filename="a.opus"\r\n\r\n'
+    form = head + (SAMPLES / "minute.opus").read_bytes() + b"\r\n--end--\r\n"
+    with client.send("/audio/transcriptions", form, "multipart/form-data; boundary=end") as answer:
+        said = json.load(answer)["text"]
+    assert "mountains" in said, said
+    server.stop()
 
 
 def is_kept(node):

@@ -12,7 +12,7 @@ import subprocess
 import sys
 import tempfile
 
-from nodes import Node, answers, is_kept, until
+from nodes import Node, answers, is_kept, sees_and_hears, until
 
 
 def kept(packages, program, folder):
@@ -45,6 +45,9 @@ def main():
             answers(server, client)
             print(server.run("doctor", may_fail=True))
             client.stop()
+            if sys.platform == "linux":
+                sees_and_hears(client, server, folder)
+                print("ok  a picture and a recording over two nodes")
             server.stop()
             if sys.platform != "linux":
                 kept(pathlib.Path(sys.argv[1]).resolve(), program, folder)

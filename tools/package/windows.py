@@ -15,7 +15,7 @@ import subprocess
 import sys
 import time
 
-from nodes import Node, until
+from nodes import Node, sees_and_hears, until
 
 # A folder as people have them.
 HOME = r"C:\users\Jörg Müller\mesh node"
@@ -30,6 +30,9 @@ HERE = pathlib.Path(__file__).resolve().parent
 
 class WindowsNode(Node):
     """A node that Wine runs."""
+
+    def named(self, path):
+        return rf"Z:{path}".replace("/", "\\")
 
     def processes(self, word):
         """The numbers by which Linux knows its processes that have this argument."""
@@ -146,6 +149,32 @@ def stories(windows, member, source, client):
     told("Windows stops at Ctrl-C, and starts again")
 
 
+def splits(windows, owner, helper):
+    """Windows in both parts of a split model, which it reads from files of their own."""
+    owner.run("config", "set", "name", "anna")
+    windows.run("config", "set", "name", "ben")
+    helper.run("config", "set", "name", "carla")
+    owner.serve("--model=builtin", "--with=ben")
+    for node in (windows, helper):
+        node.serve(f"--join={owner.run('ticket', 'new')}")
+        node.run("lend-memory", "1GiB")
+        until("Windows helps", lambda: "layers on ben" in owner.run("status"))
+    killed, pause = counts(owner, {owner.facts["node"]: windows})
+    assert killed
+    until("Linux helps", lambda: "layers on carla" in owner.run("status"))
+    told(f"an answer survives its helper, Windows, after {pause:.1f} s")
+    owner.stop()
+    helper.stop()
+    # The two need not find each other without the node that has invited both.
+    owner.serve()
+    owner.run("lend-memory", "1GiB")
+    windows.serve("--model=builtin", "--with=anna", f"--join={owner.run('ticket', 'new')}")
+    counts(owner, {})
+    assert "layers on anna" in windows.run("status")
+    told("Windows serves a model whose first layers Linux computes")
+    windows.stop()
+
+
 def is_installed(packages, drive):
     """The installer, and what keeps the node running without a window."""
     (setup,) = packages.glob("*-setup.exe")
@@ -192,15 +221,13 @@ def library(folder):
 
 def moves(old, new, folder):
     """Moves a node to another system, as the manual has it."""
-    def named(node, path):
-        return rf"Z:{path}".replace("/", "\\") if kind_of(node) == "Windows" else str(path)
     owner = old.facts["node"]
     identity, state = (folder / f"{kind_of(old)}.{what}" for what in ("identity", "state"))
-    old.run("identity", "export", named(old, identity))
+    old.run("identity", "export", old.named(identity))
     old.stop()
-    old.run("state", "export", named(old, state))
-    new.run("identity", "import", named(new, identity))
-    new.run("state", "import", named(new, state))
+    old.run("state", "export", old.named(state))
+    new.run("identity", "import", new.named(identity))
+    new.run("state", "import", new.named(state))
     new.serve("--model=builtin")
     assert new.facts["node"] == owner
     told(f"the node of {kind_of(old)} goes on under {kind_of(new)}")
@@ -246,9 +273,16 @@ def main():
     member = Node(packaged, f"/srv/{os.getpid()}" if len(packaged) > 1 else folder / "member")
     built, client, moved = (Node([source], folder / name) for name in ("built", "client", "moved"))
     back = WindowsNode(windows.program, r"C:\back")
-    (folder / "wine/drive_c/back").mkdir()
+    half = WindowsNode(windows.program, r"C:\half")
+    owner, helper = (Node([source], folder / name) for name in ("owner", "helper"))
+    for name in ("back", "half"):
+        (folder / "wine/drive_c" / name).mkdir()
     try:
         keeps_its_home(windows.program, folder / "wine/drive_c")
+        splits(half, owner, helper)
+        sees_and_hears(half, owner, folder)
+        told("Windows reads a picture and writes speech down")
+        owner.stop()
         stories(windows, member, built, client)
         moves(windows, moved, folder)
         assert client.ask()[0] == "PONG"
@@ -256,7 +290,7 @@ def main():
         moves(moved, back, folder)
         is_installed(packages, folder / "wine/drive_c")
     finally:
-        for node in (client, member, built, moved):
+        for node in (client, member, built, moved, owner, helper):
             if node.process:
                 node.process.kill()
         subprocess.run(["wineserver", "-k"], check=False)
