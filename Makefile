@@ -13,8 +13,8 @@ LEAN := --workspace --no-default-features --features simulation/conformance
 # Where the models are that some tests take.
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export MESH_MODELS := $(TARGET)/models
-MODELS := tools/models/fetch.sh "$(MESH_MODELS)" && \
-  tools/models/media/fetch.sh "$(MESH_MODELS)/media"
+MEDIA := tools/models/media/fetch.sh "$(MESH_MODELS)/media"
+MODELS := tools/models/fetch.sh "$(MESH_MODELS)" && $(MEDIA)
 # Long runs are worth a build of their own.
 SIM := cargo run --locked --release -q -p mesh-sim --
 # Short ones take what the tests have built: it is half as fast.
@@ -59,10 +59,10 @@ systems: ## Lints for Windows and macOS, without llama.cpp
 docs:
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked $(ALL) --no-deps
 
-# Some tests start the programs, and some take real models.
+# Some tests start the programs, and some take real models, which are fetched meanwhile.
 unit:
-	$(if $(findstring real,$(ALL)),$(MODELS))
-	cargo build --locked $(ALL) --bins && .ci/tests $(ALL)
+	{ $(if $(findstring real,$(ALL)),$(MODELS),:); } & cargo build --locked $(ALL) --bins; wait $$!
+	.ci/tests $(ALL)
 
 real: ## Fetch and make model files as people have them, and run the tests that take them
 	$(MODELS)
@@ -124,6 +124,7 @@ cuda: ## The module for NVIDIA's GPUs, a package of its own; with GPUS=86-real f
 PYTHON ?= python3
 
 try: ## An answer of the package for this system alone, and one over two nodes
+	[ "$$(uname -s)" != Linux ] || $(MEDIA)
 	$(PYTHON) tools/package/try.py "$(TARGET)/package"
 
 debian: ## The Debian package in a clean root; needs root and Debian's debootstrap
@@ -132,6 +133,7 @@ debian: ## The Debian package in a clean root; needs root and Debian's debootstr
 windows: SYSTEM := windows
 windows: package ## The package for Windows in one network with Linux, by Wine; needs Debian 12
 	cargo build --locked -p mesh-node
+	$(MEDIA)
 	python3 tools/package/windows.py "$(TARGET)/package" "$(TARGET)/debian" \
 	  "$(TARGET)/debug/mesh-node"
 

@@ -404,6 +404,7 @@ extern "C" char * mesh_chat_answer(const char * question, size_t length) noexcep
     // Tests ask from several threads.
     static std::mutex one_at_a_time;
     const std::lock_guard<std::mutex> lock(one_at_a_time);
+    // Its log holds what users write.
     common_log_set_verbosity_thold(-1);
     json answer = json::object();
     try {
