@@ -24,6 +24,8 @@ COUNT = "Count from 1 to 100"
 COUNTED = ", ".join(str(number) for number in range(1, 101))
 # What a client may notice of a lost server.
 PAUSE_MAX = 5.0
+# A helper is given up after four seconds, and its successor fetches its part after four more.
+HELPER_PAUSE_MAX = 8.0 + PAUSE_MAX
 BEGIN = time.monotonic()
 HERE = pathlib.Path(__file__).resolve().parent
 
@@ -72,7 +74,7 @@ def providers(client):
     return sum(1 for peer in client.status()["peers"] if peer["fresh"] and peer["models"])
 
 
-def counts(client, left):
+def counts(client, left, pause_max=PAUSE_MAX):
     """One answer. If a node of `left` serves it, that node is killed in its middle."""
     text, killed, pause = "", None, 0.0
     with client.post(COUNT, True) as answer:
@@ -88,7 +90,7 @@ def counts(client, left):
                 killed = left.pop(server)
                 kill(killed)
     assert text == COUNTED, text
-    assert pause < PAUSE_MAX, f"a pause of {pause:.1f} s"
+    assert pause < pause_max, f"a pause of {pause:.1f} s"
     return killed, pause
 
 
@@ -159,7 +161,7 @@ def splits(windows, owner, helper):
         node.serve(f"--join={owner.run('ticket', 'new')}")
         node.run("lend-memory", "1GiB")
         until("Windows helps", lambda: "layers on ben" in owner.run("status"))
-    killed, pause = counts(owner, {owner.facts["node"]: windows})
+    killed, pause = counts(owner, {owner.facts["node"]: windows}, HELPER_PAUSE_MAX)
     assert killed
     until("Linux helps", lambda: "layers on carla" in owner.run("status"))
     told(f"an answer survives its helper, Windows, after {pause:.1f} s")
