@@ -5,11 +5,13 @@
 mod declare;
 
 use crate::limits::{FRAMES_WAITING_BYTES_MAX, JOBS_PER_PEER_MAX};
-use crate::ports::{control, engine, gateway, nostr, store, stream, transport};
+use crate::ports::{
+    control, engine, gateway, idle_probe, lending_store, nostr, store, stream, transport,
+};
 use crate::{
     Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, catalog_publisher,
-    gossip_store, inference_worker, observer, peer_session, relay_signaler, request_proxy, roster,
-    router,
+    gossip_store, inference_worker, lender, observer, peer_session, relay_signaler, request_proxy,
+    roster, router,
 };
 use declare::{Part as _, Uniform as _};
 use serde::{Deserialize, Serialize};
@@ -92,6 +94,25 @@ actors! {
     /// The connections to one network's relays of Nostr.
     Nostr(network: NetworkId), "nostr": nostr::Command =>
         driver("NostrClient", Branch::Network(network), OF_NODE);
+    /// Who may use this computer, and what each account has used.
+    Lender, "lender": lender::Input => Profile {
+        // After the gateway and the transport, which report to it.
+        stops: 4,
+        restart_costs: "up to five seconds of usage are not counted",
+        ..machine("Lender", Branch::Node, OF_CLIENTS)
+    };
+    /// The files of the rules and the usage.
+    LendingStore, "lending-store": lending_store::Command => Profile {
+        stops: LAST_STOP,
+        ..driver("LendingStore", Branch::Store, OF_NODE)
+    };
+    /// Measures whether somebody uses this computer.
+    IdleProbe, "idle-probe": idle_probe::Command => driver("IdleProbe", Branch::Node, OF_NODE);
+}
+
+impl Address {
+    /// The types of address that release `859949f6` knows. Earlier releases name no other.
+    pub const RELEASED_TYPES: u8 = 16;
 }
 
 /// What holds for all actors of a type.

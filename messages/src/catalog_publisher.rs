@@ -75,7 +75,7 @@ pub enum Input {
     },
     /// From the roster: what this computer and the network are called.
     Names(Name, Title),
-    /// From the node, each second while it is so: the owner lends nothing now, in any network.
+    /// From the lender: whether the owner lends nothing now, in any network.
     Held(bool),
     /// From the relay signaler, which has started: it reports what this node serves.
     Signaler,

@@ -36,6 +36,8 @@ pub mod activity;
 pub mod catalog_publisher;
 pub mod gossip_store;
 pub mod inference_worker;
+pub mod lender;
+pub mod lending;
 pub mod limits;
 pub mod observer;
 pub mod peer_session;

@@ -30,4 +30,6 @@ pub enum Seed {
     Publisher(catalog_publisher::Seed),
     /// Calls of members that have lost each other.
     Signaler(relay_signaler::Seed),
+    /// Who may use this computer.
+    Lender,
 }

@@ -7,6 +7,7 @@
 mod admission;
 mod agreement;
 mod deadlines;
+mod lending;
 mod queues;
 mod requests_end_once;
 mod single_writer;
@@ -189,6 +190,7 @@ impl Checks {
                 Box::<requests_end_once::RequestsEndOnce>::default(),
             ),
             ("admission", Box::<admission::Admission>::default()),
+            ("lending", Box::<lending::Lending>::default()),
             ("supervision", Box::<supervision::Supervision>::default()),
         ];
         if !has_several {

@@ -156,7 +156,7 @@ pub(crate) const fn input_of(class: &Class) -> InputClass {
 
 const fn kind_of(who: Address) -> Kind {
     match who {
-        Address::Store => Kind::Store,
+        Address::Store | Address::LendingStore => Kind::Store,
         Address::Transport => Kind::Transport,
         Address::Stream(_) => Kind::Stream,
         Address::Engine(_) => Kind::Engine,
@@ -171,7 +171,8 @@ const fn kind_of(who: Address) -> Kind {
         Address::Proxy(_) => Kind::Proxy,
         Address::Gateway => Kind::Gateway,
         Address::Control => Kind::Control,
-        Address::Observer => Kind::Observer,
+        // Like the observer, they keep a table and do little with each message.
+        Address::Observer | Address::Lender | Address::IdleProbe => Kind::Observer,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The world as tests and commands use it.
 
 mod graph;
+mod lending;
 mod mailboxes;
 mod networks;
 mod nodes;

@@ -4,6 +4,7 @@ use crate::clock::NodeClock;
 use crate::costs::{InputClass, input_of};
 use crate::drivers::engine::{Device, Engine};
 use crate::drivers::gateway::{Answer, Gateway};
+use crate::drivers::lending::LendingDrivers;
 use crate::drivers::nostr::Clients;
 use crate::drivers::store::{Disk, Store};
 use crate::drivers::transport::{DriverCtx, Transport};
@@ -87,6 +88,7 @@ pub(crate) struct Drivers {
     pub(crate) store: Store,
     pub(crate) gateway: Gateway,
     pub(crate) nostr: Clients,
+    pub(crate) lending: LendingDrivers,
     pub(crate) engines: BTreeMap<DeviceId, Engine>,
 }
 
@@ -242,6 +244,10 @@ impl Drivers {
                     engine.command(ctx.now, command, ctx.out);
                 }
             }
+            Mail::Message(Message::LendingStore(command)) => {
+                self.lending.command(disk, command, ctx.out);
+            }
+            Mail::Message(Message::IdleProbe(_)) => self.lending.measure(ctx.out),
             Mail::Message(_) => {}
             // The other drivers need none.
             Mail::Signal(signal) => {

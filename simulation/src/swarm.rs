@@ -9,6 +9,7 @@
 
 pub mod bench;
 mod faults;
+mod lending;
 pub mod meta;
 mod plan;
 mod run;

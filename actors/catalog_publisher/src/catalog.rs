@@ -35,7 +35,8 @@ pub(crate) struct Catalog {
     reached: Option<Reached>,
     names: (Name, Title),
     /// Whether the owner lends nothing now, whatever is set for this network.
-    is_held: bool,
+    /// `None` until the lender has reported.
+    is_held: Option<bool>,
 }
 
 impl Catalog {
@@ -48,14 +49,14 @@ impl Catalog {
             accepting: None,
             reached: None,
             names: Default::default(),
-            is_held: false,
+            is_held: None,
         }
     }
 
-    /// Whether every device and the gossip store have reported.
+    /// Whether every device, the gossip store, the roster and the lender have reported.
     pub(crate) fn is_complete(&self) -> bool {
         let devices = self.devices.values().all(Option::is_some);
-        devices && self.accepting.is_some() && self.reached.is_some()
+        devices && self.accepting.is_some() && self.reached.is_some() && self.is_held.is_some()
     }
 
     pub(crate) fn devices(&self) -> impl Iterator<Item = DeviceId> {
@@ -92,8 +93,8 @@ impl Catalog {
         self.accepting.replace(accepting) != Some(accepting)
     }
 
-    pub(crate) const fn set_held(&mut self, is_held: bool) -> bool {
-        std::mem::replace(&mut self.is_held, is_held) != is_held
+    pub(crate) fn set_held(&mut self, is_held: bool) -> bool {
+        self.is_held.replace(is_held) != Some(is_held)
     }
 
     pub(crate) fn set_names(&mut self, names: (Name, Title)) -> bool {
@@ -102,7 +103,7 @@ impl Catalog {
 
     /// Whether members may use this node now, once the owner's choice is known.
     fn accepting(&self) -> Option<Accepting> {
-        let held = self.is_held.then_some(Accepting::Busy);
+        let held = (self.is_held == Some(true)).then_some(Accepting::Busy);
         held.or(self.accepting)
     }
 

@@ -7,15 +7,15 @@
 //!
 //! # Inputs
 //! `catalog_publisher::Input`: models and load from workers, the owner's choice from the gossip
-//! store, addresses and names from the roster, the start of the relay signaler. `Down` of all but
-//! the last. From the node: whether its owner lends nothing now, which peers read as `busy`.
+//! store, addresses and names from the roster, whether the owner lends nothing now from the lender
+//! (peers read that as `busy`), the start of the relay signaler. `Down` of all but the last.
 //!
 //! # Output
 //! To the roster: which device serves which model ("serves"), the load of all devices ("load"), and
 //! the value of this node's own record ("own"). To the gossip store: everything that it offers
 //! ("offer"), and that it offers nothing any more ("withdraw"). To the relay signaler, if the
-//! network has relays of Nostr: the names of the models ("names"). "ask" is `Attach` to a worker or
-//! to the gossip store, "resync" asks and watches all of them, and the roster.
+//! network has relays of Nostr: the names of the models ("names"). "ask" is `Attach` to a worker,
+//! the lender or the gossip store; "resync" asks and watches all of them, and the roster.
 //!
 //! The publisher is *waiting* until each of them has reported or two seconds are over, then
 //! *publishing*, and *leaving* once the node leaves. What stands behind "later" follows
@@ -35,6 +35,7 @@
 //! | Started | resync, later all | resync, serves, later all | resync, serves, later all |
 //! | Worker down   | watch, ask, later all  | watch, ask               | watch, ask               |
 //! | Worker absent | later resync, all | serves, later resync, all | serves, later resync, own |
+//! | Lender down   | watch, ask, later all  | watch, ask               | watch, ask               |
 //! | Records down  | watch, ask, later all  | watch, ask, later offer  | watch, ask               |
 //! | Roster down   | watch, later all       | watch, serves, later own | watch, serves, later own |
 //! | Returned      | later resync, all      | later resync, own        | later resync, own        |
@@ -62,7 +63,7 @@ use messages::catalog_publisher::{Input, Seed};
 use messages::gossip_store::Fact;
 use messages::ports::nostr::{Lent, ServedModels};
 use messages::{Address, List, Message, Micros, Mono, Now};
-use messages::{gossip_store, inference_worker, relay_signaler, roster};
+use messages::{gossip_store, inference_worker, lender, relay_signaler, roster};
 use serde::{Deserialize, Serialize};
 
 /// What this node offers to a network.
@@ -111,6 +112,7 @@ impl CatalogPublisher {
         self.publish_at = Some(now + PATIENCE);
         let mut all: Vec<_> = self.catalog.devices().map(Address::Worker).collect();
         let network = self.seed.network;
+        all.push(Address::Lender);
         all.extend([Address::GossipStore(network), Address::Roster(network)]);
         for who in all {
             self.resync(now, who, out);
@@ -124,6 +126,8 @@ impl CatalogPublisher {
         if let Address::Worker(device) = who {
             let attach = inference_worker::Input::Attach(network);
             out.tell(Message::Worker(device, attach));
+        } else if who == Address::Lender {
+            out.tell(Message::Lender(lender::Input::Attach(network)));
         } else if let Address::GossipStore(_) = who {
             out.tell(Message::GossipStore(network, gossip_store::Input::Attach));
             if self.offered.take().is_some() {
@@ -311,7 +315,7 @@ impl Machine for CatalogPublisher {
     }
 
     fn invariants(&self) {
-        let reporters = self.catalog.devices().count() + 2;
+        let reporters = self.catalog.devices().count() + 3;
         assert!(
             self.watched.len() <= reporters,
             "an actor is resynced that is not watched"

@@ -91,7 +91,14 @@ struct Bench {
 }
 
 impl Bench {
+    /// A publisher to which only the lender has reported.
     fn new(seed: Seed) -> Self {
+        let mut bench = Self::started(seed);
+        bench.tell(Input::Held(false));
+        bench
+    }
+
+    fn started(seed: Seed) -> Self {
         let actor = CatalogPublisher::new(seed, Ctx::seeded(1));
         let mut bench = Self {
             on: kernel::Bench::new(actor, Wall(1_700_000_000_000_000)),
@@ -367,6 +374,19 @@ fn programs_of_nostr_read_what_the_computer_lends_now() {
     }
 }
 
+#[test]
+fn the_first_offer_waits_for_the_lender() {
+    let mut bench = Bench::started(seed(1));
+    bench.tell(models([1]));
+    bench.tell(reached(1));
+    bench.tell(Input::Accepting(Accepting::Available));
+    bench.wait(PAUSE);
+    assert!(bench.offers().is_empty());
+    bench.tell(Input::Held(true));
+    bench.wait(PAUSE);
+    assert_eq!(bench.offers().len(), 1);
+}
+
 const PHASES: [&str; 3] = ["waiting", "publishing", "leaving"];
 
 kernel::page_rows!(rows_of, TOLD, Input {
@@ -384,6 +404,7 @@ const SIGNALS: &[&str] = &[
     "Started",
     "Worker down",
     "Worker absent",
+    "Lender down",
     "Records down",
     "Roster down",
     "Returned",
@@ -425,6 +446,7 @@ fn happen(bench: &mut Bench, row: &str) {
         "Started" => return bench.signal(Signal::Started(Incarnation { boot: 1, n: 2 })),
         "Worker down" => return bench.down(Address::Worker(DEVICE), Exit::Killed),
         "Worker absent" => return bench.down(Address::Worker(DEVICE), absent()),
+        "Lender down" => return bench.down(Address::Lender, Exit::Killed),
         "Records down" => return bench.down(Address::GossipStore(NETWORK), Exit::Killed),
         "Roster down" => return bench.down(Address::Roster(NETWORK), Exit::Killed),
         "Returned" => {
@@ -462,7 +484,7 @@ fn names(bench: &mut Bench, row: &str) -> String {
 /// What comes later stands last, behind one "later".
 fn shortened(all: &str) -> String {
     let all = all
-        .replace("watch, ask, watch, ask, watch", "resync")
+        .replace("watch, ask, watch, ask, watch, ask, watch", "resync")
         .replace("later watch, later serves", "later resync")
         .replace("later watch, later ask", "later resync")
         .replace("later watch", "later resync")
@@ -477,7 +499,7 @@ fn shortened(all: &str) -> String {
 fn name(effect: &Effect) -> &'static str {
     match effect {
         Effect::Watch(_) => "watch",
-        Effect::Tell(Message::Worker(..))
+        Effect::Tell(Message::Worker(..) | Message::Lender(_))
         | Effect::Tell(Message::GossipStore(_, gossip_store::Input::Attach)) => "ask",
         Effect::Tell(Message::GossipStore(_, gossip_store::Input::Offer(_))) => "offer",
         Effect::Tell(Message::GossipStore(_, gossip_store::Input::Withdraw)) => "withdraw",

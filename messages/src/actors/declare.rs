@@ -1,6 +1,6 @@
 //! How an actor is declared, and what follows from that.
 
-use crate::ports::{control, engine, nostr, store};
+use crate::ports::{control, engine, idle_probe, lending_store, nostr, store};
 use crate::{Class, DeviceId, NetworkId, NodeId, RequestId, StreamId};
 use std::fmt::Display;
 
@@ -39,6 +39,8 @@ pub(super) trait Uniform {
 
 impl Uniform for control::Command {}
 impl Uniform for engine::Command {}
+impl Uniform for idle_probe::Command {}
+impl Uniform for lending_store::Command {}
 impl Uniform for nostr::Command {}
 impl Uniform for store::Command {}
 
@@ -61,7 +63,24 @@ macro_rules! actors {
             $($(#[$doc])* $actor($($($of,)+)? $told),)+
         }
 
+        /// The types of address, in the order of their numbers on a wire.
+        enum AddressType {
+            $($actor,)+
+        }
+
         impl Address {
+            /// How many types of address this program knows.
+            pub const TYPES: u8 = [$($name),+].len() as u8;
+
+            /// Whether a program that knows only the first `types` can decode this address.
+            #[must_use]
+            pub const fn is_among(self, types: u8) -> bool {
+                let own = match self {
+                    $(Self::$actor { .. } => AddressType::$actor,)+
+                };
+                (own as u8) < types
+            }
+
             /// What the actor at this address is.
             #[must_use]
             pub const fn profile(self) -> Profile {

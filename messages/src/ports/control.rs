@@ -59,6 +59,8 @@ pub enum Answer {
     File(FileAnswer),
     /// In force, but not durable yet: the write failed, and is tried again.
     Unsaved,
+    /// From the lender: the rules in force.
+    Rules(Box<Result<crate::lender::Status, super::lending_store::StoreError>>),
 }
 
 /// One issued ticket.

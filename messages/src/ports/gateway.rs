@@ -69,7 +69,19 @@ pub enum Command {
         /// The node that serves it now.
         served_by: NodeId,
     },
+    /// From the lender: whether a request may begin.
+    Verdict {
+        /// The request.
+        request: RequestId,
+        /// The verdict.
+        verdict: crate::lender::Verdict,
+    },
+    /// From the lender, at its start and at each change: the API keys that have a name.
+    Keys(NamedKeys),
 }
+
+/// The digest of each API key that has a name.
+pub type NamedKeys = std::collections::BTreeMap<crate::Name, crate::Digest>;
 
 /// How an answer came together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +129,8 @@ impl Command {
             | Self::Moved { .. }
             | Self::Finished { .. }
             | Self::Failed { .. }
+            | Self::Verdict { .. }
+            | Self::Keys(_)
             | Self::Answer { .. } => Class::Control,
         }
     }

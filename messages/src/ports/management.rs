@@ -202,6 +202,14 @@ pub enum Request {
     RulesInForce,
     /// Change the rules. The text is a JSON array of the crate `lending`'s changes.
     ChangeRules(String),
+    /// The node as it is, with every actor that the asker can decode. The earlier requests show
+    /// only those of [`Address::RELEASED_TYPES`].
+    Inspect {
+        /// The asker's [`Address::TYPES`].
+        types: u8,
+        /// For a console: how far it has read. The answer then has the node's activity too.
+        after: Option<Cursor>,
+    },
 }
 
 /// A secret key, which nothing prints.
@@ -226,6 +234,7 @@ impl Request {
             | Self::Look
             | Self::Watch { .. }
             | Self::Follow { .. }
+            | Self::Inspect { .. }
             | Self::Records {
                 request: AdminRequest::Read(_),
                 ..

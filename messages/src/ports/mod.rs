@@ -4,6 +4,8 @@
 pub mod control;
 pub mod engine;
 pub mod gateway;
+pub mod idle_probe;
+pub mod lending_store;
 pub mod management;
 pub mod nostr;
 pub mod store;

@@ -23,6 +23,8 @@ pub enum Command {
     Cancel,
     /// From a request: stop, or go on, reading.
     Read(Flow),
+    /// From the lender: whether the job may begin.
+    Verdict(crate::lender::Verdict),
 }
 
 impl Command {
@@ -31,9 +33,12 @@ impl Command {
     pub fn class(&self) -> Class {
         match self {
             Self::Reply(reply) if !reply.is_last() => Class::Data(reply.weight()),
-            Self::Serve(_) | Self::Reply(_) | Self::Refuse(_) | Self::Cancel | Self::Read(_) => {
-                Class::Control
-            }
+            Self::Serve(_)
+            | Self::Reply(_)
+            | Self::Refuse(_)
+            | Self::Cancel
+            | Self::Read(_)
+            | Self::Verdict(_) => Class::Control,
         }
     }
 }

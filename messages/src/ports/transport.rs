@@ -40,6 +40,8 @@ pub enum Command {
         /// The name in its signed ticket.
         person: crate::Name,
     },
+    /// From the lender: whether the owner needs the computer, so that running answers should move.
+    Held(bool),
     /// Tell the network's relays that tickets were revoked.
     Revoked {
         /// The network.
@@ -194,6 +196,7 @@ impl Command {
             | Self::Detach(_)
             | Self::Relays { .. }
             | Self::Person { .. }
+            | Self::Held(_)
             | Self::Revoked { .. }
             | Self::Offer { .. }
             | Self::Ask { .. }

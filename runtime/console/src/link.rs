@@ -103,17 +103,23 @@ impl Link {
     }
 }
 
-/// What is new on a node. One of release `d298d8a` refuses the question, and answers an older one.
+/// What is new on a node. A node of an earlier release refuses the newer questions.
 pub(crate) fn follow(
     home: &Path,
     node: Option<NodeId>,
     after: Cursor,
 ) -> Result<Response, ClientError> {
-    let answer = ask_at(home, node, &Request::Follow { after })?;
-    if let Response::Refused(_) = answer {
-        return ask_at(home, node, &Request::Watch { after });
+    let inspect = Request::Inspect {
+        types: messages::Address::TYPES,
+        after: Some(after),
+    };
+    for request in [inspect, Request::Follow { after }] {
+        let answer = ask_at(home, node, &request)?;
+        if !matches!(answer, Response::Refused(_)) {
+            return Ok(answer);
+        }
     }
-    Ok(answer)
+    ask_at(home, node, &Request::Watch { after })
 }
 
 #[expect(clippy::disallowed_methods, reason = "a console shows real time")]

@@ -556,17 +556,19 @@ fn a_node_of_an_earlier_release_is_known_by_what_it_answers_and_not_by_its_words
     let status = || Response::Status(about(), Box::default());
     let seen = || view(work(0, 0)).unwrap();
     let other = Some(NodeId([7; 32]));
-    // Release `d298d8a` knows only the second question.
-    assert_eq!(looked("first", None, vec![refused(), seen()]), Ok(()));
-    let both = || [refused(), refused()].into_iter();
+    // Release `859949f6` knows the second question, and `d298d8a` only the third.
+    assert_eq!(looked("second", None, vec![refused(), seen()]), Ok(()));
+    let third = vec![refused(), refused(), seen()];
+    assert_eq!(looked("third", None, third), Ok(()));
+    let all = || [refused(), refused(), refused()].into_iter();
     for (name, node) in [("older", None), ("older-between", other)] {
-        let answers = both().chain([status()]).chain(both()).collect();
+        let answers = all().chain([status()]).chain(all()).collect();
         let older = looked(name, node, answers);
         assert!(older.unwrap_err().contains("earlier release"), "{name}");
     }
-    let closed = looked("closed", None, (0..5).map(|_| refused()).collect());
+    let closed = looked("closed", None, (0..7).map(|_| refused()).collect());
     assert_eq!(closed.unwrap_err(), "the control message is malformed");
-    let late = || both().chain([status(), seen()]).collect();
+    let late = || all().chain([status(), seen()]).collect();
     assert_eq!(looked("busy", None, late()), Ok(()));
     let slow = looked("slow", other, late());
     assert_eq!(slow.unwrap_err(), "the control message is malformed");

@@ -115,7 +115,14 @@ impl ActorSystem {
 
     /// Stops all actors in the reverse of their starting order, each group drained first.
     pub async fn stop(self) {
+        self.stop_with(|_, _| {}).await;
+    }
+
+    /// Like [`Self::stop`], and calls `before` ahead of each group. A group drains its mailboxes,
+    /// so it still takes what `before` tells it.
+    pub async fn stop_with(self, before: impl Fn(&Self, u8)) {
         for group in 0..=LAST_STOP {
+            before(&self, group);
             let in_group = |who: &Address| who.profile().stops == group;
             let mut stops: Vec<Effect> = self
                 .directory

@@ -1,8 +1,9 @@
-//! The jobs of members, and the replies by which the rules refuse or move them.
+//! The jobs of members, for programs that own a [`Lending`]. A node uses a [`crate::Meter`].
 
-use crate::{Account, Demand, Denial, Lending, Tab};
-use messages::wire::latest::{JobReply, Limited, Refused, Waits};
-use messages::{Job, Micros, ModelId, Name, NodeId, Refusal, Wall};
+use crate::meter::{ASK_TO_MOVE_EVERY, refusal};
+use crate::{Account, Demand, Lending, Tab};
+use messages::wire::latest::{JobReply, Waits};
+use messages::{Job, ModelId, Name, NodeId, Wall};
 
 /// A member's job that is counted. Give it to [`Lending::close_job`] in the end.
 #[derive(Debug)]
@@ -39,23 +40,6 @@ impl Lending {
         })
     }
 
-    /// Checks the rules again before a reply to a job that has not begun.
-    ///
-    /// # Errors
-    /// The replies that are sent in its place, and end the job.
-    pub fn recheck_job(
-        &mut self,
-        now: Wall,
-        job: &JobTab,
-        reply: &JobReply,
-    ) -> Result<(), Vec<JobReply>> {
-        if reply.is_last() {
-            return Ok(());
-        }
-        let verdict = self.recheck(now, &job.tab);
-        verdict.map_err(|denial| refusal(reply.attempt(), denial))
-    }
-
     /// Counts a reply to a member's job. If the owner needs the computer, returns a further reply
     /// that asks the member to move the answer. It runs here until another provider takes it.
     pub fn follow(&mut self, now: Wall, job: &mut JobTab, reply: &JobReply) -> Option<JobReply> {
@@ -64,9 +48,7 @@ impl Lending {
             job.may_move = accepted.compute.resumable;
             self.accept(&mut job.tab, model, peer);
             self.spend(now, &job.tab, accepted.prompt_tokens.into(), 0);
-            if let Some(reserved) = self.reservations.get(&job.tab.account, job.tab.reservation) {
-                reserved.tokens = job.answer;
-            }
+            self.reserve(&job.tab, job.answer);
         } else if let JobReply::Tokens(batch) = reply {
             self.spend(now, &job.tab, 0, batch.tokens.len() as u64);
         }
@@ -85,25 +67,3 @@ impl Lending {
         self.close(&job.tab);
     }
 }
-
-fn refusal(attempt: u32, denial: Denial) -> Vec<JobReply> {
-    let busy = |retry_after_ms| {
-        let why = Refusal::Busy { retry_after_ms };
-        JobReply::Refused(Refused { attempt, why })
-    };
-    match denial {
-        Denial::Paused | Denial::KeyRevoked => vec![busy(RETRY_AFTER_MS)],
-        Denial::Reserved => vec![busy(RESERVED_RETRY_MS)],
-        Denial::Limit(limit) => {
-            let limited = JobReply::Limited(Limited { attempt, limit });
-            vec![limited, busy(RETRY_AFTER_MS)]
-        }
-    }
-}
-
-/// Retry delay after a refusal. Pauses and daily limits change rarely.
-const RETRY_AFTER_MS: u32 = 30_000;
-/// Retry delay while the same person's running answers hold the rest of the limit.
-const RESERVED_RETRY_MS: u32 = 5_000;
-/// Another provider may become free at any time, and each request costs the asker one routing.
-const ASK_TO_MOVE_EVERY: Micros = Micros::from_secs(1);

@@ -1,8 +1,7 @@
 //! The rules for what a node lends, and who has used how much. Pure.
 //!
-//! A request is counted where it enters the node: a member's job by the transport, a client's
-//! request by the gateway. Both ask the node's one [`Lending`], so a limit holds over all devices
-//! and all computers of a person. The simulator's transport asks it the same way.
+//! The actor `Lender` owns the node's one [`Lending`], so a limit holds over all devices and all
+//! computers of a person. A [`Meter`] runs beside each job of a member, and reports to it.
 //!
 //! A request reserves the most tokens that it can take. The next one is admitted only while usage
 //! and reservations together are below the limit, and is checked again when it begins. So a limit
@@ -10,22 +9,27 @@
 
 mod jobs;
 mod ledger;
+mod meter;
 mod reservations;
-mod rules;
 #[cfg(test)]
 mod tests;
 
 pub use jobs::JobTab;
-pub use ledger::{Account, Day, Hours, Ledger, Row, Used};
-pub use reservations::{Demand, Reservations};
-pub use rules::{Change, KEYS_MAX, Key, Limit, PERSONS_MAX, Rules};
+pub use ledger::Ledger;
+pub use messages::lending::{
+    Account, Change, Day, Demand, Denial, Hours, KEYS_MAX, Key, Limit, PERSONS_MAX, Row, Rules,
+    Used,
+};
+pub use meter::{Meter, Metered};
+pub use reservations::Reservations;
 
 use messages::{DailyLimit, ModelId, NodeId, Wall};
 use reservations::Reservation;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a node lends now, and what was used today.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Lending {
     /// What the owner has set.
     pub rules: Rules,
@@ -35,6 +39,7 @@ pub struct Lending {
     pub is_in_use: bool,
     /// The models that other members serve too.
     #[deprecated = "it has no effect: the asking node looks for another provider"]
+    #[serde(skip)]
     pub elsewhere: BTreeSet<ModelId>,
     /// The longest context of each model, which bounds an answer without `max_tokens`.
     pub contexts: BTreeMap<ModelId, u32>,
@@ -43,7 +48,7 @@ pub struct Lending {
 }
 
 /// One request that is counted. Give it to [`Lending::close`] in the end.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Tab {
     asker: Account,
     /// The account that it is counted under: the asker's, unless the day has too many.
@@ -62,19 +67,6 @@ impl Tab {
     }
 }
 
-/// Why a request is not served now.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Denial {
-    /// The owner lends nothing at the moment.
-    Paused,
-    /// Its key was revoked.
-    KeyRevoked,
-    /// A daily limit is used up.
-    Limit(DailyLimit),
-    /// Requests in progress may use up the rest of a limit. It can be tried again when one ends.
-    Reserved,
-}
-
 impl Lending {
     /// Whether the owner lends nothing now.
     #[must_use]
@@ -86,18 +78,6 @@ impl Lending {
     #[must_use]
     pub fn is_revoked(&self, account: &Account) -> bool {
         matches!(account, Account::Key(name) if !self.rules.keys.contains_key(name))
-    }
-
-    /// Checks whether an account may have the node work for it now. It counts nothing.
-    ///
-    /// # Errors
-    /// [`Denial`].
-    pub fn check(&mut self, now: Wall, account: &Account) -> Result<(), Denial> {
-        self.check_access(account)?;
-        self.ledger.turn_to(now);
-        let counted = self.ledger.place_of(account.clone(), &self.rules);
-        let verdict = self.check_limit(now, account, self.ledger.total(&counted));
-        verdict.map_err(Denial::Limit)
     }
 
     /// Begins a request under all rules, and reserves what it can take.
@@ -220,6 +200,20 @@ impl Lending {
         if let Some(reserved) = self.reservations.get(&tab.account, tab.reservation) {
             reserved.tokens = reserved.tokens.saturating_sub(used.tokens());
         }
+    }
+
+    /// Lowers what a request has reserved, once its prompt is counted and its answer remains.
+    pub fn reserve(&mut self, tab: &Tab, tokens: u64) {
+        if let Some(reserved) = self.reservations.get(&tab.account, tab.reservation) {
+            reserved.tokens = tokens;
+        }
+    }
+
+    /// Counts work that has no tab: the owner's, or that of a request whose tab was lost.
+    pub fn count(&mut self, now: Wall, account: Account, of: (ModelId, NodeId), used: Used) {
+        self.ledger.turn_to(now);
+        let counted = self.ledger.place_of(account, &self.rules);
+        self.ledger.add(&counted, of, used);
     }
 
     /// Ends a request. One that no provider took has cost nothing.

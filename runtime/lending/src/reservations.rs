@@ -1,51 +1,10 @@
 //! The tokens that requests in progress may still take.
 
 use crate::Account;
-use messages::limits::TOKENS_MAX;
-use messages::{MediaKind, Options, Output, Prompt};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The most tokens that a request can take.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Demand {
-    /// Of its prompt and its answer together.
-    pub tokens: u64,
-    /// Of its answer alone.
-    pub answer: u64,
-}
-
-impl Demand {
-    /// An upper bound from what is known before a model has read the prompt. `context` is the
-    /// model's longest context, if it is known.
-    #[must_use]
-    pub fn of(
-        prompt: &Prompt,
-        options: &Options,
-        max_tokens: Option<u32>,
-        context: Option<u32>,
-    ) -> Self {
-        let context = context.map_or(TOKENS_MAX as u64, u64::from);
-        let answer = match options.output {
-            Output::Embedding | Output::Tokens => 0,
-            Output::Text | Output::Scores(_) => max_tokens.map_or(context, u64::from).min(context),
-        };
-        // No token is shorter than a byte.
-        let text = prompt.len() as u64
-            + match prompt {
-                Prompt::Chat(all) => TEMPLATE_TOKENS + MARKER_TOKENS * all.len() as u64,
-                Prompt::Raw(_) => MARKER_TOKENS,
-            };
-        let tokens = match options.media.kind() {
-            None => (text + answer).min(context),
-            Some(MediaKind::Picture) => context,
-            // A recording is read in many windows, so the context does not bound it.
-            Some(MediaKind::Sound) => answer + options.media.length() as u64 / SOUND_BYTES,
-        };
-        Self { tokens, answer }
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Reservation {
     pub(crate) tokens: u64,
     /// Whether a provider has begun the answer, which is never cut from then on.
@@ -53,7 +12,7 @@ pub(crate) struct Reservation {
 }
 
 /// One reservation for each request in progress. The gateway and the sessions bound their number.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Reservations {
     next: u64,
     by_account: BTreeMap<Account, BTreeMap<u64, Reservation>>,
@@ -90,10 +49,3 @@ impl Reservations {
             .fold(0, u64::saturating_add)
     }
 }
-
-/// A chat template may add a system prompt of its own.
-const TEMPLATE_TOKENS: u64 = 512;
-/// The markers around one message.
-const MARKER_TOKENS: u64 = 8;
-/// Bytes of sound for each token: a second counts ten tokens, and has 750 bytes at 6 kbit/s.
-const SOUND_BYTES: u64 = 75;

@@ -123,7 +123,19 @@ fn what_is_used_is_known_by_the_hour_also_after_a_restart() {
 
 fn admit(lending: &mut Lending, now: Wall, account: &Account, tokens: u64) -> Result<Tab, Denial> {
     let answer = tokens;
-    lending.admit(now, account, Demand { tokens, answer })
+    lending.admit(
+        now,
+        account,
+        Demand {
+            tokens,
+            answer,
+            sound: 0,
+        },
+    )
+}
+
+fn check(lending: &mut Lending, now: Wall, account: &Account) -> Result<(), Denial> {
+    admit(lending, now, account, 0).map(|tab| lending.close(&tab))
 }
 
 fn key() -> Key {
@@ -180,9 +192,9 @@ fn guests_and_unnamed_members_have_the_default_limit_or_their_own() {
         ask(&mut lending, at(1), &account).unwrap();
         assert!(ask(&mut lending, at(1), &account).is_err());
         (lending.rules.persons).insert(Name::new(name), Limit::default());
-        assert_eq!(lending.check(at(1), &account), Ok(()));
+        assert_eq!(check(&mut lending, at(1), &account), Ok(()));
         lending.rules.is_paused = true;
-        assert_eq!(lending.check(at(1), &account), Err(Denial::Paused));
+        assert_eq!(check(&mut lending, at(1), &account), Err(Denial::Paused));
     }
 }
 
@@ -221,7 +233,7 @@ fn a_clock_that_jumps_back_and_forth_resets_no_limit_and_overwrites_no_usage() {
         ask(&mut lending, now, &Account::Owner).unwrap();
         disk.extend(lending.ledger.take_changed());
         sync(&mut lending, now, &mut disk);
-        let verdict = lending.check(now, &carla);
+        let verdict = check(&mut lending, now, &carla);
         assert!(matches!(verdict, Err(Denial::Limit(_))), "{verdict:?}");
     }
     let requests = |rows: &Vec<Row>| rows.iter().map(|row| row.used.requests).sum::<u64>();

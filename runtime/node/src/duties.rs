@@ -4,21 +4,22 @@ use crate::admins::Admins;
 use crate::config::Called;
 use crate::hardware::host_name;
 use crate::keyring::{Keyring, OwnNetwork};
-use crate::lender::Lender;
 use crate::loading::Models;
 use crate::networks::{JoinError, close_community, membership_of};
 use crate::nostr_keys::NostrKeys;
-use crate::readiness::snapshot_of;
+use crate::presence::Presence;
 use crate::rules::RulesInForce;
 use crate::sharing::shares_files;
 use data_encoding::HEXLOWER;
 use driver_control::{About, Duties, Kept, Response, Role};
 use driver_http::{Addresses, ApiKey, Front, Readiness, Whose};
+use driver_store::lending::LendingFiles;
 use driver_store::{Database, Membership, random_bytes};
 use host::{Clock, Locked, LogTail};
 use kernel::Child;
 use messages::activity::{LogLine, Page};
 use messages::catalog_publisher::Machine;
+use messages::lender::Status;
 use messages::ports::management::Secret;
 use messages::roster::Seed;
 use messages::{DeviceId, List, Name, Neighbourhood, NetworkId, NodeId, Relay};
@@ -43,7 +44,8 @@ pub(crate) struct NodeDuties {
     /// The relays of the node's own network.
     pub(crate) relays: Mutex<Vec<Relay>>,
     pub(crate) called: Mutex<Called>,
-    pub(crate) lender: Lender,
+    pub(crate) lending: LendingFiles,
+    pub(crate) presence: Arc<Presence>,
     /// Whether it revokes the tickets of its own network that it does not know.
     pub(crate) revokes_unknown: bool,
     pub(crate) ready: Readiness,
@@ -137,33 +139,16 @@ impl Duties for NodeDuties {
         }
     }
 
-    fn read_rules(&self) -> Result<(), String> {
-        self.lender.change(Vec::new())?;
-        self.lender.write(snapshot_of(&self.home).as_ref())
-    }
-
-    fn rules_in_force(&self) -> Result<Response, String> {
-        let is_unsaved = !self.lender.change(Vec::new())?;
-        let (rules, engines) = (self.lender.rules(), self.models.0.as_ref());
+    fn describe_rules(&self, status: Status) -> Result<Response, String> {
+        let engines = self.models.0.as_ref();
         let in_force = RulesInForce {
-            is_unsaved,
-            is_idle_unknown: rules.when_idle && self.lender.is_idle_unknown(),
+            rules: status.rules,
+            is_unsaved: status.is_unsaved,
+            is_idle_unknown: status.is_idle_unknown,
             helpers: engines.map(|it| it.partners.helpers()).unwrap_or_default(),
-            rules,
         };
         let json = serde_json::to_string(&in_force).map_err(|error| error.to_string())?;
         Ok(Response::RulesInForce(json))
-    }
-
-    fn change_rules(&self, changes: &str) -> Result<Response, String> {
-        let unknown = |error| format!("the running node does not know this rule: {error}");
-        let changes = serde_json::from_str(changes).map_err(unknown)?;
-        let is_stored = self.lender.change(changes)?;
-        Ok(if is_stored {
-            Response::Done
-        } else {
-            Response::Unsaved
-        })
     }
 
     fn key_of(&self, network: NetworkId) -> Option<Secret> {

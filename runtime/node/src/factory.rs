@@ -4,11 +4,13 @@ use crate::duties::NodeDuties;
 use crate::loading::Engines;
 use driver_control::{ControlConfig, ControlSocket, Socket};
 use driver_http::HttpGateway;
+use driver_idle::IdleProbe;
 use driver_iroh::{IrohConfig, IrohTransport};
 use driver_llama::LlamaEngine;
 use driver_nostr::NostrClient;
 use driver_scripted::{ScriptedConfig, ScriptedEngine};
 use driver_store::RedbStore;
+use driver_store::lending::LendingStore;
 use driver_upstream::{Upstream, UpstreamEngine};
 use host::{Driver, DriverFactory, Port};
 use kernel::{Child, NewTree};
@@ -71,7 +73,14 @@ impl DriverFactory for Factory {
                 let (own, user) = (node.nostr.node(), node.nostr.user());
                 Box::new(NostrClient::new(own, user, driver_iroh::pinned_tls, port))
             }
+            Address::LendingStore => Box::new(LendingStore::new(node.lending.clone(), port)),
+            Address::IdleProbe => {
+                let node = Arc::clone(node);
+                let is_computing = move || node.models.are_answering() || node.helping.is_helping();
+                Box::new(IdleProbe::new(Arc::new(is_computing), port))
+            }
             Address::Stream(_)
+            | Address::Lender
             | Address::Worker(_)
             | Address::Roster(_)
             | Address::GossipStore(_)

@@ -8,7 +8,6 @@ use driver_llama::{
     Borrower, Computer, Members, ModelFile, in_home, remove_stages_of, resolve, stage_owners,
 };
 use driver_store::Membership;
-use host::Locked;
 use messages::{ModelId, NetworkId, NodeId};
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -45,10 +44,11 @@ impl Borrower for Asking {
 
     fn limit(&self) -> Result<Option<u64>, String> {
         let is_served = |network: &NetworkId| serves_members(&self.node.database, *network);
-        if self.node.lender.is_held() || !self.networks.iter().any(is_served) {
+        let terms = self.node.lending.terms();
+        if terms.is_held || !self.networks.iter().any(is_served) {
             return Err("its user lends nothing at the moment".to_owned());
         }
-        Ok(self.node.lender.lending.locked().rules.memory)
+        Ok(terms.memory)
     }
 
     fn computer(&self) -> Result<Computer, String> {

@@ -11,7 +11,6 @@ mod hardware;
 mod helper_names;
 mod helping;
 mod keyring;
-mod lender;
 mod listen;
 mod llama;
 mod loading;
@@ -27,7 +26,6 @@ mod served;
 mod sharing;
 mod splits;
 mod traces;
-mod usage;
 
 pub use admins::{Admins, AdminsError};
 pub use catalog;
@@ -46,6 +44,9 @@ pub use driver_llama::{
     engine_main, gguf, locate, means, name_of, remember_digest, remove_stages, resolve,
 };
 pub use driver_store as store;
+pub use driver_store::lending::{
+    USAGE_DAYS, UsageRow, date_of, read_rules, read_usage, write_rules,
+};
 pub use driver_upstream::Upstream;
 pub use hardware::{free_disk, host_name};
 pub use host::{LogTail, escape_controls};
@@ -57,11 +58,10 @@ pub use llama::{
 pub use networks::{JoinError, close_community, membership_of};
 pub use node::{Node, StartError};
 pub use nostr_keys::{NOSTR_KEY_FILE, nostr_secret};
-pub use rules::{RulesInForce, read_rules, write_rules};
+pub use rules::RulesInForce;
 pub use served::remove as unserve;
 pub use split::size;
 pub use traces::install_tls;
-pub use usage::{USAGE_DAYS, UsageRow, date_of, read_usage};
 
 /// Whose key it is.
 #[must_use]

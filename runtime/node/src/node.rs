@@ -5,14 +5,14 @@ use crate::duties::NodeDuties;
 use crate::factory::{EngineConfig, Factory};
 use crate::hardware::{machine_of, megabytes};
 use crate::keyring::{Keyring, OwnNetwork};
-use crate::lender::{Lender, keep_lending};
 use crate::listen::{everywhere, exactly};
 use crate::llama::{Capacity, memory_limit};
 use crate::loading::{Engines, Models};
 use crate::networks::{JoinError, close_community, learn_tickets, opened_by};
 use crate::node_access::LocalAccess;
 use crate::nostr_keys::NostrKeys;
-use crate::readiness::{ReadinessCheck, snapshot_of};
+use crate::presence::{Presence, keep_noting};
+use crate::readiness::ReadinessCheck;
 use crate::readmission::keep_asking;
 use crate::served;
 use crate::traces::{Traces, exporter};
@@ -20,15 +20,17 @@ use driver_control::{PlaceError, Socket};
 use driver_http::{Addresses, ApiKey, Front, HttpConfig, HttpLimits, Readiness};
 use driver_iroh::IrohConfig;
 use driver_scripted::ScriptedConfig;
+use driver_store::lending::{LendingFiles, read_rules};
 use driver_store::{
     Database, Home, HomeError, Membership, NodeSigner, load_or_create, random_bytes,
 };
 use driver_upstream::Upstream;
 use host::{ActorSystem, ActorSystemConfig, Clock, Directory};
 use kernel::Signer;
+use lending::Rules;
 use messages::catalog_publisher::Machine;
 use messages::{
-    Address, DeviceId, Message, NodeId, Ticket, Wall, catalog_publisher, inference_worker,
+    Address, DeviceId, Message, NodeId, Ticket, Wall, catalog_publisher, inference_worker, lender,
     peer_session, roster,
 };
 use std::collections::BTreeMap;
@@ -216,21 +218,19 @@ impl Node {
         let known = database.memberships()?;
         let joined = opened_by(&config.join, me, clock.now().wall, &known).map_err(text)?;
         let own = purpose.network(&signer, &database, &joined)?;
-        let lender = Lender::open(home.path(), clock.now().wall).map_err(text)?;
+        let rules = read_rules(home.path()).map_err(text)?;
+        let presence = Arc::new(Presence::open(home.path()));
         let exporter = exporter(settings.otlp.as_deref(), me)?;
         let (engine, models, vram) =
             engine_of(purpose, &config, (&settings.llama, &options), &home)?;
         let ready = Readiness::not_yet("the node is starting");
         let (boot, session_boot) = next_boot(&database, clock.now().wall)?;
-        let http = http_config((&config, &options), clock, (me, boot), (&ready, &lender));
-        let front = purpose.front(http?)?;
+        let state = (&ready, &rules, &presence);
+        let front = purpose.front(http_config((&config, &options), clock, (me, boot), state)?)?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
         join(&database, &config.join, &joined)?;
-        let upstreams: BTreeMap<_, _> = (UPSTREAM.0..)
-            .map(DeviceId)
-            .zip(options.upstreams)
-            .collect();
+        let upstreams = as_devices(options.upstreams);
         let workers = workers_of(engine.as_ref(), &upstreams, (me, &settings.llama));
         let networks = database.memberships()?;
         let duties = Arc::new(NodeDuties {
@@ -245,7 +245,8 @@ impl Node {
             own,
             relays: Mutex::new(settings.relays.into_iter().map(|it| it.relay).collect()),
             called: Mutex::new(options.called),
-            lender,
+            lending: LendingFiles::new(home.path().to_owned(), &rules),
+            presence,
             database,
             revokes_unknown: purpose.knows_members(),
             ready,
@@ -324,9 +325,8 @@ impl Node {
     /// Stops it gracefully, as [`Self::stop`] does, with this time for running answers to end. Then
     /// other nodes go on with them.
     pub async fn stop_after(mut self, drain: Duration) {
-        // A node that leaves forgets the names of models and members, which the usage needs.
-        let home = self.duties.home.clone();
-        let last = tokio::task::spawn_blocking(move || snapshot_of(&home)).await;
+        // A node that leaves forgets the names of its members, which the usage needs.
+        self.system.tell(Message::Lender(lender::Input::Flush));
         self.look.abort_all();
         self.duties.ready.set_not_ready("the node is stopping");
         self.begin_to_leave();
@@ -345,12 +345,12 @@ impl Node {
             );
             self.leave_peers();
         }
-        self.system.stop().await;
-        self.duties.lender.save_rules();
-        self.duties.lender.load_usage(self.duties.clock.now().wall);
-        if let Err(why) = self.duties.lender.write(last.ok().flatten().as_ref()) {
-            tracing::warn!("{why}");
-        }
+        let flush = |system: &ActorSystem, group| {
+            if group == Address::Lender.profile().stops {
+                system.tell(Message::Lender(lender::Input::Flush));
+            }
+        };
+        self.system.stop_with(flush).await;
         if let Some(traces) = self.traces {
             traces.end().await;
         }
@@ -421,9 +421,9 @@ async fn start_actors(
     };
     let system = ActorSystem::start(actors, children).await.map_err(text)?;
     let directory = system.directory();
-    duties.lender.attach(directory);
     let mut look = ReadinessCheck::begin(directory, expected, &duties.home, &duties.ready).await;
-    look.spawn(keep_lending(Arc::clone(&duties), Arc::clone(directory)));
+    let (presence, log) = (Arc::clone(&duties.presence), duties.log.clone());
+    look.spawn(keep_noting(presence, log, Arc::clone(directory)));
     if let Some(engines) = &duties.models.0 {
         let _ = engines.partners.node.set(Arc::downgrade(&duties));
         look.spawn(crate::splits::keep_advising(Arc::clone(engines)));
@@ -460,7 +460,7 @@ fn http_config(
     (config, options): (&Config, &Options),
     clock: Clock,
     (me, boot): (NodeId, u64),
-    (ready, lender): (&Readiness, &Lender),
+    (ready, rules, presence): (&Readiness, &Rules, &Arc<Presence>),
 ) -> Result<HttpConfig, StartError> {
     let api_key = config.api_key.as_deref().map(ApiKey::new);
     Ok(HttpConfig {
@@ -471,7 +471,7 @@ fn http_config(
         seed: random_bytes().map_err(text)?,
         version: config.version.clone(),
         api_key: api_key.transpose().map_err(text)?,
-        lending: Arc::clone(&lender.lending),
+        keys: rules.key_digests(),
         names: config.hosts.clone(),
         origins: config.origins.clone(),
         conversations: Some(config.home.join("conversations")),
@@ -479,7 +479,7 @@ fn http_config(
             config.home.clone(),
             clock,
             options.program.clone(),
-            Arc::clone(&lender.presence),
+            Arc::clone(presence),
             config.engine_command.clone(),
         )),
         ready: ready.clone(),
@@ -561,6 +561,11 @@ fn join(
     Ok(database.join_all(networks)?)
 }
 
+/// Gives each other server the place of a device.
+fn as_devices(upstreams: Vec<Upstream>) -> BTreeMap<DeviceId, Upstream> {
+    (UPSTREAM.0..).map(DeviceId).zip(upstreams).collect()
+}
+
 fn workers_of(
     engine: Option<&EngineConfig>,
     upstreams: &BTreeMap<DeviceId, Upstream>,
@@ -592,7 +597,7 @@ fn lending_by(duties: &Arc<NodeDuties>, transport: IrohConfig) -> IrohConfig {
             .unwrap_or_default(),
         stage_host: Some(Arc::clone(duties) as _),
         library: Some(Arc::clone(duties) as _),
-        lending: Arc::clone(&duties.lender.lending),
+        is_metered: true,
         ..transport
     }
 }

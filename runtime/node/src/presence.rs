@@ -1,11 +1,13 @@
 //! When each member last had a session with this node: the file `seen.json` of the home.
 
 use driver_store::replace;
-use host::Locked;
-use messages::{Micros, NodeId, Wall};
+use host::{Directory, Locked, LogTail};
+use messages::{Address, Micros, NodeId, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::task::spawn_blocking;
 
 #[derive(Debug)]
 pub(crate) struct Presence {
@@ -55,6 +57,33 @@ impl Presence {
     }
 }
 
+/// Notes who is here, and gives the log the members' names. Runs as long as the node.
+pub(crate) async fn keep_noting(presence: Arc<Presence>, log: LogTail, directory: Arc<Directory>) {
+    let mut logged = Arc::default();
+    loop {
+        let names = directory.names();
+        if !Arc::ptr_eq(&names, &std::mem::replace(&mut logged, Arc::clone(&names))) {
+            log.set_names(&names);
+        }
+        let sessions = directory.addresses().into_iter().filter_map(|who| {
+            let Address::Session(_, peer) = who else {
+                return None;
+            };
+            Some(peer)
+        });
+        // A session begins before its peer is admitted, and only members have names.
+        let sessions: BTreeSet<NodeId> = sessions.collect();
+        let members = names.nodes().map(|(node, _)| node);
+        let here = members.filter(|it| sessions.contains(it)).collect();
+        let (presence, now) = (Arc::clone(&presence), directory.clock().now().wall);
+        // After a panic, which is logged, the next poll notes the same members.
+        let _ = spawn_blocking(move || presence.note(now, here)).await;
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// How exact the time of a member's last session is.
+const POLL: Duration = Duration::from_secs(1);
 /// After a restart, a time is wrong by at most this much.
 const WRITE_EVERY: Micros = Micros::from_secs(600);
 /// Twice the members of the largest community.

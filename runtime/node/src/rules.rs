@@ -1,12 +1,7 @@
-//! The file of the rules for what a node lends. The running node writes it, or else the commands.
+//! The rules in force, as the control socket shows them.
 
-use driver_store::replace;
 use lending::Rules;
 use serde::{Deserialize, Serialize};
-use std::io::ErrorKind;
-use std::path::Path;
-
-const FILE: &str = "rules.json";
 
 /// The rules of a running node, and what follows from them now.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -21,33 +16,4 @@ pub struct RulesInForce {
     pub is_idle_unknown: bool,
     /// A sentence for each name in `with`: whom it stands for, or why for nobody.
     pub helpers: Vec<String>,
-}
-
-/// The rules of a home; none where it has no file.
-///
-/// # Errors
-/// A sentence with the file's name.
-pub fn read_rules(home: &Path) -> Result<Rules, String> {
-    let path = home.join(FILE);
-    let read = match std::fs::read_to_string(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Rules::default()),
-        Err(error) => Err(error.to_string()),
-        Ok(text) => {
-            serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|it| it.to_string())
-        }
-    };
-    read.map_err(|why| {
-        let path = path.display();
-        format!("{path}: {why}: restore it, or delete it and set limits and keys again")
-    })
-}
-
-/// Writes the rules of a home.
-///
-/// # Errors
-/// A sentence with the file's name. The file has its old content then.
-pub fn write_rules(home: &Path, rules: &Rules) -> Result<(), String> {
-    let path = home.join(FILE);
-    let text = serde_json::to_vec(rules).map_err(|error| error.to_string())?;
-    replace(&path, &text).map_err(|error| format!("{}: {error}", path.display()))
 }

@@ -43,7 +43,7 @@ impl Library for NodeDuties {
             let serves = serves_members(&self.database, *network);
             shares_files(&self.database, *network) == Ok(true) && serves
         };
-        if self.lender.is_held() {
+        if self.lending.terms().is_held {
             return refused("its user lends nothing at the moment");
         }
         if !networks.iter().any(shares) {

@@ -82,8 +82,9 @@ impl Members for Partners {
             let pins = known.resolve(node.clock.now().mono, named, &networks, &names);
             (pins, known.why_unresolved(named))
         };
-        let shares =
-            |network| !node.lender.is_held() && shares_files(&node.database, network) == Ok(true);
+        let shares = |network| {
+            !node.lending.terms().is_held && shares_files(&node.database, network) == Ok(true)
+        };
         Some(Lookup {
             unresolved,
             ..helpers(&pins, &networks, &names, shares)

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! node
-//! ├─ store        database, identity files
+//! ├─ store        database, identity files; the lender's files
 //! ├─ observer     the node's snapshot
+//! ├─ lender       who may use this computer; its idle probe
 //! ├─ transport    one endpoint for all networks
 //! ├─ gateway      Router, HTTP server, control socket; requests [dynamic]: RequestProxy
 //! ├─ inference    per device: engine and InferenceWorker
@@ -46,6 +47,7 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> 
         Seed::Proxy(seed) => erased(::request_proxy::RequestProxy::new((**seed).clone(), ctx)),
         Seed::Worker(seed) => erased(::inference_worker::InferenceWorker::new(seed.clone(), ctx)),
         Seed::Observer => erased(::observer::Observer::new(ctx)),
+        Seed::Lender => erased(::lender::Lender::new(ctx)),
         Seed::Driver => return Err(NotAMachine),
     })
 }
@@ -74,6 +76,9 @@ impl Plan {
             // The router tells the gateway the models in its first step.
             Child::driver(Address::Gateway),
             Child::new(Address::Router, Seed::Router),
+            Child::driver(Address::LendingStore),
+            Child::driver(Address::IdleProbe),
+            Child::new(Address::Lender, Seed::Lender),
         ];
         if self.control {
             children.push(Child::driver(Address::Control));

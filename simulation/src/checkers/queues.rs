@@ -184,6 +184,9 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::Gateway
         | Address::Control
         | Address::Publisher(_)
-        | Address::Nostr(_) => &[],
+        | Address::Nostr(_)
+        | Address::LendingStore
+        | Address::IdleProbe => &[],
+        Address::Lender => &[("waiting", 8_192)],
     }
 }

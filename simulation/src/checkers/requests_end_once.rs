@@ -179,7 +179,10 @@ const fn request_of(mail: &Mail) -> Option<RequestId> {
             | Command::Delta { request, .. }
             | Command::Finished { request, .. }
             | Command::Failed { request, .. } => Some(*request),
-            Command::Models(_) | Command::Answer { .. } => None,
+            Command::Models(_)
+            | Command::Answer { .. }
+            | Command::Verdict { .. }
+            | Command::Keys(_) => None,
         },
         Mail::Signal(Signal::Down {
             who: Address::Proxy(request),

@@ -13,8 +13,8 @@ use messages::ports::{control, gateway, stream, transport};
 use messages::wire::latest::{Gossip, TreeMessage};
 use messages::{
     Address, DeviceId, Message, NetworkId, RecordKey, Signature, SignedRecord, Stamp,
-    catalog_publisher, gossip_store, inference_worker, peer_session, relay_signaler, request_proxy,
-    roster, router,
+    catalog_publisher, gossip_store, inference_worker, lender, peer_session, relay_signaler,
+    request_proxy, roster, router,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -148,8 +148,29 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         }
         Message::Control(_) => matches!(
             who,
-            Address::Roster(_) | Address::GossipStore(_) | Address::Observer
+            Address::Roster(_) | Address::GossipStore(_) | Address::Observer | Address::Lender
         ),
+        Message::Lender(input) => lender_hears(who, input),
+        Message::LendingStore(_) | Message::IdleProbe(_) => who == Address::Lender,
+    }
+}
+
+fn lender_hears(who: Address, input: &lender::Input) -> bool {
+    use lender::{Input, Work};
+    let entrance = |work| match work {
+        Work::Job(stream) => Address::Stream(stream),
+        Work::Request(_) => Address::Gateway,
+    };
+    who == match input {
+        Input::Admit(admit) => entrance(admit.work),
+        Input::Report(report) => entrance(report.work),
+        Input::Close(work) => entrance(*work),
+        Input::Models(_) => Address::Gateway,
+        Input::Attach(network) => Address::Publisher(*network),
+        Input::Admin { .. } => Address::Control,
+        Input::Loaded(_) | Input::Saved(_) => Address::LendingStore,
+        Input::Sample(_) => Address::IdleProbe,
+        Input::Flush => return false,
     }
 }
 
@@ -206,6 +227,7 @@ fn transport_hears(who: Address, command: &transport::Command) -> bool {
         | Command::Ask { .. }
         | Command::Fetch { .. }
         | Command::Answer { .. } => who == Address::Control,
+        Command::Held(_) => who == Address::Lender,
         Command::Send { network, .. } | Command::Open { network, .. } => {
             matches!(who, Address::Session(of, _) if of == *network)
         }
@@ -226,6 +248,7 @@ const fn stream_hears(who: Address, command: &stream::Command) -> bool {
         // A session cancels the stream of a request that is gone.
         Command::Cancel => matches!(who, Address::Proxy(_) | Address::Session(..)),
         Command::Read(_) => matches!(who, Address::Proxy(_)),
+        Command::Verdict(_) => matches!(who, Address::Lender),
     }
 }
 
@@ -238,6 +261,7 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
         | Command::Finished { request, .. }
         | Command::Failed { request, .. } => who == Address::Proxy(*request),
         Command::Models(_) => who == Address::Router,
+        Command::Verdict { .. } | Command::Keys(_) => who == Address::Lender,
         Command::Answer { answer, .. } => match matches!(**answer, control::Answer::Snapshot(_)) {
             true => who == Address::Observer,
             false => matches!(who, Address::GossipStore(_)),
@@ -281,7 +305,8 @@ fn publisher_hears(who: Address, network: NetworkId, input: &catalog_publisher::
         Input::Accepting(_) => Address::GossipStore(network),
         Input::Reached { .. } | Input::Names(..) => Address::Roster(network),
         Input::Signaler => Address::Signaler(network),
-        Input::Leave | Input::Held(_) => return false,
+        Input::Held(_) => Address::Lender,
+        Input::Leave => return false,
     }
 }
 

@@ -171,6 +171,9 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         | Address::Observer
         | Address::Publisher(_)
         | Address::Signaler(_)
-        | Address::Nostr(_) => true,
+        | Address::Nostr(_)
+        | Address::Lender
+        | Address::LendingStore
+        | Address::IdleProbe => true,
     }
 }

@@ -3,6 +3,7 @@
 
 mod connected;
 mod flows;
+mod lending;
 mod limits;
 mod membership;
 pub(crate) mod plant;

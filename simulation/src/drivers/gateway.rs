@@ -320,7 +320,8 @@ impl Gateway {
                 }
             }
             Command::Failed { request, why } => self.end(now, request, State::Failed(why)),
-            Command::Answer { .. } => {}
+            // Its clients are the owner's, who needs no key and no verdict.
+            Command::Answer { .. } | Command::Verdict { .. } | Command::Keys(_) => {}
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod engine;
 pub(crate) mod gateway;
+pub(crate) mod lending;
 pub(crate) mod nostr;
 pub(crate) mod store;
 pub(crate) mod transport;

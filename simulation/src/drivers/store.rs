@@ -164,6 +164,8 @@ pub(crate) struct Disk {
     /// What somebody copied of it.
     copied: Option<BTreeMap<Key, Bytes>>,
     report: DiskReport,
+    /// The lender's files, which lie beside the database.
+    pub(crate) lending: super::lending::Files,
 }
 
 impl Disk {

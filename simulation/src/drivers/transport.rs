@@ -52,8 +52,8 @@ impl DriverCtx<'_> {
 /// The endpoint of one boot.
 #[derive(Debug, Default)]
 pub(crate) struct Transport {
-    /// The rules for members' jobs; nothing: it counts none.
-    pub(crate) lending: Option<lending::Lending>,
+    /// Whether the owner lends nothing, as the lender has last announced.
+    is_held: bool,
     persons: BTreeMap<(NetworkId, NodeId), messages::Name>,
     index: NodeIndex,
     links_minted: u64,
@@ -132,6 +132,7 @@ impl Transport {
             Command::Detach(network) => {
                 self.networks.remove(&network);
             }
+            Command::Held(is_held) => self.is_held = is_held,
             Command::Person {
                 network,
                 peer,

@@ -4,9 +4,11 @@ use super::{ClientId, Mesh};
 use crate::event::NodeIndex;
 use kernel::{Effect, Source};
 use messages::inference_worker::Sink;
+use messages::lender;
 use messages::observer::FactKey;
 use messages::peer_session::LinkLoss;
 use messages::ports::{gateway, store, transport};
+use messages::ports::{idle_probe, lending_store};
 use messages::request_proxy::Failure;
 use messages::{
     Address, DeviceId, LinkId, List, Message, NetworkId, NodeId, RequestId, Token,
@@ -110,6 +112,11 @@ fn late_update(who: Address) -> Option<Message> {
             let attempt = u32::MAX;
             Message::Proxy(of, request_proxy::Input::StreamEnded { attempt })
         }
+        Address::Lender => Message::Lender(lender::Input::Close(lender::Work::Request(request))),
+        Address::LendingStore => {
+            Message::LendingStore(lending_store::Command::Terms(lending_store::Terms::NOTHING))
+        }
+        Address::IdleProbe => Message::IdleProbe(idle_probe::Command::Measure),
         // An engine takes its commands at once, and keeps them while it stands still.
         Address::Engine(_)
         | Address::Stream(_)

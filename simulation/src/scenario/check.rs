@@ -219,6 +219,9 @@ impl File {
             | Fault::Engine { node, .. }
             | Fault::Share { node, .. }
             | Fault::Accepting { node, .. }
+            | Fault::Pause(node)
+            | Fault::Resume(node)
+            | Fault::Limit { node, .. }
             | Fault::Permit { node, .. }
             | Fault::Edit { node, .. } => self.who(node),
             Fault::KillActor { node, actor } | Fault::Fill(Fill { node, actor, .. }) => {

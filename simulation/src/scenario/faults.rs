@@ -12,6 +12,7 @@ use messages::{Accepting, Address, DeviceId};
 
 impl Run<'_> {
     /// Applies a fault. Returns whether it changed anything.
+    #[expect(clippy::too_many_lines, reason = "an arm for each fault")]
     pub(crate) fn strike(&mut self, fault: &Fault) -> bool {
         self.remember(fault);
         match fault {
@@ -70,6 +71,9 @@ impl Run<'_> {
                 self.between(from, to, |mesh, pair| mesh.false_offers(pair, *count))
             }
             Fault::Accepting { node, is } => self.accept(node, *is),
+            Fault::Pause(node) => self.on(node, Mesh::is_up, |mesh, at| mesh.pause(at, true)),
+            Fault::Resume(node) => self.on(node, Mesh::is_up, |mesh, at| mesh.pause(at, false)),
+            Fault::Limit { node, requests } => self.limit(node, *requests),
             Fault::Permit { node, tool, mode } => self.at(node, |mesh, at| {
                 mesh.is_up(at) && mesh.permit(at, tool, *mode)
             }),
@@ -96,6 +100,7 @@ impl Run<'_> {
             self.fault_history.revoked.remove(&node);
         }
         self.fault_history.engines_stood |= makes_engines_stand(fault);
+        self.fault_history.has_rules |= matches!(fault, Fault::Pause(_) | Fault::Limit { .. });
         self.fault_history.has_streams |= matches!(fault, Fault::Streams(_));
     }
 
@@ -150,6 +155,10 @@ impl Run<'_> {
         self.on(who, Mesh::is_up, |mesh, at| {
             mesh.ask_records(at, AdminRequest::Set(vec![Setting::Accepting(is)]));
         })
+    }
+
+    fn limit(&mut self, who: &Who, requests: Option<u64>) -> bool {
+        self.on(who, Mesh::is_up, |mesh, at| mesh.limit(at, requests))
     }
 
     fn wedge(&mut self, who: &Who, wedged: bool) -> bool {
@@ -241,6 +250,9 @@ impl Run<'_> {
             Actor::Request => matches!(who, Address::Proxy(_)),
             Actor::Gateway => matches!(who, Address::Gateway),
             Actor::Observer => matches!(who, Address::Observer),
+            Actor::Lender => matches!(who, Address::Lender),
+            Actor::LendingStore => matches!(who, Address::LendingStore),
+            Actor::IdleProbe => matches!(who, Address::IdleProbe),
             Actor::Any => !matches!(who, Address::Proxy(_) | Address::Stream(_)),
             Actor::EngineOf(device) => who == Address::Engine(DeviceId(*device)),
             Actor::WorkerOf(device) => who == Address::Worker(DeviceId(*device)),
@@ -264,6 +276,9 @@ impl Run<'_> {
             Address::Gateway => Actor::Gateway,
             Address::Router => Actor::Router,
             Address::Observer => Actor::Observer,
+            Address::Lender => Actor::Lender,
+            Address::LendingStore => Actor::LendingStore,
+            Address::IdleProbe => Actor::IdleProbe,
             Address::Roster(_) => Actor::Roster,
             Address::GossipStore(_) => Actor::Records,
             Address::Publisher(_) => Actor::Publisher,

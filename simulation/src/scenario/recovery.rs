@@ -30,6 +30,8 @@ const ANSWERING: Micros = secs(20);
 const STOPPING: Micros = secs(12);
 /// By then the owner's revocation is on its disk, if nothing goes wrong.
 const TOLD: Micros = secs(1);
+/// By then members ask a provider again that has refused them for a pause or a limit.
+const REFUSED: Micros = secs(31);
 /// How long a client waits before it asks again, when all providers were full.
 const AGAIN: Micros = secs(1);
 /// How long the core's sessions have to stay unchanged.
@@ -64,6 +66,8 @@ pub(crate) struct FaultHistory {
     pub(super) engines_stood: bool,
     /// Whether a member opened job streams that bypass its own request actors.
     pub(super) has_streams: bool,
+    /// Whether an owner paused or set a limit.
+    pub(super) has_rules: bool,
 }
 
 /// How long nodes took to recover.
@@ -179,6 +183,28 @@ impl<'a> Recovery<'a> {
         // Only time ends a clog.
         mesh.run_for(mesh.clogged_for());
         self.revoke_again();
+        if self.fault_history.has_rules {
+            self.lift_rules(&all);
+        }
+    }
+
+    /// The owners resume and remove their limits, and repeat that until it is stored.
+    fn lift_rules(&mut self, all: &[NodeIndex]) {
+        let end = self.mesh.time() + AGREEMENT.0;
+        let mut left = all.to_vec();
+        while !left.is_empty() && self.mesh.time() < end {
+            for node in &left {
+                self.mesh.pause(*node, false);
+                self.mesh.limit(*node, None);
+            }
+            self.mesh.run_for(TOLD);
+            left.retain(|node| !self.mesh.has_no_rules(*node));
+        }
+        if !left.is_empty() {
+            let what = format!("the owners of the nodes {left:?} cannot lift their rules");
+            self.failures.push(what);
+        }
+        self.mesh.run_for(REFUSED);
     }
 
     /// Power cuts and bad disks may have lost the owner's revocations. The user who made them

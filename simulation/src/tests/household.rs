@@ -3,13 +3,12 @@
 use super::{answered, ask, finish};
 use crate::node::HOUSEHOLD_SECRET;
 use crate::{Mesh, State, secs};
-use lending::{Lending, Limit};
+use lending::{Change, Limit};
 use messages::ports::control::Answer;
 use messages::request_proxy::Failure;
 use messages::roster::{AdminRequest, Contact, Input, Offer, Seed};
 use messages::{
-    Counted, Credential, Label, List, Message, Neighbourhood, QueryId, Ticket, catalog_publisher,
-    network_of,
+    Counted, Credential, Label, List, Message, Neighbourhood, QueryId, Ticket, network_of,
 };
 
 const ANNA: usize = 0;
@@ -104,15 +103,8 @@ fn remove(mesh: &mut Mesh, node: usize, ticket: &Ticket) {
     assert_eq!(command(mesh, node, request), Answer::Done);
 }
 
-fn lending(mesh: &mut Mesh, node: usize) -> &mut Lending {
-    let boot = mesh.world.nodes[node].boot.as_mut().unwrap();
-    boot.drivers.transport.lending.get_or_insert_default()
-}
-
 fn pause(mesh: &mut Mesh, node: usize, is_paused: bool) {
-    lending(mesh, node).rules.is_paused = is_paused;
-    let held = catalog_publisher::Input::Held(is_paused);
-    mesh.tell(node, Message::Publisher(mesh.network, held));
+    mesh.pause(node, is_paused);
     mesh.run_for(secs(2));
 }
 
@@ -177,8 +169,7 @@ fn each_computer_that_serves_counts_a_persons_requests_by_itself() {
         tokens_per_day: None,
     };
     for node in [ANNA, BEN] {
-        let persons = &mut lending(&mut mesh, node).rules.persons;
-        persons.insert("carla".into(), limit);
+        mesh.change_rules(node, vec![Change::Person("carla".into(), Some(limit))]);
     }
     mesh.cut(&[BEN], &[CARLAS_LAPTOP, CARLAS_DESKTOP]);
     mesh.run_for(secs(30));
@@ -198,8 +189,7 @@ fn a_pause_moves_a_running_answer_only_if_another_provider_takes_it() {
         let mut mesh = begun(seed);
         let_in(&mut mesh, ANNA, "ben", BEN);
         let_in(&mut mesh, ANNA, "dora", DORA);
-        lending(&mut mesh, BEN).rules.everybody.requests_per_day = is_limited.then_some(0);
-        lending(&mut mesh, ANNA);
+        mesh.limit(BEN, is_limited.then_some(0));
         pause(&mut mesh, BEN, true);
         let client = mesh.ask(DORA, crate::Ask::new(7).max_tokens(2_000));
         mesh.run_for(secs(1));
@@ -207,7 +197,8 @@ fn a_pause_moves_a_running_answer_only_if_another_provider_takes_it() {
         pause(&mut mesh, ANNA, true);
         let answer = finish(&mut mesh, client);
         super::check_text(&answer, 7, 2_000);
-        let counted = lending(&mut mesh, BEN).ledger.is_changed();
+        mesh.run_for(secs(6));
+        let counted = !mesh.world.nodes[BEN].disk.lending.usage.is_empty();
         assert_eq!(counted, !is_limited, "whether the answer moved");
         assert_eq!(mesh.crashes(), Vec::<String>::new());
     }
@@ -218,10 +209,27 @@ fn a_node_that_has_only_seen_a_provider_paused_is_not_told_to_wait_until_midnigh
     let mut mesh = begun(1);
     let_in(&mut mesh, ANNA, "ben", BEN);
     pause(&mut mesh, BEN, true);
-    lending(&mut mesh, ANNA).rules.everybody.requests_per_day = Some(0);
+    mesh.limit(ANNA, Some(0));
+    mesh.run_for(secs(1));
     let_in(&mut mesh, ANNA, "dora", DORA);
     let failure = failure_of(&mut mesh, DORA);
     assert!(matches!(failure, Failure::LimitedOrPaused(_)), "{failure}");
+}
+
+#[test]
+fn a_computer_that_lends_when_idle_follows_its_probe_without_being_asked() {
+    let mut mesh = begun(1);
+    let_in(&mut mesh, ANNA, "dora", DORA);
+    mesh.change_rules(ANNA, vec![Change::WhenIdle(true)]);
+    for (since_input, is_served) in [(None, false), (Some(600), true), (Some(5), false)] {
+        let boot = mesh.world.nodes[ANNA].boot.as_mut().unwrap();
+        boot.drivers.lending.sample.since_input = since_input.map(secs);
+        assert!(mesh.kill_actor(ANNA, messages::Address::IdleProbe));
+        mesh.run_for(secs(5));
+        let client = ask(&mut mesh, DORA, 7);
+        let state = finish(&mut mesh, client).state;
+        assert_eq!(matches!(state, State::Finished { .. }), is_served);
+    }
 }
 
 #[test]

@@ -121,7 +121,10 @@ impl World {
             | Address::Proxy(_)
             | Address::Observer
             | Address::Publisher(_)
-            | Address::Signaler(_) => {}
+            | Address::Signaler(_)
+            | Address::Lender
+            | Address::LendingStore
+            | Address::IdleProbe => {}
         }
     }
 

@@ -374,3 +374,45 @@ fn a_models_file_name_puts_no_control_character_into_the_log() {
     );
     assert!(!log.contains("\nWARN"), "{log:?}");
 }
+
+#[test]
+fn the_lender_and_its_drivers_recover_from_a_kill_with_their_rules_and_usage() {
+    use messages::Address;
+    use messages::ports::management::{Request, Response};
+    let folder = home(Some("anna"), "tower");
+    let anna = scripted(&folder, "0", &[]);
+    out(&anna, &["network", "set", "name", "Home"]);
+    let carla = joined("pc", &link(&anna, "carla"));
+    let key = Client::with_key(&anna, "editor", &["--requests-per-day", "3"]);
+    let order = |request| driver_control::ask(folder.path(), &request).unwrap();
+    let shown = |request| {
+        let Response::View(_, snapshot, activity) = order(request) else {
+            panic!("it is no view")
+        };
+        let running = activity.actors.into_iter().map(|work| work.address);
+        Vec::from_iter(running.chain(snapshot.children.into_iter().map(|(who, _)| who)))
+    };
+    let (types, after) = (Address::TYPES, Some(Default::default()));
+    for actor in [Address::Lender, Address::LendingStore, Address::IdleProbe] {
+        assert_eq!(key.ask(4).status, 200);
+        out(&anna, &["usage"]);
+        out(&anna, &["pause"]);
+        assert_eq!(order(Request::Restart { actor }), Response::Done);
+        until("the actor has restarted", || {
+            let Response::Status(_, snapshot) = order(Request::Inspect { types, after: None })
+            else {
+                return false;
+            };
+            let restarted = messages::observer::ChildState::Running { starts: 2 };
+            snapshot.children.contains(&(actor, restarted))
+        });
+        assert!(shown(Request::Inspect { types, after }).contains(&actor));
+        let after = Default::default();
+        let for_released = shown(Request::Follow { after });
+        assert!(!for_released.contains(&actor) && for_released.contains(&Address::Router));
+        assert_ne!(ask(&carla).status, 200);
+        out(&anna, &["resume"]);
+        until("the member is served again", || ask(&carla).status == 200);
+    }
+    assert_eq!(key.ask(4).status, 429);
+}

@@ -428,7 +428,10 @@ impl Rig {
                 self.ended = Some(Ok((*reason, *usage, *resumption)));
             }
             gateway::Command::Failed { why, .. } => self.ended = Some(Err(why.clone())),
-            gateway::Command::Models(_) | gateway::Command::Answer { .. } => {
+            gateway::Command::Models(_)
+            | gateway::Command::Answer { .. }
+            | gateway::Command::Verdict { .. }
+            | gateway::Command::Keys(_) => {
                 panic!("not a request's message: {command:?}")
             }
         }

@@ -247,6 +247,9 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     | Address::Gateway
     | Address::Control
     | Address::Signaler(_)
+    | Address::Lender
+    | Address::LendingStore
+    | Address::IdleProbe
     | Address::Nostr(_) => ["Another down"],
 });
 kernel::page_rows!(rows_of_returned, RETURNED, Message {
@@ -266,6 +269,9 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     Message::Control(_)
     | Message::Signaler(..)
     | Message::Nostr(..)
+    | Message::Lender(_)
+    | Message::LendingStore(_)
+    | Message::IdleProbe(_)
     | Message::Worker(..)
     | Message::Roster(..)
     | Message::Router(_)

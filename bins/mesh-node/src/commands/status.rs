@@ -184,8 +184,13 @@ pub(super) fn tickets(rows: &[TicketRow]) -> Output {
 }
 
 pub(super) fn snapshot_of(home: &Path) -> Result<(About, Snapshot)> {
-    // A node of an earlier release does not know the first request.
-    let answer = answer_of(home, None, &Request::Look);
+    let inspect = Request::Inspect {
+        types: messages::Address::TYPES,
+        after: None,
+    };
+    // Nodes of earlier releases know only the later requests.
+    let answer = answer_of(home, None, &inspect);
+    let answer = answer.or_else(|_| answer_of(home, None, &Request::Look));
     let answer = answer.or_else(|_| answer_of(home, None, &Request::Status));
     let Response::Status(about, snapshot) = answer? else {
         return Err(other_answer());

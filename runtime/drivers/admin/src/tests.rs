@@ -130,16 +130,8 @@ impl Duties for OneTicket {
         Err("no name".to_owned())
     }
     fn add_relays(&self, _relays: &[messages::Relay]) {}
-    fn rules_in_force(&self) -> Result<Response, String> {
+    fn describe_rules(&self, _: messages::lender::Status) -> Result<Response, String> {
         Err("it has no rules".to_owned())
-    }
-
-    fn change_rules(&self, _: &str) -> Result<Response, String> {
-        self.rules_in_force()
-    }
-
-    fn read_rules(&self) -> Result<(), String> {
-        Err("no rules".to_owned())
     }
     fn key_of(&self, _network: NetworkId) -> Option<messages::ports::management::Secret> {
         None

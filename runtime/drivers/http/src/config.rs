@@ -32,8 +32,8 @@ pub struct HttpConfig {
     pub version: String,
     /// The key of clients. Required where other machines can reach a listener.
     pub api_key: Option<ApiKey>,
-    /// The keys that have a name, with their limits, and what clients have used.
-    pub lending: Arc<Mutex<lending::Lending>>,
+    /// The keys that have a name, until the lender sends them.
+    pub keys: messages::ports::gateway::NamedKeys,
     /// Host names, besides `localhost`, under which clients may call.
     pub names: Vec<String>,
     /// Sites whose pages may call the API, as browsers write them (`http://localhost:3000`); `*`:

@@ -7,7 +7,6 @@ use crate::error::ApiError;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use host::Locked;
 use serde_json::json;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -23,7 +22,7 @@ pub(crate) async fn read(
     request: Request,
 ) -> Result<Response, ApiError> {
     let config = at.gate.front.config();
-    let allowed = (config.lending.locked()).check(arrival.at.wall, &arrival.account);
+    let allowed = at.gate.tabs.check(arrival.id, &arrival.account).await;
     allowed.map_err(ApiError::denied)?;
     let (file, room) = body::read(request, &at, Holds::File(config.limits.pictures_bytes)).await?;
     let turn = Arc::clone(&at.gate.documents).try_acquire_owned();

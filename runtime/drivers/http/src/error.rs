@@ -26,6 +26,7 @@ pub(crate) fn failure_of(denial: Denial) -> Failure {
         Denial::KeyRevoked => Failure::KeyRevoked,
         Denial::Limit(limit) => Failure::Limited(limit),
         Denial::Reserved => Failure::Reserved,
+        Denial::Unavailable => Failure::Internal,
     }
 }
 
@@ -157,6 +158,9 @@ impl ApiError {
 
     /// The owner's rules refuse a request.
     pub(crate) fn denied(denial: Denial) -> Self {
+        if denial == Denial::Unavailable {
+            return Self::overloaded("this node cannot check its lending rules right now");
+        }
         Self::of(&failure_of(denial), "", "")
     }
 

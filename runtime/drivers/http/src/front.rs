@@ -9,6 +9,7 @@ use crate::models::Models;
 use crate::records::prompt_id;
 use host::Locked;
 use kernel::Entropy;
+use messages::ports::gateway::NamedKeys;
 use messages::{Digest, ModelAdvert, QueryId, RequestId, TraceContext, Wall};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
@@ -70,6 +71,8 @@ struct Shared {
     logins: Mutex<Logins>,
     conversations: Option<Arc<Conversations>>,
     models: Mutex<Arc<Models>>,
+    /// A copy of the keys that the lender has last sent.
+    keys: Mutex<NamedKeys>,
 }
 
 impl Front {
@@ -111,6 +114,7 @@ impl Front {
         let conversations = config.conversations.clone();
         let conversations = conversations.map(|folder| Arc::new(Conversations::new(folder)));
         Self(Arc::new(Shared {
+            keys: Mutex::new(config.keys.clone()),
             config,
             listeners: Mutex::new(Some(listeners)),
             addresses,
@@ -232,6 +236,10 @@ impl Front {
         QueryId(self.0.queries.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
+    pub(crate) fn keys(&self) -> MutexGuard<'_, NamedKeys> {
+        self.0.keys.locked()
+    }
+
     pub(crate) fn models(&self) -> Arc<Models> {
         Arc::clone(&self.0.models.locked())
     }
@@ -257,7 +265,7 @@ fn other_loopback(at: SocketAddr) -> Option<TcpListener> {
 }
 
 fn listen(at: SocketAddr, flag: &str, config: &HttpConfig) -> Result<TcpListener, String> {
-    let has_named_keys = flag == API_FLAG && !config.lending.locked().rules.keys.is_empty();
+    let has_named_keys = flag == API_FLAG && !config.keys.is_empty();
     if !at.ip().is_loopback() && config.api_key.is_none() && !has_named_keys {
         return Err(format!(
             "{flag} {at} can be reached from other machines, so clients must present a key: \

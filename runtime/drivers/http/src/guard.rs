@@ -11,7 +11,6 @@ use axum::http::request::Parts;
 use axum::http::{Method, Uri, Version};
 use axum::middleware::Next;
 use axum::response::Response;
-use host::Locked;
 use lending::Key;
 use messages::Name;
 use platform::connection::Connection;
@@ -138,9 +137,10 @@ fn without_key_file(at: &Listener, request: &Request) -> Result<(), ApiError> {
 pub(crate) fn named_key(at: &Listener, headers: &HeaderMap) -> Option<(Name, ApiKey)> {
     let given = given(headers).filter(|it| at.side == Side::Api && it.starts_with(Key::PREFIX))?;
     let given = ApiKey::digest(given);
-    let lending = at.gate.front.config().lending.locked();
-    let mut keys = lending.rules.keys.iter();
-    let found = keys.find(|(_, key)| ApiKey::known_by(key.digest).is(&given));
+    let keys = at.gate.front.keys();
+    let found = keys
+        .iter()
+        .find(|(_, key)| ApiKey::known_by(**key).is(&given));
     found.map(|(name, _)| (name.clone(), given))
 }
 

@@ -8,10 +8,12 @@ use crate::error::{ApiError, failure_of};
 use crate::front::Front;
 use crate::metrics::Measured;
 use crate::render::Ending;
+use crate::tabs::{Patience, Tab, Tabs};
 use bytes::Bytes;
 use host::{Locked, Port};
 use kernel::{Child, Effect};
-use lending::{Account, Demand, Denial, Tab};
+use lending::{Account, Demand, Used};
+use messages::lender::{self, Verdict};
 use messages::observer::Snapshot;
 use messages::ports::control::Answer;
 use messages::ports::gateway::{Command, Place};
@@ -22,10 +24,8 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker, ready};
-use std::time::Duration;
 use std::vec::IntoIter;
-use tokio::sync::{Notify, Semaphore, watch};
-use tokio::time::{Instant, timeout};
+use tokio::sync::{Semaphore, watch};
 
 /// What the connections of one incarnation of the driver share with it.
 #[derive(Debug)]
@@ -39,8 +39,7 @@ pub(crate) struct Gate {
     pub(crate) management: Arc<Semaphore>,
     /// The memory for the bodies of requests.
     pub(crate) budget: Budget,
-    /// Notified when a request gives the rest of its reservation back.
-    released: Notify,
+    pub(crate) tabs: Arc<Tabs>,
     /// The documents that may be read at once.
     pub(crate) documents: Arc<Semaphore>,
 }
@@ -61,17 +60,6 @@ struct Open {
     _awake: Awake,
 }
 
-/// How long a request waits while other requests hold the rest of its limit.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Patience {
-    /// For [`RESERVED_WAIT`].
-    Usual,
-    /// Until they end: earlier answers to the same client request are already paid for.
-    Unbounded,
-    /// Not at all: nobody reads the earlier answers of a stream before all have begun.
-    None,
-}
-
 /// One request's client side. Dropping it early tells the request that its client is gone.
 #[derive(Debug)]
 pub(crate) struct Call {
@@ -87,7 +75,7 @@ impl Gate {
     pub(crate) fn new(front: Front, port: Port) -> Self {
         Self {
             budget: Budget::new(&front.config().limits),
-            released: Notify::new(),
+            tabs: Tabs::new(port.clone()),
             documents: Arc::new(Semaphore::new(crate::documents::AT_ONCE)),
             front,
             port,
@@ -97,47 +85,21 @@ impl Gate {
         }
     }
 
-    /// Counts a request. It waits while other requests of the account hold the rest of its limit.
-    async fn admit(
-        &self,
-        account: &Account,
-        seed: &Seed,
-        patience: Patience,
-    ) -> Result<Tab, Denial> {
-        let context = self.front.models().find(&seed.model).map(|it| it.context);
-        let demand = Demand::of(&seed.prompt, &seed.options, seed.max_tokens, context);
-        let (lending, until) = (&self.front.config().lending, Instant::now() + RESERVED_WAIT);
-        loop {
-            let released = self.released.notified();
-            let verdict = (lending.locked()).admit(self.port.now().wall, account, demand);
-            let may_wait = match patience {
-                Patience::Usual => Instant::now() < until,
-                Patience::Unbounded => true,
-                Patience::None => false,
-            };
-            if !may_wait || !matches!(verdict, Err(Denial::Reserved)) {
-                return verdict;
-            }
-            let _ = timeout(RULES_POLL, released).await;
-        }
-    }
-
     pub(crate) async fn begin(
         self: &Arc<Self>,
         account: &Account,
         seed: Seed,
         patience: Patience,
     ) -> Result<Call, ApiError> {
-        let tab = self
-            .admit(account, &seed, patience)
-            .await
-            .map_err(ApiError::denied)?;
         let id = seed.request;
+        let context = self.front.models().find(&seed.model).map(|it| it.context);
+        let demand = Demand::of(&seed.prompt, &seed.options, seed.max_tokens, context);
+        let tab = self.tabs.open(id, account, demand, patience).await;
+        let tab = tab.map_err(ApiError::denied)?;
         let queue = Arc::new(ClientQueue::default());
         {
             let mut calls = self.calls.locked();
             if calls.len() >= self.front.config().limits.requests {
-                self.front.config().lending.locked().close(&tab);
                 let what = "this node has too many requests in progress";
                 return Err(ApiError::overloaded(what));
             }
@@ -209,10 +171,15 @@ impl Gate {
             }
             Command::Failed { request, why } => self.last(request, Event::Failed(why)),
             Command::Models(models) => {
-                let contexts = models.iter().map(|it| (it.model, it.context));
-                self.front.config().lending.locked().contexts = contexts.collect();
                 let now = self.port.now().wall;
                 self.front.set_models(models.into_vec(), now);
+                self.tell_models();
+            }
+            Command::Verdict { request, verdict } => self.verdict(request, verdict),
+            Command::Keys(keys) => {
+                *self.front.keys() = keys;
+                // A lender that has restarted sends its keys first.
+                self.tell_models();
             }
             Command::Answer { query, answer } => {
                 if let Answer::Snapshot(snapshot) = *answer {
@@ -224,19 +191,37 @@ impl Gate {
         }
     }
 
+    fn tell_models(&self) {
+        let models = self.front.models();
+        let models = models.with_coming().map(|advert| lender::Model {
+            id: advert.model,
+            name: advert.name.to_string(),
+            context: advert.context,
+        });
+        self.tabs.tell(lender::Input::Models(models.collect()));
+    }
+
+    /// A denial also ends a request that was admitted, unless it has begun.
+    fn verdict(&self, id: RequestId, verdict: Verdict) {
+        self.tabs.on_verdict(id, verdict);
+        let denial = self.calls.locked().get(&id).and_then(|it| it.tab.denial());
+        if let Some(denial) = denial {
+            self.break_off(id, failure_of(denial));
+        }
+    }
+
     /// A provider has accepted a request, which may have waited in its queue for long.
     fn started(&self, id: RequestId, served_by: NodeId, model: Box<ModelAdvert>, prompt: u32) {
         let mut calls = self.calls.locked();
         let Some(open) = calls.get_mut(&id) else {
             return;
         };
-        let mut lending = self.front.config().lending.locked();
-        if let Err(denial) = lending.recheck(self.port.now().wall, &open.tab) {
-            drop((lending, calls));
+        // A denial may have come before the request was listed.
+        if let Some(denial) = open.tab.denial() {
+            drop(calls);
             return self.break_off(id, failure_of(denial));
         }
-        lending.accept(&mut open.tab, model.model, served_by);
-        drop(lending);
+        open.tab.begin(model.model, served_by);
         open.prompt_tokens = prompt;
         let is_here = served_by == self.front.config().me;
         (self.front.metrics()).accepted(&mut open.measured, &model.name, is_here);
@@ -250,9 +235,8 @@ impl Gate {
         let mut calls = self.calls.locked();
         let open = calls.get_mut(&id)?;
         open.pieces += 1;
-        let (asker, lending) = (open.tab.asker(), &self.front.config().lending);
-        // The owner's tokens take no second lock.
-        if matches!(asker, Account::Key(_)) && lending.locked().is_revoked(asker) {
+        if matches!(&open.tab.account, Account::Key(name) if !self.front.keys().contains_key(name))
+        {
             drop(calls);
             self.break_off(id, Failure::KeyRevoked);
             return None;
@@ -304,7 +288,7 @@ impl Gate {
     }
 
     /// Counts a request that is over, with its last event unless the client went away before.
-    fn measure(&self, request: &Open, last: Option<&Event>) {
+    fn measure(&self, request: &mut Open, last: Option<&Event>) {
         let now = self.port.now();
         (self.front.metrics()).ended(&request.measured, last, now.mono);
         let (prompt, answer) = if let Some(Event::Finished(Ending { usage, .. })) = last {
@@ -314,21 +298,19 @@ impl Gate {
             let by_length = request.queue.taken().div_ceil(BYTES_PER_TOKEN);
             (request.prompt_tokens.into(), by_length.max(request.pieces))
         };
-        let mut lending = self.front.config().lending.locked();
-        lending.spend(now.wall, &request.tab, prompt, answer);
-        lending.close(&request.tab);
-        drop(lending);
-        if *request.tab.asker() != Account::Owner {
-            self.released.notify_waiters();
-        }
+        request.tab.finish(Used {
+            requests: 0,
+            prompt_tokens: prompt,
+            answer_tokens: answer,
+        });
     }
 
     /// Delivers the last event of a request that is finished or gone. Does nothing where the
     /// request had its last event before.
     pub(crate) fn last(&self, id: RequestId, event: Event) {
         let open = self.calls.locked().remove(&id);
-        if let Some(open) = open {
-            self.measure(&open, Some(&event));
+        if let Some(mut open) = open {
+            self.measure(&mut open, Some(&event));
             open.queue.push(event);
         }
     }
@@ -361,8 +343,8 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         let unfinished = self.gate.calls.locked().remove(&self.id);
-        if let Some(open) = unfinished {
-            self.gate.measure(&open, None);
+        if let Some(mut open) = unfinished {
+            self.gate.measure(&mut open, None);
             self.gate
                 .port
                 .tell(Message::Proxy(self.id, Input::ClientGone));
@@ -376,11 +358,6 @@ pub(crate) const HIGH_BYTES: usize = 16 << 10;
 /// Above this the request did not react to `Full` and is given up. The limit covers the text that
 /// may be on its way at that time: the request's mailbox and one frame of its stream.
 pub(crate) const HARD_BYTES: usize = 8 << 20;
-/// How long a request waits for others to release its limit. Proxies close a connection that is
-/// silent for a minute, and the search for a provider comes on top.
-const RESERVED_WAIT: Duration = Duration::from_secs(30);
-/// How soon a waiting request notices a change of the rules.
-const RULES_POLL: Duration = Duration::from_secs(1);
 /// Of text in a token, in most languages.
 const BYTES_PER_TOKEN: u64 = 4;
 /// Bytes that an event counts besides its text.

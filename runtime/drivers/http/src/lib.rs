@@ -37,6 +37,7 @@ mod server;
 mod socket;
 mod sse;
 mod status;
+mod tabs;
 
 #[cfg(test)]
 mod tests;

@@ -24,6 +24,11 @@ pub(crate) struct Models {
 }
 
 impl Models {
+    /// All models, also those that are still being read.
+    pub(crate) fn with_coming(&self) -> impl Iterator<Item = &ModelAdvert> {
+        self.adverts.iter().chain(&self.coming)
+    }
+
     /// The list that replaces this one.
     pub(crate) fn next(&self, adverts: Vec<ModelAdvert>, now: Wall) -> Self {
         let since = match self.since {

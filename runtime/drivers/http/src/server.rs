@@ -9,7 +9,7 @@ use host::{Driver, Port};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use kernel::{Exit, Failure, Signal, StepInput};
+use kernel::{Exit, Failure, ReturnReason, Signal, StepInput};
 use messages::{Address, Message, request_proxy};
 use platform::connection::Connection;
 use std::future::Future;
@@ -77,6 +77,14 @@ impl HttpGateway {
                     | Exit::NoActor => request_proxy::Failure::Internal,
                 };
                 self.gate.last(request, Event::Failed(lost));
+            }
+            Signal::Down {
+                who: Address::Lender,
+                ..
+            } => self.gate.tabs.on_lender_down(),
+            Signal::Returned { message, why } if message.to() == Address::Lender => {
+                let is_busy = why == ReturnReason::Busy;
+                self.gate.tabs.on_returned((*message).try_into()?, is_busy);
             }
             // A message for a request that is gone: its `Down` reports that too. Or a query that
             // the observer does not answer: the request that waits for it has a time limit.

@@ -117,6 +117,9 @@ impl Shared {
                 credential,
                 is_public_by_choice,
             } => (self.relays).name(network, relays, *credential, is_public_by_choice),
+            Command::Held(is_held) => {
+                (self.is_held).store(is_held, std::sync::atomic::Ordering::Relaxed)
+            }
             Command::Person {
                 network,
                 peer,

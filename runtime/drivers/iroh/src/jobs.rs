@@ -272,7 +272,8 @@ impl Leaf for AskInbox {
                 // Meant for a serving end.
                 stream::Command::Serve(_)
                 | stream::Command::Reply(_)
-                | stream::Command::Refuse(_) => {}
+                | stream::Command::Refuse(_)
+                | stream::Command::Verdict(_) => {}
             },
             Mail::Signal(Signal::Returned { message, why }) => {
                 let mut returned = self.returned.locked();

@@ -37,8 +37,8 @@
 //! The control socket's driver answers those whom this node's owner has granted it.
 //!
 //! # Lending
-//! A member's job is counted here, and refused here if the owner lends nothing now or the member's
-//! person has reached a limit.
+//! A member's job begins only after the lender has admitted it. Its stream reports the tokens to
+//! the lender in batches, and asks the member to move the answer while the owner lends nothing.
 //!
 //! # Files
 //! An admitted peer may connect with the ALPN of files, and copy the models that this node serves.
@@ -87,7 +87,7 @@ use messages::{NetworkId, Relay};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use certificates::pinned_tls;
@@ -135,8 +135,8 @@ pub struct IrohConfig {
     pub stages: Arc<Stages>,
     /// Bytes of the files of all members' jobs that are held at once.
     pub media_bytes: usize,
-    /// The rules for the jobs of members, and what those have used.
-    pub lending: Arc<Mutex<lending::Lending>>,
+    /// Whether the lender admits and counts the jobs of members. Tests of the transport run none.
+    pub is_metered: bool,
     /// The state that survives a restart of the driver. All incarnations of one node's transport
     /// must share it.
     pub saved: Arc<SavedState>,
@@ -159,7 +159,7 @@ impl IrohConfig {
             stage_host: None,
             stages: Arc::default(),
             media_bytes: MEDIA_BYTES,
-            lending: Arc::default(),
+            is_metered: false,
             saved: Arc::default(),
         }
     }

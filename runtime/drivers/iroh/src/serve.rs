@@ -11,8 +11,9 @@ use bytes::Bytes;
 use host::{Leaf, LeafPort, Locked};
 use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
 use kernel::{Mail, ReturnReason, Signal};
-use lending::JobTab;
+use lending::{Denial, Meter};
 use messages::inference_worker::{Input, Sink};
+use messages::lender::{self, Verdict};
 use messages::ports::stream::Command;
 use messages::request_proxy::Flow;
 use messages::wire::latest::{Frame, JobReply, Preface, Purpose, Refused};
@@ -21,9 +22,10 @@ use messages::{
     peer_session,
 };
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::timeout;
 
 impl Shared {
@@ -120,24 +122,30 @@ impl Shared {
         };
         let line = JobLine::of(&job);
         let inbox = Arc::new(ReplyInbox::new(job.id.attempt, member.last_replies));
-        // A job is refused before its files are read.
-        let mut tab = match self.meter((member.peer, &member.person), &member.media, &job) {
-            Ok(tab) => tab,
-            Err(refusal) => {
-                refusal.into_iter().for_each(|reply| drop(inbox.put(reply)));
-                let _ = inbox.write(&mut send, &line, |replies| replies).await;
-                return finish_out(&mut send).await;
-            }
+        let at = Address::Stream(stream);
+        let leaf = self.port.leaf(at, Arc::clone(&inbox) as Arc<dyn Leaf>);
+        let mut tab = Metered {
+            meter: Meter::new(stream, member.peer, &member.person, &job),
+            shared: &self,
+            leaf: &leaf,
+            inbox: &inbox,
         };
+        // A job is refused before its files are read.
+        let room = arrival::room(&job.options.media, [&member.media, &self.media]);
+        if let Err(denial) = tab.admit(&job, room.is_some()).await {
+            let refusal = tab.meter.refuse(*denial).into_iter();
+            refusal.for_each(|reply| drop(inbox.put(reply)));
+            drop(tab);
+            let _ = inbox.write(&mut send, &line, |replies| replies).await;
+            drop(leaf);
+            return finish_out(&mut send).await;
+        }
         let _awake = platform::sleep::stay_awake();
         let files = arrival::files(&mut job.options.media, &mut reader, &mut send);
         if files.await.is_none() {
             self.counts().unread_jobs.add_one();
             return reset(&mut send, reader.recv_mut(), code::BAD);
         }
-        let leaf = self
-            .port
-            .leaf(Address::Stream(stream), Arc::clone(&inbox) as Arc<dyn Leaf>);
         let input = peer_session::Input::Inbound { stream, link, job };
         leaf.tell(Message::Session(network, member.peer, input));
         let (mut recv, mut alive) = (reader.into_recv(), member.alive);
@@ -155,26 +163,6 @@ impl Shared {
             Err(code) => reset(&mut send, &mut recv, code),
         }
         drop(member.served);
-    }
-
-    /// Counts a job against the budgets for files and the owner's rules, or refuses it.
-    fn meter(
-        &self,
-        asker: (NodeId, &Name),
-        budget: &Arc<Semaphore>,
-        job: &Job,
-    ) -> Result<Metered<'_>, Vec<JobReply>> {
-        let Some(room) = arrival::room(&job.options.media, [budget, &self.media]) else {
-            let (attempt, retry_after_ms) = (job.id.attempt, RETRY_AFTER_MS);
-            let why = Refusal::Busy { retry_after_ms };
-            return Err(vec![JobReply::Refused(Refused { attempt, why })]);
-        };
-        let now = self.port.now().wall;
-        Ok(Metered {
-            tab: self.config.lending.locked().open_job(now, asker, job)?,
-            shared: self,
-            _room: room,
-        })
     }
 
     /// The peer that opened the stream, if its session admitted that peer.
@@ -214,34 +202,66 @@ struct Member {
 
 /// A job that is counted until it ends, in whichever way.
 struct Metered<'a> {
-    tab: JobTab,
+    meter: Meter,
     shared: &'a Shared,
-    /// The memory for its files.
-    _room: Vec<OwnedSemaphorePermit>,
+    leaf: &'a LeafPort,
+    inbox: &'a ReplyInbox,
 }
 
 impl Metered<'_> {
-    /// Counts the worker's replies. Returns those that the owner's rules send in their place.
+    /// Asks the lender, if there is memory for the job's files.
+    async fn admit(&self, job: &Job, has_room: bool) -> Verdict {
+        // In both cases the member is told to try again in a second.
+        let busy = || Err(Box::new(Denial::Unavailable));
+        if !has_room {
+            return busy();
+        }
+        if !self.shared.config.is_metered {
+            return Ok(());
+        }
+        let mut verdicts = self.inbox.verdict.subscribe();
+        self.tell(Some(self.meter.admit(job)));
+        let verdict = timeout(DECIDE_WAIT, verdicts.wait_for(Option::is_some)).await;
+        let verdict = verdict.ok().and_then(|found| found.ok()?.clone());
+        verdict.unwrap_or_else(busy)
+    }
+
+    /// Counts the worker's replies. Returns those that are sent in their place.
     fn follow(&mut self, replies: Vec<JobReply>) -> Vec<JobReply> {
         let now = self.shared.port.now().wall;
-        let mut lending = self.shared.config.lending.locked();
+        let is_held = self.shared.is_held.load(Ordering::Relaxed);
+        // The rules may have changed while the job waited for its worker.
+        let denial = self.inbox.verdict.borrow().clone().and_then(Result::err);
+        let refusal = denial.map(|denial| self.meter.refuse(*denial));
+        let is_over = replies.first().is_some_and(JobReply::is_last);
+        if let Some(refusal) = refusal.filter(|it| !it.is_empty() && !is_over) {
+            return refusal;
+        }
         let mut sent = Vec::with_capacity(replies.len());
         for reply in replies {
-            if let Err(refusal) = lending.recheck_job(now, &self.tab, &reply) {
-                sent.extend(refusal);
-                break;
+            let refusal = self.meter.refuse_if_held(&reply, is_held);
+            if !refusal.is_empty() {
+                return refusal;
             }
-            let further = lending.follow(now, &mut self.tab, &reply);
+            let metered = self.meter.follow(now, &reply, is_held);
+            self.tell(metered.report);
             sent.push(reply);
-            sent.extend(further);
+            sent.extend(metered.request_to_move);
         }
         sent
+    }
+
+    fn tell(&self, input: Option<lender::Input>) {
+        if let Some(input) = input.filter(|_| self.shared.config.is_metered) {
+            self.leaf.tell(Message::Lender(input));
+        }
     }
 }
 
 impl Drop for Metered<'_> {
     fn drop(&mut self) {
-        self.shared.config.lending.locked().close_job(&self.tab);
+        let last = self.meter.finish();
+        self.tell(last);
     }
 }
 
@@ -257,6 +277,8 @@ struct ReplyInbox {
     flow: watch::Sender<Flow>,
     /// The device that serves, once it is known.
     device: watch::Sender<Option<DeviceId>>,
+    /// The lender's latest verdict.
+    verdict: watch::Sender<Option<Verdict>>,
     /// Notified once the worker that served is gone.
     lost: Notify,
 }
@@ -266,6 +288,8 @@ struct Queue {
     replies: VecDeque<JobReply>,
     /// The bytes of the replies that wait or are being written.
     bytes: usize,
+    /// Whether a denial has come that the writer has not seen.
+    is_denied: bool,
     /// Set when the last reply is queued, and held from then on.
     last: Option<watch::Receiver<()>>,
 }
@@ -287,6 +311,7 @@ impl ReplyInbox {
             more: Notify::new(),
             flow: watch::Sender::new(Flow::Ready),
             device: watch::Sender::new(None),
+            verdict: watch::Sender::new(None),
             lost: Notify::new(),
         }
     }
@@ -301,6 +326,9 @@ impl ReplyInbox {
         loop {
             let (replies, bytes) = self.next().await;
             let replies = follow(replies);
+            if replies.is_empty() {
+                continue;
+            }
             let last = replies.last().is_some_and(JobReply::is_last);
             let encoded = replies.into_iter().map(|reply| {
                 line.replies(&reply);
@@ -336,7 +364,7 @@ impl ReplyInbox {
                     bytes += reply.weight();
                     round.push(reply);
                 }
-                if !round.is_empty() {
+                if std::mem::take(&mut queue.is_denied) || !round.is_empty() {
                     return (round, bytes);
                 }
             }
@@ -411,6 +439,16 @@ impl ReplyInbox {
         }));
     }
 
+    /// A denial wakes the writer, so that a job leaves its worker's queue at once.
+    fn on_verdict(&self, verdict: Verdict) {
+        let is_denied = verdict.is_err();
+        self.verdict.send_replace(Some(verdict));
+        if is_denied {
+            self.queue.locked().is_denied = true;
+            self.more.notify_one();
+        }
+    }
+
     /// Handles the loss of the worker. Its last reply is still sent if it is queued.
     fn lose(&self) {
         if self.queue.locked().last.is_none() {
@@ -418,8 +456,12 @@ impl ReplyInbox {
         }
     }
 
-    /// Only a returned job matters: a worker that misses a change of flow gets its replies back.
+    /// Only a returned job or admission matters: a worker that misses a change of flow gets its
+    /// replies back.
     fn returned(&self, message: &Message, why: ReturnReason) {
+        if matches!(message, Message::Lender(lender::Input::Admit(_))) {
+            (self.verdict).send_replace(Some(Err(Box::new(Denial::Unavailable))));
+        }
         if !matches!(message, Message::Session(..)) {
             return;
         }
@@ -442,6 +484,7 @@ impl Leaf for ReplyInbox {
             Mail::Message(Message::Stream(_, command)) => match command {
                 Command::Serve(device) => drop(self.device.send_replace(Some(device))),
                 Command::Refuse(why) => self.refuse(why),
+                Command::Verdict(verdict) => self.on_verdict(verdict),
                 // Cancel and Read are meant for an asking end.
                 Command::Cancel | Command::Read(_) | Command::Reply(_) => {}
             },

@@ -32,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) files: Files,
     /// The budget of all peers' jobs for their files, in KiB.
     pub(crate) media: Arc<tokio::sync::Semaphore>,
+    /// Whether the owner lends nothing, as the lender has last announced.
+    pub(crate) is_held: std::sync::atomic::AtomicBool,
     links: Mutex<Links>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -53,6 +55,7 @@ impl Shared {
             consoles: Consoles::default(),
             files: Files::default(),
             media,
+            is_held: false.into(),
             links,
             tasks,
         })

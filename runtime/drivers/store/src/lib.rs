@@ -25,6 +25,7 @@ mod durable;
 mod export;
 mod home;
 mod inspect;
+pub mod lending;
 mod own;
 mod tables;
 

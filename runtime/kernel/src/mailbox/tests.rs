@@ -85,6 +85,9 @@ fn every_mailbox_has_a_reserve_for_control_and_room_for_two_of_the_largest_jobs(
         Address::Publisher(network),
         Address::Signaler(network),
         Address::Nostr(network),
+        Address::Lender,
+        Address::LendingStore,
+        Address::IdleProbe,
     ] {
         let limits = address.profile().mailbox;
         assert!(limits.messages > 0 && limits.reserve > 0, "{address}");

@@ -210,8 +210,13 @@ fn who_stayed_is_found_by_who_moved() {
     mesh.heal();
     mesh.cut(&[0], &[1, 2]);
     // There are two checks, a minute apart: at the first one there is still time.
+    // A check needs an event, and nodes without sessions have few, at times that the seed draws.
+    for _ in 0..130 {
+        mesh.pause(0, false);
+        mesh.run_for(secs(1));
+    }
     let what = "node 2 can be reached, and there is no session with it";
-    caught_after(&mut mesh, secs(130), "agreement", what);
+    super::caught(&mesh, "agreement", what);
 }
 
 #[test]

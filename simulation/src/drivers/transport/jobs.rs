@@ -5,6 +5,8 @@ use super::{DriverCtx, Transport, decode};
 use crate::event::{Driven, Time};
 use crate::network::Body;
 use kernel::{Exit, ReturnReason, Signal};
+use lending::{Denial, Meter};
+use messages::lender::{self, Verdict};
 use messages::peer_session::Input as Session;
 use messages::ports::stream::Command;
 use messages::request_proxy::{Flow, Input as Proxy};
@@ -29,20 +31,6 @@ const DECIDE_WAIT: Micros = Micros::from_secs(5);
 /// second.
 const RETRY_AFTER_MS: u32 = 1_000;
 
-/// The replies that the owner's rules send for one of the worker's.
-fn metered(
-    lending: &mut lending::Lending,
-    tab: &mut lending::JobTab,
-    reply: JobReply,
-    now: messages::Wall,
-) -> Vec<JobReply> {
-    if let Err(refusal) = lending.recheck_job(now, tab, &reply) {
-        return refusal;
-    }
-    let further = lending.follow(now, tab, &reply);
-    std::iter::once(reply).chain(further).collect()
-}
-
 /// One end of a job stream.
 #[derive(Debug)]
 pub(super) struct Stream {
@@ -51,7 +39,10 @@ pub(super) struct Stream {
     pub(super) number: StreamId,
     attempt: u32,
     pub(super) end: End,
-    tab: Option<lending::JobTab>,
+    /// At the serving end: what counts the job.
+    meter: Option<Meter>,
+    /// The message to the session, until the lender has admitted the job.
+    inbound: Option<Box<Message>>,
 }
 
 #[derive(Debug)]
@@ -163,20 +154,48 @@ impl Transport {
         };
         let end = End::Serving(Outbox::default());
         let stream = self.begin_stream(connection, Some(number), job.id.attempt, end, ctx);
-        if let (Some(lending), Some(entry)) = (&mut self.lending, self.streams.get_mut(&stream)) {
-            let person = self
-                .persons
-                .get(&(network, peer))
-                .cloned()
-                .unwrap_or_default();
-            match lending.open_job(wall(ctx), (peer, &person), &job) {
-                Ok(tab) => entry.tab = Some(tab),
-                Err(refusal) => return refusal.iter().for_each(|it| self.reply(stream, it, ctx)),
-            }
+        let person = self.persons.get(&(network, peer)).cloned();
+        let meter = Meter::new(stream, peer, &person.unwrap_or_default(), &job);
+        tell_lender(stream, Some(meter.admit(&job)), ctx);
+        if let Some(entry) = self.streams.get_mut(&stream) {
+            let input = Session::Inbound { stream, link, job };
+            entry.inbound = Some(Box::new(Message::Session(network, peer, input)));
+            entry.meter = Some(meter);
         }
-        let input = Session::Inbound { stream, link, job };
-        ctx.tell(Message::Session(network, peer, input));
         ctx.later(DECIDE_WAIT, Driven::Decided(stream));
+    }
+
+    /// Passes an admitted job on to its session, or refuses a job that has not begun.
+    fn on_verdict(&mut self, stream: StreamId, verdict: Verdict, ctx: &mut DriverCtx<'_>) {
+        let Some(entry) = self.streams.get_mut(&stream) else {
+            return;
+        };
+        match (verdict, entry.inbound.take(), &entry.meter) {
+            (Ok(()), Some(inbound), _) => ctx.tell(*inbound),
+            (Err(denial), _, Some(meter)) => {
+                for reply in meter.refuse(*denial) {
+                    self.metered_reply(stream, &reply, ctx);
+                }
+            }
+            (Ok(()), None, _) | (Err(_), _, None) => {}
+        }
+    }
+
+    /// Counts a reply and sends it, with a request to move the answer if the owner lends nothing.
+    fn metered_reply(&mut self, stream: StreamId, reply: &JobReply, ctx: &mut DriverCtx<'_>) {
+        let entry = self.streams.get_mut(&stream);
+        let meter = entry.and_then(|entry| entry.meter.as_mut());
+        let refusal = (meter.as_ref()).map(|meter| meter.refuse_if_held(reply, self.is_held));
+        if let Some(refusal) = refusal.filter(|replies| !replies.is_empty()) {
+            return (refusal.iter()).for_each(|it| self.metered_reply(stream, it, ctx));
+        }
+        let metered = meter.map(|meter| meter.follow(wall(ctx), reply, self.is_held));
+        let metered = metered.unwrap_or_default();
+        tell_lender(stream, metered.report, ctx);
+        self.reply(stream, reply, ctx);
+        if let Some(request) = metered.request_to_move {
+            self.reply(stream, &request, ctx);
+        }
     }
 
     /// Ends a stream whose job was neither accepted nor rejected in time.
@@ -229,18 +248,11 @@ impl Transport {
                 ctx.out
                     .watch(Address::Stream(stream), Address::Worker(device));
             }
-            Command::Reply(reply) => {
-                let replies = match self.lending.as_mut().zip(entry.tab.as_mut()) {
-                    Some((lending, tab)) => metered(lending, tab, reply, wall(ctx)),
-                    None => vec![reply],
-                };
-                for reply in replies {
-                    self.reply(stream, &reply, ctx);
-                }
-            }
+            Command::Reply(reply) => self.metered_reply(stream, &reply, ctx),
+            Command::Verdict(verdict) => self.on_verdict(stream, verdict, ctx),
             Command::Refuse(why) => {
                 let refused = JobReply::Refused(Refused { attempt, why });
-                self.reply(stream, &refused, ctx);
+                self.metered_reply(stream, &refused, ctx);
             }
             Command::Cancel => self.end_stream(stream, ctx),
             Command::Read(flow) => {
@@ -265,6 +277,11 @@ impl Transport {
                 kernel::sometimes!(true, "transport: a worker dies behind its last reply");
             }
             Signal::Down { .. } => self.end_stream(stream, ctx),
+            Signal::Returned { message, .. }
+                if matches!(**message, Message::Lender(lender::Input::Admit(_))) =>
+            {
+                self.on_verdict(stream, Err(Box::new(Denial::Unavailable)), ctx);
+            }
             Signal::Started(_) | Signal::Returned { .. } => {}
         }
     }
@@ -378,13 +395,10 @@ impl Transport {
     }
 
     pub(super) fn forget_stream(&mut self, stream: StreamId, ctx: &mut DriverCtx<'_>) {
-        let tab = self.streams.get_mut(&stream).and_then(|it| it.tab.take());
-        if let Some((lending, tab)) = self.lending.as_mut().zip(tab) {
-            lending.close_job(&tab);
-        }
         let Some(entry) = self.streams.remove(&stream) else {
             return;
         };
+        tell_lender(stream, entry.meter.and_then(|mut it| it.finish()), ctx);
         let at = Address::Stream(stream);
         if let End::Asking(inbox) = entry.end {
             let attempt = entry.attempt;
@@ -420,11 +434,18 @@ impl Transport {
             number: number.unwrap_or(id),
             attempt,
             end,
-            tab: None,
+            meter: None,
+            inbound: None,
         };
         self.streams.insert(id, stream);
         ctx.out.leaves_up.push(Address::Stream(id));
         id
+    }
+}
+
+fn tell_lender(stream: StreamId, input: Option<lender::Input>, ctx: &mut DriverCtx<'_>) {
+    if let Some(input) = input {
+        (ctx.out).tell(Address::Stream(stream), Message::Lender(input));
     }
 }
 

@@ -193,7 +193,7 @@ fn what_waited_is_sent_when_the_peer_reads_again() {
     assert_eq!(bench.transport.unsent(), 0);
 }
 
-/// A job stream that the peer opens, and the messages about it.
+/// A job stream that the peer opens and the lender admits, and the messages about it.
 fn opened(bench: &mut Bench) -> (StreamId, Message, DriverOut) {
     let job = crate::Mesh::seed(1).nodes(2).build().job(1, 1, 5);
     let bytes = JobRequest::from(Box::new(job)).encode().unwrap();
@@ -203,6 +203,12 @@ fn opened(bench: &mut Bench) -> (StreamId, Message, DriverOut) {
         stream,
         bytes,
     });
+    let [Address::Stream(stream)] = out.leaves_up[..] else {
+        panic!("{:?}", out.leaves_up)
+    };
+    let admitted = bench.with(0, |transport, ctx| {
+        transport.stream_command(stream, stream::Command::Verdict(Ok(())), ctx);
+    });
     let of = |(_, effect): &(Address, Effect)| {
         let Effect::Tell(message @ Message::Session(.., Input::Inbound { stream, .. })) = effect
         else {
@@ -210,7 +216,7 @@ fn opened(bench: &mut Bench) -> (StreamId, Message, DriverOut) {
         };
         Some((*stream, message.clone()))
     };
-    let (stream, inbound) = out.effects.iter().find_map(of).unwrap();
+    let (stream, inbound) = admitted.effects.iter().find_map(of).unwrap();
     (stream, inbound, out)
 }
 

@@ -131,6 +131,13 @@ pub(crate) enum Fault {
     FalseOffers { from: Who, to: Who, count: u64 },
     /// A user chooses whom the node serves, as by `mesh-node network set accepting busy`.
     Accepting { node: Who, is: Accepting },
+    /// The owner of a running node lends nothing, as after `mesh-node pause`.
+    Pause(Who),
+    /// The owner of a running node lends again.
+    Resume(Who),
+    /// The owner of a running node limits the requests of each person in a day. Without a number
+    /// there is no limit.
+    Limit { node: Who, requests: Option<u64> },
     /// A user at a node chooses what a tool may do there.
     Permit { node: Who, tool: String, mode: Mode },
     /// A user at a node changes a prompt, or adds it.
@@ -278,6 +285,12 @@ pub(crate) enum Actor {
     Gateway,
     /// The `Observer`.
     Observer,
+    /// The `Lender`.
+    Lender,
+    /// The driver of the lender's files.
+    LendingStore,
+    /// The driver that measures the idle time.
+    IdleProbe,
     /// One that is drawn from all that are alive, except streams and requests.
     Any,
     /// The engine of this device.

@@ -69,6 +69,8 @@ impl Stage {
             Child::driver(Address::Observer),
             Child::driver(Address::Gateway),
             Child::new(Address::Router, Seed::Router),
+            Child::driver(Address::LendingStore),
+            Child::new(Address::Lender, Seed::Lender),
             Child::driver(Address::Engine(DEVICE)),
             Child::new(Address::Worker(DEVICE), Seed::Worker(worker)),
         ];
@@ -241,7 +243,7 @@ fn has(whole: &Value, part: &Value) -> bool {
 fn config() -> HttpConfig {
     let any = "127.0.0.1:0".parse().expect("an address");
     HttpConfig {
-        lending: Arc::default(),
+        keys: Default::default(),
         api: any,
         console: any,
         me: ME,
@@ -312,6 +314,38 @@ fn streamed(text: &str) -> Value {
     body
 }
 
+/// The lender's store in a home that has no rules and keeps no usage.
+struct NoRules(Port);
+
+impl Driver for NoRules {
+    fn on_input(&mut self, input: kernel::StepInput) -> Result<(), kernel::Failure> {
+        use messages::lender::Input;
+        use messages::ports::lending_store::{Command, DayRows, Loaded, Saved};
+        let kernel::StepInput::Message(Message::LendingStore(command)) = input else {
+            return Ok(());
+        };
+        let empty = |day| DayRows {
+            day,
+            rows: Vec::new(),
+        };
+        self.0.tell(Message::Lender(match command {
+            Command::Load { token, days } => Input::Loaded(Box::new(Loaded {
+                token,
+                rules: Ok(lending::Rules::default()),
+                is_unsaved: false,
+                days: days.into_iter().map(empty).collect(),
+            })),
+            Command::Save(save) => Input::Saved(Box::new(Saved {
+                token: save.token,
+                rules: Ok(()),
+                usage: Ok(()),
+            })),
+            Command::Terms(_) => return Ok(()),
+        }));
+        Ok(())
+    }
+}
+
 struct Probes {
     front: Front,
     seen: mpsc::UnboundedSender<Seen>,
@@ -323,6 +357,8 @@ impl DriverFactory for Probes {
             Box::new(HttpGateway::new(self.front.clone(), port))
         } else if child.at == Address::Observer {
             Box::new(ProbeObserver(port))
+        } else if child.at == Address::LendingStore {
+            Box::new(NoRules(port))
         } else {
             Box::new(ProbeEngine::new(port, self.seen.clone()))
         })

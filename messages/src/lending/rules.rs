@@ -1,7 +1,7 @@
 //! What the owner of a node has set.
 
-use crate::{Account, Used};
-use messages::{Counted, Digest, Name};
+use super::{Account, Used};
+use crate::{Counted, Digest, Name};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -54,7 +54,9 @@ pub struct Limit {
 }
 
 impl Limit {
-    pub(crate) fn reached_by(self, used: Used) -> Option<(Counted, u64)> {
+    /// The first figure that this usage has reached, and its value.
+    #[must_use]
+    pub fn reached_by(self, used: Used) -> Option<(Counted, u64)> {
         let requests = self.requests_per_day.filter(|most| used.requests >= *most);
         let tokens = self.tokens_per_day.filter(|most| used.tokens() >= *most);
         let requests = requests.map(|most| (Counted::Requests, most));
@@ -73,6 +75,13 @@ impl Rules {
             Account::Key(name) => self.keys.get(name).map(|key| key.limit).unwrap_or_default(),
             Account::Owner => Limit::default(),
         }
+    }
+
+    /// The digest of each key.
+    #[must_use]
+    pub fn key_digests(&self) -> BTreeMap<Name, Digest> {
+        let keys = self.keys.iter();
+        keys.map(|(name, key)| (name.clone(), key.digest)).collect()
     }
 
     /// The changes that turn `before` into these rules.

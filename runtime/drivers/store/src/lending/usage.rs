@@ -1,7 +1,7 @@
 //! Who has used how much: a file for each day in the home's folder `usage`.
 
-use driver_store::replace;
-use lending::{Day, Row};
+use crate::replace;
+use messages::lending::{Day, Row};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -69,34 +69,4 @@ pub(crate) fn write(home: &Path, day: Day, rows: &[UsageRow]) -> io::Result<()> 
         }
     }
     replace(&path, &serde_json::to_vec(rows)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::readiness::tests::Folder;
-    use lending::{Account, Used};
-
-    #[test]
-    fn a_day_is_read_as_it_was_written_until_it_is_too_old() {
-        let home = Folder::new("usage");
-        let row = Row {
-            account: Account::Owner,
-            of: Some((messages::ModelId([1; 32]), messages::NodeId([2; 32]))),
-            used: Used::default(),
-            hours: [(3, Used::default())].into(),
-        };
-        let (model, computer) = ("smol".to_owned(), "desk".to_owned());
-        let rows = [UsageRow {
-            row,
-            model,
-            computer,
-        }];
-        let day = Day(20_812);
-        assert_eq!(date_of(day), "2026-12-25");
-        for (later, kept) in [(0, &rows[..]), (USAGE_DAYS, &rows), (USAGE_DAYS + 1, &[])] {
-            write(&home.0, Day(day.0 + later), &rows).unwrap();
-            assert_eq!(read_usage(&home.0, day).unwrap(), kept);
-        }
-    }
 }

@@ -1,0 +1,238 @@
+//! The work that waits for a verdict, and the work that has been admitted.
+
+use kernel::Outbox;
+use lending::{Account, Denial, Lending, Tab};
+use messages::lender::{Admit, Report, Verdict, Work};
+use messages::ports::{gateway, stream};
+use messages::{Address, Message, Wall};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Admissions {
+    /// Whether the rules are known. Until then all work waits.
+    has_rules: bool,
+    arrivals: u64,
+    /// The gateway and the sessions bound their number.
+    admitted: BTreeMap<Work, Admitted>,
+    /// Admitted work that has not begun and has not been denied since.
+    queued: Queues<Work>,
+    /// Work that has no verdict yet.
+    waiting: Queues<Admit>,
+    places: BTreeMap<Work, Place>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Admitted {
+    tab: Tab,
+    /// Its number in `queued`.
+    arrival: u64,
+    /// The most tokens that its answer can have.
+    answer: u64,
+}
+
+/// Where some work is in `waiting`.
+#[derive(Debug, Serialize, Deserialize)]
+struct Place {
+    account: Account,
+    arrival: u64,
+}
+
+/// A queue for each account, by the number of arrival.
+#[derive(Debug, Serialize, Deserialize)]
+struct Queues<T>(BTreeMap<Account, BTreeMap<u64, T>>);
+
+impl<T> Default for Queues<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<T> Queues<T> {
+    fn insert(&mut self, account: Account, arrival: u64, item: T) {
+        self.0.entry(account).or_default().insert(arrival, item);
+    }
+
+    fn remove(&mut self, account: &Account, arrival: u64) {
+        if let Some(queue) = self.0.get_mut(account) {
+            queue.remove(&arrival);
+            if queue.is_empty() {
+                self.0.remove(account);
+            }
+        }
+    }
+
+    fn oldest(&self, account: &Account) -> Option<&T> {
+        self.0.get(account)?.values().next()
+    }
+
+    fn newest(&self, account: &Account) -> Option<&T> {
+        self.0.get(account)?.values().next_back()
+    }
+}
+
+impl Admissions {
+    pub(crate) fn admitted(&self) -> usize {
+        self.admitted.len()
+    }
+
+    pub(crate) fn waiting(&self) -> usize {
+        self.places.len()
+    }
+
+    pub(crate) fn admit(&mut self, now: Wall, new: Admit, lending: &mut Lending, out: &mut Outbox) {
+        if !self.judge(now, &new, lending, out) {
+            self.enqueue(new, out);
+        }
+    }
+
+    /// Keeps work until a review can judge it.
+    pub(crate) fn enqueue(&mut self, admit: Admit, out: &mut Outbox) {
+        if self.places.len() >= WAITING_MAX {
+            return deny_unavailable(admit.work, out);
+        }
+        watch(admit.work, out);
+        self.arrivals += 1;
+        let (account, arrival) = (admit.account.clone(), self.arrivals);
+        self.waiting.insert(account.clone(), arrival, admit.clone());
+        self.places.insert(admit.work, Place { account, arrival });
+    }
+
+    /// Sends a verdict, unless the work has to wait. Returns whether it has sent one.
+    fn judge(&mut self, now: Wall, admit: &Admit, lending: &mut Lending, out: &mut Outbox) -> bool {
+        let context = admit.model.and_then(|model| lending.contexts.get(&model));
+        let demand = context.map_or(admit.demand, |context| admit.demand.within(*context));
+        match lending.admit(now, &admit.account, demand) {
+            Ok(tab) => {
+                self.arrivals += 1;
+                let (arrival, answer) = (self.arrivals, demand.answer);
+                (self.queued).insert(admit.account.clone(), arrival, admit.work);
+                let admitted = Admitted {
+                    tab,
+                    arrival,
+                    answer,
+                };
+                self.admitted.insert(admit.work, admitted);
+                watch(admit.work, out);
+                tell(admit.work, Ok(()), out);
+            }
+            // The usage of a new day is read within moments.
+            Err(Denial::Reserved) if admit.may_wait || !lending.ledger.is_loaded() => return false,
+            Err(denial) => tell(admit.work, Err(Box::new(denial)), out),
+        }
+        true
+    }
+
+    pub(crate) fn report(
+        &mut self,
+        now: Wall,
+        it: Report,
+        lending: &mut Lending,
+        out: &mut Outbox,
+    ) {
+        lending.ledger.turn_to(now);
+        let Some(admitted) = self.admitted.get_mut(&it.work) else {
+            lending.count(now, it.account.clone(), (it.model, it.node), it.used);
+            return self.review(now, &it.account, lending, out);
+        };
+        self.queued.remove(&it.account, admitted.arrival);
+        lending.accept(&mut admitted.tab, it.model, it.node);
+        let (prompt, answer) = (it.used.prompt_tokens, it.used.answer_tokens);
+        lending.spend(now, &admitted.tab, prompt, answer);
+        if prompt > 0 {
+            lending.reserve(&admitted.tab, admitted.answer.saturating_sub(answer));
+        }
+        if it.is_last {
+            self.forget(it.work, lending);
+        }
+        self.review(now, &it.account, lending, out);
+    }
+
+    pub(crate) fn close(&mut self, now: Wall, work: Work, lending: &mut Lending, out: &mut Outbox) {
+        if let Some(account) = self.forget(work, lending) {
+            self.review(now, &account, lending, out);
+        }
+    }
+
+    /// The gateway is down, and its clients' requests with it.
+    pub(crate) fn close_requests(&mut self, now: Wall, lending: &mut Lending, out: &mut Outbox) {
+        let all = self.places.keys().chain(self.admitted.keys()).copied();
+        let requests: Vec<Work> = all.filter(|it| matches!(it, Work::Request(_))).collect();
+        for work in requests {
+            self.close(now, work, lending, out);
+        }
+    }
+
+    /// Returns the account, if the work had been admitted.
+    fn forget(&mut self, work: Work, lending: &mut Lending) -> Option<Account> {
+        self.stop_waiting(work);
+        let Admitted { tab, arrival, .. } = self.admitted.remove(&work)?;
+        self.queued.remove(tab.asker(), arrival);
+        lending.close(&tab);
+        Some(tab.asker().clone())
+    }
+
+    fn stop_waiting(&mut self, work: Work) {
+        if let Some(place) = self.places.remove(&work) {
+            self.waiting.remove(&place.account, place.arrival);
+        }
+    }
+
+    /// The rules are known, and may have changed.
+    pub(crate) fn review_all(&mut self, now: Wall, lending: &mut Lending, out: &mut Outbox) {
+        self.has_rules = true;
+        let accounts = self.queued.0.keys().chain(self.waiting.0.keys());
+        for account in accounts.cloned().collect::<Vec<_>>() {
+            self.review(now, &account, lending, out);
+        }
+    }
+
+    /// Judges the work of one account that has not begun, after a change of its usage or the rules.
+    fn review(&mut self, now: Wall, account: &Account, lending: &mut Lending, out: &mut Outbox) {
+        while let Some(&work) = self.queued.newest(account)
+            && let Some(admitted) = self.admitted.get(&work)
+            && let Err(denial) = lending.recheck(now, &admitted.tab)
+            // Reservations may be released before its turn, and its own was counted by later work.
+            && denial != Denial::Reserved
+        {
+            // The tab stays open: the work may begin before the denial reaches it.
+            self.queued.remove(account, admitted.arrival);
+            tell(work, Err(Box::new(denial)), out);
+        }
+        while self.has_rules
+            && let Some(admit) = self.waiting.oldest(account).cloned()
+            && self.judge(now, &admit, lending, out)
+        {
+            self.stop_waiting(admit.work);
+        }
+    }
+
+    /// The rules cannot be read.
+    pub(crate) fn deny_waiting(&mut self, out: &mut Outbox) {
+        self.waiting = Queues::default();
+        for work in std::mem::take(&mut self.places).into_keys() {
+            deny_unavailable(work, out);
+        }
+    }
+}
+
+pub(crate) fn deny_unavailable(work: Work, out: &mut Outbox) {
+    tell(work, Err(Box::new(Denial::Unavailable)), out);
+}
+
+/// A stream can end without a last message. The lender always watches the gateway.
+fn watch(work: Work, out: &mut Outbox) {
+    if let Work::Job(stream) = work {
+        out.watch(Address::Stream(stream));
+    }
+}
+
+fn tell(work: Work, verdict: Verdict, out: &mut Outbox) {
+    out.tell(match work {
+        Work::Job(stream) => Message::Stream(stream, stream::Command::Verdict(verdict)),
+        Work::Request(request) => Message::Gateway(gateway::Command::Verdict { request, verdict }),
+    });
+}
+
+/// Twice the requests that the gateway takes at once.
+const WAITING_MAX: usize = 8_192;

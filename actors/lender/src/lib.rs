@@ -1,0 +1,330 @@
+//! Lender: who may use this computer, and what each account has used.
+//!
+//! # Role
+//! The only writer of the owner's rules, the named keys and the ledger. It admits members' jobs and
+//! the requests of keys and guests, counts what they use, and judges whether the computer is idle.
+//! The owner's own requests are counted but never wait for it.
+//!
+//! # Inputs
+//! `lender::Input`: admissions and reports from the gateway and from streams, commands from the
+//! control socket, answers from its store and its idle probe. `Down` of the gateway, the transport,
+//! its store, and each stream that has a tab.
+//!
+//! # Output
+//! A verdict for each admission, and a denial for admitted work that has not begun when the rules
+//! turn against it. At each change: whether the owner lends, to the publishers, the transport and
+//! the store; the keys, to the gateway. To the store: one load or save at a time.
+//!
+//! Admissions wait while it is *loading*, are denied while it is *closed*, and are judged once it
+//! is *open*. It stays open with the rules that it has, whatever happens to their file.
+//!
+//! | input            | in phase        | next phase |
+//! |------------------|-----------------|------------|
+//! | rules loaded     | loading, closed | open       |
+//! | rules unreadable | loading         | closed     |
+//! | store down       | loading         | closed     |
+//!
+//! # Invariants
+//! Nothing is admitted before the rules and the day's usage are known. A change is in force before
+//! it is answered, and is answered as stored only after its write. Work that has begun is never
+//! cut. An idle lender has no deadline, unless `when_idle` needs the probe.
+//!
+//! # Failure
+//! None of its own. Without its store it keeps the rules that it has, and retries each second.
+//! Without a measurement the computer counts as in use.
+//!
+//! # After restart
+//! It loads the rules and the usage, so up to five seconds of usage are lost. Running work is still
+//! counted, because each report names its account, but it holds no reservation.
+
+mod admissions;
+mod idle;
+mod storage;
+mod subscribers;
+#[cfg(test)]
+mod tests;
+
+use admissions::Admissions;
+use idle::Idle;
+use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, Signal, View};
+use lending::{Ledger, Lending};
+use messages::lender::{Input, Model, Status, Work};
+use messages::ports::lending_store::{Loaded, Saved, StoreError, Terms};
+use messages::ports::{control, idle_probe};
+use messages::{Address, Message, Now, QueryId};
+use serde::{Deserialize, Serialize};
+use storage::{Lost, Query, Storage};
+use subscribers::Subscribers;
+
+/// Who may use this computer.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Lender {
+    lending: Lending,
+    phase: Phase,
+    admissions: Admissions,
+    storage: Storage,
+    idle: Idle,
+    subscribers: Subscribers,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    /// The first load runs. Admissions wait for it.
+    Loading,
+    /// The rules could not be read yet, so admissions are denied.
+    Closed,
+    Open,
+}
+
+impl Lender {
+    /// A lender that knows no rules yet.
+    #[must_use]
+    pub fn new(_ctx: Ctx) -> Self {
+        Self {
+            lending: Lending {
+                ledger: Ledger::with_storage(),
+                // Until it is known to be idle.
+                is_in_use: true,
+                ..Lending::default()
+            },
+            phase: Phase::Loading,
+            admissions: Admissions::default(),
+            storage: Storage::default(),
+            idle: Idle::default(),
+            subscribers: Subscribers::default(),
+        }
+    }
+
+    fn on_models(&mut self, models: Vec<Model>) {
+        self.lending.contexts = models.iter().map(|it| (it.id, it.context)).collect();
+        self.storage.remember(models);
+    }
+
+    fn on_loaded(&mut self, now: Now, loaded: Loaded, out: &mut Outbox) {
+        let Some(queries) = self.storage.loaded(loaded.token) else {
+            return;
+        };
+        for stored in loaded.days {
+            self.lending.ledger.load(stored.day, stored.rows);
+        }
+        match loaded.rules {
+            Ok(rules) => {
+                if self.storage.adopts(loaded.is_unsaved) {
+                    self.lending.rules = rules;
+                }
+                self.phase = Phase::Open;
+                self.apply(now, queries, out);
+            }
+            Err(error) => self.on_unreadable(now, &queries, &error, out),
+        }
+    }
+
+    /// A change would overwrite a file that its user may want to repair, so it is refused.
+    fn on_unreadable(&mut self, now: Now, all: &[Query], error: &StoreError, out: &mut Outbox) {
+        if self.phase != Phase::Open {
+            self.phase = Phase::Closed;
+            self.storage.back_off(now.mono);
+        }
+        for query in all {
+            answer(query.id, Err(error.clone()), out);
+        }
+        self.enforce(now, out);
+    }
+
+    /// Puts changes into force. They are answered when their write has ended.
+    fn apply(&mut self, now: Now, queries: Vec<Query>, out: &mut Outbox) {
+        let changes = queries.iter().flat_map(|query| &query.changes);
+        changes.for_each(|change| self.lending.rules.apply(change.clone()));
+        self.idle.enable(now.mono, self.lending.rules.when_idle);
+        self.enforce(now, out);
+        let ready = self.storage.save(now.mono, queries, &mut self.lending, out);
+        self.answer_all(&ready, &Ok(()), out);
+    }
+
+    fn on_saved(&mut self, now: Now, saved: &Saved, out: &mut Outbox) {
+        let ledger = &mut self.lending.ledger;
+        let queries = self.storage.saved(now.mono, saved, ledger);
+        self.answer_all(&queries, &saved.usage, out);
+    }
+
+    fn answer_all(&self, all: &[Query], usage: &Result<(), StoreError>, out: &mut Outbox) {
+        for query in all {
+            let failed = usage.as_ref().err().filter(|_| query.saves_usage);
+            let status = failed.cloned().map_or_else(|| Ok(self.status()), Err);
+            answer(query.id, status, out);
+        }
+    }
+
+    fn status(&self) -> Status {
+        Status {
+            rules: self.lending.rules.clone(),
+            is_unsaved: self.storage.has_unsaved_rules(),
+            is_idle_unknown: self.idle.is_unknown(),
+        }
+    }
+
+    /// The store is down or late. A pause must work without it, so changes are still applied.
+    fn on_store_lost(&mut self, now: Now, out: &mut Outbox) {
+        let error = StoreError::Unreachable;
+        let Lost { unapplied, applied } = self.storage.lost(now.mono, &mut self.lending.ledger);
+        self.answer_all(&applied, &Err(error.clone()), out);
+        if self.phase == Phase::Open {
+            self.apply(now, unapplied, out);
+        } else {
+            self.on_unreadable(now, &unapplied, &error, out);
+        }
+    }
+
+    /// Tells everybody what has changed, and judges all work that has not begun again.
+    fn enforce(&mut self, now: Now, out: &mut Outbox) {
+        self.lending.is_in_use = self.idle.is_in_use();
+        if self.phase == Phase::Open {
+            let terms = Terms {
+                is_held: self.lending.is_held(),
+                memory: self.lending.rules.memory,
+            };
+            self.subscribers.set_terms(terms, out);
+            let keys = self.lending.rules.key_digests();
+            self.subscribers.set_keys(keys, out);
+            self.admissions.review_all(now.wall, &mut self.lending, out);
+        } else {
+            self.subscribers.set_terms(Terms::NOTHING, out);
+            self.admissions.deny_waiting(out);
+        }
+    }
+
+    fn on_down(&mut self, now: Now, who: Address, why: &Exit, out: &mut Outbox) {
+        let lending = &mut self.lending;
+        if let Address::Stream(stream) = who {
+            return (self.admissions).close(now.wall, Work::Job(stream), lending, out);
+        }
+        if who == Address::Gateway {
+            self.admissions.close_requests(now.wall, lending, out);
+        }
+        self.subscribers.on_down(now.mono, who, why, out);
+        if who == Address::LendingStore && self.storage.is_busy() {
+            self.on_store_lost(now, out);
+        }
+    }
+
+    /// Ends each step: begins the next load or save, if one is due.
+    fn advance(&mut self, now: Now, out: &mut Outbox) {
+        self.lending.ledger.turn_to(now.wall);
+        let is_open = self.phase == Phase::Open;
+        self.storage.advance(now, is_open, &mut self.lending, out);
+    }
+}
+
+fn answer(query: QueryId, status: Result<Status, StoreError>, out: &mut Outbox) {
+    let answer = Box::new(control::Answer::Rules(Box::new(status)));
+    out.tell(Message::Control(control::Command::Answer { query, answer }));
+}
+
+impl Machine for Lender {
+    type Input = Input;
+
+    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
+        let (admissions, lending) = (&mut self.admissions, &mut self.lending);
+        match input {
+            Input::Admit(admit) => match self.phase {
+                Phase::Loading => admissions.enqueue(*admit, out),
+                Phase::Closed => admissions::deny_unavailable(admit.work, out),
+                Phase::Open => admissions.admit(now.wall, *admit, lending, out),
+            },
+            Input::Report(report) => admissions.report(now.wall, *report, lending, out),
+            Input::Close(work) => admissions.close(now.wall, work, lending, out),
+            Input::Models(models) => self.on_models(models),
+            Input::Attach(network) => self.subscribers.attach(network, out),
+            Input::Admin {
+                query: id,
+                changes,
+                saves_usage,
+            } => {
+                let query = Query {
+                    id,
+                    changes,
+                    saves_usage,
+                };
+                if !self.storage.enqueue(now.mono, query) {
+                    answer(id, Err(StoreError::Unreachable), out);
+                }
+            }
+            Input::Loaded(loaded) => self.on_loaded(now, *loaded, out),
+            Input::Saved(saved) => self.on_saved(now, &saved, out),
+            Input::Sample(sample) => {
+                self.idle.take(now.mono, sample);
+                self.enforce(now, out);
+            }
+            Input::Flush => self.storage.flush(lending, out),
+        }
+        self.advance(now, out);
+        Ok(())
+    }
+
+    fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
+        match signal {
+            Signal::Started(incarnation) => {
+                self.storage.start(incarnation.n);
+                self.subscribers.start(out);
+            }
+            Signal::Down { who, why, .. } => self.on_down(now, who, &why, out),
+            Signal::Returned { message, why } => {
+                self.subscribers.on_returned(now.mono, message.to(), why);
+                if self.storage.is_current(&message) {
+                    self.on_store_lost(now, out);
+                }
+            }
+        }
+        self.advance(now, out);
+        Ok(())
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        Deadline::earliest([
+            self.storage.deadline(),
+            self.idle.deadline(),
+            self.subscribers.deadline(),
+        ])
+    }
+
+    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        self.subscribers.on_deadline(now.mono, out);
+        if self.storage.is_late(now.mono) {
+            self.on_store_lost(now, out);
+        }
+        if self.idle.take_due(now.mono) {
+            out.tell(Message::IdleProbe(idle_probe::Command::Measure));
+            self.enforce(now, out);
+        }
+        self.advance(now, out);
+        Ok(())
+    }
+
+    fn view(&self) -> View {
+        let rules = &self.lending.rules;
+        View {
+            phase: match self.phase {
+                Phase::Loading => "loading",
+                Phase::Closed => "rules unreadable",
+                Phase::Open if rules.is_paused => "paused",
+                Phase::Open if self.lending.is_held() => "in use",
+                Phase::Open => "lending",
+            },
+            facts: vec![
+                ("admitted", self.admissions.admitted().to_string()),
+                ("waiting", self.admissions.waiting().to_string()),
+                ("keys", rules.keys.len().to_string()),
+                (
+                    "unsaved rules",
+                    self.storage.has_unsaved_rules().to_string(),
+                ),
+            ],
+        }
+    }
+
+    fn invariants(&self) {
+        let is_open = self.phase == Phase::Open;
+        let admitted = self.admissions.admitted();
+        assert!(is_open || admitted == 0, "work was admitted without rules");
+    }
+}

@@ -1,0 +1,103 @@
+//! The actors that are told what the owner lends, at each change and after their restarts.
+
+use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
+use messages::ports::gateway::{self, NamedKeys};
+use messages::ports::lending_store::{self, Terms};
+use messages::ports::transport;
+use messages::{Address, Message, Mono, NetworkId, catalog_publisher};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Subscribers {
+    /// `None` until the first load has ended.
+    terms: Option<Terms>,
+    /// `None` until the rules are known. The gateway keeps the keys that it has meanwhile.
+    keys: Option<NamedKeys>,
+    /// The networks whose publishers have attached. Each attaches again after a restart.
+    networks: BTreeSet<NetworkId>,
+    watched: Watched,
+}
+
+const DRIVERS: [Address; 3] = [Address::Gateway, Address::Transport, Address::LendingStore];
+
+impl Subscribers {
+    pub(crate) fn start(&self, out: &mut Outbox) {
+        for who in DRIVERS {
+            self.resync(who, out);
+        }
+    }
+
+    pub(crate) fn attach(&mut self, network: NetworkId, out: &mut Outbox) {
+        self.networks.insert(network);
+        self.tell(Address::Publisher(network), out);
+    }
+
+    pub(crate) fn set_terms(&mut self, terms: Terms, out: &mut Outbox) {
+        if self.terms.replace(terms) != Some(terms) {
+            let publishers = self.networks.iter().copied().map(Address::Publisher);
+            for who in publishers.chain([Address::Transport, Address::LendingStore]) {
+                self.tell(who, out);
+            }
+        }
+    }
+
+    pub(crate) fn set_keys(&mut self, keys: NamedKeys, out: &mut Outbox) {
+        if self.keys.as_ref() != Some(&keys) {
+            self.keys = Some(keys);
+            self.tell(Address::Gateway, out);
+        }
+    }
+
+    fn tell(&self, who: Address, out: &mut Outbox) {
+        let message = if who == Address::Gateway {
+            (self.keys.clone()).map(|keys| Message::Gateway(gateway::Command::Keys(keys)))
+        } else {
+            self.terms.map(|terms| {
+                if let Address::Publisher(network) = who {
+                    Message::Publisher(network, catalog_publisher::Input::Held(terms.is_held))
+                } else if who == Address::Transport {
+                    Message::Transport(transport::Command::Held(terms.is_held))
+                } else {
+                    Message::LendingStore(lending_store::Command::Terms(terms))
+                }
+            })
+        };
+        if let Some(message) = message {
+            out.tell(message);
+        }
+    }
+
+    fn resync(&self, who: Address, out: &mut Outbox) {
+        if DRIVERS.contains(&who) {
+            out.watch(who);
+        }
+        self.tell(who, out);
+    }
+
+    pub(crate) fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
+        if self.watched.on_down(now, who, why) {
+            self.resync(who, out);
+        }
+    }
+
+    pub(crate) fn on_returned(&mut self, now: Mono, who: Address, why: ReturnReason) {
+        if let Address::Publisher(network) = who {
+            if !self.watched.on_returned(now, who, why) {
+                self.networks.remove(&network);
+            }
+        } else if DRIVERS.contains(&who) {
+            self.watched.on_returned(now, who, why);
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Deadline> {
+        self.watched.deadline()
+    }
+
+    pub(crate) fn on_deadline(&mut self, now: Mono, out: &mut Outbox) {
+        for who in self.watched.take_due(now) {
+            self.resync(who, out);
+        }
+    }
+}

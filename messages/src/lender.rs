@@ -1,0 +1,125 @@
+//! Messages to the lender, which decides who may use this computer.
+
+use crate::lending::{Account, Change, Demand, Denial, Rules, Used};
+use crate::ports::idle_probe::Sample;
+use crate::ports::lending_store::{Loaded, Saved};
+use crate::{Class, Coalesce, ModelId, NetworkId, NodeId, QueryId, RequestId, StreamId};
+use serde::{Deserialize, Serialize};
+
+/// A message to the lender.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Input {
+    /// From the gateway or a stream: may this work begin? The answer is a [`Verdict`]. A denial may
+    /// follow a grant until the first report.
+    Admit(Box<Admit>),
+    /// From the gateway or a stream: what some work has used since its last report.
+    Report(Box<Report>),
+    /// From the gateway or a stream: the work has ended without a last report.
+    Close(Work),
+    /// From the gateway: the models that clients can name.
+    Models(Vec<Model>),
+    /// From a publisher: tell it whether the owner lends, now and at each change.
+    Attach(NetworkId),
+    /// From the control socket. The answer is a [`Status`].
+    Admin {
+        /// Names the answer.
+        query: QueryId,
+        /// Changes of the rules. They apply to the stored rules, which a user may have edited.
+        changes: Vec<Change>,
+        /// Whether the usage is to be stored before the answer.
+        saves_usage: bool,
+    },
+    /// From the store: the answer to a load.
+    Loaded(Box<Loaded>),
+    /// From the store: the answer to a save.
+    Saved(Box<Saved>),
+    /// From the idle probe.
+    Sample(Sample),
+    /// From the node, which stops: store everything now.
+    Flush,
+}
+
+impl Input {
+    /// Its delivery class.
+    #[must_use]
+    pub const fn class(&self) -> Class {
+        match self {
+            Self::Models(_) => Class::Coalesce(Coalesce::Models),
+            Self::Admit(_)
+            | Self::Report(_)
+            | Self::Close(_)
+            | Self::Attach(_)
+            | Self::Admin { .. }
+            | Self::Loaded(_)
+            | Self::Saved(_)
+            | Self::Sample(_)
+            | Self::Flush => Class::Control,
+        }
+    }
+}
+
+/// Whether some work may begin.
+pub type Verdict = Result<(), Box<Denial>>;
+
+/// Work that is counted, named by where it entered the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Work {
+    /// A member's job.
+    Job(StreamId),
+    /// A client's request.
+    Request(RequestId),
+}
+
+/// Work that wants to begin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Admit {
+    /// Which work.
+    pub work: Work,
+    /// Who pays for it.
+    pub account: Account,
+    /// Its model, if `demand` is not bounded by that model's context yet.
+    pub model: Option<ModelId>,
+    /// The most that it can take.
+    pub demand: Demand,
+    /// Whether it waits while other work of its account has reserved the rest of a limit.
+    pub may_wait: bool,
+}
+
+/// A batch of usage. It names its account, so a lender that has restarted still counts it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// Which work.
+    pub work: Work,
+    /// Who pays for it.
+    pub account: Account,
+    /// Its model.
+    pub model: ModelId,
+    /// The other computer: the one that sent a job, or the one that serves a request.
+    pub node: NodeId,
+    /// The first report counts the request itself.
+    pub used: Used,
+    /// Whether the work has ended.
+    pub is_last: bool,
+}
+
+/// What the lender knows of a model.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Model {
+    /// Which model.
+    pub id: ModelId,
+    /// Its name in the usage.
+    pub name: String,
+    /// Its longest context, which bounds an answer without `max_tokens`.
+    pub context: u32,
+}
+
+/// The rules in force.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    /// The rules.
+    pub rules: Rules,
+    /// Whether they are not stored yet, so that a restart of the node would undo a change.
+    pub is_unsaved: bool,
+    /// Whether `when_idle` lends nothing because the idle time cannot be measured.
+    pub is_idle_unknown: bool,
+}

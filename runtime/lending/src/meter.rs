@@ -1,0 +1,173 @@
+//! The serving end of a member's job, as the lender sees it. Both transports use it.
+
+use crate::{Account, Demand, Denial, Used};
+use messages::lender::{Admit, Input, Report, Work};
+use messages::wire::latest::{JobReply, Limited, Refused, Waits};
+use messages::{Job, Micros, ModelId, Name, NodeId, Refusal, StreamId, Wall};
+
+/// Counts the replies to one job, and reports them in batches. No reply waits for the lender.
+#[derive(Debug)]
+pub struct Meter {
+    work: Work,
+    account: Account,
+    of: (ModelId, NodeId),
+    attempt: u32,
+    phase: Phase,
+    unreported: Used,
+    reported_at: Wall,
+    asked_to_move: Option<Wall>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Queued,
+    Running { may_move: bool },
+    Ended,
+}
+
+/// What follows from one reply.
+#[derive(Debug, Default)]
+pub struct Metered {
+    /// For the lender. Send it before the reply, so that the member's next job is judged after it.
+    pub report: Option<Input>,
+    /// A further reply, which asks the member to move the answer to another provider.
+    pub request_to_move: Option<JobReply>,
+}
+
+impl Meter {
+    /// The meter of a job that `peer`, a computer of `person`, has sent on this stream.
+    #[must_use]
+    pub fn new(stream: StreamId, peer: NodeId, person: &Name, job: &Job) -> Self {
+        Self {
+            work: Work::Job(stream),
+            account: Account::Person(person.folded()),
+            of: (job.model, peer),
+            attempt: job.id.attempt,
+            phase: Phase::Queued,
+            unreported: Used::default(),
+            reported_at: Wall::default(),
+            asked_to_move: None,
+        }
+    }
+
+    /// The message that asks the lender to admit the job.
+    #[must_use]
+    pub fn admit(&self, job: &Job) -> Input {
+        Input::Admit(Box::new(Admit {
+            work: self.work,
+            account: self.account.clone(),
+            model: Some(job.model),
+            demand: Demand::of(&job.prompt, &job.options, job.max_tokens, None),
+            may_wait: false,
+        }))
+    }
+
+    /// The replies that end the job after a denial. A job that has begun gets none.
+    #[must_use]
+    pub fn refuse(&self, denial: Denial) -> Vec<JobReply> {
+        match self.phase {
+            Phase::Queued => refusal(self.attempt, denial),
+            Phase::Running { .. } | Phase::Ended => Vec::new(),
+        }
+    }
+
+    /// The replies that are sent in place of this one, if the job would begin while the owner lends
+    /// nothing. A lender that has restarted does not know the job, and cannot deny it.
+    #[must_use]
+    pub fn refuse_if_held(&self, reply: &JobReply, is_held: bool) -> Vec<JobReply> {
+        if is_held && !reply.is_last() {
+            return self.refuse(Denial::Paused);
+        }
+        Vec::new()
+    }
+
+    /// Counts a reply. `is_held` says whether the owner needs the computer: the answer then runs
+    /// here only until another provider takes it.
+    pub fn follow(&mut self, now: Wall, reply: &JobReply, is_held: bool) -> Metered {
+        if let (JobReply::Accepted(accepted), Phase::Queued) = (reply, self.phase) {
+            let may_move = accepted.compute.resumable;
+            self.phase = Phase::Running { may_move };
+            self.unreported = Used {
+                prompt_tokens: accepted.prompt_tokens.into(),
+                ..Used::REQUEST
+            };
+        } else if let JobReply::Tokens(batch) = reply {
+            self.unreported.answer_tokens += batch.tokens.len() as u64;
+        }
+        if reply.is_last() {
+            return Metered {
+                report: self.finish(),
+                request_to_move: None,
+            };
+        }
+        let Phase::Running { may_move } = self.phase else {
+            return Metered::default();
+        };
+        let is_recent = |at: Wall, span: Micros| at <= now && now.since(at) < span;
+        let is_due = self.unreported.requests > 0
+            || self.unreported.answer_tokens >= BATCH_TOKENS
+            || self.unreported.answer_tokens > 0 && !is_recent(self.reported_at, REPORT_EVERY);
+        if is_due {
+            self.reported_at = now;
+        }
+        let was_asked = (self.asked_to_move).is_some_and(|at| is_recent(at, ASK_TO_MOVE_EVERY));
+        let should_move = is_held && may_move && !was_asked;
+        if should_move {
+            self.asked_to_move = Some(now);
+        }
+        let attempt = self.attempt;
+        Metered {
+            report: is_due.then(|| self.report(false)),
+            request_to_move: should_move.then_some(JobReply::Waits(Waits { attempt })),
+        }
+    }
+
+    /// Ends the job in any way. Returns the last message for the lender, once.
+    pub fn finish(&mut self) -> Option<Input> {
+        match std::mem::replace(&mut self.phase, Phase::Ended) {
+            Phase::Queued => Some(Input::Close(self.work)),
+            Phase::Running { .. } => Some(self.report(true)),
+            Phase::Ended => None,
+        }
+    }
+
+    fn report(&mut self, is_last: bool) -> Input {
+        Input::Report(Box::new(Report {
+            work: self.work,
+            account: self.account.clone(),
+            model: self.of.0,
+            node: self.of.1,
+            used: std::mem::take(&mut self.unreported),
+            is_last,
+        }))
+    }
+}
+
+pub(crate) fn refusal(attempt: u32, denial: Denial) -> Vec<JobReply> {
+    let busy = |retry_after_ms| {
+        let why = Refusal::Busy { retry_after_ms };
+        JobReply::Refused(Refused { attempt, why })
+    };
+    match denial {
+        Denial::Paused | Denial::KeyRevoked => vec![busy(RETRY_AFTER_MS)],
+        Denial::Reserved => vec![busy(RESERVED_RETRY_MS)],
+        Denial::Unavailable => vec![busy(RESTART_RETRY_MS)],
+        Denial::Limit(limit) => {
+            let limited = JobReply::Limited(Limited { attempt, limit });
+            vec![limited, busy(RETRY_AFTER_MS)]
+        }
+    }
+}
+
+/// Retry delay after a refusal. Pauses and daily limits change rarely.
+const RETRY_AFTER_MS: u32 = 30_000;
+/// Retry delay while the same person's running answers hold the rest of the limit.
+const RESERVED_RETRY_MS: u32 = 5_000;
+/// Retry delay while the lender restarts.
+const RESTART_RETRY_MS: u32 = 1_000;
+/// Another provider may become free at any time, and each request costs the asker one routing.
+pub(crate) const ASK_TO_MOVE_EVERY: Micros = Micros::from_secs(1);
+/// A fast engine costs the lender one message for this many tokens. They are reserved meanwhile.
+const BATCH_TOKENS: u64 = 256;
+/// A slow answer shows in the usage this soon.
+const REPORT_EVERY: Micros = Micros::from_secs(1);

@@ -1,0 +1,141 @@
+//! What an owner was told about the rules is true, and stored usage is never lost.
+//!
+//! No job is admitted during a confirmed pause, or beyond a confirmed limit on requests, also after
+//! a crash or with a clock that was set back. Rules that are confirmed as stored were written. The
+//! stored usage of a day never shrinks.
+
+use super::{Checker, EventContext, Findings, Seen};
+use crate::event::NodeIndex;
+use kernel::{Mail, TraceEvent};
+use lending::{Account, Day, Rules};
+use messages::lender::{Input, Status, Work};
+use messages::ports::lending_store::{Command, Save};
+use messages::ports::{control, stream};
+use messages::{Address, Message};
+use std::collections::BTreeMap;
+
+#[derive(Default)]
+pub(super) struct Lending(BTreeMap<NodeIndex, Model>);
+
+#[derive(Default)]
+struct Model {
+    /// What the owner was last told; `None` while a command is unanswered.
+    confirmed: Option<Status>,
+    unanswered: u64,
+    /// The day that the lender counts for, and the requests that it has counted since its start.
+    day: Day,
+    begun: BTreeMap<Account, u64>,
+    accounts: BTreeMap<Work, Account>,
+    /// The store's current write, and what it has written.
+    writing: Option<Save>,
+    stored_rules: Rules,
+    stored_requests: BTreeMap<Day, u64>,
+}
+
+impl Checker for Lending {
+    fn see(&mut self, at: &EventContext, seen: &Seen<'_>, found: &mut Findings) {
+        let mut report = |sentence: Option<&str>| {
+            if let Some(sentence) = sentence {
+                found.report(at.node, sentence);
+            }
+        };
+        if let Seen::Step(Address::Lender, _, event) = seen {
+            let model = self.0.entry(at.node).or_default();
+            model.step(Day::of(at.now.wall), event);
+            (seen.told()).for_each(|(_, message)| report(model.told(message)));
+        } else if let Seen::Takes(_, Mail::Message(Message::LendingStore(command))) = seen {
+            let model = self.0.entry(at.node).or_default();
+            if let Command::Save(save) = command {
+                report(model.begin_write(save));
+            }
+        } else if let Seen::Does(Address::LendingStore, _) = seen {
+            let model = self.0.entry(at.node).or_default();
+            (seen.told()).for_each(|(_, message)| model.end_write(message));
+        }
+    }
+}
+
+impl Model {
+    fn step(&mut self, today: Day, event: &TraceEvent) {
+        let input = match event {
+            TraceEvent::Message(message) => Some(&**message),
+            TraceEvent::Signal(kernel::Signal::Started(_)) => {
+                self.confirmed.take_if(|status| status.is_unsaved);
+                (self.unanswered, self.day) = (0, today);
+                self.begun.clear();
+                self.accounts.clear();
+                None
+            }
+            TraceEvent::Signal(_) | TraceEvent::Deadline => None,
+            TraceEvent::Effects(_)
+            | TraceEvent::Start
+            | TraceEvent::Exit(_)
+            | TraceEvent::Park(_)
+            | TraceEvent::Shed(_) => return,
+        };
+        // A clock that goes back by one day begins no new day.
+        if today > self.day || today.0 + 1 < self.day.0 {
+            self.day = today;
+            self.begun.clear();
+        }
+        let Some(Message::Lender(input)) = input else {
+            return;
+        };
+        if let Input::Admin { .. } = input {
+            (self.confirmed, self.unanswered) = (None, self.unanswered + 1);
+        } else if let Input::Admit(admit) = input {
+            self.accounts.insert(admit.work, admit.account.clone());
+        } else if let Input::Report(it) = input {
+            *self.begun.entry(it.account.clone()).or_default() += it.used.requests;
+        }
+    }
+
+    fn told(&mut self, message: &Message) -> Option<&'static str> {
+        if let Message::Stream(stream, stream::Command::Verdict(verdict)) = message {
+            let account = self.accounts.remove(&Work::Job(*stream))?;
+            let rules = &self.confirmed.as_ref().filter(|_| verdict.is_ok())?.rules;
+            if rules.is_paused {
+                return Some("it admits a job during a pause");
+            }
+            let most = rules.limit_of(&account).requests_per_day?;
+            let begun = self.begun.get(&account).copied().unwrap_or(0);
+            return (begun >= most).then_some("it admits a job beyond the day's limit");
+        }
+        let Message::Control(control::Command::Answer { answer, .. }) = message else {
+            return None;
+        };
+        self.unanswered = self.unanswered.saturating_sub(1);
+        let control::Answer::Rules(status) = &**answer else {
+            return None;
+        };
+        let status = status.as_ref().as_ref().ok()?;
+        self.confirmed = (self.unanswered == 0).then(|| status.clone());
+        let is_false = !status.is_unsaved && status.rules != self.stored_rules;
+        is_false.then_some("it confirms rules as stored that were not written")
+    }
+
+    fn begin_write(&mut self, save: &Save) -> Option<&'static str> {
+        self.writing = Some(save.clone());
+        let stored = |day| self.stored_requests.get(&day).copied().unwrap_or(0);
+        let shrinks = requests_of(save).any(|(day, requests)| requests < stored(day));
+        shrinks.then_some("it overwrites a day's usage with less")
+    }
+
+    fn end_write(&mut self, message: &Message) {
+        if let Message::Lender(Input::Saved(saved)) = message
+            && let Some(save) = self.writing.take()
+        {
+            if saved.usage.is_ok() {
+                self.stored_requests.extend(requests_of(&save));
+            }
+            if let (Some(rules), Ok(())) = (save.rules, &saved.rules) {
+                self.stored_rules = rules;
+            }
+        }
+    }
+}
+
+fn requests_of(save: &Save) -> impl Iterator<Item = (Day, u64)> {
+    let days = save.days.iter();
+    days.map(|it| (it.day, it.rows.iter().map(|row| row.used.requests).sum()))
+}

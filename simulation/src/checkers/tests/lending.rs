@@ -1,0 +1,115 @@
+//! The lender's promises, each under the fault that threatens it.
+
+use super::{caught_if, intercept, met};
+use crate::{Ask, DiskFault, Mesh, secs};
+use lending::{Day, Rules};
+use messages::lender::Input;
+use messages::ports::{control, stream};
+use messages::{Address, Message, catalog_publisher};
+
+const DAY_US: i64 = 1_000_000 * Day::SECS.cast_signed();
+
+/// Node 0 serves node 1.
+fn pair() -> Mesh {
+    met(Mesh::seed(1).nodes(2))
+}
+
+fn ask(mesh: &mut Mesh) {
+    mesh.ask(1, Ask::new(7).max_tokens(5));
+    mesh.run_for(secs(40));
+}
+
+/// The member does not hear of a pause, so its job reaches the lender.
+fn is_announcement(message: &Message) -> bool {
+    matches!(
+        message,
+        Message::Publisher(_, catalog_publisher::Input::Held(_))
+    )
+}
+
+#[test]
+fn a_lender_that_forgets_a_pause_when_it_restarts_is_caught() {
+    for planted in [false, true] {
+        let mut mesh = pair();
+        intercept(&mut mesh, move |_, _, message| {
+            if let (Message::Lender(Input::Loaded(loaded)), true) = (&mut *message, planted) {
+                loaded.rules = Ok(Rules::default());
+            }
+            !is_announcement(message)
+        });
+        mesh.ask(1, Ask::new(7).max_tokens(500));
+        mesh.run_for(secs(1));
+        mesh.pause(0, true);
+        mesh.run_for(secs(1));
+        assert!(mesh.kill_actor(0, Address::Lender));
+        mesh.run_for(secs(1));
+        ask(&mut mesh);
+        caught_if(planted, &mesh, "lending", "admits a job during a pause");
+    }
+}
+
+#[test]
+fn a_limit_that_a_clock_set_back_by_a_day_lifts_is_caught() {
+    for planted in [false, true] {
+        let mut mesh = pair();
+        mesh.limit(0, Some(1));
+        mesh.run_for(secs(1));
+        ask(&mut mesh);
+        mesh.jump_clock(0, -DAY_US);
+        intercept(&mut mesh, move |_, _, message| {
+            if let (Message::Stream(_, stream::Command::Verdict(it)), true) = (message, planted) {
+                *it = Ok(());
+            }
+            true
+        });
+        ask(&mut mesh);
+        caught_if(planted, &mesh, "lending", "beyond the day's limit");
+    }
+}
+
+#[test]
+fn usage_that_is_overwritten_after_a_crash_at_midnight_is_caught() {
+    for planted in [false, true] {
+        let mut mesh = pair();
+        ask(&mut mesh);
+        ask(&mut mesh);
+        // The node passes midnight, and boots with a clock that shows the day before again.
+        mesh.jump_clock(0, DAY_US);
+        ask(&mut mesh);
+        mesh.kill(0);
+        mesh.jump_clock(0, -DAY_US);
+        intercept(&mut mesh, move |_, _, message| {
+            if let (Message::Lender(Input::Loaded(loaded)), true) = (message, planted) {
+                loaded.days.iter_mut().for_each(|day| day.rows.clear());
+            }
+            true
+        });
+        mesh.start(0);
+        mesh.run_for(secs(60));
+        ask(&mut mesh);
+        caught_if(planted, &mesh, "lending", "overwrites a day's usage");
+        let usage = mesh.world.nodes[0].disk.lending.usage.values();
+        let requests: Vec<u64> = usage.map(|rows| rows[0].used.requests).collect();
+        assert_eq!(requests, [if planted { 1 } else { 3 }, 1]);
+    }
+}
+
+#[test]
+fn a_pause_that_is_confirmed_as_stored_on_a_full_disk_is_caught() {
+    for planted in [false, true] {
+        let mut mesh = pair();
+        intercept(&mut mesh, move |_, _, message| {
+            if let Message::Control(control::Command::Answer { answer, .. }) = message
+                && let control::Answer::Rules(status) = &mut **answer
+                && let Ok(status) = &mut **status
+            {
+                status.is_unsaved &= !planted;
+            }
+            true
+        });
+        mesh.disk(0, DiskFault::Full);
+        mesh.pause(0, true);
+        mesh.run_for(secs(3));
+        caught_if(planted, &mesh, "lending", "were not written");
+    }
+}
