@@ -245,12 +245,13 @@ fn remove_data(home: &Path) -> Result<()> {
 
 /// The names of what a node writes into its home. The key comes last: without it the folder is no
 /// node's, and a removal that was cut off could not go on.
-const OF_NODE: [&str; 27] = [
+const OF_NODE: [&str; 28] = [
     "state.redb",
     "admins",
     "helpers.json",
     "rules.json",
     "seen.json",
+    "served",
     "stages",
     "usage",
     "codes.used",
@@ -319,6 +320,7 @@ mod tests {
         fs::write(home.join("models/own.gguf"), "large").unwrap();
         fs::write(home.join("models/.builtin-1.gguf"), "tiny").unwrap();
         fs::write(home.join("letter.txt"), "dear").unwrap();
+        fs::write(home.join("served"), "own\n").unwrap();
         remove_data(&home).unwrap();
         let left = fs::read_dir(&home).unwrap();
         let mut left: Vec<_> = left.map(|entry| entry.unwrap().file_name()).collect();
