@@ -1,5 +1,7 @@
 //! One lender on a bench, with a store that the test controls.
 
+mod meter;
+
 use super::*;
 use kernel::{Bench, Effect, Harness, ReturnReason, told};
 use lending::{Account, Change, Day, Demand, Denial, Key, Limit, Row, Rules, Used};

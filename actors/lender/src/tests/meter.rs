@@ -1,0 +1,76 @@
+//! What the meter of a member's job tells the lender.
+
+use super::{NOON, answer_of};
+use kernel::scripted;
+use lending::{Denial, Meter, Used};
+use messages::lender::Input;
+use messages::wire::latest::{Accepted, JobReply};
+use messages::{Compute, Digest, JobId, List, Micros, NodeId, RequestId, StreamId, TokenBatch};
+
+fn meter() -> Meter {
+    let (origin, request) = (NodeId([2; 32]), RequestId { boot: 1, n: 1 });
+    let job = scripted::job(JobId {
+        origin,
+        request,
+        attempt: 1,
+    });
+    Meter::new(StreamId(1), origin, &"Carla".into(), &job)
+}
+
+const ACCEPTED: JobReply = JobReply::Accepted(Accepted {
+    attempt: 1,
+    prompt: Digest([0; 32]),
+    prompt_tokens: 0,
+    compute: Compute {
+        digest: Digest([0; 32]),
+        resumable: true,
+    },
+});
+
+fn token(first: u32) -> JobReply {
+    JobReply::Tokens(TokenBatch {
+        attempt: 1,
+        first,
+        tokens: List::truncated([scripted::token(7, first)]),
+    })
+}
+
+#[test]
+fn tokens_are_reported_in_batches_and_each_once() {
+    // Microseconds for each of 1,000 tokens, and the reports with the first and the last one.
+    for (pace, expected) in [(1, 5), (20_000, 21)] {
+        let mut meter = meter();
+        let mut inputs = Vec::from_iter(meter.follow(NOON, &ACCEPTED, false).report);
+        for n in 0..1_000 {
+            let now = NOON + Micros(pace * u64::from(n));
+            inputs.extend(meter.follow(now, &token(n), false).report);
+        }
+        inputs.extend(meter.finish());
+        assert_eq!(meter.finish(), None);
+        let mut total = Used::default();
+        for input in &inputs {
+            let Input::Report(report) = input else {
+                panic!("{input:?}")
+            };
+            total.add(report.used);
+        }
+        assert_eq!((total, inputs.len()), (answer_of(1_000), expected));
+    }
+}
+
+#[test]
+fn a_pause_refuses_a_queued_job_without_a_verdict_and_only_moves_a_running_one() {
+    let mut meter = meter();
+    assert_eq!(meter.refuse_if_held(&ACCEPTED, false), []);
+    let refusal = meter.refuse_if_held(&ACCEPTED, true);
+    assert!(matches!(refusal[..], [JobReply::Refused(_)]));
+
+    meter.follow(NOON, &ACCEPTED, false);
+    assert_eq!(meter.refuse_if_held(&token(0), true), []);
+    assert_eq!(meter.refuse(Denial::Paused), []);
+    let asks = [0, 999, 1_000].map(|millis| {
+        let metered = meter.follow(NOON + Micros::from_millis(millis), &token(0), true);
+        metered.request_to_move.is_some()
+    });
+    assert_eq!(asks, [true, false, true]);
+}
