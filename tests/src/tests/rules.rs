@@ -416,3 +416,43 @@ fn the_lender_and_its_drivers_recover_from_a_kill_with_their_rules_and_usage() {
     }
     assert_eq!(key.ask(4).status, 429);
 }
+
+#[test]
+fn a_pause_takes_a_members_job_out_of_the_queue_while_another_one_runs() {
+    let anna = scripted(&home(Some("anna"), "tower"), "20", &["--parallel", "1"]);
+    out(&anna, &["network", "set", "name", "Home"]);
+    let dora = joined("mac", &link(&anna, "dora"));
+    dora.wait_for_providers(1);
+    let mut running = dora.stream(7, 100_000);
+    assert!(running.read_deltas(1));
+    let shows = |load: &str| until(load, || out(&anna, &["status"]).contains(load));
+    std::thread::scope(|scope| {
+        let queued = scope.spawn(|| ask(&dora).status);
+        shows("running 1 waiting 1");
+        out(&anna, &["pause"]);
+        assert_eq!(queued.join().unwrap(), 503);
+    });
+    shows("running 1 waiting 0");
+}
+
+#[test]
+fn a_crash_of_the_lender_ends_a_keys_queued_request_and_spares_its_running_one() {
+    use messages::ports::management::{Request, Response};
+    let folder = Folder::new();
+    let node = scripted(&folder, "20", &["--parallel", "1"]);
+    let key = Client::with_key(&node, "editor", &[]);
+    let shows = |load: &str| until(load, || out(&node, &["status"]).contains(load));
+    std::thread::scope(|scope| {
+        let asked = scope.spawn(|| at_once(2, || key.ask(100_000).status));
+        shows("running 1 waiting 1");
+        let actor = messages::Address::Lender;
+        let killed = driver_control::ask(folder.path(), &Request::Restart { actor });
+        assert_eq!(killed.unwrap(), Response::Done);
+        // The successor would never hear of the queued request, so no rule could reach it.
+        shows("running 1 waiting 0");
+        out(&node, &["keys", "revoke", "editor"]);
+        let mut statuses = asked.join().unwrap();
+        statuses.sort_unstable();
+        assert_eq!(statuses, [401, 500]);
+    });
+}

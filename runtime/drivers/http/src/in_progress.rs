@@ -204,6 +204,19 @@ impl Gate {
     /// A denial also ends a request that was admitted, unless it has begun.
     fn verdict(&self, id: RequestId, verdict: Verdict) {
         self.tabs.on_verdict(id, verdict);
+        self.end_if_denied(id);
+    }
+
+    /// Ends the requests that needed the lender and have not begun, without waiting for their turn.
+    pub(crate) fn on_lender_down(&self) {
+        self.tabs.on_lender_down();
+        let requests: Vec<RequestId> = self.calls.locked().keys().copied().collect();
+        for id in requests {
+            self.end_if_denied(id);
+        }
+    }
+
+    fn end_if_denied(&self, id: RequestId) {
         let denial = self.calls.locked().get(&id).and_then(|it| it.tab.denial());
         if let Some(denial) = denial {
             self.break_off(id, failure_of(denial));

@@ -81,7 +81,7 @@ impl HttpGateway {
             Signal::Down {
                 who: Address::Lender,
                 ..
-            } => self.gate.tabs.on_lender_down(),
+            } => self.gate.on_lender_down(),
             Signal::Returned { message, why } if message.to() == Address::Lender => {
                 let is_busy = why == ReturnReason::Busy;
                 self.gate.tabs.on_returned((*message).try_into()?, is_busy);
