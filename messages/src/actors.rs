@@ -6,12 +6,13 @@ mod declare;
 
 use crate::limits::{FRAMES_WAITING_BYTES_MAX, JOBS_PER_PEER_MAX};
 use crate::ports::{
-    control, engine, gateway, idle_probe, lending_store, nostr, store, stream, transport,
+    control, engine, gateway, idle_probe, lending_store, model_store, nostr, store, stream,
+    transport,
 };
 use crate::{
     Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, catalog_publisher,
-    gossip_store, inference_worker, lender, observer, peer_session, relay_signaler, request_proxy,
-    roster, router,
+    gossip_store, inference_worker, lender, library, observer, peer_session, relay_signaler,
+    request_proxy, roster, router,
 };
 use declare::{Part as _, Uniform as _};
 use serde::{Deserialize, Serialize};
@@ -108,6 +109,13 @@ actors! {
     };
     /// Measures whether somebody uses this computer.
     IdleProbe, "idle-probe": idle_probe::Command => driver("IdleProbe", Branch::Node, OF_NODE);
+    /// Which models this node has and serves.
+    Library, "library": library::Input => Profile {
+        restart_costs: "commands that load or unload a model may have to be repeated",
+        ..machine("Library", Branch::Node, OF_CLIENTS)
+    };
+    /// Model files, the file `served`, and the engines' configurations.
+    ModelStore, "model-store": model_store::Command => driver("ModelStore", Branch::Node, OF_NODE);
 }
 
 impl Address {

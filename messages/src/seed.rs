@@ -32,4 +32,6 @@ pub enum Seed {
     Signaler(relay_signaler::Seed),
     /// Who may use this computer.
     Lender,
+    /// Which models this node has and serves.
+    Library(crate::library::Seed),
 }

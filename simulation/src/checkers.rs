@@ -8,6 +8,7 @@ mod admission;
 mod agreement;
 mod deadlines;
 mod lending;
+mod library;
 mod queues;
 mod requests_end_once;
 mod single_writer;
@@ -191,6 +192,7 @@ impl Checks {
             ),
             ("admission", Box::<admission::Admission>::default()),
             ("lending", Box::<lending::Lending>::default()),
+            ("library", Box::<library::Library>::default()),
             ("supervision", Box::<supervision::Supervision>::default()),
         ];
         if !has_several {

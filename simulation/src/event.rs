@@ -57,6 +57,8 @@ pub(crate) enum Driven {
     Engine(DeviceId, u64),
     /// A disk has finished its work.
     Disk(u64),
+    /// The model store has finished an operation.
+    ModelStore(Box<crate::drivers::model_store::Running>),
     /// A client has read the text that it was given.
     Reads(RequestId),
     /// A relay of Nostr delivers a call of the node with this key.
@@ -99,6 +101,7 @@ impl Event {
             | Driven::StallCheck(_)
             | Driven::Engine(..)
             | Driven::Disk(_)
+            | Driven::ModelStore(_)
             | Driven::Reads(_) => left,
         }
     }

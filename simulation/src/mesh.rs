@@ -2,6 +2,7 @@
 
 mod graph;
 mod lending;
+mod library;
 mod mailboxes;
 mod networks;
 mod nodes;
@@ -344,6 +345,9 @@ impl Mesh {
                 ..Machine::default()
             },
             control: false,
+            library: (!place.engines.is_empty()).then(|| messages::library::Seed {
+                hub: messages::model_name::DEFAULT_HUB.to_owned(),
+            }),
         }
     }
 }

@@ -5,6 +5,7 @@ use crate::costs::{InputClass, input_of};
 use crate::drivers::engine::{Device, Engine};
 use crate::drivers::gateway::{Answer, Gateway};
 use crate::drivers::lending::LendingDrivers;
+use crate::drivers::model_store::ModelStore;
 use crate::drivers::nostr::Clients;
 use crate::drivers::store::{Disk, Store};
 use crate::drivers::transport::{DriverCtx, Transport};
@@ -89,6 +90,7 @@ pub(crate) struct Drivers {
     pub(crate) gateway: Gateway,
     pub(crate) nostr: Clients,
     pub(crate) lending: LendingDrivers,
+    pub(crate) models: ModelStore,
     pub(crate) engines: BTreeMap<DeviceId, Engine>,
 }
 
@@ -248,6 +250,9 @@ impl Drivers {
                 self.lending.command(disk, command, ctx.out);
             }
             Mail::Message(Message::IdleProbe(_)) => self.lending.measure(ctx.out),
+            Mail::Message(Message::ModelStore(command)) => {
+                self.models.command(disk, command, ctx.out);
+            }
             Mail::Message(_) => {}
             // The other drivers need none.
             Mail::Signal(signal) => {

@@ -10,6 +10,7 @@
 pub mod bench;
 mod faults;
 mod lending;
+mod library;
 pub mod meta;
 mod plan;
 mod run;

@@ -20,6 +20,8 @@ mod hostile;
 mod household;
 #[cfg(feature = "llama")]
 mod hub;
+#[cfg(feature = "llama")]
+mod library;
 mod local;
 #[cfg(feature = "real")]
 mod media;

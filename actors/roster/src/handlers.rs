@@ -809,6 +809,8 @@ impl Roster {
             | Message::Lender(_)
             | Message::LendingStore(_)
             | Message::IdleProbe(_)
+            | Message::Library(_)
+            | Message::ModelStore(_)
             | Message::Control(_)
             | Message::Roster(..)
             | Message::Router(_)

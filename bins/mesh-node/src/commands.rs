@@ -13,6 +13,7 @@ mod fit;
 mod import;
 mod invite;
 mod library;
+mod loading;
 mod manual;
 mod members;
 mod models;

@@ -1,7 +1,9 @@
 //! Where this user's models are, and by what names they are known.
 
 use crate::file::variable;
-use hub::{Hub, Kept, Places, Settings, Shelf};
+use hub::{Hub, Kept, Owner, Places, Settings, Shelf};
+use messages::library::Error;
+use messages::model_name::{Quantization, Unresolved};
 use std::env::home_dir;
 use std::path::{Path, PathBuf};
 
@@ -70,24 +72,47 @@ pub(crate) fn shelf(home: &Path) -> Shelf {
     Shelf::look(home, &places())
 }
 
-/// The same for a node that may have been started in another folder.
-pub(crate) fn reference_elsewhere(home: &Path, named: &str) -> Option<String> {
-    let found = reference_of(home, named)?;
-    let is_path = found == named && found != node::BUILTIN && !found.contains('=');
-    let path = is_path.then(|| node::locate(&found, home).ok());
-    Some(
-        path.flatten()
-            .map_or(found, |path| path.display().to_string()),
-    )
+/// The one model on a shelf that a name means, if any.
+pub(crate) fn resolve<'a>(
+    shelf: &'a Shelf,
+    named: &str,
+    quantization: Quantization,
+) -> Result<Option<&'a Kept>, Error> {
+    match shelf.resolve(named, &endpoint(), quantization) {
+        Ok(model) => Ok(Some(model)),
+        Err(Unresolved::NotFound) => Ok(None),
+        Err(Unresolved::Ambiguous(choices)) => {
+            let name = named.trim().to_owned();
+            Err(Error::Ambiguous { name, choices })
+        }
+    }
 }
 
-/// What a node takes for a model that the user names: itself where it is a file's name or path, or
-/// else the file of a downloaded model, or of one that another program keeps.
-pub(crate) fn reference_of(home: &Path, named: &str) -> Option<String> {
-    if named == node::BUILTIN || node::locate(named, home).is_ok() {
-        return Some(named.to_owned());
+/// What a running node takes for a model on this disk. It may run in another folder.
+pub(crate) fn reference_elsewhere(home: &Path, named: &str) -> Result<Option<String>, Error> {
+    if named == node::BUILTIN {
+        return Ok(Some(named.to_owned()));
     }
     let shelf = shelf(home);
-    let found = shelf.find(named, &endpoint()).into_iter().next();
-    found.map(Kept::reference)
+    let on_shelf = resolve(&shelf, named, Quantization::Any)?;
+    Ok(match node::locate(named, home) {
+        Ok(_) if named.contains('=') => Some(named.to_owned()),
+        Ok(path) => Some(path.display().to_string()),
+        Err(_) => on_shelf.map(Kept::reference),
+    })
+}
+
+/// What a start takes for a model that the user names: itself where it is a file's name or path, or
+/// else the file of a downloaded model, or of one that another program keeps.
+pub(crate) fn reference_of(home: &Path, named: &str) -> Result<Option<String>, Error> {
+    if named == node::BUILTIN || node::locate(named, home).is_ok() {
+        return Ok(Some(named.to_owned()));
+    }
+    let mut shelf = shelf(home);
+    // What another program downloads must not take a model from a node that serves it.
+    let is_own = |model: &Kept| matches!(model.owner, Owner::MeshNode | Owner::User);
+    if shelf.find(named, &endpoint()).into_iter().any(is_own) {
+        shelf.models.retain(is_own);
+    }
+    Ok(resolve(&shelf, named, Quantization::Any)?.map(Kept::reference))
 }

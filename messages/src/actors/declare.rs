@@ -1,6 +1,6 @@
 //! How an actor is declared, and what follows from that.
 
-use crate::ports::{control, engine, idle_probe, lending_store, nostr, store};
+use crate::ports::{control, engine, idle_probe, lending_store, model_store, nostr, store};
 use crate::{Class, DeviceId, NetworkId, NodeId, RequestId, StreamId};
 use std::fmt::Display;
 
@@ -41,6 +41,7 @@ impl Uniform for control::Command {}
 impl Uniform for engine::Command {}
 impl Uniform for idle_probe::Command {}
 impl Uniform for lending_store::Command {}
+impl Uniform for model_store::Command {}
 impl Uniform for nostr::Command {}
 impl Uniform for store::Command {}
 

@@ -61,6 +61,8 @@ pub enum Answer {
     Unsaved,
     /// From the lender: the rules in force.
     Rules(Box<Result<crate::lender::Status, super::lending_store::StoreError>>),
+    /// From the library.
+    Library(Box<crate::library::Answer>),
 }
 
 /// One issued ticket.

@@ -3,6 +3,7 @@
 
 use crate::activity::{Activity, Cursor};
 use crate::gossip_store::{AdminRequest, Setting, Shared};
+use crate::library;
 use crate::limits::{NAME_BYTES_MAX, RELAY_URL_BYTES_MAX, RELAYS_MAX};
 use crate::observer::Snapshot;
 use crate::ports::control::TicketRow;
@@ -210,6 +211,8 @@ pub enum Request {
         /// For a console: how far it has read. The answer then has the node's activity too.
         after: Option<Cursor>,
     },
+    /// A request for the library. Unlike `Load` and `Want`, it is answered with typed errors.
+    Library(library::Request),
 }
 
 /// A secret key, which nothing prints.
@@ -277,6 +280,8 @@ impl Request {
                 let minutes = valid_secs.div_ceil(60);
                 (None, format!("lets guests chat for {minutes} min"))
             }
+            Self::Library(library::Request::Load(model)) => (None, format!("loads {model}")),
+            Self::Library(library::Request::Unload(model)) => (None, format!("unloads {model}")),
             Self::Stop => (None, "stops the node".to_owned()),
             Self::GiveKey { node, .. } => (None, format!("makes {} a co-owner", node.short())),
             Self::TakeKey(_) => (None, "gives this node the key of a network".to_owned()),
@@ -296,6 +301,7 @@ impl Request {
             | Self::Conversations(Kept::Delete(_))
             | Self::Login
             | Self::Want { .. }
+            | Self::Library(_)
             | Self::KeepLoaded { .. }
             | Self::Fetch { .. }
             | Self::SharesFiles { .. } => return (None, None),
@@ -416,6 +422,8 @@ pub enum Response {
     Unsaved,
     /// The rules that are in force, as JSON, so that later releases can add to it.
     RulesInForce(String),
+    /// The library's answer.
+    Library(library::Answer),
 }
 
 /// A message with its version and length.

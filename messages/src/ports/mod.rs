@@ -7,6 +7,7 @@ pub mod gateway;
 pub mod idle_probe;
 pub mod lending_store;
 pub mod management;
+pub mod model_store;
 pub mod nostr;
 pub mod store;
 pub mod stream;

@@ -53,7 +53,7 @@ pub struct Hub {
 
 impl Hub {
     /// The hub's address for those who name none.
-    pub const ENDPOINT: &str = "https://huggingface.co";
+    pub const ENDPOINT: &str = messages::model_name::DEFAULT_HUB;
 
     /// A client of the hub. It uses the proxy that the environment names.
     ///

@@ -2,7 +2,6 @@
 //!
 //! | file       | what it holds                                                      |
 //! |------------|--------------------------------------------------------------------|
-//! | `name`     | what a user may call a model of the hub                            |
 //! | `listing`  | the models among the files of a repository                         |
 //! | `client`   | questions to the hub                                               |
 //! | `members`  | the same files from members of a network                           |
@@ -17,7 +16,6 @@ mod client;
 mod download;
 mod listing;
 mod members;
-mod name;
 mod part;
 mod shelf;
 #[cfg(test)]
@@ -28,5 +26,5 @@ pub use download::{Downloaded, Progress, Sources, download, is_begun, is_busy};
 pub use driver_llama::is_draft;
 pub use listing::{RemoteFile, Variant, by_quant, projector, variants};
 pub use members::{Ask, Members};
-pub use name::{HubName, Pick};
+pub use messages::model_name::{HubName, Pick};
 pub use shelf::{Kept, Owner, Places, Shelf, model_name};

@@ -1,8 +1,8 @@
 //! Models on this disk: those that mesh-node downloaded, and those that other programs keep.
 
 use crate::listing::split;
-use crate::name::{HubName, Pick};
-use driver_llama::{OllamaManifest, is_companion, is_draft};
+use driver_llama::{MEMBERS_FOLDER, OllamaManifest, is_companion, is_draft, real_path, repo_of};
+use messages::model_name::{Named, Quantization, Unresolved, matching, resolve};
 use messages::wire::files::whisper_name;
 use std::collections::BTreeSet;
 use std::fs;
@@ -37,6 +37,8 @@ pub enum Owner {
     LlamaCpp,
     /// The cache of the hub's own programs.
     Hub,
+    /// It lies in some other folder, and the user has named it by its path.
+    Elsewhere,
 }
 
 impl Owner {
@@ -50,6 +52,7 @@ impl Owner {
             Self::LmStudio => "LM Studio",
             Self::LlamaCpp => "llama.cpp",
             Self::Hub => "Hugging Face cache",
+            Self::Elsewhere => "another folder",
         }
     }
 }
@@ -88,7 +91,7 @@ impl Shelf {
     /// Where those are that members gave, each in a folder with its id.
     #[must_use]
     pub fn of_members(home: &Path) -> PathBuf {
-        Self::downloads(home).join(MEMBERS)
+        Self::downloads(home).join(MEMBERS_FOLDER)
     }
 
     /// Looks for models. Folders that cannot be read have none.
@@ -121,44 +124,58 @@ impl Shelf {
         Self { models }
     }
 
-    /// The models that a user means by a name: their own name, or their repository's.
+    /// The model of this file, if it is among them.
     #[must_use]
-    pub fn find(&self, text: &str, endpoint: &str) -> Vec<&Kept> {
-        let text = text.trim();
-        let plain = text.strip_suffix(":latest").unwrap_or(text);
-        let plain = plain.strip_suffix(".gguf").unwrap_or(plain);
-        let by_name = self.models.iter();
-        let by_name: Vec<&Kept> = by_name
-            .filter(|model| model.name.eq_ignore_ascii_case(plain))
-            .collect();
-        let named = HubName::parse(text, endpoint);
-        match named.filter(|_| by_name.is_empty()) {
-            Some(named) => self.of_repo(&named),
-            None => by_name,
+    pub fn at(&self, file: &Path) -> Option<&Kept> {
+        let file = real_path(file);
+        self.models.iter().find(|it| real_path(&it.path) == file)
+    }
+
+    /// Adds a file that the user has named by its path, unless it is among them.
+    pub fn add(&mut self, name: String, file: PathBuf) {
+        if self.at(&file).is_none() {
+            self.models.extend(kept(name, file, Owner::Elsewhere));
         }
     }
 
-    fn of_repo(&self, named: &HubName) -> Vec<&Kept> {
-        let is_it = |model: &&Kept| {
-            let repo = model.repo.as_ref();
-            let is_repo = repo.is_some_and(|repo| repo.eq_ignore_ascii_case(&named.repo));
-            let name = model.name.to_ascii_uppercase();
-            is_repo
-                && match &named.pick {
-                    Pick::Best => true,
-                    Pick::Quant(quant) => name.contains(&quant.to_ascii_uppercase()),
-                    Pick::File(file) => model.path.ends_with(file),
-                }
-        };
-        let found: Vec<&Kept> = self.models.iter().filter(is_it).collect();
-        let Pick::Quant(quant) = &named.pick else {
-            return found;
-        };
-        // `Q6_K` is not `Q6_K_L`.
-        let quant = quant.to_ascii_uppercase();
-        let is_exact = |it: &&Kept| it.name.to_ascii_uppercase().ends_with(&quant);
-        let exact: Vec<&Kept> = found.iter().copied().filter(is_exact).collect();
-        if exact.is_empty() { found } else { exact }
+    /// The models that a user means by a name: their own name, or their repository's.
+    #[must_use]
+    pub fn find(&self, text: &str, endpoint: &str) -> Vec<&Kept> {
+        matching(text, endpoint, self.models.iter())
+    }
+
+    /// The one model that a user means by a name.
+    ///
+    /// # Errors
+    /// [`Unresolved`].
+    pub fn resolve(
+        &self,
+        text: &str,
+        endpoint: &str,
+        quantization: Quantization,
+    ) -> Result<&Kept, Unresolved> {
+        resolve(text, endpoint, self.models.iter(), quantization)
+    }
+}
+
+impl Named for Kept {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn path(&self) -> &str {
+        self.path.to_str().unwrap_or_default()
+    }
+
+    fn repo(&self) -> Option<&str> {
+        self.repo.as_deref()
+    }
+
+    /// Two programs may each have downloaded the same file. Reading both would take minutes.
+    fn is_copy_of(&self, other: &Self) -> bool {
+        let is_same_download = self.repo.is_some()
+            && (&self.repo, &self.name, self.bytes) == (&other.repo, &other.name, other.bytes);
+        is_same_download || real_path(&self.path) == real_path(&other.path)
     }
 }
 
@@ -242,13 +259,10 @@ fn kept(name: String, path: PathBuf, owner: Owner) -> Option<Kept> {
 
 /// A model below `ORG/REPO` of a folder.
 fn of_repository(root: &Path, path: PathBuf, owner: Owner) -> Option<Kept> {
-    let inside = path.strip_prefix(root).ok()?;
-    let mut parts = inside.iter().filter_map(|part| part.to_str());
-    let is_repo = |(org, repo): &(&str, &str)| *org != MEMBERS && !repo.ends_with(".gguf");
-    let repo = Some((parts.next()?, parts.next()?)).filter(is_repo);
-    let repo = repo.map(|(org, repo)| format!("{org}/{repo}"));
+    // A file directly in the folder belongs to no such model.
+    path.strip_prefix(root).ok()?.iter().nth(1)?;
     Some(Kept {
-        repo,
+        repo: repo_of(root, &path),
         ..plain(path, owner)?
     })
 }
@@ -362,8 +376,6 @@ fn files_below_any(folder: &Path, depth: u32) -> Vec<PathBuf> {
     found
 }
 
-/// The folder of models that came from members: no organisation of the hub has such a name.
-const MEMBERS: &str = "_members";
 /// `ORG/REPO/FOLDER/FILE`.
 const DEPTH: u32 = 4;
 /// Entries of a folder: more than any collection of models has.

@@ -88,6 +88,16 @@ pub enum ReturnReason {
     StartFailed,
 }
 
+impl From<ReturnReason> for messages::library::Error {
+    /// Only nodes with an engine for model files have a library.
+    fn from(why: ReturnReason) -> Self {
+        match why {
+            ReturnReason::NoActor => Self::NoEngine,
+            ReturnReason::Busy | ReturnReason::ParkFull | ReturnReason::StartFailed => Self::Busy,
+        }
+    }
+}
+
 impl ReturnReason {
     /// Whether the actor had no room, and is not gone.
     #[must_use]

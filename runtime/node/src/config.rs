@@ -1,9 +1,9 @@
 //! What a node is told at its start.
 
 pub use driver_llama::ModelSettings;
+pub use driver_llama::plan::{Helpers, LlamaSettings};
 use host::LogTail;
 use messages::{Name, Neighbourhood, RelayAccess};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -18,34 +18,6 @@ pub enum Engine {
         /// Tokens per second of each job; 0 is as fast as possible.
         rate: u32,
     },
-}
-
-/// How llama.cpp runs the models. What is left open follows the machine: its cores, its free
-/// memory, and each model's own context.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LlamaSettings {
-    /// Threads of computation.
-    pub threads: Option<u32>,
-    /// Tokens of a request with its answer at most.
-    pub context: Option<u32>,
-    /// Requests of each model that are computed at once.
-    pub parallel: Option<u32>,
-    /// Layers that are put on GPUs, where the program was built for them; 0: the processor
-    /// computes all.
-    pub gpu_layers: Option<u32>,
-    /// The GPUs that are used, as llama.cpp calls them; none: all.
-    pub devices: Vec<String>,
-    /// Bytes of memory that models and running requests may use together on each device.
-    pub memory: Option<u64>,
-    /// Whether an answer that goes on at another node of the same build, processor and settings is
-    /// byte-identical to an unbroken one. It costs most of the speed where several requests run at
-    /// once.
-    pub exact: bool,
-    /// Variables for the engine's process, which has no others: `CUDA_VISIBLE_DEVICES` and the
-    /// like.
-    pub environment: Vec<(String, String)>,
-    /// What holds for single models instead, by their names.
-    pub models: BTreeMap<String, ModelSettings>,
 }
 
 /// What a node may be told besides its [`Config`].
@@ -77,16 +49,6 @@ pub struct Called {
     pub person: Name,
 }
 
-/// The members that compute the first layers of models, each by the name of a person or a computer,
-/// or by an id. Such a model is split over this computer and one of them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Helpers {
-    /// Those of the largest model that the node serves at its start.
-    pub largest: Vec<String>,
-    /// Those of single models, by the models' names.
-    pub models: BTreeMap<String, Vec<String>>,
-}
-
 /// What a node may be told besides its [`Settings`]. Begin with the default: it gets more fields.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -103,6 +65,9 @@ pub struct Options {
     /// Whether the engines of its own models run without their sandbox. Documents and parts of
     /// members' models are always read in one.
     pub is_unconfined: bool,
+    /// The address of the user's hub, if that is not Hugging Face. Names of models may begin with
+    /// it. The node sends nothing there.
+    pub hub: Option<String>,
 }
 
 /// What a node is told at its start.

@@ -4,7 +4,7 @@ use crate::admins::Admins;
 use crate::config::Called;
 use crate::hardware::host_name;
 use crate::keyring::{Keyring, OwnNetwork};
-use crate::loading::Models;
+use crate::models::Models;
 use crate::networks::{JoinError, close_community, membership_of};
 use crate::nostr_keys::NostrKeys;
 use crate::presence::Presence;
@@ -22,7 +22,7 @@ use messages::catalog_publisher::Machine;
 use messages::lender::Status;
 use messages::ports::management::Secret;
 use messages::roster::Seed;
-use messages::{DeviceId, List, Name, Neighbourhood, NetworkId, NodeId, Relay};
+use messages::{DeviceId, List, ModelId, Name, Neighbourhood, NetworkId, NodeId, Relay};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -54,7 +54,8 @@ pub(crate) struct NodeDuties {
     pub(crate) log: LogTail,
     pub(crate) home: PathBuf,
     pub(crate) front: Front,
-    pub(crate) models: Models,
+    /// Nothing where it has no engine for model files.
+    pub(crate) models: Option<Models>,
     /// The stages that it computes for members.
     pub(crate) helping: driver_llama::Helping,
 }
@@ -67,6 +68,16 @@ impl NodeDuties {
         let joined = self.database.memberships()?.into_iter();
         let all = std::iter::once(own).chain(joined);
         Ok(all.map(|membership| self.seed(membership)).collect())
+    }
+
+    /// Whether one of its engines computes an answer.
+    pub(crate) fn is_computing(&self) -> bool {
+        self.models.iter().any(|it| it.engines.are_answering())
+    }
+
+    /// The files of a model that it serves.
+    pub(crate) fn model_file(&self, id: ModelId) -> Option<driver_llama::ModelFile> {
+        self.models.as_ref()?.engines.file(id)
     }
 
     fn seed(&self, membership: Membership) -> Seed {
@@ -140,12 +151,12 @@ impl Duties for NodeDuties {
     }
 
     fn describe_rules(&self, status: Status) -> Result<Response, String> {
-        let engines = self.models.0.as_ref();
+        let models = self.models.as_ref();
         let in_force = RulesInForce {
             rules: status.rules,
             is_unsaved: status.is_unsaved,
             is_idle_unknown: status.is_idle_unknown,
-            helpers: engines.map(|it| it.partners.helpers()).unwrap_or_default(),
+            helpers: models.map(|it| it.partners.helpers()).unwrap_or_default(),
         };
         let json = serde_json::to_string(&in_force).map_err(|error| error.to_string())?;
         Ok(Response::RulesInForce(json))
@@ -186,24 +197,8 @@ impl Duties for NodeDuties {
         admins.ok()?.role(peer)
     }
 
-    fn has_model(&self, model: &str) -> bool {
-        self.models.has(model)
-    }
-
-    fn want(&self, model: &str) -> Result<(), String> {
-        self.models.want(model)
-    }
-
-    fn keep_loaded(&self, model: &str, time: Duration) {
-        self.models.keep_loaded(model, time);
-    }
-
     fn shares_files(&self, network: NetworkId) -> Result<bool, String> {
         shares_files(&self.database, network)
-    }
-
-    fn set_loaded(&self, model: &str, is_loaded: bool) -> Result<(), String> {
-        self.models.set_loaded(model, is_loaded)
     }
 
     fn conversations(&self, what: &Kept) -> Result<Response, String> {

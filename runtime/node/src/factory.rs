@@ -1,12 +1,11 @@
 //! Builds the drivers of one node, at each of their starts.
 
 use crate::duties::NodeDuties;
-use crate::loading::Engines;
 use driver_control::{ControlConfig, ControlSocket, Socket};
 use driver_http::HttpGateway;
 use driver_idle::IdleProbe;
 use driver_iroh::{IrohConfig, IrohTransport};
-use driver_llama::LlamaEngine;
+use driver_llama::{Engines, LlamaEngine, ModelStore};
 use driver_nostr::NostrClient;
 use driver_scripted::{ScriptedConfig, ScriptedEngine};
 use driver_store::RedbStore;
@@ -76,10 +75,15 @@ impl DriverFactory for Factory {
             Address::LendingStore => Box::new(LendingStore::new(node.lending.clone(), port)),
             Address::IdleProbe => {
                 let node = Arc::clone(node);
-                let is_computing = move || node.models.are_answering() || node.helping.is_helping();
+                let is_computing = move || node.is_computing() || node.helping.is_helping();
                 Box::new(IdleProbe::new(Arc::new(is_computing), port))
             }
+            Address::ModelStore => {
+                let models = node.models.as_ref().ok_or("this node has no model files")?;
+                Box::new(ModelStore::new(Arc::clone(&models.engines), port))
+            }
             Address::Stream(_)
+            | Address::Library
             | Address::Lender
             | Address::Worker(_)
             | Address::Roster(_)

@@ -55,7 +55,6 @@ impl Borrower for Asking {
         let engines = self
             .node
             .models
-            .0
             .as_ref()
             .filter(|_| driver_llama::HAS_LLAMA);
         engines
@@ -68,7 +67,7 @@ impl Borrower for Asking {
         let home = &self.node.home;
         let named = in_home(name, home).into_iter();
         let named = named.filter_map(|path| resolve(&path.display().to_string(), home).ok());
-        let mut all = self.node.models.file(id).into_iter().chain(named);
+        let mut all = self.node.model_file(id).into_iter().chain(named);
         all.find(|model| model.id() == id && model.unchanged().is_ok())
     }
 }

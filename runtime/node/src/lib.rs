@@ -12,8 +12,7 @@ mod helper_names;
 mod helping;
 mod keyring;
 mod listen;
-mod llama;
-mod loading;
+mod models;
 mod networks;
 mod node;
 mod node_access;
@@ -22,7 +21,6 @@ mod presence;
 mod readiness;
 mod readmission;
 mod rules;
-mod served;
 mod sharing;
 mod splits;
 mod traces;
@@ -39,27 +37,26 @@ pub use driver_http::{
     status_json,
 };
 pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
+pub use driver_llama::plan::{Capacity, Fit, InUse, check as check_llama, fit_of, fits_of, in_use};
 pub use driver_llama::{
-    BUILTIN, Confinement, Device, DeviceKind, ENGINE_MARKER, HAS_GPU, confinement, devices,
-    engine_main, gguf, locate, means, name_of, remember_digest, remove_stages, resolve,
+    BUILTIN, CONTEXT_USUAL, Confinement, Device, DeviceKind, ENGINE_MARKER, HAS_GPU, confinement,
+    devices, engine_main, gguf, locate, means, name_of, real_path, remember_digest, remove_stages,
+    resolve,
 };
 pub use driver_store as store;
 pub use driver_store::lending::{
     USAGE_DAYS, UsageRow, date_of, read_rules, read_usage, write_rules,
 };
+pub use driver_store::served::remove as unserve;
 pub use driver_upstream::Upstream;
 pub use hardware::{free_disk, host_name};
 pub use host::{LogTail, escape_controls};
 pub use keyring::{OwnNetwork, key_file};
 pub use lending;
-pub use llama::{
-    CONTEXT_USUAL, Capacity, Fit, InUse, check as check_llama, fit_of, fits_of, in_use,
-};
 pub use networks::{JoinError, close_community, membership_of};
 pub use node::{Node, StartError};
 pub use nostr_keys::{NOSTR_KEY_FILE, nostr_secret};
 pub use rules::RulesInForce;
-pub use served::remove as unserve;
 pub use split::size;
 pub use traces::install_tls;
 

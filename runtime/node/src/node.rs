@@ -6,19 +6,18 @@ use crate::factory::{EngineConfig, Factory};
 use crate::hardware::{machine_of, megabytes};
 use crate::keyring::{Keyring, OwnNetwork};
 use crate::listen::{everywhere, exactly};
-use crate::llama::{Capacity, memory_limit};
-use crate::loading::{Engines, Models};
+use crate::models::Models;
 use crate::networks::{JoinError, close_community, learn_tickets, opened_by};
 use crate::node_access::LocalAccess;
 use crate::nostr_keys::NostrKeys;
 use crate::presence::{Presence, keep_noting};
 use crate::readiness::ReadinessCheck;
 use crate::readmission::keep_asking;
-use crate::served;
 use crate::traces::{Traces, exporter};
 use driver_control::{PlaceError, Socket};
 use driver_http::{Addresses, ApiKey, Front, HttpConfig, HttpLimits, Readiness};
 use driver_iroh::IrohConfig;
+use driver_llama::plan::memory_limit;
 use driver_scripted::ScriptedConfig;
 use driver_store::lending::{LendingFiles, read_rules};
 use driver_store::{
@@ -221,8 +220,8 @@ impl Node {
         let rules = read_rules(home.path()).map_err(text)?;
         let presence = Arc::new(Presence::open(home.path()));
         let exporter = exporter(settings.otlp.as_deref(), me)?;
-        let (engine, models, vram) =
-            engine_of(purpose, &config, (&settings.llama, &options), &home)?;
+        let (engine, models) = engine_of(purpose, &config, (&settings.llama, &options), &home)?;
+        let vram = models.as_ref().map_or(0, |models| models.vram);
         let ready = Readiness::not_yet("the node is starting");
         let (boot, session_boot) = next_boot(&database, clock.now().wall)?;
         let state = (&ready, &rules, &presence);
@@ -290,13 +289,16 @@ impl Node {
     /// The names of its own models.
     #[must_use]
     pub fn models(&self) -> Vec<String> {
-        self.duties.models.names()
+        let models = self.duties.models.iter();
+        models.flat_map(|it| it.engines.names()).collect()
     }
 
     /// Has its engines give their memory back after so long without a request; nothing: models stay
     /// in memory. The next request loads its model again.
     pub fn unload_idle_after(&self, time: Option<Duration>) {
-        self.duties.models.unload_idle_after(time);
+        if let Some(models) = &self.duties.models {
+            models.engines.unload_idle_after(time);
+        }
     }
 
     /// Its actors, for tests and consoles.
@@ -410,6 +412,7 @@ async fn start_actors(
         workers,
         machine: duties.machine.clone(),
         control: true,
+        library: duties.models.as_ref().map(|it| it.library.clone()),
     };
     let children = plan.children();
     let expected = children.iter().map(|child| child.at).collect();
@@ -424,9 +427,9 @@ async fn start_actors(
     let mut look = ReadinessCheck::begin(directory, expected, &duties.home, &duties.ready).await;
     let (presence, log) = (Arc::clone(&duties.presence), duties.log.clone());
     look.spawn(keep_noting(presence, log, Arc::clone(directory)));
-    if let Some(engines) = &duties.models.0 {
-        let _ = engines.partners.node.set(Arc::downgrade(&duties));
-        look.spawn(crate::splits::keep_advising(Arc::clone(engines)));
+    if let Some(models) = &duties.models {
+        let _ = models.partners.node.set(Arc::downgrade(&duties));
+        look.spawn(crate::splits::keep_advising(models.clone()));
     }
     look.spawn(crate::helping::keep_removing_stages(Arc::clone(&duties)));
     look.spawn(keep_asking(duties));
@@ -487,21 +490,20 @@ fn http_config(
     })
 }
 
-/// What serves the configured models, those that can be unloaded, and the bytes that they may use
-/// on GPUs; nothing where there are none.
+/// What serves the configured models, and their files if they have any.
 fn engine_of(
     purpose: Purpose,
     config: &Config,
     (settings, options): (&LlamaSettings, &Options),
     home: &Home,
-) -> Result<(Option<EngineConfig>, Models, u64), StartError> {
+) -> Result<(Option<EngineConfig>, Option<Models>), StartError> {
     let may_have_models = match config.engine {
         Engine::Scripted { .. } => !config.models.is_empty(),
         // Without a program for the engine there is none, and models cannot be added.
         Engine::Llama => !config.models.is_empty() || !config.engine_command.is_empty(),
     };
     if !may_have_models || purpose != Purpose::Clients {
-        return Ok((None, Models::default(), 0));
+        return Ok((None, None));
     }
     match config.engine {
         Engine::Scripted { rate } => {
@@ -516,7 +518,7 @@ fn engine_of(
                 device: DEVICE,
                 slots: settings.parallel.unwrap_or(SCRIPTED_SLOTS),
             };
-            Ok((Some(EngineConfig::Scripted(scripted)), Models::default(), 0))
+            Ok((Some(EngineConfig::Scripted(scripted)), None))
         }
         Engine::Llama => {
             if config.models.iter().any(|model| model == "scripted") {
@@ -524,27 +526,10 @@ fn engine_of(
                     "the model `scripted` needs --engine scripted".to_owned(),
                 ));
             }
-            let mut references = config.models.clone();
-            let added = served::read(home.path()).unwrap_or_else(|error| {
-                tracing::warn!("{}: {error}", home.path().join("served").display());
-                Vec::new()
-            });
-            references.extend(added.into_iter().filter(|it| !config.models.contains(it)));
-            let command = &config.engine_command;
-            let here = Capacity::of_this_machine(command, settings).map_err(StartError::Config)?;
-            let vram = here
-                .gpus()
-                .map(|it| it.total.min(settings.memory.unwrap_or(u64::MAX)))
-                .sum();
-            let engines = Engines::start(
-                (&references, options),
-                command,
-                (settings, here),
-                home.path(),
-            );
-            let engines = engines.map_err(StartError::Config)?;
-            let models = Models(Some(Arc::clone(&engines)));
-            Ok((Some(EngineConfig::Llama(engines)), models, vram))
+            let models = Models::start(home.path(), config, settings, options);
+            let models = models.map_err(StartError::Config)?;
+            let engine = EngineConfig::Llama(Arc::clone(&models.engines));
+            Ok((Some(engine), Some(models)))
         }
     }
 }
@@ -590,9 +575,9 @@ fn workers_of(
 
 /// The transport that gives members answers, files and stages, by this node's rules.
 fn lending_by(duties: &Arc<NodeDuties>, transport: IrohConfig) -> IrohConfig {
-    let engines = duties.models.0.as_ref();
+    let models = duties.models.as_ref();
     IrohConfig {
-        stages: engines
+        stages: models
             .map(|it| Arc::clone(&it.partners.stages))
             .unwrap_or_default(),
         stage_host: Some(Arc::clone(duties) as _),

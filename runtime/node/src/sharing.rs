@@ -52,7 +52,7 @@ impl Library for NodeDuties {
         let (FileQuestion::Files(id)
         | FileQuestion::Digests(PieceId { model: id, .. })
         | FileQuestion::Piece(PieceId { model: id, .. })) = question;
-        match self.models.file(id).filter(|model| model.name != BUILTIN) {
+        match self.model_file(id).filter(|model| model.name != BUILTIN) {
             None => refused("it does not serve this model"),
             // Another file may have taken the place of the one that was digested.
             Some(model) => match model.unchanged() {
@@ -66,7 +66,7 @@ impl Library for NodeDuties {
     }
 
     fn is_answering(&self) -> bool {
-        self.models.are_answering()
+        self.is_computing()
     }
 }
 

@@ -1,15 +1,13 @@
 //! This node as the owner of split models: which members may help, and with whom a model would fit.
 
-use crate::config::{Helpers, LlamaSettings};
 use crate::duties::NodeDuties;
 use crate::helper_names::{HelperNames, Network, Pin};
-use crate::llama::{Capacity, Found, computer};
-use crate::loading::Engines;
+use crate::models::Models;
 use crate::readiness::snapshot_of;
 use crate::sharing::{serves_members, shares_files};
 use driver_iroh::Stages;
-use driver_llama::gguf::Sequences;
-use driver_llama::{Computer, Connecting, Lookup, Members, ModelFile, means, rooms};
+use driver_llama::plan::{Capacity, LlamaSettings, computer, least};
+use driver_llama::{Computer, Connecting, Lookup, Members, rooms};
 use driver_store::Membership;
 use host::Locked;
 use messages::observer::Snapshot;
@@ -148,45 +146,14 @@ fn helpers(
     }
 }
 
-/// The helpers of each model that is split, by its name.
-pub(crate) fn helpers_of(
-    helpers: &Helpers,
-    found: &Found,
-) -> Result<BTreeMap<String, Vec<String>>, String> {
-    let mut all = helpers.models.values().flatten().chain(&helpers.largest);
-    if all.any(|name| name.trim().is_empty()) {
-        return Err("with needs the name of a person or a computer, as in --with ben".to_owned());
-    }
-    let own = |model: &ModelFile| {
-        let mut keys = helpers.models.iter().filter(|(_, with)| !with.is_empty());
-        let (_, with) = keys.find(|(key, _)| means(key, &model.name))?;
-        Some((model.name.clone(), with.clone()))
-    };
-    let mut splits: BTreeMap<_, _> = found.served().filter_map(own).collect();
-    if !helpers.largest.is_empty() {
-        match found.served().max_by_key(|model| model.bytes()) {
-            Some(model) => drop(splits.insert(model.name.clone(), helpers.largest.clone())),
-            None => tracing::warn!("with has no effect: name the model to split with --model"),
-        }
-    }
-    Ok(splits)
-}
-
-/// Bytes of a whole model with the shortest context that is of use.
-pub(crate) fn least(model: &ModelFile) -> u64 {
-    let context = model.header.context_length.min(split::CONTEXT_LEAST);
-    let caches = (model.header.cache).bytes(context.into(), Sequences::unified(1));
-    model.bytes().saturating_add(caches)
-}
-
 /// Says of each model that is too large which members would have room, as long as the node runs.
-pub(crate) async fn keep_advising(engines: Arc<Engines>) {
+pub(crate) async fn keep_advising(own: Models) {
     let mut said = BTreeMap::new();
     for look in 0_u64.. {
         tokio::time::sleep(LOOK).await;
-        let asked = Arc::clone(&engines);
+        let asked = own.clone();
         let seen = spawn_blocking(move || {
-            let models = Some(asked.too_large()).filter(|models| !models.is_empty())?;
+            let models = Some(asked.engines.too_large()).filter(|models| !models.is_empty())?;
             Some((models, snapshot_of(&asked.partners.home)?))
         });
         let Ok(Some((models, snapshot))) = seen.await else {
@@ -200,7 +167,7 @@ pub(crate) async fn keep_advising(engines: Arc<Engines>) {
             if before.0.replace(peers.clone()).as_ref() == Some(&peers) && look % LOOKS_AGAIN != 0 {
                 continue;
             }
-            let (members, name) = (Arc::clone(&engines.partners), model.name.clone());
+            let (members, name) = (Arc::clone(&own.partners), model.name.clone());
             let sizes = [least(&model), here.room].map(size);
             let advice = advice(rooms(members, (model, here), &peers).await, &snapshot);
             if before.1 != advice {
@@ -209,7 +176,7 @@ pub(crate) async fn keep_advising(engines: Arc<Engines>) {
                     sizes[0],
                     sizes[1]
                 );
-                engines.advise(&name, advice.clone());
+                own.engines.advise(&name, advice.clone());
                 before.1 = advice;
             }
         }

@@ -5,6 +5,7 @@
 //! ├─ store        database, identity files; the lender's files
 //! ├─ observer     the node's snapshot
 //! ├─ lender       who may use this computer; its idle probe
+//! ├─ library      which models it serves; their store
 //! ├─ transport    one endpoint for all networks
 //! ├─ gateway      Router, HTTP server, control socket; requests [dynamic]: RequestProxy
 //! ├─ inference    per device: engine and InferenceWorker
@@ -48,6 +49,7 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> 
         Seed::Worker(seed) => erased(::inference_worker::InferenceWorker::new(seed.clone(), ctx)),
         Seed::Observer => erased(::observer::Observer::new(ctx)),
         Seed::Lender => erased(::lender::Lender::new(ctx)),
+        Seed::Library(seed) => erased(::library::Library::new(seed.clone(), ctx)),
         Seed::Driver => return Err(NotAMachine),
     })
 }
@@ -63,6 +65,8 @@ pub struct Plan {
     pub machine: Machine,
     /// Whether it has a control socket.
     pub control: bool,
+    /// Its library, if it has an engine for model files.
+    pub library: Option<messages::library::Seed>,
 }
 
 impl Plan {
@@ -80,6 +84,10 @@ impl Plan {
             Child::driver(Address::IdleProbe),
             Child::new(Address::Lender, Seed::Lender),
         ];
+        if let Some(seed) = &self.library {
+            children.push(Child::driver(Address::ModelStore));
+            children.push(Child::new(Address::Library, Seed::Library(seed.clone())));
+        }
         if self.control {
             children.push(Child::driver(Address::Control));
         }

@@ -186,7 +186,9 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::Publisher(_)
         | Address::Nostr(_)
         | Address::LendingStore
-        | Address::IdleProbe => &[],
+        | Address::IdleProbe
+        | Address::ModelStore => &[],
+        Address::Library => &[("models", 256), ("tasks", 1_024)],
         Address::Lender => &[("waiting", 8_192)],
     }
 }

@@ -148,10 +148,17 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         }
         Message::Control(_) => matches!(
             who,
-            Address::Roster(_) | Address::GossipStore(_) | Address::Observer | Address::Lender
+            Address::Roster(_)
+                | Address::GossipStore(_)
+                | Address::Observer
+                | Address::Lender
+                | Address::Library
         ),
         Message::Lender(input) => lender_hears(who, input),
         Message::LendingStore(_) | Message::IdleProbe(_) => who == Address::Lender,
+        Message::Library(messages::library::Input::Store(_)) => who == Address::ModelStore,
+        Message::Library(_) => matches!(who, Address::Control | Address::Gateway),
+        Message::ModelStore(_) => who == Address::Library,
     }
 }
 
@@ -264,7 +271,7 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
         Command::Verdict { .. } | Command::Keys(_) => who == Address::Lender,
         Command::Answer { answer, .. } => match matches!(**answer, control::Answer::Snapshot(_)) {
             true => who == Address::Observer,
-            false => matches!(who, Address::GossipStore(_)),
+            false => matches!(who, Address::GossipStore(_) | Address::Library),
         },
     }
 }

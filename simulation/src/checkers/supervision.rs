@@ -174,6 +174,8 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         | Address::Nostr(_)
         | Address::Lender
         | Address::LendingStore
-        | Address::IdleProbe => true,
+        | Address::IdleProbe
+        | Address::Library
+        | Address::ModelStore => true,
     }
 }

@@ -4,6 +4,7 @@
 mod connected;
 mod flows;
 mod lending;
+mod library;
 mod limits;
 mod membership;
 pub(crate) mod plant;

@@ -3,6 +3,7 @@
 pub(crate) mod engine;
 pub(crate) mod gateway;
 pub(crate) mod lending;
+pub(crate) mod model_store;
 pub(crate) mod nostr;
 pub(crate) mod store;
 pub(crate) mod transport;

@@ -166,6 +166,8 @@ pub(crate) struct Disk {
     report: DiskReport,
     /// The lender's files, which lie beside the database.
     pub(crate) lending: super::lending::Files,
+    /// So do the library's.
+    pub(crate) library: super::model_store::Files,
 }
 
 impl Disk {

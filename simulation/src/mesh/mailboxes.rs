@@ -8,7 +8,7 @@ use messages::lender;
 use messages::observer::FactKey;
 use messages::peer_session::LinkLoss;
 use messages::ports::{gateway, store, transport};
-use messages::ports::{idle_probe, lending_store};
+use messages::ports::{idle_probe, lending_store, model_store};
 use messages::request_proxy::Failure;
 use messages::{
     Address, DeviceId, LinkId, List, Message, NetworkId, NodeId, RequestId, Token,
@@ -117,6 +117,16 @@ fn late_update(who: Address) -> Option<Message> {
             Message::LendingStore(lending_store::Command::Terms(lending_store::Terms::NOTHING))
         }
         Address::IdleProbe => Message::IdleProbe(idle_probe::Command::Measure),
+        Address::Library => {
+            let outcome = model_store::Outcome::Applied { is_saved: true };
+            let token = Token(0);
+            let event = Box::new(model_store::Event { token, outcome });
+            Message::Library(messages::library::Input::Store(event))
+        }
+        Address::ModelStore => Message::ModelStore(model_store::Command {
+            token: Token(0),
+            operation: model_store::Operation::Scan,
+        }),
         // An engine takes its commands at once, and keeps them while it stands still.
         Address::Engine(_)
         | Address::Stream(_)

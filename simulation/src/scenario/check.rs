@@ -222,6 +222,11 @@ impl File {
             | Fault::Pause(node)
             | Fault::Resume(node)
             | Fault::Limit { node, .. }
+            | Fault::PutModel { node, .. }
+            | Fault::DeleteModel { node, .. }
+            | Fault::LoadModel { node, .. }
+            | Fault::UnloadModel { node, .. }
+            | Fault::WantModel { node, .. }
             | Fault::Permit { node, .. }
             | Fault::Edit { node, .. } => self.who(node),
             Fault::KillActor { node, actor } | Fault::Fill(Fill { node, actor, .. }) => {
@@ -356,6 +361,7 @@ impl File {
             | Expectation::RecordFigure(FigureAt { node, .. })
             | Expectation::Refusals(Refusals { node, .. })
             | Expectation::Models { node, .. }
+            | Expectation::Library { node, .. }
             | Expectation::Durable(node)
             | Expectation::Permission { node, .. }
             | Expectation::Prompt { node, .. }

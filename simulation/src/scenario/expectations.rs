@@ -81,6 +81,7 @@ impl Run<'_> {
             Expectation::Refusals(refusals) => self.refusals(refusals),
             Expectation::Ended(ended) => self.ended(ended),
             Expectation::Models { node, are } => self.models(node, are),
+            Expectation::Library { node, has } => self.library(node, has),
             Expectation::Alive { node, actor } => self.alive(node, actor),
             Expectation::Agree(nodes) => self.agree(nodes),
             Expectation::Records(at) => {
@@ -357,6 +358,14 @@ impl Run<'_> {
         let shown: Vec<String> = shown.iter().map(|it| it.name.to_string()).collect();
         ensure(shown == are, || {
             format!("node {node} shows the models {shown:?}")
+        })
+    }
+
+    fn library(&self, node: &Who, has: &[String]) -> Result<(), String> {
+        let node = self.node(node)?;
+        let models = self.mesh.library(node);
+        ensure(models == has, || {
+            format!("the library of node {node} has {models:?}")
         })
     }
 

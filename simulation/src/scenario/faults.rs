@@ -8,6 +8,7 @@ use crate::{ClientId, DiskFault, EngineFault, Mesh};
 use kernel::Entropy;
 use kernel::scripted::ANSWER_TOKENS;
 use messages::gossip_store::{AdminRequest, Setting};
+use messages::library::Request;
 use messages::{Accepting, Address, DeviceId};
 
 impl Run<'_> {
@@ -74,6 +75,27 @@ impl Run<'_> {
             Fault::Pause(node) => self.on(node, Mesh::is_up, |mesh, at| mesh.pause(at, true)),
             Fault::Resume(node) => self.on(node, Mesh::is_up, |mesh, at| mesh.pause(at, false)),
             Fault::Limit { node, requests } => self.limit(node, *requests),
+            Fault::PutModel {
+                node,
+                path,
+                weights,
+                gib,
+            } => self.at(node, |mesh, at| {
+                mesh.put_model(at, path, *weights, *gib);
+                true
+            }),
+            Fault::DeleteModel { node, path } => {
+                self.at(node, |mesh, at| mesh.delete_model(at, path))
+            }
+            Fault::LoadModel { node, model } => {
+                self.ask_library(node, Request::Load(model.clone()))
+            }
+            Fault::UnloadModel { node, model } => {
+                self.ask_library(node, Request::Unload(model.clone()))
+            }
+            Fault::WantModel { node, model } => {
+                self.ask_library(node, Request::Offer(model.clone()))
+            }
             Fault::Permit { node, tool, mode } => self.at(node, |mesh, at| {
                 mesh.is_up(at) && mesh.permit(at, tool, *mode)
             }),
@@ -101,6 +123,7 @@ impl Run<'_> {
         }
         self.fault_history.engines_stood |= makes_engines_stand(fault);
         self.fault_history.has_rules |= matches!(fault, Fault::Pause(_) | Fault::Limit { .. });
+        self.fault_history.has_model_files |= matches!(fault, Fault::PutModel { .. });
         self.fault_history.has_streams |= matches!(fault, Fault::Streams(_));
     }
 
@@ -159,6 +182,12 @@ impl Run<'_> {
 
     fn limit(&mut self, who: &Who, requests: Option<u64>) -> bool {
         self.on(who, Mesh::is_up, |mesh, at| mesh.limit(at, requests))
+    }
+
+    fn ask_library(&mut self, who: &Who, request: Request) -> bool {
+        self.on(who, Mesh::is_up, |mesh, at| {
+            mesh.ask_library(at, request.clone());
+        })
     }
 
     fn wedge(&mut self, who: &Who, wedged: bool) -> bool {
@@ -253,6 +282,8 @@ impl Run<'_> {
             Actor::Lender => matches!(who, Address::Lender),
             Actor::LendingStore => matches!(who, Address::LendingStore),
             Actor::IdleProbe => matches!(who, Address::IdleProbe),
+            Actor::Library => matches!(who, Address::Library),
+            Actor::ModelStore => matches!(who, Address::ModelStore),
             Actor::Any => !matches!(who, Address::Proxy(_) | Address::Stream(_)),
             Actor::EngineOf(device) => who == Address::Engine(DeviceId(*device)),
             Actor::WorkerOf(device) => who == Address::Worker(DeviceId(*device)),
@@ -279,6 +310,8 @@ impl Run<'_> {
             Address::Lender => Actor::Lender,
             Address::LendingStore => Actor::LendingStore,
             Address::IdleProbe => Actor::IdleProbe,
+            Address::Library => Actor::Library,
+            Address::ModelStore => Actor::ModelStore,
             Address::Roster(_) => Actor::Roster,
             Address::GossipStore(_) => Actor::Records,
             Address::Publisher(_) => Actor::Publisher,

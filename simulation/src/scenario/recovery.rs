@@ -32,6 +32,8 @@ const STOPPING: Micros = secs(12);
 const TOLD: Micros = secs(1);
 /// By then members ask a provider again that has refused them for a pause or a limit.
 const REFUSED: Micros = secs(31);
+/// By then a library has been retried, and has digested every large file of a seed.
+const LIBRARY: Micros = secs(300);
 /// How long a client waits before it asks again, when all providers were full.
 const AGAIN: Micros = secs(1);
 /// How long the core's sessions have to stay unchanged.
@@ -68,6 +70,8 @@ pub(crate) struct FaultHistory {
     pub(super) has_streams: bool,
     /// Whether an owner paused or set a limit.
     pub(super) has_rules: bool,
+    /// Whether a node has had a model's file.
+    pub(super) has_model_files: bool,
 }
 
 /// How long nodes took to recover.
@@ -185,6 +189,11 @@ impl<'a> Recovery<'a> {
         self.revoke_again();
         if self.fault_history.has_rules {
             self.lift_rules(&all);
+        }
+        let are_settled = |mesh: &Mesh| all.iter().all(|node| mesh.is_library_settled(*node));
+        if self.fault_history.has_model_files && !self.mesh.run_until(LIBRARY, are_settled) {
+            let what = "a library has not checked its files, or not stored its changes";
+            self.failures.push(what.to_owned());
         }
     }
 

@@ -84,6 +84,7 @@ impl World {
                     }
                 }
                 Driven::Disk(tick) => drivers.store.tick(disk, tick, ctx.out),
+                Driven::ModelStore(running) => drivers.models.finish(disk, *running, ctx.out),
                 Driven::Reads(request) => drivers.gateway.reads(ctx.now, request, ctx.out),
                 Driven::Called(key, call) => drivers.nostr.hear(key, call, ctx.out),
             }
@@ -124,7 +125,9 @@ impl World {
             | Address::Signaler(_)
             | Address::Lender
             | Address::LendingStore
-            | Address::IdleProbe => {}
+            | Address::IdleProbe
+            | Address::Library
+            | Address::ModelStore => {}
         }
     }
 
@@ -278,6 +281,7 @@ fn driver_of(what: &Driven) -> Address {
         | Driven::Path(_) => Address::Transport,
         Driven::Engine(device, _) => Address::Engine(*device),
         Driven::Disk(_) => Address::Store,
+        Driven::ModelStore(_) => Address::ModelStore,
         Driven::Reads(_) => Address::Gateway,
         Driven::Called(_, call) => Address::Nostr(call.network),
     }

@@ -250,6 +250,8 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     | Address::Lender
     | Address::LendingStore
     | Address::IdleProbe
+    | Address::Library
+    | Address::ModelStore
     | Address::Nostr(_) => ["Another down"],
 });
 kernel::page_rows!(rows_of_returned, RETURNED, Message {
@@ -272,6 +274,8 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     | Message::Lender(_)
     | Message::LendingStore(_)
     | Message::IdleProbe(_)
+    | Message::Library(_)
+    | Message::ModelStore(_)
     | Message::Worker(..)
     | Message::Roster(..)
     | Message::Router(_)

@@ -1,18 +1,20 @@
 //! `mesh-node list`, `show`, `rm` and `models find`: the models on this disk.
 
 use super::pull::gigabytes;
-use super::{answer_if_running, other_answer};
-use crate::library::{endpoint, shelf};
+use super::{answer_if_running, loading, other_answer};
+use crate::file;
+use crate::library::{endpoint, resolve, shelf};
 use crate::print::Output;
 use anyhow::{Context, Result, anyhow, bail};
 use hub::{Kept, Owner, Shelf, is_busy};
+use messages::model_name::Quantization;
 use messages::observer::ModelState;
 use node::control::{Request, Response};
 use node::{BUILTIN, gguf};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -37,13 +39,43 @@ pub(super) fn columns(rows: Vec<[String; 3]>) -> Vec<String> {
     rows.iter().map(line).collect()
 }
 
-/// `mesh-node list`: the models of this home.
+/// The models that the node has, or would have at its start: each name with its file.
+fn served(home: &Path) -> Vec<(String, PathBuf)> {
+    let references = loading::known(home).map_or_else(
+        || {
+            let mut all = node::store::served::read(home).unwrap_or_default();
+            all.extend(file::configured_models(home));
+            all
+        },
+        |known| known.into_iter().map(|it| it.reference).collect(),
+    );
+    let files = references.iter().filter(|it| *it != BUILTIN);
+    let file = |it: &String| node::name_of(it, home).zip(node::locate(it, home).ok());
+    files.filter_map(file).collect()
+}
+
+/// The models on this disk, with those that are served by their paths.
+fn shelf_with(home: &Path, served: &[(String, PathBuf)]) -> Shelf {
+    let mut shelf = shelf(home);
+    for (name, file) in served {
+        shelf.add(name.clone(), file.clone());
+    }
+    shelf
+}
+
+/// `mesh-node list`: the models of this home, and the files that its node serves from elsewhere.
 pub(super) fn list(home: &Path) -> Output {
-    let shelf = shelf(home);
-    let own = |model: &&Kept| matches!(model.owner, Owner::MeshNode | Owner::User);
+    let served = served(home);
+    let shelf = shelf_with(home, &served);
+    let served: Vec<&Kept> = served.iter().filter_map(|(_, it)| shelf.at(it)).collect();
+    let own = |it: &&Kept| matches!(it.owner, Owner::MeshNode | Owner::User) || served.contains(it);
     let own: Vec<&Kept> = shelf.models.iter().filter(own).collect();
     let rows = own.iter().map(|model| {
-        let from = model.repo.clone().unwrap_or_default();
+        let from = if matches!(model.owner, Owner::MeshNode | Owner::User) {
+            model.repo.clone().unwrap_or_default()
+        } else {
+            model.path.display().to_string()
+        };
         [model.name.clone(), gigabytes(model.bytes), from]
     });
     let lines = columns(rows.collect());
@@ -118,30 +150,18 @@ pub(super) fn running(home: &Path) -> Result<Output> {
     })
 }
 
-/// The only model that a name means.
+/// The only model that a name or a path means.
 fn find_one<'a>(shelf: &'a Shelf, named: &str) -> Result<&'a Kept> {
-    let found = shelf.find(named, &endpoint());
-    match found[..] {
-        [] => bail!("there is no model {named} on this disk: `mesh-node list` shows them"),
-        [model] => Ok(model),
-        [first, ..] if found.iter().all(|it| it.path == first.path) => Ok(first),
-        _ => {
-            let name = |model: &&Kept| match &model.repo {
-                Some(repo) => format!("{repo}:{}", model.name),
-                None => model.name.clone(),
-            };
-            let names: Vec<String> = found.iter().map(name).collect();
-            bail!(
-                "{named} matches several models, name one: {}",
-                names.join(", ")
-            )
-        }
-    }
+    let found = resolve(shelf, named, Quantization::Named)?;
+    let found = found.or_else(|| shelf.at(&std::path::absolute(named).ok()?));
+    found.with_context(|| {
+        format!("there is no model {named} on this disk: `mesh-node list` shows them")
+    })
 }
 
 /// `mesh-node show`.
 pub(super) fn show(home: &Path, named: &str) -> Result<Output> {
-    let shelf = shelf(home);
+    let shelf = shelf_with(home, &served(home));
     let model = find_one(&shelf, named)?;
     let file = File::open(&model.path).with_context(|| model.path.display().to_string())?;
     let length = file.metadata()?.len();
@@ -190,20 +210,12 @@ fn delete(file: &Path) -> io::Result<()> {
 const DELETE_LOOKS: u32 = 50;
 const DELETE_LOOK: Duration = Duration::from_millis(100);
 
-/// Has a running node follow a download or a deletion of this model. A node that starts later looks
-/// for itself.
-pub(super) fn offer(home: &Path, name: &str) {
-    let model = name.to_owned();
-    // The node refuses a model that it has already, and one that is gone.
-    let _ = answer_if_running(home, &Request::Want { model });
-}
-
 /// `mesh-node rm`: deletes only what mesh-node has downloaded.
 pub(super) fn remove(home: &Path, named: &str) -> Result<Output> {
     if named == BUILTIN {
         bail!("the built-in model is part of the program");
     }
-    let shelf = shelf(home);
+    let shelf = shelf_with(home, &served(home));
     let model = find_one(&shelf, named)?;
     if model.owner != Owner::MeshNode {
         bail!(
@@ -214,22 +226,15 @@ pub(super) fn remove(home: &Path, named: &str) -> Result<Output> {
         );
     }
     // A node that has it in memory lets it go first.
-    let unload = Request::Load {
-        model: model.name.clone(),
-        is_loaded: false,
-    };
-    match answer_if_running(home, &unload) {
-        Ok(None | Some(Response::Done)) => {}
-        Ok(Some(_)) => return Err(other_answer()),
-        // The node has no such model.
-        Err(_) => {}
-    }
+    let is_unserved = loading::release(home, &model.name, &model.path)?;
     for file in model.files() {
         delete(&file).with_context(|| file.display().to_string())?;
     }
-    offer(home, &model.name);
-    let reference = model.reference();
-    node::unserve(home, |known| known == reference).context("served")?;
+    loading::offer(home, &model.name);
+    if !is_unserved {
+        let is_it = |line: &str| node::real_path(Path::new(line)) == node::real_path(&model.path);
+        node::unserve(home, is_it).context("served")?;
+    }
     let folder = model.path.parent();
     let mut others = shelf.models.iter().filter(|it| it.path != model.path);
     // What was copied from members has no repository, and a folder for each model.

@@ -1,12 +1,11 @@
 //! The models that clients may name, and those of this node that its user unloads.
 
 use super::status::snapshot_of;
-use super::{library, order};
+use super::{library, loading};
 use crate::cli::ModelsCommand;
 use crate::library::reference_elsewhere;
 use crate::print::Output;
 use anyhow::{Result, anyhow};
-use node::control::Request;
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -23,30 +22,22 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
     } else {
         model.clone()
     };
-    let request = Request::Load {
-        model: named,
-        is_loaded,
-    };
-    order(home, &request)?;
+    let is_stored = loading::set_loaded(home, &named, is_loaded)?;
     let line = if is_loaded {
         "`mesh-node status` shows the progress"
     } else {
         "unloaded"
     };
-    Ok(Output::new(
-        json!({ "model": model, "loaded": is_loaded }),
-        [line],
-    ))
+    let json = json!({ "model": model, "loaded": is_loaded });
+    Ok(Output::new(json, [line]).unsaved(!is_stored))
 }
 
 /// What the running node takes for a model: the name of one that it has, or the file of another.
 fn known_to_node(home: &Path, model: &str) -> Result<String> {
-    let (_, snapshot) = snapshot_of(home)?;
-    let mut files = snapshot.devices().flat_map(|(id, _)| snapshot.files(id));
-    let name = model.split('@').next().unwrap_or(model);
-    let has_it = files.any(|file| file.name.eq_ignore_ascii_case(name));
-    let found = || reference_elsewhere(home, model);
-    let Some(found) = (!has_it).then(found).flatten() else {
+    if loading::is_known(home, model)? {
+        return Ok(model.to_owned());
+    }
+    let Some(found) = reference_elsewhere(home, model)? else {
         return Ok(model.to_owned());
     };
     // A large file takes longer to be read than a node has for its answer. The home remembers what

@@ -3,11 +3,11 @@
 mod choice;
 mod progress;
 
-use super::library::offer;
+use super::loading::offer;
 use super::members::{files_of, served_by_members};
 use super::session::Session;
 use crate::file::{self, File};
-use crate::library::{endpoint, hub_settings, shelf};
+use crate::library::{endpoint, hub_settings, resolve, shelf};
 use crate::print::{self, Output};
 use anyhow::{Context, Result, anyhow, bail};
 use choice::{Precision, choose};
@@ -16,6 +16,7 @@ use hub::{
     is_begun, is_draft, model_name, projector, variants,
 };
 use messages::ModelId;
+use messages::model_name::{Quantization, is_spelling_of};
 use node::{CONTEXT_USUAL, Capacity, gguf};
 use progress::Shown;
 use serde_json::json;
@@ -64,10 +65,10 @@ pub(super) fn run(home: &Path, named: &str, as_json: bool) -> Result<Output> {
 pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<PathBuf> {
     let Some(model) = HubName::parse(named, &endpoint()) else {
         let own = shelf(home);
-        if let Some(there) = own.find(named, &endpoint()).first() {
+        if let Some(there) = resolve(&own, named, Quantization::Any)? {
             return Ok(there.path.clone());
         }
-        if let Some((name, model)) = served_by_members(home, &|name| is_named(name, named))? {
+        if let Some((name, model)) = served_by_members(home, &|name| is_spelling_of(named, name))? {
             return from_members(home, &name, model, form);
         }
         return Err(unknown(named, form));
@@ -77,7 +78,7 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<PathBuf> {
         Ok(files) => files,
         Err(error) => {
             // A home without the internet may have the model all the same.
-            let is_it = |name: &str| is_named(name, named) || is_of(name, &model);
+            let is_it = |name: &str| is_spelling_of(named, name) || is_of(name, &model);
             let Some((name, id)) = served_by_members(home, &is_it)? else {
                 return Err(error.into());
             };
@@ -209,7 +210,7 @@ fn with_the_same(home: &Path, files: &[RemoteFile]) -> Result<Option<Members>> {
         return Ok(None);
     }
     let named = model_name(&first.path);
-    let found = served_by_members(home, &|name| is_named(name, &named))?;
+    let found = served_by_members(home, &|name| is_spelling_of(&named, name))?;
     let Some((name, model)) = found else {
         return Ok(None);
     };
@@ -222,11 +223,6 @@ fn with_the_same(home: &Path, files: &[RemoteFile]) -> Result<Option<Members>> {
     Ok(found.filter(|it| it.files.iter().map(|file| file.bytes).eq(lengths)))
 }
 
-/// Whether users may write a member's model like this.
-fn is_named(name: &str, named: &str) -> bool {
-    name.eq_ignore_ascii_case(named.strip_suffix(":latest").unwrap_or(named))
-}
-
 /// Whether a member's model is one of a hub's repository, by its name.
 fn is_of(name: &str, of: &HubName) -> bool {
     let lower = name.to_ascii_lowercase();
@@ -237,7 +233,7 @@ fn is_of(name: &str, of: &HubName) -> bool {
         && match &of.pick {
             Pick::Best => true,
             Pick::Quant(quant) => lower.ends_with(&quant.to_ascii_lowercase()),
-            Pick::File(file) => is_named(name, &model_name(file)),
+            Pick::File(file) => is_spelling_of(&model_name(file), name),
         }
 }
 

@@ -3,12 +3,13 @@
 use super::pull::{Form, pull, unknown};
 use super::session::Session;
 use super::status::snapshot_of;
-use super::{answer_if_running, order};
+use super::{answer_if_running, loading};
 use crate::file::{self, File};
 use crate::library::{endpoint, reference_elsewhere};
 use crate::print;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use hub::HubName;
+use messages::model_name::{is_spelling_of, with_id};
 use messages::observer::ModelState;
 use node::control::Request;
 use reqwest::blocking::Client;
@@ -30,6 +31,7 @@ pub(super) fn run(home: &Path, named: &str, words: &[String], as_json: bool) -> 
     // Somebody in the network may serve it already.
     let is_served = is_running && serves(home, named)?;
     let own = if is_served {
+        loading::check_unambiguous(home, named)?;
         None
     } else {
         obtain(&session, home, named)?
@@ -62,16 +64,15 @@ fn question(words: &[String]) -> Result<Option<String>> {
 
 /// Whether clients can ask for this model now.
 fn serves(home: &Path, named: &str) -> Result<bool> {
-    let plain = named.strip_suffix(":latest").unwrap_or(named);
     let (_, snapshot) = snapshot_of(home)?;
     let mut models = snapshot.models();
-    Ok(models.any(|model| model.name.eq_ignore_ascii_case(plain)))
+    Ok(models.any(|model| is_spelling_of(named, &model.name)))
 }
 
 /// The reference of a model on this disk, which is downloaded if the hub may have it; nothing for a
 /// name that only a member can know.
 fn obtain(session: &Session<'_>, home: &Path, named: &str) -> Result<Option<String>> {
-    if let Some(found) = reference_elsewhere(home, named) {
+    if let Some(found) = reference_elsewhere(home, named)? {
         return Ok(Some(found));
     }
     if HubName::parse(named, &endpoint()).is_some() {
@@ -101,11 +102,11 @@ fn of_member(home: &Path, named: &str) -> Result<String> {
 fn load(home: &Path, reference: &str) -> Result<String> {
     // The file is read here, so that its errors are told at once.
     let model = node::resolve(reference, home).map_err(|why| anyhow!(why))?;
-    let request = Request::Load {
-        model: reference.to_owned(),
-        is_loaded: true,
-    };
-    order(home, &request)?;
+    if !loading::set_loaded(home, reference, true)? {
+        print::note(print::UNSAVED);
+    }
+    // Another file may have the same name.
+    let exact = with_id(&model.name, model.id());
     let (mut shown, mut looks) = (String::new(), 0_u32);
     loop {
         looks += 1;
@@ -119,16 +120,18 @@ fn load(home: &Path, reference: &str) -> Result<String> {
         let is_underway = fact.is_some_and(|fact| fact.state == ModelState::Loading);
         let listed = snapshot.models().find(|it| it.model == model.id());
         if let Some(listed) = listed.filter(|it| it.compute.is_loaded() || !is_underway) {
-            return Ok(listed.name.to_string());
+            let twin = format!("{}@", model.name);
+            let has_twin = snapshot.models().any(|it| it.name.starts_with(&twin));
+            return Ok(if has_twin {
+                exact
+            } else {
+                listed.name.to_string()
+            });
         }
         if let Some(fact) = fact {
             if fact.state == ModelState::Failed {
                 // The next start does not try it again.
-                let unload = Request::Load {
-                    model: model.name.clone(),
-                    is_loaded: false,
-                };
-                let _ = order(home, &unload);
+                let _ = loading::set_loaded(home, &exact, false);
                 bail!("{}: {}", model.name, &*fact.text);
             }
             let line = format!("{}: {}", model.name, &*fact.text);

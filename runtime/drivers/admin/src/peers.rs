@@ -14,7 +14,7 @@ impl Handler {
     pub(crate) async fn answer_peer(self, ask: u64, peer: NodeId, request: Bytes) {
         let request: Option<Request> = body(&request).and_then(|body| decode(body).ok());
         let response = match request {
-            Some(request) => match self.may_ask(peer, &request).await {
+            Some(mut request) => match self.may_ask(peer, &mut request).await {
                 Ok(()) => {
                     let who = format!("node {}", peer.short());
                     without_values(self.carry_out(request, &who).await)
@@ -29,7 +29,8 @@ impl Handler {
         self.port.tell(Message::Transport(answer));
     }
 
-    async fn may_ask(&self, peer: NodeId, request: &Request) -> Result<(), String> {
+    /// Checks a request, and replaces the model that it loads by that model's exact name.
+    async fn may_ask(&self, peer: NodeId, request: &mut Request) -> Result<(), String> {
         if matches!(request, Request::TakeKey(_)) {
             // Only an owner has a key that the node keeps.
             return Ok(());
@@ -56,8 +57,10 @@ impl Handler {
             }
             (Some(_), Some(_)) => {}
         }
-        if names_file(request, |model| self.config.duties.has_model(model)) {
-            return Err("only a node's own user may add a model to it".to_owned());
+        if let Request::Load { model, is_loaded } = request
+            && *is_loaded
+        {
+            *model = self.known_name(model).await?;
         }
         // A grant outlasts no membership.
         let network = self.network_of(request);
@@ -98,12 +101,6 @@ impl Handler {
     }
 }
 
-/// Whether a request is about a model that this node does not have. It would read any file of this
-/// node's user.
-fn names_file(request: &Request, has_model: impl Fn(&str) -> bool) -> bool {
-    matches!(request, Request::Load { model, is_loaded: true } if !has_model(model))
-}
-
 /// A console compares the versions of records. What stands in them is for members that share, and a
 /// signature would tell whether a guess is right.
 fn without_values(response: Response) -> Response {
@@ -136,7 +133,7 @@ const OTHER_RELEASE: &str = "the two nodes run different releases: update the ol
 
 #[cfg(test)]
 mod tests {
-    use super::{body, names_file, response_of, without_values};
+    use super::{body, response_of, without_values};
     use bytes::Bytes;
     use messages::gossip_store::{AdminRequest, PromptPolicy, Setting, Settings, Shared, Trusted};
     use messages::ports::management::{Kept, Question, Request, Response, Role, encode};
@@ -144,20 +141,6 @@ mod tests {
         Accepting, Address, Kind, Label, NetworkId, NodeId, Record, RecordClass, Signature,
         SignedRecord, Stamp, TicketKey,
     };
-
-    #[test]
-    fn others_load_only_what_the_node_has() {
-        for (model, is_loaded, expected) in [
-            ("smol", true, false),
-            ("/a/secret", true, true),
-            ("/a/secret", false, false),
-        ] {
-            let model = model.to_owned();
-            let request = Request::Load { model, is_loaded };
-            assert_eq!(names_file(&request, |model| model == "smol"), expected);
-        }
-        assert!(!names_file(&Request::Status, |_| false));
-    }
 
     /// The number comes behind the length and the version: nodes of other releases know a request
     /// by it.

@@ -149,18 +149,8 @@ impl Duties for OneTicket {
     fn role_of(&self, _peer: NodeId) -> Option<Role> {
         None
     }
-    fn has_model(&self, _model: &str) -> bool {
-        false
-    }
-    fn want(&self, _model: &str) -> Result<(), String> {
-        Err("no model".to_owned())
-    }
-    fn keep_loaded(&self, _model: &str, _time: Duration) {}
     fn shares_files(&self, _network: NetworkId) -> Result<bool, String> {
         Err("no files".to_owned())
-    }
-    fn set_loaded(&self, _model: &str, _is_loaded: bool) -> Result<(), String> {
-        Err("no model".to_owned())
     }
     fn conversations(&self, _what: &Kept) -> Result<Response, String> {
         Err("nobody chats".to_owned())

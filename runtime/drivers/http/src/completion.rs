@@ -5,15 +5,15 @@ use crate::ask::Ask;
 use crate::budget::Room;
 use crate::error::ApiError;
 use crate::in_progress::{Call, Event, Gate};
-use crate::management::{self, loading};
-use crate::models::is_alike;
+use crate::library;
+use crate::management::loading;
 use crate::render::{Answer, Completed, Provider};
 use crate::sse::{Choices, EventStream};
 use crate::tabs::Patience;
-use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
-use messages::ports::management::{Request, Response as Done};
+use messages::model_name::is_spelling_of;
 use messages::request_proxy::{Failure, Seed};
 use messages::router::{BadWish, Wish};
 use messages::{Digest, Micros, Now, Prompt, RequestId, TraceContext};
@@ -29,6 +29,8 @@ const SHORTENED_MAX: usize = 4;
 const HEAD_WAIT: Duration = Duration::from_secs(15);
 /// Bytes of an answer that is sent whole: far above the text of the longest context.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+const SERVED_BY: HeaderName = HeaderName::from_static("x-mesh-served-by");
 
 /// The most requests that are started at once for one client request: its other texts wait.
 pub(crate) const AT_ONCE: usize = 16;
@@ -56,6 +58,7 @@ pub(crate) async fn run(
     mut arrival: Arrival,
     mut ask: Ask,
 ) -> Result<Response, ApiError> {
+    ask.model = library::resolve(gate, &ask.model).await?;
     if let Some(model) = gate
         .front
         .models()
@@ -64,22 +67,36 @@ pub(crate) async fn run(
         ask.fit(model)?;
     }
     let (first, keep_alive) = (arrival.id, ask.keep_alive);
-    let model = ask.model.to_string();
-    // A request that only frees the model's memory must not load it first.
     if keep_alive == Some(0) && ask.max_tokens == Some(0) {
-        let models = gate.front.models();
-        let known = models.find(&model);
-        if known.is_some_and(|advert| !advert.compute.is_loaded()) {
-            let answer = Answer::new(ask, 0, String::new(), arrival.at.wall);
-            return Ok(reply(200, answer.unloaded()));
-        }
+        return unload(gate, arrival, ask).await;
     }
+    let model = ask.model.clone();
     let answered = shortened(gate, &mut arrival, ask, first).await;
     // While the answer runs: a time of zero holds for the next idle moment.
     if let Some(secs) = keep_alive.filter(|_| answered.is_ok()) {
-        let _ = management::ask(gate, Request::KeepLoaded { model, secs }).await;
+        library::keep_loaded(gate, &model, secs).await;
     }
     answered
+}
+
+/// Answers a request that only frees a model's memory, or says why the model stays.
+async fn unload(gate: &Arc<Gate>, arrival: Arrival, ask: Ask) -> Result<Response, ApiError> {
+    let (model, models) = (ask.model.clone(), gate.front.models());
+    let own = Answer::new(ask.clone(), 0, String::new(), arrival.at.wall);
+    // The request must not load the model first.
+    if (models.find(&model)).is_some_and(|advert| !advert.compute.is_loaded()) {
+        return Ok(reply(200, own.unloaded(None)));
+    }
+    let response = answer(gate, &arrival, ask).await?;
+    let server = response.headers().get(SERVED_BY).cloned();
+    let is_here = (server.as_ref()).is_none_or(|it| *it == gate.front.config().me.to_string());
+    let stays = library::keep_loaded(gate, &model, 0).await;
+    let Some(why) = stays.or_else(|| (!is_here).then(|| library::runs_elsewhere(&model))) else {
+        return Ok(response);
+    };
+    let mut response = reply(200, own.unloaded(Some(&why)));
+    (response.headers_mut()).extend(server.map(|server| (SERVED_BY, server)));
+    Ok(response)
 }
 
 /// Answers, without the oldest messages if the conversation is too long and the client allows it.
@@ -168,7 +185,7 @@ async fn whole(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Resp
 fn served_by(mut response: Response, provider: Option<Provider>) -> Response {
     let node = provider.map(|(node, _)| HeaderValue::from_str(&node.to_string()));
     if let Some(Ok(node)) = node {
-        response.headers_mut().insert("x-mesh-served-by", node);
+        response.headers_mut().insert(SERVED_BY, node);
     }
     response
 }
@@ -266,17 +283,14 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
     // A model whose file is being checked has no id yet, so the router does not know it.
     if error.status == 404
         && let loading = loading(&call.gate).await
-        && let Some((_, how_far)) = loading.iter().find(|(name, _)| is_alike(name, model))
+        && let Some((_, how_far)) = loading.iter().find(|(name, _)| is_spelling_of(model, name))
     {
         return Err(ApiError::loading(model, how_far));
     }
-    if error.status == 404 {
-        let wanted = Request::Want {
-            model: model.to_string(),
-        };
-        if let Ok(Done::Done) = management::ask(&call.gate, wanted).await {
-            return Err(ApiError::loading(model, "it is on this disk"));
-        }
+    if error.status == 404
+        && let Some(error) = library::offer(&call.gate, model).await
+    {
+        return Err(error);
     }
     // Otherwise clients that try again after a failure would read that the model never existed.
     match call.gate.front.models().left_at(model, now) {

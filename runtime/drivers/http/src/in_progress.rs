@@ -6,6 +6,7 @@ use crate::budget::Budget;
 use crate::budget::Room;
 use crate::error::{ApiError, failure_of};
 use crate::front::Front;
+use crate::library::Queries;
 use crate::metrics::Measured;
 use crate::render::Ending;
 use crate::tabs::{Patience, Tab, Tabs};
@@ -35,6 +36,7 @@ pub(crate) struct Gate {
     calls: Mutex<BTreeMap<RequestId, Open>>,
     /// The observer's last answer, and the last query that it has answered.
     pub(crate) snapshots: watch::Sender<(QueryId, Arc<Snapshot>)>,
+    pub(crate) library: Queries,
     /// Requests of management that may wait for the node at once.
     pub(crate) management: Arc<Semaphore>,
     /// The memory for the bodies of requests.
@@ -80,6 +82,7 @@ impl Gate {
             front,
             port,
             calls: Mutex::default(),
+            library: Queries::default(),
             snapshots: watch::Sender::new((QueryId(0), Arc::default())),
             management: Arc::new(Semaphore::new(MANAGEMENT_MAX)),
         }
@@ -181,13 +184,17 @@ impl Gate {
                 // A lender that has restarted sends its keys first.
                 self.tell_models();
             }
-            Command::Answer { query, answer } => {
-                if let Answer::Snapshot(snapshot) = *answer {
-                    let snapshot = Arc::new(snapshot);
-                    self.snapshots
-                        .send_modify(|last| *last = (last.0.max(query), snapshot));
-                }
-            }
+            Command::Answer { query, answer } => self.answer(query, *answer),
+        }
+    }
+
+    fn answer(&self, query: QueryId, answer: Answer) {
+        if let Answer::Library(answer) = answer {
+            self.library.answer(query, *answer);
+        } else if let Answer::Snapshot(snapshot) = answer {
+            let snapshot = Arc::new(snapshot);
+            self.snapshots
+                .send_modify(|last| *last = (last.0.max(query), snapshot));
         }
     }
 

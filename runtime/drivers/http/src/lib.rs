@@ -24,6 +24,7 @@ mod error;
 mod front;
 mod guard;
 mod in_progress;
+mod library;
 mod links;
 mod management;
 mod metrics;

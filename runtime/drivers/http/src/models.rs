@@ -2,12 +2,15 @@
 
 use crate::api::{Listener, Named, Whole, ok};
 use crate::error::ApiError;
+use crate::in_progress::Gate;
+use crate::library;
 use crate::render::date;
 use axum::extract::{Path, State};
 use axum::http::Uri;
 use axum::response::Response;
 use messages::limits::NAME_BYTES_MAX;
-use messages::{Label, MediaKind, Micros, ModelAdvert, Wall};
+use messages::model_name::is_spelling_of;
+use messages::{Label, MediaKind, Micros, ModelAdvert, ModelId, Wall};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -57,7 +60,10 @@ impl Models {
         if self.find(model).is_some() {
             return None;
         }
-        let meant = self.coming.iter().filter(|it| is_alike(&it.name, model));
+        let meant = self
+            .coming
+            .iter()
+            .filter(|it| is_spelling_of(model, &it.name));
         meant.filter_map(|it| it.compute.percent_read()).max()
     }
 
@@ -87,7 +93,25 @@ impl Models {
         self.named(id).or_else(|| self.alike(id))
     }
 
-    /// The same, but of a family one that takes such media, as the router chooses.
+    /// Whether another model has the same name, and is therefore listed as `NAME@ID`.
+    pub(crate) fn has_twin(&self, advert: &ModelAdvert) -> bool {
+        let mut names = self.iter().filter_map(|it| it.name.rsplit_once('@'));
+        names.any(|(name, _)| name == &*advert.name)
+    }
+
+    /// What the router takes for exactly this model, whether or not it is listed yet.
+    pub(crate) fn name_for(&self, name: &str, id: ModelId) -> Label<NAME_BYTES_MAX> {
+        if let Some(listed) = self.iter().find(|it| it.model == id) {
+            return listed.name.clone();
+        }
+        let is_other = |it: &ModelAdvert| it.model != id && is_spelling_of(name, &it.name);
+        if self.with_coming().any(is_other) {
+            return Label::truncated(&id.to_string());
+        }
+        Label::truncated(name)
+    }
+
+    /// Finds a model, but of a family one that takes such media, as the router chooses.
     pub(crate) fn taking(&self, id: &str, kind: Option<MediaKind>) -> Option<&ModelAdvert> {
         let found = self.find(id)?;
         let is_family = &*found.name != id;
@@ -137,7 +161,10 @@ impl Models {
     /// The only model whose name differs in the case of its letters, or lacks the tag that programs
     /// for Ollama add, or the end of its file's name.
     fn alike(&self, id: &str) -> Option<&ModelAdvert> {
-        let mut alike = self.adverts.iter().filter(|it| is_alike(&it.name, id));
+        let mut alike = self
+            .adverts
+            .iter()
+            .filter(|it| is_spelling_of(id, &it.name));
         alike.next().filter(|_| alike.next().is_none())
     }
 
@@ -147,14 +174,6 @@ impl Models {
             .or_else(|| self.iter().find(|it| it.model.to_string() == id))
             .or_else(|| self.iter().find(|it| it.lineage.is_meant_by(id)))
     }
-}
-
-/// Whether a client can mean the model of this name by `id`, though it is not the same text.
-pub(crate) fn is_alike(name: &str, id: &str) -> bool {
-    let id = id.trim().to_ascii_lowercase();
-    let id = id.strip_suffix(":latest").unwrap_or(&id);
-    let id = id.strip_suffix(".gguf").unwrap_or(id);
-    name.eq_ignore_ascii_case(id)
 }
 
 fn model_json(advert: &ModelAdvert, since: Wall) -> Value {
@@ -184,10 +203,18 @@ pub(crate) async fn model(
     uri: Uri,
 ) -> Result<Response, ApiError> {
     let Path(id) = id.map_err(|_| ApiError::unknown_model(uri.path()))?;
-    let models = at.gate.front.models();
-    let advert = models.find(&id);
-    let advert = advert.ok_or_else(|| ApiError::unknown_model(&id))?;
-    Ok(ok(&model_json(advert, models.since)))
+    let advert = meant(&at.gate, &id).await?;
+    Ok(ok(&model_json(&advert, at.gate.front.models().since)))
+}
+
+/// The listed model that a client means, in any spelling.
+async fn meant(gate: &Gate, text: &str) -> Result<ModelAdvert, ApiError> {
+    if text.len() > NAME_BYTES_MAX {
+        return Err(ApiError::unknown_model(text));
+    }
+    let name = library::resolve(gate, text).await?;
+    let advert = gate.front.models().find(&name).cloned();
+    advert.ok_or_else(|| ApiError::unknown_model(text))
 }
 
 /// What programs for Ollama ask to see whether anybody is there, and whether it is new enough.
@@ -258,7 +285,7 @@ fn is_quantization(part: &str) -> bool {
 }
 
 /// The model that a body names.
-fn named<'a>(models: &'a Models, body: &[u8]) -> Result<&'a ModelAdvert, ApiError> {
+async fn named(gate: &Gate, body: &[u8]) -> Result<ModelAdvert, ApiError> {
     #[derive(Deserialize)]
     struct Asked {
         #[serde(alias = "name")]
@@ -268,8 +295,7 @@ fn named<'a>(models: &'a Models, body: &[u8]) -> Result<&'a ModelAdvert, ApiErro
         let message = "send a JSON object with the name of a `model`";
         ApiError::new(400, "invalid_json", message)
     })?;
-    let advert = models.find(&asked.model);
-    advert.ok_or_else(|| ApiError::unknown_model(&asked.model))
+    meant(gate, &asked.model).await
 }
 
 /// The answer to a client that pulls a model: it is here already.
@@ -277,7 +303,7 @@ pub(crate) async fn pull(
     State(at): State<Listener>,
     Whole(body): Whole,
 ) -> Result<Response, ApiError> {
-    named(&at.gate.front.models(), &body)?;
+    named(&at.gate, &body).await?;
     Ok(ok(&json!({ "status": "success" })))
 }
 
@@ -286,8 +312,7 @@ pub(crate) async fn show(
     State(at): State<Listener>,
     Whole(body): Whole,
 ) -> Result<Response, ApiError> {
-    let models = at.gate.front.models();
-    let advert = named(&models, &body)?;
+    let advert = &named(&at.gate, &body).await?;
     let family = match &*advert.lineage.family {
         "" => UNKNOWN,
         family => family,
@@ -324,7 +349,7 @@ const GONE_MAX: usize = 256;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use messages::{Compute, Lineage, ModelId};
+    use messages::{Compute, Lineage};
 
     fn advert(name: &str, lineage: Lineage, compute: Compute) -> ModelAdvert {
         ModelAdvert {
@@ -334,6 +359,20 @@ mod tests {
             context: 0,
             lineage,
         }
+    }
+
+    #[test]
+    fn a_model_that_is_still_being_read_is_not_mistaken_for_its_twin() {
+        let twin = |id, compute| ModelAdvert {
+            model: ModelId([id; 32]),
+            ..advert("twin", Lineage::default(), compute)
+        };
+        let both = vec![twin(1, Compute::NOT_LOADED), twin(2, Compute::coming(10))];
+        let models = Models::default().next(both, Wall(1));
+        let [served, coming] = [1, 2].map(|id| ModelId([id; 32]));
+        assert_eq!(&*models.name_for("twin", served), "twin");
+        assert_eq!(*models.name_for("twin", coming), coming.to_string());
+        assert_eq!(&*models.name_for("other", ModelId([3; 32])), "other");
     }
 
     #[test]

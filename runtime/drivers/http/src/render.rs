@@ -119,9 +119,9 @@ impl Answer {
         ApiError::of(failure, &self.ask.model, self.ask.shape.prompt_param())
     }
 
-    /// The answer of Ollama's API where a model that rests is to be freed.
-    pub(crate) fn unloaded(&self) -> String {
-        ollama::unloaded(self).to_string()
+    /// The answer of Ollama's API to a request that frees a model, with the reason if it stays.
+    pub(crate) fn unloaded(&self, stays: Option<&str>) -> String {
+        ollama::unloaded(self, stays).to_string()
     }
 
     pub(crate) fn whole(all: &[Completed]) -> Result<String, ApiError> {

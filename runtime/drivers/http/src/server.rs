@@ -86,6 +86,12 @@ impl HttpGateway {
                 let is_busy = why == ReturnReason::Busy;
                 self.gate.tabs.on_returned((*message).try_into()?, is_busy);
             }
+            Signal::Returned { message, why } if message.to() == Address::Library => {
+                if let Message::Library(messages::library::Input::Request { query, .. }) = *message
+                {
+                    self.gate.library.answer(query, Err(why.into()));
+                }
+            }
             // A message for a request that is gone: its `Down` reports that too. Or a query that
             // the observer does not answer: the request that waits for it has a time limit.
             Signal::Returned { .. } | Signal::Down { .. } => {}

@@ -90,6 +90,15 @@ struct Times {
     used: Vec<ModelId>,
     /// The models that have been in memory. This outlives an engine that crashes.
     loaded: BTreeSet<ModelId>,
+    /// The models that are in the process of each engine now.
+    in_memory: BTreeMap<DeviceId, Vec<ModelId>>,
+}
+
+impl Times {
+    /// How long a model stays; nothing if it stays for good.
+    fn of(&self, model: ModelId) -> Option<Micros> {
+        self.asked.get(&model).copied().or(self.usual)
+    }
 }
 
 impl KeepLoaded {
@@ -106,10 +115,23 @@ impl KeepLoaded {
     /// How long a process with these models stays; nothing if it does not end.
     pub(crate) fn longest(&self, models: impl Iterator<Item = ModelId>) -> Option<Micros> {
         let times = self.0.locked();
-        let time = |model| times.asked.get(&model).copied().or(times.usual);
         models
-            .map(time)
+            .map(|model| times.of(model))
             .reduce(|one, next| one.zip(next).map(|(one, next)| one.max(next)))?
+    }
+
+    /// The process of this engine has these models.
+    pub(crate) fn set_in_memory(&self, device: DeviceId, models: Vec<ModelId>) {
+        self.0.locked().in_memory.insert(device, models);
+    }
+
+    /// The models that share a process with this one, and stay longer.
+    pub(crate) fn holders(&self, model: ModelId) -> Vec<ModelId> {
+        let times = self.0.locked();
+        let time = |model| times.of(model).unwrap_or(Micros(u64::MAX));
+        let together = times.in_memory.values().filter(|all| all.contains(&model));
+        let others = together.flatten().copied();
+        others.filter(|it| time(*it) > time(model)).collect()
     }
 
     /// A process with these models has ended.

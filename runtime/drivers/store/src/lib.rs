@@ -27,6 +27,7 @@ mod home;
 mod inspect;
 pub mod lending;
 mod own;
+pub mod served;
 mod tables;
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ fn start(mesh: &mut Mesh) {
         workers: Vec::new(),
         machine: messages::catalog_publisher::Machine::default(),
         control: false,
+        library: None,
     };
     let children = plan.children().into_iter();
     let router = children.filter(|child| child.at == Address::Router);

@@ -94,6 +94,9 @@ pub(crate) enum Expectation {
     Ended(EndedWith),
     /// The models that a client of a node sees.
     Models { node: Who, are: Vec<String> },
+    /// The models of a node's library, sorted: each path, followed by `served`, `unchecked`,
+    /// `offered`, `unloaded` or `failed`.
+    Library { node: Who, has: Vec<String> },
     /// An actor is alive.
     Alive { node: Who, actor: Actor },
     /// These nodes hold the same records.

@@ -138,6 +138,24 @@ pub(crate) enum Fault {
     /// The owner of a running node limits the requests of each person in a day. Without a number
     /// there is no limit.
     Limit { node: Who, requests: Option<u64> },
+    /// A model's file is written. The home has its models below `/models`, and its downloads below
+    /// `/models/hub`. Files with the same `weights` are copies. Each gibibyte takes five seconds to
+    /// digest, and no device serves more than eight.
+    PutModel {
+        node: Who,
+        path: String,
+        weights: u64,
+        #[serde(default)]
+        gib: u64,
+    },
+    /// A model's file is deleted.
+    DeleteModel { node: Who, path: String },
+    /// The owner of a running node names a model or a path, as by `mesh-node models load NAME`.
+    LoadModel { node: Who, model: String },
+    /// That owner unloads one. The simulated engines do not follow the library.
+    UnloadModel { node: Who, model: String },
+    /// A client names a model that nobody serves, so the library looks for it in the home.
+    WantModel { node: Who, model: String },
     /// A user at a node chooses what a tool may do there.
     Permit { node: Who, tool: String, mode: Mode },
     /// A user at a node changes a prompt, or adds it.
@@ -291,6 +309,10 @@ pub(crate) enum Actor {
     LendingStore,
     /// The driver that measures the idle time.
     IdleProbe,
+    /// The `Library`.
+    Library,
+    /// The driver of the library's files.
+    ModelStore,
     /// One that is drawn from all that are alive, except streams and requests.
     Any,
     /// The engine of this device.

@@ -66,7 +66,7 @@ function ownRow(name, kept, { state = "unloaded", text } = {}) {
     make("span", { text: name }, [kept && make("small", { text: size(kept.bytes) })]),
     make("span", { text: STATES[state], class: `dot ${COLOURS[state]}` }),
     // The node's own words say with whom a model that is too large would run.
-    make("span", { text: kept && loaded ? fitInWords(kept) : "" }, [make("small", { text })]),
+    make("span", { text: kept && state === "unloaded" ? fitInWords(kept) : "" }, [make("small", { text })]),
     actions(
       button(loaded ? "Load" : "Unload", () => task("load", { model: name, loaded }), { of: name }),
       kept?.from === "mesh-node" && button("Delete", deleting, { of: name }),

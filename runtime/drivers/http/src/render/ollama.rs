@@ -14,11 +14,13 @@ pub(super) fn whole(completed: &Completed) -> Value {
     last(&completed.answer, &completed.parts(), completed.ending)
 }
 
-/// The answer about a model that no computer has in memory.
-pub(super) fn unloaded(answer: &Answer) -> Value {
+pub(super) fn unloaded(answer: &Answer, stays: Option<&str>) -> Value {
     let mut line = line(answer, answer.created, &Whole::default());
     line["done"] = true.into();
-    line["done_reason"] = "unload".into();
+    line["done_reason"] = stays.map_or("unload", |_| "load").into();
+    if let Some(why) = stays {
+        line["warning"] = why.into();
+    }
     line
 }
 

@@ -18,7 +18,9 @@ pub(super) type Reported = List<ModelFact, ENGINE_MODELS_MAX>;
 impl Shared {
     /// Reports the current state to the node's status if it has changed.
     pub(super) fn report(&self, models: &Models) {
-        let facts = List::truncated(models.facts(&self.config()));
+        let (config, placed) = (self.config(), models.placed.keys().copied());
+        (config.keep_loaded).set_in_memory(self.device, placed.collect());
+        let facts = List::truncated(models.facts(&config));
         let mut reported = self.reported.locked();
         if *reported != facts {
             *reported = facts;

@@ -5,11 +5,13 @@
 
 use super::Stamp;
 use data_encoding::HEXLOWER;
+use host::Locked;
 use messages::Digest;
 use platform::files;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 /// The digests that a home remembers.
@@ -54,7 +56,10 @@ impl Row {
 impl Digests {
     /// A file that is missing or damaged remembers nothing.
     pub(super) fn of(home: &Path) -> Self {
-        let file = home.join("cache").join("digests");
+        Self::read(home.join("cache").join("digests"))
+    }
+
+    fn read(file: PathBuf) -> Self {
         let is_short = |file: &PathBuf| fs::metadata(file).is_ok_and(|it| it.len() <= BYTES_MAX);
         let text = Some(&file).filter(|file| is_short(file));
         let text = text.and_then(|file| fs::read_to_string(file).ok());
@@ -87,6 +92,9 @@ impl Digests {
         let digest = read()?;
         // A file that is written while it is read has no digest of its own.
         if Stamp::of(&path)? == stamp {
+            // Other files may have been digested meanwhile.
+            let _writing = WRITING.locked();
+            *self = Self::read(self.file.clone());
             self.rows
                 .retain(|row| row.path != path && row.path.is_file());
             self.rows.truncate(ROWS_MAX - 1);
@@ -116,6 +124,8 @@ impl Digests {
     }
 }
 
+/// The threads of a process write through one temporary file.
+static WRITING: Mutex<()> = Mutex::new(());
 /// Files that are remembered: the models of a large collection, each in several files.
 const ROWS_MAX: usize = 512;
 /// That many lines with paths of the longest kind.

@@ -3,6 +3,7 @@
 
 use super::BUILTIN;
 use messages::limits::NAME_BYTES_MAX;
+use messages::ports::model_store::HomeFile;
 use messages::wire::files::whisper_name;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -49,6 +50,12 @@ pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
     if !is_path && is_gguf(bare) {
         return whole(&absolute(bare).unwrap_or_else(|_| bare.to_owned()));
     }
+    if let [one, other, ..] = &in_home(reference, home)[..] {
+        let (one, other) = (one.display(), other.display());
+        return Err(format!(
+            "several files have this name. Name {one} or {other}"
+        ));
+    }
     Err(not_found(reference, &place, &here))
 }
 
@@ -64,8 +71,54 @@ pub fn in_home(name: &str, home: &Path) -> Vec<PathBuf> {
 /// The models that were downloaded into the home, each by its first file.
 #[must_use]
 pub fn downloads(home: &Path) -> Vec<PathBuf> {
-    models_below(home.join("models").join("hub"), DEPTH_MAX - 1)
+    models_below(downloads_folder(home), DEPTH_MAX - 1)
 }
+
+pub(crate) fn downloads_folder(home: &Path) -> PathBuf {
+    home.join("models").join("hub")
+}
+
+/// The models in the home's folder `models` and below it, the nearest first.
+pub(crate) fn home_files(home: &Path) -> Vec<HomeFile> {
+    let home = absolute(home).unwrap_or_else(|_| home.to_owned());
+    let hub = downloads_folder(&home);
+    let mut paths = models_below(home.join("models"), DEPTH_MAX);
+    // No link to a folder is followed, but the downloads may have been moved to another disk.
+    if hub.is_symlink() {
+        paths.extend(downloads(&home));
+    }
+    let file = |path: PathBuf| {
+        let is_download = path.starts_with(&hub);
+        // The name of a repository must not lead to its projector.
+        let is_model = !(is_download && super::is_companion(&path));
+        is_model.then_some(HomeFile {
+            name: model_name(&path),
+            repo: repo_of(&hub, &path),
+            path: path.to_str()?.to_owned(),
+            is_download,
+        })
+    };
+    paths.into_iter().filter_map(file).collect()
+}
+
+/// `ORG/REPO` for a file below `ORG/REPO` of a folder.
+#[must_use]
+pub fn repo_of(root: &Path, file: &Path) -> Option<String> {
+    let mut folders = file.parent()?.strip_prefix(root).ok()?.iter();
+    let (org, repo) = (folders.next()?.to_str()?, folders.next()?.to_str()?);
+    (org != MEMBERS_FOLDER).then(|| format!("{org}/{repo}"))
+}
+
+/// A file's path with the links among its folders resolved, so that two paths can be compared.
+#[must_use]
+pub fn real_path(file: &Path) -> PathBuf {
+    let folder = file.parent().and_then(|it| platform::files::whole(it).ok());
+    let real = folder.zip(file.file_name());
+    real.map_or_else(|| file.to_owned(), |(folder, name)| folder.join(name))
+}
+
+/// The folder among the downloads for copies from members. No organisation has such a name.
+pub const MEMBERS_FOLDER: &str = "_members";
 
 /// The complete models in a folder and down to this depth below it, the nearest first.
 fn models_below(folder: PathBuf, depth_max: u32) -> Vec<PathBuf> {

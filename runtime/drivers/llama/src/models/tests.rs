@@ -16,7 +16,7 @@ impl Home {
         Self(path)
     }
 
-    fn put(&self, name: &str, seed: u64) -> PathBuf {
+    pub(crate) fn put(&self, name: &str, seed: u64) -> PathBuf {
         let path = self.0.join("models").join(name);
         fs::write(&path, Forge::tiny(seed).bytes()).unwrap();
         path

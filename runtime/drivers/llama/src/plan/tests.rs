@@ -1,4 +1,5 @@
 use super::*;
+use crate::store::files::Files;
 use messages::Label;
 
 fn gpu(n: usize, kind: DeviceKind, free: u64) -> Device {
@@ -21,7 +22,8 @@ fn machine(gpus: Vec<Device>) -> Capacity {
 }
 
 fn found(references: &[String], home: &Path) -> Found {
-    find_models(references, home, u64::MAX).0
+    let first = Files::new(home).first_inventory(references, &[]);
+    Found::of(&first.inventory, &first.files)
 }
 
 /// What holds for all models.
@@ -65,7 +67,7 @@ fn a_model_that_reserves_memory_for_each_request_takes_few_at_once_unless_told()
 #[test]
 fn a_file_that_cannot_be_served_costs_no_other_and_equal_ones_are_loaded_once() {
     let home = std::env::temp_dir().join(format!("found-{}", std::process::id()));
-    let builtin = driver_llama::resolve("builtin", &home).unwrap();
+    let builtin = crate::resolve("builtin", &home).unwrap();
     let folder = home.join("models");
     let bytes = std::fs::read(&builtin.path).unwrap();
     std::fs::write(folder.join("copy.gguf"), &bytes).unwrap();
@@ -226,7 +228,7 @@ fn a_models_own_layers_decide_what_the_gpu_has_left() {
 #[test]
 fn models_that_have_no_room_together_are_all_served() {
     let home = std::env::temp_dir().join(format!("room-{}", std::process::id()));
-    let builtin = driver_llama::resolve("builtin", &home).unwrap();
+    let builtin = crate::resolve("builtin", &home).unwrap();
     let mut bytes = std::fs::read(&builtin.path).unwrap();
     for name in ["two", "three"] {
         // Other weights.
@@ -264,30 +266,6 @@ fn this_machine_has_cores_and_memory() {
     let threads = available_parallelism().unwrap().get();
     assert!(here.cores >= 1 && here.cores as usize <= threads);
     assert!(here.memory > 1 << 20);
-}
-
-#[test]
-fn large_new_files_are_planned_at_once_and_digested_later() {
-    let home = std::env::temp_dir().join(format!("later-{}", std::process::id()));
-    let names = ["builtin".to_owned()];
-    let (mut found, unchecked) = find_models(&names, &home, 0);
-    let (settings, here) = (LlamaSettings::default(), machine(Vec::new()));
-    let plan = |found: &Found| engines(found.clone(), &[], (&settings, &here), &home).unwrap();
-    let before = plan(&found).remove(0);
-    assert!(before.checked.is_some());
-    found.settle(unchecked.unwrap().digest(&home));
-    let after = plan(&found).remove(0);
-    assert!(after.checked.is_none());
-    assert_eq!(
-        after.models,
-        [driver_llama::resolve("builtin", &home).unwrap()]
-    );
-    assert_ne!(before.models[0].id(), after.models[0].id());
-    assert!(
-        find_models(&names, &home, 0).1.is_none(),
-        "the home remembers it"
-    );
-    std::fs::remove_dir_all(&home).unwrap();
 }
 
 #[test]

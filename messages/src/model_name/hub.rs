@@ -84,7 +84,7 @@ fn file_of(rest: &str) -> Option<String> {
         _ => rest,
     };
     let is_model = file.to_ascii_lowercase().ends_with(".gguf")
-        || messages::wire::files::whisper_name(file).is_some();
+        || crate::wire::files::whisper_name(file).is_some();
     is_model.then(|| file.replace("%20", " "))
 }
 

@@ -1,9 +1,9 @@
 //! The resources of this machine that the engines may use: the user's settings, and defaults from
 //! the machine for all others.
 
-use crate::config::{LlamaSettings, ModelSettings};
-use driver_llama::gguf::Sequences;
-use driver_llama::{
+use crate::config::ModelSettings;
+use crate::gguf::Sequences;
+use crate::{
     COMPUTING, CONTEXT_MAX, CONTEXT_MIN, Computer, Device, DeviceKind, LlamaConfig, ModelFile, Run,
     SLOTS_MAX, Split, THREADS_MAX, gpu_room, means,
 };
@@ -14,14 +14,18 @@ use std::path::Path;
 use std::thread::available_parallelism;
 use sysinfo::{MemoryRefreshKind, RefreshKind, System};
 
-pub use driver_llama::CONTEXT_USUAL;
 pub use fit::{Fit, fit_of, fits_of};
-pub(crate) use found::{Found, find_models};
+pub(crate) use found::Found;
+pub use settings::{Helpers, LlamaSettings};
+pub(crate) use splits::helpers_of;
+pub use splits::least;
 
 mod fit;
 mod found;
 mod limits;
 mod place;
+mod settings;
+mod splits;
 #[cfg(test)]
 mod tests;
 
@@ -38,7 +42,8 @@ pub struct Capacity {
 }
 
 /// Bytes of main memory that this process can have: the computer's, within the system's limits.
-pub(crate) fn memory_limit() -> u64 {
+#[must_use]
+pub fn memory_limit() -> u64 {
     let look = RefreshKind::nothing().with_memory(MemoryRefreshKind::nothing().with_ram());
     let total = System::new_with_specifics(look).map_or(MEMORY_UNKNOWN, |it| it.total_memory());
     limits::total(Path::new("/")).map_or(total, |limit| total.min(limit))
@@ -133,7 +138,7 @@ fn mark_reserved(gpus: &mut [Device], total: u64) {
 /// the same ones, for settings that use them. A driver that fails does not prevent the start: the
 /// processor serves.
 fn gpus(command: &[String], settings: &LlamaSettings) -> Result<(Vec<Device>, usize), String> {
-    if !driver_llama::HAS_GPU {
+    if !crate::HAS_GPU {
         let of_models = settings.models.values().map(|own| own.gpu_layers);
         let mut layers = of_models.chain([settings.gpu_layers]).flatten();
         if layers.any(|layers| layers > 0) {
@@ -148,7 +153,7 @@ fn gpus(command: &[String], settings: &LlamaSettings) -> Result<(Vec<Device>, us
             )),
         };
     }
-    let found = driver_llama::named_devices(command, &settings.environment);
+    let found = crate::named_devices(command, &settings.environment);
     let found = found.unwrap_or_else(|why| {
         tracing::warn!("{why}");
         Vec::new()
@@ -295,7 +300,10 @@ pub(crate) fn split_engine(
 }
 
 /// What a machine has for a stage of the model of this name.
-pub(crate) fn computer(
+///
+/// # Errors
+/// The model's settings name a GPU that is not there.
+pub fn computer(
     name: &str,
     command: &[String],
     (settings, machine): (&LlamaSettings, &Capacity),

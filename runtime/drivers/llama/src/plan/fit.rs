@@ -1,9 +1,8 @@
 //! How well a model would fit a machine, by the plan that its engine would get.
 
-use super::{CONTEXT_USUAL, Capacity, one_too_many};
-use crate::config::LlamaSettings;
-use driver_llama::gguf::Header;
-use driver_llama::{LlamaConfig, ModelFile};
+use super::{Capacity, LlamaSettings, one_too_many};
+use crate::gguf::Header;
+use crate::{CONTEXT_USUAL, LlamaConfig, ModelFile};
 use messages::DeviceId;
 
 /// How well this computer can serve a model.

@@ -2,7 +2,7 @@
 //!
 //! The file `served` in the home has a reference on each line, as `--model` takes it.
 
-use driver_store::replace;
+use crate::replace;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -12,7 +12,10 @@ const NAME: &str = "served";
 const BYTES_MAX: u64 = 1 << 20;
 
 /// The references, in the order in which they were added.
-pub(crate) fn read(home: &Path) -> io::Result<Vec<String>> {
+///
+/// # Errors
+/// The system's, or the file is too long.
+pub fn read(home: &Path) -> io::Result<Vec<String>> {
     let file = home.join(NAME);
     match fs::metadata(&file) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -26,13 +29,18 @@ pub(crate) fn read(home: &Path) -> io::Result<Vec<String>> {
     Ok(lines.map(str::to_owned).collect())
 }
 
-/// Adds a reference that is not there yet.
-pub(crate) fn add(home: &Path, reference: &str) -> io::Result<()> {
+/// Applies the change from one list to the next. Lines that a user has edited meanwhile stay.
+///
+/// # Errors
+/// The system's.
+pub fn update(home: &Path, before: &[String], after: &[String]) -> io::Result<()> {
     let mut all = read(home)?;
-    if all.iter().any(|known| known == reference) || reference.contains('\n') {
-        return Ok(());
+    all.retain(|line| after.contains(line) || !before.contains(line));
+    for line in after {
+        if !before.contains(line) && !all.contains(line) && !line.contains('\n') {
+            all.push(line.clone());
+        }
     }
-    all.push(reference.to_owned());
     write(home, &all)
 }
 
@@ -53,4 +61,21 @@ pub fn remove(home: &Path, is_meant: impl Fn(&str) -> bool) -> io::Result<Vec<St
 fn write(home: &Path, all: &[String]) -> io::Result<()> {
     let lines: String = all.iter().flat_map(|line| [line, "\n"]).collect();
     replace(&home.join(NAME), lines.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_keeps_the_lines_that_a_user_has_edited() {
+        let home = std::env::temp_dir().join(format!("served-{}", std::process::id()));
+        fs::create_dir_all(&home).unwrap();
+        fs::write(home.join(NAME), "kept\r\nunloaded\n\nby hand\n").unwrap();
+        let before = ["kept", "unloaded", "deleted by hand"].map(str::to_owned);
+        let after = ["kept", "deleted by hand", "new"].map(str::to_owned);
+        update(&home, &before, &after).unwrap();
+        assert_eq!(read(&home).unwrap(), ["kept", "by hand", "new"]);
+        fs::remove_dir_all(home).unwrap();
+    }
 }

@@ -1,0 +1,119 @@
+//! How each task changes the inventory.
+
+use messages::library::{Entry, Error, FailedModel, Inventory, ModelInfo};
+
+/// Four devices serve 64 models each. A clone of the inventory goes to the store at each change.
+const ENTRIES_MAX: usize = 256;
+/// Failures that are only shown. The status has room for them beside the models.
+const SHOWN_FAILURES_MAX: usize = 16;
+
+/// Serves a file, which its user has named as `asked`. Unless it is served already and
+/// `is_remembered` is false, the next start serves it too.
+pub(crate) fn load(
+    inventory: &mut Inventory,
+    asked: &str,
+    file: &ModelInfo,
+    is_remembered: bool,
+) -> Result<(), Error> {
+    let entry = insert(inventory, asked, file)?;
+    if is_remembered || entry.is_on_demand {
+        entry.line.get_or_insert_with(|| file.reference.clone());
+    }
+    entry.is_on_demand = false;
+    let copies = inventory.entries.iter_mut();
+    for copy in copies.filter(|entry| entry.file.id == file.id) {
+        copy.is_unloaded = false;
+    }
+    Ok(())
+}
+
+/// Offers a file, which its first request loads.
+pub(crate) fn offer(inventory: &mut Inventory, file: &ModelInfo) -> Result<(), Error> {
+    if inventory.entry(&file.reference).is_none() {
+        // Any client can cause an offer, and must not bring back what the owner has unloaded.
+        let is_unloaded = inventory.is_unloaded(file.id);
+        insert(inventory, &file.reference, file)?.is_unloaded = is_unloaded;
+    }
+    Ok(())
+}
+
+/// The entry of a file, with the file as it is now. It takes the place of the file's failure.
+fn insert<'a>(
+    inventory: &'a mut Inventory,
+    asked: &str,
+    file: &ModelInfo,
+) -> Result<&'a mut Entry, Error> {
+    let entries = &mut inventory.entries;
+    let known = (entries.iter()).position(|it| it.file.reference == file.reference);
+    let at = known.unwrap_or(entries.len());
+    if known.is_none() {
+        if entries.len() >= ENTRIES_MAX {
+            return Err(Error::TooMany);
+        }
+        entries.push(Entry {
+            file: file.clone(),
+            is_on_demand: true,
+            is_unloaded: false,
+            line: None,
+        });
+    }
+    let entry = &mut entries[at];
+    entry.file = file.clone();
+    let replaced = inventory.failed.extract_if(.., |failed| {
+        let is_this_file = [asked, &file.reference, &file.name].contains(&&*failed.reference);
+        is_this_file || failed.line.is_none() && failed.name == file.name
+    });
+    // The line of the failure may lead to no file.
+    if replaced.filter(|failed| failed.line.is_some()).count() > 0 {
+        entry.line.get_or_insert_with(|| file.reference.clone());
+    }
+    Ok(entry)
+}
+
+/// Replaces the provisional id of a model that the start has named.
+pub(crate) fn check(inventory: &mut Inventory, reference: &str, file: &Result<ModelInfo, String>) {
+    let is_it = |it: &Entry| it.file.reference == reference && !it.file.is_checked;
+    let Some(at) = inventory.entries.iter().position(is_it) else {
+        return;
+    };
+    match file {
+        Ok(file) => inventory.entries[at].file = file.clone(),
+        Err(why) => {
+            let entry = inventory.entries.remove(at);
+            inventory.failed.push(FailedModel {
+                reference: entry.file.reference,
+                name: entry.file.name,
+                why: why.clone(),
+                line: entry.line.filter(|_| !entry.is_unloaded),
+            });
+        }
+    }
+}
+
+/// Shows why a load has failed whose user has stopped waiting for the answer.
+pub(crate) fn fail(inventory: &mut Inventory, reference: &str, why: &str) {
+    let failed = &mut inventory.failed;
+    if let Some(known) = failed.iter_mut().find(|it| it.reference == reference) {
+        return why.clone_into(&mut known.why);
+    }
+    let is_only_shown = |failed: &FailedModel| failed.line.is_none();
+    if failed.iter().filter(|it| is_only_shown(it)).count() >= SHOWN_FAILURES_MAX
+        && let Some(oldest) = failed.iter().position(is_only_shown)
+    {
+        failed.remove(oldest);
+    }
+    failed.push(FailedModel::new(reference.to_owned(), why.to_owned()));
+}
+
+pub(crate) fn unload(inventory: &mut Inventory, references: &[String]) {
+    for entry in &mut inventory.entries {
+        entry.is_unloaded |= references.contains(&entry.file.reference);
+    }
+    (inventory.failed).retain(|failed| !references.contains(&failed.reference));
+}
+
+/// Forgets models whose files have changed.
+pub(crate) fn prune(inventory: &mut Inventory, changed: &[String]) {
+    (inventory.entries)
+        .retain(|it| !(it.follows_its_file() && changed.contains(&it.file.reference)));
+}

@@ -1,0 +1,382 @@
+//! Library: which models this node has, what they are called, and which of them it serves.
+//!
+//! # Role
+//! The only writer of the inventory, and so of the file `served`. It resolves names, and turns each
+//! load, unload and offer into one new version of the inventory. Its store reads the files and
+//! hands each version to the engines.
+//!
+//! # Inputs
+//! `library::Input`: requests from the control socket and the gateway, and the store's answers.
+//! `Down` of the store.
+//!
+//! # Output
+//! One answer to each request, within twelve seconds. To the store: one operation at a time, and
+//! beside it one digest of a large file, so that such a file delays no other request.
+//!
+//! Requests wait while it is *opening*. It opens again whenever it is unsure which version of the
+//! inventory is in force.
+//!
+//! | input         | in phase | next phase |
+//! |---------------|----------|------------|
+//! | opened        | opening  | open       |
+//! | store down    | open     | opening    |
+//! | store late    | open     | opening    |
+//! | stale version | open     | opening    |
+//!
+//! # Invariants
+//! Changes take effect one at a time. A change is answered as done only after it is in force and
+//! written. A load never overturns a later unload. A client's request reaches no file outside the
+//! home. An idle library has no deadline, unless a write has failed.
+//!
+//! # Failure
+//! None of its own. A task that loses the store is tried three times. A failed write is tried again
+//! every five seconds.
+//!
+//! # After restart
+//! It takes the inventory from its store, so no model leaves memory and none is loaded. It checks
+//! the remaining files of the start, and offers the downloads. Unanswered requests are lost.
+
+mod changes;
+mod digests;
+mod names;
+mod tasks;
+#[cfg(test)]
+mod tests;
+mod waiters;
+
+use digests::Digests;
+use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View, sometimes};
+use messages::library::{Answer, Error, Input, Inventory, Reply, Request, Seed};
+use messages::model_name::Quantization;
+use messages::observer::Asker;
+use messages::ports::model_store::{Command, Event, Operation, Outcome};
+use messages::{Address, Message, Micros, ModelId, Mono, Now, QueryId, Token};
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use tasks::{Goal, Intent, Task};
+use waiters::Waiters;
+
+/// The models of a node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Library {
+    hub: String,
+    phase: Phase,
+    inventory: Inventory,
+    /// When the inventory's lines are written again, if their write has failed.
+    save_at: Option<Mono>,
+    queue: VecDeque<Task>,
+    /// The task whose operation the store is running.
+    running: Option<Running>,
+    digests: Digests,
+    waiters: Waiters,
+    /// The last token. No two incarnations use the same ones.
+    token: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    /// The store is asked for the inventory: with this token, and again at this time.
+    Opening(Option<Token>, Mono),
+    Open,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Running {
+    task: Task,
+    token: Token,
+    until: Mono,
+    /// The inventory that the operation puts into force.
+    next: Option<Inventory>,
+}
+
+/// An operation reads 256 MiB at most, which takes a slow network disk half of this.
+const OPERATION_WAIT: Micros = Micros::from_secs(60);
+/// The pause after losing the store, which restarts within milliseconds.
+const REOPEN_WAIT: Micros = Micros::from_millis(250);
+/// A full disk stays full until somebody acts.
+const SAVE_WAIT: Micros = Micros::from_secs(5);
+/// A file that crashes the store must not do so for good.
+const ATTEMPTS_MAX: u8 = 3;
+/// Tasks that may wait. The control socket has 32 commands, and the start queues its downloads.
+const TASKS_MAX: usize = 256;
+/// The same for clients, who cause a scan with each unknown name and must not delay the owner.
+const CLIENT_TASKS_MAX: usize = 32;
+
+impl Library {
+    /// A library that knows no model yet.
+    #[must_use]
+    pub fn new(seed: Seed, _ctx: Ctx) -> Self {
+        Self {
+            hub: seed.hub,
+            phase: Phase::Opening(None, Mono(0)),
+            inventory: Inventory::default(),
+            save_at: None,
+            queue: VecDeque::from([Task::new(Goal::OfferDownloads, None)]),
+            running: None,
+            digests: Digests::default(),
+            waiters: Waiters::default(),
+            token: 0,
+        }
+    }
+
+    fn mint(&mut self) -> Token {
+        self.token += 1;
+        Token(self.token)
+    }
+
+    fn send(&mut self, operation: Operation, out: &mut Outbox) -> Token {
+        let token = self.mint();
+        out.tell(Message::ModelStore(Command { token, operation }));
+        token
+    }
+
+    fn on_request(&mut self, now: Mono, from: (QueryId, Asker), ask: Request, out: &mut Outbox) {
+        let (query, asker) = from;
+        let waiter = self.mint();
+        if !self.waiters.add(now, waiter, query, asker, &ask) {
+            return waiters::send(query, asker, Err(Error::Busy), out);
+        }
+        let goal = match ask {
+            Request::Load(model) => Goal::Load(model),
+            Request::Unload(model) => Goal::Unload(model),
+            Request::Offer(model) => Goal::Offer(model),
+            Request::Find(_) | Request::KeepLoaded { .. } | Request::List => {
+                if self.phase == Phase::Open {
+                    return self.look_up(ask, waiter, out);
+                }
+                Goal::LookUp(ask)
+            }
+        };
+        let is_full = match asker {
+            Asker::Gateway => self.queue.len() >= CLIENT_TASKS_MAX,
+            Asker::Control => self.queue.len() + self.digests.waiting() >= TASKS_MAX,
+        };
+        if is_full {
+            return self.answer(Some(waiter), Err(Error::Busy), out);
+        }
+        self.queue.push_back(Task {
+            is_clients: asker == Asker::Gateway,
+            ..Task::new(goal, Some(waiter))
+        });
+    }
+
+    /// Handles a request that changes no entry, and so waits for no other.
+    fn look_up(&mut self, request: Request, waiter: Token, out: &mut Outbox) {
+        let answer = match request {
+            Request::Find(model) => self.find(&model),
+            Request::KeepLoaded { model, time } => match self.resolve(&model, Quantization::Any) {
+                Ok(file) => {
+                    let (token, operation) = (waiter, Operation::KeepLoaded(file.id, time));
+                    return out.tell(Message::ModelStore(Command { token, operation }));
+                }
+                Err(error) => Err(error),
+            },
+            Request::List => Ok(Reply::Models(self.inventory.files().cloned().collect())),
+            Request::Load(_) | Request::Unload(_) | Request::Offer(_) => return,
+        };
+        self.answer(Some(waiter), answer, out);
+    }
+
+    fn answer(&mut self, waiter: Option<Token>, answer: Answer, out: &mut Outbox) {
+        if let Some(waiter) = waiter {
+            self.waiters.answer(waiter, answer, out);
+        }
+    }
+
+    fn on_event(&mut self, now: Mono, Event { token, outcome }: Event, out: &mut Outbox) {
+        if let Some(running) = self.running.take_if(|it| it.token == token) {
+            return self.finish(now, running, outcome, out);
+        }
+        match outcome {
+            Outcome::Opened {
+                inventory,
+                is_saved,
+            } if matches!(self.phase, Phase::Opening(Some(asked), _) if asked == token) => {
+                self.on_opened(now, inventory, is_saved);
+            }
+            Outcome::Read(file) => {
+                let tasks = self.digests.finish(token, &file);
+                self.do_next(tasks);
+            }
+            Outcome::Kept { held_by } => {
+                let held_by = held_by.into_iter().filter_map(|id| self.name_of(id));
+                let held_by = held_by.collect();
+                self.answer(Some(token), Ok(Reply::Kept { held_by }), out);
+            }
+            // Answers to operations that were given up.
+            Outcome::Opened { .. }
+            | Outcome::Scanned { .. }
+            | Outcome::Applied { .. }
+            | Outcome::Rejected(_) => {}
+        }
+    }
+
+    fn name_of(&self, id: ModelId) -> Option<String> {
+        let file = self.inventory.files().find(|file| file.id == id)?;
+        Some(file.name.clone())
+    }
+
+    fn on_opened(&mut self, now: Mono, inventory: Inventory, is_saved: bool) {
+        self.phase = Phase::Open;
+        self.adopt(now, inventory, is_saved);
+        for file in self.inventory.files().filter(|file| !file.is_checked) {
+            let check = Task::read(file.reference.clone(), Intent::Check, None);
+            self.digests.add(file, check);
+        }
+    }
+
+    fn adopt(&mut self, now: Mono, inventory: Inventory, is_saved: bool) {
+        sometimes!(!is_saved, "library: the served models are not written");
+        self.inventory = inventory;
+        self.save_at = (!is_saved).then(|| now + SAVE_WAIT);
+    }
+
+    /// Puts tasks before all that wait.
+    fn do_next(&mut self, tasks: Vec<Task>) {
+        for task in tasks.into_iter().rev() {
+            self.queue.push_front(task);
+        }
+    }
+
+    /// The running operation may or may not have taken effect. Each task can be repeated.
+    fn reopen(&mut self, now: Mono, out: &mut Outbox) {
+        self.phase = Phase::Opening(None, now + REOPEN_WAIT);
+        if let Some(Running { task, .. }) = self.running.take() {
+            self.retry(task, out);
+        }
+    }
+
+    fn retry(&mut self, mut task: Task, out: &mut Outbox) {
+        sometimes!(true, "library: a task has lost its store");
+        task.attempts += 1;
+        if task.attempts < ATTEMPTS_MAX {
+            self.queue.push_front(task);
+        } else {
+            self.fail(task, Error::Busy, out);
+        }
+    }
+
+    fn on_store_down(&mut self, now: Mono, out: &mut Outbox) {
+        self.reopen(now, out);
+        let given_up = self.digests.on_store_down();
+        self.do_next(given_up);
+    }
+
+    /// Ends each step: begins the next operation and the next digest.
+    fn advance(&mut self, now: Mono, out: &mut Outbox) {
+        if let Phase::Opening(_, at) = self.phase {
+            if at <= now {
+                out.watch(Address::ModelStore);
+                let token = self.send(Operation::Open, out);
+                self.phase = Phase::Opening(Some(token), now + OPERATION_WAIT);
+            }
+            return;
+        }
+        while self.running.is_none()
+            && let Some(task) = self.queue.pop_front()
+        {
+            self.begin(now, task, out);
+        }
+        if let Some(reference) = self.digests.next() {
+            let token = self.send(Operation::Digest(reference), out);
+            self.digests.begin(now, token);
+        }
+    }
+}
+
+impl Machine for Library {
+    type Input = Input;
+
+    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
+        match input {
+            Input::Request {
+                query,
+                asker,
+                request,
+            } => self.on_request(now.mono, (query, asker), request, out),
+            Input::Store(event) => self.on_event(now.mono, *event, out),
+        }
+        self.advance(now.mono, out);
+        Ok(())
+    }
+
+    fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
+        match signal {
+            Signal::Started(incarnation) => self.token = incarnation.n << 32,
+            Signal::Down { .. } => self.on_store_down(now.mono, out),
+            Signal::Returned { message, .. } => {
+                if let Message::ModelStore(command) = *message {
+                    match command.operation {
+                        Operation::KeepLoaded(..) => {
+                            self.answer(Some(command.token), Err(Error::Busy), out);
+                        }
+                        Operation::Digest(_) => self.on_store_down(now.mono, out),
+                        Operation::Open
+                        | Operation::Scan
+                        | Operation::Inspect(_)
+                        | Operation::Apply { .. } => self.reopen(now.mono, out),
+                    }
+                }
+            }
+        }
+        self.advance(now.mono, out);
+        Ok(())
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        let reopen = match self.phase {
+            Phase::Opening(_, at) => Some(at),
+            Phase::Open => None,
+        };
+        let operation = self.running.as_ref().map(|it| it.until);
+        Deadline::earliest([
+            Deadline::at(reopen, "ask the store for the inventory"),
+            Deadline::at(operation, "the store is late"),
+            Deadline::at(self.save_at, "write the served models again"),
+            self.digests.deadline(),
+            self.waiters.deadline(),
+        ])
+    }
+
+    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        let now = now.mono;
+        self.waiters.expire(now, out);
+        if self.running.as_ref().is_some_and(|it| it.until <= now) {
+            self.reopen(now, out);
+        }
+        let given_up = self.digests.expire(now);
+        self.do_next(given_up);
+        let is_due = self.save_at.take_if(|at| *at <= now).is_some();
+        if is_due && !self.queue.iter().any(|task| task.goal == Goal::Save) {
+            self.queue.push_back(Task::new(Goal::Save, None));
+        }
+        self.advance(now, out);
+        Ok(())
+    }
+
+    fn view(&self) -> View {
+        let entries = &self.inventory.entries;
+        let unloaded = entries.iter().filter(|entry| entry.is_unloaded);
+        View {
+            phase: match self.phase {
+                Phase::Opening(..) => "opening",
+                Phase::Open if self.digests.waiting() > 0 => "checking files",
+                Phase::Open if self.save_at.is_some() => "unsaved",
+                Phase::Open => "open",
+            },
+            facts: vec![
+                ("models", entries.len().to_string()),
+                ("unloaded", unloaded.count().to_string()),
+                ("failed", self.inventory.failed.len().to_string()),
+                ("tasks", self.queue.len().to_string()),
+            ],
+        }
+    }
+
+    fn invariants(&self) {
+        let is_open = self.phase == Phase::Open;
+        assert!(is_open || self.running.is_none(), "a task runs too early");
+        let is_idle = is_open && self.running.is_none();
+        assert!(!is_idle || self.queue.is_empty(), "a task was left waiting");
+    }
+}

@@ -1,0 +1,318 @@
+//! The steps of each request. A task runs one operation of the store at most, and may put further
+//! tasks at the front of the queue.
+
+use crate::{Library, OPERATION_WAIT, Running, changes};
+use kernel::{Outbox, sometimes};
+use messages::library::{Error, Inventory, ModelInfo, Reply, Request};
+use messages::limits::MODELS_MAX;
+use messages::model_name::matching;
+use messages::ports::model_store::{HomeFile, Operation, Outcome, Purpose, Rejection};
+use messages::{Mono, Token};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Task {
+    pub(crate) goal: Goal,
+    /// The request that it answers.
+    pub(crate) waiter: Option<Token>,
+    /// How often it has lost the store.
+    pub(crate) attempts: u8,
+    /// Whether a client has caused it. Such a task ends with its request.
+    pub(crate) is_clients: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Goal {
+    Load(String),
+    Unload(String),
+    /// Scans the home, and offers the files of this name.
+    Offer(String),
+    /// Answers an offer, after these new files were read.
+    AnswerOffer {
+        model: String,
+        new: Vec<String>,
+    },
+    OfferDownloads,
+    /// A request that came before the inventory was known.
+    LookUp(Request),
+    /// Reads a file unless that is done, and enters the result in the inventory.
+    Read {
+        reference: String,
+        intent: Intent,
+        file: Option<Result<ModelInfo, String>>,
+    },
+    Prune(Vec<String>),
+    /// Writes the lines again.
+    Save,
+}
+
+/// What a file is read for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Intent {
+    /// To serve it, also after a restart.
+    Add,
+    /// To load a known model.
+    Load,
+    Offer,
+    /// To replace its provisional id.
+    Check,
+}
+
+impl Task {
+    pub(crate) const fn new(goal: Goal, waiter: Option<Token>) -> Self {
+        Self {
+            goal,
+            waiter,
+            attempts: 0,
+            is_clients: false,
+        }
+    }
+
+    pub(crate) const fn read(reference: String, intent: Intent, waiter: Option<Token>) -> Self {
+        let goal = Goal::Read {
+            reference,
+            intent,
+            file: None,
+        };
+        Self::new(goal, waiter)
+    }
+
+    pub(crate) fn with_file(mut self, result: Result<ModelInfo, String>) -> Self {
+        if let Goal::Read { file, .. } = &mut self.goal {
+            *file = Some(result);
+        }
+        self
+    }
+
+    pub(crate) const fn is_load(&self) -> bool {
+        let Goal::Read { intent, .. } = self.goal else {
+            return false;
+        };
+        matches!(intent, Intent::Add | Intent::Load)
+    }
+}
+
+/// How a task begins.
+enum Step {
+    Run(Operation),
+    Apply(Inventory, Purpose),
+    Continue(Task),
+    Answer(Reply),
+    End,
+}
+
+impl Library {
+    pub(crate) fn begin(&mut self, now: Mono, task: Task, out: &mut Outbox) {
+        if task.is_clients && !self.waiters.is_waiting(task.waiter) {
+            return;
+        }
+        let (operation, next) = match self.first_step(&task, out) {
+            Ok(Step::Run(operation)) => (operation, None),
+            Ok(Step::Apply(mut next, purpose)) => {
+                next.version += 1;
+                let inventory = Box::new(next.clone());
+                (Operation::Apply { inventory, purpose }, Some(next))
+            }
+            Ok(Step::Continue(next)) => return self.queue.push_front(next),
+            Ok(Step::Answer(reply)) => return self.answer(task.waiter, Ok(reply), out),
+            Ok(Step::End) => return,
+            Err(error) => return self.fail(task, error, out),
+        };
+        self.running = Some(Running {
+            task,
+            token: self.send(operation, out),
+            until: now + OPERATION_WAIT,
+            next,
+        });
+    }
+
+    fn first_step(&mut self, task: &Task, out: &mut Outbox) -> Result<Step, Error> {
+        Ok(match &task.goal {
+            Goal::Load(model) if model.trim().is_empty() => {
+                return Err(Error::NotFound(String::new()));
+            }
+            Goal::Load(model) => match self.known_to_load(model)? {
+                Some(file) => {
+                    let reference = file.reference.clone();
+                    Step::Continue(Task::read(reference, Intent::Load, task.waiter))
+                }
+                None => Step::Run(Operation::Scan),
+            },
+            Goal::Unload(model) => {
+                let references = self.to_unload(model)?;
+                self.cancel_loads(model, &references, out);
+                let mut next = self.inventory.clone();
+                changes::unload(&mut next, &references);
+                Step::Apply(next, Purpose::Update)
+            }
+            Goal::Offer(_) | Goal::OfferDownloads => Step::Run(Operation::Scan),
+            Goal::AnswerOffer { model, new } => Step::Answer(self.answer_offer(model, new)?),
+            Goal::LookUp(request) => {
+                if let Some(waiter) = task.waiter {
+                    self.look_up(request.clone(), waiter, out);
+                }
+                Step::End
+            }
+            Goal::Read {
+                reference,
+                file: None,
+                ..
+            } => Step::Run(Operation::Inspect(reference.clone())),
+            Goal::Read {
+                reference,
+                intent,
+                file: Some(file),
+            } => self.enter(reference, *intent, file, task.waiter)?,
+            Goal::Prune(changed) => {
+                let mut next = self.inventory.clone();
+                changes::prune(&mut next, changed);
+                self.apply_if_changed(next, Purpose::Update)
+            }
+            Goal::Save => Step::Apply(self.inventory.clone(), Purpose::Update),
+        })
+    }
+
+    fn apply_if_changed(&self, next: Inventory, purpose: Purpose) -> Step {
+        if next == self.inventory {
+            Step::End
+        } else {
+            Step::Apply(next, purpose)
+        }
+    }
+
+    /// Enters the result of a read in the inventory.
+    fn enter(
+        &self,
+        reference: &str,
+        intent: Intent,
+        file: &Result<ModelInfo, String>,
+        waiter: Option<Token>,
+    ) -> Result<Step, Error> {
+        let mut next = self.inventory.clone();
+        let mut purpose = Purpose::Update;
+        match (intent, file) {
+            (Intent::Add | Intent::Load, Ok(file)) => {
+                changes::load(&mut next, reference, file, intent == Intent::Add)?;
+                // The engine tries a failed model again, even if the inventory is the same.
+                return Ok(Step::Apply(next, Purpose::Load(file.id)));
+            }
+            (Intent::Add | Intent::Load, Err(why)) if self.waiters.is_waiting(waiter) => {
+                return Err(Error::Unreadable(why.clone()));
+            }
+            (Intent::Add | Intent::Load, Err(why)) => changes::fail(&mut next, reference, why),
+            (Intent::Offer, Ok(file)) => {
+                changes::offer(&mut next, file)?;
+                purpose = Purpose::Offer(file.id);
+            }
+            (Intent::Offer, Err(_)) => {}
+            (Intent::Check, _) => changes::check(&mut next, reference, file),
+        }
+        Ok(self.apply_if_changed(next, purpose))
+    }
+
+    fn cancel_loads(&mut self, model: &str, references: &[String], out: &mut Outbox) {
+        for reference in references {
+            for load in self.digests.cancel_loads(reference) {
+                sometimes!(true, "library: an unload cancels a load");
+                let cancelled = Error::Cancelled(model.trim().to_owned());
+                self.answer(load.waiter, Err(cancelled), out);
+            }
+        }
+    }
+
+    fn answer_offer(&self, model: &str, new: &[String]) -> Result<Reply, Error> {
+        let offered = self.inventory.entries.iter().filter(|it| !it.is_unloaded);
+        let mut coming = offered.map(|it| &it.file).chain(self.digests.files());
+        match self.find(model) {
+            Ok(_) | Err(Error::NotFound(_)) if coming.any(|it| new.contains(&it.reference)) => {
+                Ok(Reply::Offered)
+            }
+            answer => answer,
+        }
+    }
+
+    /// Tells the asker. If it has stopped waiting, the status shows why its model is not served.
+    pub(crate) fn fail(&mut self, task: Task, error: Error, out: &mut Outbox) {
+        if self.waiters.is_waiting(task.waiter) {
+            return self.answer(task.waiter, Err(error), out);
+        }
+        let load = match &task.goal {
+            Goal::Load(model) => Task::read(model.clone(), Intent::Add, None),
+            // A failure that cannot be entered is not tried again.
+            Goal::Read {
+                file: None | Some(Ok(_)),
+                ..
+            } if task.is_load() => task,
+            Goal::Read { .. }
+            | Goal::Unload(_)
+            | Goal::Offer(_)
+            | Goal::AnswerOffer { .. }
+            | Goal::OfferDownloads
+            | Goal::LookUp(_)
+            | Goal::Prune(_)
+            | Goal::Save => return,
+        };
+        self.queue
+            .push_front(load.with_file(Err(error.to_string())));
+    }
+
+    /// Continues with the result of a task's operation.
+    pub(crate) fn finish(&mut self, now: Mono, it: Running, outcome: Outcome, out: &mut Outbox) {
+        let Running { task, next, .. } = it;
+        match outcome {
+            Outcome::Scanned { files, changed } => self.on_scanned(task, &files, changed, out),
+            Outcome::Read(Ok(file)) if !file.is_checked => self.digests.add(&file, task),
+            Outcome::Read(file) => self.queue.push_front(task.with_file(file)),
+            Outcome::Applied { is_saved } => {
+                if let Some(next) = next {
+                    self.adopt(now, next, is_saved);
+                }
+                let reply = if is_saved {
+                    Reply::Done
+                } else {
+                    Reply::Unsaved
+                };
+                self.answer(task.waiter, Ok(reply), out);
+            }
+            Outcome::Rejected(Rejection::Unservable(why)) => {
+                self.fail(task, Error::Unservable(why), out);
+            }
+            Outcome::Rejected(Rejection::NeedsRestart) => self.fail(task, Error::NeedsRestart, out),
+            Outcome::Rejected(Rejection::Stale) | Outcome::Opened { .. } | Outcome::Kept { .. } => {
+                self.reopen(now, out);
+                self.retry(task, out);
+            }
+        }
+    }
+
+    fn on_scanned(
+        &mut self,
+        task: Task,
+        home: &[HomeFile],
+        changed: Vec<String>,
+        out: &mut Outbox,
+    ) {
+        let files = if let Goal::Load(model) = &task.goal {
+            return match self.read_new(model, home, task.waiter) {
+                Ok(read) => self.queue.push_front(read),
+                Err(error) => self.fail(task, error, out),
+            };
+        } else if let Goal::Offer(model) = &task.goal {
+            matching(model, &self.hub, home.iter())
+        } else {
+            home.iter().filter(|file| file.is_download).collect()
+        };
+        let mut pruned = self.inventory.clone();
+        changes::prune(&mut pruned, &changed);
+        let new = files.into_iter().map(|file| file.path.clone());
+        let new = new.filter(|path| pruned.entry(path).is_none());
+        let new: Vec<String> = new.take(MODELS_MAX).collect();
+        let offer = |path: &String| Task::read(path.clone(), Intent::Offer, None);
+        let mut tasks = vec![Task::new(Goal::Prune(changed), None)];
+        tasks.extend(new.iter().map(offer));
+        if let Goal::Offer(model) = task.goal {
+            tasks.push(Task::new(Goal::AnswerOffer { model, new }, task.waiter));
+        }
+        self.do_next(tasks);
+    }
+}

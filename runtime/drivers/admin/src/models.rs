@@ -1,0 +1,70 @@
+//! The requests that the library answers.
+
+use crate::driver::Handler;
+use messages::library::{self, Error, Input, Reply, Request};
+use messages::model_name::with_id;
+use messages::observer::Asker;
+use messages::ports::control::Answer;
+use messages::ports::management::Response;
+use messages::{Message, Micros};
+
+impl Handler {
+    pub(crate) async fn ask_library(&self, request: Request) -> library::Answer {
+        let input = |query| Input::Request {
+            query,
+            asker: Asker::Control,
+            request,
+        };
+        // The library answers in time unless it has restarted.
+        let Ok(Answer::Library(answer)) = self.query(|it| Message::Library(input(it))).await else {
+            return Err(Error::Busy);
+        };
+        *answer
+    }
+
+    /// For consoles and released programs, which know only `Done` and a refusal.
+    pub(crate) async fn load(&self, model: String, is_loaded: bool) -> Result<Response, String> {
+        let request = if is_loaded {
+            Request::Load(model)
+        } else {
+            Request::Unload(model)
+        };
+        match self.ask_library(request).await {
+            Ok(Reply::Unsaved) => Err(UNSAVED.to_owned()),
+            Ok(_) => Ok(Response::Done),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// For released programs. `Done` tells them that the model is new.
+    pub(crate) async fn want(&self, model: String) -> Result<Response, String> {
+        match self.ask_library(Request::Offer(model.clone())).await {
+            Ok(Reply::Offered) => Ok(Response::Done),
+            Ok(_) => Err(format!("this node has {model} already")),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// For released programs, which send this for the models of other nodes too.
+    pub(crate) async fn keep_loaded(&self, model: String, secs: u64) -> Result<Response, String> {
+        let time = Micros(secs.saturating_mul(1_000_000));
+        match self.ask_library(Request::KeepLoaded { model, time }).await {
+            Ok(_) | Err(Error::NotFound(_) | Error::NoEngine) => Ok(Response::Done),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// The exact name of a model that this node knows. A peer's own text could name any file.
+    pub(crate) async fn known_name(&self, model: &str) -> Result<String, String> {
+        match self.ask_library(Request::Find(model.to_owned())).await {
+            Ok(Reply::Found { name, id }) => Ok(with_id(&name, id)),
+            Ok(_) | Err(Error::NotFound(_)) => {
+                Err("only a node's own user may add a model to it".to_owned())
+            }
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
+
+const UNSAVED: &str = "The change is in force, but it could not be saved, so a restart would undo \
+                       it. The node keeps trying: check that its disk has room.";

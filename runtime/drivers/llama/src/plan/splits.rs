@@ -1,0 +1,38 @@
+//! Which models are split over two computers.
+
+use super::{Found, Helpers};
+use crate::gguf::Sequences;
+use crate::{ModelFile, means};
+use std::collections::BTreeMap;
+
+/// The helpers of each model that is split, by its name.
+pub(crate) fn helpers_of(
+    helpers: &Helpers,
+    found: &Found,
+) -> Result<BTreeMap<String, Vec<String>>, String> {
+    let mut all = helpers.models.values().flatten().chain(&helpers.largest);
+    if all.any(|name| name.trim().is_empty()) {
+        return Err("with needs the name of a person or a computer, as in --with ben".to_owned());
+    }
+    let own = |model: &ModelFile| {
+        let mut keys = helpers.models.iter().filter(|(_, with)| !with.is_empty());
+        let (_, with) = keys.find(|(key, _)| means(key, &model.name))?;
+        Some((model.name.clone(), with.clone()))
+    };
+    let mut splits: BTreeMap<_, _> = found.served().filter_map(own).collect();
+    if !helpers.largest.is_empty() {
+        match found.served().max_by_key(|model| model.bytes()) {
+            Some(model) => drop(splits.insert(model.name.clone(), helpers.largest.clone())),
+            None => tracing::warn!("with has no effect: name the model to split with --model"),
+        }
+    }
+    Ok(splits)
+}
+
+/// Bytes of a whole model with the shortest context that is of use.
+#[must_use]
+pub fn least(model: &ModelFile) -> u64 {
+    let context = model.header.context_length.min(split::CONTEXT_LEAST);
+    let caches = (model.header.cache).bytes(context.into(), Sequences::unified(1));
+    model.bytes().saturating_add(caches)
+}

@@ -1,0 +1,411 @@
+//! The inventory that is in force, and the engines' configurations that follow from it.
+
+use super::files::Files;
+use super::{EnginesConfig, SaveLines};
+use crate::plan::{
+    Capacity, Found, LlamaSettings, computer, engines, helpers_of, least, split_engine,
+};
+use crate::{Checked, Computer, KeepLoaded, LlamaConfig, Members, ModelFile, Split, Unloaded};
+use host::Locked;
+use messages::library::{Entry, Inventory};
+use messages::ports::model_store::{Outcome, Purpose, Rejection};
+use messages::{DeviceId, Micros, ModelId};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// The engines of a node, as they are planned now. They outlive the library and its store.
+#[derive(Debug)]
+pub struct Engines {
+    home: PathBuf,
+    command: Vec<String>,
+    settings: LlamaSettings,
+    /// The machine before any model was loaded.
+    machine: Capacity,
+    /// The helpers of the models that are split, by the models' names.
+    splits: BTreeMap<String, Vec<String>>,
+    members: Arc<dyn Members>,
+    is_confined: bool,
+    unloaded: Unloaded,
+    keep_loaded: KeepLoaded,
+    pub(super) files: Files,
+    /// The progress of the digests that the start has left for later.
+    checked: Checked,
+    /// Counts each `Open`. A change that was asked for before the last one is stale.
+    pub(super) epoch: AtomicU64,
+    /// Locked during a whole change, and before `planned`.
+    served: Mutex<Served>,
+    /// Never locked during a write, because requests read it.
+    planned: Mutex<Planned>,
+}
+
+/// The file `served`.
+#[derive(Debug)]
+struct Served {
+    save: Arc<dyn SaveLines>,
+    /// The lines that were read or written last.
+    lines: Vec<String>,
+    is_saved: bool,
+}
+
+impl Served {
+    /// The lines of `loaded` are written even if they were before: a user may have deleted them.
+    fn write(&mut self, lines: Vec<String>, loaded: &[String]) {
+        let mut before = self.lines.clone();
+        before.retain(|line| !loaded.contains(line));
+        let result = if lines == before {
+            Ok(())
+        } else {
+            self.save.save(&before, &lines)
+        };
+        match &result {
+            Ok(()) => self.lines = lines,
+            Err(error) if self.is_saved => {
+                tracing::warn!("the list of served models is not saved: {error}");
+            }
+            Err(_) => {}
+        }
+        self.is_saved = result.is_ok();
+    }
+}
+
+#[derive(Debug, Default)]
+struct Planned {
+    inventory: Inventory,
+    /// The file of each entry, by its reference.
+    files: BTreeMap<String, ModelFile>,
+    /// What the status says besides about the models of these names.
+    advice: BTreeMap<String, String>,
+    engines: Vec<LlamaConfig>,
+}
+
+impl Planned {
+    /// Gives each engine its next configuration, if that differs.
+    fn hand_over(&mut self, engines: Vec<LlamaConfig>) {
+        for (known, mut new) in self.engines.iter_mut().zip(engines) {
+            if *known != new {
+                new.running = known.running.clone();
+                std::mem::replace(known, new.clone()).replaced.by(new);
+            }
+        }
+    }
+}
+
+impl Engines {
+    /// Plans the engines for the configured models and for the home's downloads. There is one in
+    /// any case, so that models can be added. Large files that are new keep provisional ids.
+    ///
+    /// # Errors
+    /// A sentence about a wrong setting.
+    pub fn start(config: EnginesConfig) -> Result<Arc<Self>, String> {
+        let reader = Files::new(&config.home);
+        let first = reader.first_inventory(&config.references, &config.served);
+        let (inventory, files) = (first.inventory, first.files);
+        let found = Found::of(&inventory, &files);
+        let all = Self {
+            splits: helpers_of(&config.helpers, &found)?,
+            home: config.home,
+            command: config.command,
+            settings: config.settings,
+            machine: config.machine,
+            members: config.members,
+            is_confined: config.is_confined,
+            unloaded: Unloaded::default(),
+            keep_loaded: KeepLoaded::default(),
+            files: reader,
+            checked: Checked::of(first.unread),
+            epoch: AtomicU64::new(0),
+            served: Mutex::new(Served {
+                save: config.save,
+                lines: config.served,
+                is_saved: true,
+            }),
+            planned: Mutex::default(),
+        };
+        // No worker can be added later, and the first model may be served by each GPU.
+        let count = if found.serves_any() {
+            1
+        } else {
+            all.machine.chosen.len()
+        };
+        let mut planned = Planned {
+            inventory,
+            files,
+            ..Planned::default()
+        };
+        planned.engines = all.engines_for(&all.found(&planned), count + all.splits.len())?;
+        *all.planned.locked() = planned;
+        Ok(Arc::new(all))
+    }
+
+    fn found(&self, planned: &Planned) -> Found {
+        let mut found = Found::of(&planned.inventory, &planned.files);
+        let is_unchecked = planned.inventory.files().any(|file| !file.is_checked);
+        found.checked = is_unchecked.then(|| self.checked.clone());
+        found.advice.clone_from(&planned.advice);
+        found
+    }
+
+    /// The engines for these models, at least `count`: those without a model wait for one.
+    fn engines_for(&self, found: &Found, count: usize) -> Result<Vec<LlamaConfig>, String> {
+        let machine = (&self.settings, &self.machine);
+        let (mut found, command, home) = (found.clone(), &self.command, &self.home);
+        let mut planned = Vec::new();
+        for (device, (name, with)) in (FIRST_SPLIT..).map(DeviceId).zip(&self.splits) {
+            let (with, members) = (with.clone(), Arc::clone(&self.members));
+            let split = (device, &**name, Split { with, members });
+            planned.push(split_engine(&mut found, split, command, machine, home)?);
+        }
+        let mut settings = self.settings.clone();
+        let is_split = |key: &String| self.splits.keys().any(|name| crate::means(key, name));
+        settings.models.retain(|key, _| !is_split(key));
+        let whole = engines(found, command, (&settings, &self.machine), home)?;
+        let idle = (0..)
+            .map(DeviceId)
+            .take(count.saturating_sub(planned.len()))
+            .skip(whole.len());
+        planned.extend(whole);
+        planned.extend(idle.map(|device| LlamaConfig::new(device, Vec::new(), command.clone())));
+        for engine in &mut planned {
+            engine.is_confined = self.is_confined;
+            engine.unloaded = self.unloaded.clone();
+            engine.keep_loaded = self.keep_loaded.clone();
+        }
+        Ok(planned)
+    }
+
+    pub(super) fn open(&self) -> Outcome {
+        let served = self.served.locked();
+        Outcome::Opened {
+            inventory: self.planned.locked().inventory.clone(),
+            is_saved: served.is_saved,
+        }
+    }
+
+    /// The references of the entries that follow their files, which were changed or deleted. The
+    /// files of served models are not looked at: one may be on a disk that hangs.
+    pub(super) fn changed(&self) -> Vec<String> {
+        let mut files = {
+            let planned = self.planned.locked();
+            let follows = |it: &String| {
+                planned
+                    .inventory
+                    .entry(it)
+                    .is_some_and(Entry::follows_its_file)
+            };
+            let files = planned
+                .files
+                .iter()
+                .filter(|(reference, _)| follows(reference));
+            Vec::from_iter(files.map(|(reference, model)| (reference.clone(), model.clone())))
+        };
+        files.retain(|(_, model)| model.unchanged().is_err());
+        files.into_iter().map(|(reference, _)| reference).collect()
+    }
+
+    /// Where the digest of a reference counts its progress.
+    pub(super) fn progress_of(&self, reference: &str) -> Checked {
+        let planned = self.planned.locked();
+        match planned.inventory.entry(reference) {
+            Some(entry) if !entry.file.is_checked => self.checked.clone(),
+            Some(_) | None => Checked::default(),
+        }
+    }
+
+    /// Puts an inventory into force that the library has sent in this epoch, and writes its lines.
+    pub(super) fn apply(&self, epoch: u64, inventory: Inventory, purpose: Purpose) -> Outcome {
+        let mut served = self.served.locked();
+        if epoch != self.epoch.load(Ordering::SeqCst) {
+            return Outcome::Rejected(Rejection::Stale);
+        }
+        let lines = inventory.lines();
+        let is_loaded = |entry: &&Entry| purpose == Purpose::Load(entry.file.id);
+        let loaded = inventory.entries.iter().filter(is_loaded);
+        let loaded: Vec<String> = loaded.filter_map(|entry| entry.line.clone()).collect();
+        if let Err(rejection) = self.replace(inventory, purpose) {
+            return Outcome::Rejected(rejection);
+        }
+        served.write(lines, &loaded);
+        let is_saved = served.is_saved;
+        Outcome::Applied { is_saved }
+    }
+
+    fn replace(&self, inventory: Inventory, purpose: Purpose) -> Result<(), Rejection> {
+        let mut planned = self.planned.locked();
+        if inventory.version != planned.inventory.version + 1 {
+            return Err(Rejection::Stale);
+        }
+        let files = self.files.of(&inventory, &planned.files);
+        let next = Planned {
+            files: files.ok_or(Rejection::Stale)?,
+            inventory,
+            advice: planned.advice.clone(),
+            engines: Vec::new(),
+        };
+        let found = self.found(&next);
+        let engines = self.engines_for(&found, planned.engines.len());
+        let engines = engines.map_err(Rejection::Unservable)?;
+        if let Purpose::Load(id) | Purpose::Offer(id) = purpose {
+            let model = found.model(id).ok_or(Rejection::Stale)?;
+            check_served(model, &planned.engines, &engines)?;
+        }
+        let failed = next.inventory.failed.iter();
+        for new in failed.filter(|it| !planned.inventory.failed.contains(it)) {
+            tracing::warn!("{} is not served: {}", new.name, new.why);
+        }
+        let before = std::mem::replace(&mut planned.inventory, next.inventory);
+        planned.files = next.files;
+        self.follow(&before, &mut planned, engines, purpose);
+        Ok(())
+    }
+
+    /// Has the engines follow a change. The order of the steps keeps them from loading, even for a
+    /// moment, a model that is unloaded or forgotten.
+    fn follow(
+        &self,
+        before: &Inventory,
+        planned: &mut Planned,
+        engines: Vec<LlamaConfig>,
+        purpose: Purpose,
+    ) {
+        for id in planned.inventory.files().map(|file| file.id) {
+            if planned.inventory.is_unloaded(id) && !self.unloaded.has(id) {
+                self.unloaded.set(id, true);
+            }
+        }
+        if let Purpose::Load(id) = purpose {
+            // The model gets room before those that were used earlier.
+            self.keep_loaded.is_used(id);
+        }
+        planned.hand_over(engines);
+        if let Purpose::Load(id) = purpose {
+            self.unloaded.set(id, false);
+        }
+        for id in before.files().map(|file| file.id) {
+            if !planned.inventory.is_unloaded(id) {
+                self.unloaded.forget(id);
+            }
+        }
+    }
+
+    pub(super) fn keep_loaded(&self, model: ModelId, time: Micros) -> Outcome {
+        self.keep_loaded.set(model, time);
+        let held_by = self.keep_loaded.holders(model);
+        Outcome::Kept { held_by }
+    }
+
+    /// Bytes that the models which are served whole leave for split ones, if there are both.
+    ///
+    /// # Errors
+    /// The settings name a GPU that is not there.
+    pub fn room_for_splits(&self) -> Result<Option<u64>, String> {
+        let found = self.found(&self.planned.locked());
+        let whole = (found.served()).filter(|it| !self.splits.contains_key(&it.name));
+        let taken = whole.map(least).fold(0, u64::saturating_add);
+        if taken == 0 || self.splits.is_empty() {
+            return Ok(None);
+        }
+        let machine = (&self.settings, &self.machine);
+        let room = computer("", &self.command, machine, &self.home)?.room;
+        Ok(Some(room.saturating_sub(taken)))
+    }
+
+    /// The models that are not split, and that this computer had no room for at its start. Each
+    /// comes with that computer.
+    #[must_use]
+    pub fn too_large(&self) -> Vec<(ModelFile, Computer)> {
+        let found = self.found(&self.planned.locked());
+        let machine = (&self.settings, &self.machine);
+        let whole = (found.all()).filter(|model| !self.splits.contains_key(&model.name));
+        let too_large = whole.filter_map(|model| {
+            let here = computer(&model.name, &self.command, machine, &self.home).ok()?;
+            (least(model) > here.room).then(|| (model.clone(), here))
+        });
+        too_large.filter(|_| found.checked.is_none()).collect()
+    }
+
+    /// Has the status say this about a model too.
+    pub fn advise(&self, name: &str, advice: String) {
+        let mut planned = self.planned.locked();
+        planned.advice.insert(name.to_owned(), advice);
+        // The same models were planned before.
+        if let Ok(engines) = self.engines_for(&self.found(&planned), planned.engines.len()) {
+            planned.hand_over(engines);
+        }
+    }
+
+    /// What each engine's worker is started with: its device and its requests at once.
+    #[must_use]
+    pub fn devices(&self) -> Vec<(DeviceId, u32)> {
+        let planned = self.planned.locked();
+        let engines = planned.engines.iter();
+        engines
+            .map(|config| (config.device, config.slots_max()))
+            .collect()
+    }
+
+    /// The configuration with which the engine of a device begins.
+    #[must_use]
+    pub fn config_of(&self, device: DeviceId) -> Option<LlamaConfig> {
+        let planned = self.planned.locked();
+        let mut engines = planned.engines.iter();
+        engines.find(|config| config.device == device).cloned()
+    }
+
+    /// The names of the models that are served, or may be.
+    #[must_use]
+    pub fn names(&self) -> Vec<String> {
+        let planned = self.planned.locked();
+        let models = planned.engines.iter().flat_map(|engine| &engine.models);
+        let names = models.flat_map(|model| std::iter::once(&model.name).chain(&model.also));
+        names.cloned().collect()
+    }
+
+    /// The files of a model that is served.
+    #[must_use]
+    pub fn file(&self, id: ModelId) -> Option<ModelFile> {
+        let planned = self.planned.locked();
+        let mut models = planned.engines.iter().flat_map(|engine| &engine.models);
+        models.find(|model| model.id() == id).cloned()
+    }
+
+    /// Has models leave memory after so long without a request.
+    pub fn unload_idle_after(&self, time: Option<Duration>) {
+        let micros = |time: Duration| Micros(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
+        self.keep_loaded.set_usual(time.map(micros));
+    }
+
+    /// Whether an engine computes an answer.
+    #[must_use]
+    pub fn are_answering(&self) -> bool {
+        let planned = self.planned.locked();
+        planned.engines.iter().any(|it| it.running.count() > 0)
+    }
+}
+
+/// Checks that the next plan serves a model, and needs no further worker for it or for any model
+/// that is served now.
+fn check_served(
+    model: &ModelFile,
+    now: &[LlamaConfig],
+    next: &[LlamaConfig],
+) -> Result<(), Rejection> {
+    let has = |engines: &[LlamaConfig], id| engines.iter().any(|it| it.model(id).is_some());
+    if !has(next, model.id()) {
+        let mut refused = next.iter().flat_map(|engine| &engine.unserved);
+        let why = refused.rfind(|refused| refused.name == model.name);
+        let why = why.map_or("it cannot be served", |it| &it.why);
+        return Err(Rejection::Unservable(why.to_owned()));
+    }
+    let further = next.iter().skip(now.len());
+    let mut elsewhere = further.flat_map(|it| &it.models).map(ModelFile::id);
+    if elsewhere.any(|id| id == model.id() || has(now, id)) {
+        return Err(Rejection::NeedsRestart);
+    }
+    Ok(())
+}
+
+/// The device of the first split model: no computer has so many GPUs.
+const FIRST_SPLIT: u16 = 500;

@@ -1,0 +1,73 @@
+//! Starts the engines for model files.
+
+use crate::config::{Config, LlamaSettings, Options};
+use crate::splits::Partners;
+use driver_llama::plan::Capacity;
+use driver_llama::{Engines, EnginesConfig, SaveLines};
+use driver_store::served;
+use messages::library;
+use messages::model_name::DEFAULT_HUB;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// What a node with llama.cpp has for its models. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Models {
+    pub(crate) engines: Arc<Engines>,
+    pub(crate) partners: Arc<Partners>,
+    pub(crate) library: library::Seed,
+    /// Bytes that models may use on GPUs.
+    pub(crate) vram: u64,
+}
+
+impl Models {
+    pub(crate) fn start(
+        home: &Path,
+        config: &Config,
+        settings: &LlamaSettings,
+        options: &Options,
+    ) -> Result<Self, String> {
+        let command = &config.engine_command;
+        let machine = Capacity::of_this_machine(command, settings)?;
+        let most = settings.memory.unwrap_or(u64::MAX);
+        let vram = machine.gpus().map(|gpu| gpu.total.min(most)).sum();
+        let served = served::read(home).unwrap_or_else(|error| {
+            tracing::warn!("{}: {error}", home.join("served").display());
+            Vec::new()
+        });
+        let partners = Arc::new(Partners::new(home, command, settings));
+        let engines = Engines::start(EnginesConfig {
+            home: home.to_owned(),
+            command: command.clone(),
+            settings: settings.clone(),
+            machine,
+            helpers: options.helpers.clone(),
+            members: Arc::clone(&partners) as _,
+            is_confined: !options.is_unconfined,
+            references: config.models.clone(),
+            served,
+            save: Arc::new(ServedFile(home.to_owned())),
+        })?;
+        if let Some(room) = engines.room_for_splits()? {
+            let _ = partners.left.set(room);
+        }
+        let hub = options.hub.as_deref().unwrap_or(DEFAULT_HUB).to_owned();
+        Ok(Self {
+            engines,
+            partners,
+            library: library::Seed { hub },
+            vram,
+        })
+    }
+}
+
+/// The file `served` of this home.
+#[derive(Debug)]
+struct ServedFile(PathBuf);
+
+impl SaveLines for ServedFile {
+    fn save(&self, before: &[String], after: &[String]) -> io::Result<()> {
+        served::update(&self.0, before, after)
+    }
+}

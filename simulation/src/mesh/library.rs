@@ -1,0 +1,84 @@
+//! The model files of a node, and what its users ask of its library.
+
+use super::Mesh;
+use crate::drivers::model_store::ModelFile;
+use crate::event::NodeIndex;
+use messages::library::{Input, Inventory, Request};
+use messages::observer::Asker;
+use messages::{Address, Message, QueryId};
+
+impl Mesh {
+    /// Sends a request to the library of a running node. Clients cause offers, and owners the rest.
+    pub(crate) fn ask_library(&mut self, node: NodeIndex, request: Request) {
+        let Some(boot) = &mut self.world.nodes[node].boot else {
+            return;
+        };
+        boot.drivers.models.requests += 1;
+        let query = QueryId(boot.drivers.models.requests);
+        let asker = if matches!(request, Request::Offer(_)) {
+            Asker::Gateway
+        } else {
+            Asker::Control
+        };
+        let input = Input::Request {
+            query,
+            asker,
+            request,
+        };
+        self.tell(node, Message::Library(input));
+    }
+
+    /// Writes a model's file. The home has its models below `/models`, and its downloads below
+    /// `/models/hub`.
+    pub(crate) fn put_model(&mut self, node: NodeIndex, path: &str, weights: u64, gib: u64) {
+        let file = ModelFile {
+            weights,
+            gib,
+            is_digested: false,
+        };
+        let files = &mut self.world.nodes[node].disk.library.models;
+        files.insert(path.to_owned(), file);
+    }
+
+    /// Deletes a model's file. Returns whether it was there.
+    pub(crate) fn delete_model(&mut self, node: NodeIndex, path: &str) -> bool {
+        let files = &mut self.world.nodes[node].disk.library.models;
+        files.remove(path).is_some()
+    }
+
+    fn inventory(&self, node: NodeIndex) -> Option<&Inventory> {
+        self.boot(node)?.drivers.models.inventory.as_ref()
+    }
+
+    /// Each model of a node's library by its path, with what the node does with it.
+    pub(crate) fn library(&self, node: NodeIndex) -> Vec<String> {
+        let Some(inventory) = self.inventory(node) else {
+            return Vec::new();
+        };
+        let entries = inventory.entries.iter().map(|entry| {
+            let state = match (entry.is_unloaded, entry.is_on_demand) {
+                (true, _) => "unloaded",
+                (false, true) => "offered",
+                (false, false) if entry.file.is_checked => "served",
+                (false, false) => "unchecked",
+            };
+            format!("{} {state}", entry.file.path)
+        });
+        let failed = (inventory.failed.iter()).map(|it| format!("{} failed", it.reference));
+        let mut all: Vec<String> = entries.chain(failed).collect();
+        all.sort();
+        all
+    }
+
+    /// Whether a node's library, if it has one, has checked every file and stored every change.
+    pub(crate) fn is_library_settled(&self, node: NodeIndex) -> bool {
+        let place = &self.world.nodes[node];
+        let view = self.world.view(node, Address::Library);
+        let is_stored = |it: &Inventory| {
+            it.lines() == place.disk.library.served && it.files().all(|file| file.is_checked)
+        };
+        place.engines.is_empty()
+            || view.is_some_and(|view| view.phase == "open")
+                && self.inventory(node).is_some_and(is_stored)
+    }
+}

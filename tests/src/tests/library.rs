@@ -1,0 +1,193 @@
+//! Loading, unloading and naming models, with real processes.
+
+use super::builtin::{chat, children};
+use super::hub::{MODEL, PONG};
+use crate::{CHAT, Folder, Node, Reply, json_of, out, post, refused_with, until};
+use messages::Address;
+use messages::observer::ChildState;
+use messages::ports::management::{Request, Response};
+use serde_json::json;
+use std::fs;
+use std::path::Path;
+
+/// Writes the built-in model, with so many further bytes that it is a model of its own.
+fn put(folder: &Folder, path: &str, variant: usize) -> String {
+    let path = folder.path().join(path);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, [MODEL, &vec![0; variant]].concat()).unwrap();
+    path.display().to_string()
+}
+
+fn serve(home: &Folder, more: &[&str]) -> Node {
+    Node::serve(home, &[&["--threads", "1"], more].concat())
+}
+
+fn ask(node: &Node, model: &str) -> Reply {
+    post(
+        &node.api,
+        CHAT,
+        &chat(PONG, false).replace("builtin", model),
+    )
+}
+
+fn served(home: &Folder) -> Vec<String> {
+    let text = fs::read_to_string(home.path().join("served")).unwrap_or_default();
+    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+    lines.sort();
+    lines
+}
+
+#[test]
+fn loads_at_the_same_time_are_all_stored_and_listed() {
+    let (home, files) = (Folder::new(), Folder::new());
+    let paths = Vec::from_iter((10..42).map(|n| put(&files, &format!("m{n}.gguf"), 0)));
+    let node = serve(&home, &[]);
+    std::thread::scope(|threads| {
+        for some in paths.chunks(8) {
+            let home = home.path();
+            threads.spawn(move || {
+                some.iter()
+                    .for_each(|it| drop(out(home, &["models", "load", it])))
+            });
+        }
+    });
+    assert_eq!(served(&home), paths);
+    assert_eq!(out(&home, &["list"]).lines().count(), 32);
+    drop(node);
+    assert_eq!(out(&home, &["list"]).lines().count(), 32);
+    assert!(out(&home, &["show", "m10"]).contains(&paths[0]));
+    refused_with(&home, &["rm", "m10"], "only what mesh-node has downloaded");
+}
+
+#[test]
+fn a_file_that_the_start_named_is_loaded_by_its_name_once_it_is_there() {
+    let (home, files) = (Folder::new(), Folder::new());
+    let path = files.path().join("late.gguf").display().to_string();
+    let node = serve(&home, &["--model", "builtin", "--model", &path]);
+    refused_with(&node, &["models", "load", "late"], "is no file");
+    put(&files, "late.gguf", 0);
+    out(&node, &["models", "load", "late"]);
+    node.wait_for_model("late", true);
+    assert!(!node.status().to_string().contains("is no file"));
+}
+
+#[test]
+fn each_spelling_of_a_download_is_answered_and_a_name_of_two_files_is_refused() {
+    let home = Folder::new();
+    put(&home, "models/hub/anna/Tiny-GGUF/Tiny-Q8_0.gguf", 0);
+    let removed = put(&home, "models/hub/ben/Tiny-GGUF/Tiny-Q8_0.gguf", 1);
+    let node = serve(&home, &[]);
+    until("both are offered", || {
+        out(&node, &["models"]).lines().count() == 2
+    });
+    let choices = ["anna/Tiny-GGUF:Tiny-Q8_0", "ben/Tiny-GGUF:Tiny-Q8_0"];
+    let refusal = ask(&node, "tiny-q8_0");
+    assert_eq!(refusal.json()["error"]["code"], "ambiguous_model");
+    assert!(choices.iter().all(|it| refusal.text().contains(it)));
+    for command in [&["run"][..], &["models", "load"], &["show"], &["rm"]] {
+        let arguments = [command, &["Tiny-Q8_0"]].concat();
+        let why = refused_with(&node, &arguments, "several models");
+        assert!(choices.iter().all(|it| why.contains(it)), "{why}");
+    }
+    let digest = |model: &str| {
+        let shown = crate::get(&node.api, &format!("/v1/models/{model}"));
+        shown.json()["mesh"]["digest"].as_str().unwrap().to_owned()
+    };
+    assert_ne!(digest(choices[0]), digest(choices[1]));
+    for model in [
+        choices[0],
+        choices[1],
+        "anna/tiny-gguf",
+        "hf.co/ben/Tiny-GGUF:Q8_0",
+        "https://huggingface.co/anna/Tiny-GGUF/blob/main/Tiny-Q8_0.gguf",
+    ] {
+        let reply = ask(&node, model);
+        assert!(reply.text().contains("PONG"), "{model}: {}", reply.text());
+        assert_eq!(out(&node, &["run", model, PONG]).trim(), "PONG");
+    }
+    for model in choices {
+        let body = json!({ "model": model, "keep_alive": 0 }).to_string();
+        let reply = post(&node.api, "/api/generate", &body).text();
+        assert!(
+            reply.contains("done_reason") && !reply.contains("several"),
+            "{reply}"
+        );
+    }
+    out(&node, &["rm", "hf://ben/Tiny-GGUF"]);
+    assert!(!Path::new(&removed).exists() && !served(&home).contains(&removed));
+    until("the name means the other one", || {
+        ask(&node, "Tiny-Q8_0").status == 200
+    });
+}
+
+#[test]
+fn a_start_serves_its_download_although_another_program_has_a_file_of_that_name() {
+    let (home, cache) = (Folder::new(), Folder::new());
+    put(&home, "models/hub/anna/Tiny-GGUF/Tiny-Q8_0.gguf", 0);
+    put(&cache, "Tiny-Q8_0.gguf", 1);
+    let mut command = crate::serving(&home, &["--threads", "1", "--model", "Tiny-Q8_0"]);
+    let node = Node::start(&home, command.env("LLAMA_CACHE", cache.path()));
+    until("it is loaded", || out(&node, &["ps"]).contains("Tiny-Q8_0"));
+    assert!(
+        !node.status()["devices"][0]["files"]
+            .to_string()
+            .contains("failed")
+    );
+}
+
+#[test]
+fn a_model_that_stays_in_memory_for_another_says_so() {
+    let home = Folder::new();
+    let other = put(&home, "models/other.gguf", 1);
+    let node = serve(&home, &["--model", "builtin", "--model", &other]);
+    until("both are loaded", || {
+        let models = json_of(&node, &["ps"])["models"].take();
+        let loaded = models
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|it| it["loading"] == false);
+        loaded.count() == 2 && out(&node, &["models"]).lines().count() == 2
+    });
+    let free = |model: &str| {
+        let body = json!({ "model": model, "keep_alive": 0 }).to_string();
+        post(&node.api, "/api/generate", &body).json()
+    };
+    let reply = free("builtin");
+    assert_eq!(reply["done_reason"], "load", "{reply}");
+    assert!(
+        reply["warning"]
+            .as_str()
+            .unwrap()
+            .contains("as long as other")
+    );
+    assert_eq!(free("other")["done_reason"], "unload");
+    until("the memory is free", || children(&node).is_empty());
+}
+
+#[test]
+fn the_library_and_its_store_recover_from_a_kill_and_no_model_leaves_memory() {
+    let home = Folder::new();
+    let node = serve(&home, &["--model", "builtin"]);
+    node.wait_for_model("builtin", true);
+    let order = |request| driver_control::ask(home.path(), &request).unwrap();
+    for (variant, actor) in [(1, Address::Library), (2, Address::ModelStore)] {
+        assert_eq!(ask(&node, "builtin").status, 200);
+        let engine = children(&node);
+        assert_eq!(order(Request::Restart { actor }), Response::Done);
+        until("the actor has restarted", || {
+            let (types, after) = (Address::TYPES, None);
+            let Response::Status(_, snapshot) = order(Request::Inspect { types, after }) else {
+                return false;
+            };
+            (snapshot.children).contains(&(actor, ChildState::Running { starts: 2 }))
+        });
+        let name = format!("new{variant}");
+        put(&home, &format!("models/{name}.gguf"), variant);
+        assert_eq!(ask(&node, &name).status, 503, "it is offered now");
+        assert_eq!(children(&node), engine);
+        out(&node, &["models", "load", &name]);
+        until("it answers", || ask(&node, &name).status == 200);
+    }
+    assert_eq!(served(&home).len(), 2);
+}
