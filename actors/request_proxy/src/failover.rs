@@ -123,6 +123,7 @@ impl RequestProxy {
             }
             return;
         }
+        self.search.has_seen_model |= matches!(choice, Err(NoRoute::NoneLeft));
         match choice {
             Ok(choice) if self.will_do(now, &choice) => {
                 if let Some(suspected) = self.phase.attempt().map(|attempt| attempt.via) {
@@ -153,7 +154,7 @@ impl RequestProxy {
                 kernel::sometimes!(true, "request: its only provider was removed");
                 self.give_up(GaveUp::Removed, out);
             }
-            Err(NoRoute::UnknownModel | NoRoute::Removed) if self.attempts == 0 => {
+            Err(why) if self.is_model_unknown(&why) => {
                 kernel::sometimes!(true, "request: nobody knows the model");
                 self.fail(Failure::UnknownModel, out);
             }
@@ -178,11 +179,18 @@ impl RequestProxy {
             Err(NoRoute::NoneLeft | NoRoute::Outdated | NoRoute::Unwanted) => {
                 self.found_nobody(now, self.search.why, out);
             }
-            // A provider was asked, so the model is known: its providers are gone.
+            // The model was known: its providers are gone.
             Err(NoRoute::UnknownModel | NoRoute::NotMember(_) | NoRoute::Removed) => {
                 self.found_nobody(now, Why::Lost, out);
             }
         }
+    }
+
+    /// A router that has just started can forget a model for a moment, between the session with its
+    /// provider and that provider's list. So a request that has seen the model keeps searching.
+    fn is_model_unknown(&self, why: &NoRoute) -> bool {
+        let is_unseen = *why == NoRoute::UnknownModel && !self.search.has_seen_model;
+        self.attempts == 0 && (is_unseen || *why == NoRoute::Removed)
     }
 
     /// Whether leaving the provider costs no attempt: it has never replied, and the router can

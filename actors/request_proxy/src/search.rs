@@ -16,6 +16,8 @@ pub(crate) struct ProviderSearch {
     pub(crate) why: Why,
     /// Providers that took the job and were lost since the request last made progress.
     pub(crate) lost: u32,
+    /// Whether the router has known the model, although it had no provider to offer.
+    pub(crate) has_seen_model: bool,
     /// Providers that are not to be asked, oldest first; at most [`EXCLUDED_MAX`].
     ruled_out: VecDeque<RuledOut>,
 }

@@ -84,6 +84,20 @@ fn providers_that_are_all_full_fail_within_a_second_and_are_asked_until_then() {
 }
 
 #[test]
+fn a_model_that_was_known_a_moment_ago_is_still_searched_for() {
+    let mut rig = Rig::new(seed());
+    for no_route in [NoRoute::NoneLeft, NoRoute::UnknownModel] {
+        rig.routed(Err(no_route));
+        assert_eq!(rig.ended, None);
+        while !rig.on.actor.phase.is_asked() {
+            rig.wait(1);
+        }
+    }
+    rig.routed(Ok(choice(peer(1))));
+    assert_eq!(rig.phase(), "Opening");
+}
+
+#[test]
 fn a_provider_that_does_not_answer_is_asked_again_as_a_full_one_is() {
     const PEERS: [Via; 1] = [peer(1)];
     let mut rig = Rig::new(seed());
