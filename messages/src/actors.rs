@@ -6,13 +6,13 @@ mod declare;
 
 use crate::limits::{FRAMES_WAITING_BYTES_MAX, JOBS_PER_PEER_MAX};
 use crate::ports::{
-    control, engine, gateway, idle_probe, lending_store, model_store, nostr, store, stream,
-    transport,
+    control, engine, fetcher, gateway, idle_probe, lending_store, model_store, nostr, store,
+    stream, transport,
 };
 use crate::{
     Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, catalog_publisher,
-    gossip_store, inference_worker, lender, library, observer, peer_session, relay_signaler,
-    request_proxy, roster, router,
+    downloader, gossip_store, inference_worker, lender, library, observer, peer_session,
+    relay_signaler, request_proxy, roster, router,
 };
 use declare::{Part as _, Uniform as _};
 use serde::{Deserialize, Serialize};
@@ -116,6 +116,10 @@ actors! {
     };
     /// Model files, the file `served`, and the engines' configurations.
     ModelStore, "model-store": model_store::Command => driver("ModelStore", Branch::Node, OF_NODE);
+    /// Which models are being fetched, and from whom.
+    Downloader, "downloader": downloader::Input => machine("Downloader", Branch::Node, OF_NODE);
+    /// The hub, and the files of downloads.
+    Fetcher, "fetcher": fetcher::Command => driver("Fetcher", Branch::Node, OF_NODE);
 }
 
 impl Address {

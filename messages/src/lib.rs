@@ -34,6 +34,7 @@ mod tests;
 
 pub mod activity;
 pub mod catalog_publisher;
+pub mod downloader;
 pub mod gossip_store;
 pub mod inference_worker;
 pub mod lender;

@@ -30,6 +30,8 @@ pub enum Input {
     },
     /// From the model store.
     Store(Box<Event>),
+    /// From the downloader: a model of this name has arrived in the home.
+    Downloaded(String),
 }
 
 impl Input {
@@ -41,7 +43,7 @@ impl Input {
                 asker: Asker::Gateway,
                 ..
             } => Class::Data(crate::limits::NAME_BYTES_MAX),
-            Self::Request { .. } | Self::Store(_) => Class::Control,
+            Self::Request { .. } | Self::Store(_) | Self::Downloaded(_) => Class::Control,
         }
     }
 }

@@ -35,6 +35,8 @@ pub enum Input {
         /// Where the answer goes.
         asker: Asker,
     },
+    /// From the downloader: tell it who serves the model of this job.
+    Providers(crate::Token, Box<crate::downloader::Wanted>),
 }
 
 /// Who asks for the snapshot.
@@ -407,7 +409,10 @@ impl Input {
     pub const fn class(&self) -> Class {
         match self {
             Self::Fact(key, _) => Class::Coalesce(Coalesce::Fact(*key)),
-            Self::Forget(_) | Self::Supervised { .. } | Self::Query { .. } => Class::Control,
+            Self::Forget(_)
+            | Self::Supervised { .. }
+            | Self::Query { .. }
+            | Self::Providers(..) => Class::Control,
         }
     }
 }

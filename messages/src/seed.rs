@@ -34,4 +34,6 @@ pub enum Seed {
     Lender,
     /// Which models this node has and serves.
     Library(crate::library::Seed),
+    /// Which models are being fetched.
+    Downloader,
 }

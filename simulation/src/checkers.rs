@@ -7,6 +7,7 @@
 mod admission;
 mod agreement;
 mod deadlines;
+mod downloads;
 mod lending;
 mod library;
 mod queues;
@@ -193,6 +194,7 @@ impl Checks {
             ("admission", Box::<admission::Admission>::default()),
             ("lending", Box::<lending::Lending>::default()),
             ("library", Box::<library::Library>::default()),
+            ("downloads", Box::<downloads::Downloads>::default()),
             ("supervision", Box::<supervision::Supervision>::default()),
         ];
         if !has_several {

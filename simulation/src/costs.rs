@@ -156,7 +156,9 @@ pub(crate) const fn input_of(class: &Class) -> InputClass {
 
 const fn kind_of(who: Address) -> Kind {
     match who {
-        Address::Store | Address::LendingStore | Address::ModelStore => Kind::Store,
+        Address::Store | Address::LendingStore | Address::ModelStore | Address::Fetcher => {
+            Kind::Store
+        }
         Address::Transport => Kind::Transport,
         Address::Stream(_) => Kind::Stream,
         Address::Engine(_) => Kind::Engine,
@@ -172,9 +174,11 @@ const fn kind_of(who: Address) -> Kind {
         Address::Gateway => Kind::Gateway,
         Address::Control => Kind::Control,
         // Like the observer, they keep a table and do little with each message.
-        Address::Observer | Address::Lender | Address::IdleProbe | Address::Library => {
-            Kind::Observer
-        }
+        Address::Observer
+        | Address::Lender
+        | Address::IdleProbe
+        | Address::Library
+        | Address::Downloader => Kind::Observer,
     }
 }
 

@@ -59,6 +59,10 @@ pub(crate) enum Driven {
     Disk(u64),
     /// The model store has finished an operation.
     ModelStore(Box<crate::drivers::model_store::Running>),
+    /// The hub has sent more to this job of the fetcher.
+    Hub(messages::Token),
+    /// A member's answer about files arrives, unless the member cannot be reached.
+    MemberAnswers(Box<messages::downloader::Question>),
     /// A client has read the text that it was given.
     Reads(RequestId),
     /// A relay of Nostr delivers a call of the node with this key.
@@ -102,6 +106,8 @@ impl Event {
             | Driven::Engine(..)
             | Driven::Disk(_)
             | Driven::ModelStore(_)
+            | Driven::Hub(_)
+            | Driven::MemberAnswers(_)
             | Driven::Reads(_) => left,
         }
     }

@@ -1,5 +1,6 @@
 //! The world as tests and commands use it.
 
+mod downloads;
 mod graph;
 mod lending;
 mod library;
@@ -345,6 +346,7 @@ impl Mesh {
                 ..Machine::default()
             },
             control: false,
+            downloads: !place.engines.is_empty(),
             library: (!place.engines.is_empty()).then(|| messages::library::Seed {
                 hub: messages::model_name::DEFAULT_HUB.to_owned(),
             }),

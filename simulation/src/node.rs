@@ -3,6 +3,7 @@
 use crate::clock::NodeClock;
 use crate::costs::{InputClass, input_of};
 use crate::drivers::engine::{Device, Engine};
+use crate::drivers::fetcher::Fetcher;
 use crate::drivers::gateway::{Answer, Gateway};
 use crate::drivers::lending::LendingDrivers;
 use crate::drivers::model_store::ModelStore;
@@ -91,6 +92,7 @@ pub(crate) struct Drivers {
     pub(crate) nostr: Clients,
     pub(crate) lending: LendingDrivers,
     pub(crate) models: ModelStore,
+    pub(crate) fetcher: Fetcher,
     pub(crate) engines: BTreeMap<DeviceId, Engine>,
 }
 
@@ -252,6 +254,9 @@ impl Drivers {
             Mail::Message(Message::IdleProbe(_)) => self.lending.measure(ctx.out),
             Mail::Message(Message::ModelStore(command)) => {
                 self.models.command(disk, command, ctx.out);
+            }
+            Mail::Message(Message::Fetcher(command)) => {
+                self.fetcher.command(disk, command, ctx.out)
             }
             Mail::Message(_) => {}
             // The other drivers need none.

@@ -9,6 +9,8 @@ mod command_line;
 mod community;
 mod console;
 mod control;
+#[cfg(feature = "llama")]
+mod downloads;
 mod edge;
 mod examples;
 #[cfg(feature = "llama")]

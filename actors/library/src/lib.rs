@@ -6,8 +6,8 @@
 //! hands each version to the engines.
 //!
 //! # Inputs
-//! `library::Input`: requests from the control socket and the gateway, and the store's answers.
-//! `Down` of the store.
+//! `library::Input`: requests from the control socket and the gateway, the store's answers, and the
+//! downloader's models. `Down` of the store.
 //!
 //! # Output
 //! One answer to each request, within twelve seconds. To the store: one operation at a time, and
@@ -294,6 +294,11 @@ impl Machine for Library {
                 asker,
                 request,
             } => self.on_request(now.mono, (query, asker), request, out),
+            Input::Downloaded(model) if self.queue.len() < TASKS_MAX => {
+                self.queue.push_back(Task::new(Goal::Offer(model), None));
+            }
+            // The first request for it causes the same offer.
+            Input::Downloaded(_) => {}
             Input::Store(event) => self.on_event(now.mono, *event, out),
         }
         self.advance(now.mono, out);

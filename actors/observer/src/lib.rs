@@ -6,7 +6,7 @@
 //!
 //! # Inputs
 //! `observer::Input`: facts and their end from any actor, children from the switchboard, queries
-//! from the gateway and the control socket.
+//! from the gateway, the control socket and the downloader.
 //!
 //! # Output
 //! One answer per query, to its asker: `answer` in the table. `keep`, `drop` and `count` are what
@@ -25,6 +25,7 @@
 //! | request or stream           | -      | -         | -               |
 //! | query of the gateway        | answer | answer    | answer          |
 //! | query of the control socket | answer | answer    | answer          |
+//! | query of the downloader     | answer | answer    | answer          |
 //! | started                     | -      | -         | -               |
 //! | down                        | -      | -         | -               |
 //! | returned                    | -      | -         | -               |
@@ -45,6 +46,7 @@
 mod tests;
 
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View};
+use messages::downloader;
 use messages::observer::{Asker, ChildState, Fact, FactKey, Input, Snapshot};
 use messages::ports::{control, gateway};
 use messages::{Address, Message, Now, QueryId};
@@ -86,18 +88,21 @@ impl Observer {
         }
     }
 
-    fn on_query(&mut self, now: Now, query: QueryId, asker: Asker, out: &mut Outbox) {
-        kernel::sometimes!(true, "observer: somebody asks");
+    fn snapshot(&self, now: Now) -> Snapshot {
         let facts = self.facts.iter().map(|(key, fact)| (*key, fact.clone()));
         let children = self.children.iter();
-        let snapshot = Snapshot {
+        Snapshot {
             wall: now.wall,
             uptime: now.mono,
             facts: facts.collect(),
             children: children.map(|(who, state)| (*who, state.clone())).collect(),
-        };
+        }
+    }
+
+    fn on_query(&mut self, now: Now, query: QueryId, asker: Asker, out: &mut Outbox) {
+        kernel::sometimes!(true, "observer: somebody asks");
         self.answered += 1;
-        let answer = Box::new(control::Answer::Snapshot(snapshot));
+        let answer = Box::new(control::Answer::Snapshot(self.snapshot(now)));
         out.tell(match asker {
             Asker::Gateway => Message::Gateway(gateway::Command::Answer { query, answer }),
             Asker::Control => Message::Control(control::Command::Answer { query, answer }),
@@ -116,6 +121,12 @@ impl Machine for Observer {
             }
             Input::Supervised { address, state } => self.on_supervised(address, state),
             Input::Query { query, asker } => self.on_query(now, query, asker, out),
+            Input::Providers(job, wanted) => {
+                let providers = downloader::Providers::of(&wanted, &self.snapshot(now));
+                out.tell(Message::Downloader(downloader::Input::Providers(
+                    job, providers,
+                )));
+            }
         }
         Ok(())
     }

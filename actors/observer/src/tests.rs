@@ -23,6 +23,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Supervised { state: ChildState::Gone, .. } => ["child gone"],
     Input::Query { asker: Asker::Gateway, .. } => ["query of the gateway"],
     Input::Query { asker: Asker::Control, .. } => ["query of the control socket"],
+    Input::Providers(..) => ["query of the downloader"],
 });
 
 fn observer() -> Bench<Observer> {
@@ -125,6 +126,11 @@ fn feed(mut observer: Bench<Observer>, name: &str) -> &'static str {
         }),
         "query of the gateway" => Ok(query(Asker::Gateway)),
         "query of the control socket" => Ok(query(Asker::Control)),
+        "query of the downloader" => {
+            let (name, of_hub) = ("model".to_owned(), None);
+            let wanted = Box::new(downloader::Wanted { name, of_hub });
+            Ok(Input::Providers(messages::Token(1), wanted))
+        }
         "started" => Err(Signal::Started(Incarnation::default())),
         "down" => Err(Signal::down(CHILD, Exit::Killed)),
         "returned" => {

@@ -810,6 +810,8 @@ impl Roster {
             | Message::LendingStore(_)
             | Message::IdleProbe(_)
             | Message::Library(_)
+            | Message::Downloader(_)
+            | Message::Fetcher(_)
             | Message::ModelStore(_)
             | Message::Control(_)
             | Message::Roster(..)

@@ -15,7 +15,6 @@ mod invite;
 mod library;
 mod loading;
 mod manual;
-mod members;
 mod models;
 mod moving;
 mod owners;

@@ -1,7 +1,7 @@
 //! Where this user's models are, and by what names they are known.
 
 use crate::file::variable;
-use hub::{Hub, Kept, Owner, Places, Settings, Shelf};
+use hub::{Kept, Owner, Places, Settings, Shelf};
 use messages::library::Error;
 use messages::model_name::{Quantization, Unresolved};
 use std::env::home_dir;
@@ -10,22 +10,17 @@ use std::path::{Path, PathBuf};
 /// What the environment says of the hub: its own programs read the same variables.
 pub(crate) fn hub_settings() -> Settings {
     let text = |name: &str| variable(name)?.into_string().ok();
-    let saved = || {
-        let file = variable("HF_TOKEN_PATH").map(PathBuf::from);
-        let file = file.or_else(|| Some(hub_home()?.join("token")));
-        let token = std::fs::read_to_string(file?).ok()?;
-        Some(token.trim().to_owned()).filter(|token| !token.is_empty())
-    };
+    let file = variable("HF_TOKEN_PATH").map(PathBuf::from);
     Settings {
         endpoint: text("HF_ENDPOINT"),
-        token: text("HF_TOKEN").or_else(saved),
+        token: text("HF_TOKEN"),
+        token_file: file.or_else(|| Some(hub_home()?.join("token"))),
     }
 }
 
 /// The address of the user's hub.
 pub(crate) fn endpoint() -> String {
-    let set = variable("HF_ENDPOINT").and_then(|set| set.into_string().ok());
-    set.unwrap_or_else(|| Hub::ENDPOINT.to_owned())
+    hub_settings().endpoint().to_owned()
 }
 
 fn hub_home() -> Option<PathBuf> {
@@ -34,7 +29,7 @@ fn hub_home() -> Option<PathBuf> {
 }
 
 /// Where other programs keep their models.
-fn places() -> Places {
+pub(crate) fn places() -> Places {
     let set = |name: &str| variable(name).map(PathBuf::from);
     let below = |path: &str| home_dir().map(|home| home.join(path));
     let all = |places: Vec<Option<PathBuf>>| places.into_iter().flatten().collect();

@@ -1,6 +1,8 @@
 //! How an actor is declared, and what follows from that.
 
-use crate::ports::{control, engine, idle_probe, lending_store, model_store, nostr, store};
+use crate::ports::{
+    control, engine, fetcher, idle_probe, lending_store, model_store, nostr, store,
+};
 use crate::{Class, DeviceId, NetworkId, NodeId, RequestId, StreamId};
 use std::fmt::Display;
 
@@ -39,6 +41,8 @@ pub(super) trait Uniform {
 
 impl Uniform for control::Command {}
 impl Uniform for engine::Command {}
+impl Uniform for crate::downloader::Input {}
+impl Uniform for fetcher::Command {}
 impl Uniform for idle_probe::Command {}
 impl Uniform for lending_store::Command {}
 impl Uniform for model_store::Command {}

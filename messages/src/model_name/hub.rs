@@ -1,7 +1,9 @@
 //! What a user may call a model of the hub.
 
+use serde::{Deserialize, Serialize};
+
 /// A model of the hub.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HubName {
     /// Its repository: `ORG/NAME`.
     pub repo: String,
@@ -10,7 +12,7 @@ pub struct HubName {
 }
 
 /// Which of a repository's models is meant.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pick {
     /// The best one that this computer can serve.
     Best,

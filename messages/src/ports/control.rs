@@ -63,6 +63,8 @@ pub enum Answer {
     Rules(Box<Result<crate::lender::Status, super::lending_store::StoreError>>),
     /// From the library.
     Library(Box<crate::library::Answer>),
+    /// From the downloader.
+    Downloads(Box<crate::downloader::Answer>),
 }
 
 /// One issued ticket.

@@ -3,6 +3,7 @@
 
 pub mod control;
 pub mod engine;
+pub mod fetcher;
 pub mod gateway;
 pub mod idle_probe;
 pub mod lending_store;

@@ -86,6 +86,8 @@ pub enum Command {
         /// The question.
         question: FileQuestion,
     },
+    /// The same for the downloader, which gets the answer.
+    Download(Box<crate::downloader::Question>),
     /// Answer a peer's question, which came as [`Asked`](super::control::Command::Asked).
     Answer {
         /// The question.
@@ -201,6 +203,7 @@ impl Command {
             | Self::Offer { .. }
             | Self::Ask { .. }
             | Self::Fetch { .. }
+            | Self::Download(_)
             | Self::Answer { .. }
             | Self::Dial { .. }
             | Self::Send { .. }

@@ -20,6 +20,9 @@ pub const PARTS_MAX: usize = 512;
 /// Bytes of an answer: a piece, or the names of all files.
 pub const ANSWER_BYTES_MAX: usize = PIECE_BYTES + 64;
 
+/// Characters that some system does not allow in the name of a file.
+pub const NOT_IN_FILE_NAMES: &str = "/\\:*?\"<>|";
+
 /// A question about a model that the asked node serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileQuestion {
@@ -154,6 +157,27 @@ pub fn whisper_name(file: &str) -> Option<String> {
     let sizes = ["tiny", "base", "small", "medium", "large", "distil"];
     let is_known = sizes.iter().any(|known| size.starts_with(known));
     is_known.then(|| format!("whisper-{size}"))
+}
+
+/// The common beginning of a split model's paths, and the number of its files.
+#[must_use]
+pub fn split_name(path: &str) -> Option<(&str, usize)> {
+    let (rest, count) = path.strip_suffix(".gguf")?.rsplit_once("-of-")?;
+    let (stem, number) = rest.rsplit_once('-')?;
+    let is_number = |text: &str| text.len() == 5 && text.bytes().all(|c| c.is_ascii_digit());
+    (is_number(number) && is_number(count)).then(|| Some((stem, count.parse().ok()?)))?
+}
+
+/// The name that a model has by that of its first file.
+#[must_use]
+pub fn model_name(file: &str) -> String {
+    let name = file.rsplit('/').next().unwrap_or(file);
+    if let Some(name) = whisper_name(name) {
+        return name;
+    }
+    let whole = split_name(name).map(|(stem, _)| stem);
+    let name = whole.unwrap_or_else(|| name.strip_suffix(".gguf").unwrap_or(name));
+    name.to_owned()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Questions to the hub.
 
-use crate::listing::{Entry, RemoteFile};
+use crate::listing::Entry;
+use messages::ports::fetcher::RemoteFile;
 use reqwest::blocking::{Client, RequestBuilder, Response};
 use reqwest::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_RANGE, HeaderMap, LINK, RANGE, RETRY_AFTER,
@@ -8,17 +9,38 @@ use reqwest::header::{
 use reqwest::{StatusCode, Url, redirect};
 use serde::Deserialize;
 use std::error::Error;
+use std::fmt;
 use std::io::{self, Read};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// What the user's environment says of the hub.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Settings {
     /// Its address (`HF_ENDPOINT`) [default: `https://huggingface.co`].
     pub endpoint: Option<String>,
     /// The user's token (`HF_TOKEN`), for models that ask who reads them.
     pub token: Option<String>,
+    /// The file with a token, where there is none. A user may log in while the node runs.
+    pub token_file: Option<PathBuf>,
+}
+
+impl Settings {
+    /// The hub's address.
+    #[must_use]
+    pub fn endpoint(&self) -> &str {
+        let named = self.endpoint.as_deref().map(str::trim);
+        let named = named.filter(|text| !text.is_empty());
+        named.unwrap_or(Hub::ENDPOINT).trim_end_matches('/')
+    }
+}
+
+impl fmt::Debug for Settings {
+    /// Without the token.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Settings({})", self.endpoint())
+    }
 }
 
 /// Why the hub gives no model. Each is a sentence that says what to do.
@@ -62,9 +84,9 @@ impl Hub {
     pub fn new(settings: Settings) -> Result<Self, HubError> {
         // Another part of the program may have chosen the same already.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let endpoint = settings.endpoint.filter(|text| !text.trim().is_empty());
-        let endpoint = endpoint.unwrap_or_else(|| Self::ENDPOINT.to_owned());
-        let endpoint = endpoint.trim().trim_end_matches('/').to_owned();
+        let endpoint = settings.endpoint().to_owned();
+        let saved = || std::fs::read_to_string(settings.token_file?).ok();
+        let token = settings.token.or_else(saved);
         let url = Url::parse(&endpoint).ok();
         let is_web = url.is_some_and(|url| ["http", "https"].contains(&url.scheme()));
         if !is_web {
@@ -88,7 +110,7 @@ impl Hub {
             .build();
         Ok(Self {
             client: client.map_err(|error| HubError::Odd(reason(&error)))?,
-            token: settings.token.filter(|token| !token.trim().is_empty()),
+            token: token.filter(|token| !token.trim().is_empty()),
             is_token_rejected: AtomicBool::new(false),
             endpoint,
         })

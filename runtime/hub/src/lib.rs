@@ -1,30 +1,40 @@
 //! Models from a hub, and those that other programs keep on this disk.
 //!
-//! | file       | what it holds                                                      |
-//! |------------|--------------------------------------------------------------------|
-//! | `listing`  | the models among the files of a repository                         |
-//! | `client`   | questions to the hub                                               |
-//! | `members`  | the same files from members of a network                           |
-//! | `download` | one model's files: resumed, checked, and stored once               |
-//! | `part`     | a file that is underway, and its digests                           |
-//! | `shelf`    | models on this disk: downloaded ones, and those of other programs  |
+//! | file         | what it holds                                                      |
+//! |--------------|--------------------------------------------------------------------|
+//! | `listing`    | the models among the files of a repository                         |
+//! | `choice`     | which of them suits a computer                                     |
+//! | `client`     | questions to the hub                                               |
+//! | `fetcher`    | the downloader's driver                                            |
+//! | `standalone` | the downloader and its driver in the process of a command          |
+//! | `part`       | a file that is underway, and its digests                           |
+//! | `shelf`      | models on this disk: downloaded ones, and those of other programs  |
 //!
 //! Packets go to the hub that the user's own command or environment names, and to hosts that it
-//! redirects to. The user's token goes to the hub alone.
+//! redirects to. The user's token goes to the hub alone, and passes no machine.
 
+mod choice;
 mod client;
-mod download;
+mod fetcher;
 mod listing;
-mod members;
 mod part;
 mod shelf;
+mod standalone;
 #[cfg(test)]
 mod tests;
 
 pub use client::{Hub, HubError, Settings};
-pub use download::{Downloaded, Progress, Sources, download, is_begun, is_busy};
-pub use driver_llama::is_draft;
-pub use listing::{RemoteFile, Variant, by_quant, projector, variants};
-pub use members::{Ask, Members};
+pub use fetcher::{Fetcher, FetcherConfig};
 pub use messages::model_name::{HubName, Pick};
-pub use shelf::{Kept, Owner, Places, Shelf, model_name};
+pub use part::is_busy;
+pub use shelf::{Kept, Owner, Places, Shelf};
+pub use standalone::{Members, pull};
+
+/// A size as users read it.
+#[must_use]
+pub fn gigabytes(bytes: u64) -> String {
+    match bytes {
+        0..1_000_000_000 => format!("{} MB", bytes.div_ceil(1_000_000)),
+        _ => format!("{:.1} GB", bytes as f64 / 1e9),
+    }
+}

@@ -1,29 +1,19 @@
 //! The models among the files of a repository.
 
 use driver_llama::is_companion;
-use messages::wire::files::whisper_name;
+use messages::ports::fetcher::RemoteFile;
+use messages::wire::files::{model_name, split_name, whisper_name};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// A file of a repository.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RemoteFile {
-    /// Where it is in the repository.
-    pub path: String,
-    /// Its length.
-    pub bytes: u64,
-    /// The SHA-256 of its content, in hexadecimal. The hub knows it of all large files.
-    pub sha256: Option<String>,
-}
-
 /// A model in one quantisation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Variant {
+pub(crate) struct Variant {
     /// Its quantisation, as its name has it: `Q4_K_M`. Empty where the name has none.
-    pub quant: String,
+    pub(crate) quant: String,
     /// Its files in order.
-    pub files: Vec<RemoteFile>,
+    pub(crate) files: Vec<RemoteFile>,
 }
 
 /// A row of the hub's answer.
@@ -56,7 +46,7 @@ impl Entry {
 impl Variant {
     /// The length of all its files.
     #[must_use]
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.files
             .iter()
             .fold(0, |sum, file| sum.saturating_add(file.bytes))
@@ -73,14 +63,14 @@ impl Variant {
 /// The models of a repository, the largest first. Other files in the same format, which are no
 /// models, are left out.
 #[must_use]
-pub fn variants(files: &[RemoteFile]) -> Vec<Variant> {
+pub(crate) fn variants(files: &[RemoteFile]) -> Vec<Variant> {
     let mut found: BTreeMap<&str, Vec<&RemoteFile>> = BTreeMap::new();
     for file in files.iter().filter(|file| is_model(&file.path)) {
-        let stem = split(&file.path).map_or(&*file.path, |(stem, _)| stem);
+        let stem = split_name(&file.path).map_or(&*file.path, |(stem, _)| stem);
         found.entry(stem).or_default().push(file);
     }
     let is_complete = |files: &[&RemoteFile]| {
-        let count = files.first().and_then(|file| split(&file.path));
+        let count = files.first().and_then(|file| split_name(&file.path));
         count.is_none_or(|(_, count)| count == files.len())
     };
     let whole = found.into_iter().filter(|(_, files)| is_complete(files));
@@ -95,16 +85,18 @@ pub fn variants(files: &[RemoteFile]) -> Vec<Variant> {
 
 /// The model that a user means by a quantisation, or else by a part of its name.
 #[must_use]
-pub fn by_quant<'a>(all: &'a [Variant], text: &str) -> Option<&'a Variant> {
+pub(crate) fn by_quant<'a>(all: &'a [Variant], text: &str) -> Option<&'a Variant> {
     let text = text.to_ascii_uppercase();
-    let exact = all.iter().find(|variant| variant.quant == text);
+    let is_named = |file: &RemoteFile| model_name(&file.path).eq_ignore_ascii_case(&text);
+    let is_exact = |it: &&Variant| it.quant == text || it.files.first().is_some_and(is_named);
+    let exact = all.iter().find(is_exact);
     exact.or_else(|| all.iter().find(|variant| variant.holds(&text)))
 }
 
 /// The file with which a model of this repository sees, if there is one: a small one that is good
 /// enough.
 #[must_use]
-pub fn projector(files: &[RemoteFile]) -> Option<&RemoteFile> {
+pub(crate) fn projector(files: &[RemoteFile]) -> Option<&RemoteFile> {
     let is_it = |file: &&RemoteFile| {
         let name = file.path.to_ascii_lowercase();
         name.ends_with(".gguf") && name.contains("mmproj")
@@ -121,14 +113,6 @@ pub fn projector(files: &[RemoteFile]) -> Option<&RemoteFile> {
 fn is_model(path: &str) -> bool {
     let is_gguf = path.to_ascii_lowercase().ends_with(".gguf");
     is_gguf && !is_companion(Path::new(path)) || whisper_name(path).is_some()
-}
-
-/// The common beginning of a split model's paths, and the number of its files.
-pub(crate) fn split(path: &str) -> Option<(&str, usize)> {
-    let (rest, count) = path.strip_suffix(".gguf")?.rsplit_once("-of-")?;
-    let (stem, number) = rest.rsplit_once('-')?;
-    let is_number = |text: &str| text.len() == 5 && text.bytes().all(|c| c.is_ascii_digit());
-    (is_number(number) && is_number(count)).then(|| Some((stem, count.parse().ok()?)))?
 }
 
 /// The quantisation that a name holds: the last word that looks like one. Whisper's models of all

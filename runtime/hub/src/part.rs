@@ -1,11 +1,15 @@
 //! A file that is underway: it is digested and brought to the disk while it grows.
+//!
+//! Its name ends in `.part`. Whoever writes it holds a lock on it, so that a second download waits
+//! for the first one and shares its result.
 
 use data_encoding::HEXLOWER;
 use messages::Digest;
 use messages::wire::files::FileHasher;
 use sha2::{Digest as _, Sha256};
-use std::fs::File;
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
+use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
 /// The beginning of a file, with the digests of what is there.
@@ -106,6 +110,40 @@ impl Drop for Part {
     fn drop(&mut self) {
         let _ = self.join();
     }
+}
+
+/// The name of a file while it is underway.
+pub(crate) fn part_of(place: &Path) -> PathBuf {
+    let mut name = place.as_os_str().to_owned();
+    name.push(".part");
+    name.into()
+}
+
+/// The name that a file which is underway will have.
+pub(crate) fn place_of(part: &Path) -> Option<PathBuf> {
+    (part.extension()? == "part").then(|| part.with_extension(""))
+}
+
+/// The bytes that are there of a file, whole or in part.
+pub(crate) fn bytes_at(place: &Path) -> u64 {
+    let length = |path: &Path| fs::metadata(path).map_or(0, |facts| facts.len());
+    length(place).max(length(&part_of(place)))
+}
+
+/// Whether a download is writing a file in this folder now.
+#[must_use]
+pub fn is_busy(folder: &Path) -> bool {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).any(|it| is_locked(&it))
+}
+
+/// Whether a download is writing this file now.
+pub(crate) fn is_locked(file: &Path) -> bool {
+    let part = place_of(file).and_then(|_| OpenOptions::new().write(true).open(file).ok());
+    matches!(
+        part.map(|it| it.try_lock()),
+        Some(Err(TryLockError::WouldBlock))
+    )
 }
 
 /// Bytes that are read at once.

@@ -1,9 +1,10 @@
 //! Models on this disk: those that mesh-node downloaded, and those that other programs keep.
 
-use crate::listing::split;
-use driver_llama::{MEMBERS_FOLDER, OllamaManifest, is_companion, is_draft, real_path, repo_of};
+use crate::part::{is_locked, place_of};
+use driver_llama::{OllamaManifest, is_companion, is_draft, real_path, repo_of};
 use messages::model_name::{Named, Quantization, Unresolved, matching, resolve};
-use messages::wire::files::whisper_name;
+use messages::ports::fetcher::MEMBERS_FOLDER;
+use messages::wire::files::{model_name, whisper_name};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -124,6 +125,40 @@ impl Shelf {
         Self { models }
     }
 
+    /// The downloads of this home that lack some bytes, each with the length that it has so far.
+    #[must_use]
+    pub fn unfinished(home: &Path) -> Vec<Kept> {
+        let downloads = Self::downloads(home);
+        let parts = files_below_any(&downloads, DEPTH).into_iter();
+        let places = parts
+            .filter_map(|part| place_of(&part))
+            .filter(|it| !is_companion(it));
+        let mut models: Vec<Kept> = Vec::new();
+        for place in places {
+            let mut model = Kept {
+                name: stem_of(&place),
+                repo: repo_of(&downloads, &place),
+                path: place,
+                bytes: 0,
+                modified: None,
+                owner: Owner::MeshNode,
+            };
+            let files = model.files();
+            model.bytes = files
+                .iter()
+                .filter_map(|it| fs::metadata(it).ok())
+                .map(|it| it.len())
+                .sum();
+            if let Some(first) = files.into_iter().next() {
+                model.path = place_of(&first).unwrap_or(first);
+            }
+            if !models.contains(&model) {
+                models.push(model);
+            }
+        }
+        models
+    }
+
     /// The model of this file, if it is among them.
     #[must_use]
     pub fn at(&self, file: &Path) -> Option<&Kept> {
@@ -191,13 +226,33 @@ impl Kept {
         }
     }
 
-    /// All its files.
+    /// The projectors beside it that are under way.
+    pub(crate) fn projector_parts(&self) -> Vec<PathBuf> {
+        // A model of several files has its projector one folder further up.
+        let folders = self
+            .path
+            .ancestors()
+            .skip(1)
+            .take(self.files().len().min(2));
+        let mut parts: Vec<PathBuf> = folders.flat_map(names_in).collect();
+        parts.retain(|path| place_of(path).is_some_and(|it| is_companion(&it)));
+        parts
+    }
+
+    /// Whether a download is writing one of its files now.
+    #[must_use]
+    pub fn is_being_downloaded(&self) -> bool {
+        let mut files = self.files().into_iter().chain(self.projector_parts());
+        files.any(|file| is_locked(&file))
+    }
+
+    /// All its files, also those that are under way.
     #[must_use]
     pub fn files(&self) -> Vec<PathBuf> {
         let folder = self.path.parent().unwrap_or(&self.path);
         let mut files: Vec<PathBuf> = names_in(folder)
             .into_iter()
-            .filter(|path| stem_of(path) == stem_of(&self.path))
+            .filter(|path| stem_of(place_of(path).as_ref().unwrap_or(path)) == stem_of(&self.path))
             .collect();
         files.sort();
         files
@@ -207,18 +262,6 @@ impl Kept {
 /// The model's name in that of its file, without the number of a part.
 fn stem_of(path: &Path) -> String {
     model_name(&path.file_name().unwrap_or_default().to_string_lossy())
-}
-
-/// The name that a model has by that of its first file.
-#[must_use]
-pub fn model_name(file: &str) -> String {
-    let name = file.rsplit('/').next().unwrap_or(file);
-    if let Some(name) = whisper_name(name) {
-        return name;
-    }
-    let whole = split(name).map(|(stem, _)| stem);
-    let name = whole.unwrap_or_else(|| name.strip_suffix(".gguf").unwrap_or(name));
-    name.to_owned()
 }
 
 fn is_model(path: &Path) -> bool {

@@ -1,11 +1,11 @@
 //! The hub's habits, from a server on loopback: redirects to another host, ranges, cut connections,
 //! refusals.
 
-use crate::{
-    Downloaded, Hub, Owner, Places, Progress, Settings, Shelf, Sources, download, projector,
-    variants,
-};
+use crate::{FetcherConfig, Hub, Members, Owner, Places, Settings, Shelf, pull};
 use data_encoding::HEXLOWER;
+use messages::NodeId;
+use messages::downloader::{Downloaded, Failure, Providers, Status, Wanted};
+use messages::wire::files::{FileAnswer, FileQuestion};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::fs;
@@ -73,12 +73,29 @@ impl Server {
         Self { port, asked }
     }
 
-    fn hub(&self, token: Option<&str>) -> Hub {
-        let settings = Settings {
+    fn settings(&self, token: Option<&str>) -> Settings {
+        Settings {
             endpoint: Some(format!("http://127.0.0.1:{}/", self.port)),
             token: token.map(str::to_owned),
+            token_file: None,
+        }
+    }
+
+    fn hub(&self, token: Option<&str>) -> Hub {
+        Hub::new(self.settings(token)).unwrap()
+    }
+
+    /// Downloads its model into a home.
+    fn pull(&self, home: &Folder, show: &mut dyn FnMut(&Status)) -> Result<Downloaded, Failure> {
+        let config = FetcherConfig {
+            home: home.0.clone(),
+            hub: Settings {
+                token_file: Some(home.0.join("token")),
+                ..self.settings(None)
+            },
+            ..FetcherConfig::default()
         };
-        Hub::new(settings).unwrap()
+        pull(config, "org/smol:Q8_0", Arc::new(Nobody), show)
     }
 
     fn asked(&self) -> Vec<Asked> {
@@ -121,11 +138,27 @@ fn say(out: &mut TcpStream, status: &str, headers: &str, body: &[u8]) {
     let _ = out.write_all(body);
 }
 
-fn of(hub: &Hub) -> Sources<'_> {
-    Sources {
-        hub: Some((hub, "org/smol")),
-        members: None,
+struct Nobody;
+
+impl Members for Nobody {
+    fn providers(&self, _: &Wanted) -> Providers {
+        Providers::Nobody
     }
+
+    fn ask(&self, _: NodeId, _: FileQuestion) -> FileAnswer {
+        unreachable!("nobody serves the model")
+    }
+}
+
+const FILE: &str = "models/hub/org/smol/Smol-Q8_0.gguf";
+
+/// The digests that a home remembers.
+fn remembered(home: &Folder) -> Vec<String> {
+    let lines = fs::read_to_string(home.0.join("cache/digests")).unwrap();
+    lines
+        .lines()
+        .map(|line| line.split(' ').next().unwrap().to_owned())
+        .collect()
 }
 
 fn content() -> Vec<u8> {
@@ -180,16 +213,12 @@ fn digest_for_nodes() -> messages::Digest {
 #[test]
 fn a_download_goes_on_after_each_cut_and_the_token_stays_with_the_hub() {
     let (server, folder) = (repository(1_000_000, digest()), Folder::new("cut"));
-    let hub = server.hub(Some("secret"));
-    let files = hub.files("org/smol").unwrap();
-    let found = variants(&files);
-    assert!(projector(&files).is_none());
+    folder.put("token", "secret\n");
     let mut told = Vec::new();
-    let mut tell = |progress: Progress| told.push(progress.done);
-    let Downloaded { path, new } =
-        download(of(&hub), &found[0].files, &folder.0, &mut tell).unwrap();
-    assert_eq!(new, [(path.clone(), digest_for_nodes())]);
-    assert_eq!(path, folder.0.join("Smol-Q8_0.gguf"));
+    let mut tell = |status: &Status| told.extend(status.progress.as_ref().map(|it| it.done));
+    let path = PathBuf::from(server.pull(&folder, &mut tell).unwrap().path);
+    assert_eq!(remembered(&folder), [digest_for_nodes().to_string()]);
+    assert_eq!(path, folder.0.join(FILE));
     assert_eq!(fs::read(&path).unwrap(), content());
     assert!(
         told.is_sorted() && told.last() == Some(&3_000_000),
@@ -203,32 +232,31 @@ fn a_download_goes_on_after_each_cut_and_the_token_stays_with_the_hub() {
         assert_eq!(it.has_token, it.host.starts_with("127.0.0.1"), "{it:?}");
     }
     // It is there now.
-    download(of(&hub), &found[0].files, &folder.0, &mut |_| {}).unwrap();
-    assert_eq!(server.asked().len(), asked.len());
+    server.pull(&folder, &mut |_| {}).unwrap();
+    assert_eq!(
+        server.asked().len(),
+        asked.len() + 1,
+        "only the list of files"
+    );
 }
 
 #[test]
 fn two_commands_share_one_download_and_an_earlier_part_counts() {
     let (server, folder) = (repository(usize::MAX, digest()), Folder::new("shared"));
-    fs::write(
-        folder.0.join("Smol-Q8_0.gguf.part"),
-        &content()[..2_500_000],
-    )
-    .unwrap();
-    let get = |hub: &Hub| {
-        let found = variants(&hub.files("org/smol").unwrap());
-        download(of(hub), &found[0].files, &folder.0, &mut |_| {}).unwrap()
-    };
-    let hubs = [server.hub(None), server.hub(None)];
+    let part = folder.put(&format!("{FILE}.part"), "");
+    fs::write(&part, &content()[..2_500_000]).unwrap();
+    let unfinished = Shelf::unfinished(&folder.0).remove(0);
+    assert_eq!(
+        (&*unfinished.name, unfinished.bytes),
+        ("Smol-Q8_0", 2_500_000)
+    );
+    assert_eq!(unfinished.files(), std::slice::from_ref(&part));
     thread::scope(|scope| {
-        let both = hubs.each_ref().map(|hub| scope.spawn(|| get(hub)));
-        let [one, other] = both.map(|one| one.join().unwrap());
-        assert_eq!(one.path, other.path);
-        assert_eq!(
-            [one.new, other.new].concat(),
-            [(one.path, digest_for_nodes())]
-        );
+        let both = [(); 2].map(|()| scope.spawn(|| server.pull(&folder, &mut |_| {})));
+        let [one, other] = both.map(|one| one.join().unwrap().unwrap());
+        assert_eq!(one, other);
     });
+    assert_eq!(remembered(&folder), [digest_for_nodes().to_string()]);
     let asked = server.asked();
     let from: Vec<usize> = asked
         .iter()
@@ -237,7 +265,7 @@ fn two_commands_share_one_download_and_an_earlier_part_counts() {
         .collect();
     assert_eq!(from, [2_500_000]);
     assert_eq!(
-        fs::read_dir(&folder.0).unwrap().count(),
+        fs::read_dir(part.parent().unwrap()).unwrap().count(),
         1,
         "nothing is left over"
     );
@@ -249,15 +277,80 @@ fn a_damaged_file_is_not_kept() {
         repository(usize::MAX, "00".repeat(32)),
         Folder::new("damaged"),
     );
-    let hub = server.hub(None);
-    let found = variants(&hub.files("org/smol").unwrap());
-    let why = download(of(&hub), &found[0].files, &folder.0, &mut |_| {}).unwrap_err();
-    assert!(why.contains("damaged"), "{why}");
-    assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 0);
-    let mut huge = found[0].files.clone();
-    huge[0].bytes = u64::MAX / 2;
-    let why = download(of(&hub), &huge, &folder.0, &mut |_| {}).unwrap_err();
-    assert!(why.contains("GB free"), "{why}");
+    let why = server.pull(&folder, &mut |_| {}).unwrap_err();
+    assert!(matches!(why, Failure::Damaged(_)), "{why}");
+    let place = folder.0.join("models/hub/org/smol");
+    assert_eq!(fs::read_dir(place).unwrap().count(), 0);
+}
+
+#[test]
+fn nothing_begins_that_the_disk_cannot_hold() {
+    let server = Server::new(|_, _, out| {
+        let files = json!([{ "type": "file", "path": "Smol-Q8_0.gguf", "size": u64::MAX / 2 }]);
+        say(out, "200 OK", "", files.to_string().as_bytes());
+    });
+    let folder = Folder::new("huge");
+    let why = server.pull(&folder, &mut |_| {}).unwrap_err().to_string();
+    assert!(why.contains("B free"), "{why}");
+    assert_eq!(Shelf::unfinished(&folder.0), []);
+}
+
+#[test]
+fn a_download_that_is_refused_or_cut_between_its_files_is_no_model() {
+    let server = Server::new(|_, asked, out| {
+        let files = json!([{ "type": "file", "path": "Smol-Q8_0.gguf", "size": 9 }]).to_string();
+        let status = if asked.path.contains("/tree/") {
+            "200 OK"
+        } else {
+            "403 Forbidden"
+        };
+        say(out, status, "", files.as_bytes());
+    });
+    let folder = Folder::new("refused");
+    assert!(matches!(
+        server.pull(&folder, &mut |_| {}),
+        Err(Failure::Hub(_))
+    ));
+    assert_eq!(Shelf::unfinished(&folder.0), []);
+    folder.put("models/hub/org/big/big-00001-of-00002.gguf", "12");
+    folder.put("models/hub/org/big/big-00002-of-00002.gguf.part", "3");
+    assert_eq!(Shelf::unfinished(&folder.0)[0].bytes, 3);
+    let config = FetcherConfig {
+        home: folder.0.clone(),
+        ..FetcherConfig::default()
+    };
+    let why = pull(config, "big", Arc::new(Nobody), &mut |_| {}).unwrap_err();
+    assert!(why.to_string().contains("name org/big:big"), "{why}");
+}
+
+#[test]
+fn a_model_whose_projector_is_under_way_is_being_downloaded() {
+    let folder = Folder::new("projector");
+    folder.put("models/hub/org/a/a-Q4_0.gguf", "1");
+    let part = fs::File::open(folder.put("models/hub/org/a/mmproj-a.gguf.part", "1")).unwrap();
+    let model = Shelf::look(&folder.0, &Places::default()).models.remove(0);
+    assert!(!model.is_being_downloaded());
+    part.lock().unwrap();
+    assert!(model.is_being_downloaded());
+}
+
+#[test]
+fn the_name_that_list_shows_picks_its_own_file() {
+    let file = |(path, bytes): (&str, u64)| messages::ports::fetcher::RemoteFile {
+        path: path.to_owned(),
+        bytes,
+        sha256: None,
+    };
+    let files = [
+        ("a-Q6_K_L.gguf", 3),
+        ("a-Q6_K.gguf", 2),
+        ("ggml-small.bin", 1),
+    ]
+    .map(file);
+    let all = crate::listing::variants(&files);
+    for (name, bytes) in [("a-Q6_K", 2), ("whisper-small", 1)] {
+        assert_eq!(crate::listing::by_quant(&all, name).unwrap().bytes(), bytes);
+    }
 }
 
 #[test]
@@ -288,7 +381,7 @@ fn a_refusal_says_what_to_do() {
     }
     let settings = Settings {
         endpoint: Some("huggingface.co".to_owned()),
-        token: None,
+        ..Settings::default()
     };
     assert!(
         Hub::new(settings)

@@ -65,9 +65,10 @@ pub struct Options {
     /// Whether the engines of its own models run without their sandbox. Documents and parts of
     /// members' models are always read in one.
     pub is_unconfined: bool,
-    /// The address of the user's hub, if that is not Hugging Face. Names of models may begin with
-    /// it. The node sends nothing there.
-    pub hub: Option<String>,
+    /// The hub from which its page downloads models. Names of models may begin with its address.
+    pub hub: hub::Settings,
+    /// Where other programs keep models, which its page need not download.
+    pub places: hub::Places,
 }
 
 /// What a node is told at its start.

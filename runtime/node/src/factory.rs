@@ -12,6 +12,7 @@ use driver_store::RedbStore;
 use driver_store::lending::LendingStore;
 use driver_upstream::{Upstream, UpstreamEngine};
 use host::{Driver, DriverFactory, Port};
+use hub::{Fetcher, FetcherConfig};
 use kernel::{Child, NewTree};
 use messages::{Address, DeviceId};
 use std::collections::BTreeMap;
@@ -30,6 +31,8 @@ pub(crate) struct Factory {
     pub(crate) transport: IrohConfig,
     pub(crate) socket: Arc<Socket>,
     pub(crate) engine: Option<EngineConfig>,
+    /// Nothing for the node of a community, which downloads nothing.
+    pub(crate) fetcher: Option<Arc<FetcherConfig>>,
     /// Other servers, each in the place of a device.
     pub(crate) upstreams: BTreeMap<DeviceId, Upstream>,
 }
@@ -82,7 +85,12 @@ impl DriverFactory for Factory {
                 let models = node.models.as_ref().ok_or("this node has no model files")?;
                 Box::new(ModelStore::new(Arc::clone(&models.engines), port))
             }
+            Address::Fetcher => {
+                let config = self.fetcher.clone().ok_or("this node downloads nothing")?;
+                Box::new(Fetcher::new(config, port))
+            }
             Address::Stream(_)
+            | Address::Downloader
             | Address::Library
             | Address::Lender
             | Address::Worker(_)

@@ -33,8 +33,8 @@ pub use config::{
 pub use driver_control as control;
 pub use driver_http::{
     ApiKey, activity_json, decision_name, edit_records, meant_network, mode_name, permission_json,
-    permissions_json, policy_name, prompt_id, prompt_json, prompts_json, settings_json,
-    status_json,
+    permissions_json, policy_name, progress_json, prompt_id, prompt_json, prompts_json,
+    settings_json, status_json,
 };
 pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
 pub use driver_llama::plan::{Capacity, Fit, InUse, check as check_llama, fit_of, fits_of, in_use};
@@ -51,6 +51,7 @@ pub use driver_store::served::remove as unserve;
 pub use driver_upstream::Upstream;
 pub use hardware::{free_disk, host_name};
 pub use host::{LogTail, escape_controls};
+pub use hub::{Places, Settings as HubSettings};
 pub use keyring::{OwnNetwork, key_file};
 pub use lending;
 pub use networks::{JoinError, close_community, membership_of};

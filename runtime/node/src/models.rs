@@ -6,7 +6,6 @@ use driver_llama::plan::Capacity;
 use driver_llama::{Engines, EnginesConfig, SaveLines};
 use driver_store::served;
 use messages::library;
-use messages::model_name::DEFAULT_HUB;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,7 +51,7 @@ impl Models {
         if let Some(room) = engines.room_for_splits()? {
             let _ = partners.left.set(room);
         }
-        let hub = options.hub.as_deref().unwrap_or(DEFAULT_HUB).to_owned();
+        let hub = options.hub.endpoint().to_owned();
         Ok(Self {
             engines,
             partners,

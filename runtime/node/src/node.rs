@@ -112,6 +112,23 @@ impl Purpose {
         Ok(own)
     }
 
+    fn fetcher(
+        self,
+        home: &Home,
+        config: &Config,
+        llama: &LlamaSettings,
+        options: &Options,
+    ) -> Option<Arc<hub::FetcherConfig>> {
+        let config = hub::FetcherConfig {
+            home: home.path().to_owned(),
+            hub: options.hub.clone(),
+            places: options.places.clone(),
+            llama: llama.clone(),
+            engine_command: config.engine_command.clone(),
+        };
+        (self == Self::Clients).then(|| Arc::new(config))
+    }
+
     fn front(self, config: HttpConfig) -> Result<Front, StartError> {
         match self {
             Self::Clients => Front::bind(config).map_err(text),
@@ -229,6 +246,7 @@ impl Node {
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
         join(&database, &config.join, &joined)?;
+        let fetcher = purpose.fetcher(&home, &config, &settings.llama, &options);
         let upstreams = as_devices(options.upstreams);
         let workers = workers_of(engine.as_ref(), &upstreams, (me, &settings.llama));
         let networks = database.memberships()?;
@@ -262,6 +280,7 @@ impl Node {
             transport: lending_by(&duties, transport),
             socket,
             engine,
+            fetcher,
             upstreams,
         };
         let (system, look) = start_actors(factory, workers).await?;
@@ -412,6 +431,7 @@ async fn start_actors(
         workers,
         machine: duties.machine.clone(),
         control: true,
+        downloads: factory.fetcher.is_some(),
         library: duties.models.as_ref().map(|it| it.library.clone()),
     };
     let children = plan.children();

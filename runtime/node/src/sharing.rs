@@ -97,7 +97,7 @@ fn refused(why: &str) -> FileAnswer {
 /// name them by their digests. The first `count` are the model's own.
 fn rows(model: &str, files: &[(&Path, u64)], count: usize) -> List<FileRow, PARTS_MAX> {
     let plain = |c: char| {
-        if c.is_control() || "/\\:*?\"<>|".contains(c) {
+        if c.is_control() || messages::wire::files::NOT_IN_FILE_NAMES.contains(c) {
             '-'
         } else {
             c

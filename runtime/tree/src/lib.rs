@@ -6,6 +6,7 @@
 //! ├─ observer     the node's snapshot
 //! ├─ lender       who may use this computer; its idle probe
 //! ├─ library      which models it serves; their store
+//! ├─ downloader   which models it fetches; its fetcher
 //! ├─ transport    one endpoint for all networks
 //! ├─ gateway      Router, HTTP server, control socket; requests [dynamic]: RequestProxy
 //! ├─ inference    per device: engine and InferenceWorker
@@ -50,6 +51,7 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> 
         Seed::Observer => erased(::observer::Observer::new(ctx)),
         Seed::Lender => erased(::lender::Lender::new(ctx)),
         Seed::Library(seed) => erased(::library::Library::new(seed.clone(), ctx)),
+        Seed::Downloader => erased(::downloader::Downloader::new(ctx)),
         Seed::Driver => return Err(NotAMachine),
     })
 }
@@ -67,6 +69,8 @@ pub struct Plan {
     pub control: bool,
     /// Its library, if it has an engine for model files.
     pub library: Option<messages::library::Seed>,
+    /// Whether it can download models.
+    pub downloads: bool,
 }
 
 impl Plan {
@@ -87,6 +91,10 @@ impl Plan {
         if let Some(seed) = &self.library {
             children.push(Child::driver(Address::ModelStore));
             children.push(Child::new(Address::Library, Seed::Library(seed.clone())));
+        }
+        if self.downloads {
+            children.push(Child::driver(Address::Fetcher));
+            children.push(Child::new(Address::Downloader, Seed::Downloader));
         }
         if self.control {
             children.push(Child::driver(Address::Control));

@@ -187,7 +187,9 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::Nostr(_)
         | Address::LendingStore
         | Address::IdleProbe
+        | Address::Fetcher
         | Address::ModelStore => &[],
+        Address::Downloader => &[("downloads", 16), ("pieces", 8 * 24)],
         Address::Library => &[("models", 256), ("tasks", 1_024)],
         Address::Lender => &[("waiting", 8_192)],
     }

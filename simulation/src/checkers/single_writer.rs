@@ -157,8 +157,22 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::Lender(input) => lender_hears(who, input),
         Message::LendingStore(_) | Message::IdleProbe(_) => who == Address::Lender,
         Message::Library(messages::library::Input::Store(_)) => who == Address::ModelStore,
+        Message::Library(messages::library::Input::Downloaded(_)) | Message::Fetcher(_) => {
+            who == Address::Downloader
+        }
+        Message::Downloader(input) => downloader_hears(who, input),
         Message::Library(_) => matches!(who, Address::Control | Address::Gateway),
         Message::ModelStore(_) => who == Address::Library,
+    }
+}
+
+fn downloader_hears(who: Address, input: &messages::downloader::Input) -> bool {
+    use messages::downloader::Input;
+    who == match input {
+        Input::Request(..) => Address::Gateway,
+        Input::Fetcher(_) => Address::Fetcher,
+        Input::Providers(..) => Address::Observer,
+        Input::Member(..) => Address::Transport,
     }
 }
 
@@ -235,6 +249,7 @@ fn transport_hears(who: Address, command: &transport::Command) -> bool {
         | Command::Fetch { .. }
         | Command::Answer { .. } => who == Address::Control,
         Command::Held(_) => who == Address::Lender,
+        Command::Download(_) => who == Address::Downloader,
         Command::Send { network, .. } | Command::Open { network, .. } => {
             matches!(who, Address::Session(of, _) if of == *network)
         }
@@ -271,7 +286,10 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
         Command::Verdict { .. } | Command::Keys(_) => who == Address::Lender,
         Command::Answer { answer, .. } => match matches!(**answer, control::Answer::Snapshot(_)) {
             true => who == Address::Observer,
-            false => matches!(who, Address::GossipStore(_) | Address::Library),
+            false => matches!(
+                who,
+                Address::GossipStore(_) | Address::Library | Address::Downloader
+            ),
         },
     }
 }
@@ -402,6 +420,7 @@ fn observer_hears(who: Address, input: &Observed) -> bool {
         }
         // Only the switchboard sends this, and it is not an actor.
         Observed::Supervised { .. } => false,
+        Observed::Providers(..) => who == Address::Downloader,
         Observed::Query { .. } => matches!(who, Address::Gateway | Address::Control),
     }
 }

@@ -176,6 +176,8 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         | Address::LendingStore
         | Address::IdleProbe
         | Address::Library
+        | Address::Downloader
+        | Address::Fetcher
         | Address::ModelStore => true,
     }
 }

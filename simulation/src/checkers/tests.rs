@@ -2,6 +2,7 @@
 //! in the same world without the bug.
 
 mod connected;
+mod downloads;
 mod flows;
 mod lending;
 mod library;

@@ -1,6 +1,7 @@
 //! The simulated drivers: the same ports, in virtual time.
 
 pub(crate) mod engine;
+pub(crate) mod fetcher;
 pub(crate) mod gateway;
 pub(crate) mod lending;
 pub(crate) mod model_store;

@@ -168,6 +168,8 @@ pub(crate) struct Disk {
     pub(crate) lending: super::lending::Files,
     /// So do the library's.
     pub(crate) library: super::model_store::Files,
+    /// And the downloader's.
+    pub(crate) downloads: super::fetcher::Files,
 }
 
 impl Disk {

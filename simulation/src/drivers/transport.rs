@@ -145,6 +145,10 @@ impl Transport {
             | Command::Ask { .. }
             | Command::Fetch { .. }
             | Command::Answer { .. } => {}
+            Command::Download(question) => {
+                let answer = Driven::MemberAnswers(question);
+                ctx.out.later.push((super::fetcher::MEMBER_US, answer));
+            }
             Command::Dial {
                 network,
                 peer,

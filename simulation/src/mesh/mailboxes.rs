@@ -4,17 +4,17 @@ use super::{ClientId, Mesh};
 use crate::event::NodeIndex;
 use kernel::{Effect, Source};
 use messages::inference_worker::Sink;
-use messages::lender;
 use messages::observer::FactKey;
 use messages::peer_session::LinkLoss;
+use messages::ports::{fetcher, idle_probe, lending_store, model_store};
 use messages::ports::{gateway, store, transport};
-use messages::ports::{idle_probe, lending_store, model_store};
 use messages::request_proxy::Failure;
 use messages::{
     Address, DeviceId, LinkId, List, Message, NetworkId, NodeId, RequestId, Token,
     catalog_publisher, gossip_store, inference_worker, observer, peer_session, request_proxy,
     roster, router,
 };
+use messages::{downloader, lender};
 
 impl Mesh {
     /// Sends this message until its recipient's mailbox has no room for more data or, with
@@ -127,6 +127,11 @@ fn late_update(who: Address) -> Option<Message> {
             token: Token(0),
             operation: model_store::Operation::Scan,
         }),
+        Address::Downloader => Message::Downloader(downloader::Input::Providers(
+            Token(0),
+            downloader::Providers::Nobody,
+        )),
+        Address::Fetcher => Message::Fetcher(fetcher::Command::End(Token(0))),
         // An engine takes its commands at once, and keeps them while it stands still.
         Address::Engine(_)
         | Address::Stream(_)

@@ -186,6 +186,7 @@ impl File {
         self.node(part.node)
     }
 
+    #[expect(clippy::too_many_lines, reason = "an arm for each fault")]
     pub(crate) fn fault(&self, fault: &Fault) -> Result<(), String> {
         limits(fault)?;
         match fault {
@@ -222,6 +223,10 @@ impl File {
             | Fault::Pause(node)
             | Fault::Resume(node)
             | Fault::Limit { node, .. }
+            | Fault::Download { node, .. }
+            | Fault::ForgetDownload { node, .. }
+            | Fault::Hub { node, .. }
+            | Fault::WrongFile(node)
             | Fault::PutModel { node, .. }
             | Fault::DeleteModel { node, .. }
             | Fault::LoadModel { node, .. }
@@ -354,6 +359,7 @@ impl File {
             Expectation::Jobs(NumberAt { node, .. })
             | Expectation::Waiting(NumberAt { node, .. })
             | Expectation::Unsent(NumberAt { node, .. })
+            | Expectation::FromHub(NumberAt { node, .. })
             | Expectation::Queued(NumberAt { node, .. })
             | Expectation::Dials(NumberAt { node, .. })
             | Expectation::Records(NumberAt { node, .. })
@@ -362,6 +368,7 @@ impl File {
             | Expectation::Refusals(Refusals { node, .. })
             | Expectation::Models { node, .. }
             | Expectation::Library { node, .. }
+            | Expectation::Downloaded { node, .. }
             | Expectation::Durable(node)
             | Expectation::Permission { node, .. }
             | Expectation::Prompt { node, .. }

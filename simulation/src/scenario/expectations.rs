@@ -28,6 +28,7 @@ pub(super) struct Admissions {
 
 impl Run<'_> {
     /// Returns what does not hold, a line for each thing.
+    #[expect(clippy::too_many_lines, reason = "an arm for each expectation")]
     pub(super) fn meets(&mut self, that: &Expectation) -> Result<(), String> {
         match that {
             Expectation::Answered(name) => self.each(name, answered),
@@ -82,6 +83,10 @@ impl Run<'_> {
             Expectation::Ended(ended) => self.ended(ended),
             Expectation::Models { node, are } => self.models(node, are),
             Expectation::Library { node, has } => self.library(node, has),
+            Expectation::Downloaded { node, has } => self.downloaded(node, has),
+            Expectation::FromHub(at) => self.number("MiB from the hub", at, |node| {
+                self.mesh.downloads(node).bytes_from_hub.div_ceil(1 << 20)
+            }),
             Expectation::Alive { node, actor } => self.alive(node, actor),
             Expectation::Agree(nodes) => self.agree(nodes),
             Expectation::Records(at) => {
@@ -366,6 +371,14 @@ impl Run<'_> {
         let models = self.mesh.library(node);
         ensure(models == has, || {
             format!("the library of node {node} has {models:?}")
+        })
+    }
+
+    fn downloaded(&self, node: &Who, has: &[String]) -> Result<(), String> {
+        let node = self.node(node)?;
+        let files = self.mesh.downloaded(node);
+        ensure(files == has, || {
+            format!("node {node} has downloaded {files:?}")
         })
     }
 

@@ -9,7 +9,8 @@ use kernel::Entropy;
 use kernel::scripted::ANSWER_TOKENS;
 use messages::gossip_store::{AdminRequest, Setting};
 use messages::library::Request;
-use messages::{Accepting, Address, DeviceId};
+use messages::{Accepting, Address, DeviceId, downloader};
+use std::mem::replace;
 
 impl Run<'_> {
     /// Applies a fault. Returns whether it changed anything.
@@ -96,6 +97,18 @@ impl Run<'_> {
             Fault::WantModel { node, model } => {
                 self.ask_library(node, Request::Offer(model.clone()))
             }
+            Fault::Download { node, model } => {
+                self.ask_downloader(node, &downloader::Request::Start(model.clone()))
+            }
+            Fault::ForgetDownload { node, model } => {
+                self.ask_downloader(node, &downloader::Request::Forget(model.clone()))
+            }
+            Fault::Hub { node, is } => self.at(node, |mesh, at| {
+                replace(&mut mesh.downloads_mut(at).hub, *is) != *is
+            }),
+            Fault::WrongFile(node) => self.at(node, |mesh, at| {
+                !replace(&mut mesh.downloads_mut(at).gives_wrong_file, true)
+            }),
             Fault::Permit { node, tool, mode } => self.at(node, |mesh, at| {
                 mesh.is_up(at) && mesh.permit(at, tool, *mode)
             }),
@@ -124,6 +137,7 @@ impl Run<'_> {
         self.fault_history.engines_stood |= makes_engines_stand(fault);
         self.fault_history.has_rules |= matches!(fault, Fault::Pause(_) | Fault::Limit { .. });
         self.fault_history.has_model_files |= matches!(fault, Fault::PutModel { .. });
+        self.fault_history.has_downloads |= matches!(fault, Fault::Download { .. });
         self.fault_history.has_streams |= matches!(fault, Fault::Streams(_));
     }
 
@@ -187,6 +201,12 @@ impl Run<'_> {
     fn ask_library(&mut self, who: &Who, request: Request) -> bool {
         self.on(who, Mesh::is_up, |mesh, at| {
             mesh.ask_library(at, request.clone());
+        })
+    }
+
+    fn ask_downloader(&mut self, who: &Who, request: &downloader::Request) -> bool {
+        self.on(who, Mesh::is_up, |mesh, at| {
+            mesh.ask_downloader(at, request.clone());
         })
     }
 
@@ -284,6 +304,8 @@ impl Run<'_> {
             Actor::IdleProbe => matches!(who, Address::IdleProbe),
             Actor::Library => matches!(who, Address::Library),
             Actor::ModelStore => matches!(who, Address::ModelStore),
+            Actor::Downloader => matches!(who, Address::Downloader),
+            Actor::Fetcher => matches!(who, Address::Fetcher),
             Actor::Any => !matches!(who, Address::Proxy(_) | Address::Stream(_)),
             Actor::EngineOf(device) => who == Address::Engine(DeviceId(*device)),
             Actor::WorkerOf(device) => who == Address::Worker(DeviceId(*device)),
@@ -312,6 +334,8 @@ impl Run<'_> {
             Address::IdleProbe => Actor::IdleProbe,
             Address::Library => Actor::Library,
             Address::ModelStore => Actor::ModelStore,
+            Address::Downloader => Actor::Downloader,
+            Address::Fetcher => Actor::Fetcher,
             Address::Roster(_) => Actor::Roster,
             Address::GossipStore(_) => Actor::Records,
             Address::Publisher(_) => Actor::Publisher,

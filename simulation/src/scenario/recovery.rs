@@ -7,8 +7,11 @@ mod tests;
 use super::run::{Asked, Run};
 use super::values::{Nodes, ensure};
 use crate::builder::section;
+use crate::drivers::fetcher::HubIs;
 use crate::event::NodeIndex;
 use crate::{Answer, Ask, ClientId, DiskFault, EngineFault, Mesh, State, millis, secs};
+use messages::downloader;
+use messages::ports::fetcher::Unfinished;
 use messages::request_proxy::Failure;
 use messages::{Address, Micros, SignedRecord};
 use reach::Core;
@@ -34,6 +37,10 @@ const TOLD: Micros = secs(1);
 const REFUSED: Micros = secs(31);
 /// By then a library has been retried, and has digested every large file of a seed.
 const LIBRARY: Micros = secs(300);
+/// By then a download has left its members and has finished from the hub.
+const DOWNLOAD: Micros = secs(60);
+/// The first try may find its downloader parked, and the second a member's wrong bytes in its file.
+const DOWNLOAD_TRIES: usize = 4;
 /// How long a client waits before it asks again, when all providers were full.
 const AGAIN: Micros = secs(1);
 /// How long the core's sessions have to stay unchanged.
@@ -72,6 +79,8 @@ pub(crate) struct FaultHistory {
     pub(super) has_rules: bool,
     /// Whether a node has had a model's file.
     pub(super) has_model_files: bool,
+    /// Whether a user has begun a download.
+    pub(super) has_downloads: bool,
 }
 
 /// How long nodes took to recover.
@@ -190,11 +199,37 @@ impl<'a> Recovery<'a> {
         if self.fault_history.has_rules {
             self.lift_rules(&all);
         }
+        if self.fault_history.has_downloads {
+            self.finish_downloads(&all);
+        }
         let are_settled = |mesh: &Mesh| all.iter().all(|node| mesh.is_library_settled(*node));
         if self.fault_history.has_model_files && !self.mesh.run_until(LIBRARY, are_settled) {
             let what = "a library has not checked its files, or not stored its changes";
             self.failures.push(what.to_owned());
         }
+    }
+
+    /// The hub is back. Users try their failed downloads from it again, and give up the copies from
+    /// members, who may all be gone.
+    fn finish_downloads(&mut self, all: &[NodeIndex]) {
+        let are_over = |mesh: &Mesh| all.iter().all(|node| mesh.are_downloads_over(*node));
+        for _ in 0..DOWNLOAD_TRIES {
+            for node in all {
+                self.mesh.downloads_mut(*node).hub = HubIs::Well;
+                for Unfinished { asked, .. } in self.mesh.downloads(*node).list.clone() {
+                    let request = if asked.contains('/') {
+                        downloader::Request::Start(asked)
+                    } else {
+                        downloader::Request::Forget(asked)
+                    };
+                    self.mesh.ask_downloader(*node, request);
+                }
+            }
+            if self.mesh.run_until(DOWNLOAD, are_over) {
+                return;
+            }
+        }
+        self.failures.push("a download does not finish".to_owned());
     }
 
     /// The owners resume and remove their limits, and repeat that until it is stored.

@@ -1,5 +1,6 @@
 //! A seed's run, from its first event until its core has recovered.
 
+use super::downloads::Downloaders;
 use super::lending::Owners;
 use super::library::Collectors;
 use super::plan::{Plan, index, of, one_of};
@@ -61,10 +62,12 @@ impl Plan {
         let often = one_of(&mut records, &[0, 0, 200, 500, 900]);
         let mut owners = Owners::new(self.seed);
         let mut collectors = Collectors::new(self.seed);
+        let mut downloaders = Downloaders::new(self.seed);
         for _ in 0..self.rounds {
             self.arrivals(&mut stage, &mut clients);
             self.publications(&mut stage, &mut records, often);
             owners.strike(&mut stage);
+            downloaders.strike(&mut stage);
             collectors.strike(&mut stage);
             self.mix.strike(&mut stage, &mut faults);
             // The next requests come after these faults, not before them.

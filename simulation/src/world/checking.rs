@@ -116,7 +116,7 @@ impl Reasons {
             Observed::Supervised { address, state } => {
                 self.children.insert(*address, state.clone());
             }
-            Observed::Forget(_) | Observed::Query { .. } => {}
+            Observed::Forget(_) | Observed::Query { .. } | Observed::Providers(..) => {}
         }
     }
 }

@@ -5,6 +5,7 @@ use super::crashes::whole;
 use crate::checkers::Seen;
 use crate::drivers::DriverOut;
 use crate::drivers::engine::Engine;
+use crate::drivers::fetcher::Fetcher;
 use crate::drivers::nostr::key_of;
 use crate::drivers::store::{Disk, Store};
 use crate::drivers::transport::{DriverCtx, Transport};
@@ -12,7 +13,8 @@ use crate::event::{Driven, NodeIndex, Occurrence, Time};
 use crate::network::{Hearing, Packet};
 use crate::node::Drivers;
 use kernel::{Exit, Incarnation, Mail, Source};
-use messages::{Address, Call, NostrKey, network_of};
+use messages::wire::files::FileAnswer;
+use messages::{Address, Call, Label, Message, NostrKey, downloader, network_of};
 use std::mem::take;
 
 impl World {
@@ -57,7 +59,7 @@ impl World {
             return;
         }
         // The clock that counts idle time stands still while the computer sleeps.
-        let clock = self.nodes[node].clock;
+        let (clock, of_member) = (self.nodes[node].clock, self.answer_of_member(node, &what));
         self.with_drivers(node, |drivers, disk, ctx| {
             let transport = &mut drivers.transport;
             match what {
@@ -85,10 +87,29 @@ impl World {
                 }
                 Driven::Disk(tick) => drivers.store.tick(disk, tick, ctx.out),
                 Driven::ModelStore(running) => drivers.models.finish(disk, *running, ctx.out),
+                Driven::Hub(job) => drivers.fetcher.receive(disk, job, ctx.out),
+                Driven::MemberAnswers(question) => {
+                    let refused = || FileAnswer::Refused(Label::truncated("it cannot be reached"));
+                    let answer = of_member.unwrap_or_else(refused).into();
+                    let answer = downloader::Input::Member(question, answer);
+                    ctx.out
+                        .tell(Address::Transport, Message::Downloader(answer));
+                }
                 Driven::Reads(request) => drivers.gateway.reads(ctx.now, request, ctx.out),
                 Driven::Called(key, call) => drivers.nostr.hear(key, call, ctx.out),
             }
         });
+    }
+
+    /// Questions about files take no packets: a member answers if it runs and no path is cut.
+    fn answer_of_member(&self, node: NodeIndex, what: &Driven) -> Option<FileAnswer> {
+        let Driven::MemberAnswers(question) = what else {
+            return None;
+        };
+        let peer = self.nodes.iter().find(|it| it.me == question.peer)?;
+        let is_cut = self.network.is_cut(node, peer.index) || self.network.is_cut(peer.index, node);
+        let answers = peer.boot.is_some() && peer.frozen.is_none() && !is_cut;
+        answers.then(|| peer.disk.downloads.answer(question.about))
     }
 
     /// Resets the state of a driver for its new incarnation.
@@ -101,6 +122,7 @@ impl World {
                 self.network.renewed(self.time, node);
                 drivers.transport = Transport::new(node, incarnation.n);
             }
+            Address::Fetcher => drivers.fetcher = Fetcher::default(),
             Address::Store => drivers.store = Store::new(incarnation.n),
             // Clients keep what they have seen; their connections belonged to the server.
             Address::Gateway => drivers.gateway = take(&mut drivers.gateway).renewed(),
@@ -127,6 +149,7 @@ impl World {
             | Address::LendingStore
             | Address::IdleProbe
             | Address::Library
+            | Address::Downloader
             | Address::ModelStore => {}
         }
     }
@@ -278,7 +301,9 @@ fn driver_of(what: &Driven) -> Address {
         | Driven::Window(_)
         | Driven::Resend(_)
         | Driven::Punch(_)
+        | Driven::MemberAnswers(_)
         | Driven::Path(_) => Address::Transport,
+        Driven::Hub(_) => Address::Fetcher,
         Driven::Engine(device, _) => Address::Engine(*device),
         Driven::Disk(_) => Address::Store,
         Driven::ModelStore(_) => Address::ModelStore,

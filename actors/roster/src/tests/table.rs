@@ -251,6 +251,8 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     | Address::LendingStore
     | Address::IdleProbe
     | Address::Library
+    | Address::Downloader
+    | Address::Fetcher
     | Address::ModelStore
     | Address::Nostr(_) => ["Another down"],
 });
@@ -275,6 +277,8 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     | Message::LendingStore(_)
     | Message::IdleProbe(_)
     | Message::Library(_)
+    | Message::Downloader(_)
+    | Message::Fetcher(_)
     | Message::ModelStore(_)
     | Message::Worker(..)
     | Message::Roster(..)

@@ -2,12 +2,11 @@
 
 use super::advice::{ALL, for_devices};
 use super::library::{columns, row};
-use super::pull::gigabytes;
 use crate::file::{self, File};
 use crate::library::shelf;
 use crate::print::Output;
 use anyhow::{Error, Result};
-use hub::Kept;
+use hub::{Kept, gigabytes};
 use node::Fit;
 use node::gguf::{Header, read_header};
 use serde_json::{Value, json};

@@ -1,12 +1,11 @@
 //! `mesh-node list`, `show`, `rm` and `models find`: the models on this disk.
 
-use super::pull::gigabytes;
 use super::{answer_if_running, loading, other_answer};
 use crate::file;
 use crate::library::{endpoint, resolve, shelf};
 use crate::print::Output;
 use anyhow::{Context, Result, anyhow, bail};
-use hub::{Kept, Owner, Shelf, is_busy};
+use hub::{Kept, Owner, Shelf, gigabytes, is_busy};
 use messages::model_name::Quantization;
 use messages::observer::ModelState;
 use node::control::{Request, Response};
@@ -65,8 +64,10 @@ fn shelf_with(home: &Path, served: &[(String, PathBuf)]) -> Shelf {
 
 /// `mesh-node list`: the models of this home, and the files that its node serves from elsewhere.
 pub(super) fn list(home: &Path) -> Output {
-    let served = served(home);
-    let shelf = shelf_with(home, &served);
+    let (served, unfinished) = (served(home), Shelf::unfinished(home));
+    let mut shelf = shelf_with(home, &served);
+    // The first files of a model may be there while it lacks others.
+    (shelf.models).retain(|model| unfinished.iter().all(|it| it.path != model.path));
     let served: Vec<&Kept> = served.iter().filter_map(|(_, it)| shelf.at(it)).collect();
     let own = |it: &&Kept| matches!(it.owner, Owner::MeshNode | Owner::User) || served.contains(it);
     let own: Vec<&Kept> = shelf.models.iter().filter(own).collect();
@@ -78,10 +79,17 @@ pub(super) fn list(home: &Path) -> Output {
         };
         [model.name.clone(), gigabytes(model.bytes), from]
     });
-    let lines = columns(rows.collect());
+    let cut = unfinished.iter().map(|model| {
+        let repo = model.repo.iter();
+        let named = repo.fold(model.name.clone(), |name, repo| format!("{repo}:{name}"));
+        let next = format!("unfinished: `mesh-node pull {named}` continues it");
+        [model.name.clone(), gigabytes(model.bytes), next]
+    });
+    let lines = columns(rows.chain(cut).collect());
     let rows: Vec<Value> = own.iter().map(|model| row(model)).collect();
-    let output = Output::new(json!({ "models": rows }), lines);
-    if own.is_empty() {
+    let cut: Vec<Value> = unfinished.iter().map(row).collect();
+    let output = Output::new(json!({ "models": rows, "unfinished": cut }), lines);
+    if own.is_empty() && unfinished.is_empty() {
         output.note(
             "no model is downloaded yet: `mesh-node run ORG/NAME` downloads one from \
              huggingface.co, and `mesh-node models find` lists the models of other programs",
@@ -215,8 +223,16 @@ pub(super) fn remove(home: &Path, named: &str) -> Result<Output> {
     if named == BUILTIN {
         bail!("the built-in model is part of the program");
     }
-    let shelf = shelf_with(home, &served(home));
+    let (mut shelf, unfinished) = (shelf_with(home, &served(home)), Shelf::unfinished(home));
+    (shelf.models).retain(|model| unfinished.iter().all(|it| it.path != model.path));
+    shelf.models.splice(..0, unfinished);
     let model = find_one(&shelf, named)?;
+    if model.is_being_downloaded() {
+        bail!(
+            "{} is being downloaded: stop that first, in its terminal or on the page",
+            model.name
+        );
+    }
     if model.owner != Owner::MeshNode {
         bail!(
             "{} belongs to {}, and `rm` deletes only what mesh-node has downloaded: {}",

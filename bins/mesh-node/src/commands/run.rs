@@ -78,7 +78,7 @@ fn obtain(session: &Session<'_>, home: &Path, named: &str) -> Result<Option<Stri
     if HubName::parse(named, &endpoint()).is_some() {
         // Members may have it, whom only a running node reaches.
         session.start_node()?;
-        return Ok(Some(pull(home, named, Form::Text)?.display().to_string()));
+        return Ok(Some(pull(home, named, Form::Text)?.path));
     }
     let is_file = named.contains(['/', '\\']) || named.to_ascii_lowercase().ends_with(".gguf");
     match node::locate(named, home) {

@@ -1,115 +1,20 @@
-//! The downloads that the page has begun. Each is a `pull` of the node's own program, which goes on
-//! when the page is closed, and ends with the node.
+//! The downloads of the page. They go on when it is closed, and after a restart of the node.
 
 use crate::api::{Listener, Sent, ok};
-use crate::commands::{TEXT_BYTES_MAX, program, unstarted, why_failed};
 use crate::error::ApiError;
+use crate::in_progress::Gate;
+use crate::queries;
 use axum::extract::State;
 use axum::response::Response;
-use host::Locked;
+use messages::Message;
+use messages::downloader::{ANSWER_WAIT, Error, Input, Progress, Request, Status};
+use messages::ports::control::Answer;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read};
-use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-/// The downloads, by what their user has written.
-#[derive(Debug, Default)]
-pub(crate) struct Downloads(Mutex<BTreeMap<String, Download>>);
-
-/// Dropping it ends its command. The same download goes on from there.
-#[derive(Debug)]
-struct Download {
-    child: Child,
-    printed: Arc<Mutex<Printed>>,
-}
-
-#[derive(Debug, Default)]
-struct Printed {
-    /// The last line: the progress, or the model that is there.
-    last: Value,
-    /// What it has printed beside that, once it has ended.
-    errors: Option<Vec<u8>>,
-}
-
-impl Download {
-    fn begin(mut program: Command, model: &str) -> Result<Self, String> {
-        program.args(["pull", "--", model]).stdin(Stdio::null());
-        let child = program
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn();
-        let mut child = child.map_err(|error| unstarted(&error))?;
-        let printed = Arc::<Mutex<Printed>>::default();
-        let (pipes, seen) = (
-            child.stdout.take().zip(child.stderr.take()),
-            Arc::clone(&printed),
-        );
-        std::thread::spawn(move || {
-            let Some((lines, others)) = pipes else { return };
-            for line in BufReader::new(lines).lines().map_while(Result::ok) {
-                seen.locked().last = serde_json::from_str(&line).unwrap_or_default();
-            }
-            let mut errors = Vec::new();
-            let _ = others.take(TEXT_BYTES_MAX as u64).read_to_end(&mut errors);
-            seen.locked().errors = Some(errors);
-        });
-        Ok(Self { child, printed })
-    }
-
-    fn runs(&self) -> bool {
-        self.printed.locked().errors.is_none()
-    }
-
-    fn json(&self, asked: &str) -> Value {
-        let Printed { last, errors } = &*self.printed.locked();
-        match errors {
-            None => json!({ "asked": asked, "state": "running", "progress": last }),
-            Some(_) if last["path"].is_string() => {
-                json!({ "asked": asked, "state": "done", "model": last["model"] })
-            }
-            Some(errors) => json!({ "asked": asked, "state": "failed", "why": why_failed(errors) }),
-        }
-    }
-}
-
-impl Drop for Download {
-    fn drop(&mut self) {
-        // It may have ended.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Downloads {
-    fn begin(&self, program: Command, model: &str) -> Result<(), String> {
-        let mut all = self.0.locked();
-        if all.get(model).is_some_and(Download::runs) {
-            return Ok(());
-        }
-        if all.len() >= DOWNLOADS_MAX {
-            all.retain(|_, download| download.runs());
-        }
-        if all.len() >= DOWNLOADS_MAX {
-            return Err(format!(
-                "{DOWNLOADS_MAX} downloads are running: wait for one, or stop it"
-            ));
-        }
-        all.insert(model.to_owned(), Download::begin(program, model)?);
-        Ok(())
-    }
-
-    pub(crate) fn end_all(&self) {
-        self.0.locked().clear();
-    }
-
-    fn json(&self) -> Value {
-        let all = self.0.locked();
-        let all: Vec<Value> = all.iter().map(|(asked, it)| it.json(asked)).collect();
-        json!({ "downloads": all })
-    }
-}
+/// The downloader answers each request within its own time, unless it restarts.
+const WAIT: Duration = Duration::from_micros(ANSWER_WAIT.0 + 1_000_000);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -121,73 +26,65 @@ pub(crate) struct Wanted {
 }
 
 /// `GET /api/downloads`.
-pub(crate) async fn list(State(at): State<Listener>) -> Response {
-    ok(&at.gate.front.downloads().json())
+pub(crate) async fn list(State(at): State<Listener>) -> Result<Response, ApiError> {
+    ask(&at.gate, Request::List).await
 }
 
 /// `POST /api/downloads`.
 pub(crate) async fn change(
     State(at): State<Listener>,
-    Sent(wanted): Sent<Wanted>,
+    Sent(Wanted { model, forget }): Sent<Wanted>,
 ) -> Result<Response, ApiError> {
-    let (downloads, model) = (at.gate.front.downloads(), wanted.model.trim());
-    if model.is_empty() || model.len() > NAME_BYTES_MAX {
-        return Err(ApiError::value(
-            "model",
-            "write a model's name, or the address of its page",
-        ));
-    }
-    if wanted.forget {
-        downloads.0.locked().remove(model);
+    let request = if forget {
+        Request::Forget(model)
     } else {
-        let begun = downloads.begin(program(&at)?, model);
-        begun.map_err(|why| ApiError::new(409, "refused", &why))?;
-    }
-    Ok(ok(&downloads.json()))
+        Request::Start(model)
+    };
+    ask(&at.gate, request).await
 }
 
-/// More at once share one line, and none arrives sooner.
-const DOWNLOADS_MAX: usize = 8;
-/// The address of a file on a hub.
-const NAME_BYTES_MAX: usize = 1_024;
+async fn ask(gate: &Gate, request: Request) -> Result<Response, ApiError> {
+    let message = |query| Message::Downloader(Input::Request(query, request));
+    let Some(Answer::Downloads(answer)) = queries::ask(gate, message, WAIT).await else {
+        return Err(refusal(Error::Busy));
+    };
+    let downloads = answer.map_err(refusal)?;
+    let all: Vec<Value> = downloads.all.iter().map(status_json).collect();
+    Ok(ok(
+        &json!({ "downloads": all, "stored": !downloads.is_unsaved }),
+    ))
+}
 
-#[cfg(all(test, unix))]
-mod tests {
-    use super::*;
-
-    fn running(script: &str) -> Command {
-        let mut program = Command::new("sh");
-        program.args(["-c", script]);
-        program
+fn refusal(error: Error) -> ApiError {
+    let why = error.to_string();
+    match error {
+        Error::InvalidName => ApiError::value("model", &why),
+        Error::TooMany => ApiError::new(409, "refused", &why),
+        Error::Busy => ApiError::overloaded(&why),
     }
+}
 
-    fn until(downloads: &Downloads, holds: impl Fn(&Value) -> bool) {
-        let looks =
-            (0..2_000).inspect(|_| std::thread::sleep(std::time::Duration::from_millis(10)));
-        let mut seen = looks.map(|_| downloads.json()["downloads"].take());
-        assert!(seen.any(|all| holds(&all)), "{}", downloads.json());
+fn status_json(status: &Status) -> Value {
+    let asked = &status.asked;
+    match &status.end {
+        None => {
+            let progress = status.progress.as_ref().map(progress_json);
+            json!({ "asked": asked, "state": "running", "progress": progress })
+        }
+        Some(Ok(model)) => json!({ "asked": asked, "state": "done", "model": model.name }),
+        Some(Err(why)) => json!({ "asked": asked, "state": "failed", "why": why.to_string() }),
     }
+}
 
-    #[test]
-    fn each_download_shows_its_progress_or_its_end_and_few_run_at_once() {
-        let downloads = Downloads::default();
-        let slow = || running(r#"echo '{"done":1}'; exec sleep 60"#);
-        downloads
-            .begin(running(r#"echo '{"model":"m","path":"p"}'"#), "a")
-            .unwrap();
-        downloads
-            .begin(running("echo 'mesh-node: no disk' >&2"), "b")
-            .unwrap();
-        downloads.begin(slow(), "c").unwrap();
-        let expected = json!([
-            { "asked": "a", "state": "done", "model": "m" },
-            { "asked": "b", "state": "failed", "why": "no disk" },
-            { "asked": "c", "state": "running", "progress": { "done": 1 } },
-        ]);
-        until(&downloads, |all| *all == expected);
-        let begun = (0..20).filter(|at| downloads.begin(slow(), &at.to_string()).is_ok());
-        assert_eq!(begun.count(), DOWNLOADS_MAX - 1);
-        downloads.end_all();
-        assert_eq!(downloads.json(), json!({ "downloads": [] }));
-    }
+/// The progress of a download, as the page and `pull --json` have it.
+#[must_use]
+pub fn progress_json(progress: &Progress) -> Value {
+    json!({
+        "model": progress.title,
+        "done": progress.done,
+        "bytes": progress.bytes,
+        "bytes_per_second": progress.bytes_per_second,
+        "seconds_left": progress.seconds_left(),
+        "warning": progress.warning,
+    })
 }

@@ -2,7 +2,6 @@
 
 use crate::config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig};
 use crate::conversations::Conversations;
-use crate::downloads::Downloads;
 use crate::links::{Door, Logins};
 use crate::metrics::Metrics;
 use crate::models::Models;
@@ -67,7 +66,6 @@ struct Shared {
     metrics: Metrics,
     guests: watch::Sender<Option<Door>>,
     phone: watch::Sender<Option<Door>>,
-    downloads: Downloads,
     logins: Mutex<Logins>,
     conversations: Option<Arc<Conversations>>,
     models: Mutex<Arc<Models>>,
@@ -124,7 +122,6 @@ impl Front {
             metrics: Metrics::default(),
             guests: watch::Sender::new(None),
             phone: watch::Sender::new(None),
-            downloads: Downloads::default(),
             logins: Mutex::default(),
             conversations,
             models: Mutex::default(),
@@ -156,10 +153,6 @@ impl Front {
         } else {
             &self.0.guests
         }
-    }
-
-    pub(crate) fn downloads(&self) -> &Downloads {
-        &self.0.downloads
     }
 
     pub(crate) fn logins(&self) -> MutexGuard<'_, Logins> {
@@ -211,7 +204,6 @@ impl Front {
         // Guests leave with them.
         let _ = self.dismiss();
         self.0.phone.send_replace(None);
-        self.0.downloads.end_all();
         *self.0.listeners.locked() = None;
     }
 

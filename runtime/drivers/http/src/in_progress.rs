@@ -6,8 +6,8 @@ use crate::budget::Budget;
 use crate::budget::Room;
 use crate::error::{ApiError, failure_of};
 use crate::front::Front;
-use crate::library::Queries;
 use crate::metrics::Measured;
+use crate::queries::Queries;
 use crate::render::Ending;
 use crate::tabs::{Patience, Tab, Tabs};
 use bytes::Bytes;
@@ -36,7 +36,7 @@ pub(crate) struct Gate {
     calls: Mutex<BTreeMap<RequestId, Open>>,
     /// The observer's last answer, and the last query that it has answered.
     pub(crate) snapshots: watch::Sender<(QueryId, Arc<Snapshot>)>,
-    pub(crate) library: Queries,
+    pub(crate) queries: Queries,
     /// Requests of management that may wait for the node at once.
     pub(crate) management: Arc<Semaphore>,
     /// The memory for the bodies of requests.
@@ -82,7 +82,7 @@ impl Gate {
             front,
             port,
             calls: Mutex::default(),
-            library: Queries::default(),
+            queries: Queries::default(),
             snapshots: watch::Sender::new((QueryId(0), Arc::default())),
             management: Arc::new(Semaphore::new(MANAGEMENT_MAX)),
         }
@@ -189,12 +189,12 @@ impl Gate {
     }
 
     fn answer(&self, query: QueryId, answer: Answer) {
-        if let Answer::Library(answer) = answer {
-            self.library.answer(query, *answer);
-        } else if let Answer::Snapshot(snapshot) = answer {
+        if let Answer::Snapshot(snapshot) = answer {
             let snapshot = Arc::new(snapshot);
             self.snapshots
                 .send_modify(|last| *last = (last.0.max(query), snapshot));
+        } else {
+            self.queries.answer(query, answer);
         }
     }
 

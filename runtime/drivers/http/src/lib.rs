@@ -31,6 +31,7 @@ mod metrics;
 mod models;
 mod pages;
 mod parts;
+mod queries;
 mod records;
 mod render;
 mod routes;
@@ -45,6 +46,7 @@ mod tests;
 
 pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits, Readiness};
 pub use conversations::{Conversations, Whose};
+pub use downloads::progress_json;
 pub use front::{Addresses, Front};
 pub use management::{Links, NoAnswer, NodeAccess, links_of};
 pub use records::{

@@ -2,57 +2,33 @@
 
 use crate::error::ApiError;
 use crate::in_progress::Gate;
-use host::Locked;
+use crate::queries;
 use messages::library::{ANSWER_WAIT, Answer, Error, Input, Reply, Request};
 use messages::limits::NAME_BYTES_MAX;
 use messages::model_name::with_id;
 use messages::observer::Asker;
-use messages::{Label, Message, Micros, QueryId};
-use std::collections::BTreeMap;
-use std::sync::Mutex;
+use messages::ports::control;
+use messages::{Label, Message, Micros};
 use std::time::Duration;
-use tokio::sync::oneshot;
-use tokio::time::timeout;
 
 /// A look-up reads no file. It takes microseconds, or a quarter of a second after a restart.
 const LOOK_UP_WAIT: Duration = Duration::from_secs(2);
 /// The library answers each request within its own time, unless it restarts.
 const OFFER_WAIT: Duration = Duration::from_micros(ANSWER_WAIT.0 + 1_000_000);
 
-/// The requests that wait for the library: one for each connection at most.
-#[derive(Debug, Default)]
-pub(crate) struct Queries(Mutex<BTreeMap<QueryId, oneshot::Sender<Answer>>>);
-
-impl Queries {
-    pub(crate) fn answer(&self, query: QueryId, answer: Answer) {
-        let waiter = self.0.locked().remove(&query);
-        if let Some(waiter) = waiter {
-            // A client that has left needs no answer.
-            let _ = waiter.send(answer);
-        }
-    }
-}
-
-/// Forgets a query when its client leaves.
-struct Waiting<'a>(&'a Queries, QueryId);
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.0.locked().remove(&self.1);
-    }
-}
-
 async fn ask(gate: &Gate, request: Request, wait: Duration) -> Answer {
-    let (query, (sender, receiver)) = (gate.front.mint_query(), oneshot::channel());
-    gate.library.0.locked().insert(query, sender);
-    let _waiting = Waiting(&gate.library, query);
-    gate.port.tell(Message::Library(Input::Request {
-        query,
-        asker: Asker::Gateway,
-        request,
-    }));
-    let answer = timeout(wait, receiver).await.ok().and_then(Result::ok);
-    answer.unwrap_or(Err(Error::Busy))
+    let asker = Asker::Gateway;
+    let message = |query| {
+        Message::Library(Input::Request {
+            query,
+            asker,
+            request,
+        })
+    };
+    let Some(control::Answer::Library(answer)) = queries::ask(gate, message, wait).await else {
+        return Err(Error::Busy);
+    };
+    *answer
 }
 
 /// The name by which the router knows the model that a client means. Only the library knows from

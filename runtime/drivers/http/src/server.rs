@@ -10,7 +10,9 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use kernel::{Exit, Failure, ReturnReason, Signal, StepInput};
+use messages::ports::control::Answer;
 use messages::{Address, Message, request_proxy};
+use messages::{downloader, library};
 use platform::connection::Connection;
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -86,17 +88,21 @@ impl HttpGateway {
                 let is_busy = why == ReturnReason::Busy;
                 self.gate.tabs.on_returned((*message).try_into()?, is_busy);
             }
-            Signal::Returned { message, why } if message.to() == Address::Library => {
-                if let Message::Library(messages::library::Input::Request { query, .. }) = *message
-                {
-                    self.gate.library.answer(query, Err(why.into()));
-                }
-            }
-            // A message for a request that is gone: its `Down` reports that too. Or a query that
-            // the observer does not answer: the request that waits for it has a time limit.
-            Signal::Returned { .. } | Signal::Down { .. } => {}
+            Signal::Returned { message, why } => self.on_returned(&message, why),
+            Signal::Down { .. } => {}
         }
         Ok(())
+    }
+
+    /// Other messages need nothing. That a request is gone is also reported by its `Down`, and one
+    /// that waits for the observer has a time limit.
+    fn on_returned(&self, message: &Message, why: ReturnReason) {
+        if let Message::Library(library::Input::Request { query, .. }) = message {
+            let answer = Answer::Library(Box::new(Err(why.into())));
+            self.gate.queries.answer(*query, answer);
+        } else if let Message::Downloader(downloader::Input::Request(query, _)) = message {
+            self.gate.queries.forget(*query);
+        }
     }
 }
 

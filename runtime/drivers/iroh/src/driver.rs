@@ -140,6 +140,7 @@ impl Shared {
                 peer,
                 question,
             } => self.spawn(Arc::clone(self).fetch(query, peer, question)),
+            Command::Download(question) => self.spawn(Arc::clone(self).download(question)),
             Command::Answer { ask, response } => self.consoles.answer(ask, response),
             Command::Revoked { network, records } => self.relays.revoked(network, &records),
             Command::Dial {

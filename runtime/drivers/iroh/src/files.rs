@@ -13,6 +13,7 @@ use iroh::EndpointId;
 use iroh::endpoint::{
     ConnectOptions, Connection, QuicTransportConfig, RecvStream, SendStream, VarInt,
 };
+use messages::downloader;
 use messages::ports::control::Answer;
 use messages::wire::files::{
     ANSWER_BYTES_MAX, FILES_ALPN, FileAnswer, FileQuestion, QUESTION_BYTES_MAX, encode,
@@ -88,17 +89,30 @@ impl Shared {
         peer: NodeId,
         question: FileQuestion,
     ) {
-        let answer = tokio::select! {
-            answer = timeout(ANSWER_WAIT, self.ask_for_files(peer, question)) => answer,
-            () = self.parted(peer) => Ok(Err(NOT_CONNECTED)),
-        };
-        self.tell_control(
-            query,
-            match answer.unwrap_or(Err(TOO_SLOW)) {
-                Ok(answer) => Answer::File(answer),
-                Err(why) => Answer::Refused(Label::truncated(why)),
-            },
-        );
+        let answer = self.ask_in_time(peer, question).await;
+        let refused = |why| Answer::Refused(Label::truncated(why));
+        self.tell_control(query, answer.map_or_else(refused, Answer::File));
+    }
+
+    /// The same for the downloader.
+    pub(crate) async fn download(self: Arc<Self>, question: Box<downloader::Question>) {
+        let answer = self.ask_in_time(question.peer, question.about).await;
+        let answer = answer.unwrap_or_else(|why| FileAnswer::Refused(Label::truncated(why)));
+        let answer = downloader::Input::Member(question, answer.into());
+        self.port.tell(messages::Message::Downloader(answer));
+    }
+
+    async fn ask_in_time(
+        self: &Arc<Self>,
+        peer: NodeId,
+        question: FileQuestion,
+    ) -> Result<FileAnswer, &'static str> {
+        tokio::select! {
+            answer = timeout(ANSWER_WAIT, self.ask_for_files(peer, question)) => {
+                answer.unwrap_or(Err(TOO_SLOW))
+            }
+            () = self.parted(peer) => Err(NOT_CONNECTED),
+        }
     }
 
     async fn ask_for_files(

@@ -30,6 +30,7 @@ fn start(mesh: &mut Mesh) {
         machine: messages::catalog_publisher::Machine::default(),
         control: false,
         library: None,
+        downloads: false,
     };
     let children = plan.children().into_iter();
     let router = children.filter(|child| child.at == Address::Router);

@@ -97,6 +97,11 @@ pub(crate) enum Expectation {
     /// The models of a node's library, sorted: each path, followed by `served`, `unchecked`,
     /// `offered`, `unloaded` or `failed`.
     Library { node: Who, has: Vec<String> },
+    /// The downloaded files of a node: each name, followed by `whole`, `begun` or `wrong`. Those
+    /// that only members have given begin with `copy of`, and come first.
+    Downloaded { node: Who, has: Vec<String> },
+    /// Mebibytes that the hub has sent to a node, rounded up.
+    FromHub(NumberAt),
     /// An actor is alive.
     Alive { node: Who, actor: Actor },
     /// These nodes hold the same records.

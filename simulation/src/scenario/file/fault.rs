@@ -1,5 +1,6 @@
 //! Faults.
 
+use crate::drivers::fetcher::HubIs;
 use crate::hostile::{Forged, Garbage, Unfit};
 use crate::scenario::values::{Span, Who};
 use crate::{About, DiskFault, EngineFault, Mode};
@@ -156,6 +157,15 @@ pub(crate) enum Fault {
     UnloadModel { node: Who, model: String },
     /// A client names a model that nobody serves, so the library looks for it in the home.
     WantModel { node: Who, model: String },
+    /// The user of a running node with an engine gets a model on its page. The hub has
+    /// `org/scripted` and `org/other`, in one and two files of 30.5 MiB. Providers give `scripted`.
+    Download { node: Who, model: String },
+    /// That user stops a download, and takes it off the list.
+    ForgetDownload { node: Who, model: String },
+    /// How a node reaches the hub.
+    Hub { node: Who, is: HubIs },
+    /// A provider gives members another file than that of its model, with digests that fit it.
+    WrongFile(Who),
     /// A user at a node chooses what a tool may do there.
     Permit { node: Who, tool: String, mode: Mode },
     /// A user at a node changes a prompt, or adds it.
@@ -313,6 +323,10 @@ pub(crate) enum Actor {
     Library,
     /// The driver of the library's files.
     ModelStore,
+    /// The `Downloader`.
+    Downloader,
+    /// The driver of downloads.
+    Fetcher,
     /// One that is drawn from all that are alive, except streams and requests.
     Any,
     /// The engine of this device.

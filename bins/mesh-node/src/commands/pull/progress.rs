@@ -1,100 +1,103 @@
 //! The progress of a download, in a terminal or as lines of JSON.
 
-use super::{Form, gigabytes};
+use super::Form;
 use crate::print;
-use hub::Progress;
-use serde_json::json;
+use hub::gigabytes;
+use messages::downloader::{Progress, Status};
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 /// The progress as users see it.
-pub(super) struct Shown<'a> {
+pub(super) struct Shown {
     form: Form,
-    title: &'a str,
-    /// What the user should know about the file.
-    warning: Option<String>,
     is_live: bool,
-    /// What was there at the beginning, and when that was.
-    first: Option<(u64, Instant)>,
-    last: Option<Instant>,
+    /// How many of the download's notes are printed.
+    notes: usize,
+    /// The bytes that were shown last, and when.
+    last: Option<(u64, Instant)>,
     tenths: u64,
 }
 
-impl<'a> Shown<'a> {
-    pub(super) fn new(form: Form, title: &'a str, warning: Option<String>) -> Self {
-        let is_live = form == Form::Text && io::stderr().is_terminal();
+impl Shown {
+    pub(super) fn new(form: Form) -> Self {
         Self {
             form,
-            title,
-            warning,
-            is_live,
-            first: None,
+            is_live: form == Form::Text && io::stderr().is_terminal(),
+            notes: 0,
             last: None,
             tenths: 0,
         }
     }
 
-    /// Says what is fetched, and from how many members.
-    pub(super) fn begin(&self, bytes: u64, members: usize) {
-        let from = match members {
-            0 => String::new(),
-            1 => ", from a member".to_owned(),
-            several => format!(", from {several} members"),
-        };
-        if self.form == Form::Text {
-            print::note(&format!("{}, {}{from}", self.title, gigabytes(bytes)));
-            self.warning.as_deref().into_iter().for_each(print::note);
+    pub(super) fn tell(&mut self, status: &Status) {
+        for note in status.notes.iter().skip(self.notes) {
+            print::note(note);
         }
-    }
-
-    pub(super) fn tell(&mut self, progress: Progress) {
-        let Progress { done, all } = progress;
-        let now = now();
-        // The time that an earlier part takes to be read says nothing of the connection.
-        let (first, begun) = *self.first.get_or_insert((done, now));
-        let is_early = self.last.is_some_and(|last| now - last < EVERY);
-        if is_early && done < all {
+        self.notes = status.notes.len();
+        let Some(progress) = &status.progress else {
             return;
-        }
-        self.last = Some(now);
-        let secs = (now - begun).as_secs_f64();
-        let speed = (done - first.min(done)) as f64 / secs.max(0.001);
-        let left = ((all - done.min(all)) as f64 / speed.max(1.0)).ceil();
-        let left = (speed > 0.0).then_some(left as u64);
-        let tenth = (done * 10).checked_div(all).unwrap_or_default();
-        let line = || {
-            let left = left.map_or_else(String::new, |left| format!(", {} left", span(left)));
-            let (done, all, speed) = (gigabytes(done), gigabytes(all), gigabytes(speed as u64));
-            format!("{done} of {all}, {speed} a second{left}")
         };
+        let (done, now) = (progress.done, now());
+        match self.last {
+            None => self.begin(progress),
+            Some((shown, _)) if shown == done => return,
+            Some((_, at)) if now - at < EVERY && done < progress.bytes => return,
+            Some(_) => {}
+        }
+        self.last = Some((done, now));
+        let tenth = done
+            .saturating_mul(10)
+            .checked_div(progress.bytes)
+            .unwrap_or_default();
         match self.form {
             Form::Json => {
-                let told = json!({
-                    "model": self.title,
-                    "done": done,
-                    "bytes": all,
-                    "bytes_per_second": speed as u64,
-                    "seconds_left": left,
-                    "warning": self.warning,
-                });
-                print::can_add(&told.to_string());
+                print::can_add(&node::progress_json(progress).to_string());
             }
             Form::Text if self.is_live => {
-                let _ = write!(io::stderr(), "\r\u{1b}[K{}", line());
+                let _ = write!(io::stderr(), "\r\u{1b}[K{}", line(progress));
             }
             Form::Text if tenth > self.tenths => {
                 self.tenths = tenth;
-                print::note(&line());
+                print::note(&line(progress));
             }
             Form::Text => {}
         }
     }
 
+    /// Says what is fetched, and from how many members.
+    fn begin(&self, progress: &Progress) {
+        let from = match progress.members {
+            0 => String::new(),
+            1 => ", from a member".to_owned(),
+            several => format!(", from {several} members"),
+        };
+        if self.form == Form::Text {
+            print::note(&format!(
+                "{}, {}{from}",
+                progress.title,
+                gigabytes(progress.bytes)
+            ));
+            progress
+                .warning
+                .as_deref()
+                .into_iter()
+                .for_each(print::note);
+        }
+    }
+
     pub(super) fn end(&self) {
-        if self.is_live {
+        if self.is_live && self.last.is_some() {
             print::note("");
         }
     }
+}
+
+fn line(progress: &Progress) -> String {
+    let left = progress.seconds_left();
+    let left = left.map_or_else(String::new, |left| format!(", {} left", span(left)));
+    let [done, all, speed] =
+        [progress.done, progress.bytes, progress.bytes_per_second].map(gigabytes);
+    format!("{done} of {all}, {speed} a second{left}")
 }
 
 fn span(secs: u64) -> String {

@@ -3,6 +3,7 @@
 
 use super::BUILTIN;
 use messages::limits::NAME_BYTES_MAX;
+use messages::ports::fetcher::MEMBERS_FOLDER;
 use messages::ports::model_store::HomeFile;
 use messages::wire::files::whisper_name;
 use std::collections::BTreeSet;
@@ -116,9 +117,6 @@ pub fn real_path(file: &Path) -> PathBuf {
     let real = folder.zip(file.file_name());
     real.map_or_else(|| file.to_owned(), |(folder, name)| folder.join(name))
 }
-
-/// The folder among the downloads for copies from members. No organisation has such a name.
-pub const MEMBERS_FOLDER: &str = "_members";
 
 /// The complete models in a folder and down to this depth below it, the nearest first.
 fn models_below(folder: PathBuf, depth_max: u32) -> Vec<PathBuf> {

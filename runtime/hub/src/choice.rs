@@ -3,16 +3,17 @@
 //! A token reads all weights once, so a file with twice the bytes is about half as fast. Four bits
 //! a weight cost little quality, and fewer cost much.
 
-use hub::Variant;
-use node::gguf::Header;
-use node::{CONTEXT_USUAL, Capacity, Device, DeviceKind, LlamaSettings};
+use crate::listing::Variant;
+use driver_llama::gguf::Header;
+use driver_llama::plan::{Capacity, LlamaSettings};
+use driver_llama::{CONTEXT_USUAL, Device, DeviceKind};
 
 #[cfg(test)]
 mod tests;
 
 /// The bits of a weight, by the name of its quantisation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Precision {
+pub(crate) enum Precision {
     BelowFour,
     Four,
     /// Up to `Q8_0`.
@@ -22,7 +23,7 @@ pub(super) enum Precision {
 }
 
 impl Precision {
-    pub(super) fn of(variant: &Variant) -> Self {
+    pub(crate) fn of(variant: &Variant) -> Self {
         let name = variant.quant.trim_start_matches(['I', 'T']);
         let prefixes = ["Q", "MXFP", "NVFP"].into_iter();
         let mut bits = prefixes.filter_map(|prefix| name.strip_prefix(prefix)?.chars().next());
@@ -38,7 +39,7 @@ impl Precision {
 
 /// The variant to download; nothing if none has room for a usual conversation. `variants` come
 /// largest first, and `projector` is the length of the file that each of them needs beside it.
-pub(super) fn choose<'a>(
+pub(crate) fn choose<'a>(
     (variants, projector): (&'a [Variant], u64),
     header: &Header,
     (computer, settings): (&Capacity, &LlamaSettings),

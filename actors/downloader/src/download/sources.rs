@@ -1,0 +1,128 @@
+//! Finds out where the files of a download come from.
+
+use super::transfer::Transfer;
+use super::{Download, Job, Step};
+use crate::members::{Group, Survey};
+use crate::pieces::QUESTION_WAIT;
+use kernel::Outbox;
+use messages::downloader::{Failure, Providers, Wanted};
+use messages::ports::fetcher::{MEMBERS_FOLDER, Plan, Resolved};
+use messages::wire::files::{FileQuestion, model_name};
+use messages::{Message, Micros, Mono, observer};
+use serde::{Deserialize, Serialize};
+
+/// The observer answers within microseconds, unless it crashes. `pull` may wait five seconds for a
+/// node that has just started.
+const SEARCH_WAIT: Micros = Micros::from_secs(30);
+
+/// A search among the members.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Search {
+    wanted: Wanted,
+    /// What happens without members: the hub's files are fetched, or the download fails.
+    otherwise: Result<Plan, Failure>,
+    /// Whether the observer is asked again at the step's end.
+    is_early: bool,
+}
+
+impl Download {
+    pub(super) fn on_resolved(&mut self, now: Mono, resolved: Resolved, out: &mut Outbox) {
+        let asked = self.entry.asked.clone();
+        let is_from_hub =
+            (self.entry.file.as_ref()).is_some_and(|it| !it.starts_with(MEMBERS_FOLDER));
+        let (name, of_hub, otherwise) = match resolved {
+            Resolved::OnDisk(model) => return self.end(Ok(model), out),
+            Resolved::Name => (asked.clone(), None, Err(Failure::Unknown(asked))),
+            // A member's model of a similar name would leave the hub's half behind.
+            Resolved::Unlisted(_, why) if is_from_hub => {
+                return self.fail_or_retry(now, Failure::Hub(why), out);
+            }
+            // A home without the internet may have the model all the same.
+            Resolved::Unlisted(of_hub, why) => (asked, Some(of_hub), Err(Failure::Hub(why))),
+            Resolved::Hub(plan, note) => {
+                self.notes.extend(note);
+                let mut weights = plan.files.iter().take(plan.weights);
+                // Without the hub's digests anybody's files would do.
+                let first = plan
+                    .files
+                    .first()
+                    .filter(|_| weights.all(|it| it.sha256.is_some()));
+                let Some(first) = first else {
+                    return self.begin(now, *plan, None, out);
+                };
+                (model_name(&first.path), None, Ok(*plan))
+            }
+        };
+        let search = Search {
+            wanted: Wanted { name, of_hub },
+            otherwise,
+            is_early: false,
+        };
+        self.search(now, search, out);
+    }
+
+    fn search(&mut self, now: Mono, mut search: Search, out: &mut Outbox) {
+        let question = observer::Input::Providers(self.job, Box::new(search.wanted.clone()));
+        out.tell(Message::Observer(question));
+        search.is_early = false;
+        (self.step, self.until) = (Step::Searching(search), now + SEARCH_WAIT);
+    }
+
+    pub(super) fn on_search_due(&mut self, now: Mono, out: &mut Outbox) {
+        if let Step::Searching(search) = &self.step
+            && search.is_early
+        {
+            return self.search(now, search.clone(), out);
+        }
+        self.on_providers(now, Providers::Nobody, out);
+    }
+
+    pub(crate) fn on_providers(&mut self, now: Mono, providers: Providers, out: &mut Outbox) {
+        let Step::Searching(search) = &mut self.step else {
+            return;
+        };
+        match providers {
+            Providers::NotYet(wait) => (search.is_early, self.until) = (true, now + wait),
+            Providers::Nobody => match search.otherwise.clone() {
+                Ok(plan) => self.begin(now, plan, None, out),
+                Err(failure) => self.fail_or_retry(now, failure, out),
+            },
+            Providers::Found(served) => {
+                if let Err(Failure::Hub(why)) = &search.otherwise {
+                    self.notes
+                        .push(format!("{why}. A member serves {}", served.name));
+                }
+                let token = self.job;
+                for node in &served.nodes {
+                    Job { token, out }.ask(*node, FileQuestion::Files(served.model));
+                }
+                self.step = Step::Surveying(search.clone(), Survey::new(served));
+                self.until = now + QUESTION_WAIT;
+            }
+        }
+    }
+
+    pub(super) fn end_survey(&mut self, now: Mono, out: &mut Outbox) {
+        let Step::Surveying(search, survey) = &self.step else {
+            return;
+        };
+        let name = survey.served.name.clone();
+        match (search.otherwise.clone(), survey.result()) {
+            (Ok(plan), group) => {
+                let group = group.ok().and_then(|group| group.for_plan(&plan));
+                self.begin(now, plan, group, out);
+            }
+            (Err(_), Ok(group)) => self.begin(now, group.plan(&name), Some(group), out),
+            (Err(_), Err(why)) => self.fail_or_retry(now, Failure::NotShared { name, why }, out),
+        }
+    }
+
+    fn begin(&mut self, now: Mono, plan: Plan, group: Option<Group>, out: &mut Outbox) {
+        let job = &mut Job {
+            token: self.job,
+            out,
+        };
+        self.transfer = Some(Transfer::begin(now, plan, group, job));
+        self.step = Step::Transferring;
+    }
+}

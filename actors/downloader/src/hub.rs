@@ -1,0 +1,52 @@
+//! When the hub is asked again for a file.
+
+use kernel::sometimes;
+use messages::Micros;
+use messages::downloader::Failure;
+use messages::ports::fetcher::Disconnect;
+use serde::{Deserialize, Serialize};
+
+/// Connections in a row that bring nothing: a minute and a half.
+const FAILURES_MAX: u32 = 8;
+/// The longest time for which a busy hub is waited for: Hugging Face resets its quotas every five
+/// minutes.
+const BUSY_MAX: Micros = Micros::from_secs(301);
+/// How often a file is begun anew: a hub that sends no parts, over a connection that is cut again
+/// and again, never sends it whole.
+const STARTS_MAX: u32 = 4;
+
+/// The connections for one file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Retries {
+    failures: u32,
+    starts: u32,
+}
+
+impl Retries {
+    /// The pause before the next connection for this file.
+    pub(crate) fn after(
+        &mut self,
+        end: Disconnect,
+        has_gained: bool,
+        file: &str,
+    ) -> Result<Micros, Failure> {
+        let pause = match end {
+            Disconnect::Ended => Micros(0),
+            Disconnect::FromTheStart => {
+                self.starts += 1;
+                Micros(0)
+            }
+            Disconnect::Busy(pause, _) if pause <= BUSY_MAX => pause,
+            Disconnect::Cut(_) if has_gained || self.failures < FAILURES_MAX => {
+                sometimes!(has_gained, "downloader: the hub's connection is cut");
+                Micros::from_secs(1 << self.failures.min(4))
+            }
+            Disconnect::Busy(_, why) | Disconnect::Cut(why) => return Err(Failure::Hub(why)),
+        };
+        self.failures = if has_gained { 0 } else { self.failures + 1 };
+        if self.failures > FAILURES_MAX || self.starts > STARTS_MAX {
+            return Err(Failure::Incomplete(file.to_owned()));
+        }
+        Ok(pause)
+    }
+}

@@ -1,0 +1,262 @@
+//! Which piece of a file is asked of which member.
+//!
+//! Each piece is compared with the digest that one of the members has named for it, so that pieces
+//! of different members fit together. Whether the whole is the right model is known at its end.
+
+use bytes::Bytes;
+use kernel::sometimes;
+use messages::downloader::MemberAnswer;
+use messages::wire::files::{FileQuestion, PIECE_BYTES, PieceId};
+use messages::{Digest, Micros, ModelId, Mono, NodeId};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Questions to one member at a time: while one piece is on its way, others are read and written.
+const LANES: usize = 6;
+/// Questions to all members at a time. `pull` sends them through the control socket, which takes 32
+/// commands at once.
+const LANES_ALL: usize = 12;
+/// Pieces that are asked for or in memory.
+const AHEAD: u32 = 24;
+/// Rounds of questions in a row that a member does not answer.
+const FAILURES_MAX: u32 = 3;
+const PAUSE: Micros = Micros::from_secs(1);
+/// A piece takes less unless the line is slow, or its owner's answers go first.
+const SLOW: Micros = Micros::from_secs(3);
+/// The transport gives a question up after 13 s, unless it crashes.
+pub(crate) const QUESTION_WAIT: Micros = Micros::from_secs(20);
+const PIECE: u64 = PIECE_BYTES as u64;
+
+/// The transfer of one file.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Pieces {
+    /// The file, and its next piece to write.
+    next: PieceId,
+    count: u32,
+    /// The first piece that nobody was asked for.
+    ahead: u32,
+    /// Pieces that one member did not give, for another one.
+    again: BTreeSet<u32>,
+    /// Those of the pieces that are not written yet.
+    digests: BTreeMap<u32, Digest>,
+    ready: BTreeMap<u32, Bytes>,
+    /// Pieces that the fetcher has yet to write.
+    writing: u32,
+    members: Vec<Member>,
+    open: Vec<Open>,
+    do_differ: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Member {
+    node: NodeId,
+    lanes: usize,
+    failures: u32,
+    paused_until: Option<Mono>,
+}
+
+/// A question without an answer.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Open {
+    peer: NodeId,
+    about: FileQuestion,
+    since: Mono,
+}
+
+/// A file that members have.
+pub(crate) struct Source<'a> {
+    pub(crate) model: ModelId,
+    pub(crate) file: usize,
+    pub(crate) bytes: u64,
+    pub(crate) nodes: &'a [NodeId],
+}
+
+impl Pieces {
+    /// The transfer of what follows these bytes. Nothing if the file is too large to be asked for.
+    pub(crate) fn new(source: &Source<'_>, done: u64) -> Option<Self> {
+        let piece = u32::try_from(done / PIECE).ok()?;
+        let member = |node: &NodeId| Member {
+            node: *node,
+            lanes: LANES,
+            failures: 0,
+            paused_until: None,
+        };
+        Some(Self {
+            next: PieceId {
+                model: source.model,
+                file: u16::try_from(source.file).ok()?,
+                piece,
+            },
+            count: u32::try_from(source.bytes.div_ceil(PIECE)).ok()?,
+            ahead: piece,
+            again: BTreeSet::new(),
+            digests: BTreeMap::new(),
+            ready: BTreeMap::new(),
+            writing: 0,
+            members: source.nodes.iter().map(member).collect(),
+            open: Vec::new(),
+            do_differ: false,
+        })
+    }
+
+    /// The number of pieces in memory.
+    pub(crate) fn held(&self) -> usize {
+        self.ready.len() + self.writing as usize
+    }
+
+    /// Whether no member is left, and all that they gave is written.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.members.is_empty() && self.writing == 0
+    }
+
+    /// Whether a piece has differed from its digest. Either may have been the wrong one.
+    pub(crate) const fn do_differ(&self) -> bool {
+        self.do_differ
+    }
+
+    pub(crate) fn due(&self) -> Option<Mono> {
+        let late = self.open.iter().map(|open| open.since + QUESTION_WAIT);
+        late.chain(self.members.iter().filter_map(|it| it.paused_until))
+            .min()
+    }
+
+    pub(crate) fn on_answer(
+        &mut self,
+        now: Mono,
+        peer: NodeId,
+        about: FileQuestion,
+        answer: MemberAnswer,
+    ) {
+        let is_it = |open: &Open| open.peer == peer && open.about == about;
+        let Some(at) = self.open.iter().position(is_it) else {
+            return;
+        };
+        let open = self.open.remove(at);
+        match (about, answer) {
+            (FileQuestion::Digests(from), MemberAnswer::Digests(all)) if !all.is_empty() => {
+                self.digests.extend((from.piece..self.count).zip(all));
+            }
+            (FileQuestion::Piece(id), MemberAnswer::Piece(bytes, digest)) => {
+                if self.digests.get(&id.piece) != Some(&digest) {
+                    sometimes!(true, "downloader: a member sends a wrong piece");
+                    self.again.insert(id.piece);
+                    self.do_differ = true;
+                    return self.leave_out(peer);
+                }
+                self.ready.insert(id.piece, bytes);
+            }
+            _ => return self.on_failed(now, open),
+        }
+        if let Some(member) = self.members.iter_mut().find(|it| it.node == peer) {
+            // One that names digests and gives no piece must not be asked for good.
+            if matches!(about, FileQuestion::Piece(_)) {
+                member.failures = 0;
+            }
+            // Two pieces at once over a slow line would both come too late.
+            if now.since(open.since) > SLOW {
+                member.lanes = (member.lanes - 1).max(1);
+            }
+        }
+    }
+
+    fn on_failed(&mut self, now: Mono, open: Open) {
+        if let FileQuestion::Piece(id) = open.about {
+            self.again.insert(id.piece);
+        }
+        let Some(member) = self.members.iter_mut().find(|it| it.node == open.peer) else {
+            return;
+        };
+        if now.since(open.since) > SLOW {
+            member.lanes = (member.lanes - 1).max(1);
+        }
+        // Questions that fail together count once.
+        if member.paused_until.is_none() {
+            member.failures += 1;
+            member.paused_until = Some(now + Micros(PAUSE.0 * u64::from(member.failures)));
+        }
+        if member.failures > FAILURES_MAX {
+            sometimes!(true, "downloader: a member stops answering");
+            self.leave_out(open.peer);
+        }
+    }
+
+    fn leave_out(&mut self, peer: NodeId) {
+        self.members.retain(|member| member.node != peer);
+        for open in self.open.extract_if(.., |open| open.peer == peer) {
+            if let FileQuestion::Piece(id) = open.about {
+                self.again.insert(id.piece);
+            }
+        }
+    }
+
+    /// The next piece to write, with the byte at which it begins.
+    pub(crate) fn take(&mut self) -> Option<(u64, Bytes)> {
+        let piece = self.next.piece;
+        let bytes = self.ready.remove(&piece)?;
+        self.digests.remove(&piece);
+        self.next.piece += 1;
+        self.writing += 1;
+        Some((u64::from(piece) * PIECE, bytes))
+    }
+
+    /// The fetcher has written a piece, and the file has `done` of its `bytes`.
+    pub(crate) fn on_written(&mut self, done: u64, bytes: u64) {
+        self.writing = self.writing.saturating_sub(1);
+        let expected = u64::from(self.next.piece - self.writing) * PIECE;
+        // The piece was too short, and so were the digests that it was checked with.
+        if done < expected.min(bytes) {
+            self.members.clear();
+            self.open.clear();
+            self.ready.clear();
+        }
+    }
+
+    /// Gives up late questions, and returns new ones.
+    pub(crate) fn ask(&mut self, now: Mono) -> Vec<(NodeId, FileQuestion)> {
+        let is_late = |open: &Open| open.since + QUESTION_WAIT <= now;
+        while let Some(at) = self.open.iter().position(is_late) {
+            let late = self.open.remove(at);
+            self.on_failed(now, late);
+        }
+        for member in &mut self.members {
+            member.paused_until.take_if(|until| *until <= now);
+        }
+        let mut asked = Vec::new();
+        while let Some(peer) = self.least_busy()
+            && let Some(about) = self.next_question()
+        {
+            let since = now;
+            self.open.push(Open { peer, about, since });
+            asked.push((peer, about));
+        }
+        asked
+    }
+
+    fn least_busy(&self) -> Option<NodeId> {
+        let load = |it: &Member| self.open.iter().filter(|open| open.peer == it.node).count();
+        let is_free = |it: &&Member| it.paused_until.is_none() && load(it) < it.lanes;
+        let free = self.members.iter().filter(is_free);
+        let best = free.min_by_key(|it| (it.failures, load(it)))?;
+        (self.open.len() < LANES_ALL).then_some(best.node)
+    }
+
+    fn next_question(&mut self) -> Option<FileQuestion> {
+        let (file, last) = (self.next, self.digests.last_key_value());
+        let id = |piece| PieceId { piece, ..file };
+        // Digests are read from the member's disk, so they are asked for in time.
+        let known = last.map_or(file.piece, |(last, _)| last + 1);
+        let is_digesting =
+            (self.open.iter()).any(|it| matches!(it.about, FileQuestion::Digests(_)));
+        if !is_digesting && known < self.count && known < self.ahead.saturating_add(AHEAD) {
+            return Some(FileQuestion::Digests(id(known)));
+        }
+        if let Some(piece) = self.again.pop_first() {
+            return Some(FileQuestion::Piece(id(piece)));
+        }
+        let end = (file.piece - self.writing).saturating_add(AHEAD).min(known);
+        (self.ahead < end).then(|| {
+            self.ahead += 1;
+            FileQuestion::Piece(id(self.ahead - 1))
+        })
+    }
+}

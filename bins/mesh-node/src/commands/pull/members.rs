@@ -1,0 +1,45 @@
+//! The members of the running node, as a download of this command reaches them.
+
+use crate::commands::status::snapshot_of;
+use crate::commands::{answer_of, other_answer};
+use crate::print;
+use messages::downloader::{Providers, Wanted};
+use messages::wire::files::{FileAnswer, FileQuestion};
+use messages::{Label, NodeId};
+use node::control::{ClientError, Request, Response};
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::Duration;
+
+/// How often a node that has just started is asked whether it has met a provider.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// The node of this home.
+pub(super) struct ThroughNode(pub(super) PathBuf);
+
+impl hub::Members for ThroughNode {
+    fn providers(&self, wanted: &Wanted) -> Providers {
+        loop {
+            match snapshot_of(&self.0).map(|(_, snapshot)| Providers::of(wanted, &snapshot)) {
+                Ok(Providers::NotYet(_)) => sleep(LOOK),
+                Ok(providers) => return providers,
+                Err(error) => {
+                    // The hub is reached without a node.
+                    if !matches!(error.downcast_ref(), Some(ClientError::NotRunning(_))) {
+                        print::note(&format!("Members cannot be asked: {error}"));
+                    }
+                    return Providers::Nobody;
+                }
+            }
+        }
+    }
+
+    fn ask(&self, node: NodeId, question: FileQuestion) -> FileAnswer {
+        let why = match answer_of(&self.0, None, &Request::Fetch { node, question }) {
+            Ok(Response::File(answer)) => return answer,
+            Ok(_) => other_answer(),
+            Err(error) => error,
+        };
+        FileAnswer::Refused(Label::truncated(&why.to_string()))
+    }
+}

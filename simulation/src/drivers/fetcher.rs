@@ -1,0 +1,292 @@
+//! The downloader's driver, with the hub and with what members answer about files.
+//!
+//! A piece is five bytes that say whose weights it has and where it belongs. Every provider has a
+//! file of the scripted model, which the hub has too.
+
+use super::DriverOut;
+use super::model_store::ModelFile;
+use super::store::{Disk, DiskFault};
+use crate::event::{Driven, Time};
+use bytes::Bytes;
+use messages::downloader::{Downloaded, Failure, Input};
+use messages::model_name::{DEFAULT_HUB, HubName};
+use messages::ports::fetcher::{
+    Command, Disconnect, Event, Operation, Outcome, Plan, RemoteFile, Resolved, Unfinished,
+};
+use messages::wire::files::{
+    FileAnswer, FileQuestion, FileRow, PIECE_BYTES, digest_of, model_name,
+};
+use messages::{Address, Label, List, Message, Token};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+const PIECE: u64 = PIECE_BYTES as u64;
+/// More pieces than a download holds, and a shorter last one.
+const FILE_BYTES: u64 = 30 * PIECE + PIECE / 2;
+const SCRIPTED_FILE: &str = "scripted.gguf";
+/// The weights of every sound piece.
+const SOUND: u8 = 1;
+/// A member's answer; six at once are twice as fast as the hub.
+pub(crate) const MEMBER_US: Time = 300_000;
+/// Half a piece from the hub.
+const HUB_US: Time = 50_000;
+/// The halves after which a hub that `Cuts` does so.
+const CUT_AFTER: u32 = 7;
+
+/// How a node reaches the hub.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HubIs {
+    /// It sends 10 MB a second.
+    #[default]
+    Well,
+    /// It cannot be reached.
+    Gone,
+    /// Each connection is cut after three and a half pieces.
+    Cutting,
+}
+
+/// The downloads on a disk, and what else outlives a boot.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Files {
+    pub(crate) list: Vec<Unfinished>,
+    /// By their paths below the folder of downloads.
+    pub(crate) files: BTreeMap<String, File>,
+    pub(crate) hub: HubIs,
+    pub(crate) bytes_from_hub: u64,
+    /// Whether this node gives members another file than that of its model.
+    pub(crate) gives_wrong_file: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct File {
+    done: u64,
+    pub(crate) is_wrong: bool,
+    /// Whether it has its name.
+    pub(crate) is_whole: bool,
+}
+
+impl Files {
+    /// Whether a model of this name has all its files, and all are sound.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        let sound = self
+            .files
+            .iter()
+            .filter(|(_, it)| it.is_whole && !it.is_wrong);
+        let count = sound.filter(|(path, _)| model_name(path) == name).count();
+        count >= if name == "other" { 2 } else { 1 }
+    }
+
+    /// This node's answer to a member.
+    pub(crate) fn answer(&self, question: FileQuestion) -> FileAnswer {
+        let weights = SOUND + u8::from(self.gives_wrong_file);
+        match question {
+            FileQuestion::Files(_) => FileAnswer::Files(List::truncated([FileRow {
+                name: Label::truncated(SCRIPTED_FILE),
+                bytes: FILE_BYTES,
+            }])),
+            FileQuestion::Digests(from) => {
+                let pieces = (from.piece..)
+                    .take(16)
+                    .map(|at| digest_of(&piece(weights, at)));
+                FileAnswer::Digests(List::truncated(pieces))
+            }
+            FileQuestion::Piece(id) => FileAnswer::Piece(piece(weights, id.piece)),
+        }
+    }
+
+    fn resolve(&self, asked: &str) -> Resolved {
+        let Some(name) = HubName::parse(asked, DEFAULT_HUB) else {
+            let there = self.has(asked).then(|| downloaded(asked));
+            return there.map_or(Resolved::Name, Resolved::OnDisk);
+        };
+        let repo = name.repo.to_ascii_lowercase();
+        let paths: &[&str] = match &*repo {
+            _ if self.hub == HubIs::Gone => return Resolved::Unlisted(name, GONE.to_owned()),
+            "org/scripted" => &[SCRIPTED_FILE],
+            "org/other" => &["other-00001-of-00002.gguf", "other-00002-of-00002.gguf"],
+            _ => return Resolved::Unlisted(name, "the hub has no such model".to_owned()),
+        };
+        let file = |path: &&str| RemoteFile {
+            path: (*path).to_owned(),
+            bytes: FILE_BYTES,
+            sha256: Some(String::new()),
+        };
+        let plan = Plan {
+            title: repo.clone(),
+            warning: None,
+            repo: Some(repo.clone()),
+            folder: repo,
+            files: paths.iter().map(file).collect(),
+            weights: paths.len(),
+        };
+        Resolved::Hub(Box::new(plan), None)
+    }
+}
+
+const GONE: &str = "the hub does not answer";
+
+fn piece(weights: u8, index: u32) -> Bytes {
+    Vec::from_iter([weights].into_iter().chain(index.to_le_bytes())).into()
+}
+
+/// Whether a piece belongs at this byte of a file.
+pub(crate) fn is_in_place(piece: &[u8], offset: u64) -> bool {
+    let index = u32::try_from(offset / PIECE).unwrap_or(u32::MAX);
+    offset.is_multiple_of(PIECE) && piece.get(1..) == Some(&index.to_le_bytes())
+}
+
+fn downloaded(name: &str) -> Downloaded {
+    Downloaded {
+        name: name.to_owned(),
+        path: format!("/models/hub/{name}"),
+    }
+}
+
+/// What the driver keeps during one incarnation.
+#[derive(Debug, Default)]
+pub(crate) struct Fetcher(BTreeMap<Token, Job>);
+
+#[derive(Debug, Default)]
+struct Job {
+    plan: Option<Plan>,
+    /// The file that it has locked.
+    open: Option<String>,
+    /// What its connection to the hub has brought.
+    halves: u32,
+}
+
+impl Fetcher {
+    pub(crate) fn command(&mut self, disk: &mut Disk, command: Command, out: &mut DriverOut) {
+        let files = &mut disk.downloads;
+        match command {
+            Command::Reset => self.0.clear(),
+            Command::End(job) => drop(self.0.remove(&job)),
+            Command::Load => {
+                let is_there = |file: &String| files.files.contains_key(file);
+                let kept = files
+                    .list
+                    .iter()
+                    .filter(|it| it.file.as_ref().is_none_or(is_there));
+                files.list = kept.cloned().collect();
+                tell(Event::Loaded(files.list.clone()), out);
+            }
+            Command::Save(token, list) => {
+                let has_room = disk.fault != DiskFault::Full;
+                if has_room {
+                    files.list = list;
+                }
+                tell(Event::Saved(token, has_room), out);
+            }
+            Command::Work(job, Operation::Resolve(asked)) => {
+                self.0.insert(job, Job::default());
+                tell(
+                    Event::Worked(job, Outcome::Resolved(files.resolve(&asked))),
+                    out,
+                );
+            }
+            Command::Work(job, Operation::Connect) => {
+                self.0.entry(job).and_modify(|job| job.halves = 0);
+                out.later.push((HUB_US, Driven::Hub(job)));
+            }
+            Command::Work(job, operation) => {
+                if let Some(outcome) = self.work(disk, job, operation) {
+                    tell(Event::Worked(job, outcome), out);
+                }
+            }
+        }
+    }
+
+    fn work(&mut self, disk: &mut Disk, token: Token, operation: Operation) -> Option<Outcome> {
+        let others = self.0.iter().filter(|(it, _)| **it != token);
+        let locked: Vec<String> = others.filter_map(|(_, job)| job.open.clone()).collect();
+        let (job, files) = (self.0.get_mut(&token)?, &mut disk.downloads.files);
+        let path_of = |plan: &Plan, at: usize| format!("{}/{}", plan.folder, plan.files[at].path);
+        Some(match operation {
+            Operation::Begin(plan) => {
+                job.plan = Some(*plan);
+                return None;
+            }
+            Operation::Open(at) => {
+                let path = path_of(job.plan.as_ref()?, at);
+                let file = files.entry(path.clone()).or_default();
+                job.open = (!file.is_whole && !locked.contains(&path)).then_some(path);
+                match job.open {
+                    Some(_) => Outcome::Opened(file.done),
+                    None if file.is_whole => Outcome::Finished,
+                    None => Outcome::Locked(file.done),
+                }
+            }
+            Operation::Append(..) if disk.fault == DiskFault::Full => full(),
+            Operation::Append(offset, piece) => {
+                let file = files.get_mut(job.open.as_ref()?)?;
+                if (offset..offset + PIECE).contains(&file.done) {
+                    file.is_wrong |= piece.first() != Some(&SOUND) || !is_in_place(&piece, offset);
+                    file.done = FILE_BYTES.min(offset + PIECE);
+                }
+                Outcome::Written(file.done)
+            }
+            Operation::Finish => {
+                let path = job.open.take()?;
+                let file = files.get_mut(&path)?;
+                file.is_wrong |= file.done < FILE_BYTES;
+                if file.is_wrong && job.plan.as_ref()?.repo.is_some() {
+                    files.remove(&path);
+                    return Some(Outcome::Damaged);
+                }
+                file.is_whole = true;
+                Outcome::Finished
+            }
+            Operation::Complete(expected) => {
+                let path = path_of(job.plan.as_ref()?, 0);
+                if expected.is_some() && files.get(&path).is_none_or(|file| file.is_wrong) {
+                    files.remove(&path);
+                    return Some(Outcome::Damaged);
+                }
+                let model = downloaded(&model_name(&path));
+                let file = ModelFile {
+                    weights: 100 + u64::from(model.name == "other"),
+                    gib: 0,
+                    is_digested: true,
+                };
+                disk.library.models.insert(model.path.clone(), file);
+                Outcome::Complete(model)
+            }
+            Operation::Resolve(_) | Operation::Connect => return None,
+        })
+    }
+
+    /// The hub's next half of a piece arrives, or its connection ends.
+    pub(crate) fn receive(&mut self, disk: &mut Disk, token: Token, out: &mut DriverOut) {
+        let (files, Some(job)) = (&mut disk.downloads, self.0.get_mut(&token)) else {
+            return;
+        };
+        let Some(file) = job.open.as_ref().and_then(|it| files.files.get_mut(it)) else {
+            return;
+        };
+        let is_cut =
+            files.hub == HubIs::Gone || files.hub == HubIs::Cutting && job.halves >= CUT_AFTER;
+        let outcome = if file.done == FILE_BYTES {
+            Outcome::Disconnected(Disconnect::Ended)
+        } else if is_cut {
+            Outcome::Disconnected(Disconnect::Cut(GONE.to_owned()))
+        } else if disk.fault == DiskFault::Full {
+            full()
+        } else {
+            (file.done, job.halves) = (file.done + PIECE / 2, job.halves + 1);
+            files.bytes_from_hub += PIECE / 2;
+            out.later.push((HUB_US, Driven::Hub(token)));
+            Outcome::Written(file.done)
+        };
+        tell(Event::Worked(token, outcome), out);
+    }
+}
+
+fn full() -> Outcome {
+    Outcome::Failed(Failure::Disk("the disk is full".to_owned()))
+}
+
+fn tell(event: Event, out: &mut DriverOut) {
+    let input = Input::Fetcher(Box::new(event));
+    out.tell(Address::Fetcher, Message::Downloader(input));
+}
