@@ -1,6 +1,7 @@
 //! Whole-system tests.
 
 mod awake;
+mod backup;
 mod bad_input;
 #[cfg(feature = "llama")]
 mod builtin;

@@ -262,6 +262,25 @@ pub(crate) enum Command {
     /// Show this node's identity, or move it to another home.
     #[command(subcommand, after_help = "Example: mesh-node identity show")]
     Identity(Identity),
+    /// Save this node to one file: keys, networks, rules, usage and chats, but no models. The node
+    /// may be running.
+    #[command(after_help = "Example: mesh-node backup node.backup")]
+    Backup {
+        /// The new file. Keep it as safe as a password.
+        #[arg(value_parser = path())]
+        file: PathBuf,
+    },
+    /// Bring a node back from its backup. A folder that this node has used keeps its own rules and
+    /// chats, which are newer.
+    #[command(after_help = "Example: mesh-node restore node.backup")]
+    Restore {
+        /// The backup.
+        #[arg(value_parser = path())]
+        file: PathBuf,
+        /// If the folder belongs to another node, move that node's files aside.
+        #[arg(long)]
+        replace: bool,
+    },
     /// Check, back up or move what this node knows: networks, tickets, records, settings.
     #[command(subcommand, after_help = "Example: mesh-node state check")]
     State(State),
@@ -767,7 +786,7 @@ pub(crate) enum State {
     /// Check the database for damage, and show what is in it. Nothing is written.
     #[command(after_help = "Example: mesh-node state check --json")]
     Check,
-    /// Write all that the node knows, except its key, to a new file.
+    /// Write the node's networks, tickets, records and rules to a new file, without its key.
     #[command(after_help = "Example: mesh-node state export node.state")]
     Export {
         /// The file to write; `-` is standard output.

@@ -2,6 +2,7 @@
 
 mod admin;
 mod advice;
+mod backup;
 mod chat_link;
 mod community;
 mod config;
@@ -127,6 +128,8 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
             Identity::Export { file } => moving::export_identity(&home?, &file)?,
             Identity::Import { file, replace } => moving::import_identity(&home?, &file, replace)?,
         },
+        Command::Backup { file } => backup::create(&home?, &file)?,
+        Command::Restore { file, replace } => backup::restore(&home?, &file, replace)?,
         Command::State(command) => match command {
             State::Check => moving::check_state(&home?)?,
             State::Export { file } => moving::export_state(&home?, &file)?,
@@ -146,7 +149,7 @@ fn init(path: &Path) -> Result<Output> {
     let home = Home::open(path)?;
     let signer = load_or_create(&home)?;
     Database::open(&home)?;
-    let config = home.path().join("config.toml");
+    let config = home.path().join(platform::home::CONFIG);
     if !config.exists() {
         std::fs::write(&config, TEMPLATE).with_context(|| config.display().to_string())?;
     }

@@ -11,7 +11,7 @@ use std::path::Path;
 mod tests;
 
 /// The home's file of these flags. It is valid only while the node runs.
-const FLAGS: &str = "flags.json";
+const FLAGS: &str = platform::home::FLAGS;
 /// Variables that are as good as a flag.
 const VARIABLES: [&str; 2] = [API_VARIABLE, CONSOLE_VARIABLE];
 

@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// The file that exists while the home's node runs without the sandbox.
-pub(crate) const MARKER: &str = "unconfined";
+pub(crate) const MARKER: &str = platform::home::UNCONFINED;
 pub(crate) const WARNING: &str =
     "the sandbox is off: a harmful model file or request could take over this user's account";
 pub(crate) const REMEDY: &str = "run `mesh-node config unset sandbox` and restart the node";

@@ -213,6 +213,9 @@ pub enum Request {
     },
     /// A request for the library. Unlike `Load` and `Want`, it is answered with typed errors.
     Library(library::Request),
+    /// Write the export of the database into the home's cache, as `state-NUMBER`. It may be larger
+    /// than any response.
+    ExportState(u64),
 }
 
 /// A secret key, which nothing prints.
@@ -302,6 +305,7 @@ impl Request {
             | Self::Login
             | Self::Want { .. }
             | Self::Library(_)
+            | Self::ExportState(_)
             | Self::KeepLoaded { .. }
             | Self::Fetch { .. }
             | Self::SharesFiles { .. } => return (None, None),

@@ -86,7 +86,7 @@ impl Shelf {
     /// Where the models of this home are that mesh-node downloaded.
     #[must_use]
     pub fn downloads(home: &Path) -> PathBuf {
-        home.join("models").join("hub")
+        home.join(platform::home::MODELS).join("hub")
     }
 
     /// Where those are that members gave, each in a folder with its id.
@@ -106,7 +106,7 @@ impl Shelf {
             model.collect::<Vec<Kept>>()
         };
         models.extend(of_repos(&downloads, Owner::MeshNode));
-        let own = files_below(&home.join("models"), 1);
+        let own = files_below(&home.join(platform::home::MODELS), 1);
         models.extend(own.into_iter().filter_map(|path| plain(path, Owner::User)));
         for root in &places.ollama {
             models.extend(of_ollama(root));

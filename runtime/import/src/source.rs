@@ -69,7 +69,7 @@ impl Source {
     /// A sentence, if the folder is no home of theirs, or if a file cannot be read or is larger
     /// than any of theirs.
     pub fn read(home: &Path) -> Result<Self, ImportError> {
-        if home.join("state.redb").exists() || home.join(driver_store::KEY_FILE).exists() {
+        if home.join(platform::home::STATE).exists() || home.join(driver_store::KEY_FILE).exists() {
             return Err(ImportError::Foreign(format!(
                 "{} is a home of mesh-node, not of MyOwnMesh or MyOwnLLM: use it as it is, with \
                  --home",

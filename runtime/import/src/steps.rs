@@ -15,7 +15,7 @@ use messages::{Kind, SharedPrompt, ToolPermission};
 use std::sync::Arc;
 use tree::setting_row;
 
-const CONFIG: &str = "config.toml";
+const CONFIG: &str = platform::home::CONFIG;
 
 /// What became of an item.
 #[derive(Clone, Debug, PartialEq, Eq)]

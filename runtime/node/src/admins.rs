@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-const FILE: &str = "admins";
+const FILE: &str = platform::home::ADMINS;
 /// More would be a mistake: a person with so many nodes looks into them from one.
 const ADMINS_MAX: usize = 256;
 const HEAD: &str = "# Nodes that may look into this one, each with `viewer` or `operator`.\n";

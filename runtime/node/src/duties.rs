@@ -172,6 +172,11 @@ impl Duties for NodeDuties {
         self.keys.take(&self.home, &key.0, &joined)
     }
 
+    fn export_state(&self, number: u64) -> Result<(), String> {
+        let exported = driver_store::backup::export_running(&self.home, &self.database, number);
+        exported.map_err(|error| error.to_string())
+    }
+
     fn stop(&self) {
         self.stop.notify_one();
     }

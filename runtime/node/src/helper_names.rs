@@ -57,7 +57,7 @@ pub(crate) struct HelperNames {
 
 impl HelperNames {
     pub(crate) fn open(home: &Path) -> Self {
-        let path = home.join("helpers.json");
+        let path = home.join(platform::home::HELPERS);
         let read = match std::fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
             read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),

@@ -73,7 +73,8 @@ impl OwnNetwork {
 /// The file of a network's key in the home of a co-owner.
 #[must_use]
 pub fn key_file(home: &Path, owner: NodeId) -> PathBuf {
-    home.join("identity").join(format!("{owner}.key"))
+    home.join(platform::home::IDENTITY)
+        .join(format!("{owner}.key"))
 }
 
 #[derive(Debug)]

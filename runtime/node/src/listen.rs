@@ -16,7 +16,7 @@ const FRESH_TRIES: u32 = 4;
 /// IPv4 and IPv6 on the port of earlier boots, so that addresses in tickets stay valid; on another
 /// free port where that one is taken. IPv4 alone where there is no IPv6.
 pub(crate) fn everywhere(home: &Path) -> Result<Vec<SocketAddr>, String> {
-    let path = home.join("port");
+    let path = home.join(platform::home::PORT);
     let last = fs::read_to_string(&path).ok();
     let last = last.and_then(|port| port.trim().parse::<u16>().ok());
     let places = choose(last, free)?;

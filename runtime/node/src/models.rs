@@ -32,7 +32,7 @@ impl Models {
         let most = settings.memory.unwrap_or(u64::MAX);
         let vram = machine.gpus().map(|gpu| gpu.total.min(most)).sum();
         let served = served::read(home).unwrap_or_else(|error| {
-            tracing::warn!("{}: {error}", home.join("served").display());
+            tracing::warn!("{}: {error}", home.join(platform::home::SERVED).display());
             Vec::new()
         });
         let partners = Arc::new(Partners::new(home, command, settings));

@@ -225,7 +225,7 @@ impl Node {
         settings: Settings,
         options: Options,
     ) -> Result<Self, StartError> {
-        let home = Home::open(&config.home)?;
+        let home = open_home(&config.home)?;
         let signer = load_or_create(&home)?;
         let database = Database::open(&home)?;
         let me = signer.node();
@@ -420,6 +420,21 @@ impl Node {
     }
 }
 
+/// Refuses a home that may lack its rules or its revocations.
+fn open_home(path: &std::path::Path) -> Result<Home, StartError> {
+    let home = Home::open(path)?;
+    if home.path().join(platform::home::RESTORING).exists() {
+        return Err(text(format!(
+            "a restore into {} was interrupted: run the same `mesh-node restore` or `mesh-node \
+             state import` again",
+            home.path().display()
+        )));
+    }
+    // A backup that was interrupted may have left one.
+    let _ = std::fs::remove_dir_all(home.path().join(platform::home::EXPORTS));
+    Ok(home)
+}
+
 /// Starts the actors, waits until they are ready, and begins the tasks that look after them.
 async fn start_actors(
     factory: Factory,
@@ -497,7 +512,7 @@ fn http_config(
         keys: rules.key_digests(),
         names: config.hosts.clone(),
         origins: config.origins.clone(),
-        conversations: Some(config.home.join("conversations")),
+        conversations: Some(config.home.join(platform::home::CONVERSATIONS)),
         node: Arc::new(LocalAccess::new(
             config.home.clone(),
             clock,

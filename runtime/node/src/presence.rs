@@ -25,7 +25,7 @@ struct State {
 impl Presence {
     /// A file that cannot be read is begun again: nothing depends on it.
     pub(crate) fn open(home: &Path) -> Self {
-        let path = home.join("seen.json");
+        let path = home.join(platform::home::SEEN);
         let bytes = std::fs::read(&path).unwrap_or_default();
         let rows: Vec<(NodeId, Wall)> = serde_json::from_slice(&bytes).unwrap_or_default();
         let state = Mutex::new(State {

@@ -125,7 +125,9 @@ const LEFT_OUT: [(&str, &str); 27] = [
 ];
 
 /// Commands on a home whose node does not run.
-const AT_REST: [&str; 6] = ["config", "identity", "init", "join", "leave", "state"];
+const AT_REST: [&str; 8] = [
+    "backup", "config", "identity", "init", "join", "leave", "restore", "state",
+];
 
 #[test]
 fn every_command_in_the_manual_works() {

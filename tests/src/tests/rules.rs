@@ -55,7 +55,7 @@ impl Client {
         request_with_all(&self.address, (method, path), &headers, body)
     }
 
-    fn ask(&self, tokens: u32) -> Reply {
+    pub(super) fn ask(&self, tokens: u32) -> Reply {
         self.send("POST", CHAT, &chat(7, tokens, false))
     }
 

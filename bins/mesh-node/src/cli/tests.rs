@@ -28,8 +28,8 @@ fn the_commands_are_those() {
                     show delete) admin (grant list revoke) doctor models (find fit unload load) \
                     devices prompts (add edit remove list show) permissions (show set check) \
                     network (add show set) stop service (install status uninstall) uninstall \
-                    config (check show set unset) identity (show nostr export import) state \
-                    (check export import) completions man-pages version)";
+                    config (check show set unset) identity (show nostr export import) backup \
+                    restore state (check export import) completions man-pages version)";
     assert_eq!(names(&Cli::command()), expected);
 }
 

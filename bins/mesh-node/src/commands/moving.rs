@@ -51,7 +51,7 @@ pub(super) fn leave(home: &Path, network: NetworkId) -> Result<Output> {
 
 pub(super) fn export_state(home: &Path, file: &Path) -> Result<Output> {
     let signer = identity_of(home)?;
-    let state = State::of(&Home::open(home)?)?;
+    let state = State::of(&Home::open(home)?)?.with_rules_of(home)?;
     for fault in faults(&state.contents()) {
         print::error(&fault);
     }
@@ -63,8 +63,11 @@ pub(super) fn import_state(home: &Path, file: &Path) -> Result<Output> {
     let node = id_of(&identity_of(home)?);
     let home = Home::open(home)?;
     let state = State::open(&read(file, STATE_BYTES_MAX)?, node).with_context(|| at(file))?;
-    Database::open(&home)?.merge(&state, node)?;
-    Ok(imported("imported the state of", node, file))
+    let restored = node::store::backup::import_state(&home, &state, node)?;
+    Ok(super::backup::with_kept(
+        imported("imported the state of", node, file),
+        &restored.kept,
+    ))
 }
 
 pub(super) fn check_state(home: &Path) -> Result<Output> {
@@ -125,7 +128,7 @@ fn row(network: NetworkId, of: &Contents) -> Value {
 }
 
 /// A sentence on each network with unreadable data.
-fn faults(contents: &BTreeMap<NetworkId, Contents>) -> Vec<String> {
+pub(super) fn faults(contents: &BTreeMap<NetworkId, Contents>) -> Vec<String> {
     let damaged = contents.iter().filter(|(_, of)| of.damaged > 0);
     let sentence = |(network, of): (&NetworkId, &Contents)| {
         format!(

@@ -35,6 +35,7 @@ use anyhow::{Context, Result, bail, ensure};
 use messages::Digest;
 use node::control::Request;
 use node::store::{Home, HomeError, KEY_FILE};
+use platform::home::{ENTRIES, Kind, UNFINISHED};
 use serde_json::json;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -221,7 +222,8 @@ pub(super) fn uninstall(home: &Path, arguments: &Uninstall) -> Result<Output> {
 /// Removes what the node itself has written. A home may be a folder that its user has for other
 /// things too, and models are large and not the node's own.
 fn remove_data(home: &Path) -> Result<()> {
-    for name in OF_NODE {
+    let own = ENTRIES.iter().filter(|(_, kind)| *kind != Kind::Separate);
+    for name in own.flat_map(|(name, _)| [format!(".{name}{UNFINISHED}"), (*name).to_owned()]) {
         let path = home.join(name);
         let removed = match path.symlink_metadata() {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
@@ -231,50 +233,19 @@ fn remove_data(home: &Path) -> Result<()> {
         removed.with_context(|| path.display().to_string())?;
     }
     // The node writes its own model beside those of its user.
-    let models = std::fs::read_dir(home.join("models")).into_iter().flatten();
+    let models = std::fs::read_dir(home.join(platform::home::MODELS))
+        .into_iter()
+        .flatten();
     let own = |name: &std::ffi::OsStr| name.as_encoded_bytes().starts_with(b".builtin-");
     for model in models.flatten().filter(|model| own(&model.file_name())) {
         std::fs::remove_file(model.path()).with_context(|| model.path().display().to_string())?;
     }
     // Both stay if anything is in them.
-    for folder in [home.join("models"), home.to_owned()] {
+    for folder in [home.join(platform::home::MODELS), home.to_owned()] {
         let _ = std::fs::remove_dir(folder);
     }
     Ok(())
 }
-
-/// The names of what a node writes into its home. The key comes last: without it the folder is no
-/// node's, and a removal that was cut off could not go on.
-const OF_NODE: [&str; 28] = [
-    "state.redb",
-    "admins",
-    "helpers.json",
-    "rules.json",
-    "seen.json",
-    "served",
-    "stages",
-    "usage",
-    "codes.used",
-    "run.lock",
-    "run.log",
-    "run.node",
-    "conversations",
-    "cache",
-    "imported",
-    "importing",
-    "config.toml",
-    "config.lock",
-    "flags.json",
-    crate::sandbox::MARKER,
-    "port",
-    "control.sock",
-    "control.path",
-    "log.txt",
-    "log.txt.old",
-    "begun",
-    "lock",
-    "identity",
-];
 
 /// Runs one of the system's programs, and returns what it prints.
 fn ask(program: &str, words: &[&str]) -> Result<String> {
@@ -320,7 +291,9 @@ mod tests {
         fs::write(home.join("models/own.gguf"), "large").unwrap();
         fs::write(home.join("models/.builtin-1.gguf"), "tiny").unwrap();
         fs::write(home.join("letter.txt"), "dear").unwrap();
-        fs::write(home.join("served"), "own\n").unwrap();
+        for name in ["served", "console.html", ".rules.json.mesh-node-new"] {
+            fs::write(home.join(name), "own\n").unwrap();
+        }
         remove_data(&home).unwrap();
         let left = fs::read_dir(&home).unwrap();
         let mut left: Vec<_> = left.map(|entry| entry.unwrap().file_name()).collect();

@@ -19,7 +19,7 @@ pub(super) struct Session<'a> {
 impl<'a> Session<'a> {
     pub(super) fn open(home: &'a Path) -> Result<Self> {
         platform::files::make_folder(home).with_context(|| home.display().to_string())?;
-        let path = home.join("run.lock");
+        let path = home.join(platform::home::RUN_LOCK);
         let mut options = fs::OpenOptions::new();
         let options = options.read(true).write(true).create(true).truncate(false);
         let lock = options.open(&path);
@@ -30,7 +30,7 @@ impl<'a> Session<'a> {
 
     /// The file that names the node which a command started.
     fn started(&self) -> PathBuf {
-        self.home.join("run.node")
+        self.home.join(platform::home::RUN_NODE)
     }
 
     /// Starts a node, unless one runs.
@@ -49,7 +49,9 @@ impl<'a> Session<'a> {
 /// Starts a node that outlives this command and its terminal.
 pub(super) fn start_for_good(home: &Path) -> Result<()> {
     let mut command = serve(home)?;
-    command.arg("--log-file").arg(home.join("log.txt"));
+    command
+        .arg("--log-file")
+        .arg(home.join(platform::home::LOG));
     #[cfg(unix)]
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
     // `CREATE_NO_WINDOW` and `CREATE_NEW_PROCESS_GROUP`.
@@ -66,7 +68,7 @@ fn serve(home: &Path) -> Result<Command> {
 
 /// Waits until a node answers. Returns whether it is the one of this command.
 fn start(home: &Path, command: &mut Command) -> Result<bool> {
-    let log = home.join("run.log");
+    let log = home.join(platform::home::RUN_LOG);
     let errors = fs::File::create(&log).with_context(|| log.display().to_string())?;
     let command = command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut node = command.stderr(errors).spawn()?;

@@ -24,7 +24,7 @@ mod tests;
 /// Digits of a code.
 const DIGITS: usize = 8;
 /// The home's file of codes that were exchanged, a line each: they are not valid any more.
-const USED: &str = "codes.used";
+const USED: &str = platform::home::USED_CODES;
 /// How many of them are remembered: a service's command line has one.
 const USED_MAX: usize = 16;
 

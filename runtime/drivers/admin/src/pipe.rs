@@ -15,7 +15,7 @@ use tokio::net::windows::named_pipe::NamedPipeServer;
 use tokio::sync::Mutex;
 
 /// Holds the pipe's name.
-const POINTER: &str = "control.path";
+const POINTER: &str = platform::home::SOCKET_PATH;
 /// What the names of all pipes begin with.
 const PIPES: &str = r"\\.\pipe\mesh-node-";
 /// The system's error where all instances of a pipe are in use.

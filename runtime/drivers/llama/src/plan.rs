@@ -259,7 +259,7 @@ pub(crate) fn engines(
         config.on_demand.clone_from(&found.on_demand);
         config.checked.clone_from(&found.checked);
         config.advice.clone_from(&found.advice);
-        config.cache = (!config.gpus.is_empty()).then(|| home.join("cache"));
+        config.cache = (!config.gpus.is_empty()).then(|| home.join(platform::home::CACHE));
         let fit = |config: &mut LlamaConfig| fit(config, settings, cores.max(1), memory);
         fit(&mut config);
         while let Some((at, why)) = one_too_many(&config, settings) {
@@ -292,7 +292,7 @@ pub(crate) fn split_engine(
     let settings = &for_names(settings, &models);
     let mut config = LlamaConfig::new(device, models, command.to_vec());
     config.gpus = computer(name, command, (settings, machine), home)?.gpus;
-    config.cache = (!config.gpus.is_empty()).then(|| home.join("cache"));
+    config.cache = (!config.gpus.is_empty()).then(|| home.join(platform::home::CACHE));
     config.checked.clone_from(&found.checked);
     config.split = Some(split);
     fit(&mut config, settings, machine.cores, machine.memory);

@@ -1,24 +1,21 @@
 //! One node's home: its lock, its keys, its database.
 //!
+//! `platform::home` names all its files. The keys:
+//!
 //! ```text
-//! home/            0700
-//! ├─ importing     what is done of an import that is not finished; imported/ is what it kept
-//! ├─ lock          held while a node runs; names its process
-//! ├─ config.toml   the user's
-//! ├─ admins        the nodes that may look into this one; absent where none may
-//! ├─ state.redb    the node's: one writer, kind and schema inside
-//! └─ identity/     0700
-//!    ├─ node.key   0600: the node's ed25519 secret, 64 hex digits
-//!    ├─ OWNER.key   0600: the key of a network that this node co-owns
-//!    └─ node.key.*  keys that were damaged, or replaced by an import
+//! identity/        0700
+//! ├─ node.key      0600: the node's ed25519 secret, 64 hex digits
+//! ├─ OWNER.key     0600: the key of a network that this node co-owns
+//! └─ node.key.*    keys that were damaged, or replaced by an import
 //! ```
 //!
 //! The key and the database move to another home as files: [`NodeSigner::export`] and
-//! [`State::seal`].
+//! [`State::seal`]. A [`backup`] has both, and the other files.
 //!
 //! A damaged key is set aside and the start is refused; the key is never replaced silently. What
 //! was committed survives a power cut.
 
+pub mod backup;
 mod database;
 mod driver;
 mod durable;

@@ -7,7 +7,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-const NAME: &str = "served";
+const NAME: &str = platform::home::SERVED;
 /// More than the models of a node, each with a long path.
 const BYTES_MAX: u64 = 1 << 20;
 

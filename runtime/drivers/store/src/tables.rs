@@ -152,6 +152,7 @@ pub(crate) fn state(database: &Database) -> Result<Option<State>, Fault> {
         boot: last_boot(&read.open_table(META)?)?,
         memberships: rows_of(&read, MEMBERSHIPS, &[], copy)?,
         items: rows_of(&read, ITEMS, &[], copy)?,
+        ..State::default()
     }))
 }
 

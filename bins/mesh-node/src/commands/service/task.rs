@@ -58,7 +58,7 @@ pub(super) fn log(service: &Service) -> String {
     service.home.join(LOG).display().to_string()
 }
 
-const LOG: &str = "log.txt";
+const LOG: &str = platform::home::LOG;
 
 pub(super) fn how_to_remove(program: &Path) -> String {
     match program.with_file_name("uninstall.exe") {

@@ -56,7 +56,7 @@ impl Row {
 impl Digests {
     /// A file that is missing or damaged remembers nothing.
     pub(super) fn of(home: &Path) -> Self {
-        Self::read(home.join("cache").join("digests"))
+        Self::read(home.join(platform::home::CACHE).join("digests"))
     }
 
     fn read(file: PathBuf) -> Self {

@@ -20,7 +20,7 @@ use std::path::{MAIN_SEPARATOR, Path, PathBuf, absolute};
 /// # Errors
 /// Returns a sentence that tells the user what to do. It does not repeat the reference.
 pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
-    let folder = home.join("models");
+    let folder = home.join(platform::home::MODELS);
     if let Some((scheme, rest)) = reference.split_once("://") {
         return Err(not_downloaded(scheme, rest, &folder));
     }
@@ -64,7 +64,7 @@ pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
 /// else is looked at, whatever the name says.
 #[must_use]
 pub fn in_home(name: &str, home: &Path) -> Vec<PathBuf> {
-    let mut models = models_below(home.join("models"), DEPTH_MAX);
+    let mut models = models_below(home.join(platform::home::MODELS), DEPTH_MAX);
     models.retain(|path| super::means(name, &model_name(path)));
     models
 }
@@ -76,14 +76,14 @@ pub fn downloads(home: &Path) -> Vec<PathBuf> {
 }
 
 pub(crate) fn downloads_folder(home: &Path) -> PathBuf {
-    home.join("models").join("hub")
+    home.join(platform::home::MODELS).join("hub")
 }
 
 /// The models in the home's folder `models` and below it, the nearest first.
 pub(crate) fn home_files(home: &Path) -> Vec<HomeFile> {
     let home = absolute(home).unwrap_or_else(|_| home.to_owned());
     let hub = downloads_folder(&home);
-    let mut paths = models_below(home.join("models"), DEPTH_MAX);
+    let mut paths = models_below(home.join(platform::home::MODELS), DEPTH_MAX);
     // No link to a folder is followed, but the downloads may have been moved to another disk.
     if hub.is_symlink() {
         paths.extend(downloads(&home));

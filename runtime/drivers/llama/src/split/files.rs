@@ -154,7 +154,7 @@ fn newest_first(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-const FOLDER: &str = "stages";
+const FOLDER: &str = platform::home::STAGES;
 const UNFINISHED: &str = "unfinished";
 /// Two stages, and on Windows the sample that measures the computer. Each may have many gigabytes.
 const FILES_MAX: usize = 3;

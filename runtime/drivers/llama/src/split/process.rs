@@ -80,7 +80,7 @@ impl StageProcess {
             waits: false,
             stage: None,
         };
-        let cache = (!computer.gpus.is_empty()).then(|| computer.home.join("cache"));
+        let cache = (!computer.gpus.is_empty()).then(|| computer.home.join(platform::home::CACHE));
         let setup = Setup {
             // The weights may be another member's.
             is_unconfined: false,

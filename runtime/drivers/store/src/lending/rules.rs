@@ -5,7 +5,7 @@ use messages::lending::Rules;
 use std::io::ErrorKind;
 use std::path::Path;
 
-const FILE: &str = "rules.json";
+const FILE: &str = platform::home::RULES;
 
 /// The rules of a home; none where it has no file.
 ///

@@ -40,7 +40,8 @@ pub fn date_of(day: Day) -> String {
 }
 
 fn file_of(home: &Path, day: Day) -> PathBuf {
-    home.join("usage").join(format!("{}.json", date_of(day)))
+    home.join(platform::home::USAGE)
+        .join(format!("{}.json", date_of(day)))
 }
 
 /// The rows of a day; none where nothing was used.
@@ -58,7 +59,7 @@ pub fn read_usage(home: &Path, day: Day) -> Result<Vec<UsageRow>, String> {
 
 /// Writes the rows of a day. With a day's first ones, days that are too old are deleted.
 pub(crate) fn write(home: &Path, day: Day, rows: &[UsageRow]) -> io::Result<()> {
-    let (folder, path) = (home.join("usage"), file_of(home, day));
+    let (folder, path) = (home.join(platform::home::USAGE), file_of(home, day));
     if !path.exists() {
         platform::files::make_folder(&folder)?;
         let oldest = file_of(home, Day(day.0.saturating_sub(USAGE_DAYS)));

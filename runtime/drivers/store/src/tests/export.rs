@@ -48,6 +48,7 @@ pub(super) fn record(id: u8, stamp: u64, value: &[u8]) -> Row {
 
 pub(super) fn state_of(boot: u64, items: Vec<Row>) -> State {
     State {
+        rules: Default::default(),
         boot,
         items,
         memberships: Vec::new(),
@@ -217,6 +218,7 @@ fn two_states_of_a_node_are_one_with_everything_that_either_had() {
         .join(&membership("both", signer(4).node()))
         .unwrap();
     let state = State {
+        rules: Default::default(),
         boot: 3,
         memberships: vec![
             joined("both", me),

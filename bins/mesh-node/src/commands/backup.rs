@@ -1,0 +1,148 @@
+//! `mesh-node backup` and `restore`: a whole node in one file, without its models.
+
+use super::moving::{faults, identity_of};
+use super::{answer_if_running, order};
+use crate::file::File;
+use crate::print::{self, Output};
+use anyhow::{Context, Result, anyhow};
+use node::control::Request;
+use node::id_of;
+use node::store::backup::{self, Written};
+use node::store::{Home, HomeError, NodeSigner, State, random_bytes};
+use platform::files;
+use serde_json::json;
+use std::fs::{self, OpenOptions};
+use std::io::{BufWriter, ErrorKind};
+use std::path::{Component, Path, PathBuf};
+
+pub(super) fn create(home: &Path, file: &Path) -> Result<Output> {
+    let signer = identity_of(home)?;
+    let (node, state) = (id_of(&signer), exported_state(home, &signer)?);
+    let mut options = OpenOptions::new();
+    let out = files::open_private(options.write(true).create_new(true), file).map_err(|error| {
+        if error.kind() == ErrorKind::AlreadyExists {
+            return anyhow!("{} exists already: name a new file", file.display());
+        }
+        anyhow!("{}: {error}", file.display())
+    })?;
+    let KeyFiles { inside, outside } = KeyFiles::of(home);
+    let write = || -> Result<Written> {
+        let written = backup::write(home, &state, &inside, BufWriter::new(&out))?;
+        out.sync_all()?;
+        std::path::absolute(file)?
+            .parent()
+            .map_or(Ok(()), files::sync)?;
+        Ok(written)
+    };
+    // Half a backup must not pass for one.
+    let written = write().inspect_err(|_| drop(fs::remove_file(file)));
+    let Written {
+        files,
+        mut left_out,
+    } = written.with_context(|| file.display().to_string())?;
+    let itself = node::real_path(&std::path::absolute(file)?);
+    left_out.retain(|name| node::real_path(&home.join(name)) != itself);
+    left_out.extend(outside.iter().map(|file| file.display().to_string()));
+    let json =
+        json!({ "node": node.to_string(), "file": file, "files": files, "left_out": left_out });
+    let mut output = Output::new(json, [format!("Saved node {node} to {}.", file.display())]);
+    if !left_out.is_empty() {
+        output = output.note(format!(
+            "Not in the backup: {}. Copy what you need of these yourself.",
+            left_out.join(", ")
+        ));
+    }
+    Ok(output.note(
+        "Models are not in the backup. It holds the node's secret keys, so keep it as safe as a \
+         password.",
+    ))
+}
+
+/// The export of the database, from the node if that runs.
+fn exported_state(home: &Path, signer: &NodeSigner) -> Result<Vec<u8>> {
+    match Home::open(home) {
+        Err(HomeError::Taken { .. }) => {}
+        locked => {
+            let state = State::of(&locked?)?;
+            faults(&state.contents())
+                .iter()
+                .for_each(|it| print::error(it));
+            return Ok(state.seal(signer)?);
+        }
+    }
+    // The node writes the usage that it has counted since its last write.
+    answer_if_running(home, &Request::Rules)?;
+    let random = random_bytes()?;
+    let number = u64::from_le_bytes(*random.first_chunk().context("no random number")?);
+    order(home, &Request::ExportState(number)).map_err(|why| {
+        anyhow!("the running node cannot export its state ({why}): stop it, and try again")
+    })?;
+    let path = backup::export_path(home, number);
+    let state = fs::read(&path).with_context(|| path.display().to_string());
+    let _ = fs::remove_file(path);
+    let state = state?;
+    State::open(&state, id_of(signer))?;
+    Ok(state)
+}
+
+/// The files with API keys that the settings name.
+#[derive(Default)]
+struct KeyFiles {
+    /// By their paths below the home.
+    inside: Vec<String>,
+    outside: Vec<PathBuf>,
+}
+
+impl KeyFiles {
+    fn of(home: &Path) -> Self {
+        let named = File::read(home).map(|(file, _)| [file.api_key_file, file.upstream_key_file]);
+        let mut all = Self::default();
+        for file in named.into_iter().flatten().flatten() {
+            let plain = |part: Component<'_>| {
+                let is_plain = matches!(part, Component::Normal(_));
+                is_plain.then_some(part.as_os_str().to_str()?.to_owned())
+            };
+            // An absolute path would not lead to the restored file.
+            match file
+                .components()
+                .map(plain)
+                .collect::<Option<Vec<String>>>()
+            {
+                Some(parts) if !file.starts_with("~") => all.inside.push(parts.join("/")),
+                Some(_) | None => all.outside.push(file),
+            }
+        }
+        all
+    }
+}
+
+pub(super) fn restore(home: &Path, file: &Path, replaces: bool) -> Result<Output> {
+    let at = || file.display().to_string();
+    let from = fs::File::open(file).with_context(at)?;
+    let restored = backup::restore(home, from, replaces).with_context(at)?;
+    let node = restored.node;
+    let left: Vec<String> = restored.left.iter().map(ToString::to_string).collect();
+    let json = json!({ "node": node.to_string(), "file": file, "left": left });
+    let mut output = Output::new(json, [format!("Restored node {node}.")]);
+    for network in left {
+        output = output.note(format!(
+            "Network {network} is not restored, because this folder has left it. A new ticket \
+             joins it again."
+        ));
+    }
+    let output = output.note("If it has moved here, never start it on the old computer again.");
+    Ok(with_kept(output, &restored.kept))
+}
+
+/// Adds which entries the home has kept as they were.
+pub(super) fn with_kept(mut output: Output, kept: &[String]) -> Output {
+    output.json["kept"] = json!(kept);
+    if kept.is_empty() {
+        return output;
+    }
+    output.note(format!(
+        "These differ from the file, and stay as they are in this folder: {}. An empty folder, \
+         named with --home, gets everything.",
+        kept.join(", ")
+    ))
+}
