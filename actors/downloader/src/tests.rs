@@ -28,6 +28,8 @@ struct Fixture {
     list: Vec<Unfinished>,
     is_full: bool,
     hangs: bool,
+    is_offline: bool,
+    stalls_once: bool,
 }
 
 fn honest(node: u8, question: FileQuestion) -> FileAnswer {
@@ -79,6 +81,8 @@ impl Fixture {
             list: Vec::new(),
             is_full: false,
             hangs: false,
+            is_offline: false,
+            stalls_once: false,
         };
         fixture.start();
         fixture
@@ -91,6 +95,11 @@ impl Fixture {
     fn work(&mut self, operation: Operation) -> Vec<Outcome> {
         vec![match operation {
             _ if self.hangs => return Vec::new(),
+            Operation::Resolve(asked) if self.is_offline => {
+                let name = messages::model_name::HubName::parse(&asked, "https://hub").unwrap();
+                Outcome::Resolved(Resolved::Unlisted(name, "offline".to_owned()))
+            }
+            Operation::Connect if std::mem::take(&mut self.stalls_once) => return Vec::new(),
             Operation::Resolve(asked) if asked.contains('/') => {
                 Outcome::Resolved(Resolved::Hub(Box::new(hub_plan()), None))
             }
@@ -405,6 +414,29 @@ fn a_resumed_copy_waits_for_its_member_but_not_for_good() {
         assert_eq!(it.status().end.unwrap().is_ok(), comes);
         assert_eq!(it.list.is_empty(), comes);
     }
+}
+
+#[test]
+fn a_member_stands_in_for_the_hub_only_before_the_hubs_first_byte() {
+    let mut it = Fixture::new(&[1], |_, _, answer| Some(answer));
+    it.is_offline = true;
+    assert!(it.get("org/repo").is_ok());
+    let (asked, file) = (
+        "org/repo".to_owned(),
+        Some("org/repo/model.gguf".to_owned()),
+    );
+    (it.list, it.bench.actor) = (vec![Unfinished { asked, file }], Downloader::default());
+    it.start();
+    assert_eq!(it.get("org/repo"), Err(Failure::Hub("offline".to_owned())));
+}
+
+#[test]
+fn a_connection_that_stays_silent_is_replaced_and_its_progress_is_shown_meanwhile() {
+    let mut it = Fixture::alone();
+    it.stalls_once = true;
+    it.ask(Request::Start("org/repo".to_owned())).unwrap();
+    assert_eq!(it.status().progress.unwrap().bytes, BYTES);
+    assert!(it.get("org/repo").is_ok());
 }
 
 #[test]

@@ -191,3 +191,29 @@ fn the_library_and_its_store_recover_from_a_kill_and_no_model_leaves_memory() {
     }
     assert_eq!(served(&home).len(), 2);
 }
+
+#[test]
+fn an_operator_loads_only_what_the_node_has() {
+    let (home, files) = (Folder::new(), Folder::new());
+    put(&home, "models/hub/org/repo/known.gguf", 0);
+    let secret = put(&files, "secret.gguf", 1);
+    let node = serve(&home, &[]);
+    let operator = serve(&Folder::new(), &["--join", &crate::ticket(&node)]);
+    operator.wait_for_model("known", true);
+    out(
+        &node,
+        &["admin", "grant", &operator.id, "--role", "operator"],
+    );
+    let load = |model: &str| {
+        let (model, is_loaded) = (model.to_owned(), true);
+        let (request, there) = (Request::Load { model, is_loaded }, node.id.parse().ok());
+        driver_control::ask_at(operator.home.path(), there, &request).unwrap()
+    };
+    for model in [secret.clone(), format!("known={secret}")] {
+        let refusal = load(&model);
+        let is_refused = matches!(&refusal, Response::Refused(why) if why.contains("own user"));
+        assert!(is_refused, "{refusal:?}");
+    }
+    assert_eq!(load("org/repo"), Response::Done);
+    assert!(matches!(&served(&home)[..], [line] if line.ends_with("known.gguf")));
+}

@@ -39,6 +39,15 @@ impl Folder {
         (folder, backup)
     }
 
+    fn backup(&self) -> Vec<u8> {
+        let (home, mut backup) = (Home::open(&self.0).unwrap(), Vec::new());
+        let state = State::of(&home)
+            .unwrap()
+            .seal(&load_or_create(&home).unwrap());
+        write(&self.0, &state.unwrap(), &[], &mut backup).unwrap();
+        backup
+    }
+
     fn restore(&self, backup: &[u8]) -> Result<Restored, BackupError> {
         restore(&self.0, Cursor::new(backup), false)
     }
@@ -147,4 +156,49 @@ fn chats_on_a_disk_that_is_not_mounted_fail_the_backup() {
     std::os::unix::fs::symlink("unmounted", home.0.join("usage")).unwrap();
     let written = write(&home.0, b"", &[], Vec::new());
     assert!(matches!(written, Err(BackupError::Unreadable { .. })));
+}
+
+#[test]
+fn a_used_home_gets_a_lost_key_for_nostr_back() {
+    let (home, _) = Folder::with_backup("nostr");
+    let key = home.0.join("identity/nostr.key");
+    fs::write(&key, "secret").unwrap();
+    let backup = home.backup();
+    fs::remove_file(&key).unwrap();
+    home.restore(&backup).unwrap();
+    assert_eq!(fs::read(key).unwrap(), b"secret");
+}
+
+#[test]
+fn a_network_that_its_owner_has_left_stays_deleted() {
+    let (home, _) = Folder::with_backup("left");
+    let open = || Database::open(&Home::open(&home.0).unwrap()).unwrap();
+    let network = messages::NetworkId([1; 32]);
+    let left = crate::left_row(network);
+    let earlier = messages::ports::store::Key {
+        row: "earlier".into(),
+        ..left.clone()
+    };
+    let value = bytes::Bytes::from_static(&[1]);
+    open()
+        .commit(&[(earlier.clone(), Some(value.clone()))])
+        .unwrap();
+    let backup = home.backup();
+    open().leave(network).unwrap();
+    home.restore(&backup).unwrap();
+    assert!(open().row(&earlier).unwrap().is_some(), "it was only lost");
+    open().leave_with(network, &[(left, value)]).unwrap();
+    home.restore(&backup).unwrap();
+    assert_eq!(open().row(&earlier).unwrap(), None);
+}
+
+#[test]
+fn a_replacement_that_was_cut_off_keeps_the_other_node_in_one_folder() {
+    let ((_old, backup), (other, _)) = (Folder::with_backup("new"), Folder::with_backup("half"));
+    let id = crate::read_key(&other.0).unwrap().unwrap().node().short();
+    let aside = other.0.join(format!("replaced/{id}-1"));
+    fs::create_dir_all(&aside).unwrap();
+    fs::rename(other.0.join("state.redb"), aside.join("state.redb")).unwrap();
+    restore(&other.0, Cursor::new(backup), true).unwrap();
+    assert!(aside.join(KEY_FILE).exists());
 }
