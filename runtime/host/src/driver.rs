@@ -117,6 +117,15 @@ impl Port {
         }
     }
 
+    /// Wraps a task of the driver, so that its panic ends this incarnation.
+    pub fn supervise<F: Future<Output = ()>>(&self, task: F) -> impl Future<Output = ()> + use<F> {
+        let port = self.clone();
+        async move {
+            let _guard = FailsOnPanic(port);
+            task.await;
+        }
+    }
+
     /// The node's directory, for those who show what its actors do.
     #[must_use]
     pub fn directory(&self) -> &Directory {
@@ -128,6 +137,16 @@ impl Port {
     pub fn leaf(&self, at: Address, leaf: Arc<dyn Leaf>) -> LeafPort {
         let incarnation = self.directory.leaf_up(at, leaf);
         LeafPort(Self::new(Arc::clone(&self.directory), at, incarnation))
+    }
+}
+
+struct FailsOnPanic(Port);
+
+impl Drop for FailsOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.fail("one of its tasks panicked".to_owned());
+        }
     }
 }
 

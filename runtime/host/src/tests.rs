@@ -381,3 +381,14 @@ async fn a_query_to_the_observer_is_answered() {
     });
     assert_eq!(answered, QueryId(5));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_that_panics_fails_its_driver() {
+    let bench = Bench::start(&[Address::Store, Address::Control], idle()).await;
+    let (watcher, port) = (bench.port(Address::Control), bench.port(Address::Store));
+    watcher.post(vec![Effect::Watch(Address::Store)]);
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(port.supervise(async { panic!("a bug") }));
+    let why = "one of its tasks panicked".to_owned();
+    assert_eq!(bench.down(Address::Store), Exit::Failed(why));
+}
