@@ -6,13 +6,13 @@ mod declare;
 
 use crate::limits::{FRAMES_WAITING_BYTES_MAX, JOBS_PER_PEER_MAX};
 use crate::ports::{
-    control, engine, fetcher, gateway, idle_probe, lending_store, model_store, nostr, store,
-    stream, transport,
+    control, engine, fetcher, gateway, idle_probe, lending_store, model_store, nostr, split_store,
+    stage_runner, store, stream, transport,
 };
 use crate::{
     Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, catalog_publisher,
     downloader, gossip_store, inference_worker, lender, library, observer, peer_session,
-    relay_signaler, request_proxy, roster, router,
+    relay_signaler, request_proxy, roster, router, splitter, stage_host,
 };
 use declare::{Part as _, Uniform as _};
 use serde::{Deserialize, Serialize};
@@ -120,6 +120,23 @@ actors! {
     Downloader, "downloader": downloader::Input => machine("Downloader", Branch::Node, OF_NODE);
     /// The hub, and the files of downloads.
     Fetcher, "fetcher": fetcher::Command => driver("Fetcher", Branch::Node, OF_NODE);
+    /// Who helps with this node's split models.
+    Splitter, "splitter": splitter::Input => Profile {
+        restart_costs: "helpers load their stages again",
+        ..machine("Splitter", Branch::Node, OF_PEERS)
+    };
+    /// The names of helpers, and the stages that they fetch.
+    SplitStore, "split-store": split_store::Command => driver("SplitStore", Branch::Node, OF_NODE);
+    /// The stages that this node computes for members.
+    StageHost, "stage-host": stage_host::Input => Profile {
+        restart_costs: "the owners of split models connect again",
+        ..machine("StageHost", Branch::Node, OF_PEERS)
+    };
+    /// The files and the processes of those stages.
+    StageRunner, "stage-runner": stage_runner::Command => Profile {
+        restart_costs: "the owners of split models connect again",
+        ..driver("StageRunner", Branch::Node, OF_NODE)
+    };
 }
 
 impl Address {

@@ -34,6 +34,8 @@ pub enum Coalesce {
     Models,
     /// A model that no connected provider serves.
     Wanted(ModelId),
+    /// The view of a network.
+    Network(NetworkId),
 }
 
 /// A message was handed to an actor of another kind.

@@ -196,6 +196,8 @@ pub enum Input {
     /// From the catalog publisher, as it starts: it asks whether the owner lets members use this
     /// node.
     Attach,
+    /// From the observer: tell it what members are allowed, now and at each change.
+    Observe,
     /// From the catalog publisher: the node leaves, and its offers are withdrawn.
     Withdraw,
     /// From a user, by the control socket or the management API.
@@ -232,6 +234,7 @@ impl Input {
             | Self::Publish(_)
             | Self::Offer(_)
             | Self::Attach
+            | Self::Observe
             | Self::Withdraw
             | Self::Admin { .. } => Class::Control,
         }

@@ -20,6 +20,10 @@ pub enum Input {
     Models(Vec<Model>),
     /// From a publisher: tell it whether the owner lends, now and at each change.
     Attach(NetworkId),
+    /// From the splitter: the same.
+    AttachSplitter,
+    /// From the stage host: tell it the terms, now and at each change.
+    AttachStageHost,
     /// From the control socket. The answer is a [`Status`].
     Admin {
         /// Names the answer.
@@ -49,6 +53,8 @@ impl Input {
             | Self::Report(_)
             | Self::Close(_)
             | Self::Attach(_)
+            | Self::AttachSplitter
+            | Self::AttachStageHost
             | Self::Admin { .. }
             | Self::Loaded(_)
             | Self::Saved(_)
@@ -122,4 +128,33 @@ pub struct Status {
     pub is_unsaved: bool,
     /// Whether `when_idle` lends nothing because the idle time cannot be measured.
     pub is_idle_unknown: bool,
+}
+
+/// The rules of a running node, and what follows from them now. The control socket sends it as
+/// JSON.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RulesInForce {
+    /// The rules.
+    pub rules: Rules,
+    /// Whether they could not be stored yet, so that a restart would undo a change.
+    pub is_unsaved: bool,
+    /// Whether `when-idle` lends nothing because the idle time cannot be measured.
+    pub is_idle_unknown: bool,
+    /// A sentence for each name in `with`: whom it stands for, or why for nobody.
+    pub helpers: Vec<String>,
+}
+
+impl RulesInForce {
+    /// Joins the answers of the lender and the splitter.
+    #[must_use]
+    pub fn new(status: Status, helpers: Vec<String>) -> Self {
+        Self {
+            rules: status.rules,
+            is_unsaved: status.is_unsaved,
+            is_idle_unknown: status.is_idle_unknown,
+            helpers,
+        }
+    }
 }

@@ -19,6 +19,7 @@ mod meeting;
 mod members;
 mod name;
 mod neighbourhood;
+mod network_view;
 mod pace;
 mod record;
 mod relay;
@@ -49,6 +50,8 @@ pub mod relay_signaler;
 pub mod request_proxy;
 pub mod roster;
 pub mod router;
+pub mod splitter;
+pub mod stage_host;
 pub mod tools;
 pub mod wire;
 
@@ -73,6 +76,7 @@ pub use meeting::{Meeting, OFFERS_NAMED_MAX, PUBLIC_DIGITS};
 pub use members::{MemberFact, MembersFact, Names, NotFound};
 pub use name::Name;
 pub use neighbourhood::{HIGH_WATERMARK_MAX, Neighbourhood, NeighbourhoodFault};
+pub use network_view::{Follower, NetworkView, Sharing, Standing};
 pub use pace::{Pace, Paces};
 pub use record::{
     Accepting, BadAccepting, BadPrefix, Capabilities, Kind, Lineage, ModelAdvert, Prefix, Record,

@@ -8,8 +8,8 @@ use crate::limits::{
 use crate::ports::transport::{DialError, PathInfo};
 use crate::wire::latest::Load;
 use crate::{
-    Accepting, Address, Capabilities, Class, Coalesce, DeviceId, MembersFact, ModelAdvert, Mono,
-    Names, NetworkId, NodeId, QueryId, Wall,
+    Accepting, Address, Capabilities, Class, Coalesce, DeviceId, Follower, MembersFact,
+    ModelAdvert, Mono, Names, NetworkId, NodeId, QueryId, Sharing, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -37,6 +37,12 @@ pub enum Input {
     },
     /// From the downloader: tell it who serves the model of this job.
     Providers(crate::Token, Box<crate::downloader::Wanted>),
+    /// From a follower: tell it each network, now and at each change.
+    Follow(Follower),
+    /// From a follower: stop that.
+    Unfollow(Follower),
+    /// From a gossip store that was asked: what this node's user allows the network's members.
+    Sharing(NetworkId, Sharing),
 }
 
 /// Who asks for the snapshot.
@@ -412,7 +418,10 @@ impl Input {
             Self::Forget(_)
             | Self::Supervised { .. }
             | Self::Query { .. }
-            | Self::Providers(..) => Class::Control,
+            | Self::Providers(..)
+            | Self::Follow(_)
+            | Self::Unfollow(_)
+            | Self::Sharing(..) => Class::Control,
         }
     }
 }

@@ -36,4 +36,8 @@ pub enum Seed {
     Library(crate::library::Seed),
     /// Which models are being fetched.
     Downloader,
+    /// Who helps with this node's split models.
+    Splitter(crate::splitter::Seed),
+    /// The stages that this node computes for members.
+    StageHost(crate::stage_host::Seed),
 }

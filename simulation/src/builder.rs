@@ -59,6 +59,26 @@ pub struct MeshBuilder {
     /// any there is one of all nodes. With several, tests take over what the agreement checker
     /// covers.
     pub(crate) networks: Vec<Vec<NodeIndex>>,
+    /// The nodes whose first model is split. With any, each node has a name and a stage host.
+    pub(crate) splits: BTreeMap<NodeIndex, SplitPlan>,
+}
+
+/// The helpers that a user has named.
+#[derive(Clone, Debug)]
+pub(crate) struct SplitPlan {
+    pub(crate) with: Vec<NodeIndex>,
+    /// Otherwise the user has written their ids.
+    pub(crate) by_name: bool,
+}
+
+impl SplitPlan {
+    fn names(&self, ids: &[NodeId]) -> Vec<String> {
+        let name = |helper: &NodeIndex| match self.by_name {
+            true => Mesh::computer_name(*helper),
+            false => ids[*helper].to_string(),
+        };
+        self.with.iter().map(name).collect()
+    }
 }
 
 impl MeshBuilder {
@@ -223,7 +243,7 @@ impl MeshBuilder {
     pub fn build(self) -> Mesh {
         let mut entropy = Entropy::from_number(self.seed);
         let checked = Arc::default();
-        let nodes: Vec<Node> = (0..self.nodes)
+        let mut nodes: Vec<Node> = (0..self.nodes)
             .map(|index| {
                 let signer = Arc::new(NodeKey {
                     key: SigningKey::from_bytes(&entropy.bytes()),
@@ -249,6 +269,7 @@ impl MeshBuilder {
                     boot: None,
                     frozen: None,
                     engines,
+                    with: None,
                     clock: NodeClock::new(self.clocks.get(&index).copied().unwrap_or_default()),
                     past: BTreeMap::new(),
                     reasons: None,
@@ -258,6 +279,9 @@ impl MeshBuilder {
         let owner = nodes.first().map_or(NodeId([0; 32]), |node| node.me);
         let network = network_of(owner, "");
         let ids: Vec<NodeId> = nodes.iter().map(|node| node.me).collect();
+        for (node, split) in &self.splits {
+            nodes[*node].with = Some(split.names(&ids));
+        }
         let mut paths = Network::new(&self.net, ids.clone(), Entropy::from_seed(entropy.bytes()));
         paths.carries_frames = self.bare;
         let here = self.present();

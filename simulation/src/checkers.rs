@@ -13,6 +13,7 @@ mod library;
 mod queues;
 mod requests_end_once;
 mod single_writer;
+mod splits;
 mod supervision;
 mod unbroken;
 
@@ -195,6 +196,7 @@ impl Checks {
             ("lending", Box::<lending::Lending>::default()),
             ("library", Box::<library::Library>::default()),
             ("downloads", Box::<downloads::Downloads>::default()),
+            ("splits", Box::<splits::Splits>::default()),
             ("supervision", Box::<supervision::Supervision>::default()),
         ];
         if !has_several {

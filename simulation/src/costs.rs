@@ -156,9 +156,12 @@ pub(crate) const fn input_of(class: &Class) -> InputClass {
 
 const fn kind_of(who: Address) -> Kind {
     match who {
-        Address::Store | Address::LendingStore | Address::ModelStore | Address::Fetcher => {
-            Kind::Store
-        }
+        Address::Store
+        | Address::LendingStore
+        | Address::ModelStore
+        | Address::Fetcher
+        | Address::SplitStore
+        | Address::StageRunner => Kind::Store,
         Address::Transport => Kind::Transport,
         Address::Stream(_) => Kind::Stream,
         Address::Engine(_) => Kind::Engine,
@@ -178,6 +181,8 @@ const fn kind_of(who: Address) -> Kind {
         | Address::Lender
         | Address::IdleProbe
         | Address::Library
+        | Address::Splitter
+        | Address::StageHost
         | Address::Downloader => Kind::Observer,
     }
 }

@@ -63,6 +63,12 @@ pub(crate) enum Driven {
     Hub(messages::Token),
     /// A member's answer about files arrives, unless the member cannot be reached.
     MemberAnswers(Box<messages::downloader::Question>),
+    /// The frames of this connection for a stage reach its peer, if they can.
+    StageFlight(messages::ports::stage_link::Link),
+    /// The process of this loan has ended.
+    StageEnded(messages::Token),
+    /// This driver has finished some work, and sends the result.
+    Tells(messages::Address, Box<messages::Message>),
     /// A client has read the text that it was given.
     Reads(RequestId),
     /// A relay of Nostr delivers a call of the node with this key.
@@ -107,6 +113,9 @@ impl Event {
             | Driven::Disk(_)
             | Driven::ModelStore(_)
             | Driven::Hub(_)
+            | Driven::StageFlight(_)
+            | Driven::StageEnded(_)
+            | Driven::Tells(..)
             | Driven::MemberAnswers(_)
             | Driven::Reads(_) => left,
         }

@@ -9,6 +9,7 @@ mod networks;
 mod nodes;
 mod paths;
 mod records;
+mod splits;
 mod watching;
 
 use crate::builder::MeshBuilder;
@@ -128,6 +129,7 @@ impl Mesh {
             neighbourhood: Neighbourhood::DEFAULT,
             nostr: None,
             networks: Vec::new(),
+            splits: BTreeMap::new(),
         }
     }
 
@@ -347,6 +349,8 @@ impl Mesh {
             },
             control: false,
             downloads: !place.engines.is_empty(),
+            splits: self.world.plan.splits.contains_key(&node),
+            stages: !self.world.plan.splits.is_empty(),
             library: (!place.engines.is_empty()).then(|| messages::library::Seed {
                 hub: messages::model_name::DEFAULT_HUB.to_owned(),
             }),

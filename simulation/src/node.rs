@@ -8,6 +8,7 @@ use crate::drivers::gateway::{Answer, Gateway};
 use crate::drivers::lending::LendingDrivers;
 use crate::drivers::model_store::ModelStore;
 use crate::drivers::nostr::Clients;
+use crate::drivers::stages::{StageRunner, split_store};
 use crate::drivers::store::{Disk, Store};
 use crate::drivers::transport::{DriverCtx, Transport};
 use crate::event::{Event, NodeIndex, Time};
@@ -33,6 +34,8 @@ pub(crate) struct Node {
     /// The events that it has missed, while it is frozen.
     pub(crate) frozen: Option<Vec<Event>>,
     pub(crate) engines: Vec<Device>,
+    /// The helpers that its user has named, if the model of its first device is split.
+    pub(crate) with: Option<Vec<String>>,
     /// Its clocks. They run even while the node is frozen or down.
     pub(crate) clock: NodeClock,
     /// What clients of earlier boots have seen.
@@ -93,6 +96,7 @@ pub(crate) struct Drivers {
     pub(crate) lending: LendingDrivers,
     pub(crate) models: ModelStore,
     pub(crate) fetcher: Fetcher,
+    pub(crate) stages: StageRunner,
     pub(crate) engines: BTreeMap<DeviceId, Engine>,
 }
 
@@ -258,6 +262,10 @@ impl Drivers {
             Mail::Message(Message::Fetcher(command)) => {
                 self.fetcher.command(disk, command, ctx.out)
             }
+            Mail::Message(Message::SplitStore(command)) => split_store(disk, command, ctx.out),
+            Mail::Message(Message::StageRunner(command)) => {
+                self.stages.command(disk, command, ctx.out);
+            }
             Mail::Message(_) => {}
             // The other drivers need none.
             Mail::Signal(signal) => {
@@ -267,6 +275,10 @@ impl Drivers {
                     self.transport.signal(signal, ctx);
                 } else if to == Address::Gateway {
                     self.gateway.signal(ctx.now, &signal);
+                } else if let Address::Engine(device) = to
+                    && let Some(engine) = self.engines.get_mut(&device)
+                {
+                    engine.signal(&signal, ctx.out);
                 }
             }
         }

@@ -16,6 +16,7 @@ pub mod meta;
 mod plan;
 mod run;
 mod shrink;
+mod splits;
 mod stage;
 
 pub use faults::{FAULTS, FaultKind, Mix};

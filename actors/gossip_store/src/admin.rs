@@ -13,7 +13,8 @@ use messages::observer::Asker;
 use messages::ports::control::Answer;
 use messages::ports::store::{Key, Table};
 use messages::{
-    Accepting, Kind, Label, NetworkId, QueryId, RecordKey, SignedRecord, Stamp, Token, Wall,
+    Accepting, Kind, Label, NetworkId, QueryId, RecordKey, Sharing, SignedRecord, Stamp, Token,
+    Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -42,6 +43,7 @@ pub(crate) type Reply = (QueryId, Asker);
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Admin {
     settings: Settings,
+    shares_files: bool,
     /// Requests whose values are not durable yet, each with the registers and stamps that it waits
     /// for.
     publishing: Vec<(Reply, BTreeMap<RecordKey, Stamp>)>,
@@ -59,6 +61,7 @@ impl Admin {
                 prompts: PromptPolicy::Newest,
                 accepting: Accepting::Available,
             },
+            shares_files: true,
             publishing: Vec::new(),
             waiting: VecDeque::new(),
             writing: BTreeMap::new(),
@@ -72,6 +75,13 @@ impl Admin {
 
     pub(crate) const fn accepting(&self) -> Accepting {
         self.settings.accepting
+    }
+
+    pub(crate) fn sharing(&self) -> Sharing {
+        Sharing {
+            is_open: self.settings.accepting != Accepting::Busy,
+            shares_files: self.shares_files,
+        }
     }
 
     /// Takes a user's request. Returns the answer, unless the request waits for the disk.
@@ -196,8 +206,7 @@ impl Admin {
                 Setting::Trusted(trusted) => self.settings.trusted = trusted,
                 Setting::Prompts(policy) => self.settings.prompts = policy,
                 Setting::Accepting(accepting) => self.settings.accepting = accepting,
-                // The part of the node that serves files reads this row itself.
-                Setting::ShareFiles(_) => {}
+                Setting::ShareFiles(is_on) => self.shares_files = is_on,
             }
         }
         begins_to_share

@@ -136,6 +136,16 @@ impl GossipStore {
         if self.loading.is_none() {
             out.tell(message);
         }
+        self.tell_sharing(out);
+    }
+
+    /// Tells the observer what members are allowed, if it has asked and the rows are loaded.
+    pub(crate) fn tell_sharing(&self, out: &mut Outbox) {
+        if self.is_observed && self.loading.is_none() {
+            let (network, sharing) = (self.registers.network(), self.admin.sharing());
+            let input = messages::observer::Input::Sharing(network, sharing);
+            out.tell(Message::Observer(input));
+        }
     }
 
     pub(crate) fn tell_roster(&self, input: roster::Input, out: &mut Outbox) {

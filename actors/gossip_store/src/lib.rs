@@ -14,7 +14,8 @@
 //! # Output
 //! `Session::Gossip` to neighbours, and commits to the store. To the roster, the credentials that a
 //! neighbour shows for an unknown author, and the authors that a neighbour does not know. To the
-//! catalog publisher, whether the owner lets members use this node.
+//! catalog publisher, whether the owner lets members use this node. To the observer, once it has
+//! asked, that and whether they may copy files.
 //!
 //! The store drops frames of a neighbour whose session is not active: the session is the gate.
 //! Until the durable rows are loaded the store is *loading*: it notes its neighbours and sends them
@@ -113,8 +114,10 @@ pub struct GossipStore {
     offers: Offers,
     admin: Admin,
     writing: Writing,
-    /// The database, and the catalog publisher if it had no room.
+    /// The database, and the catalog publisher or the observer if it had no room.
     watched: Watched,
+    /// Whether the observer has asked what members are allowed.
+    is_observed: bool,
     /// When a record or a membership may next expire or need renewal.
     due_at: Option<Mono>,
     /// The root digests after the last step, shown to users.
@@ -144,6 +147,7 @@ impl GossipStore {
             writing: Writing::new(ctx.entropy.number()),
             neighbours: Neighbours::new(ctx.entropy),
             watched: Watched::default(),
+            is_observed: false,
             due_at: None,
             digests: None,
             counts: Counts::default(),
@@ -325,6 +329,8 @@ impl GossipStore {
                 is_full,
                 "gossip store: the publisher has no room for the owner's choice"
             );
+        } else if let Message::Observer(_) = message {
+            self.watched.on_returned(now, Address::Observer, why);
         } else if let Message::Roster(_, roster::Input::Offers(offers)) = message
             && why.is_full()
         {
@@ -390,6 +396,10 @@ impl Machine for GossipStore {
             },
             Input::Offer(facts) => self.on_offer(now, facts),
             Input::Attach => self.tell_accepting(out),
+            Input::Observe => {
+                self.is_observed = true;
+                self.tell_sharing(out);
+            }
             Input::Withdraw => {
                 self.own.leave();
                 self.offers.leave(now.mono);

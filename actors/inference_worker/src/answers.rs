@@ -264,7 +264,11 @@ impl InferenceWorker {
             }
             // If there is no engine, its Down determines when to ask again. An engine that missed
             // an End forgets the job at the next Attach.
-            Command::Begin(_) | Command::Step(_) | Command::Attach | Command::End(_) => {}
+            Command::Begin(_)
+            | Command::Step(_)
+            | Command::Attach
+            | Command::End(_)
+            | Command::Split(..) => {}
         }
     }
 

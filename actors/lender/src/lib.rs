@@ -12,8 +12,9 @@
 //!
 //! # Output
 //! A verdict for each admission, and a denial for admitted work that has not begun when the rules
-//! turn against it. At each change: whether the owner lends, to the publishers, the transport and
-//! the store; the keys, to the gateway. To the store: one load or save at a time.
+//! turn against it. At each change: whether the owner lends, to the publishers, the transport, the
+//! splitter, the stage host and the store; the keys, to the gateway. To the store: one load or save
+//! at a time.
 //!
 //! Admissions wait while it is *loading*, are denied while it is *closed*, and are judged once it
 //! is *open*. It stays open with the rules that it has, whatever happens to their file.
@@ -234,7 +235,9 @@ impl Machine for Lender {
             Input::Report(report) => admissions.report(now.wall, *report, lending, out),
             Input::Close(work) => admissions.close(now.wall, work, lending, out),
             Input::Models(models) => self.on_models(models),
-            Input::Attach(network) => self.subscribers.attach(network, out),
+            Input::Attach(network) => self.subscribers.attach(Address::Publisher(network), out),
+            Input::AttachSplitter => self.subscribers.attach(Address::Splitter, out),
+            Input::AttachStageHost => self.subscribers.attach(Address::StageHost, out),
             Input::Admin {
                 query: id,
                 changes,

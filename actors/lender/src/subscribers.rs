@@ -4,7 +4,7 @@ use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
 use messages::ports::gateway::{self, NamedKeys};
 use messages::ports::lending_store::{self, Terms};
 use messages::ports::transport;
-use messages::{Address, Message, Mono, NetworkId, catalog_publisher};
+use messages::{Address, Message, Mono, catalog_publisher, splitter, stage_host};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -14,8 +14,8 @@ pub(crate) struct Subscribers {
     terms: Option<Terms>,
     /// `None` until the rules are known. The gateway keeps the keys that it has meanwhile.
     keys: Option<NamedKeys>,
-    /// The networks whose publishers have attached. Each attaches again after a restart.
-    networks: BTreeSet<NetworkId>,
+    /// The publishers, the splitter and the stage host. Each attaches again after a restart.
+    attached: BTreeSet<Address>,
     watched: Watched,
 }
 
@@ -28,15 +28,15 @@ impl Subscribers {
         }
     }
 
-    pub(crate) fn attach(&mut self, network: NetworkId, out: &mut Outbox) {
-        self.networks.insert(network);
-        self.tell(Address::Publisher(network), out);
+    pub(crate) fn attach(&mut self, who: Address, out: &mut Outbox) {
+        self.attached.insert(who);
+        self.tell(who, out);
     }
 
     pub(crate) fn set_terms(&mut self, terms: Terms, out: &mut Outbox) {
         if self.terms.replace(terms) != Some(terms) {
-            let publishers = self.networks.iter().copied().map(Address::Publisher);
-            for who in publishers.chain([Address::Transport, Address::LendingStore]) {
+            let attached = self.attached.iter().copied();
+            for who in attached.chain([Address::Transport, Address::LendingStore]) {
                 self.tell(who, out);
             }
         }
@@ -58,6 +58,10 @@ impl Subscribers {
                     Message::Publisher(network, catalog_publisher::Input::Held(terms.is_held))
                 } else if who == Address::Transport {
                     Message::Transport(transport::Command::Held(terms.is_held))
+                } else if who == Address::Splitter {
+                    Message::Splitter(splitter::Input::Held(terms.is_held))
+                } else if who == Address::StageHost {
+                    Message::StageHost(stage_host::Input::Terms(terms))
                 } else {
                     Message::LendingStore(lending_store::Command::Terms(terms))
                 }
@@ -82,9 +86,9 @@ impl Subscribers {
     }
 
     pub(crate) fn on_returned(&mut self, now: Mono, who: Address, why: ReturnReason) {
-        if let Address::Publisher(network) = who {
+        if self.attached.contains(&who) {
             if !self.watched.on_returned(now, who, why) {
-                self.networks.remove(&network);
+                self.attached.remove(&who);
             }
         } else if DRIVERS.contains(&who) {
             self.watched.on_returned(now, who, why);

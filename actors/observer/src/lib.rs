@@ -2,16 +2,20 @@
 //!
 //! # Role
 //! Keeps what actors report of themselves and what became of supervised children, and answers
-//! queries with all of it at one moment. It decides nothing: its loss harms no service.
+//! queries with all of it at one moment. It also tells its followers of each change in a network.
+//! It decides nothing: while it is down, answers go on, and followers keep the views that they
+//! have.
 //!
 //! # Inputs
 //! `observer::Input`: facts and their end from any actor, children from the switchboard, queries
-//! from the gateway, the control socket and the downloader.
+//! from the gateway, the control socket and the downloader, followers, and what gossip stores allow
+//! members.
 //!
 //! # Output
 //! One answer per query, to its asker: `answer` in the table. `keep`, `drop` and `count` are what
 //! happens inside: an entry is kept, dropped, or counted as turned away. A table is full when it
 //! has as many keys as it may; the keys that it knows are still told apart from others then.
+//! A follower gets a view of each network whose roster and gossip store have both reported.
 //!
 //! | input                       | empty  | known key | full, other key |
 //! |-----------------------------|--------|-----------|-----------------|
@@ -26,6 +30,8 @@
 //! | query of the gateway        | answer | answer    | answer          |
 //! | query of the control socket | answer | answer    | answer          |
 //! | query of the downloader     | answer | answer    | answer          |
+//! | follow, unfollow            | -      | -         | -               |
+//! | sharing                     | -      | -         | -               |
 //! | started                     | -      | -         | -               |
 //! | down                        | -      | -         | -               |
 //! | returned                    | -      | -         | -               |
@@ -36,15 +42,17 @@
 //!
 //! # Failure
 //! None: whatever it is told, it keeps or counts. An answer that comes back is dropped, as its
-//! asker is gone or asks again.
+//! asker is gone or asks again. A view that comes back for lack of room is sent again.
 //!
 //! # After restart
-//! It is empty. Actors watch it and report their facts again; the switchboard repeats what became
-//! of each child.
+//! It is empty. Actors watch it and report their facts or follow it again; the switchboard repeats
+//! what became of each child.
 
+mod followers;
 #[cfg(test)]
 mod tests;
 
+use followers::Followers;
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View};
 use messages::downloader;
 use messages::observer::{Asker, ChildState, Fact, FactKey, Input, Snapshot};
@@ -58,6 +66,7 @@ use std::collections::BTreeMap;
 pub struct Observer {
     facts: BTreeMap<FactKey, Fact>,
     children: BTreeMap<Address, ChildState>,
+    followers: Followers,
     /// Facts and children for which there was no room, or that made no sense.
     turned_away: u64,
     answered: u64,
@@ -115,11 +124,23 @@ impl Machine for Observer {
 
     fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
         match input {
-            Input::Fact(key, fact) => self.on_fact(key, *fact),
+            Input::Fact(key, fact) => {
+                self.on_fact(key, *fact);
+                self.followers.on_fact(key, &self.facts, out);
+            }
+            Input::Follow(who) => self.followers.add(who, &self.facts, out),
+            Input::Unfollow(who) => self.followers.remove(who),
+            Input::Sharing(network, sharing) => {
+                self.followers
+                    .on_sharing(network, sharing, &self.facts, out);
+            }
             Input::Forget(key) => {
                 self.facts.remove(&key);
             }
-            Input::Supervised { address, state } => self.on_supervised(address, state),
+            Input::Supervised { address, state } => {
+                self.followers.on_supervised(address, &state, out);
+                self.on_supervised(address, state);
+            }
             Input::Query { query, asker } => self.on_query(now, query, asker, out),
             Input::Providers(job, wanted) => {
                 let providers = downloader::Providers::of(&wanted, &self.snapshot(now));
@@ -131,15 +152,19 @@ impl Machine for Observer {
         Ok(())
     }
 
-    fn signal(&mut self, _now: Now, _signal: Signal, _out: &mut Outbox) -> Result<(), Failure> {
+    fn signal(&mut self, now: Now, signal: Signal, _out: &mut Outbox) -> Result<(), Failure> {
+        if let Signal::Returned { message, why } = signal {
+            self.followers.on_returned(now.mono, message.to(), why);
+        }
         Ok(())
     }
 
     fn deadline(&self) -> Option<Deadline> {
-        None
+        self.followers.deadline()
     }
 
-    fn on_deadline(&mut self, _now: Now, _out: &mut Outbox) -> Result<(), Failure> {
+    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        self.followers.on_deadline(now.mono, &self.facts, out);
         Ok(())
     }
 

@@ -1,7 +1,9 @@
 use super::*;
 use kernel::{Bench, Effect, Exit, Incarnation, ReturnReason};
 use messages::observer::{DeviceFact, NetworkFact};
-use messages::{DeviceId, Label, List, Mono, NetworkId, NodeId, RequestId, Wall};
+use messages::{
+    DeviceId, Follower, Label, List, Mono, NetworkId, NodeId, RequestId, Sharing, Wall,
+};
 
 const PHASES: [&str; 3] = ["empty", "known key", "full, other key"];
 const NOW: Now = Now {
@@ -9,6 +11,11 @@ const NOW: Now = Now {
     wall: Wall(9),
 };
 const KEY: FactKey = FactKey::Device(DeviceId(1));
+const NETWORK: NetworkId = NetworkId([7; 32]);
+const OPEN: Sharing = Sharing {
+    is_open: true,
+    shares_files: true,
+};
 const CHILD: Address = Address::Router;
 
 kernel::page_rows!(rows_of, TOLD, Input {
@@ -24,6 +31,8 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Query { asker: Asker::Gateway, .. } => ["query of the gateway"],
     Input::Query { asker: Asker::Control, .. } => ["query of the control socket"],
     Input::Providers(..) => ["query of the downloader"],
+    Input::Follow(_) | Input::Unfollow(_) => ["follow, unfollow"],
+    Input::Sharing(..) => ["sharing"],
 });
 
 fn observer() -> Bench<Observer> {
@@ -131,6 +140,8 @@ fn feed(mut observer: Bench<Observer>, name: &str) -> &'static str {
             let wanted = Box::new(downloader::Wanted { name, of_hub });
             Ok(Input::Providers(messages::Token(1), wanted))
         }
+        "follow, unfollow" => Ok(Input::Unfollow(Follower::Splitter)),
+        "sharing" => Ok(Input::Sharing(NETWORK, OPEN)),
         "started" => Err(Signal::Started(Incarnation::default())),
         "down" => Err(Signal::down(CHILD, Exit::Killed)),
         "returned" => {
@@ -204,4 +215,69 @@ fn a_full_table_rejects_new_entries_and_keeps_those_it_has() {
     observer.tell(Input::Forget(known));
     observer.tell(fact(1));
     assert!(observer.actor.facts.contains_key(&KEY));
+}
+
+/// The receivers of the messages among these effects.
+fn receivers(effects: &[Effect]) -> Vec<Address> {
+    let to = |effect: &Effect| {
+        let Effect::Tell(message) = effect else {
+            panic!("{effect:?}")
+        };
+        message.to()
+    };
+    effects.iter().map(to).collect()
+}
+
+#[test]
+fn a_follower_is_told_each_change_of_a_network_and_nothing_else() {
+    let mut observer = observer();
+    let records = Address::GossipStore(NETWORK);
+    let network = |n| Input::Fact(FactKey::Network(NETWORK), Box::new(network_fact(n)));
+    let members = || {
+        Input::Fact(
+            FactKey::Members(NETWORK),
+            Fact::Members(<_>::default()).into(),
+        )
+    };
+    let mut told = |input| receivers(&observer.tell(input));
+    assert_eq!([told(network(1)), told(members())], [[]; 2]);
+    assert_eq!(told(Input::Follow(Follower::Splitter)), [records]);
+    assert_eq!(told(Input::Sharing(NETWORK, OPEN)), [Address::Splitter]);
+    assert_eq!(
+        told(Input::Follow(Follower::StageHost)),
+        [Address::StageHost]
+    );
+    assert_eq!(told(Input::Unfollow(Follower::StageHost)), []);
+    assert_eq!(told(members()), [Address::Splitter]);
+    assert_eq!(
+        [told(network(2)), told(Input::Sharing(NETWORK, OPEN))],
+        [[]; 2]
+    );
+    let (address, state) = (records, RUNNING);
+    assert_eq!(told(Input::Supervised { address, state }), [records]);
+
+    let view = Message::Splitter(messages::splitter::Input::Held(true));
+    observer.signal(Signal::returned(view, ReturnReason::Busy));
+    let again = kernel::Harness::next_deadline(&mut observer);
+    assert_eq!(receivers(&again), [Address::Splitter]);
+}
+
+#[test]
+fn a_view_names_the_networks_that_have_not_reported_yet() {
+    let (mut observer, late) = (observer(), NetworkId([8; 32]));
+    let (address, state) = (Address::Roster(late), RUNNING);
+    observer.tell(Input::Supervised { address, state });
+    observer.tell(Input::Follow(Follower::Splitter));
+    observer.tell(Input::Sharing(NETWORK, OPEN));
+    observer.tell(Input::Fact(
+        FactKey::Network(NETWORK),
+        Box::new(network_fact(1)),
+    ));
+    let members = Fact::Members(messages::MembersFact::default());
+    let told = observer.tell(Input::Fact(FactKey::Members(NETWORK), members.into()));
+    let [Effect::Tell(Message::Splitter(messages::splitter::Input::Network(view)))] = &told[..]
+    else {
+        panic!("{told:?}")
+    };
+    assert_eq!(view.all, [late]);
 }

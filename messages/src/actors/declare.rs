@@ -1,7 +1,8 @@
 //! How an actor is declared, and what follows from that.
 
 use crate::ports::{
-    control, engine, fetcher, idle_probe, lending_store, model_store, nostr, store,
+    control, engine, fetcher, idle_probe, lending_store, model_store, nostr, split_store,
+    stage_runner, store,
 };
 use crate::{Class, DeviceId, NetworkId, NodeId, RequestId, StreamId};
 use std::fmt::Display;
@@ -47,6 +48,8 @@ impl Uniform for idle_probe::Command {}
 impl Uniform for lending_store::Command {}
 impl Uniform for model_store::Command {}
 impl Uniform for nostr::Command {}
+impl Uniform for split_store::Command {}
+impl Uniform for stage_runner::Command {}
 impl Uniform for store::Command {}
 
 /// Declares actors, in the order of their addresses: `Name(id: Type), "name": what it is told =>

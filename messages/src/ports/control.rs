@@ -65,6 +65,8 @@ pub enum Answer {
     Library(Box<crate::library::Answer>),
     /// From the downloader.
     Downloads(Box<crate::downloader::Answer>),
+    /// From the splitter: a sentence for each name in `with`.
+    Helpers(Vec<String>),
 }
 
 /// One issued ticket.

@@ -18,6 +18,8 @@ pub enum Command {
     Step(Vec<JobId>),
     /// Forget this job; no effect where it is unknown.
     End(JobId),
+    /// From the splitter, about the run with this token. Only the engine of a split model gets it.
+    Split(crate::Token, crate::splitter::Update),
 }
 
 /// What an engine reports to its worker.

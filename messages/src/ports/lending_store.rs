@@ -17,8 +17,8 @@ pub enum Command {
     },
     /// Write. The answer is [`Saved`].
     Save(Box<Save>),
-    /// The terms have changed. The store passes them on to the parts of the node that share files
-    /// and lend memory, which have no mailbox.
+    /// The terms have changed. The store passes them on to the part of the node that shares files,
+    /// which has no mailbox.
     Terms(Terms),
 }
 

@@ -88,6 +88,8 @@ pub enum Command {
     },
     /// The same for the downloader, which gets the answer.
     Download(Box<crate::downloader::Question>),
+    /// From the splitter or the stage host.
+    Stage(super::stage_link::Command),
     /// Answer a peer's question, which came as [`Asked`](super::control::Command::Asked).
     Answer {
         /// The question.
@@ -204,6 +206,7 @@ impl Command {
             | Self::Ask { .. }
             | Self::Fetch { .. }
             | Self::Download(_)
+            | Self::Stage(_)
             | Self::Answer { .. }
             | Self::Dial { .. }
             | Self::Send { .. }

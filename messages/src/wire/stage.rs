@@ -20,8 +20,21 @@ pub const FRAME_BYTES_MAX: usize = PIECE_BYTES + 64;
 pub const TOKENS_MAX: usize = 512;
 /// Sequences of a model: llama.cpp's own limit.
 pub const SLOTS_MAX: usize = 256;
+/// Tokens of one sequence: the limit of a request.
+pub const CONTEXT_MAX: u32 = 131_072;
 /// Changes before one call: each sequence may end, be saved, and begin again.
 pub const CHANGES_MAX: usize = 8 * SLOTS_MAX;
+
+/// The bytes of these frames on the stream.
+#[must_use]
+pub fn encode(frames: &[impl Serialize]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for body in frames.iter().map(super::files::encode) {
+        bytes.extend(u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes());
+        bytes.extend(body);
+    }
+    bytes
+}
 
 /// A frame from the owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

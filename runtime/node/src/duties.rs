@@ -8,7 +8,6 @@ use crate::models::Models;
 use crate::networks::{JoinError, close_community, membership_of};
 use crate::nostr_keys::NostrKeys;
 use crate::presence::Presence;
-use crate::rules::RulesInForce;
 use crate::sharing::shares_files;
 use data_encoding::HEXLOWER;
 use driver_control::{About, Duties, Kept, Response, Role};
@@ -19,7 +18,6 @@ use host::{Clock, Locked, LogTail};
 use kernel::Child;
 use messages::activity::{LogLine, Page};
 use messages::catalog_publisher::Machine;
-use messages::lender::Status;
 use messages::ports::management::Secret;
 use messages::roster::Seed;
 use messages::{DeviceId, List, ModelId, Name, Neighbourhood, NetworkId, NodeId, Relay};
@@ -56,8 +54,6 @@ pub(crate) struct NodeDuties {
     pub(crate) front: Front,
     /// Nothing where it has no engine for model files.
     pub(crate) models: Option<Models>,
-    /// The stages that it computes for members.
-    pub(crate) helping: driver_llama::Helping,
 }
 
 impl NodeDuties {
@@ -73,6 +69,12 @@ impl NodeDuties {
     /// Whether one of its engines computes an answer.
     pub(crate) fn is_computing(&self) -> bool {
         self.models.iter().any(|it| it.engines.are_answering())
+    }
+
+    /// What its stage runner starts from.
+    pub(crate) fn stages(&self) -> Arc<driver_llama::Stages> {
+        let engines = self.models.as_ref().map(|it| Arc::clone(&it.engines));
+        Arc::new(driver_llama::Stages::new(self.home.clone(), engines))
     }
 
     /// The files of a model that it serves.
@@ -148,18 +150,6 @@ impl Duties for NodeDuties {
         if own.iter().all(Relay::is_nostr) {
             own.extend_from_slice(relays);
         }
-    }
-
-    fn describe_rules(&self, status: Status) -> Result<Response, String> {
-        let models = self.models.as_ref();
-        let in_force = RulesInForce {
-            rules: status.rules,
-            is_unsaved: status.is_unsaved,
-            is_idle_unknown: status.is_idle_unknown,
-            helpers: models.map(|it| it.partners.helpers()).unwrap_or_default(),
-        };
-        let json = serde_json::to_string(&in_force).map_err(|error| error.to_string())?;
-        Ok(Response::RulesInForce(json))
     }
 
     fn key_of(&self, network: NetworkId) -> Option<Secret> {

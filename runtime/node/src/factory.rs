@@ -5,7 +5,7 @@ use driver_control::{ControlConfig, ControlSocket, Socket};
 use driver_http::HttpGateway;
 use driver_idle::IdleProbe;
 use driver_iroh::{IrohConfig, IrohTransport};
-use driver_llama::{Engines, LlamaEngine, ModelStore};
+use driver_llama::{Engines, LlamaEngine, ModelStore, SplitStore, StageRunner, Stages};
 use driver_nostr::NostrClient;
 use driver_scripted::{ScriptedConfig, ScriptedEngine};
 use driver_store::RedbStore;
@@ -33,8 +33,32 @@ pub(crate) struct Factory {
     pub(crate) engine: Option<EngineConfig>,
     /// Nothing for the node of a community, which downloads nothing.
     pub(crate) fetcher: Option<Arc<FetcherConfig>>,
+    pub(crate) stages: Arc<Stages>,
     /// Other servers, each in the place of a device.
     pub(crate) upstreams: BTreeMap<DeviceId, Upstream>,
+}
+
+impl Factory {
+    fn engines(&self) -> Result<Arc<Engines>, &'static str> {
+        let engines = self.node.models.as_ref().map(|it| Arc::clone(&it.engines));
+        engines.ok_or("this node has no model files")
+    }
+
+    fn engine(&self, device: DeviceId, port: Port) -> Result<Box<dyn Driver>, String> {
+        if let Some(server) = self.upstreams.get(&device) {
+            return Ok(Box::new(UpstreamEngine::new(server.clone(), device, port)));
+        }
+        Ok(match &self.engine {
+            Some(EngineConfig::Scripted(config)) => Box::new(ScriptedEngine::new(*config, port)?),
+            Some(EngineConfig::Llama(engines)) => {
+                let config = engines.config_of(device);
+                let config =
+                    config.ok_or_else(|| format!("this node has no {}", port.address()))?;
+                Box::new(LlamaEngine::new(config, port))
+            }
+            None => return Err("this node has no engine".to_owned()),
+        })
+    }
 }
 
 impl DriverFactory for Factory {
@@ -56,35 +80,24 @@ impl DriverFactory for Factory {
                 };
                 Box::new(ControlSocket::new(config, port))
             }
-            Address::Engine(device) if self.upstreams.contains_key(&device) => {
-                let server = self.upstreams[&device].clone();
-                Box::new(UpstreamEngine::new(server, device, port))
-            }
-            Address::Engine(device) => match &self.engine {
-                Some(EngineConfig::Scripted(config)) => {
-                    Box::new(ScriptedEngine::new(*config, port)?)
-                }
-                Some(EngineConfig::Llama(engines)) => {
-                    let config = engines.config_of(device);
-                    let config = config.ok_or_else(|| format!("this node has no {at}"))?;
-                    Box::new(LlamaEngine::new(config, port))
-                }
-                None => return Err("this node has no engine".to_owned()),
-            },
+            Address::Engine(device) => self.engine(device, port)?,
             Address::Nostr(_) => {
                 let (own, user) = (node.nostr.node(), node.nostr.user());
                 Box::new(NostrClient::new(own, user, driver_iroh::pinned_tls, port))
             }
             Address::LendingStore => Box::new(LendingStore::new(node.lending.clone(), port)),
             Address::IdleProbe => {
-                let node = Arc::clone(node);
-                let is_computing = move || node.is_computing() || node.helping.is_helping();
+                let (node, stages) = (Arc::clone(node), Arc::clone(&self.stages));
+                let is_computing = move || node.is_computing() || stages.are_running();
                 Box::new(IdleProbe::new(Arc::new(is_computing), port))
             }
-            Address::ModelStore => {
-                let models = node.models.as_ref().ok_or("this node has no model files")?;
-                Box::new(ModelStore::new(Arc::clone(&models.engines), port))
-            }
+            Address::ModelStore => Box::new(ModelStore::new(self.engines()?, port)),
+            Address::SplitStore => Box::new(SplitStore::new(
+                self.engines()?,
+                driver_store::replace,
+                port,
+            )),
+            Address::StageRunner => Box::new(StageRunner::new(Arc::clone(&self.stages), port)),
             Address::Fetcher => {
                 let config = self.fetcher.clone().ok_or("this node downloads nothing")?;
                 Box::new(Fetcher::new(config, port))
@@ -92,6 +105,8 @@ impl DriverFactory for Factory {
             Address::Stream(_)
             | Address::Downloader
             | Address::Library
+            | Address::Splitter
+            | Address::StageHost
             | Address::Lender
             | Address::Worker(_)
             | Address::Roster(_)

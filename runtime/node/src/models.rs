@@ -1,7 +1,6 @@
 //! Starts the engines for model files.
 
 use crate::config::{Config, LlamaSettings, Options};
-use crate::splits::Partners;
 use driver_llama::plan::Capacity;
 use driver_llama::{Engines, EnginesConfig, SaveLines};
 use driver_store::served;
@@ -14,7 +13,6 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) struct Models {
     pub(crate) engines: Arc<Engines>,
-    pub(crate) partners: Arc<Partners>,
     pub(crate) library: library::Seed,
     /// Bytes that models may use on GPUs.
     pub(crate) vram: u64,
@@ -35,26 +33,20 @@ impl Models {
             tracing::warn!("{}: {error}", home.join(platform::home::SERVED).display());
             Vec::new()
         });
-        let partners = Arc::new(Partners::new(home, command, settings));
         let engines = Engines::start(EnginesConfig {
             home: home.to_owned(),
             command: command.clone(),
             settings: settings.clone(),
             machine,
             helpers: options.helpers.clone(),
-            members: Arc::clone(&partners) as _,
             is_confined: !options.is_unconfined,
             references: config.models.clone(),
             served,
             save: Arc::new(ServedFile(home.to_owned())),
         })?;
-        if let Some(room) = engines.room_for_splits()? {
-            let _ = partners.left.set(room);
-        }
         let hub = options.hub.endpoint().to_owned();
         Ok(Self {
             engines,
-            partners,
             library: library::Seed { hub },
             vram,
         })

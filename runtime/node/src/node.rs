@@ -273,7 +273,6 @@ impl Node {
             home: home.path().to_owned(),
             front,
             models,
-            helping: driver_llama::Helping::default(),
         });
         let factory = Factory {
             node: Arc::clone(&duties),
@@ -281,6 +280,7 @@ impl Node {
             socket,
             engine,
             fetcher,
+            stages: duties.stages(),
             upstreams,
         };
         let (system, look) = start_actors(factory, workers).await?;
@@ -447,6 +447,8 @@ async fn start_actors(
         machine: duties.machine.clone(),
         control: true,
         downloads: factory.fetcher.is_some(),
+        splits: duties.models.is_some(),
+        stages: true,
         library: duties.models.as_ref().map(|it| it.library.clone()),
     };
     let children = plan.children();
@@ -462,11 +464,6 @@ async fn start_actors(
     let mut look = ReadinessCheck::begin(directory, expected, &duties.home, &duties.ready).await;
     let (presence, log) = (Arc::clone(&duties.presence), duties.log.clone());
     look.spawn(keep_noting(presence, log, Arc::clone(directory)));
-    if let Some(models) = &duties.models {
-        let _ = models.partners.node.set(Arc::downgrade(&duties));
-        look.spawn(crate::splits::keep_advising(models.clone()));
-    }
-    look.spawn(crate::helping::keep_removing_stages(Arc::clone(&duties)));
     look.spawn(keep_asking(duties));
     Ok((system, look))
 }
@@ -608,14 +605,9 @@ fn workers_of(
     devices.into_iter().chain(others).map(worker).collect()
 }
 
-/// The transport that gives members answers, files and stages, by this node's rules.
+/// The transport that gives members answers and files, by this node's rules.
 fn lending_by(duties: &Arc<NodeDuties>, transport: IrohConfig) -> IrohConfig {
-    let models = duties.models.as_ref();
     IrohConfig {
-        stages: models
-            .map(|it| Arc::clone(&it.partners.stages))
-            .unwrap_or_default(),
-        stage_host: Some(Arc::clone(duties) as _),
         library: Some(Arc::clone(duties) as _),
         is_metered: true,
         ..transport

@@ -1,66 +1,13 @@
 //! Where a model is cut: the memory that each side takes, and the speed to expect.
 
 use messages::Micros;
+use messages::splitter::{Costs, Layer, Plan, Requirements};
 use messages::wire::stage::{Offer, Stage, TOKENS_MAX};
 use std::ops::Range;
 
-/// What the parts of a model cost, by the header of its file.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Costs {
-    /// Its layers.
-    pub layers: Vec<Layer>,
-    /// A cut is at a multiple of this, because the kinds of its layers repeat after so many.
-    pub period: u32,
-    /// Bytes of the weights behind the last layer.
-    pub head: u64,
-    /// Bytes of the embeddings, where they are not those weights. They stay in main memory.
-    pub table: u64,
-    /// Numbers of a row.
-    pub width: u32,
-    /// Numbers for each token in the widest place within a layer.
-    pub widest: u64,
-    /// Tokens of the vocabulary.
-    pub vocabulary: u64,
-    /// Bytes that a layer caches for each token.
-    pub cell: u64,
-}
-
-/// One layer of a model.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Layer {
-    /// Bytes of its weights.
-    pub bytes: u64,
-    /// Those of them that one token uses: a mixture has experts that it does not.
-    pub active: u64,
-    /// The tokens that it sees, if it has a sliding window.
-    pub window: Option<u32>,
-}
-
-/// How the owner's user wants the model to be run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wish {
-    /// Tokens of a request at most.
-    pub context: u32,
-    /// Whether no shorter context will do.
-    pub keeps_context: bool,
-    /// Requests that are computed at once.
-    pub slots: u32,
-    /// Whether each request is computed alone, in cells of its own.
-    pub exact: bool,
-}
-
-/// What goes where.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Plan {
-    /// The helper's part. The length of its file is left to the driver.
-    pub stage: Stage,
-    /// Bytes of memory that the owner takes when the context is full.
-    pub owner: u64,
-    /// The same for the helper.
-    pub helper: u64,
-    /// The time to expect for each token of a single answer.
-    pub token: Micros,
-}
+/// The arithmetic of a model with these costs.
+#[derive(Clone, Copy, Debug)]
+pub struct Planner<'a>(pub &'a Costs);
 
 /// Why two computers cannot hold a model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +18,7 @@ pub enum Shortage {
     Helper(u64),
 }
 
-impl Costs {
+impl Planner<'_> {
     /// Bytes that a helper takes for a stage when its context is full.
     #[must_use]
     pub fn helper(&self, stage: Stage, is_gpu: bool) -> u64 {
@@ -83,15 +30,15 @@ impl Costs {
     #[must_use]
     pub fn owner(&self, stage: Stage, is_gpu: bool) -> u64 {
         let rows = u64::from(stage.slots) + u64::from(GUESSES_MAX);
-        let logits = product([self.vocabulary, rows, NUMBER]);
+        let logits = product([self.0.vocabulary, rows, NUMBER]);
         let own = if is_gpu {
             sum([GPU_DRIVER, logits])
         } else {
-            let vocabulary = product([self.vocabulary, TOKEN]);
-            sum([PROCESS, self.table, vocabulary, logits])
+            let vocabulary = product([self.0.vocabulary, TOKEN]);
+            sum([PROCESS, self.0.table, vocabulary, logits])
         };
         let layers = self.range(stage.layers..self.count(), stage);
-        sum([layers, self.head, own])
+        sum([layers, self.0.head, own])
     }
 
     /// The plan with the longest context that fits. Of its cuts it takes one whose file the helper
@@ -102,15 +49,16 @@ impl Costs {
     /// Which of the two lacks memory.
     pub fn plan(
         &self,
-        wish: Wish,
-        (owner, helper): (Offer, Offer),
+        wanted: Requirements,
+        owner: Offer,
+        helper: Offer,
         trip: Micros,
     ) -> Result<Plan, Shortage> {
         let plan_of = |stage: Stage| {
             let active = |layers: &[Layer]| sum(layers.iter().map(|layer| layer.active));
-            let (first, last) = self.layers.split_at(stage.layers as usize);
+            let (first, last) = self.0.layers.split_at(stage.layers as usize);
             let first = time(active(first), helper.speed);
-            let last = time(sum([active(last), self.head]), owner.speed);
+            let last = time(sum([active(last), self.0.head]), owner.speed);
             Plan {
                 stage,
                 owner: self.owner(stage, owner.is_gpu),
@@ -119,8 +67,8 @@ impl Costs {
             }
         };
         let mut shortage = Shortage::Owner(u64::MAX);
-        for context in wish.contexts() {
-            let mut plans: Vec<Plan> = self.stages(wish, context).map(plan_of).collect();
+        for context in contexts(wanted) {
+            let mut plans: Vec<Plan> = self.stages(wanted, context).map(plan_of).collect();
             let least = plans.iter().map(|plan| plan.owner).min();
             plans.retain(|plan| plan.owner <= owner.room);
             shortage = match plans.iter().map(|plan| plan.helper).min() {
@@ -142,18 +90,18 @@ impl Costs {
     }
 
     fn count(&self) -> u32 {
-        u32::try_from(self.layers.len()).unwrap_or(u32::MAX)
+        u32::try_from(self.0.layers.len()).unwrap_or(u32::MAX)
     }
 
     /// Each stage that leaves the owner a layer.
-    fn stages(&self, wish: Wish, context: u32) -> impl Iterator<Item = Stage> {
-        let period = self.period.max(1);
+    fn stages(&self, wanted: Requirements, context: u32) -> impl Iterator<Item = Stage> {
+        let period = self.0.period.max(1);
         let cuts = (period..self.count()).step_by(period as usize);
         cuts.map(move |layers| Stage {
             layers,
             context,
-            slots: wish.slots,
-            exact: wish.exact,
+            slots: wanted.slots,
+            exact: wanted.exact,
             bytes: 0,
         })
     }
@@ -164,6 +112,7 @@ impl Costs {
         let (sharing, caches) = if stage.exact { (1, slots) } else { (slots, 1) };
         let cells = u64::from(stage.context).next_multiple_of(CELLS);
         let layers = self
+            .0
             .layers
             .iter()
             .take(layers.end as usize)
@@ -171,10 +120,10 @@ impl Costs {
         let one = |layer: &Layer| {
             let seen = layer.window.map(|it| u64::from(it) * sharing + batch);
             let seen = seen.map_or(cells, |seen| seen.next_multiple_of(CELLS).min(cells));
-            sum([layer.bytes, product([seen, caches, self.cell])])
+            sum([layer.bytes, product([seen, caches, self.0.cell])])
         };
-        let rows = product([ROWS, u64::from(self.width)]);
-        let numbers = sum([product([WIDEST, self.widest]), rows, cells]);
+        let rows = product([ROWS, u64::from(self.0.width)]);
+        let numbers = sum([product([WIDEST, self.0.widest]), rows, cells]);
         sum([
             sum(layers.map(one)),
             product([numbers, batch.min(cells), NUMBER]),
@@ -182,20 +131,28 @@ impl Costs {
     }
 }
 
-impl Wish {
-    /// The contexts to try, the longest first.
-    fn contexts(self) -> impl Iterator<Item = u32> {
-        let longest = if self.keeps_context {
-            self.context
-        } else {
-            self.context.min(CONTEXT_MOST)
-        };
-        let shorter = move |context: &u32| {
-            let may_shrink = !self.keeps_context && *context > CONTEXT_LEAST;
-            may_shrink.then(|| (context / 2).max(CONTEXT_LEAST))
-        };
-        std::iter::successors(Some(longest), shorter)
+/// The contexts to try, the longest first.
+fn contexts(wanted: Requirements) -> impl Iterator<Item = u32> {
+    let longest = if wanted.keeps_context {
+        wanted.context
+    } else {
+        wanted.context.min(CONTEXT_MOST)
+    };
+    let shorter = move |context: &u32| {
+        let may_shrink = !wanted.keeps_context && *context > CONTEXT_LEAST;
+        may_shrink.then(|| (context / 2).max(CONTEXT_LEAST))
+    };
+    std::iter::successors(Some(longest), shorter)
+}
+
+/// Bytes that a computer has for the states of ended requests, beside a stage that takes so many.
+#[must_use]
+pub fn state_cache(computer: Offer, taken: u64) -> u64 {
+    if computer.is_gpu {
+        return STATE_CACHE_MAX;
     }
+    let half_of_rest = computer.room.saturating_sub(taken) / 2;
+    half_of_rest.min(taken).min(STATE_CACHE_MAX)
 }
 
 /// Bytes as users read them, rounded up by 1 % at most from 100 MiB: `1.53 GiB`, `17.4 GiB`.
@@ -254,3 +211,5 @@ const ABOUT: u64 = 10;
 const CONTEXT_MOST: u32 = 32_768;
 /// A shorter context is of no use for chats.
 pub const CONTEXT_LEAST: u32 = 2_048;
+/// Some conversations of a large model. With GPUs they are in main memory.
+const STATE_CACHE_MAX: u64 = 1 << 30;

@@ -7,6 +7,8 @@
 //! ├─ lender       who may use this computer; its idle probe
 //! ├─ library      which models it serves; their store
 //! ├─ downloader   which models it fetches; its fetcher
+//! ├─ splitter     who helps with its split models; its store
+//! ├─ stage-host   the stages that it computes for members; their runner
 //! ├─ transport    one endpoint for all networks
 //! ├─ gateway      Router, HTTP server, control socket; requests [dynamic]: RequestProxy
 //! ├─ inference    per device: engine and InferenceWorker
@@ -52,6 +54,8 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> 
         Seed::Lender => erased(::lender::Lender::new(ctx)),
         Seed::Library(seed) => erased(::library::Library::new(seed.clone(), ctx)),
         Seed::Downloader => erased(::downloader::Downloader::new(ctx)),
+        Seed::Splitter(seed) => erased(::splitter::Splitter::new(seed.clone(), ctx)),
+        Seed::StageHost(seed) => erased(::stage_host::StageHost::new(seed.clone(), ctx)),
         Seed::Driver => return Err(NotAMachine),
     })
 }
@@ -71,6 +75,10 @@ pub struct Plan {
     pub library: Option<messages::library::Seed>,
     /// Whether it can download models.
     pub downloads: bool,
+    /// Whether it can split its models over two computers.
+    pub splits: bool,
+    /// Whether members can ask it to compute a stage.
+    pub stages: bool,
 }
 
 impl Plan {
@@ -95,6 +103,21 @@ impl Plan {
         if self.downloads {
             children.push(Child::driver(Address::Fetcher));
             children.push(Child::new(Address::Downloader, Seed::Downloader));
+        }
+        let networks = || self.networks.iter().map(|it| it.network).collect();
+        if self.splits {
+            let seed = messages::splitter::Seed {
+                networks: networks(),
+            };
+            children.push(Child::driver(Address::SplitStore));
+            children.push(Child::new(Address::Splitter, Seed::Splitter(seed)));
+        }
+        if self.stages {
+            let seed = messages::stage_host::Seed {
+                networks: networks(),
+            };
+            children.push(Child::driver(Address::StageRunner));
+            children.push(Child::new(Address::StageHost, Seed::StageHost(seed)));
         }
         if self.control {
             children.push(Child::driver(Address::Control));

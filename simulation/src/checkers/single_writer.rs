@@ -9,7 +9,7 @@ use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
 use messages::observer::{FactKey, Input as Observed};
 use messages::ports::store::{Command as Stored, Key, Table};
-use messages::ports::{control, gateway, stream, transport};
+use messages::ports::{control, engine, gateway, stage_link, stream, transport};
 use messages::wire::latest::{Gossip, TreeMessage};
 use messages::{
     Address, DeviceId, Message, NetworkId, RecordKey, Signature, SignedRecord, Stamp,
@@ -139,6 +139,12 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::Observer(input) => observer_hears(who, input),
         Message::Transport(command) => transport_hears(who, command),
         Message::Stream(_, command) => stream_hears(who, command),
+        Message::Engine(_, engine::Command::Split(..)) | Message::SplitStore(_) => {
+            who == Address::Splitter
+        }
+        Message::Splitter(input) => splitter_hears(who, input),
+        Message::StageHost(input) => stage_host_hears(who, input),
+        Message::StageRunner(_) => who == Address::StageHost,
         Message::Engine(device, _) => who == Address::Worker(*device),
         Message::Gateway(command) => gateway_hears(who, command),
         Message::Store(Stored::Load(asker)) => who == asker.address(),
@@ -166,6 +172,41 @@ fn is_written_by(who: Address, message: &Message) -> bool {
     }
 }
 
+fn splitter_hears(who: Address, input: &messages::splitter::Input) -> bool {
+    use messages::splitter::Input;
+    who == match input {
+        Input::Begin(run, _) | Input::Call(run, _) | Input::End(run) => Address::Engine(run.device),
+        Input::Link(..) => Address::Transport,
+        Input::Store(_) => Address::SplitStore,
+        Input::Network(_) => Address::Observer,
+        Input::Held(_) => Address::Lender,
+        Input::Helpers(_) => Address::Control,
+    }
+}
+
+fn stage_host_hears(who: Address, input: &messages::stage_host::Input) -> bool {
+    use messages::stage_host::Input;
+    who == match input {
+        Input::Accepted { .. } | Input::Link(..) => Address::Transport,
+        Input::Runner(_) => Address::StageRunner,
+        Input::Network(_) => Address::Observer,
+        Input::Terms(_) => Address::Lender,
+    }
+}
+
+/// The actor at the end of a connection that a command is about.
+fn actor_of(command: &stage_link::Command) -> Address {
+    let is_owner = *command == stage_link::Command::Reset(stage_link::End::Owner)
+        || command
+            .link()
+            .is_some_and(|link| link.0 == stage_link::End::Owner);
+    if is_owner {
+        Address::Splitter
+    } else {
+        Address::StageHost
+    }
+}
+
 fn downloader_hears(who: Address, input: &messages::downloader::Input) -> bool {
     use messages::downloader::Input;
     who == match input {
@@ -188,6 +229,8 @@ fn lender_hears(who: Address, input: &lender::Input) -> bool {
         Input::Close(work) => entrance(*work),
         Input::Models(_) => Address::Gateway,
         Input::Attach(network) => Address::Publisher(*network),
+        Input::AttachSplitter => Address::Splitter,
+        Input::AttachStageHost => Address::StageHost,
         Input::Admin { .. } => Address::Control,
         Input::Loaded(_) | Input::Saved(_) => Address::LendingStore,
         Input::Sample(_) => Address::IdleProbe,
@@ -249,6 +292,7 @@ fn transport_hears(who: Address, command: &transport::Command) -> bool {
         | Command::Fetch { .. }
         | Command::Answer { .. } => who == Address::Control,
         Command::Held(_) => who == Address::Lender,
+        Command::Stage(command) => who == actor_of(command),
         Command::Download(_) => who == Address::Downloader,
         Command::Send { network, .. } | Command::Open { network, .. } => {
             matches!(who, Address::Session(of, _) if of == *network)
@@ -351,6 +395,7 @@ fn records_hear(who: Address, network: NetworkId, input: &gossip_store::Input) -
             who == Address::Session(network, *peer)
         }
         Input::Admin { .. } => matches!(who, Address::Gateway | Address::Control),
+        Input::Observe => who == Address::Observer,
         // No actor of the node does so yet: tests and scenarios do.
         Input::Publish(_) => false,
     }
@@ -420,6 +465,8 @@ fn observer_hears(who: Address, input: &Observed) -> bool {
         }
         // Only the switchboard sends this, and it is not an actor.
         Observed::Supervised { .. } => false,
+        Observed::Follow(follower) | Observed::Unfollow(follower) => who == follower.address(),
+        Observed::Sharing(network, _) => who == Address::GossipStore(*network),
         Observed::Providers(..) => who == Address::Downloader,
         Observed::Query { .. } => matches!(who, Address::Gateway | Address::Control),
     }

@@ -178,6 +178,10 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         | Address::Library
         | Address::Downloader
         | Address::Fetcher
+        | Address::Splitter
+        | Address::SplitStore
+        | Address::StageHost
+        | Address::StageRunner
         | Address::ModelStore => true,
     }
 }

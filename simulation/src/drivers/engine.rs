@@ -3,6 +3,8 @@
 //! It fails as engines do: it accepts commands without an answer, stalls for a while, reads prompts
 //! slowly, or loses its process and has to load again.
 
+mod split;
+
 use super::DriverOut;
 use crate::event::{Driven, Time};
 use crate::models::Model;
@@ -92,6 +94,7 @@ pub(crate) struct Engine {
     chunks: u64,
     jobs: BTreeMap<JobId, Progress>,
     stall: Option<Stall>,
+    split: Option<split::Split>,
     /// Whether it accepts commands without an answer.
     pub(crate) wedged: bool,
     /// Tokens drawn since it started.
@@ -116,6 +119,10 @@ enum Work {
     Read(Box<Job>, u64),
     /// The end of a stall.
     Resume,
+    /// A split model waits for its helper.
+    Beat,
+    /// A split model looks for a helper again.
+    Split,
 }
 
 #[derive(Debug)]
@@ -137,6 +144,11 @@ impl Engine {
         }
     }
 
+    /// Its model is split with one of these helpers.
+    pub(crate) fn split_with(&mut self, with: Vec<String>) {
+        self.split = Some(split::Split::new(super::stages::model(with)));
+    }
+
     pub(crate) fn command(&mut self, now: Time, command: Command, out: &mut DriverOut) {
         if let Some(stall) = &mut self.stall {
             return stall.told.push(command);
@@ -146,7 +158,9 @@ impl Engine {
                 self.jobs.clear();
                 self.under_way.clear();
                 self.start(self.loaded.saturating_sub(now), Work::Load, out);
+                self.attach_split(out);
             }
+            Command::Split(run, update) => self.on_update(run, update, out),
             Command::Begin(job) => self.begin(job, out),
             Command::Step(jobs) => {
                 let further = self.device.further_us * (jobs.len() as u64).saturating_sub(1);
@@ -245,17 +259,24 @@ impl Engine {
     fn done(&mut self, work: Work, out: &mut DriverOut) {
         match work {
             Work::Load => self.is_ready(out),
-            Work::Step(jobs) => {
-                self.chunks += 1;
-                let stepped = jobs.into_iter().map(|job| self.draw(job)).collect();
-                self.event(Event::Stepped(stepped), out);
-            }
+            Work::Step(jobs) => self.step_when_helped(jobs, out),
+            Work::Beat => self.beat(out),
+            Work::Split => self.ensure_run(out),
             Work::Read(job, left) => self.read(job, left, out),
             Work::Resume => {}
         }
     }
 
+    fn finish_step(&mut self, jobs: Vec<JobId>, out: &mut DriverOut) {
+        self.chunks += 1;
+        let stepped = jobs.into_iter().map(|job| self.draw(job)).collect();
+        self.event(Event::Stepped(stepped), out);
+    }
+
     fn is_ready(&self, out: &mut DriverOut) {
+        if self.split.as_ref().is_some_and(|it| !it.is_helped()) {
+            return;
+        }
         let mut advert = self.device.model.advert();
         advert.compute.resumable &= !self.device.no_token_ids;
         advert.lineage.sees = self.device.sees;

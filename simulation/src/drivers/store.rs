@@ -170,6 +170,8 @@ pub(crate) struct Disk {
     pub(crate) library: super::model_store::Files,
     /// And the downloader's.
     pub(crate) downloads: super::fetcher::Files,
+    /// And those of split models.
+    pub(crate) splits: super::stages::Files,
 }
 
 impl Disk {

@@ -70,6 +70,7 @@ pub(crate) struct Transport {
     streams: BTreeMap<StreamId, Stream>,
     /// The packets that this node does not read.
     unread: Vec<Packet>,
+    pub(crate) stages: super::stage_links::StageLinks,
 }
 
 #[derive(Debug)]
@@ -117,6 +118,16 @@ impl Transport {
         }
     }
 
+    /// The networks in which a session has admitted this peer.
+    pub(crate) fn that_admit(&self, peer: NodeId) -> Vec<NetworkId> {
+        let links = self
+            .links
+            .values()
+            .filter(|it| it.peer == peer && it.is_admitted);
+        let networks = BTreeSet::from_iter(links.flat_map(|link| link.carried.keys().copied()));
+        networks.into_iter().collect()
+    }
+
     /// Every open stream. Streams end with the endpoint.
     pub(crate) fn stream_addresses(&self) -> Vec<Address> {
         self.streams.keys().copied().map(Address::Stream).collect()
@@ -145,6 +156,7 @@ impl Transport {
             | Command::Ask { .. }
             | Command::Fetch { .. }
             | Command::Answer { .. } => {}
+            Command::Stage(command) => self.stages.command(ctx.now, command, ctx.out),
             Command::Download(question) => {
                 let answer = Driven::MemberAnswers(question);
                 ctx.out.later.push((super::fetcher::MEMBER_US, answer));
@@ -174,6 +186,9 @@ impl Transport {
         let Signal::Returned { message, why } = signal else {
             return;
         };
+        if let Some(link) = messages::ports::stage_link::Link::of(&message) {
+            return self.stages.lose(link, ctx.out);
+        }
         let Message::Session(network, _, input) = *message else {
             return;
         };

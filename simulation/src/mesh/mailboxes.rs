@@ -8,13 +8,14 @@ use messages::observer::FactKey;
 use messages::peer_session::LinkLoss;
 use messages::ports::{fetcher, idle_probe, lending_store, model_store};
 use messages::ports::{gateway, store, transport};
+use messages::ports::{split_store, stage_link, stage_runner};
 use messages::request_proxy::Failure;
 use messages::{
     Address, DeviceId, LinkId, List, Message, NetworkId, NodeId, RequestId, Token,
     catalog_publisher, gossip_store, inference_worker, observer, peer_session, request_proxy,
     roster, router,
 };
-use messages::{downloader, lender};
+use messages::{downloader, lender, splitter, stage_host};
 
 impl Mesh {
     /// Sends this message until its recipient's mailbox has no room for more data or, with
@@ -75,6 +76,7 @@ impl Mesh {
 
 /// A message that the actor takes for a late one about something long over: it has no effect but to
 /// occupy the mailbox. All are of the class that a mailbox admits even into its reserve.
+#[expect(clippy::too_many_lines, reason = "an arm for each actor")]
 fn late_update(who: Address) -> Option<Message> {
     let (network, peer) = (NetworkId([9; 32]), NodeId([9; 32]));
     let request = RequestId { boot: 0, n: 0 };
@@ -132,6 +134,18 @@ fn late_update(who: Address) -> Option<Message> {
             downloader::Providers::Nobody,
         )),
         Address::Fetcher => Message::Fetcher(fetcher::Command::End(Token(0))),
+        Address::Splitter => {
+            let (device, token) = (NO_DEVICE, Token(0));
+            Message::Splitter(splitter::Input::End(splitter::Run { device, token }))
+        }
+        Address::SplitStore => {
+            let (model, advice) = (String::new(), String::new());
+            Message::SplitStore(split_store::Command::Advise { model, advice })
+        }
+        Address::StageHost => {
+            Message::StageHost(stage_host::Input::Link(Token(0), stage_link::Event::Sent))
+        }
+        Address::StageRunner => Message::StageRunner(stage_runner::Command::End(Token(0))),
         // An engine takes its commands at once, and keeps them while it stands still.
         Address::Engine(_)
         | Address::Stream(_)

@@ -56,7 +56,10 @@ impl Mesh {
                 neighbourhood: self.world.plan.neighbourhood,
                 nostr: Some(key_of(me)),
                 revokes_unknown: node == owner && self.is_community(),
-                computer: messages::Name::default(),
+                computer: match self.world.plan.splits.is_empty() {
+                    true => messages::Name::default(),
+                    false => messages::Name::new(&Self::computer_name(node)),
+                },
             }
         };
         let networks = &self.world.plan.networks;

@@ -53,6 +53,10 @@ impl File {
                 "a tail has up to a thousand of a thousand packets",
             ),
             (
+                (mesh.split.iter()).all(|it| mesh.engines.contains(&it.node)),
+                "the node of a split model is among the engines",
+            ),
+            (
                 owner == Some(&0) && !networks.iter().any(Vec::is_empty),
                 "a network has members, its owner first; the first one's is 0",
             ),
@@ -71,6 +75,7 @@ impl File {
         let groups = groups.into_iter().chain(networks);
         let groups = groups.chain(boxes.map(|nat| &nat.before));
         let groups = groups.chain(controllers.clone().map(|of| &of.lets_in));
+        let groups = groups.chain(mesh.split.iter().map(|of| &of.with));
         let single = controllers.map(|of| of.node);
         let single = single.chain(mesh.expires.iter().map(|of| of.node));
         let single = single.chain(mesh.clock.iter().map(|of| of.node));
@@ -223,6 +228,7 @@ impl File {
             | Fault::Pause(node)
             | Fault::Resume(node)
             | Fault::Limit { node, .. }
+            | Fault::LendMemory { node, .. }
             | Fault::Download { node, .. }
             | Fault::ForgetDownload { node, .. }
             | Fault::Hub { node, .. }
@@ -360,6 +366,8 @@ impl File {
             | Expectation::Waiting(NumberAt { node, .. })
             | Expectation::Unsent(NumberAt { node, .. })
             | Expectation::FromHub(NumberAt { node, .. })
+            | Expectation::Lent(NumberAt { node, .. })
+            | Expectation::Stages(NumberAt { node, .. })
             | Expectation::Queued(NumberAt { node, .. })
             | Expectation::Dials(NumberAt { node, .. })
             | Expectation::Records(NumberAt { node, .. })

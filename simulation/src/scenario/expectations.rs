@@ -87,6 +87,12 @@ impl Run<'_> {
             Expectation::FromHub(at) => self.number("MiB from the hub", at, |node| {
                 self.mesh.downloads(node).bytes_from_hub.div_ceil(1 << 20)
             }),
+            Expectation::Lent(at) => self.number("GiB lent", at, |node| {
+                self.mesh.lent(node).div_ceil(1 << 30)
+            }),
+            Expectation::Stages(at) => {
+                self.number("stages", at, |node| self.mesh.stages(node) as u64)
+            }
             Expectation::Alive { node, actor } => self.alive(node, actor),
             Expectation::Agree(nodes) => self.agree(nodes),
             Expectation::Records(at) => {

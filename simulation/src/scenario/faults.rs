@@ -109,6 +109,9 @@ impl Run<'_> {
             Fault::WrongFile(node) => self.at(node, |mesh, at| {
                 !replace(&mut mesh.downloads_mut(at).gives_wrong_file, true)
             }),
+            Fault::LendMemory { node, gib } => {
+                self.on(node, Mesh::is_up, |mesh, at| mesh.lend_memory(at, *gib))
+            }
             Fault::Permit { node, tool, mode } => self.at(node, |mesh, at| {
                 mesh.is_up(at) && mesh.permit(at, tool, *mode)
             }),
@@ -135,7 +138,10 @@ impl Run<'_> {
             self.fault_history.revoked.remove(&node);
         }
         self.fault_history.engines_stood |= makes_engines_stand(fault);
-        self.fault_history.has_rules |= matches!(fault, Fault::Pause(_) | Fault::Limit { .. });
+        self.fault_history.has_rules |= matches!(
+            fault,
+            Fault::Pause(_) | Fault::Limit { .. } | Fault::LendMemory { .. }
+        );
         self.fault_history.has_model_files |= matches!(fault, Fault::PutModel { .. });
         self.fault_history.has_downloads |= matches!(fault, Fault::Download { .. });
         self.fault_history.has_streams |= matches!(fault, Fault::Streams(_));
@@ -306,6 +312,10 @@ impl Run<'_> {
             Actor::ModelStore => matches!(who, Address::ModelStore),
             Actor::Downloader => matches!(who, Address::Downloader),
             Actor::Fetcher => matches!(who, Address::Fetcher),
+            Actor::Splitter => matches!(who, Address::Splitter),
+            Actor::SplitStore => matches!(who, Address::SplitStore),
+            Actor::StageHost => matches!(who, Address::StageHost),
+            Actor::StageRunner => matches!(who, Address::StageRunner),
             Actor::Any => !matches!(who, Address::Proxy(_) | Address::Stream(_)),
             Actor::EngineOf(device) => who == Address::Engine(DeviceId(*device)),
             Actor::WorkerOf(device) => who == Address::Worker(DeviceId(*device)),
@@ -336,6 +346,10 @@ impl Run<'_> {
             Address::ModelStore => Actor::ModelStore,
             Address::Downloader => Actor::Downloader,
             Address::Fetcher => Actor::Fetcher,
+            Address::Splitter => Actor::Splitter,
+            Address::SplitStore => Actor::SplitStore,
+            Address::StageHost => Actor::StageHost,
+            Address::StageRunner => Actor::StageRunner,
             Address::Roster(_) => Actor::Roster,
             Address::GossipStore(_) => Actor::Records,
             Address::Publisher(_) => Actor::Publisher,

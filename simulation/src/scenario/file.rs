@@ -111,6 +111,10 @@ pub(crate) struct MeshPart {
     /// The nodes that serve the model `second`, on a device of its own.
     #[serde(default)]
     pub(crate) second: Vec<usize>,
+    /// The nodes among `engines` whose model is split. It has eight layers of a gibibyte, and each
+    /// node has six gibibytes free.
+    #[serde(default)]
+    pub(crate) split: Vec<SplitPart>,
     /// The nodes that are off until a fault starts them.
     #[serde(default)]
     pub(crate) absent: Vec<usize>,
@@ -182,6 +186,19 @@ pub(crate) struct MeshPart {
     pub(crate) nostr: Option<Span>,
     /// The delay from the relay of a community to every node. It takes the place of `nostr`.
     pub(crate) community: Option<Span>,
+}
+
+/// A node whose model is split.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SplitPart {
+    /// The node's number.
+    pub(crate) node: usize,
+    /// The helpers that its user has named.
+    pub(crate) with: Vec<usize>,
+    /// Whether the user has written their names. By default the user has written their ids.
+    #[serde(default)]
+    pub(crate) by_name: bool,
 }
 
 /// The line between a node and the network, which all connections of the node share.

@@ -9,7 +9,7 @@ use super::file::{
     AccessPart, AskPart, ClockPart, ExpectPart, FaultPart, File, NatKind, NatPart, Trigger,
 };
 use super::values::{Span, each_of, ensure, points};
-use crate::builder::section;
+use crate::builder::{SplitPlan, section};
 use crate::drivers::nostr::NostrRelay;
 use crate::network::Rates;
 use crate::{Clock, Costs, Latency, MeshBuilder, Nat, PathModel, Tail};
@@ -225,6 +225,12 @@ impl Plan {
             .first_release(&part.first_release);
         builder.second.clone_from(&part.second);
         builder.networks.clone_from(&part.networks);
+        for split in &part.split {
+            let (with, by_name) = (split.with.clone(), split.by_name);
+            builder
+                .splits
+                .insert(split.node, SplitPlan { with, by_name });
+        }
         builder.shuffled = part.shuffled;
         builder.one_ticket = part.one_ticket;
         builder.step = part.step.map_or(builder.step, |span| span.0);

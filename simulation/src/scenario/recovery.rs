@@ -37,6 +37,8 @@ const TOLD: Micros = secs(1);
 const REFUSED: Micros = secs(31);
 /// By then a library has been retried, and has digested every large file of a seed.
 const LIBRARY: Micros = secs(300);
+/// By then parked actors run again, two nodes have met, and a helper has been asked again.
+const SPLIT: Micros = secs(180);
 /// By then a download has left its members and has finished from the hub.
 const DOWNLOAD: Micros = secs(60);
 /// The first try may find its downloader parked, and the second a member's wrong bytes in its file.
@@ -199,6 +201,9 @@ impl<'a> Recovery<'a> {
         if self.fault_history.has_rules {
             self.lift_rules(&all);
         }
+        if !self.mesh.world.plan.splits.is_empty() {
+            self.finish_splits(&all);
+        }
         if self.fault_history.has_downloads {
             self.finish_downloads(&all);
         }
@@ -206,6 +211,39 @@ impl<'a> Recovery<'a> {
         if self.fault_history.has_model_files && !self.mesh.run_until(LIBRARY, are_settled) {
             let what = "a library has not checked its files, or not stored its changes";
             self.failures.push(what.to_owned());
+        }
+    }
+
+    /// A model finds its named helper again, if the two can meet. Then its user serves it whole,
+    /// because the other helpers may all be gone, and no memory stays lent.
+    fn finish_splits(&mut self, all: &[NodeIndex]) {
+        for (owner, split) in self.mesh.world.plan.splits.clone() {
+            let is_in = |node: &NodeIndex| self.core.members.contains(node);
+            let can_help = |helper: &&NodeIndex| {
+                is_in(&owner) && is_in(helper) && self.core.must_meet(owner, **helper)
+            };
+            if let Some(&helper) = split
+                .with
+                .iter()
+                .find(can_help)
+                .filter(|_| !self.core.is_bounded)
+            {
+                let end = self.mesh.time() + SPLIT.0;
+                while !self.mesh.is_helped(owner) && self.mesh.time() < end {
+                    self.mesh.lend_memory(helper, 6);
+                    self.mesh.run_for(TOLD);
+                }
+                if !self.mesh.is_helped(owner) {
+                    self.failures
+                        .push(format!("node {helper} does not help node {owner}"));
+                }
+            }
+            self.mesh.unsplit(owner);
+        }
+        let is_free = |mesh: &Mesh| all.iter().all(|node| mesh.lent(*node) == 0);
+        if !until(self.mesh, SPLIT, is_free) {
+            self.failures
+                .push("a helper keeps the memory of a stage".to_owned());
         }
     }
 
@@ -240,6 +278,9 @@ impl<'a> Recovery<'a> {
             for node in &left {
                 self.mesh.pause(*node, false);
                 self.mesh.limit(*node, None);
+                if !self.mesh.world.plan.splits.is_empty() {
+                    self.mesh.lend_memory(*node, 0);
+                }
             }
             self.mesh.run_for(TOLD);
             left.retain(|node| !self.mesh.has_no_rules(*node));

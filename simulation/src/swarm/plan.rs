@@ -179,6 +179,7 @@ impl Plan {
             nodes: self.nodes,
             engines: self.engines.clone(),
             second: self.second.clone(),
+            split: Vec::from_iter(self.split()),
             absent: self.late.clone(),
             step: Some(Span(self.step)),
             latency: Some(Span(base)),

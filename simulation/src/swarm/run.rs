@@ -4,6 +4,7 @@ use super::downloads::Downloaders;
 use super::lending::Owners;
 use super::library::Collectors;
 use super::plan::{Plan, index, of, one_of};
+use super::splits::Helpers;
 use super::stage::{Stage, name};
 use super::{Outcome, Tally};
 use crate::builder::section;
@@ -54,6 +55,7 @@ impl Plan {
         for gap in self.gaps() {
             stage.act(gap);
         }
+        let mut helpers = Helpers::new(&mut stage);
         stage.wait(MEETING);
         let mut faults = section(self.seed, "faults");
         let mut clients = section(self.seed, "clients");
@@ -68,6 +70,7 @@ impl Plan {
             self.publications(&mut stage, &mut records, often);
             owners.strike(&mut stage);
             downloaders.strike(&mut stage);
+            helpers.strike(&mut stage);
             collectors.strike(&mut stage);
             self.mix.strike(&mut stage, &mut faults);
             // The next requests come after these faults, not before them.

@@ -116,7 +116,12 @@ impl Reasons {
             Observed::Supervised { address, state } => {
                 self.children.insert(*address, state.clone());
             }
-            Observed::Forget(_) | Observed::Query { .. } | Observed::Providers(..) => {}
+            Observed::Forget(_)
+            | Observed::Query { .. }
+            | Observed::Providers(..)
+            | Observed::Follow(_)
+            | Observed::Unfollow(_)
+            | Observed::Sharing(..) => {}
         }
     }
 }

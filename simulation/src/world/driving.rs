@@ -7,15 +7,21 @@ use crate::drivers::DriverOut;
 use crate::drivers::engine::Engine;
 use crate::drivers::fetcher::Fetcher;
 use crate::drivers::nostr::key_of;
+use crate::drivers::stage_links::StageLinks;
+use crate::drivers::stages::StageRunner;
 use crate::drivers::store::{Disk, Store};
 use crate::drivers::transport::{DriverCtx, Transport};
 use crate::event::{Driven, NodeIndex, Occurrence, Time};
 use crate::network::{Hearing, Packet};
 use crate::node::Drivers;
 use kernel::{Exit, Incarnation, Mail, Source};
+use messages::ports::stage_link::Link;
 use messages::wire::files::FileAnswer;
 use messages::{Address, Call, Label, Message, NostrKey, downloader, network_of};
 use std::mem::take;
+
+/// How often frames of a stage are sent again over a path that does not carry them.
+const RESEND_US: Time = 100_000;
 
 impl World {
     /// Passes a message or signal to a driver or a leaf.
@@ -58,6 +64,9 @@ impl World {
         if boot.is_none_or(|boot| boot.live(driver_of(&what)).is_none()) {
             return;
         }
+        if let Driven::StageFlight(link) = what {
+            return self.fly(node, link);
+        }
         // The clock that counts idle time stands still while the computer sleeps.
         let (clock, of_member) = (self.nodes[node].clock, self.answer_of_member(node, &what));
         self.with_drivers(node, |drivers, disk, ctx| {
@@ -95,10 +104,49 @@ impl World {
                     ctx.out
                         .tell(Address::Transport, Message::Downloader(answer));
                 }
+                Driven::StageFlight(_) => {}
+                Driven::StageEnded(loan) => drivers.stages.on_ended(loan, ctx.out),
+                Driven::Tells(driver, message) => ctx.out.tell(driver, *message),
                 Driven::Reads(request) => drivers.gateway.reads(ctx.now, request, ctx.out),
                 Driven::Called(key, call) => drivers.nostr.hear(key, call, ctx.out),
             }
         });
+    }
+
+    /// Carries the waiting frames of a connection for a stage to its peer.
+    fn fly(&mut self, node: NodeIndex, link: Link) {
+        let transport = self.nodes[node]
+            .boot
+            .as_ref()
+            .map(|it| &it.drivers.transport);
+        let Some((transport, id)) = transport.and_then(|it| Some((it, it.stages.peer(link)?)))
+        else {
+            return;
+        };
+        let peer = self.nodes.iter().position(|it| it.me == id);
+        let mut is_taken = false;
+        if let Some(peer) = peer.filter(|_| !transport.that_admit(id).is_empty()) {
+            let there = &self.nodes[peer];
+            let listens =
+                (there.boot.as_ref()).is_some_and(|it| it.live(Address::Transport).is_some());
+            let is_cut = self.network.is_cut(node, peer) || self.network.is_cut(peer, node);
+            if is_cut || !listens || there.frozen.is_some() {
+                return self.drive_at(self.time + RESEND_US, node, Driven::StageFlight(link));
+            }
+            let (me, mut flight) = (self.nodes[node].me, None);
+            self.with_drivers(node, |it, _, ctx| {
+                flight = it.transport.stages.depart(link, ctx.out)
+            });
+            self.driver_changes(peer);
+            self.with_drivers(peer, |Drivers { transport, .. }, _, ctx| {
+                let networks = transport.that_admit(me);
+                is_taken =
+                    flight.is_some_and(|it| transport.stages.arrive(me, networks, it, ctx.out));
+            });
+        }
+        if !is_taken {
+            self.with_drivers(node, |it, _, ctx| it.transport.stages.reset(link, ctx.out));
+        }
     }
 
     /// Questions about files take no packets: a member answers if it runs and no path is cut.
@@ -121,8 +169,11 @@ impl World {
             Address::Transport => {
                 self.network.renewed(self.time, node);
                 drivers.transport = Transport::new(node, incarnation.n);
+                let delay = self.plan.net.path.latency.base.0;
+                drivers.transport.stages = StageLinks::new(delay, incarnation.n);
             }
             Address::Fetcher => drivers.fetcher = Fetcher::default(),
+            Address::StageRunner => drivers.stages = StageRunner::default(),
             Address::Store => drivers.store = Store::new(incarnation.n),
             // Clients keep what they have seen; their connections belonged to the server.
             Address::Gateway => drivers.gateway = take(&mut drivers.gateway).renewed(),
@@ -131,7 +182,10 @@ impl World {
                 let device = place.engines.get(usize::from(id.0));
                 let device = device.copied().unwrap_or_default();
                 let loaded = self.time + self.plan.costs.of_load();
-                let engine = Engine::new(id, device, loaded, incarnation.n);
+                let mut engine = Engine::new(id, device, loaded, incarnation.n);
+                if let Some(with) = place.with.clone().filter(|_| id.0 == 0) {
+                    engine.split_with(with);
+                }
                 drivers.engines.insert(id, engine);
             }
             Address::Stream(_)
@@ -150,6 +204,9 @@ impl World {
             | Address::IdleProbe
             | Address::Library
             | Address::Downloader
+            | Address::Splitter
+            | Address::SplitStore
+            | Address::StageHost
             | Address::ModelStore => {}
         }
     }
@@ -302,8 +359,11 @@ fn driver_of(what: &Driven) -> Address {
         | Driven::Resend(_)
         | Driven::Punch(_)
         | Driven::MemberAnswers(_)
+        | Driven::StageFlight(_)
         | Driven::Path(_) => Address::Transport,
         Driven::Hub(_) => Address::Fetcher,
+        Driven::StageEnded(_) => Address::StageRunner,
+        Driven::Tells(driver, _) => *driver,
         Driven::Engine(device, _) => Address::Engine(*device),
         Driven::Disk(_) => Address::Store,
         Driven::ModelStore(_) => Address::ModelStore,

@@ -4,6 +4,8 @@ use super::builtin::{COUNT, chat, children, counted};
 use crate::{
     CHAT, Folder, Node, Stream, json_of, out, post, refused_with, signal, stream, ticket, until,
 };
+use messages::Address;
+use messages::ports::management::{Request, Response};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -76,6 +78,25 @@ fn an_answer_goes_on_with_a_third_computer_when_its_helper_is_killed_or_frozen()
     carla.signal("STOP");
     is_whole(answer);
     says(&anna, "layers on ben");
+}
+
+#[test]
+fn an_answer_outlasts_a_kill_of_each_actor_of_both_computers() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let ben = helper("ben", &client);
+    let anna = owner(&client, &[]);
+    for (node, actor) in [
+        (&anna, Address::Splitter),
+        (&anna, Address::SplitStore),
+        (&ben, Address::StageHost),
+        (&ben, Address::StageRunner),
+    ] {
+        let answer = counting(&client);
+        let killed = driver_control::ask(node.home.path(), &Request::Restart { actor });
+        assert_eq!(killed.unwrap(), Response::Done);
+        is_whole(answer);
+    }
+    until("one stage is left", || children(&ben).len() == 1);
 }
 
 #[test]
@@ -199,8 +220,6 @@ fn a_removed_helper_stops_although_it_shares_another_network_with_the_owner() {
         out(node, &["join", &ticket(&club)]);
     }
     ben.wait_for_peers(4);
-    // The helper looks at its networks every two seconds.
-    std::thread::sleep(std::time::Duration::from_secs(3));
     out(&family, &["remove", "ben"]);
     until("it has stopped", || {
         children(&ben).is_empty() && stages(&ben) == 0

@@ -42,6 +42,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Publish(_) => ["Publish", "Publish, as it is"],
     Input::Offer(_) => ["Offer", "Offer, as it is"],
     Input::Attach => ["Attach"],
+    Input::Observe => ["Observe"],
     Input::Withdraw => ["Withdraw"],
     Input::Admin { .. } => ["Read", "Edit", "Edit, as it is", "Set"],
 });
@@ -65,6 +66,7 @@ enum Seen {
     Load,
     Commit,
     TellAccepting,
+    TellSharing,
     AskRosterWho,
     AskRosterToConfirm,
     SendUpdate,
@@ -145,6 +147,7 @@ impl Stage {
             Effect::Tell(Message::Roster(_, roster::Input::Confirm { .. })) => AskRosterToConfirm,
             Effect::Tell(Message::Roster(_, roster::Input::Who { .. })) => AskRosterWho,
             Effect::Tell(Message::Publisher(..)) => TellAccepting,
+            Effect::Tell(Message::Observer(_)) => TellSharing,
             Effect::Tell(Message::Session(_, _, peer_session::Input::Gossip(gossip))) => {
                 if let Gossip::Compare { ask, .. } | Gossip::Want { ask, .. } = *gossip {
                     self.ask = ask;
@@ -362,6 +365,7 @@ const CASES: &[(&str, Case)] = &[
     ("Offer", Case(|it| it.give(Input::Offer(vec![model("a", "x")])), &[], &[Commit])),
     ("Offer, as it is", Case(|it| it.give(Input::Offer(Vec::new())), &[], &[])),
     ("Attach", Case(|it| it.give(Input::Attach), &[], &[TellAccepting])),
+    ("Observe", Case(|it| it.give(Input::Observe), &[], &[TellSharing])),
     ("Withdraw", Case(|it| {
         it.tell(Input::Offer(vec![model("a", "x")]));
         it.give(Input::Withdraw)

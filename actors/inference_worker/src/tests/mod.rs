@@ -199,6 +199,7 @@ pub(crate) fn line(effect: &Effect) -> Option<String> {
                 format!("step{}", names.collect::<String>())
             }
             Command::End(id) => format!("end {}", name(*id)),
+            Command::Split(..) => panic!("only the splitter sends this"),
         },
         Message::Stream(stream, stream::Command::Reply(reply)) => {
             reply_line(&format!("s{}", stream.0), reply)

@@ -253,6 +253,10 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     | Address::Library
     | Address::Downloader
     | Address::Fetcher
+    | Address::Splitter
+    | Address::SplitStore
+    | Address::StageHost
+    | Address::StageRunner
     | Address::ModelStore
     | Address::Nostr(_) => ["Another down"],
 });
@@ -279,6 +283,10 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     | Message::Library(_)
     | Message::Downloader(_)
     | Message::Fetcher(_)
+    | Message::Splitter(_)
+    | Message::SplitStore(_)
+    | Message::StageHost(_)
+    | Message::StageRunner(_)
     | Message::ModelStore(_)
     | Message::Worker(..)
     | Message::Roster(..)

@@ -1,11 +1,11 @@
 //! The requests that the lender answers.
 
 use crate::driver::Handler;
-use messages::Message;
-use messages::lender::{Input, Status};
+use messages::lender::{Input, RulesInForce, Status};
 use messages::lending::Change;
 use messages::ports::control::Answer;
 use messages::ports::management::Response;
+use messages::{Address, Message, splitter};
 
 impl Handler {
     pub(crate) async fn save_usage(&self) -> Result<Response, String> {
@@ -15,7 +15,20 @@ impl Handler {
 
     pub(crate) async fn rules_in_force(&self) -> Result<Response, String> {
         let status = self.ask_lender(Vec::new(), false).await?;
-        self.blocking(|node| node.describe_rules(status)).await
+        let json = serde_json::to_string(&RulesInForce::new(status, self.helpers().await));
+        Ok(Response::RulesInForce(json.map_err(|it| it.to_string())?))
+    }
+
+    /// Whom the names in `with` stand for. The rules are shown without them if no splitter runs.
+    async fn helpers(&self) -> Vec<String> {
+        if self.port.directory().depth(Address::Splitter).is_none() {
+            return Vec::new();
+        }
+        let question = |query| Message::Splitter(splitter::Input::Helpers(query));
+        match self.query(question).await {
+            Ok(Answer::Helpers(sentences)) => sentences,
+            Ok(_) | Err(_) => Vec::new(),
+        }
     }
 
     /// `changes` is JSON, so that a node can name a rule that it does not know.

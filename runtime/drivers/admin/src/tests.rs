@@ -130,9 +130,6 @@ impl Duties for OneTicket {
         Err("no name".to_owned())
     }
     fn add_relays(&self, _relays: &[messages::Relay]) {}
-    fn describe_rules(&self, _: messages::lender::Status) -> Result<Response, String> {
-        Err("it has no rules".to_owned())
-    }
     fn key_of(&self, _network: NetworkId) -> Option<messages::ports::management::Secret> {
         None
     }

@@ -6,6 +6,7 @@ use host::{Driver, Port};
 use iroh::Endpoint;
 use kernel::{Failure, ReturnReason, Signal, StepInput};
 use messages::peer_session::{self, LinkLoss};
+use messages::ports::stage_link::Link;
 use messages::ports::transport::Command;
 use messages::{LinkId, Message, NetworkId, roster};
 use std::fmt;
@@ -33,7 +34,6 @@ impl IrohTransport {
             return Err("the transport's keep-alive must be shorter than its idle time".to_owned());
         }
         let shared = Shared::new(config, port);
-        shared.config.stages.attach(&shared);
         Ok(Self { shared })
     }
 
@@ -52,6 +52,8 @@ impl IrohTransport {
             // No actor uses the link, so it is closed.
             let why = "this node has no session for this network";
             self.shared.close(*link, *network, why);
+        } else if let Some(link) = Link::of(message) {
+            self.shared.lose_stage(link, crate::stages::ENDED);
         }
     }
 }
@@ -141,6 +143,7 @@ impl Shared {
                 question,
             } => self.spawn(Arc::clone(self).fetch(query, peer, question)),
             Command::Download(question) => self.spawn(Arc::clone(self).download(question)),
+            Command::Stage(command) => self.stage_command(command),
             Command::Answer { ask, response } => self.consoles.answer(ask, response),
             Command::Revoked { network, records } => self.relays.revoked(network, &records),
             Command::Dial {

@@ -46,7 +46,8 @@
 //!
 //! # Stages
 //! An admitted peer may connect with the ALPN of stages, to have this node compute a part of its
-//! model. The transport only carries the bytes, until the last session of the two nodes ends.
+//! model. The transport carries the frames of the splitter and the stage host, until the last
+//! session of the two nodes ends.
 //!
 //! # After restart
 //! Links and streams of an earlier incarnation are closed. A `Send` on such a link is answered with
@@ -96,7 +97,6 @@ pub use endpoint::local_addresses;
 pub use joining::{ask_to_enter, redeem};
 pub use relays::public_relays;
 pub use shared::SavedState;
-pub use stages::{StageHost, StageLink, Stages};
 
 /// What this node gives of the files of its models.
 pub trait Library: fmt::Debug + Send + Sync {
@@ -129,10 +129,6 @@ pub struct IrohConfig {
     pub relay_secrets: BTreeMap<Relay, [u8; 16]>,
     /// The files that members may copy; none: it gives nothing.
     pub library: Option<Arc<dyn Library>>,
-    /// What computes parts of the models of members; none: nothing does.
-    pub stage_host: Option<Arc<dyn StageHost>>,
-    /// By which this node connects to the helpers of its own models.
-    pub stages: Arc<Stages>,
     /// Bytes of the files of all members' jobs that are held at once.
     pub media_bytes: usize,
     /// Whether the lender admits and counts the jobs of members. Tests of the transport run none.
@@ -156,8 +152,6 @@ impl IrohConfig {
             port_mapping: false,
             relay_secrets: BTreeMap::new(),
             library: None,
-            stage_host: None,
-            stages: Arc::default(),
             media_bytes: MEDIA_BYTES,
             is_metered: false,
             saved: Arc::default(),

@@ -82,7 +82,7 @@ impl Shared {
         }
         let mut actors = self.port.directory().addresses().into_iter();
         let has_answers = actors.any(|who| matches!(who, Address::Stream(_)));
-        was_down && !has_answers && self.files.are_idle() && self.config.stages.are_idle()
+        was_down && !has_answers && self.files.are_idle() && self.stages.are_idle()
     }
 
     async fn is_any_relay_back(&self) -> bool {

@@ -30,6 +30,7 @@ pub(crate) struct Shared {
     pub(crate) codes: Codes,
     pub(crate) consoles: Consoles,
     pub(crate) files: Files,
+    pub(crate) stages: crate::stages::Stages,
     /// The budget of all peers' jobs for their files, in KiB.
     pub(crate) media: Arc<tokio::sync::Semaphore>,
     /// Whether the owner lends nothing, as the lender has last announced.
@@ -54,6 +55,7 @@ impl Shared {
             codes: Codes::default(),
             consoles: Consoles::default(),
             files: Files::default(),
+            stages: crate::stages::Stages::default(),
             media,
             is_held: false.into(),
             links,
@@ -71,7 +73,7 @@ impl Shared {
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = self.tasks.locked();
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(task);
+        tasks.spawn(self.port.supervise(task));
     }
 
     pub(crate) fn abort(&self) {

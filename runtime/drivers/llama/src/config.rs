@@ -19,6 +19,15 @@ pub(crate) mod together;
 
 pub use together::{COMPUTING, CONTEXT_USUAL};
 
+/// How an engine serves its one model with a helper.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Split {
+    /// The computers that its user has named.
+    pub with: Vec<String>,
+    /// The node's folder.
+    pub home: std::path::PathBuf,
+}
+
 /// The settings of an engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LlamaConfig {
@@ -69,7 +78,7 @@ pub struct LlamaConfig {
     /// Whether the engine computes answers.
     pub running: Running,
     /// With whom it serves its one model; nothing if it computes its models alone.
-    pub split: Option<crate::Split>,
+    pub split: Option<Split>,
     /// What the status says besides about the models of these names.
     pub advice: BTreeMap<String, String>,
 }
@@ -700,7 +709,7 @@ pub(crate) const CHUNK_MAX: u32 = 512;
 /// Enough for a prompt and an answer of some words.
 pub const CONTEXT_MIN: u32 = 16;
 /// The limit of a request.
-pub const CONTEXT_MAX: u32 = 131_072;
+pub const CONTEXT_MAX: u32 = messages::wire::stage::CONTEXT_MAX;
 /// If the memory holds less, loading fails with an error: a shorter context is of no use for chats.
 const CONTEXT_LEAST: u32 = 2_048;
 /// Tokens of a text that is turned into a vector: some pages.

@@ -3,6 +3,7 @@
 mod failure;
 mod held;
 mod models;
+mod partner;
 mod report;
 mod session;
 mod split;
@@ -14,9 +15,8 @@ use held::Held;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput, View};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
-use messages::wire::stage::Call;
 use messages::{
-    DeviceId, Job, JobId, Label, List, Message, ModelAdvert, ModelId, Mono, Refusal,
+    Address, DeviceId, Job, JobId, Label, List, Message, ModelAdvert, ModelId, Mono, Refusal,
     inference_worker,
 };
 use report::Reported;
@@ -61,9 +61,10 @@ impl LlamaEngine {
             return;
         };
         let shared = Arc::clone(&self.shared);
-        self.tasks.spawn(async move { shared.repeat().await });
+        let port = &self.shared.port;
+        (self.tasks).spawn(port.supervise(async move { shared.repeat().await }));
         let shared = Arc::clone(&self.shared);
-        self.tasks.spawn(async move {
+        self.tasks.spawn(port.supervise(async move {
             let why = shared.run(commands).await;
             let engine = shared.port.address();
             tracing::warn!(%engine, %why, "the engine's process is lost");
@@ -71,7 +72,7 @@ impl LlamaEngine {
                 why: Label::truncated(&why),
             });
             shared.port.fail(why);
-        });
+        }));
     }
 
     fn on_command(&mut self, command: Command) {
@@ -81,6 +82,7 @@ impl LlamaEngine {
                     self.shared.forward(Command::End(job));
                 }
             }
+            (_, Command::Split(run, update)) => self.shared.on_update(run, update),
             (Phase::Ready, command) => self.shared.forward(command),
             (Phase::Starting | Phase::Refused, Command::Begin(job)) => {
                 let (job, why) = (job.id, not_ready());
@@ -112,6 +114,18 @@ impl Driver for LlamaEngine {
             }
             StepInput::Signal(Signal::Started(_)) => {
                 self.start();
+                Ok(())
+            }
+            StepInput::Signal(Signal::Down {
+                who: Address::Splitter,
+                why,
+                ..
+            }) => {
+                self.shared.on_splitter_lost(Some(&why));
+                Ok(())
+            }
+            StepInput::Signal(Signal::Returned { message, .. }) if partner::is_vital(&message) => {
+                self.shared.on_splitter_lost(None);
                 Ok(())
             }
             // A worker that is gone took its jobs with it. A new worker starts with Attach.
@@ -150,8 +164,8 @@ struct Shared {
     held_changes: Notify,
     /// What the node's status was told last.
     reported: Mutex<Reported>,
-    /// Takes the calls that the child makes of its helper.
-    calls: Mutex<Option<mpsc::Sender<Call>>>,
+    /// Its run at the splitter, if its model is split.
+    split: Mutex<Option<partner::Current>>,
 }
 
 #[derive(Debug, Default)]
@@ -201,7 +215,7 @@ impl Shared {
             to_child,
             held_changes: Notify::new(),
             reported: Mutex::default(),
-            calls: Mutex::default(),
+            split: Mutex::default(),
         }
     }
 
@@ -362,7 +376,7 @@ impl Shared {
                     self.send(Command::End(job));
                 }
             }
-            Command::Attach => {}
+            Command::Attach | Command::Split(..) => {}
         }
         config.running.set(state.jobs.len());
         if state.held.len() > 0 {
@@ -476,13 +490,6 @@ impl Shared {
             self.tell(event);
         }
         Ok(())
-    }
-
-    /// Passes a call on to the helper. A child makes one at a time, and only that of a split model.
-    fn on_call(&self, call: Call) -> Result<(), &'static str> {
-        let calls = self.calls.locked();
-        let calls = calls.as_ref().ok_or(OUT_OF_TURN)?;
-        calls.try_send(call).map_err(|_| OUT_OF_TURN)
     }
 
     /// A model is being loaded, or will be: the jobs that wait for it are told that it moves.

@@ -25,7 +25,9 @@ pub(crate) use cache::window_of;
 pub use cache::{Cache, Sequences};
 pub(crate) use layout::{Layout, Table};
 pub(crate) use stages::sample;
-pub(crate) use view::{Reader, View};
+#[cfg(feature = "llama")]
+pub(crate) use view::Reader;
+pub(crate) use view::View;
 
 use facts::{Facts, Source};
 use layout::{Pair, Tensor};

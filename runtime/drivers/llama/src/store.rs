@@ -11,7 +11,6 @@ mod tests;
 
 pub use engines::Engines;
 
-use crate::Members;
 use crate::models::home_files;
 use crate::plan::{Capacity, Helpers, LlamaSettings};
 use host::{Driver, Port};
@@ -49,8 +48,6 @@ pub struct EnginesConfig {
     pub machine: Capacity,
     /// With whom models are split.
     pub helpers: Helpers,
-    /// How those are reached.
-    pub members: Arc<dyn Members>,
     /// Whether engines run in a sandbox.
     pub is_confined: bool,
     /// The models that the start names.

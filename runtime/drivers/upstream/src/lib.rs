@@ -104,6 +104,7 @@ impl UpstreamEngine {
         while self.tasks.try_join_next().is_some() {}
         let shared = &self.shared;
         match command {
+            Command::Split(..) => {}
             Command::Attach => {
                 self.tasks.abort_all();
                 shared.jobs.locked().clear();

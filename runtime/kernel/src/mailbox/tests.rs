@@ -92,6 +92,10 @@ fn every_mailbox_has_a_reserve_for_control_and_room_for_two_of_the_largest_jobs(
         Address::ModelStore,
         Address::Downloader,
         Address::Fetcher,
+        Address::Splitter,
+        Address::SplitStore,
+        Address::StageHost,
+        Address::StageRunner,
     ] {
         let limits = address.profile().mailbox;
         assert!(limits.messages > 0 && limits.reserve > 0, "{address}");

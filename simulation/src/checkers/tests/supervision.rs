@@ -31,6 +31,8 @@ fn start(mesh: &mut Mesh) {
         control: false,
         library: None,
         downloads: false,
+        splits: false,
+        stages: false,
     };
     let children = plan.children().into_iter();
     let router = children.filter(|child| child.at == Address::Router);

@@ -102,6 +102,10 @@ pub(crate) enum Expectation {
     Downloaded { node: Who, has: Vec<String> },
     /// Mebibytes that the hub has sent to a node, rounded up.
     FromHub(NumberAt),
+    /// Gibibytes that the stages of members take on a node, rounded up.
+    Lent(NumberAt),
+    /// The stages on a node's disk, whole or not.
+    Stages(NumberAt),
     /// An actor is alive.
     Alive { node: Who, actor: Actor },
     /// These nodes hold the same records.

@@ -166,6 +166,8 @@ pub(crate) enum Fault {
     Hub { node: Who, is: HubIs },
     /// A provider gives members another file than that of its model, with digests that fit it.
     WrongFile(Who),
+    /// The owner of a running node lends so many gibibytes to split models; 0 ends that.
+    LendMemory { node: Who, gib: u64 },
     /// A user at a node chooses what a tool may do there.
     Permit { node: Who, tool: String, mode: Mode },
     /// A user at a node changes a prompt, or adds it.
@@ -327,6 +329,14 @@ pub(crate) enum Actor {
     Downloader,
     /// The driver of downloads.
     Fetcher,
+    /// The `Splitter`.
+    Splitter,
+    /// The splitter's driver.
+    SplitStore,
+    /// The `StageHost`.
+    StageHost,
+    /// The driver of stages.
+    StageRunner,
     /// One that is drawn from all that are alive, except streams and requests.
     Any,
     /// The engine of this device.

@@ -149,6 +149,7 @@ impl Driver for ProbeEngine {
                 self.tell(Event::Ready { models });
             }
             Command::Begin(job) => self.begin(job),
+            Command::Split(..) => {}
             Command::Step(jobs) => {
                 let stepped: Vec<Stepped> = jobs.into_iter().map(|job| self.draw(job)).collect();
                 let is_idle = stepped.iter().all(|it| it.drawn == Drawn::Later);

@@ -211,8 +211,8 @@ impl Engine {
             }
             Command::Step(jobs) => self.steps.push_back(jobs),
             Command::End(job) => self.end(job),
-            // The parent answers this command.
-            Command::Attach => {}
+            // The parent takes these commands.
+            Command::Attach | Command::Split(..) => {}
         }
     }
 

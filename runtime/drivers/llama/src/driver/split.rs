@@ -2,18 +2,17 @@
 
 use super::Shared;
 use super::models::Models;
+use super::partner::Partner;
 use super::session::Ended;
-use crate::gguf::Layout;
-use crate::models::ModelFile;
+use crate::config::Split;
 use crate::protocol::{ModelSetup, Setup, ToChild};
-use crate::split::Split;
-use crate::split::owner::Owner;
+use crate::split::owner::Splittable;
 use host::Locked;
+use messages::splitter::{Computed, Update};
 use messages::wire::stage::Reply;
-use split::Effect;
 use std::sync::Mutex;
 use std::time::Duration;
-use tokio::sync::mpsc::{Receiver, channel};
+use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 
 impl Shared {
@@ -31,10 +30,10 @@ impl Shared {
             ended = self.until_outdated(models) => return Ok(ended),
             never = self.keep_moving() => match never {},
         };
-        let mut owner = match prepared {
-            Ok((owner, model)) => {
+        let mut partner = match prepared {
+            Ok((partner, model)) => {
                 setup.models = vec![model];
-                owner
+                partner
             }
             Err(why) => {
                 tracing::warn!(engine = %self.port.address(), %why, "a model is not split");
@@ -50,10 +49,10 @@ impl Shared {
             self.announce(&models.locked());
             self.open(vec![id]);
         }
-        // The helper gets signs of life while the child starts and ends, too.
+        // Updates are taken while the child starts and ends, too.
         let (sender, reason) = oneshot::channel();
         let helped = async {
-            let _ = sender.send(self.while_helped(&mut owner, models).await);
+            let _ = sender.send(self.while_helped(&mut partner, models).await);
             std::future::pending().await
         };
         let alone = async {
@@ -77,19 +76,12 @@ impl Shared {
         split: &Split,
         setup: &Setup,
         models: &Mutex<Models>,
-    ) -> Result<(Owner, ModelSetup), String> {
-        let whole = &setup.models[0];
-        let file = self
-            .config()
-            .model(whole.id)
-            .ok_or("its file is gone")?
-            .clone();
+    ) -> Result<(Partner<'_>, ModelSetup), String> {
+        let (whole, config) = (&setup.models[0], self.config());
+        let file = config.model(whole.id).ok_or("its file is gone")?;
         loop {
-            let layout = Owner::layout(file.clone()).await?;
-            match self
-                .plan_split(split, (file.clone(), layout), whole, models)
-                .await
-            {
+            let model = Splittable::read(file, &config, split).await?;
+            match self.plan_split(&model, whole, models).await {
                 Ok(prepared) => return Ok(prepared),
                 Err(why) => self.wait_for_helper(&why, &mut models.locked()),
             }
@@ -99,71 +91,58 @@ impl Shared {
 
     async fn plan_split(
         &self,
-        split: &Split,
-        (file, layout): (ModelFile, Layout),
+        model: &Splittable,
         whole: &ModelSetup,
         models: &Mutex<Models>,
-    ) -> Result<(Owner, ModelSetup), String> {
-        let (config, name) = (self.config(), file.name.clone());
-        let (sender, calls) = channel(1);
-        *self.calls.locked() = Some(sender);
-        let run = (config.run(&file), config.longest(&file));
-        let mut owner = Owner::new(split, (file, layout), run, self.port.clone(), calls).await?;
-        let plan = loop {
-            let effect = owner.next().await;
-            if let Effect::Planned(plan, text) = effect {
-                tracing::info!(target: "node::models", "{name}: {text}");
-                let mut models = models.locked();
-                (models.split, models.helper) = (Some(text), None);
-                self.report(&models);
-                break plan;
-            } else if let Effect::Waits(why) = effect {
-                self.wait_for_helper(&why, &mut models.locked());
+    ) -> Result<(Partner<'_>, ModelSetup), String> {
+        let mut partner = self.begin_split(model.model.clone());
+        let planned = loop {
+            match partner.next().await {
+                Update::Planned(planned) => break planned,
+                Update::Waits(why) => self.wait_for_helper(&why, &mut models.locked()),
+                Update::Alone(why) => return Err(why),
+                Update::Helped { .. } | Update::Lost(_) | Update::Reply(_) => {}
             }
         };
-        // Where the stage is written first, the helper is told meanwhile that the owner is alive.
-        let stage = owner.setup(plan, whole.clone());
+        tracing::info!(target: "node::models", "{}: {}", model.model.name, planned.text);
+        {
+            let mut models = models.locked();
+            (models.split, models.helper) = (Some(planned.text.clone()), None);
+            self.report(&models);
+        }
         let stage = tokio::select! {
-            stage = stage => stage?,
-            why = self.while_helped(&mut owner, models) => return Err(why),
+            stage = model.setup(&planned, whole.clone()) => stage?,
+            why = self.while_helped(&mut partner, models) => return Err(why),
         };
-        Ok((owner, stage))
+        Ok((partner, stage))
     }
 
-    /// Passes calls and replies on. Returns why nobody is left.
-    async fn while_helped(&self, owner: &mut Owner, models: &Mutex<Models>) -> String {
-        let name = self.split_name();
-        let mut said = String::new();
+    /// Passes replies on. Returns why nobody is left.
+    async fn while_helped(&self, partner: &mut Partner<'_>, models: &Mutex<Models>) -> String {
+        let model = self.split_name();
+        let mut logged = String::new();
         loop {
-            match owner.next().await {
-                Effect::Reply(rows, last) => {
-                    let parts = rows
-                        .chunks(ROWS_BYTES)
-                        .map(|it| Reply::Rows(rows.slice_ref(it)));
-                    parts
-                        .chain([last])
-                        .for_each(|part| self.send_frame(ToChild::Reply(part)));
+            match partner.next().await {
+                Update::Reply(Computed { rows, end }) => {
+                    let parts = rows.chunks(ROWS_BYTES).map(|it| rows.slice_ref(it));
+                    for part in parts.map(Reply::Rows).chain([end]) {
+                        self.send_frame(ToChild::Reply(part));
+                    }
                 }
-                Effect::Helped(helper, digest) => {
-                    tracing::info!(target: "node::models", "{name}: {helper} helps");
-                    said.clear();
+                Update::Helped { name, digest } => {
+                    tracing::info!(target: "node::models", "{model}: {name} helps");
+                    logged.clear();
                     let mut models = models.locked();
-                    models.helper = Some((helper, digest));
+                    models.helper = Some((name, digest));
                     self.announce(&models);
                     self.report(&models);
                 }
-                Effect::Close(why) if why != said => {
-                    tracing::warn!(target: "node::models", "{name} is not helped by {why}");
-                    said = why;
+                Update::Lost(why) if why != logged => {
+                    tracing::warn!(target: "node::models", "{model} is not helped by {why}");
+                    logged = why;
                 }
-                Effect::Alone(why) => return why,
-                Effect::Open(_)
-                | Effect::Send(_)
-                | Effect::Load(_)
-                | Effect::SendFile(_)
-                | Effect::Close(_)
-                | Effect::Planned(..)
-                | Effect::Waits(_) => {}
+                Update::Alone(why) => return why,
+                Update::Lost(_) | Update::Planned(_) | Update::Waits(_) => {}
             }
         }
     }
@@ -200,5 +179,5 @@ impl Shared {
 const ROWS_BYTES: usize = 1 << 20;
 /// Well below the time after which a request suspects its provider.
 const MOVES_EVERY: Duration = Duration::from_millis(250);
-/// When this computer is measured again after that has failed.
+/// When the splitter is asked again after it has given up without a plan.
 const RETRY_AFTER: Duration = Duration::from_secs(10);

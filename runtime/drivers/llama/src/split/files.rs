@@ -5,7 +5,7 @@ use crate::gguf::{Layout, Table, View};
 use messages::{ModelId, NodeId};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
 
 /// A stage: its bytes, and the files that they are of.
@@ -60,6 +60,59 @@ impl Source {
     }
 }
 
+/// A stage that is being fetched.
+pub(super) struct Incoming {
+    path: PathBuf,
+    file: File,
+    written: u64,
+    length: u64,
+    _awake: Box<dyn Send + Sync>,
+}
+
+impl Incoming {
+    /// Keeps what an earlier connection has fetched.
+    pub(super) fn open(path: PathBuf, length: u64) -> Result<Self, String> {
+        let unfinished = prepare(&path, length)?;
+        let opened = File::options().append(true).create(true).open(&unfinished);
+        let file = opened.map_err(unwritten)?;
+        // After a crash of the system, the last bytes may be anything.
+        let there = file.metadata().map_err(unwritten)?.len().min(length);
+        let written = (there / SYNC_BYTES).saturating_sub(1) * SYNC_BYTES;
+        let cut = File::options().write(true).open(&unfinished);
+        cut.and_then(|it| it.set_len(written)).map_err(unwritten)?;
+        Ok(Self {
+            path,
+            file,
+            written,
+            length,
+            _awake: Box::new(platform::sleep::stay_awake()),
+        })
+    }
+
+    pub(super) const fn written(&self) -> u64 {
+        self.written
+    }
+
+    /// Returns itself until the file is complete.
+    pub(super) fn append(mut self, piece: &[u8]) -> Result<Option<Self>, String> {
+        self.file.write_all(piece).map_err(unwritten)?;
+        let before = self.written;
+        self.written += piece.len() as u64;
+        if self.written >= self.length {
+            finish(&self.file, &self.path).map_err(unwritten)?;
+            return Ok(None);
+        }
+        if self.written / SYNC_BYTES > before / SYNC_BYTES {
+            self.file.sync_data().map_err(unwritten)?;
+        }
+        Ok(Some(self))
+    }
+}
+
+fn unwritten(error: io::Error) -> String {
+    format!("it cannot write its part: {error}")
+}
+
 /// The beginning of the names of stages that were fetched from a node. What one node has sent is
 /// never used for another.
 pub(super) fn fetched_from(owner: NodeId, model: ModelId) -> String {
@@ -87,7 +140,7 @@ pub(super) fn has(path: &Path, length: u64) -> bool {
 }
 
 /// Makes room for a file. Returns the path at which it is written, where a part of it may be.
-pub(super) fn prepare(path: &Path, length: u64) -> Result<PathBuf, String> {
+fn prepare(path: &Path, length: u64) -> Result<PathBuf, String> {
     let (folder, unfinished) = (
         path.parent().unwrap_or(path),
         path.with_extension(UNFINISHED),
@@ -114,7 +167,7 @@ pub(super) fn prepare(path: &Path, length: u64) -> Result<PathBuf, String> {
 }
 
 /// Gives a file that is complete its name.
-pub(super) fn finish(file: &File, path: &Path) -> io::Result<()> {
+fn finish(file: &File, path: &Path) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(path.with_extension(UNFINISHED), path)
 }
@@ -126,16 +179,15 @@ pub fn remove_stages(home: &Path) {
 }
 
 /// The nodes from which stages were fetched.
-#[must_use]
-pub fn stage_owners(home: &Path) -> BTreeSet<NodeId> {
+pub(super) fn owners(home: &Path) -> BTreeSet<NodeId> {
     let paths = newest_first(&home.join(FOLDER));
     paths.iter().filter_map(|path| owner_of(path)).collect()
 }
 
-/// Deletes the stages that were fetched from one node.
-pub fn remove_stages_of(home: &Path, owner: NodeId) {
+/// Deletes the stages that were fetched from these nodes.
+pub(super) fn remove_of(home: &Path, owners: &BTreeSet<NodeId>) {
     let paths = newest_first(&home.join(FOLDER)).into_iter();
-    for path in paths.filter(|path| owner_of(path) == Some(owner)) {
+    for path in paths.filter(|path| owner_of(path).is_some_and(|it| owners.contains(&it))) {
         // Windows keeps one that is in use: the caller tries again.
         let _ = fs::remove_file(path);
     }
@@ -158,6 +210,8 @@ const FOLDER: &str = platform::home::STAGES;
 const UNFINISHED: &str = "unfinished";
 /// Two stages, and on Windows the sample that measures the computer. Each may have many gigabytes.
 const FILES_MAX: usize = 3;
+/// Bytes after which a fetch is made durable. One that continues repeats at most twice as many.
+const SYNC_BYTES: u64 = 64 << 20;
 /// What a disk keeps free for the node's database and for other programs.
 const DISK_SPARE: u64 = 256 << 20;
 

@@ -182,8 +182,13 @@ impl StageProcess {
     }
 }
 
-/// The bytes of weights that a computer computes in a second, for one token.
-pub(super) async fn speed(computer: &Computer, sample: Sample) -> Result<u64, String> {
+/// The bytes of weights that a computer computes in a second, for one token. `guard` is dropped
+/// when the memory of the measurement is free.
+pub(super) async fn speed(
+    computer: &Computer,
+    sample: Sample,
+    guard: impl Send + 'static,
+) -> Result<u64, String> {
     let view = gguf::sample(sample).ok_or("the sample is malformed")?;
     let (bytes, home) = (view.len(), computer.home.clone());
     if bytes > computer.room {
@@ -202,7 +207,7 @@ pub(super) async fn speed(computer: &Computer, sample: Sample) -> Result<u64, St
         };
         let (_, table) = source.check()?;
         let name = format!("sample-{kind}-{width}-{layers}");
-        Ok((source.readable(&home, &name)?, table))
+        Ok::<_, String>((source.readable(&home, &name)?, table))
     });
     let stage = Stage {
         layers: sample.layers,
@@ -211,7 +216,7 @@ pub(super) async fn speed(computer: &Computer, sample: Sample) -> Result<u64, St
         exact: false,
         bytes,
     };
-    let (mut process, _) = StageProcess::load(computer, source.await?, stage, 0, ()).await?;
+    let (mut process, _) = StageProcess::load(computer, source.await?, stage, 0, guard).await?;
     let mut times = Vec::new();
     for position in 0..STEPS {
         let (begin, id, slot, ends_batch) = (Instant::now(), 0, 0, true);

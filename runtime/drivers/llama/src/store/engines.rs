@@ -5,16 +5,17 @@ use super::{EnginesConfig, SaveLines};
 use crate::plan::{
     Capacity, Found, LlamaSettings, computer, engines, helpers_of, least, split_engine,
 };
-use crate::{Checked, Computer, KeepLoaded, LlamaConfig, Members, ModelFile, Split, Unloaded};
+use crate::{Checked, Computer, KeepLoaded, LlamaConfig, ModelFile, Split, Unloaded};
 use host::Locked;
 use messages::library::{Entry, Inventory};
 use messages::ports::model_store::{Outcome, Purpose, Rejection};
 use messages::{DeviceId, Micros, ModelId};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// The engines of a node, as they are planned now. They outlive the library and its store.
 #[derive(Debug)]
@@ -26,7 +27,11 @@ pub struct Engines {
     machine: Capacity,
     /// The helpers of the models that are split, by the models' names.
     splits: BTreeMap<String, Vec<String>>,
-    members: Arc<dyn Members>,
+    /// Bytes that the models which are served whole leave for split ones, if there are both: they
+    /// load at the same time, so the free memory does not show them.
+    room_for_splits: Option<u64>,
+    /// Marked at each change of the inventory.
+    changes: watch::Sender<()>,
     is_confined: bool,
     unloaded: Unloaded,
     keep_loaded: KeepLoaded,
@@ -104,13 +109,14 @@ impl Engines {
         let first = reader.first_inventory(&config.references, &config.served);
         let (inventory, files) = (first.inventory, first.files);
         let found = Found::of(&inventory, &files);
-        let all = Self {
+        let mut all = Self {
             splits: helpers_of(&config.helpers, &found)?,
             home: config.home,
             command: config.command,
             settings: config.settings,
             machine: config.machine,
-            members: config.members,
+            room_for_splits: None,
+            changes: watch::Sender::new(()),
             is_confined: config.is_confined,
             unloaded: Unloaded::default(),
             keep_loaded: KeepLoaded::default(),
@@ -137,6 +143,7 @@ impl Engines {
         };
         planned.engines = all.engines_for(&all.found(&planned), count + all.splits.len())?;
         *all.planned.locked() = planned;
+        all.room_for_splits = all.room_for_splits()?;
         Ok(Arc::new(all))
     }
 
@@ -154,8 +161,11 @@ impl Engines {
         let (mut found, command, home) = (found.clone(), &self.command, &self.home);
         let mut planned = Vec::new();
         for (device, (name, with)) in (FIRST_SPLIT..).map(DeviceId).zip(&self.splits) {
-            let (with, members) = (with.clone(), Arc::clone(&self.members));
-            let split = (device, &**name, Split { with, members });
+            let split = Split {
+                with: with.clone(),
+                home: home.clone(),
+            };
+            let split = (device, &**name, split);
             planned.push(split_engine(&mut found, split, command, machine, home)?);
         }
         let mut settings = self.settings.clone();
@@ -258,6 +268,7 @@ impl Engines {
         let before = std::mem::replace(&mut planned.inventory, next.inventory);
         planned.files = next.files;
         self.follow(&before, &mut planned, engines, purpose);
+        self.changes.send_replace(());
         Ok(())
     }
 
@@ -296,11 +307,23 @@ impl Engines {
         Outcome::Kept { held_by }
     }
 
-    /// Bytes that the models which are served whole leave for split ones, if there are both.
-    ///
-    /// # Errors
-    /// The settings name a GPU that is not there.
-    pub fn room_for_splits(&self) -> Result<Option<u64>, String> {
+    pub(crate) fn home(&self) -> &Path {
+        &self.home
+    }
+
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// This computer as it is now, for a stage of the model of this name.
+    pub(crate) fn computer_now(&self, model: &str) -> Result<Computer, String> {
+        let machine = Capacity::of_this_machine(&self.command, &self.settings)?;
+        let mut now = computer(model, &self.command, (&self.settings, &machine), &self.home)?;
+        now.room = now.room.min(self.room_for_splits.unwrap_or(u64::MAX));
+        Ok(now)
+    }
+
+    fn room_for_splits(&self) -> Result<Option<u64>, String> {
         let found = self.found(&self.planned.locked());
         let whole = (found.served()).filter(|it| !self.splits.contains_key(&it.name));
         let taken = whole.map(least).fold(0, u64::saturating_add);
@@ -314,8 +337,7 @@ impl Engines {
 
     /// The models that are not split, and that this computer had no room for at its start. Each
     /// comes with that computer.
-    #[must_use]
-    pub fn too_large(&self) -> Vec<(ModelFile, Computer)> {
+    pub(crate) fn too_large(&self) -> Vec<(ModelFile, Computer)> {
         let found = self.found(&self.planned.locked());
         let machine = (&self.settings, &self.machine);
         let whole = (found.all()).filter(|model| !self.splits.contains_key(&model.name));
@@ -326,14 +348,17 @@ impl Engines {
         too_large.filter(|_| found.checked.is_none()).collect()
     }
 
-    /// Has the status say this about a model too.
-    pub fn advise(&self, name: &str, advice: String) {
+    /// Adds advice to a model's status. Returns whether it is new.
+    pub(crate) fn advise(&self, name: &str, advice: String) -> bool {
         let mut planned = self.planned.locked();
-        planned.advice.insert(name.to_owned(), advice);
+        if planned.advice.insert(name.to_owned(), advice.clone()) == Some(advice) {
+            return false;
+        }
         // The same models were planned before.
         if let Ok(engines) = self.engines_for(&self.found(&planned), planned.engines.len()) {
             planned.hand_over(engines);
         }
+        true
     }
 
     /// What each engine's worker is started with: its device and its requests at once.

@@ -1,28 +1,11 @@
 use super::*;
 use crate::models::tests::Home;
-use crate::{Checked, Computer, Connecting, Lookup, ModelFile};
+use crate::{Checked, ModelFile};
 use host::Locked;
 use messages::library::{Entry, Inventory, ModelInfo};
-use messages::{DeviceId, Micros, NodeId};
+use messages::{DeviceId, Micros};
 use std::path::Path;
 use std::sync::Mutex;
-
-#[derive(Debug)]
-struct Nobody;
-
-impl Members for Nobody {
-    fn lookup(&self, _: &[String]) -> Option<Lookup> {
-        None
-    }
-
-    fn connect(&self, _: NodeId) -> Connecting {
-        Box::pin(std::future::pending())
-    }
-
-    fn computer(&self, _: &str) -> Result<Computer, String> {
-        Err("it has no members".to_owned())
-    }
-}
 
 /// The lines that were written; `None` stands for a full disk.
 #[derive(Debug)]
@@ -44,7 +27,6 @@ fn start(home: &Home, named: &[&Path], settings: LlamaSettings) -> (Arc<Engines>
         settings,
         machine: Capacity::new(8 << 30, Vec::new()),
         helpers: Helpers::default(),
-        members: Arc::new(Nobody),
         is_confined: true,
         references: named.iter().map(|it| it.display().to_string()).collect(),
         served: Vec::new(),

@@ -2,11 +2,12 @@
 //! sequence and of the batches that it has read them in, so any lost, repeated or stale token
 //! changes all later rows.
 
-use super::{WISH, costs, offer};
-use crate::{Candidate, Effect, Input, Splitter, Wish};
+use super::{Effect, Input, Loss, Search};
+use crate::candidates::Candidate;
+use crate::fixtures::{model, offer};
 use bytes::Bytes;
-use messages::wire::stage::{Ask, Call, Change, FromHelper, Offer, Reply, ToHelper};
-use messages::{Digest, Label, List, Micros, ModelId, Mono, NodeId};
+use messages::wire::stage::{Call, Change, FromHelper, Offer, Reply, ToHelper};
+use messages::{Digest, List, Micros, Mono, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 
 pub(super) const SLOTS: usize = 4;
@@ -78,7 +79,7 @@ impl Caches {
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) now: Mono,
-    splitter: Splitter,
+    search: Search,
     /// Each helper's state and offer. The user has named the first one.
     pub(super) helpers: Vec<(Health, Offer)>,
     /// The time that each frame of a helper takes, one after the other.
@@ -96,15 +97,11 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(helpers: &[Health], exact: bool) -> Self {
-        let ask = Ask {
-            model: ModelId([1; 32]),
-            name: Label::truncated("big"),
-            sample: None,
-        };
-        let model = (costs(), Wish { exact, ..WISH });
+        let mut model = model("pc0");
+        model.requirements.exact = exact;
         Self {
             now: Mono(0),
-            splitter: Splitter::new(Mono(0), model, ask, offer(32), "pc0"),
+            search: Search::new(Mono(0), model, offer(32)),
             helpers: helpers.iter().map(|it| (*it, offer(32))).collect(),
             delay: Micros(500),
             lacking: (vec![0], Micros::ZERO),
@@ -149,8 +146,8 @@ impl World {
     pub(super) fn call(&mut self, call: Call) -> Result<(Bytes, Reply), String> {
         self.tell(Input::Call(call));
         self.until(|effect| {
-            if let Effect::Reply(rows, reply) = effect {
-                return Some(Ok((rows.clone(), reply.clone())));
+            if let Effect::Reply(reply) = effect {
+                return Some(Ok((reply.rows.clone(), reply.end.clone())));
             }
             let Effect::Alone(why) = effect else {
                 return None;
@@ -163,8 +160,10 @@ impl World {
         let tick = Mono((self.now.0 + 1).next_multiple_of(TICK.0));
         let health = self.connected.map(|at| self.helpers[at].0);
         match health {
-            Some(Health::Killed) => return self.tell(Input::Closed("gone".to_owned())),
-            Some(Health::Older) => return self.tell(Input::Closed("update it".to_owned())),
+            Some(Health::Killed) => return self.tell(Input::Lost(Loss::Closed("gone".to_owned()))),
+            Some(Health::Older) => {
+                return self.tell(Input::Lost(Loss::Closed("update it".to_owned())));
+            }
             Some(Health::Frozen) => self.frames.clear(),
             _ => {}
         }
@@ -176,7 +175,9 @@ impl World {
         if self.frames.is_empty() && health.is_some() {
             self.send(FromHelper::Alive);
         }
-        self.tell(Input::Tick);
+        if self.search.due().is_some_and(|due| due <= self.now) {
+            self.tell(Input::Tick);
+        }
     }
 
     fn send(&mut self, frame: FromHelper) {
@@ -185,7 +186,7 @@ impl World {
     }
 
     pub(super) fn tell(&mut self, input: Input) {
-        for effect in self.splitter.handle(self.now, input) {
+        for effect in self.search.handle(self.now, input) {
             match effect {
                 Effect::Open(node) => {
                     assert_eq!(self.connected.replace(node.0[0].into()), None);
@@ -210,7 +211,7 @@ impl World {
                     self.send(FromHelper::Loaded(Digest([0; 32])));
                 }
                 Effect::Planned(..)
-                | Effect::Helped(..)
+                | Effect::Helped { .. }
                 | Effect::Reply(..)
                 | Effect::Waits(_)
                 | Effect::Alone(_) => self.seen.push(effect),

@@ -1,33 +1,15 @@
 use super::*;
-use crate::readiness::tests::Folder;
-use messages::{Basis, Rank, TicketKey};
+use crate::fixtures::{CLUB, FAMILY, member, networks};
+use std::cell::RefCell;
 
-pub(crate) const FAMILY: NetworkId = NetworkId([1; 32]);
-pub(crate) const CLUB: NetworkId = NetworkId([2; 32]);
+/// The file of a home.
+#[derive(Default)]
+struct Home(RefCell<Resolutions>);
 
-/// A connected member with an invitation of its own.
-pub(crate) fn member(id: u8, person: &str, computer: &str) -> MemberFact {
-    MemberFact {
-        node: NodeId([id; 32]),
-        person: Name::new(person),
-        computer: Name::new(computer),
-        rank: Rank::Member,
-        basis: Basis {
-            own: Some(TicketKey([id; 32])),
-            ..Basis::default()
-        },
-        expires: None,
-        is_here: true,
+impl Home {
+    fn open(&self) -> HelperNames {
+        HelperNames::new(Ok(self.0.borrow().clone()))
     }
-}
-
-pub(crate) fn networks<'a>(family: &'a [MemberFact], club: &'a [MemberFact]) -> [Network<'a>; 2] {
-    [(FAMILY, family), (CLUB, club)].map(|(id, others)| Network {
-        id,
-        others,
-        is_open: true,
-        is_known: true,
-    })
 }
 
 /// The computers that a name stands for during these seconds.
@@ -35,7 +17,7 @@ fn during(
     names: &mut HelperNames,
     secs: std::ops::Range<u64>,
     text: &str,
-    networks: &[Network<'_>],
+    networks: &[NetworkView],
 ) -> Vec<u8> {
     let mut pins = Vec::new();
     for now in secs.map(|secs| Mono(secs * 1_000_000)) {
@@ -46,14 +28,18 @@ fn during(
 }
 
 /// The same for a node that starts in this home and runs for a while.
-fn after_start(home: &Folder, text: &str, family: &[MemberFact], club: &[MemberFact]) -> Vec<u8> {
-    let mut names = HelperNames::open(&home.0);
-    during(&mut names, 0..20, text, &networks(family, club))
+fn after_start(home: &Home, text: &str, family: &[MemberFact], club: &[MemberFact]) -> Vec<u8> {
+    let mut names = home.open();
+    let nodes = during(&mut names, 0..20, text, &networks(family, club));
+    if names.take_changed() {
+        home.0.replace(names.resolutions());
+    }
+    nodes
 }
 
 #[test]
 fn a_name_keeps_its_computer_whoever_takes_it_later() {
-    let home = Folder::new("pinned");
+    let home = Home::default();
     let family = [member(3, "Ben", "desktop")];
     let id = NodeId([3; 32]);
     for text in [
@@ -79,7 +65,7 @@ fn a_name_that_an_absent_member_has_too_is_refused_for_good() {
         ("ben", "ben", "pc"),
         ("ben/desktop", "ben", "desktop"),
     ] {
-        let (home, club) = (Folder::new("ambiguous"), [member(5, person, computer)]);
+        let (home, club) = (Home::default(), [member(5, person, computer)]);
         assert_eq!(after_start(&home, text, &family, &club), [0; 0], "{text}");
         assert_eq!(after_start(&home, text, &[], &club), [0; 0], "{text}");
     }
@@ -87,14 +73,15 @@ fn a_name_that_an_absent_member_has_too_is_refused_for_good() {
 
 #[test]
 fn a_name_that_nobody_had_goes_to_nobody_who_takes_it_but_a_whole_id_may_join_later() {
-    let home = Folder::new("unknown");
+    let home = Home::default();
     let [before, after] = ["pc", "desktop"].map(|computer| [member(5, "eve", computer)]);
-    let mut names = HelperNames::open(&home.0);
+    let mut names = home.open();
     during(&mut names, 0..1, "desktop", &networks(&[], &before));
     assert_eq!(
         during(&mut names, 1..20, "desktop", &networks(&[], &after)),
         [0; 0]
     );
+    home.0.replace(names.resolutions());
     assert_eq!(after_start(&home, "desktop", &[], &after), [0; 0]);
     let id = NodeId([5; 32]).to_string();
     assert_eq!(after_start(&home, &id, &[], &[]), [0; 0]);
@@ -104,25 +91,21 @@ fn a_name_that_nobody_had_goes_to_nobody_who_takes_it_but_a_whole_id_may_join_la
 #[test]
 fn a_person_is_all_computers_of_one_invitation() {
     let mut family = [member(3, "ben", "pc"), member(4, "ben", "mac")];
-    assert_eq!(
-        after_start(&Folder::new("two"), "ben", &family, &[]),
-        [0; 0]
-    );
+    assert_eq!(after_start(&Home::default(), "ben", &family, &[]), [0; 0]);
     family[1].basis = family[0].basis;
-    assert_eq!(
-        after_start(&Folder::new("one"), "ben", &family, &[]),
-        [3, 4]
-    );
+    assert_eq!(after_start(&Home::default(), "ben", &family, &[]), [3, 4]);
 }
 
 #[test]
 fn no_name_is_resolved_while_a_network_is_unknown_or_the_file_is_damaged() {
-    let (home, club) = (Folder::new("waits"), [member(5, "eve", "desktop")]);
-    let (mut names, mut all) = (HelperNames::open(&home.0), networks(&[], &club));
-    all[0].is_known = false;
+    let (home, club) = (Home::default(), [member(5, "eve", "desktop")]);
+    let (mut names, mut all) = (home.open(), networks(&[], &club));
+    all[0].standing.is_own = false;
     assert_eq!(during(&mut names, 0..60, "desktop", &all), [0; 0]);
-    std::fs::write(home.0.join("helpers.json"), "{").unwrap();
-    let mut names = HelperNames::open(&home.0);
+    all[0].standing.is_refused = true;
+    assert_eq!(during(&mut names, 60..62, "desktop", &all), [0; 0]);
+    assert_eq!(during(&mut names, 62..63, "desktop", &all), [5]);
+    let mut names = HelperNames::new(Err("helpers.json is damaged".to_owned()));
     assert_eq!(
         during(&mut names, 0..60, "desktop", &networks(&[], &club)),
         [0; 0]
@@ -139,9 +122,9 @@ fn a_closed_network_supplies_a_helper_only_by_its_id_or_if_there_is_no_other() {
     ];
     let club = [member(3, "ben", "pc"), member(5, "eve", "desktop")];
     let network_of = |text: &str, family| {
-        let (home, mut all) = (Folder::new("closed"), networks(family, &club));
-        all[1].is_open = false;
-        let mut names = HelperNames::open(&home.0);
+        let (home, mut all) = (Home::default(), networks(family, &club));
+        all[1].sharing.is_open = false;
+        let mut names = home.open();
         during(&mut names, 0..20, text, &all);
         let pins = names.resolve(Mono(0), &[text.to_owned()], &all, &Names::default());
         pins.first().map(|pin| pin.network)
@@ -154,9 +137,9 @@ fn a_closed_network_supplies_a_helper_only_by_its_id_or_if_there_is_no_other() {
 
 #[test]
 fn a_pin_follows_its_computer_only_when_this_node_has_left_its_network() {
-    let (home, ben) = (Folder::new("left"), [member(3, "ben", "pc")]);
+    let (home, ben) = (Home::default(), [member(3, "ben", "pc")]);
     after_start(&home, "ben", &ben, &[]);
-    let (mut names, all) = (HelperNames::open(&home.0), networks(&[], &ben));
+    let (mut names, all) = (home.open(), networks(&[], &ben));
     for (networks, expected) in [(&all[..], FAMILY), (&all[1..], CLUB)] {
         let pins = names.resolve(Mono(0), &["ben".to_owned()], networks, &Names::default());
         assert_eq!(pins[0].network, expected);

@@ -1,12 +1,13 @@
 //! What happens to an answer when helpers fail.
 
-use super::offer;
 use super::world::{Caches, Health, SLOTS, World};
-use crate::{Effect, Input, Mirror, Unread};
+use super::{Effect, Input, Loss};
+use crate::fixtures::offer;
 use Health::{Frozen, Idle, Killed, NotLending, Older, Replies, Well};
 use bytes::Bytes;
 use messages::wire::stage::{CHANGES_MAX, Reply, Token};
 use messages::{List, Micros};
+use split::{Mirror, Unread};
 
 const TOKENS: usize = 20;
 
@@ -120,7 +121,7 @@ fn the_second_helper_may_die_while_it_reads_the_text_again() {
 fn hiccups(at: &[usize]) -> impl FnMut(&mut World, usize) {
     move |world, call| {
         if at.contains(&call) {
-            world.tell(Input::Closed("a stall".to_owned()));
+            world.tell(Input::Lost(Loss::Closed("a stall".to_owned())));
         }
     }
 }
@@ -182,7 +183,7 @@ fn with_nobody_left_there_is_one_reason_after_ten_seconds() {
 fn a_helper_that_loads_and_fails_each_call_is_given_up() {
     let mut world = ready(&[Replies(&[])]);
     let why = answer(&mut world, |_, _| {}).unwrap_err();
-    assert!(why.ends_with("pc0: its rows are not those of the tokens"));
+    assert!(why.ends_with("pc0: it returned the wrong number of rows"));
 }
 
 #[test]
@@ -191,12 +192,12 @@ fn a_slow_path_loses_no_helper_and_counts_in_the_plan() {
     world.delay = Micros::from_secs(3);
     assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
     assert_eq!(world.connected, Some(0));
-    let [Effect::Planned(_, text), Effect::Helped(..)] = &world.seen[..] else {
+    let [Effect::Planned(planned), Effect::Helped { .. }] = &world.seen[..] else {
         panic!("{:?}", world.seen);
     };
     let expected = "layers 1 to 20 on pc0 (30.1 GiB of 32.0 GiB), 21 to 40 here (30.1 GiB of 32.0 \
                     GiB), context 16384; expect 0.2 tokens/s, with 3000.0 ms of each on the way";
-    assert_eq!(text, expected);
+    assert_eq!(planned.text, expected);
 }
 
 #[test]

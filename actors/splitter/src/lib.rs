@@ -1,0 +1,400 @@
+//! Splitter: who helps with this node's split models.
+//!
+//! # Role
+//! For each split model it measures both computers, plans the cut, has a helper load its stage, and
+//! replaces a helper that is lost. It passes the engine's calls on, and checks the replies. It is
+//! the only writer of what the names in `with` stand for. For a model that is too large and is not
+//! split, it finds out who would have room.
+//!
+//! # Inputs
+//! `splitter::Input`: runs and calls from engines, events of connections from the transport, its
+//! store's events, networks from the observer, the pause from the lender. `Down` of each of them.
+//!
+//! # Output
+//! To an engine: why it waits, one plan, each change of the helper, one reply to each call, and
+//! `Alone` when nobody is left. To the transport: frames. To its store: measurements, reads of
+//! stages, the names, and advice.
+//!
+//! | input         | in phase          | next phase |
+//! |---------------|-------------------|------------|
+//! | begin         | idle, helped      | searching  |
+//! | helper loaded | searching         | helped     |
+//! | helper lost   | helped            | searching  |
+//! | end           | searching, helped | idle       |
+//!
+//! # Invariants
+//! Only a named computer or a member of that computer's open network is sent tokens, and only until
+//! the observer reports otherwise. A model has one connection at most. Two chunks of a stage are in
+//! memory at most. Without a split or an oversized model it follows no network and has no deadline.
+//!
+//! # Failure
+//! None of its own. Without the transport each helper is lost, and is asked again. Without the
+//! observer or the lender it keeps what they have told it last.
+//!
+//! # After restart
+//! Its connections are closed. Each engine begins again with its plan and its waiting call, so its
+//! answers go on once a helper has loaded the stage.
+
+mod advisor;
+mod candidates;
+mod connection;
+#[cfg(test)]
+mod fixtures;
+mod name_file;
+mod names;
+mod search;
+mod split_model;
+mod step;
+#[cfg(test)]
+mod tests;
+
+use advisor::Advisor;
+use kernel::{
+    Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched, sometimes,
+};
+use messages::ports::stage_link::{self, End, Event, Link};
+use messages::ports::{control, engine, split_store, transport};
+use messages::splitter::{Input, Run, Seed, Update};
+use messages::wire::stage::FromHelper;
+use messages::{
+    Address, DeviceId, Follower, Message, Mono, Names, NetworkId, NetworkView, Now, Token, lender,
+    observer,
+};
+use name_file::NameFile;
+use serde::{Deserialize, Serialize};
+use split_model::{Split, to_engine};
+use std::collections::{BTreeMap, BTreeSet};
+use step::Step;
+
+/// The split models of a node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Splitter {
+    state: State,
+    minted: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct State {
+    splits: BTreeMap<DeviceId, Split>,
+    /// Runs whose engines have missed an update. They are told that the run is over.
+    broken: BTreeMap<DeviceId, Token>,
+    names: NameFile,
+    advisor: Advisor,
+    /// The networks that must have reported before any member is looked up.
+    expected: BTreeSet<NetworkId>,
+    /// `None` while it does not follow them.
+    networks: Option<Vec<NetworkView>>,
+    is_held: bool,
+    /// Whether the members are to be looked up again at the end of this step.
+    is_outdated: bool,
+    watched: Watched,
+}
+
+const RECONNECTS: &str = "this node is reconnecting";
+
+impl Splitter {
+    /// A splitter without a model.
+    #[must_use]
+    pub fn new(seed: Seed, _ctx: Ctx) -> Self {
+        let state = State {
+            expected: seed.networks.into_iter().collect(),
+            // Until the lender has reported.
+            is_held: true,
+            ..State::default()
+        };
+        Self { state, minted: 0 }
+    }
+
+    fn step(&mut self, now: Now, out: &mut Outbox, act: impl FnOnce(&mut State, &mut Step<'_>)) {
+        let (now, minted) = (now.mono, &mut self.minted);
+        let step = &mut Step { now, minted, out };
+        act(&mut self.state, step);
+        self.state.advance(step);
+    }
+}
+
+impl State {
+    fn on_input(&mut self, input: Input, step: &mut Step<'_>) {
+        match input {
+            Input::Begin(run, model) => {
+                sometimes!(model.plan.is_some(), "splitter: a plan outlasts a restart");
+                self.end(run.device, step);
+                self.broken.remove(&run.device);
+                step.out.watch(Address::Engine(run.device));
+                (self.splits).insert(run.device, Split::new(step.now, run, model));
+                self.is_outdated = true;
+            }
+            Input::Call(run, call) => {
+                if let Some(split) = self.split_of(run) {
+                    split.on_call(call, step);
+                }
+            }
+            Input::End(run) if self.split_of(run).is_some() => self.end(run.device, step),
+            Input::End(_) => {}
+            Input::Link(link, event) => self.on_link(link, event, step),
+            Input::Store(event) => self.on_store(*event, step),
+            Input::Network(view) => {
+                if let Some(networks) = &mut self.networks {
+                    // A network that is joined later must not hold up the removal of a helper.
+                    if networks.is_empty() {
+                        self.expected.extend(&view.all);
+                    }
+                    networks.retain(|it| it.id != view.id);
+                    networks.push(*view);
+                    networks.sort_by_key(|it| it.id);
+                    self.is_outdated = true;
+                }
+            }
+            Input::Held(is_held) => (self.is_held, self.is_outdated) = (is_held, true),
+            Input::Helpers(query) => {
+                let answer = Box::new(control::Answer::Helpers(self.names.sentences()));
+                (step.out).tell(Message::Control(control::Command::Answer { query, answer }));
+            }
+        }
+    }
+
+    fn split_of(&mut self, run: Run) -> Option<&mut Split> {
+        self.splits.get_mut(&run.device).filter(|it| it.run == run)
+    }
+
+    fn end(&mut self, device: DeviceId, step: &mut Step<'_>) {
+        if let Some(mut split) = self.splits.remove(&device) {
+            split.release(step);
+        }
+    }
+
+    fn on_link(&mut self, link: Token, event: Event<FromHelper>, step: &mut Step<'_>) {
+        let (is_frame, is_last) = (
+            matches!(event, Event::Frame(_)),
+            matches!(event, Event::Closed(_)),
+        );
+        if let Some(split) = self.splits.values_mut().find(|it| it.has_link(link)) {
+            split.on_link(event, step);
+        } else if self.advisor.link() == Some(link) {
+            self.advisor.on_link(&event, step);
+        } else if !is_last {
+            // Its `Close` may have been lost.
+            return step.close(link);
+        }
+        if is_frame {
+            (step.out).tell(stage_link::Command::Read(Link(End::Owner, link)).into());
+        }
+    }
+
+    fn on_store(&mut self, event: split_store::Event, step: &mut Step<'_>) {
+        let mut splits = self.splits.values_mut();
+        match event {
+            split_store::Event::Loaded(stored) => {
+                self.names.on_loaded(stored);
+                self.is_outdated = true;
+            }
+            split_store::Event::Saved(token, is_durable) => self.names.on_saved(token, is_durable),
+            split_store::Event::Measured(token, measured) => {
+                if let Some(split) = splits.find(|it| it.measures(token)) {
+                    split.on_measured(measured, step);
+                    self.is_outdated = true;
+                }
+            }
+            split_store::Event::Read(link, chunk) => {
+                if let Some(split) = splits.find(|it| it.has_link(link)) {
+                    split.on_read(chunk, step);
+                }
+            }
+            split_store::Event::Oversized(models) => self.advisor.set_models(models),
+        }
+    }
+
+    /// Watches an actor, and asks it again for what it may have forgotten.
+    fn resync(&mut self, who: Address, step: &mut Step<'_>) {
+        if let Address::Engine(device) = who {
+            if let Some(token) = self.broken.remove(&device) {
+                let why = "it needs a helper: this node was overloaded".to_owned();
+                step.out
+                    .tell(to_engine(Run { device, token }, Update::Alone(why)));
+            }
+            return;
+        }
+        step.out.watch(who);
+        if who == Address::Lender {
+            step.out
+                .tell(Message::Lender(lender::Input::AttachSplitter));
+        } else if who == Address::SplitStore {
+            step.store(split_store::Command::Load);
+            self.advisor.repeat();
+        } else if who == Address::Observer && self.networks.is_some() {
+            let follow = observer::Input::Follow(Follower::Splitter);
+            step.out.tell(Message::Observer(follow));
+        }
+    }
+
+    fn on_down(&mut self, who: Address, why: &Exit, step: &mut Step<'_>) {
+        if let Address::Engine(device) = who {
+            return self.end(device, step);
+        }
+        if who == Address::Transport {
+            let closed = || Event::Closed(RECONNECTS.to_owned());
+            self.advisor.on_link(&closed(), step);
+            for split in self.splits.values_mut() {
+                split.on_link(closed(), step);
+            }
+        } else if who == Address::SplitStore {
+            self.on_store_lost(step);
+        }
+        if self.watched.on_down(step.now, who, why) {
+            self.resync(who, step);
+        }
+    }
+
+    fn on_store_lost(&mut self, step: &mut Step<'_>) {
+        for split in self.splits.values_mut() {
+            split.on_store_lost(step);
+        }
+    }
+
+    fn on_returned(&mut self, message: Message, why: ReturnReason, step: &mut Step<'_>) {
+        let who = message.to();
+        if let Message::Transport(transport::Command::Stage(command)) = message {
+            if let Some(Link(_, link)) = command.link() {
+                self.on_link(link, Event::Closed(RECONNECTS.to_owned()), step);
+            }
+            return;
+        } else if let Message::Engine(device, engine::Command::Split(token, _)) = message {
+            // An engine that has missed a reply would wait for it for good.
+            if self.split_of(Run { device, token }).is_some() {
+                self.end(device, step);
+            }
+            if why.is_full() && !self.splits.contains_key(&device) {
+                self.broken.insert(device, token);
+            }
+        } else if who == Address::SplitStore {
+            self.on_store_lost(step);
+        } else if who == Address::Control {
+            return;
+        }
+        self.watched.on_returned(step.now, who, why);
+    }
+
+    /// Ends each step.
+    fn advance(&mut self, step: &mut Step<'_>) {
+        for who in self.watched.take_due(step.now) {
+            self.resync(who, step);
+        }
+        let is_name_due = self.name_due().is_some_and(|at| at <= step.now);
+        if std::mem::take(&mut self.is_outdated) || is_name_due {
+            self.look_up(step);
+        }
+        for split in self.splits.values_mut() {
+            split.advance(step);
+        }
+        self.splits.retain(|_, split| !split.is_over());
+        self.advisor.advance(step);
+        self.names.advance(step);
+        self.follow(!self.splits.is_empty() || self.advisor.is_needed(), step);
+    }
+
+    /// Follows the networks only while they matter: a view of a community has a thousand members.
+    fn follow(&mut self, is_needed: bool, step: &mut Step<'_>) {
+        if is_needed && self.networks.is_none() {
+            self.networks = Some(Vec::new());
+            self.resync(Address::Observer, step);
+        } else if !is_needed && self.networks.take().is_some() {
+            self.names.restart_pending();
+            let unfollow = observer::Input::Unfollow(Follower::Splitter);
+            step.out.tell(Message::Observer(unfollow));
+        }
+    }
+
+    fn name_due(&self) -> Option<Mono> {
+        let names = self.names.get()?;
+        let due = self.splits.values().filter_map(|it| names.due(it.named()));
+        due.min()
+    }
+
+    /// Tells each model who may help, once all networks have reported.
+    fn look_up(&mut self, step: &mut Step<'_>) {
+        let has = |all: &[NetworkView], id: &NetworkId| all.iter().any(|it| it.id == *id);
+        let is_complete = |all: &&[NetworkView]| self.expected.iter().all(|id| has(all, id));
+        let Some(networks) = self.networks.as_deref().filter(is_complete) else {
+            return;
+        };
+        let labels = Names::of(networks.iter().map(|it| (it.id, &it.members)));
+        let members = networks.iter().flat_map(NetworkView::others);
+        let connected = members.filter(|it| it.is_here).map(|it| it.node).collect();
+        self.advisor.set_members(&connected, &labels);
+        let Some(names) = self.names.get_mut() else {
+            return;
+        };
+        for split in self.splits.values_mut() {
+            let pins = names.resolve(step.now, split.named(), networks, &labels);
+            let lookup = candidates::lookup(&pins, networks, &labels, self.is_held);
+            split.on_lookup(lookup, names.why_unresolved(split.named()), step);
+        }
+    }
+}
+
+impl Machine for Splitter {
+    type Input = Input;
+
+    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
+        self.step(now, out, |state, step| state.on_input(input, step));
+        Ok(())
+    }
+
+    fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
+        self.step(now, out, |state, step| match signal {
+            Signal::Started(incarnation) => {
+                *step.minted = incarnation.n << 32;
+                for who in [Address::Transport, Address::SplitStore, Address::Lender] {
+                    state.resync(who, step);
+                }
+                step.out.tell(stage_link::Command::Reset(End::Owner).into());
+            }
+            Signal::Down { who, why, .. } => state.on_down(who, &why, step),
+            Signal::Returned { message, why } => state.on_returned(*message, why, step),
+        });
+        Ok(())
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        let state = &self.state;
+        let splits = state.splits.values().filter_map(Split::due).min();
+        Deadline::earliest([
+            Deadline::at(splits, "a helper or a measurement is due"),
+            Deadline::at(state.name_due(), "a name has settled"),
+            Deadline::at(state.names.due(), "save the names"),
+            Deadline::at(state.advisor.due(), "ask a member for its memory"),
+            state.watched.deadline(),
+        ])
+    }
+
+    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        self.step(now, out, |_, _| {});
+        Ok(())
+    }
+
+    fn view(&self) -> View {
+        let splits = &self.state.splits;
+        let helped = splits.values().filter(|it| it.is_helped()).count();
+        View {
+            phase: match splits.len() - helped {
+                _ if splits.is_empty() => "idle",
+                0 => "helped",
+                _ => "searching",
+            },
+            facts: vec![
+                ("models", splits.len().to_string()),
+                ("helped", helped.to_string()),
+            ],
+        }
+    }
+
+    fn invariants(&self) {
+        let state = &self.state;
+        let is_needed = !state.splits.is_empty() || state.advisor.is_needed();
+        assert_eq!(
+            is_needed,
+            state.networks.is_some(),
+            "it follows when it needs to"
+        );
+    }
+}

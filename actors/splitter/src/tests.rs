@@ -1,0 +1,311 @@
+//! The splitter between its engine, its store and the transport. `search` tests the choice of a
+//! helper, and the simulator runs both ends together.
+
+use super::*;
+use crate::fixtures::{CLUB, FAMILY, member, model, network, offer};
+use kernel::{Bench, Effect, Harness};
+use messages::ports::split_store::{CHUNK_BYTES, Command as Store, Event as Stored, Oversized};
+use messages::ports::stage_link::Command;
+use messages::wire::stage::{Stage, ToHelper};
+use messages::{Micros, NodeId, Wall};
+
+const BEN: NodeId = NodeId([3; 32]);
+const RUN: Run = Run {
+    device: DeviceId(500),
+    token: Token(1),
+};
+
+/// Keeps all that the splitter has sent.
+struct Rig {
+    bench: Bench<Splitter>,
+    sent: Vec<Message>,
+}
+
+impl Harness for Rig {
+    type Actor = Splitter;
+    type Seen = Message;
+
+    fn bench(&mut self) -> &mut Bench<Splitter> {
+        &mut self.bench
+    }
+
+    fn observe(&mut self, effects: Vec<Effect>) -> Vec<Message> {
+        let told = Vec::from_iter(effects.into_iter().filter_map(|effect| {
+            let Effect::Tell(message) = effect else {
+                return None;
+            };
+            Some(message)
+        }));
+        self.sent.extend(told.clone());
+        told
+    }
+}
+
+impl Rig {
+    fn new(networks: &[NetworkId]) -> Self {
+        let networks = networks.to_vec();
+        let splitter = Splitter::new(Seed { networks }, Ctx::seeded(1));
+        let (bench, sent) = (Bench::new(splitter, Wall(0)), Vec::new());
+        let mut rig = Self { bench, sent };
+        rig.start();
+        rig.store(Stored::Loaded(Ok(BTreeMap::new())));
+        rig.tell(Input::Held(false));
+        rig
+    }
+
+    fn store(&mut self, event: Stored) -> Vec<Message> {
+        self.tell(Input::Store(event.into()))
+    }
+
+    fn meet(&mut self, id: NetworkId, others: &[messages::MemberFact]) -> Vec<Message> {
+        self.tell(Input::Network(network(id, others).into()))
+    }
+
+    /// The last connection, and its peer.
+    fn connection(&self) -> Option<(Token, NodeId)> {
+        self.sent.iter().rev().find_map(|message| {
+            let Message::Transport(transport::Command::Stage(Command::Connect(link, peer))) =
+                message
+            else {
+                return None;
+            };
+            Some((*link, *peer))
+        })
+    }
+
+    fn link(&mut self, event: Event<FromHelper>) -> Vec<Message> {
+        let (link, _) = self.connection().unwrap();
+        self.tell(Input::Link(link, event))
+    }
+
+    /// An engine goes on with the plan of an earlier splitter.
+    fn resume(&mut self, with: &str) {
+        let mut model = model(with);
+        let stage = Stage {
+            layers: 20,
+            context: 2_048,
+            slots: 1,
+            exact: false,
+            bytes: 0,
+        };
+        model.plan = Some(messages::splitter::Plan {
+            stage,
+            owner: 0,
+            helper: 0,
+            token: Micros::ZERO,
+        });
+        self.tell(Input::Begin(RUN, model.into()));
+    }
+
+    /// Ben is connected, and has asked for his stage.
+    fn fetching() -> Self {
+        let mut rig = Self::new(&[FAMILY]);
+        rig.resume(&BEN.to_string());
+        rig.meet(FAMILY, &[member(3, "ben", "pc")]);
+        for frame in [FromHelper::Offer(offer(32)), FromHelper::Fetch(0)] {
+            rig.link(Event::Sent);
+            rig.link(Event::Frame(frame));
+        }
+        rig
+    }
+
+    fn is_closed(&self) -> bool {
+        let (link, _) = self.connection().unwrap();
+        self.sent
+            .contains(&Command::Close(Link(End::Owner, link)).into())
+    }
+
+    fn count(&self, such: impl Fn(&Message) -> bool) -> usize {
+        self.sent.iter().filter(|it| such(it)).count()
+    }
+}
+
+#[test]
+fn a_name_is_resolved_once_all_networks_have_reported_and_is_saved_until_that_succeeds() {
+    let mut rig = Rig::new(&[FAMILY, CLUB]);
+    assert_eq!(rig.bench.actor.deadline(), None);
+    rig.resume("ben");
+    rig.meet(FAMILY, &[member(3, "ben", "pc")]);
+    rig.wait(Micros::from_secs(3));
+    assert_eq!(rig.connection(), None);
+    rig.meet(CLUB, &[]);
+    rig.wait(Micros::from_secs(2));
+    assert_eq!(rig.connection().unwrap().1, BEN);
+    rig.tell(Input::End(RUN));
+    assert!(rig.is_closed());
+    let again = rig.wait(Micros::from_secs(5));
+    let [Message::SplitStore(Store::Save(token, names))] = &again[..] else {
+        panic!("{again:?}")
+    };
+    assert!(names.contains_key("ben"));
+    rig.store(Stored::Saved(*token, true));
+    assert_eq!(rig.bench.actor.deadline(), None);
+}
+
+#[test]
+fn a_stage_is_read_no_faster_than_it_is_sent() {
+    let mut rig = Rig::fetching();
+    let (link, _) = rig.connection().unwrap();
+    let reads = |rig: &Rig| rig.count(|it| matches!(it, Message::SplitStore(Store::Read { .. })));
+    for _ in 0..5 {
+        rig.store(Stored::Read(link, Ok(vec![0; CHUNK_BYTES].into())));
+    }
+    assert_eq!(reads(&rig), 2);
+    rig.link(Event::Sent);
+    assert_eq!(reads(&rig), 3);
+    rig.down(Address::SplitStore, Exit::Killed);
+    assert!(rig.is_closed());
+}
+
+#[test]
+fn a_helper_is_dropped_when_it_is_removed_or_its_engine_is_down() {
+    let mut rig = Rig::fetching();
+    rig.meet(FAMILY, &[]);
+    assert!(rig.is_closed());
+    let mut rig = Rig::fetching();
+    rig.tell(Input::End(Run {
+        token: Token(0),
+        ..RUN
+    }));
+    assert!(!rig.is_closed(), "that was an earlier run");
+    rig.down(Address::Engine(RUN.device), Exit::Killed);
+    assert!(rig.is_closed() && rig.bench.actor.state.networks.is_none());
+}
+
+#[test]
+fn a_pause_ends_the_transfer_of_a_stage_to_a_helper_that_is_not_named() {
+    let mut rig = Rig::new(&[FAMILY]);
+    rig.resume(&BEN.to_string());
+    let mut family = [member(3, "ben", "pc"), member(4, "dora", "mac")];
+    family[0].is_here = false;
+    rig.meet(FAMILY, &family);
+    for frame in [FromHelper::Offer(offer(32)), FromHelper::Fetch(0)] {
+        rig.link(Event::Frame(frame));
+    }
+    assert!(!rig.is_closed());
+    rig.tell(Input::Held(true));
+    assert!(rig.is_closed());
+}
+
+#[test]
+fn an_engine_that_has_missed_an_update_is_told_that_its_run_is_over() {
+    let mut rig = Rig::fetching();
+    let missed = to_engine(RUN, Update::Lost(String::new()));
+    rig.returned(missed, ReturnReason::Busy);
+    assert!(rig.is_closed());
+    let told = rig.wait(Micros::from_secs(1));
+    assert!(matches!(
+        told[..],
+        [Message::Engine(
+            _,
+            engine::Command::Split(_, Update::Alone(_))
+        )]
+    ));
+}
+
+#[test]
+fn the_advice_names_who_has_room_and_a_member_that_has_refused_is_asked_again() {
+    let mut rig = Rig::new(&[FAMILY]);
+    let big = model("");
+    rig.store(Stored::Oversized(vec![Oversized {
+        id: big.id,
+        name: big.name,
+        costs: Ok(big.costs),
+        context: 4_096,
+        own: offer(24),
+    }]));
+    let advice = |told: Vec<Message>| {
+        told.into_iter().find_map(|message| {
+            let Message::SplitStore(Store::Advise { advice, .. }) = message else {
+                return None;
+            };
+            Some(advice)
+        })
+    };
+    assert_eq!(advice(rig.meet(FAMILY, &[member(3, "ben", "pc")])), None);
+    let refused = rig.link(Event::Closed(String::new()));
+    assert_eq!(
+        advice(refused).unwrap(),
+        "no connected computer has room for the rest"
+    );
+    let asks = |it: &Message| {
+        matches!(it, Message::Transport(transport::Command::Stage(Command::ToHelper(_, frames)))
+            if matches!(frames[..], [ToHelper::Ask(_)]))
+    };
+    rig.wait(Micros::from_secs(2));
+    assert_eq!(rig.count(asks), 2);
+    let offered = rig.link(Event::Frame(FromHelper::NotLent(offer(24).room)));
+    let expected = "it would fit with ben/pc: add --with ben/pc, after `lend-memory` there";
+    assert_eq!(advice(offered).unwrap(), expected);
+    assert_eq!(rig.wait(Micros::from_secs(200)), []);
+}
+
+#[test]
+fn a_pin_does_not_move_while_a_network_that_was_joined_later_is_loading() {
+    let splitter = Splitter::new(
+        Seed {
+            networks: vec![FAMILY],
+        },
+        Ctx::seeded(1),
+    );
+    let (bench, sent) = (Bench::new(splitter, Wall(0)), Vec::new());
+    let mut rig = Rig { bench, sent };
+    let (network_id, nodes) = (CLUB, vec![BEN]);
+    let pin = split_store::Resolution::Pinned(split_store::Pin {
+        network: network_id,
+        nodes,
+    });
+    rig.store(Stored::Loaded(Ok([("ben".to_owned(), pin)].into())));
+    rig.resume("ben");
+    let ben = [member(3, "ben", "pc")];
+    let mut family = network(FAMILY, &ben);
+    family.all.push(CLUB);
+    assert_eq!(rig.tell(Input::Network(family.into())), []);
+    rig.meet(CLUB, &ben);
+    assert_eq!(rig.connection().unwrap().1, BEN);
+    assert_eq!(
+        rig.count(|it| matches!(it, Message::SplitStore(Store::Save(..)))),
+        0
+    );
+}
+
+#[test]
+fn a_helper_is_not_judged_silent_for_the_time_that_this_computer_has_stood_still() {
+    let mut rig = Rig::fetching();
+    rig.bench.pass(Micros::from_secs(9));
+    rig.link(Event::Sent);
+    assert!(!rig.is_closed());
+    rig.wait(Micros::from_secs(4));
+    assert!(rig.is_closed());
+}
+
+#[test]
+fn the_page_has_each_change_of_phase() {
+    fn loaded(rig: &mut Rig) {
+        rig.link(Event::Frame(FromHelper::Loaded(messages::Digest([0; 32]))));
+    }
+    type Act = fn(&mut Rig);
+    let inputs: [(&str, Act); 4] = [
+        ("begin", |rig| rig.resume("ben")),
+        ("helper loaded", |rig| {
+            if !rig.bench.actor.state.splits.values().any(Split::is_helped) {
+                loaded(rig);
+            }
+        }),
+        ("helper lost", |rig| {
+            drop(rig.link(Event::Closed(String::new())))
+        }),
+        ("end", |rig| drop(rig.tell(Input::End(RUN)))),
+    ];
+    let phases = ["idle", "searching", "helped"];
+    kernel::check_transitions(include_str!("lib.rs"), &phases, &inputs, |phase, act| {
+        let mut rig = Rig::fetching();
+        match phase {
+            "idle" => drop(rig.tell(Input::End(RUN))),
+            "helped" => loaded(&mut rig),
+            _ => {}
+        }
+        act(&mut rig);
+        rig.bench.actor.view().phase
+    });
+}

@@ -1,0 +1,435 @@
+//! StageHost: the stages that this node computes for members' split models.
+//!
+//! # Role
+//! The only writer of the loans of memory. For each owner that connects it offers what the user
+//! lends, gets the stage, has it loaded, passes calls on, and gives the memory back. It deletes the
+//! stages of owners that are no members any more. Its runner has the files and the processes.
+//!
+//! # Inputs
+//! `stage_host::Input`: connections and their events from the transport, its runner's events,
+//! networks from the observer, terms from the lender. `Down` of each of them.
+//!
+//! # Output
+//! To the transport: frames, a sign of life twice a second, and a reason before each close. To its
+//! runner: the operations of each loan, in this order.
+//!
+//! ```text
+//! Inspect ▶ Measure ▶ Find ▶ Open, Append… ▶ Check ▶ Load ▶ Call… ▶ End
+//! ```
+//!
+//! | input             | in phase      | next phase |
+//! |-------------------|---------------|------------|
+//! | runner ready      | starting      | idle       |
+//! | a stage loads     | idle          | helping    |
+//! | last process ends | helping       | idle       |
+//! | runner down       | idle, helping | starting   |
+//!
+//! # Invariants
+//! No stage loads beyond the user's limit, and memory counts until its process has ended. A pause,
+//! a lower limit or a closed network ends the loans in the step that learns of it. A loan holds
+//! sixteen frames at most. Without a loan or a stored stage it follows no network.
+//!
+//! # Failure
+//! None of its own. Without its runner or the transport all loans end. Until the lender and the
+//! observer have reported, owners wait for eight seconds and are then refused.
+//!
+//! # After restart
+//! Its connections are closed, and it lends nothing until the earlier processes have ended. Owners
+//! connect again, and find their stages on the disk.
+
+mod files;
+mod loan;
+mod refusal;
+#[cfg(test)]
+mod tests;
+
+use files::Files;
+use kernel::{
+    Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched, sometimes,
+};
+use loan::{Budget, Loan, Phase};
+use messages::ports::lending_store::Terms;
+use messages::ports::stage_link::{self, End, Link};
+use messages::ports::stage_runner::{self, Event, Outcome};
+use messages::ports::transport;
+use messages::stage_host::{Input, Seed};
+use messages::wire::stage::{Sample, ToHelper};
+use messages::{
+    Address, Follower, Message, Mono, NetworkId, NetworkView, Now, Token, lender, observer,
+};
+use refusal::Refusal;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The transport has 32 connections, and as many loans may wait for their memory to be freed.
+const LOANS_MAX: usize = 64;
+
+/// The loans of a node.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct StageHost {
+    loans: BTreeMap<Token, Loan>,
+    files: Files,
+    /// `None` until the lender has reported.
+    terms: Option<Terms>,
+    /// The networks that must have reported before any stage is deleted.
+    expected: BTreeSet<NetworkId>,
+    /// `None` while it does not follow them.
+    networks: Option<Vec<NetworkView>>,
+    /// The last `Reset` of the runner, and whether it was answered.
+    reset: Token,
+    is_ready: bool,
+    /// The last measurement.
+    speed: Option<Speed>,
+    watched: Watched,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Speed {
+    sample: Sample,
+    bytes_per_second: u64,
+}
+
+impl StageHost {
+    /// A stage host that lends nothing yet.
+    #[must_use]
+    pub fn new(seed: Seed, _ctx: Ctx) -> Self {
+        Self {
+            expected: seed.networks.into_iter().collect(),
+            ..Self::default()
+        }
+    }
+
+    fn on_input(&mut self, now: Mono, input: Input, out: &mut Outbox) {
+        match input {
+            Input::Accepted {
+                link,
+                peer,
+                networks,
+            } => {
+                let mut loan = Loan::new(now, link, peer, networks);
+                if self.loans.len() < LOANS_MAX {
+                    self.loans.insert(link, loan);
+                } else {
+                    loan.refuse(&Refusal::TooMany, out);
+                }
+            }
+            Input::Link(link, event) => self.on_link(now, link, event, out),
+            Input::Runner(event) => self.on_runner(now, *event, out),
+            Input::Network(view) => {
+                if let Some(networks) = &mut self.networks {
+                    self.expected.extend(view.all.iter().chain([&view.id]));
+                    networks.retain(|it| it.id != view.id);
+                    networks.push(*view);
+                    self.review_files(now, out);
+                }
+            }
+            Input::Terms(terms) => {
+                self.terms = Some(terms);
+                if terms.memory.unwrap_or(0) < self.lent_openly() {
+                    sometimes!(true, "stage host: the user takes memory back");
+                    self.refuse(|loan| loan.bytes > 0, &Refusal::TakenBack, out);
+                }
+                if terms.memory.is_none() {
+                    let has_offer = |it: &Loan| it.is_admitted() && it.phase != Phase::Inspecting;
+                    self.refuse(has_offer, &Refusal::TakenBack, out);
+                }
+            }
+        }
+    }
+
+    fn on_link(
+        &mut self,
+        now: Mono,
+        link: Token,
+        event: stage_link::Event<ToHelper>,
+        out: &mut Outbox,
+    ) {
+        let loan = self.loans.get_mut(&link).filter(|it| it.is_open());
+        match (event, loan) {
+            (stage_link::Event::Closed(_), Some(loan)) => loan.end(None, out),
+            (stage_link::Event::Sent, Some(loan)) => loan.on_sent(),
+            (stage_link::Event::Frame(frame), Some(loan)) => {
+                let is_ask = matches!(frame, ToHelper::Ask(_));
+                if let Err(why) = loan.on_frame(now, frame, out) {
+                    loan.refuse(&why, out);
+                } else if is_ask {
+                    // The owner has given the earlier connection up, and needs its memory.
+                    let (owner, model) = (loan.owner, loan.model());
+                    let earlier = self.loans.range_mut(..link).map(|(_, it)| it);
+                    for earlier in earlier.filter(|it| it.owner == owner && it.model() == model) {
+                        earlier.refuse(&Refusal::Replaced, out);
+                    }
+                }
+            }
+            // Its `Close` may have been lost.
+            (stage_link::Event::Frame(_), None) => {
+                out.tell(stage_link::Command::Close(Link(End::Helper, link)).into());
+            }
+            (stage_link::Event::Closed(_) | stage_link::Event::Sent, None) => {}
+        }
+    }
+
+    fn on_runner(&mut self, now: Mono, event: Event, out: &mut Outbox) {
+        match event {
+            Event::Ready(reset, stored) if reset == self.reset => {
+                self.is_ready = true;
+                self.files.on_listed(&stored);
+                self.review_files(now, out);
+            }
+            Event::Ready(..) => {}
+            Event::Stored(stored) => self.files.on_listed(&stored),
+            Event::Ended(link) => {
+                self.loans.remove(&link);
+                self.review_files(now, out);
+            }
+            Event::Worked(link, outcome) => self.on_outcome(now, link, outcome, out),
+        }
+    }
+
+    fn on_outcome(&mut self, now: Mono, link: Token, outcome: Outcome, out: &mut Outbox) {
+        let budget = Budget {
+            limit: self.terms.and_then(|terms| terms.memory),
+            lent: self.lent(),
+        };
+        let Some(loan) = self.loans.get_mut(&link).filter(|it| it.is_open()) else {
+            return;
+        };
+        if let (Phase::Measuring(sample), Outcome::Measured(speed @ 1..)) = (loan.phase, &outcome) {
+            self.speed = Some(Speed {
+                sample,
+                bytes_per_second: *speed,
+            });
+        }
+        // On Windows a stage of this node's own file is written too.
+        let may_write = matches!(outcome, Outcome::Found(_));
+        if let Err(why) = loan.on_outcome(now, outcome, budget, out) {
+            loan.refuse(&why, out);
+        } else if may_write {
+            self.files.add(loan.owner);
+            self.review_files(now, out);
+        }
+    }
+
+    fn review_files(&mut self, now: Mono, out: &mut Outbox) {
+        let is_complete = |all: &&[NetworkView]| all.len() == self.expected.len();
+        if let Some(networks) = self.networks.as_deref().filter(is_complete) {
+            let has_loan = |owner| {
+                self.loans
+                    .values()
+                    .any(|it| it.is_open() && it.owner == owner)
+            };
+            let left = self.files.review(now, networks, has_loan);
+            self.refuse(|loan| left.contains(&loan.owner), &Refusal::Removed, out);
+        }
+    }
+
+    /// Bytes of all loans, of those that are ending too.
+    fn lent(&self) -> u64 {
+        self.loans.values().map(|loan| loan.bytes).sum()
+    }
+
+    fn lent_openly(&self) -> u64 {
+        let open = self.loans.values().filter(|loan| loan.is_open());
+        open.map(|loan| loan.bytes).sum()
+    }
+
+    fn refuse(&mut self, such: impl Fn(&Loan) -> bool, why: &Refusal, out: &mut Outbox) {
+        for loan in self.loans.values_mut().filter(|loan| such(loan)) {
+            loan.refuse(why, out);
+        }
+    }
+
+    /// Whether the user lends to the owner of a loan now; `None` while that is not known.
+    fn is_allowed(&self, loan: &Loan) -> Option<bool> {
+        if self.terms?.is_held {
+            return Some(false);
+        }
+        let views = self.networks.iter().flatten();
+        let views = Vec::from_iter(views.filter(|it| loan.networks.contains(&it.id)));
+        let is_open = views.iter().any(|it| it.sharing.is_open);
+        (is_open || views.len() == loan.networks.len()).then_some(is_open)
+    }
+
+    /// Whether a waiting loan is to be admitted now.
+    fn judge(&self, now: Mono, loan: &Loan) -> Result<bool, Refusal> {
+        let is_allowed = self.is_allowed(loan);
+        if is_allowed == Some(false) && loan.phase != Phase::Connected {
+            return Err(Refusal::NotNow);
+        }
+        let Phase::Waiting(until) = loan.phase else {
+            return Ok(false);
+        };
+        let is_known = self.is_ready && is_allowed.is_some();
+        let is_earlier = |it: &Loan| {
+            it.phase == Phase::Ending && it.owner == loan.owner && it.model() == loan.model()
+        };
+        let is_free = !self.loans.values().any(is_earlier) && !self.files.is_removing(loan.owner);
+        match until <= now {
+            true if !is_known => Err(Refusal::Starting),
+            true => Ok(true),
+            false => Ok(is_known && is_free),
+        }
+    }
+
+    /// Makes the offers whose speed is known, and begins the next measurement.
+    fn measure(&mut self, now: Mono, out: &mut Outbox) {
+        let is_measuring = |loan: &Loan| matches!(loan.phase, Phase::Measuring(_));
+        let mut is_busy = self.loans.values().any(is_measuring);
+        for loan in self.loans.values_mut() {
+            let Phase::Queued(sample) = loan.phase else {
+                continue;
+            };
+            if let Some(known) = self.speed.filter(|known| known.sample == sample) {
+                loan.make_offer(now, known.bytes_per_second, out);
+            } else if !std::mem::replace(&mut is_busy, true) {
+                loan.measure(sample, out);
+            }
+        }
+    }
+
+    /// Watches an actor, and asks it again for what it may have forgotten.
+    fn resync(&mut self, who: Address, out: &mut Outbox) {
+        out.watch(who);
+        if who == Address::Lender {
+            out.tell(Message::Lender(lender::Input::AttachStageHost));
+        } else if who == Address::StageRunner {
+            self.lose_runner(out);
+            self.reset = Token(self.reset.0 + 1);
+            out.tell(Message::StageRunner(stage_runner::Command::Reset(
+                self.reset,
+            )));
+        } else if who == Address::Observer && self.networks.is_some() {
+            out.tell(Message::Observer(observer::Input::Follow(
+                Follower::StageHost,
+            )));
+        }
+    }
+
+    /// The next `Reset` frees the memory of all loans, and nothing is lent before its answer.
+    fn lose_runner(&mut self, out: &mut Outbox) {
+        self.is_ready = false;
+        for (_, mut loan) in self.loans.extract_if(.., |_, loan| loan.is_admitted()) {
+            loan.refuse(&Refusal::Failed("its engine has restarted".to_owned()), out);
+        }
+    }
+
+    fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
+        if who == Address::Transport {
+            self.loans.values_mut().for_each(|it| it.end(None, out));
+        } else if who == Address::StageRunner {
+            self.lose_runner(out);
+        }
+        if self.watched.on_down(now, who, why) {
+            self.resync(who, out);
+        }
+    }
+
+    fn on_returned(&mut self, now: Mono, message: &Message, why: ReturnReason, out: &mut Outbox) {
+        if let Message::Transport(transport::Command::Stage(command)) = message {
+            let link = command.link().map(|Link(_, link)| link);
+            if let Some(loan) = link.and_then(|link| self.loans.get_mut(&link)) {
+                loan.end(None, out);
+            }
+        } else if self.watched.on_returned(now, message.to(), why)
+            && message.to() == Address::StageRunner
+        {
+            self.lose_runner(out);
+        }
+    }
+
+    /// Ends each step.
+    fn advance(&mut self, now: Mono, out: &mut Outbox) {
+        for who in self.watched.take_due(now) {
+            self.resync(who, out);
+        }
+        let open = self.loans.iter().filter(|(_, loan)| loan.is_open());
+        let verdicts = Vec::from_iter(open.map(|(link, loan)| (*link, self.judge(now, loan))));
+        for (link, verdict) in verdicts {
+            let Some(loan) = self.loans.get_mut(&link) else {
+                continue;
+            };
+            match verdict.and_then(|admits| loan.keep_alive(now, out).map(|()| admits)) {
+                Ok(true) => loan.admit(out),
+                Ok(false) => {}
+                Err(why) => loan.refuse(&why, out),
+            }
+        }
+        self.measure(now, out);
+        self.loans.retain(|_, loan| loan.phase != Phase::Over);
+        self.files.advance(now, out);
+        // It follows the networks only while they matter: a community has a thousand members.
+        let is_needed = !self.loans.is_empty() || !self.files.is_empty();
+        if is_needed && self.networks.is_none() {
+            self.networks = Some(Vec::new());
+            self.resync(Address::Observer, out);
+        } else if !is_needed && self.networks.take().is_some() {
+            out.tell(Message::Observer(observer::Input::Unfollow(
+                Follower::StageHost,
+            )));
+        }
+    }
+}
+
+impl Machine for StageHost {
+    type Input = Input;
+
+    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
+        self.on_input(now.mono, input, out);
+        self.advance(now.mono, out);
+        Ok(())
+    }
+
+    fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
+        match signal {
+            Signal::Started(incarnation) => {
+                self.reset = Token(incarnation.n << 32);
+                for who in [Address::Transport, Address::StageRunner, Address::Lender] {
+                    self.resync(who, out);
+                }
+                out.tell(stage_link::Command::Reset(End::Helper).into());
+            }
+            Signal::Down { who, why, .. } => self.on_down(now.mono, who, &why, out),
+            Signal::Returned { message, why } => self.on_returned(now.mono, &message, why, out),
+        }
+        self.advance(now.mono, out);
+        Ok(())
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        let loans = self.loans.values().filter_map(Loan::due).min();
+        Deadline::earliest([
+            Deadline::at(loans, "an owner needs a sign of life"),
+            Deadline::at(self.files.due(), "delete stages"),
+            self.watched.deadline(),
+        ])
+    }
+
+    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        self.advance(now.mono, out);
+        Ok(())
+    }
+
+    fn view(&self) -> View {
+        View {
+            phase: match self.lent() {
+                _ if !self.is_ready => "starting",
+                0 => "idle",
+                _ => "helping",
+            },
+            facts: vec![
+                ("loans", self.loans.len().to_string()),
+                ("lent", split::size(self.lent())),
+            ],
+        }
+    }
+
+    fn invariants(&self) {
+        assert!(self.loans.len() <= LOANS_MAX, "too many loans");
+        let limit = self.terms.filter(|terms| !terms.is_held);
+        let limit = limit.and_then(|terms| terms.memory).unwrap_or(0);
+        assert!(
+            self.lent_openly() <= limit,
+            "more is lent than the user allows"
+        );
+    }
+}

@@ -1,0 +1,40 @@
+//! Why a loan ends.
+
+use std::fmt;
+
+/// Shown to the owner as a clause that follows this computer's name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// The runner's reason.
+    Failed(String),
+    NotNow,
+    TakenBack,
+    LentToAnother,
+    Replaced,
+    Removed,
+    Starting,
+    TooMany,
+    TooLarge,
+    OutOfTurn,
+    Silent,
+    NotReading,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Failed(why) => why,
+            Self::NotNow => "its user lends nothing at the moment",
+            Self::TakenBack => "its user has taken the memory back",
+            Self::LentToAnother => "it has lent its memory to another computer",
+            Self::Replaced => "the owner has connected again",
+            Self::Removed => "one of the two computers has left their network",
+            Self::Starting => "it is starting",
+            Self::TooMany => "it has too many connections",
+            Self::TooLarge => "its part is larger than what it has offered",
+            Self::OutOfTurn => "it was sent an unexpected frame",
+            Self::Silent => "it has heard nothing from the owner",
+            Self::NotReading => "the owner does not read its replies",
+        })
+    }
+}

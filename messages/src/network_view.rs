@@ -1,0 +1,80 @@
+//! What the observer tells the actors that follow this node's networks.
+
+use crate::{Address, MemberFact, MembersFact, Message, NetworkId, splitter, stage_host};
+use serde::{Deserialize, Serialize};
+
+/// One network, as its roster and its gossip store have last reported it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkView {
+    /// Which network.
+    pub id: NetworkId,
+    /// All of this node's networks, those whose rosters are still loading too. A follower's seed
+    /// lacks the ones that were joined after the node's start.
+    pub all: Vec<NetworkId>,
+    /// Its members, this node first.
+    pub members: MembersFact,
+    /// This node's place in it.
+    pub standing: Standing,
+    /// What this node's user allows its members.
+    pub sharing: Sharing,
+}
+
+/// A node's place in a network.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standing {
+    /// Whether this node began it.
+    pub is_own: bool,
+    /// Whether it has a label, as the network of a community has.
+    pub is_labelled: bool,
+    /// Whether a member has refused this node's ticket.
+    pub is_refused: bool,
+    /// Whether a session is active.
+    pub has_sessions: bool,
+}
+
+/// What a node's user allows the members of one network. A pause does not change it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sharing {
+    /// False with `accepting busy`.
+    pub is_open: bool,
+    /// The setting `share-files`.
+    pub shares_files: bool,
+}
+
+impl NetworkView {
+    /// All members but this node.
+    #[must_use]
+    pub fn others(&self) -> &[MemberFact] {
+        self.members.members.get(1..).unwrap_or_default()
+    }
+}
+
+/// An actor that follows the networks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Follower {
+    /// It looks for helpers.
+    Splitter,
+    /// It serves the owners of split models.
+    StageHost,
+}
+
+impl Follower {
+    /// Its address.
+    #[must_use]
+    pub const fn address(self) -> Address {
+        match self {
+            Self::Splitter => Address::Splitter,
+            Self::StageHost => Address::StageHost,
+        }
+    }
+
+    /// The message that gives it a view.
+    #[must_use]
+    pub fn message(self, view: NetworkView) -> Message {
+        let view = Box::new(view);
+        match self {
+            Self::Splitter => Message::Splitter(splitter::Input::Network(view)),
+            Self::StageHost => Message::StageHost(stage_host::Input::Network(view)),
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The engine of a split model: each step waits for the helper's row.
+//!
+//! All jobs share one sequence, which gets a token for each step.
+
+use super::{CHUNK_US, Engine, Work};
+use crate::drivers::DriverOut;
+use crate::event::Time;
+use kernel::Signal;
+use messages::ports::engine::Event;
+use messages::splitter::{Input, Model, Run, Update};
+use messages::wire::stage::{Call, Change, Reply, TOKENS_MAX, Token as Read};
+use messages::{Address, JobId, Label, List, Message, Token};
+use std::collections::VecDeque;
+
+/// The sequence begins again at this length, so that a replay takes two calls at most.
+const SEQUENCE_MAX: u32 = 1_000;
+/// The wait before the splitter is asked again.
+const AGAIN_US: Time = 1_000_000;
+
+#[derive(Debug)]
+pub(super) struct Split {
+    model: Model,
+    /// `None` between two runs.
+    run: Option<Token>,
+    call: Option<Call>,
+    length: u32,
+    /// The steps that wait for their rows.
+    steps: VecDeque<Vec<JobId>>,
+    is_beating: bool,
+}
+
+impl Split {
+    pub(super) const fn new(model: Model) -> Self {
+        Self {
+            model,
+            run: None,
+            call: None,
+            length: 0,
+            steps: VecDeque::new(),
+            is_beating: false,
+        }
+    }
+
+    pub(super) const fn is_helped(&self) -> bool {
+        self.model.has_served
+    }
+
+    /// The call for the next step, or for the tokens that a helper with so many lacks.
+    fn next_call(&mut self, helper_has: u32) -> Call {
+        let mut changes = List::new();
+        if helper_has >= SEQUENCE_MAX {
+            changes = List::truncated([Change::Keep { slot: 0, count: 0 }]);
+            self.length = 0;
+        }
+        let is_replay = helper_has < self.length;
+        let positions = if is_replay {
+            helper_has..self.length
+        } else {
+            self.length..self.length + 1
+        };
+        let read = |position| Read {
+            id: position,
+            slot: 0,
+            position,
+            ends_batch: true,
+        };
+        Call {
+            changes,
+            tokens: List::truncated(positions.take(TOKENS_MAX).map(read)),
+            is_replay,
+        }
+    }
+}
+
+impl Engine {
+    /// A worker has attached, and the engine has forgotten its work.
+    pub(super) fn attach_split(&mut self, out: &mut DriverOut) {
+        if let Some(split) = &mut self.split {
+            split.steps.clear();
+            split.is_beating = false;
+        }
+        self.ensure_run(out);
+    }
+
+    pub(super) fn ensure_run(&mut self, out: &mut DriverOut) {
+        if self.split.as_ref().is_some_and(|it| it.run.is_none()) {
+            self.begin_run(out);
+        }
+    }
+
+    fn begin_run(&mut self, out: &mut DriverOut) {
+        let Some(split) = &mut self.split else { return };
+        self.ticks += 1;
+        let (device, token) = (self.id, *split.run.insert(Token(self.ticks)));
+        let (run, me) = (Run { device, token }, Address::Engine(device));
+        out.watch(me, Address::Splitter);
+        out.tell(
+            me,
+            Message::Splitter(Input::Begin(run, split.model.clone().into())),
+        );
+        if let Some(call) = split.call.clone() {
+            out.tell(me, Message::Splitter(Input::Call(run, call)));
+        }
+    }
+
+    /// The step of a whole model ends at once.
+    pub(super) fn step_when_helped(&mut self, jobs: Vec<JobId>, out: &mut DriverOut) {
+        let Some(split) = self.split.as_mut().filter(|it| it.is_helped()) else {
+            return self.finish_step(jobs, out);
+        };
+        split.steps.push_back(jobs);
+        let length = split.length;
+        if split.call.is_none() {
+            self.call(length, out);
+        }
+    }
+
+    fn call(&mut self, helper_has: u32, out: &mut DriverOut) {
+        let Some(split) = self.split.as_mut().filter(|it| !it.steps.is_empty()) else {
+            return;
+        };
+        let (device, Some(token)) = (self.id, split.run) else {
+            return;
+        };
+        let call = split.next_call(helper_has);
+        split.call = Some(call.clone());
+        let call = Message::Splitter(Input::Call(Run { device, token }, call));
+        out.tell(Address::Engine(device), call);
+        if !std::mem::replace(&mut split.is_beating, true) {
+            self.later(CHUNK_US, Work::Beat, out);
+        }
+    }
+
+    /// Tells the worker that the engine is alive, for as long as it waits for its helper.
+    pub(super) fn beat(&mut self, out: &mut DriverOut) {
+        let Some(split) = &mut self.split else { return };
+        split.is_beating = split.call.is_some();
+        if split.is_beating {
+            self.chunks += 1;
+            self.event(Event::Beacon { steps: self.chunks }, out);
+            self.later(CHUNK_US, Work::Beat, out);
+        }
+    }
+
+    pub(super) fn on_update(&mut self, token: Token, update: Update, out: &mut DriverOut) {
+        let Some(split) = self.split.as_mut().filter(|it| it.run == Some(token)) else {
+            let end = Input::End(Run {
+                device: self.id,
+                token,
+            });
+            return out.tell(Address::Engine(self.id), Message::Splitter(end));
+        };
+        match update {
+            Update::Lost(_) => {}
+            Update::Waits(why) => self.event(
+                Event::Failed {
+                    why: Label::truncated(&why),
+                },
+                out,
+            ),
+            Update::Planned(planned) => split.model.plan = Some(planned.plan),
+            Update::Helped { .. } => {
+                if !std::mem::replace(&mut split.model.has_served, true) {
+                    self.is_ready(out);
+                }
+            }
+            Update::Reply(reply) => self.on_reply(reply.end, out),
+            Update::Alone(why) => self.give_up(&why, out),
+        }
+    }
+
+    fn on_reply(&mut self, end: Reply, out: &mut DriverOut) {
+        let Some(split) = &mut self.split else { return };
+        let Some(call) = split.call.take() else {
+            return;
+        };
+        let read = call.tokens.last().map_or(0, |it| it.position + 1);
+        if let Reply::Behind(lengths) = end {
+            return self.call(lengths.first().copied().unwrap_or(0), out);
+        }
+        if !call.is_replay {
+            split.length = read;
+            if let Some(jobs) = split.steps.pop_front() {
+                self.finish_step(jobs, out);
+            }
+        }
+        self.call(read, out);
+    }
+
+    fn give_up(&mut self, why: &str, out: &mut DriverOut) {
+        let Some(split) = &mut self.split else { return };
+        if let Some(token) = split.run {
+            let end = Input::End(Run {
+                device: self.id,
+                token,
+            });
+            out.tell(Address::Engine(self.id), Message::Splitter(end));
+        }
+        *split = Split::new(Model {
+            plan: None,
+            has_served: false,
+            ..split.model.clone()
+        });
+        self.jobs.clear();
+        self.under_way
+            .retain(|_, work| matches!(work, Work::Resume));
+        self.event(
+            Event::Failed {
+                why: Label::truncated(why),
+            },
+            out,
+        );
+        self.later(AGAIN_US, Work::Split, out);
+    }
+
+    pub(crate) fn signal(&mut self, signal: &Signal, out: &mut DriverOut) {
+        if self.split.as_ref().is_none_or(|it| it.run.is_none()) {
+            return;
+        }
+        let is_vital =
+            |it: &Message| matches!(it, Message::Splitter(Input::Begin(..) | Input::Call(..)));
+        match signal {
+            Signal::Down { why, .. } if why.is_crash() => self.begin_run(out),
+            Signal::Down { .. } => self.give_up("the splitter is not running", out),
+            Signal::Returned { message, .. } if is_vital(message) => {
+                self.give_up("the splitter is busy", out);
+            }
+            Signal::Returned { .. } | Signal::Started(_) => {}
+        }
+    }
+}
