@@ -6,13 +6,13 @@ mod declare;
 
 use crate::limits::{FRAMES_WAITING_BYTES_MAX, JOBS_PER_PEER_MAX};
 use crate::ports::{
-    control, engine, fetcher, gateway, idle_probe, lending_store, model_store, nostr, split_store,
-    stage_runner, store, stream, transport,
+    control, engine, fetcher, gateway, idle_probe, lending_store, model_store, monitor, nostr,
+    split_store, stage_runner, store, stream, transport,
 };
 use crate::{
     Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, catalog_publisher,
     downloader, gossip_store, inference_worker, lender, library, observer, peer_session,
-    relay_signaler, request_proxy, roster, router, splitter, stage_host,
+    relay_signaler, request_proxy, roster, router, splitter, stage_host, steward,
 };
 use declare::{Part as _, Uniform as _};
 use serde::{Deserialize, Serialize};
@@ -137,6 +137,10 @@ actors! {
         restart_costs: "the owners of split models connect again",
         ..driver("StageRunner", Branch::Node, OF_NODE)
     };
+    /// Changes of membership that take several steps.
+    Steward, "steward": steward::Input => machine("Steward", Branch::Node, OF_NODE);
+    /// The node's readiness, when members were last seen, and the log's lines about networks.
+    Monitor, "monitor": monitor::Command => driver("Monitor", Branch::Node, OF_NODE);
 }
 
 impl Address {

@@ -35,6 +35,7 @@ mod tests;
 
 pub mod activity;
 pub mod catalog_publisher;
+pub mod command;
 pub mod downloader;
 pub mod gossip_store;
 pub mod inference_worker;
@@ -52,6 +53,7 @@ pub mod roster;
 pub mod router;
 pub mod splitter;
 pub mod stage_host;
+pub mod steward;
 pub mod tools;
 pub mod wire;
 

@@ -1,6 +1,6 @@
 //! What the observer tells the actors that follow this node's networks.
 
-use crate::{Address, MemberFact, MembersFact, Message, NetworkId, splitter, stage_host};
+use crate::{Address, MemberFact, MembersFact, Message, NetworkId, splitter, stage_host, steward};
 use serde::{Deserialize, Serialize};
 
 /// One network, as its roster and its gossip store have last reported it.
@@ -56,6 +56,8 @@ pub enum Follower {
     Splitter,
     /// It serves the owners of split models.
     StageHost,
+    /// It sees members take new tickets, and communities refuse this node.
+    Steward,
 }
 
 impl Follower {
@@ -65,6 +67,7 @@ impl Follower {
         match self {
             Self::Splitter => Address::Splitter,
             Self::StageHost => Address::StageHost,
+            Self::Steward => Address::Steward,
         }
     }
 
@@ -75,6 +78,7 @@ impl Follower {
         match self {
             Self::Splitter => Message::Splitter(splitter::Input::Network(view)),
             Self::StageHost => Message::StageHost(stage_host::Input::Network(view)),
+            Self::Steward => Message::Steward(steward::Input::Network(view)),
         }
     }
 }

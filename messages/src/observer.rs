@@ -43,6 +43,8 @@ pub enum Input {
     Unfollow(Follower),
     /// From a gossip store that was asked: what this node's user allows the network's members.
     Sharing(NetworkId, Sharing),
+    /// From the monitor: pass on what rosters report, now and at each change.
+    Monitor,
 }
 
 /// Who asks for the snapshot.
@@ -421,6 +423,7 @@ impl Input {
             | Self::Providers(..)
             | Self::Follow(_)
             | Self::Unfollow(_)
+            | Self::Monitor
             | Self::Sharing(..) => Class::Control,
         }
     }

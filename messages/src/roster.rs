@@ -173,7 +173,7 @@ pub enum Input {
     Load(Load),
     /// From the catalog publisher: the value of this node's own record of capabilities.
     Own(Bytes),
-    /// From the control socket, and from the transport where a code ended unused.
+    /// From the control socket and the steward, and from the transport where a code ended unused.
     Admin {
         /// Names the answer.
         query: QueryId,
@@ -195,6 +195,8 @@ pub enum Input {
     },
     /// From the relay signaler: nobody answers its calls of these members, and a relay is back.
     Unanswered(Vec<NodeId>),
+    /// From the control socket: this incarnation replaces one that may have had another ticket.
+    Rejoined,
     /// The node leaves: the roster dials no peer and begins no session any more.
     Leave,
 }
@@ -294,6 +296,7 @@ impl Input {
             | Self::Admin { .. }
             | Self::Signaler
             | Self::Unanswered(_)
+            | Self::Rejoined
             | Self::Leave => Class::Control,
         }
     }

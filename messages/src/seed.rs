@@ -40,4 +40,6 @@ pub enum Seed {
     Splitter(crate::splitter::Seed),
     /// The stages that this node computes for members.
     StageHost(crate::stage_host::Seed),
+    /// Changes of membership that take several steps.
+    Steward(crate::steward::Seed),
 }

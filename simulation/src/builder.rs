@@ -61,6 +61,8 @@ pub struct MeshBuilder {
     pub(crate) networks: Vec<Vec<NodeIndex>>,
     /// The nodes whose first model is split. With any, each node has a name and a stage host.
     pub(crate) splits: BTreeMap<NodeIndex, SplitPlan>,
+    /// Whether each node has a name and a steward, and the owner knows the first tickets.
+    pub(crate) steward: bool,
 }
 
 /// The helpers that a user has named.
@@ -301,6 +303,7 @@ impl MeshBuilder {
             issued: BTreeSet::new(),
             leaving: Vec::new(),
             household: BTreeMap::new(),
+            renewed: std::collections::BTreeSet::new(),
         };
         for node in here {
             mesh.start(node);

@@ -11,6 +11,7 @@ mod downloads;
 mod lending;
 mod library;
 mod queues;
+mod removals;
 mod requests_end_once;
 mod single_writer;
 mod splits;
@@ -196,6 +197,7 @@ impl Checks {
             ("lending", Box::<lending::Lending>::default()),
             ("library", Box::<library::Library>::default()),
             ("downloads", Box::<downloads::Downloads>::default()),
+            ("removals", Box::<removals::Removals>::default()),
             ("splits", Box::<splits::Splits>::default()),
             ("supervision", Box::<supervision::Supervision>::default()),
         ];

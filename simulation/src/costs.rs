@@ -183,6 +183,8 @@ const fn kind_of(who: Address) -> Kind {
         | Address::Library
         | Address::Splitter
         | Address::StageHost
+        | Address::Steward
+        | Address::Monitor
         | Address::Downloader => Kind::Observer,
     }
 }

@@ -9,6 +9,7 @@ mod networks;
 mod nodes;
 mod paths;
 mod records;
+mod removals;
 mod splits;
 mod watching;
 
@@ -89,6 +90,8 @@ pub struct Mesh {
     pub(crate) leaving: Vec<nodes::Leaving>,
     /// Nodes that began a network with a key of its own, or joined it by an invitation.
     pub(crate) household: BTreeMap<NodeIndex, messages::roster::Seed>,
+    /// The nodes that may have got a new ticket from a steward.
+    pub(crate) renewed: BTreeSet<NodeIndex>,
 }
 
 impl std::fmt::Debug for Mesh {
@@ -130,6 +133,7 @@ impl Mesh {
             nostr: None,
             networks: Vec::new(),
             splits: BTreeMap::new(),
+            steward: false,
         }
     }
 
@@ -351,6 +355,7 @@ impl Mesh {
             downloads: !place.engines.is_empty(),
             splits: self.world.plan.splits.contains_key(&node),
             stages: !self.world.plan.splits.is_empty(),
+            steward: self.world.plan.steward,
             library: (!place.engines.is_empty()).then(|| messages::library::Seed {
                 hub: messages::model_name::DEFAULT_HUB.to_owned(),
             }),

@@ -14,6 +14,7 @@ mod lending;
 mod library;
 pub mod meta;
 mod plan;
+mod removals;
 mod run;
 mod shrink;
 mod splits;

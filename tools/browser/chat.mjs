@@ -98,7 +98,7 @@ await inBrowser(async (open, faults) => {
   await look(page, "chat");
 
   // Each failure is a sentence, and has a next step.
-  const error = { code: "service_unavailable", message: "every computer that has it is busy" };
+  const error = { code: "service_unavailable", reason: "busy", message: "any words" };
   reply = (route) => route.fulfill({ status: 503, json: { error } });
   await send("And then?");
   await page.getByText("Every computer that has this model is busy.").waitFor();

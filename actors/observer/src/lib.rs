@@ -2,9 +2,9 @@
 //!
 //! # Role
 //! Keeps what actors report of themselves and what became of supervised children, and answers
-//! queries with all of it at one moment. It also tells its followers of each change in a network.
-//! It decides nothing: while it is down, answers go on, and followers keep the views that they
-//! have.
+//! queries with all of it at one moment. It also tells its followers and the monitor of each change
+//! in a network. It decides nothing: while it is down, answers go on, and followers keep the views
+//! that they have.
 //!
 //! # Inputs
 //! `observer::Input`: facts and their end from any actor, children from the switchboard, queries
@@ -16,6 +16,7 @@
 //! happens inside: an entry is kept, dropped, or counted as turned away. A table is full when it
 //! has as many keys as it may; the keys that it knows are still told apart from others then.
 //! A follower gets a view of each network whose roster and gossip store have both reported.
+//! The monitor is passed what rosters have reported; in the table only the full one has any.
 //!
 //! | input                       | empty  | known key | full, other key |
 //! |-----------------------------|--------|-----------|-----------------|
@@ -31,6 +32,7 @@
 //! | query of the control socket | answer | answer    | answer          |
 //! | query of the downloader     | answer | answer    | answer          |
 //! | follow, unfollow            | -      | -         | -               |
+//! | monitor                     | -      | -         | pass on         |
 //! | sharing                     | -      | -         | -               |
 //! | started                     | -      | -         | -               |
 //! | down                        | -      | -         | -               |
@@ -56,7 +58,7 @@ use followers::Followers;
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View};
 use messages::downloader;
 use messages::observer::{Asker, ChildState, Fact, FactKey, Input, Snapshot};
-use messages::ports::{control, gateway};
+use messages::ports::{control, gateway, monitor};
 use messages::{Address, Message, Now, QueryId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -67,6 +69,8 @@ pub struct Observer {
     facts: BTreeMap<FactKey, Fact>,
     children: BTreeMap<Address, ChildState>,
     followers: Followers,
+    /// Whether the monitor has asked for what rosters report.
+    has_monitor: bool,
     /// Facts and children for which there was no room, or that made no sense.
     turned_away: u64,
     answered: u64,
@@ -95,6 +99,19 @@ impl Observer {
             kernel::sometimes!(!is_kept, "observer: too many children");
             self.turned_away += u64::from(!is_kept);
         }
+    }
+
+    fn tell_monitor(&self, key: FactKey, out: &mut Outbox) {
+        let command = match (key, self.facts.get(&key).filter(|_| self.has_monitor)) {
+            (FactKey::Network(id), Some(Fact::Network(fact))) => {
+                monitor::Command::Network(id, Box::new(fact.clone()))
+            }
+            (FactKey::Members(id), Some(Fact::Members(fact))) => {
+                monitor::Command::Members(id, Box::new(fact.clone()))
+            }
+            _ => return,
+        };
+        out.tell(Message::Monitor(command));
     }
 
     fn snapshot(&self, now: Now) -> Snapshot {
@@ -127,6 +144,13 @@ impl Machine for Observer {
             Input::Fact(key, fact) => {
                 self.on_fact(key, *fact);
                 self.followers.on_fact(key, &self.facts, out);
+                self.tell_monitor(key, out);
+            }
+            Input::Monitor => {
+                self.has_monitor = true;
+                self.facts
+                    .keys()
+                    .for_each(|key| self.tell_monitor(*key, out));
             }
             Input::Follow(who) => self.followers.add(who, &self.facts, out),
             Input::Unfollow(who) => self.followers.remove(who),

@@ -32,6 +32,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Query { asker: Asker::Control, .. } => ["query of the control socket"],
     Input::Providers(..) => ["query of the downloader"],
     Input::Follow(_) | Input::Unfollow(_) => ["follow, unfollow"],
+    Input::Monitor => ["monitor"],
     Input::Sharing(..) => ["sharing"],
 });
 
@@ -141,6 +142,7 @@ fn feed(mut observer: Bench<Observer>, name: &str) -> &'static str {
             Ok(Input::Providers(messages::Token(1), wanted))
         }
         "follow, unfollow" => Ok(Input::Unfollow(Follower::Splitter)),
+        "monitor" => Ok(Input::Monitor),
         "sharing" => Ok(Input::Sharing(NETWORK, OPEN)),
         "started" => Err(Signal::Started(Incarnation::default())),
         "down" => Err(Signal::down(CHILD, Exit::Killed)),
@@ -161,6 +163,7 @@ fn feed(mut observer: Bench<Observer>, name: &str) -> &'static str {
     let now = &observer.actor;
     assert_eq!(now.deadline(), None, "an observer asks for no steps");
     match effects[..] {
+        [_, ..] if receivers(&effects).iter().all(|to| *to == Address::Monitor) => "pass on",
         [Effect::Tell(_)] => "answer",
         [_, ..] => panic!("an observer only answers: {effects:?}"),
         _ if now.turned_away > turned_away => "count",
@@ -280,4 +283,16 @@ fn a_view_names_the_networks_that_have_not_reported_yet() {
         panic!("{told:?}")
     };
     assert_eq!(view.all, [late]);
+}
+
+#[test]
+fn the_monitor_is_told_what_rosters_have_reported_and_each_change() {
+    let mut observer = observer();
+    let network = |active| Input::Fact(FactKey::Network(NETWORK), Box::new(network_fact(active)));
+    let mut told = |input| receivers(&observer.tell(input));
+    assert_eq!(told(network(1)), []);
+    assert_eq!(told(Input::Monitor), [Address::Monitor]);
+    assert_eq!(told(network(2)), [Address::Monitor]);
+    let device = Fact::Device(DeviceFact::default());
+    assert_eq!(told(Input::Fact(KEY, Box::new(device))), []);
 }

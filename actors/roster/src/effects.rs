@@ -6,6 +6,7 @@ use kernel::{Child, Outbox};
 use messages::peer_session::Input as ToSession;
 use messages::ports::control::{self, Answer};
 use messages::ports::{store, transport};
+use messages::steward::{self, RosterAnswer};
 use messages::wire::latest::Deny;
 use messages::{
     Address, Label, Message, Mono, NetworkId, NodeId, Now, QueryId, Seed, SignedRecord, Wall,
@@ -100,12 +101,35 @@ impl<'a> Step<'a> {
     }
 
     pub(crate) fn answer(&mut self, query: QueryId, answer: Answer) {
-        let answer = Box::new(answer);
-        let command = control::Command::Answer { query, answer };
-        self.tell(Message::Control(command));
+        if !steward::has_asked(query) {
+            let answer = Box::new(answer);
+            return self.tell(Message::Control(control::Command::Answer { query, answer }));
+        }
+        let answer = if let Answer::Ticket(text) = answer {
+            RosterAnswer::Ticket(text)
+        } else if answer == Answer::Unsaved {
+            RosterAnswer::Unsaved
+        } else {
+            RosterAnswer::Done
+        };
+        self.tell(Message::Steward(steward::Input::Roster(query, answer)));
     }
 
     pub(crate) fn refuse(&mut self, query: QueryId, why: Refusal) {
-        self.answer(query, Answer::Refused(Label::truncated(&why.to_string())));
+        let sentence = Label::truncated(&why.to_string());
+        if !steward::has_asked(query) {
+            return self.answer(query, Answer::Refused(sentence));
+        }
+        let answer = if matches!(
+            why,
+            Refusal::Starting | Refusal::Busy | Refusal::NoAddress | Refusal::Connecting
+        ) {
+            RosterAnswer::Later(sentence)
+        } else if why == Refusal::NotWritten {
+            RosterAnswer::Failed(steward::Error::NotWritten)
+        } else {
+            RosterAnswer::Failed(steward::Error::Refused(sentence))
+        };
+        self.tell(Message::Steward(steward::Input::Roster(query, answer)));
     }
 }

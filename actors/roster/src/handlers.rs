@@ -816,6 +816,8 @@ impl Roster {
             | Message::SplitStore(_)
             | Message::StageHost(_)
             | Message::StageRunner(_)
+            | Message::Steward(_)
+            | Message::Monitor(_)
             | Message::ModelStore(_)
             | Message::Control(_)
             | Message::Roster(..)

@@ -137,6 +137,7 @@ pub struct Roster {
     joined_by: Option<TicketKey>,
     /// When this node took another credential: peers may refuse the earlier one for a while.
     renewed_at: Option<Mono>,
+    rejoining: users::Rejoining,
     watched: Watched,
     /// When to drop expired members.
     sweep_at: Mono,
@@ -171,6 +172,7 @@ impl Roster {
             naming: Naming::default(),
             joined_by: seed.credential.own_ticket(),
             renewed_at: None,
+            rejoining: users::Rejoining::default(),
             node: Identity::new(seed, ctx.signer),
         }
     }
@@ -203,7 +205,7 @@ impl Machine for Roster {
             Input::Judge { peer, credential } => self.on_judge(peer, &credential, step),
             Input::Active { peer } => self.on_active(peer, step),
             Input::Ended { peer, why } => {
-                let why = self.unless_renewed(why, step.now);
+                let why = self.unless_renewed(peer, why, step.now);
                 self.decide(step, |it, cx| it.ended(cx.now, peer, why));
             }
             Input::Renewed { from, credential } => self.on_renewed(from, *credential, step),
@@ -250,6 +252,7 @@ impl Machine for Roster {
                     step.refuse(query, why);
                 }
             }
+            Input::Rejoined => self.rejoining.begin(step.now),
             Input::Signaler => self.notify([Notify::Signaler], step),
             Input::Unanswered(mut peers) => {
                 peers.retain(|peer| !self.neighbours.sessions().is_live(*peer));

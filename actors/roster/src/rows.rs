@@ -57,7 +57,12 @@ impl Row {
             Table::Members => Self::Member(NodeId(id?), Some(from_bytes(value).ok()?)),
             Table::Stamps if *key.row == STAMP_ROW => Self::Stamp(from_bytes(value).ok()?),
             Table::Choices if key.row == CHOICES_ROW => Self::Choices(from_bytes(value).ok()?),
-            Table::Stamps | Table::Records | Table::Authors | Table::Settings | Table::Choices => {
+            Table::Stamps
+            | Table::Records
+            | Table::Authors
+            | Table::Settings
+            | Table::Choices
+            | Table::Changes => {
                 return None;
             }
         })

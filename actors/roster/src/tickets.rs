@@ -49,6 +49,8 @@ pub(crate) enum Refusal {
     NoCoOwners,
     #[error("That member is not connected.")]
     NotConnected,
+    #[error("That member is still connecting. Try again in a moment.")]
+    Connecting,
     #[error("The node is starting. Try again in a moment.")]
     Starting,
     #[error("This node is no longer a member, so its tickets are no longer valid.")]

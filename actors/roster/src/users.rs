@@ -21,6 +21,27 @@ use messages::{
     Capabilities, Credential, List, Mark, MembersFact, Message, Micros, Mono, Name, NodeId,
     QueryId, Rank, Stamp, Ticket, TicketKey, Title, Wall, catalog_publisher,
 };
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The moments after a user has joined again. A session of the earlier roster may still be showing
+/// the earlier ticket, also where this roster believes that it has started that session.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Rejoining {
+    until: Mono,
+    /// The peers that have refused once. Their next refusal is of the new ticket.
+    refused: BTreeSet<NodeId>,
+}
+
+impl Rejoining {
+    pub(crate) fn begin(&mut self, now: Mono) {
+        self.until = now + RENEWING;
+    }
+
+    fn doubts(&mut self, peer: NodeId, now: Mono) -> bool {
+        now < self.until && self.refused.insert(peer)
+    }
+}
 
 /// Requests.
 impl Roster {
@@ -30,10 +51,12 @@ impl Roster {
         request: AdminRequest,
         step: &mut Step<'_>,
     ) -> Result<(), Refusal> {
-        right_to_issue(&self.node)?;
+        // A credential that lets it invite may be among the rows that it has yet to read.
         if self.durable.is_loading() {
             return Err(Refusal::Starting);
-        } else if self.gate.is_out() {
+        }
+        right_to_issue(&self.node)?;
+        if self.gate.is_out() {
             return Err(Refusal::NoMember);
         } else if !self.durable.has_room() {
             return Err(Refusal::Busy);
@@ -67,7 +90,12 @@ impl Roster {
                 step.answer(query, Answer::Done);
             }
             AdminRequest::Renew { peer, .. } if !self.neighbours.sessions().is_active(peer) => {
-                return Err(Refusal::NotConnected);
+                let is_live = self.neighbours.sessions().is_live(peer);
+                return Err(if is_live {
+                    Refusal::Connecting
+                } else {
+                    Refusal::NotConnected
+                });
             }
             AdminRequest::Renew { peer, ticket } => {
                 let ticket = Ticket::parse(&ticket).map_err(|_| Refusal::NoSuchTicket)?;
@@ -258,9 +286,10 @@ impl Roster {
     }
 
     /// Why a session has ended. A refusal just after a renewal may be of the earlier credential.
-    pub(crate) fn unless_renewed(&self, why: Ended, now: Mono) -> Ended {
+    pub(crate) fn unless_renewed(&mut self, peer: NodeId, why: Ended, now: Mono) -> Ended {
         let is_recent = self.renewed_at.is_some_and(|at| now.since(at) < RENEWING);
-        if is_recent && why == Ended::DeniedByPeer(Deny::Revoked) {
+        let is_refusal = why == Ended::DeniedByPeer(Deny::Revoked);
+        if is_refusal && (is_recent || self.rejoining.doubts(peer, now)) {
             return Ended::LinkLost(LinkLoss::ClosedByPeer);
         }
         why

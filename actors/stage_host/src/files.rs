@@ -1,7 +1,7 @@
 //! Whose stages are on the disk, and when they are deleted.
 //!
 //! The stages of an owner go once it is out of a network that it shared with this node, or this
-//! node is.
+//! node is. All go when the user lends no memory any more.
 
 use kernel::{Outbox, sometimes};
 use messages::ports::stage_runner::Command;
@@ -75,6 +75,14 @@ impl Files {
             (self.remove_at, self.attempts) = (Some(now), 0);
         }
         left
+    }
+
+    pub(crate) fn remove_all(&mut self, now: Mono) {
+        if !self.owners.is_empty() {
+            self.removing
+                .extend(std::mem::take(&mut self.owners).into_keys());
+            (self.remove_at, self.attempts) = (Some(now), 0);
+        }
     }
 
     pub(crate) const fn due(&self) -> Option<Mono> {

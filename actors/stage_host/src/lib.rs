@@ -356,6 +356,9 @@ impl StageHost {
         }
         self.measure(now, out);
         self.loans.retain(|_, loan| loan.phase != Phase::Over);
+        if self.terms.is_some_and(|terms| terms.memory.is_none()) {
+            self.files.remove_all(now);
+        }
         self.files.advance(now, out);
         // It follows the networks only while they matter: a community has a thousand members.
         let is_needed = !self.loans.is_empty() || !self.files.is_empty();

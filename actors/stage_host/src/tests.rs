@@ -377,3 +377,13 @@ fn the_page_has_each_change_of_phase() {
         rig.bench.actor.view().phase
     });
 }
+
+#[test]
+fn stages_outlast_a_pause_and_go_when_the_user_lends_no_memory() {
+    let mut rig = Rig::new(&[ANNA]);
+    rig.tell(view(true, true));
+    let remove = Message::StageRunner(Runner::Remove([ANNA].into()));
+    assert!(!rig.tell(terms(true, 6)).contains(&remove));
+    assert!(!rig.tell(Input::Terms(Terms::NOTHING)).contains(&remove));
+    assert!(rig.tell(terms(false, 0)).contains(&remove));
+}

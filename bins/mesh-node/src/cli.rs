@@ -2,7 +2,7 @@
 
 mod household;
 
-pub(crate) use household::{By, Invite, Keys, LimitCommand, PerDay, Remove};
+pub(crate) use household::{By, Invite, Keys, LimitCommand, Remove};
 
 use crate::file::{below_home, read_collector};
 use crate::llama::Llama;

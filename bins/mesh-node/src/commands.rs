@@ -1,7 +1,6 @@
 //! Commands that ask a running node, or look at a home.
 
 mod admin;
-mod advice;
 mod backup;
 mod chat_link;
 mod community;
@@ -14,7 +13,6 @@ mod fit;
 mod import;
 mod invite;
 mod library;
-mod loading;
 mod manual;
 mod models;
 mod moving;
@@ -30,23 +28,24 @@ mod session;
 mod status;
 mod ticket;
 mod usage;
-mod view;
 
 use crate::cli::{Cli, Command, Config as ConfigCommand, Identity, NetworkCommand, State};
 use crate::file::{self, TEMPLATE};
 use crate::print::Output;
 use crate::serve;
-use anyhow::{Context, Error, Result, anyhow, bail, ensure};
-use messages::{NodeId, Wall};
-use node::control::{ClientError, Request, Response, ask_at};
+use anyhow::{Context, Error, Result, bail, ensure};
+pub(crate) use config::ConfigToml;
+use messages::NodeId;
+use node::commands::{Client, composed};
+use node::control::{Request, Response, ask_at};
 use node::store::{Database, Home, load_or_create};
 use records::RecordsClient;
 use serde_json::json;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::Duration;
 pub(crate) use ticket::join_by_codes;
-pub(crate) use view::{composed, name_of};
 
 /// How often `stop` looks whether the node is gone: for 20 seconds.
 const STOP_LOOKS: u32 = 400;
@@ -109,7 +108,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Network { of, command } => {
             let home = home?;
             if let (NetworkCommand::Set { .. }, Some(text)) = (&command, &of.network) {
-                view::ensure_one_network(&home, text)?;
+                client(&home).ensure_one_network(text)?;
             }
             records::of_network(&RecordsClient::new(home, &of)?, command)?
         }
@@ -173,36 +172,44 @@ fn answer_of(home: &Path, node: Option<NodeId>, request: &Request) -> Result<Res
     Ok(answer)
 }
 
-/// The same of this home's node; nothing where it does not run.
-fn answer_if_running(home: &Path, request: &Request) -> Result<Option<Response>> {
-    match answer_of(home, None, request) {
-        Err(error) if matches!(error.downcast_ref(), Some(ClientError::NotRunning(_))) => Ok(None),
-        answer => answer.map(Some),
-    }
+/// What carries out the commands that the page has too.
+pub(crate) fn client(home: &Path) -> Client {
+    let (hub, places) = (crate::library::hub_settings(), crate::library::places());
+    let config = Arc::new(ConfigToml {
+        home: home.to_owned(),
+        warn: crate::print::error,
+    });
+    Client::new(home)
+        .with_models(&hub, places)
+        .with_config_file(Some(config))
 }
 
 /// A node of another release may misread a question.
 fn other_answer() -> Error {
-    anyhow!("the node's answer does not fit the request")
+    node::commands::Error::OtherAnswer.into()
 }
 
-/// Asks the running node for something that is done or refused.
-fn order(home: &Path, request: &Request) -> Result<()> {
-    let answer = answer_of(home, None, request)?;
-    ensure!(matches!(answer, Response::Done), other_answer());
-    Ok(())
-}
-
-/// The same for a change that takes effect even if its write fails. Returns whether it is stored.
-fn store(home: &Path, request: &Request) -> Result<bool> {
-    let answer = answer_of(home, None, request)?;
-    let is_stored = answer == Response::Done;
-    ensure!(is_stored || answer == Response::Unsaved, other_answer());
-    Ok(is_stored)
+/// The node that an id names, or a name or the beginning of either.
+fn node_of(home: &Path, text: &str) -> Result<NodeId> {
+    ensure!(
+        !text.trim().is_empty(),
+        "write a node's id or name, or its beginning"
+    );
+    if let Ok(node) = text.to_lowercase().parse() {
+        return Ok(node);
+    }
+    let (_, snapshot) = client(home).snapshot().with_context(|| {
+        format!("{text} is not a whole node id, and the connected nodes cannot be listed")
+    })?;
+    let members = snapshot.members().flat_map(|(_, fact)| &fact.members);
+    let peers = snapshot.peers().map(|(_, peer, _)| peer);
+    let all = peers.chain(members.map(|it| it.node));
+    let found = snapshot.names().find_node(&composed(text), all);
+    found.with_context(|| text.to_owned())
 }
 
 fn stop(home: &Path) -> Result<Output> {
-    order(home, &Request::Stop)?;
+    client(home).order(&Request::Stop)?;
     for _ in 0..STOP_LOOKS {
         if Home::open(home).is_ok() {
             return Ok(Output::new(json!({ "stopped": true }), ["stopped"]));
@@ -213,7 +220,7 @@ fn stop(home: &Path) -> Result<Output> {
 }
 
 fn identity(path: &Path) -> Result<Output> {
-    let node = match answer_if_running(path, &Request::Status)? {
+    let node = match client(path).ask_if_running(&Request::Status)? {
         Some(Response::Status(about, _)) => about.node,
         Some(_) => return Err(other_answer()),
         None => node::id_of(&load_or_create(&Home::open(path)?)?),
@@ -234,11 +241,4 @@ fn seconds(text: &str) -> Option<u64> {
     };
     let count: u64 = text[..text.len() - 1].parse().ok()?;
     count.checked_mul(secs)
-}
-
-#[expect(clippy::disallowed_methods, reason = "a command reads the clock")]
-fn wall() -> Wall {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    let since = since.unwrap_or_default();
-    Wall(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
 }

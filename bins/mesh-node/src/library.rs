@@ -1,9 +1,10 @@
 //! Where this user's models are, and by what names they are known.
 
+use crate::commands::client;
 use crate::file::variable;
-use hub::{Kept, Owner, Places, Settings, Shelf};
-use messages::library::Error;
-use messages::model_name::{Quantization, Unresolved};
+use hub::{Kept, Owner, Places, Settings};
+use messages::model_name::Quantization;
+use node::commands::Error;
 use std::env::home_dir;
 use std::path::{Path, PathBuf};
 
@@ -62,52 +63,20 @@ pub(crate) fn places() -> Places {
     }
 }
 
-/// The models on this disk.
-pub(crate) fn shelf(home: &Path) -> Shelf {
-    Shelf::look(home, &places())
-}
-
-/// The one model on a shelf that a name means, if any.
-pub(crate) fn resolve<'a>(
-    shelf: &'a Shelf,
-    named: &str,
-    quantization: Quantization,
-) -> Result<Option<&'a Kept>, Error> {
-    match shelf.resolve(named, &endpoint(), quantization) {
-        Ok(model) => Ok(Some(model)),
-        Err(Unresolved::NotFound) => Ok(None),
-        Err(Unresolved::Ambiguous(choices)) => {
-            let name = named.trim().to_owned();
-            Err(Error::Ambiguous { name, choices })
-        }
-    }
-}
-
-/// What a running node takes for a model on this disk. It may run in another folder.
-pub(crate) fn reference_elsewhere(home: &Path, named: &str) -> Result<Option<String>, Error> {
-    if named == node::BUILTIN {
-        return Ok(Some(named.to_owned()));
-    }
-    let shelf = shelf(home);
-    let on_shelf = resolve(&shelf, named, Quantization::Any)?;
-    Ok(match node::locate(named, home) {
-        Ok(_) if named.contains('=') => Some(named.to_owned()),
-        Ok(path) => Some(path.display().to_string()),
-        Err(_) => on_shelf.map(Kept::reference),
-    })
-}
-
 /// What a start takes for a model that the user names: itself where it is a file's name or path, or
 /// else the file of a downloaded model, or of one that another program keeps.
 pub(crate) fn reference_of(home: &Path, named: &str) -> Result<Option<String>, Error> {
     if named == node::BUILTIN || node::locate(named, home).is_ok() {
         return Ok(Some(named.to_owned()));
     }
-    let mut shelf = shelf(home);
+    let client = client(home);
+    let mut shelf = client.models_on_disk();
     // What another program downloads must not take a model from a node that serves it.
     let is_own = |model: &Kept| matches!(model.owner, Owner::MeshNode | Owner::User);
     if shelf.find(named, &endpoint()).into_iter().any(is_own) {
         shelf.models.retain(is_own);
     }
-    Ok(resolve(&shelf, named, Quantization::Any)?.map(Kept::reference))
+    Ok(client
+        .resolve(&shelf, named, Quantization::Any)?
+        .map(Kept::reference))
 }

@@ -1,8 +1,8 @@
 //! What the user says of llama.cpp: flags, and the table `llama` of config.toml.
 
-use crate::commands::composed;
 use crate::file::one_or_more;
 use clap::Args;
+use node::commands::{bytes_of, composed};
 use node::{Helpers, InUse, LlamaSettings, ModelSettings};
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -270,28 +270,9 @@ const OF_DRIVERS: [&str; 9] = [
     "LD_LIBRARY_PATH",
 ];
 
-/// Bytes, as people write them: 6GiB, 6 GB, 6g, 500M, or a plain number.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
-    let text = text.trim();
-    let end = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(end);
-    let shift = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "b" => Some(0),
-        "k" | "kb" | "kib" => Some(10),
-        "m" | "mb" | "mib" => Some(20),
-        "g" | "gb" | "gib" => Some(30),
-        "t" | "tb" | "tib" => Some(40),
-        _ => None,
-    };
-    let number = number.parse::<u64>().ok();
-    let size = number
-        .zip(shift)
-        .and_then(|(n, shift)| n.checked_mul(1 << shift))
-        // TOML has no larger numbers.
-        .filter(|size| i64::try_from(*size).is_ok());
-    size.ok_or_else(|| "write a size, for example 6GiB".to_owned())
+/// A size in a flag or in the file.
+fn bytes(text: &str) -> Result<u64, String> {
+    bytes_of(text).ok_or_else(|| "write a size, for example 6GiB".to_owned())
 }
 
 /// A time, as people write it: 10min, 5m, 90 s, 1h, or a plain number of seconds.

@@ -1,11 +1,10 @@
 //! The only place that prints.
 
+use node::commands::{Outcome, UNSAVED};
+use serde::Serialize;
 use serde_json::Value;
 use std::io::{self, Write};
 use std::process::ExitCode;
-
-pub(crate) const UNSAVED: &str = "The change is in force, but could not be stored yet. Free some \
-                                  disk space before the node restarts: it keeps trying.";
 
 /// What a command says: a value for scripts, or text for users.
 #[derive(Debug, Default)]
@@ -26,6 +25,18 @@ impl Output {
             json,
             lines: lines.into_iter().map(Into::into).collect(),
             ..Self::default()
+        }
+    }
+
+    /// The answer of a command that the page has too, with these lines for users.
+    pub(crate) fn of<T: Serialize>(
+        outcome: &Outcome<T>,
+        lines: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        let warnings = outcome.warnings.iter().map(|it| format!("Warning: {it}"));
+        Self {
+            notes: warnings.collect(),
+            ..Self::new(outcome.json(), lines)
         }
     }
 
@@ -120,6 +131,19 @@ pub(crate) fn sentence(error: &anyhow::Error) -> String {
 pub(crate) fn note(text: &str) {
     let text = text.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}");
     let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
+/// The code of an error that has one, as a line of JSON. It goes to the standard error, because
+/// scripts take an empty output for a failure.
+pub(crate) fn error_code(error: &anyhow::Error) {
+    if let Some(known) = error.downcast_ref::<node::commands::Error>() {
+        let error = serde_json::json!({ "code": known.code(), "message": sentence(error) });
+        let _ = writeln!(
+            io::stderr().lock(),
+            "{}",
+            serde_json::json!({ "error": error })
+        );
+    }
 }
 
 /// One line on what went wrong. Another node's words may be part of it.

@@ -3,6 +3,7 @@
 //! Each check is a pure function over texts and tables, so that its tests plant violations in
 //! strings; only [`workspace`] and [`run`] touch files and processes.
 
+mod absent;
 mod edges;
 mod finding;
 mod marks;
@@ -23,7 +24,7 @@ use workspace::Workspace;
 
 const USAGE: &str = "usage: cargo run -p xtask -- COMMAND
 
-  tidy                     rules for files, comments, names, links and pure sources
+  tidy                     rules for files, comments, names, links, and what must be absent
   edges [--write]          who may depend on whom; --write records the closures of pure crates
   protocol-hash [--write]  docs/PROTOCOL.md describes the wire as it is; --write records its hash
   marks [--write]          simulation/marks.txt lists every mark; --write records them

@@ -128,6 +128,7 @@ fn look(File { path, text }: &File, exists: &dyn Fn(&str) -> bool) -> Vec<Findin
         findings.extend(stubs(path, &lines));
         findings.extend(history(path, &lines));
         findings.extend(impure(path, &lines));
+        findings.extend(crate::absent::check(path, &lines));
         findings.extend(actor_page(path, text));
     }
     findings

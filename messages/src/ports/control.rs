@@ -5,7 +5,7 @@ use crate::gossip_store::Shared;
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX, RELAY_URL_BYTES_MAX, RELAYS_MAX};
 use crate::observer::Snapshot;
 use crate::wire::files::FileAnswer;
-use crate::{NodeId, QueryId, TicketKey, Wall};
+use crate::{NetworkId, NodeId, QueryId, TicketKey, Wall, steward};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,20 @@ pub enum Command {
     /// From the roster of a community's owner: it revoked a ticket of this name that it did not
     /// know, and so removed its holder.
     Removed(Label<NAME_BYTES_MAX>),
+    /// From the steward: ask the relay of this community for a ticket, and join if it is a new one.
+    Readmit(NetworkId),
+    /// From the steward, for the log: it has ended a change that was interrupted, or that has left
+    /// members without their new tickets. The user may not be waiting any more.
+    Changed {
+        /// The network.
+        network: NetworkId,
+        /// Whether it was interrupted.
+        is_resumed: bool,
+        /// The members who were to get a new ticket, and have not taken one.
+        without_ticket: Vec<NodeId>,
+        /// Why a ticket was not revoked.
+        error: Option<steward::Error>,
+    },
 }
 
 /// An answer for a user.
@@ -67,6 +81,8 @@ pub enum Answer {
     Downloads(Box<crate::downloader::Answer>),
     /// From the splitter: a sentence for each name in `with`.
     Helpers(Vec<String>),
+    /// From the steward.
+    Steward(Box<steward::Answer>),
 }
 
 /// One issued ticket.

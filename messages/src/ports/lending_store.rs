@@ -27,15 +27,15 @@ pub enum Command {
 pub struct Terms {
     /// Whether the owner lends nothing.
     pub is_held: bool,
-    /// Bytes of memory for parts of members' models.
+    /// Bytes of memory for parts of members' models. `None`: the user has turned that off.
     pub memory: Option<u64>,
 }
 
 impl Terms {
-    /// The terms while the rules are not known.
+    /// The terms while the rules are not known. They lend no byte, but keep the stored stages.
     pub const NOTHING: Self = Self {
         is_held: true,
-        memory: None,
+        memory: Some(0),
     };
 }
 

@@ -10,7 +10,7 @@ use crate::ports::control::TicketRow;
 use crate::wire::files::{FileAnswer, FileQuestion};
 use crate::{
     Address, Conversation, Label, List, Name, NetworkId, NodeId, Relay, TicketKey, Turn, Wall,
-    roster,
+    roster, steward,
 };
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -216,6 +216,8 @@ pub enum Request {
     /// Write the export of the database into the home's cache, as `state-NUMBER`. It may be larger
     /// than any response.
     ExportState(u64),
+    /// Give members new tickets, and then revoke old ones. The node completes this after a crash.
+    ChangeMembers(Box<steward::Change>),
 }
 
 /// A secret key, which nothing prints.
@@ -274,6 +276,13 @@ impl Request {
                 (is_operators.then_some(Role::Operator), in_words)
             }
             Self::TicketRevoke { ticket, .. } => (None, format!("revokes the ticket {ticket}")),
+            Self::ChangeMembers(change) if !change.revocations.is_empty() => {
+                let each = |ticket| format!("revokes the ticket {ticket}");
+                (
+                    None,
+                    Vec::from_iter(change.revocations.iter().map(each)).join(", "),
+                )
+            }
             Self::Rewind {
                 actor,
                 recording: Rewind::Begin { .. },
@@ -306,6 +315,7 @@ impl Request {
             | Self::Want { .. }
             | Self::Library(_)
             | Self::ExportState(_)
+            | Self::ChangeMembers(_)
             | Self::KeepLoaded { .. }
             | Self::Fetch { .. }
             | Self::SharesFiles { .. } => return (None, None),
@@ -428,6 +438,8 @@ pub enum Response {
     RulesInForce(String),
     /// The library's answer.
     Library(library::Answer),
+    /// The steward's answer.
+    MembersChanged(steward::Answer),
 }
 
 /// A message with its version and length.

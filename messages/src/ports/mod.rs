@@ -9,6 +9,7 @@ pub mod idle_probe;
 pub mod lending_store;
 pub mod management;
 pub mod model_store;
+pub mod monitor;
 pub mod nostr;
 pub mod split_store;
 pub mod stage_link;

@@ -1,6 +1,6 @@
 //! The database: keys, values, and one promise. What was `Committed` survives a power cut.
 
-use crate::{Address, Message, NetworkId, Token, gossip_store, roster};
+use crate::{Address, Message, NetworkId, Token, gossip_store, roster, steward};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,8 @@ pub enum Table {
     Settings,
     /// What the roster was told to keep, by name, each behind the time of its last change.
     Choices,
+    /// Changes of membership that are not complete yet, each a [`steward::Change`].
+    Changes,
 }
 
 /// A key and its value.
@@ -46,20 +48,26 @@ pub enum Asker {
     Roster(NetworkId),
     /// The records of a network.
     GossipStore(NetworkId),
+    /// The unfinished changes of a network.
+    Steward(NetworkId),
 }
 
 impl Asker {
     /// All actors that keep rows of a network.
     #[must_use]
-    pub const fn all(network: NetworkId) -> [Self; 2] {
-        [Self::Roster(network), Self::GossipStore(network)]
+    pub const fn all(network: NetworkId) -> [Self; 3] {
+        [
+            Self::Roster(network),
+            Self::GossipStore(network),
+            Self::Steward(network),
+        ]
     }
 
     /// Its network.
     #[must_use]
     pub const fn network(self) -> NetworkId {
         match self {
-            Self::Roster(network) | Self::GossipStore(network) => network,
+            Self::Roster(network) | Self::GossipStore(network) | Self::Steward(network) => network,
         }
     }
 
@@ -73,6 +81,7 @@ impl Asker {
             Table::Records | Table::Authors | Table::Settings => {
                 matches!(self, Self::GossipStore(_))
             }
+            Table::Changes => matches!(self, Self::Steward(_)),
         }
     }
 
@@ -82,6 +91,7 @@ impl Asker {
         match self {
             Self::Roster(network) => Address::Roster(network),
             Self::GossipStore(network) => Address::GossipStore(network),
+            Self::Steward(_) => Address::Steward,
         }
     }
 }
@@ -111,6 +121,7 @@ pub const fn loaded(asker: Asker, items: Vec<Item>) -> Message {
         Asker::GossipStore(network) => {
             Message::GossipStore(network, gossip_store::Input::Loaded(items))
         }
+        Asker::Steward(network) => Message::Steward(steward::Input::Loaded(network, items)),
     }
 }
 
@@ -128,5 +139,7 @@ pub const fn committed(asker: Asker, token: Token, durable: bool) -> Message {
         (Asker::GossipStore(network), false) => {
             Message::GossipStore(network, gossip_store::Input::CommitFailed(token))
         }
+        (Asker::Steward(_), true) => Message::Steward(steward::Input::Committed(token)),
+        (Asker::Steward(_), false) => Message::Steward(steward::Input::CommitFailed(token)),
     }
 }

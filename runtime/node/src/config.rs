@@ -3,10 +3,12 @@
 pub use driver_llama::ModelSettings;
 pub use driver_llama::plan::{Helpers, LlamaSettings};
 use host::LogTail;
-use messages::{Name, Neighbourhood, RelayAccess};
+use management::Called;
+use messages::{Neighbourhood, RelayAccess};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Which engine runs the models.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,15 +42,6 @@ pub struct Settings {
     pub log: LogTail,
 }
 
-/// What members call a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Called {
-    /// The computer; empty: its host name.
-    pub computer: Name,
-    /// Its user, in the network that it owns. In others, its tickets name the person.
-    pub person: Name,
-}
-
 /// What a node may be told besides its [`Settings`]. Begin with the default: it gets more fields.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -59,9 +52,11 @@ pub struct Options {
     pub upstreams: Vec<driver_upstream::Upstream>,
     /// With whom it splits models.
     pub helpers: Helpers,
-    /// The program `mesh-node`, whose commands the node's page runs.
-    /// Without it the page changes little.
+    /// Has no effect: the node carries out the commands of its page itself.
     pub program: Option<PathBuf>,
+    /// Where commands store names and relays for the next start. Without it such a change lasts
+    /// until the node stops.
+    pub config_file: Option<Arc<dyn commands::ConfigFile>>,
     /// Whether the engines of its own models run without their sandbox. Documents and parts of
     /// members' models are always read in one.
     pub is_unconfined: bool,

@@ -1,51 +1,34 @@
 //! What the control socket asks of the node itself.
 
-use crate::admins::Admins;
-use crate::config::Called;
-use crate::hardware::host_name;
-use crate::keyring::{Keyring, OwnNetwork};
 use crate::models::Models;
-use crate::networks::{JoinError, close_community, membership_of};
-use crate::nostr_keys::NostrKeys;
-use crate::presence::Presence;
-use crate::sharing::shares_files;
 use data_encoding::HEXLOWER;
-use driver_control::{About, Duties, Kept, Response, Role};
+use driver_control::{About, Duties, Kept, NewTicket, Response, Role};
 use driver_http::{Addresses, ApiKey, Front, Readiness, Whose};
 use driver_store::lending::LendingFiles;
-use driver_store::{Database, Membership, random_bytes};
-use host::{Clock, Locked, LogTail};
+use driver_store::{Database, random_bytes};
+use host::{Clock, LogTail};
 use kernel::Child;
+use management::{Admins, Called, Networks, SharedFiles, shares_files};
 use messages::activity::{LogLine, Page};
 use messages::catalog_publisher::Machine;
 use messages::ports::management::Secret;
-use messages::roster::Seed;
-use messages::{DeviceId, List, ModelId, Name, Neighbourhood, NetworkId, NodeId, Relay};
+use messages::wire::files::{FileAnswer, FileQuestion};
+use messages::{DeviceId, Name, NetworkId, NodeId, Relay};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
+/// The parts of a node that outlive its drivers. It passes each call on to the part that owns it.
 pub(crate) struct NodeDuties {
     pub(crate) me: NodeId,
     pub(crate) boot: u64,
-    pub(crate) session_boot: u64,
     pub(crate) machine: Machine,
     pub(crate) devices: Vec<DeviceId>,
-    pub(crate) neighbourhood: Neighbourhood,
-    pub(crate) nostr: NostrKeys,
-    pub(crate) database: Database,
-    pub(crate) keys: Arc<Keyring>,
-    pub(crate) own: OwnNetwork,
-    /// The relays of the node's own network.
-    pub(crate) relays: Mutex<Vec<Relay>>,
-    pub(crate) called: Mutex<Called>,
+    pub(crate) networks: Networks,
     pub(crate) lending: LendingFiles,
-    pub(crate) presence: Arc<Presence>,
-    /// Whether it revokes the tickets of its own network that it does not know.
-    pub(crate) revokes_unknown: bool,
     pub(crate) ready: Readiness,
     pub(crate) clock: Clock,
     pub(crate) stop: Notify,
@@ -57,13 +40,8 @@ pub(crate) struct NodeDuties {
 }
 
 impl NodeDuties {
-    /// The seeds of the rosters: the node's own network first.
-    pub(crate) fn seeds(&self) -> Result<Vec<Seed>, driver_store::HomeError> {
-        let mut own = self.own.membership(&self.called.locked().person);
-        own.relays = List::truncated(self.relays.locked().clone());
-        let joined = self.database.memberships()?.into_iter();
-        let all = std::iter::once(own).chain(joined);
-        Ok(all.map(|membership| self.seed(membership)).collect())
+    pub(crate) const fn database(&self) -> &Database {
+        &self.networks.config.database
     }
 
     /// Whether one of its engines computes an answer.
@@ -76,31 +54,20 @@ impl NodeDuties {
         let engines = self.models.as_ref().map(|it| Arc::clone(&it.engines));
         Arc::new(driver_llama::Stages::new(self.home.clone(), engines))
     }
+}
 
-    /// The files of a model that it serves.
-    pub(crate) fn model_file(&self, id: ModelId) -> Option<driver_llama::ModelFile> {
-        self.models.as_ref()?.engines.file(id)
+impl driver_iroh::Library for NodeDuties {
+    fn answer(&self, networks: &[NetworkId], question: FileQuestion) -> FileAnswer {
+        let files = SharedFiles {
+            database: self.database(),
+            lending: &self.lending,
+            engines: self.models.as_ref().map(|it| &*it.engines),
+        };
+        files.answer(networks, question)
     }
 
-    fn seed(&self, membership: Membership) -> Seed {
-        let computer = Some(self.called.locked().computer.clone());
-        Seed {
-            computer: computer
-                .filter(|it| !it.is_empty())
-                .unwrap_or_else(host_name),
-            nostr: self.nostr.shown_in(&membership),
-            network: membership.network(),
-            me: self.me,
-            boot: self.session_boot,
-            owner: membership.owner,
-            label: membership.label,
-            name: membership.name,
-            credential: membership.credential,
-            contacts: membership.contacts,
-            relays: membership.relays,
-            neighbourhood: self.neighbourhood,
-            revokes_unknown: self.revokes_unknown && membership.owner == self.me,
-        }
+    fn is_answering(&self) -> bool {
+        self.is_computing()
     }
 }
 
@@ -121,23 +88,24 @@ impl Duties for NodeDuties {
     }
 
     fn join(&self, ticket: &str) -> Result<(NetworkId, [Child; 3]), String> {
-        let wall = self.clock.now().wall;
-        let membership = membership_of(ticket, self.me, wall).map_err(|error| error.to_string())?;
-        let network = membership.network();
-        if network == self.own.id() {
-            return Err(JoinError::Own.to_string());
-        }
-        let stored = close_community(&self.database, ticket);
-        let stored = stored.and_then(|()| self.database.join(&membership));
-        stored.map_err(|error| error.to_string())?;
-        let seed = self.seed(membership);
+        let seed = self.networks.join(ticket, self.clock.now().wall);
+        let seed = seed.map_err(|error| error.to_string())?;
+        let network = seed.network;
         let children = tree::network_children(seed, &self.devices, &self.machine);
         Ok((network, children))
     }
 
+    fn new_ticket(&self, network: NetworkId) -> NewTicket<'_> {
+        Box::pin(self.networks.new_ticket(network))
+    }
+
     fn rename(&self, computer: Name, person: Name) -> Result<Vec<Child>, String> {
-        *self.called.locked() = Called { computer, person };
-        let seeds = self.seeds().map_err(|error| error.to_string())?.into_iter();
+        self.networks.rename(Called { computer, person });
+        let seeds = self
+            .networks
+            .seeds()
+            .map_err(|error| error.to_string())?
+            .into_iter();
         let roster = |seed| {
             let [.., roster] = tree::network_children(seed, &self.devices, &self.machine);
             roster
@@ -146,24 +114,22 @@ impl Duties for NodeDuties {
     }
 
     fn add_relays(&self, relays: &[Relay]) {
-        let mut own = self.relays.locked();
-        if own.iter().all(Relay::is_nostr) {
-            own.extend_from_slice(relays);
-        }
+        self.networks.add_relays(relays);
     }
 
     fn key_of(&self, network: NetworkId) -> Option<Secret> {
-        self.keys.secret_of(network).map(Secret)
+        self.networks.config.keys.secret_of(network).map(Secret)
     }
 
     fn take_key(&self, key: &Secret) -> Result<(), String> {
-        let joined = self.database.memberships();
+        let joined = self.database().memberships();
         let joined = joined.map_err(|error| error.to_string())?;
-        self.keys.take(&self.home, &key.0, &joined)
+        let taken = self.networks.config.keys.take(&self.home, &key.0, &joined);
+        taken.map_err(|error| error.to_string())
     }
 
     fn export_state(&self, number: u64) -> Result<(), String> {
-        let exported = driver_store::backup::export_running(&self.home, &self.database, number);
+        let exported = driver_store::backup::export_running(&self.home, self.database(), number);
         exported.map_err(|error| error.to_string())
     }
 
@@ -193,7 +159,7 @@ impl Duties for NodeDuties {
     }
 
     fn shares_files(&self, network: NetworkId) -> Result<bool, String> {
-        shares_files(&self.database, network)
+        shares_files(self.database(), network).map_err(|error| error.to_string())
     }
 
     fn conversations(&self, what: &Kept) -> Result<Response, String> {

@@ -1,7 +1,7 @@
 //! Builds the drivers of one node, at each of their starts.
 
 use crate::duties::NodeDuties;
-use driver_control::{ControlConfig, ControlSocket, Socket};
+use driver_control::{ControlConfig, ControlSocket, LocalListener, Socket};
 use driver_http::HttpGateway;
 use driver_idle::IdleProbe;
 use driver_iroh::{IrohConfig, IrohTransport};
@@ -14,6 +14,7 @@ use driver_upstream::{Upstream, UpstreamEngine};
 use host::{Driver, DriverFactory, Port};
 use hub::{Fetcher, FetcherConfig};
 use kernel::{Child, NewTree};
+use management::{Monitor, MonitorConfig};
 use messages::{Address, DeviceId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +31,8 @@ pub(crate) struct Factory {
     pub(crate) node: Arc<NodeDuties>,
     pub(crate) transport: IrohConfig,
     pub(crate) socket: Arc<Socket>,
+    pub(crate) local: LocalListener,
+    pub(crate) monitor: MonitorConfig,
     pub(crate) engine: Option<EngineConfig>,
     /// Nothing for the node of a community, which downloads nothing.
     pub(crate) fetcher: Option<Arc<FetcherConfig>>,
@@ -69,20 +72,22 @@ impl DriverFactory for Factory {
     fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String> {
         let (at, node) = (child.at, &self.node);
         Ok(match at {
-            Address::Store => Box::new(RedbStore::new(node.database.clone(), port)),
+            Address::Store => Box::new(RedbStore::new(node.database().clone(), port)),
             Address::Transport => Box::new(IrohTransport::new(self.transport.clone(), port)?),
             Address::Gateway => Box::new(HttpGateway::new(node.front.clone(), port)),
             Address::Control => {
                 let config = ControlConfig {
                     socket: Arc::clone(&self.socket),
-                    network: node.own.id(),
+                    network: node.networks.config.own.id(),
                     duties: Arc::clone(node) as _,
                 };
-                Box::new(ControlSocket::new(config, port))
+                Box::new(ControlSocket::new(config, port).with_local(self.local.clone()))
             }
+            Address::Monitor => Box::new(Monitor::new(self.monitor.clone(), port)),
             Address::Engine(device) => self.engine(device, port)?,
             Address::Nostr(_) => {
-                let (own, user) = (node.nostr.node(), node.nostr.user());
+                let keys = &node.networks.config.nostr;
+                let (own, user) = (keys.node(), keys.user());
                 Box::new(NostrClient::new(own, user, driver_iroh::pinned_tls, port))
             }
             Address::LendingStore => Box::new(LendingStore::new(node.lending.clone(), port)),
@@ -107,6 +112,7 @@ impl DriverFactory for Factory {
             | Address::Library
             | Address::Splitter
             | Address::StageHost
+            | Address::Steward
             | Address::Lender
             | Address::Worker(_)
             | Address::Roster(_)

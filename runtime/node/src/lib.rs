@@ -3,29 +3,20 @@
 //! [`Node::start`] takes a typed [`Config`] and gives a [`Node`]; [`Node::start_with`] takes
 //! [`Settings`] too. Nothing here reads the environment or the command line.
 
-mod admins;
 mod config;
 mod duties;
 mod factory;
 mod hardware;
-mod keyring;
 mod listen;
 mod models;
-mod networks;
 mod node;
 mod node_access;
-mod nostr_keys;
-mod presence;
 mod readiness;
-mod readmission;
-mod sharing;
 mod traces;
 
-pub use admins::{Admins, AdminsError};
 pub use catalog;
-pub use config::{
-    Called, Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings,
-};
+pub use commands;
+pub use config::{Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings};
 pub use driver_control as control;
 pub use driver_http::{
     ApiKey, activity_json, decision_name, edit_records, meant_network, mode_name, permission_json,
@@ -48,12 +39,13 @@ pub use driver_upstream::Upstream;
 pub use hardware::{free_disk, host_name};
 pub use host::{LogTail, escape_controls};
 pub use hub::{Places, Settings as HubSettings};
-pub use keyring::{OwnNetwork, key_file};
 pub use lending;
+pub use management::{
+    Admins, AdminsError, Called, JoinError, NOSTR_KEY_FILE, OwnNetwork, close_community, key_file,
+    membership_of, nostr_secret,
+};
 pub use messages::lender::RulesInForce;
-pub use networks::{JoinError, close_community, membership_of};
 pub use node::{Node, StartError};
-pub use nostr_keys::{NOSTR_KEY_FILE, nostr_secret};
 pub use split::size;
 pub use traces::install_tls;
 

@@ -1,23 +1,19 @@
 //! Starting and stopping a node.
 
-use crate::config::{Called, Config, Engine, LlamaSettings, Options, Settings};
+use crate::config::{Config, Engine, LlamaSettings, Options, Settings};
 use crate::duties::NodeDuties;
 use crate::factory::{EngineConfig, Factory};
-use crate::hardware::{machine_of, megabytes};
-use crate::keyring::{Keyring, OwnNetwork};
+use crate::hardware::{host_name, machine_of, megabytes};
 use crate::listen::{everywhere, exactly};
 use crate::models::Models;
-use crate::networks::{JoinError, close_community, learn_tickets, opened_by};
 use crate::node_access::LocalAccess;
-use crate::nostr_keys::NostrKeys;
-use crate::presence::{Presence, keep_noting};
-use crate::readiness::ReadinessCheck;
-use crate::readmission::keep_asking;
+use crate::readiness;
 use crate::traces::{Traces, exporter};
-use driver_control::{PlaceError, Socket};
+use commands::{Client, Computer};
+use driver_control::{LocalClient, PlaceError, Socket};
 use driver_http::{Addresses, ApiKey, Front, HttpConfig, HttpLimits, Readiness};
 use driver_iroh::IrohConfig;
-use driver_llama::plan::memory_limit;
+use driver_llama::plan::{Capacity, memory_limit};
 use driver_scripted::ScriptedConfig;
 use driver_store::lending::{LendingFiles, read_rules};
 use driver_store::{
@@ -27,16 +23,19 @@ use driver_upstream::Upstream;
 use host::{ActorSystem, ActorSystemConfig, Clock, Directory};
 use kernel::Signer;
 use lending::Rules;
+use management::{
+    Called, JoinError, Keyring, MonitorConfig, Networks, NetworksConfig, NostrKeys, OwnNetwork,
+    PeerLinks, Presence, close_community, learn_tickets, opened_by,
+};
 use messages::catalog_publisher::Machine;
 use messages::{
     Address, DeviceId, Message, NodeId, Ticket, Wall, catalog_publisher, inference_worker, lender,
     peer_session, roster,
 };
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 
 #[cfg(test)]
 mod tests;
@@ -142,7 +141,7 @@ impl Purpose {
 pub struct Node {
     system: ActorSystem,
     duties: Arc<NodeDuties>,
-    look: JoinSet<()>,
+    commands: Client,
     traces: Option<Traces>,
     _home: Home,
 }
@@ -219,6 +218,10 @@ impl Node {
         Self::start_for(purpose, config, settings, options).await
     }
 
+    #[expect(
+        clippy::too_many_lines,
+        reason = "it builds each part once, in the order of their needs"
+    )]
     async fn start_for(
         purpose: Purpose,
         config: Config,
@@ -241,31 +244,53 @@ impl Node {
         let vram = models.as_ref().map_or(0, |models| models.vram);
         let ready = Readiness::not_yet("the node is starting");
         let (boot, session_boot) = next_boot(&database, clock.now().wall)?;
-        let state = (&ready, &rules, &presence);
-        let front = purpose.front(http_config((&config, &options), clock, (me, boot), state)?)?;
+        let (control, local) = LocalClient::pair();
+        let computer = computer_of(models.as_ref(), &settings.llama);
+        let commands = commands_of(&config, &options, computer).within(control.clone());
+        let access = LocalAccess {
+            control,
+            commands: commands.clone(),
+            clock,
+            presence: Arc::clone(&presence),
+            links: PeerLinks::default(),
+            engine_command: config.engine_command.clone(),
+        };
+        let http = http_config(&config, (me, boot), (&ready, &rules), access)?;
+        let front = purpose.front(http)?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
         join(&database, &config.join, &joined)?;
         let fetcher = purpose.fetcher(&home, &config, &settings.llama, &options);
         let upstreams = as_devices(options.upstreams);
         let workers = workers_of(engine.as_ref(), &upstreams, (me, &settings.llama));
-        let networks = database.memberships()?;
+        let (nostr, joined) = (NostrKeys::of(&signer, home.path()), database.memberships()?);
+        let networks = NetworksConfig {
+            database,
+            keys: Arc::new(Keyring::read(home.path(), signer, &own, &joined)),
+            nostr,
+            own,
+            boot: session_boot,
+            neighbourhood: config.neighbourhood,
+            revokes_unknown: purpose.knows_members(),
+            host_name: host_name(),
+        };
+        let monitor = MonitorConfig {
+            home: home.path().to_owned(),
+            networks: (joined.iter().map(Membership::network))
+                .chain([networks.own.id()])
+                .collect(),
+            listens: Arc::default(),
+            presence,
+            log: settings.log.clone(),
+        };
+        let relays = settings.relays.into_iter().map(|it| it.relay).collect();
         let duties = Arc::new(NodeDuties {
             me,
             boot,
-            session_boot,
             machine: lent_of(machine_of(&config.version), &settings.llama, vram),
             devices: workers.iter().map(|worker| worker.device).collect(),
-            neighbourhood: config.neighbourhood,
-            nostr: NostrKeys::of(&signer, home.path()),
-            keys: Arc::new(Keyring::read(home.path(), signer, &own, &networks)),
-            own,
-            relays: Mutex::new(settings.relays.into_iter().map(|it| it.relay).collect()),
-            called: Mutex::new(options.called),
+            networks: Networks::new(networks, options.called, relays),
             lending: LendingFiles::new(home.path().to_owned(), &rules),
-            presence,
-            database,
-            revokes_unknown: purpose.knows_members(),
             ready,
             clock,
             stop: Notify::new(),
@@ -278,17 +303,19 @@ impl Node {
             node: Arc::clone(&duties),
             transport: lending_by(&duties, transport),
             socket,
+            local,
+            monitor,
             engine,
             fetcher,
             stages: duties.stages(),
             upstreams,
         };
-        let (system, look) = start_actors(factory, workers).await?;
+        let system = start_actors(factory, workers).await?;
         Ok(Self {
             traces: exporter.and_then(|exporter| Traces::begin(exporter, system.directory())),
             system,
             duties,
-            look,
+            commands,
             _home: home,
         })
     }
@@ -320,6 +347,12 @@ impl Node {
         }
     }
 
+    /// A client for the commands that the command line and the page have. Its calls block.
+    #[must_use]
+    pub fn commands(&self) -> Client {
+        self.commands.clone()
+    }
+
     /// Its actors, for tests and consoles.
     #[must_use]
     pub const fn directory(&self) -> &Arc<Directory> {
@@ -345,10 +378,9 @@ impl Node {
 
     /// Stops it gracefully, as [`Self::stop`] does, with this time for running answers to end. Then
     /// other nodes go on with them.
-    pub async fn stop_after(mut self, drain: Duration) {
+    pub async fn stop_after(self, drain: Duration) {
         // A node that leaves forgets the names of its members, which the usage needs.
         self.system.tell(Message::Lender(lender::Input::Flush));
-        self.look.abort_all();
         self.duties.ready.set_not_ready("the node is stopping");
         self.begin_to_leave();
         // Members hear that this node offers nothing any more, while it has sessions.
@@ -435,20 +467,22 @@ fn open_home(path: &std::path::Path) -> Result<Home, StartError> {
     Ok(home)
 }
 
-/// Starts the actors, waits until they are ready, and begins the tasks that look after them.
+/// Starts the actors, and waits until they are ready.
 async fn start_actors(
     factory: Factory,
     workers: Vec<inference_worker::Seed>,
-) -> Result<(ActorSystem, JoinSet<()>), StartError> {
+) -> Result<ActorSystem, StartError> {
+    let listens = Arc::clone(&factory.monitor.listens);
     let duties = Arc::clone(&factory.node);
     let plan = tree::Plan {
-        networks: duties.seeds()?,
+        networks: duties.networks.seeds()?,
         workers,
         machine: duties.machine.clone(),
         control: true,
         downloads: factory.fetcher.is_some(),
         splits: duties.models.is_some(),
         stages: true,
+        steward: true,
         library: duties.models.as_ref().map(|it| it.library.clone()),
     };
     let children = plan.children();
@@ -456,16 +490,28 @@ async fn start_actors(
     let actors = ActorSystemConfig {
         boot: duties.boot,
         entropy_seed: random_bytes().map_err(text)?,
-        signer: Arc::clone(&duties.keys) as _,
+        signer: Arc::clone(&duties.networks.config.keys) as _,
         drivers: Arc::new(factory),
     };
     let system = ActorSystem::start(actors, children).await.map_err(text)?;
-    let directory = system.directory();
-    let mut look = ReadinessCheck::begin(directory, expected, &duties.home, &duties.ready).await;
-    let (presence, log) = (Arc::clone(&duties.presence), duties.log.clone());
-    look.spawn(keep_noting(presence, log, Arc::clone(directory)));
-    look.spawn(keep_asking(duties));
-    Ok((system, look))
+    readiness::begin(&duties.ready, system.directory(), expected, listens).await;
+    Ok(system)
+}
+
+/// What `fit` plans with. The GPUs are as the node found them, so that no process has to ask again.
+fn computer_of(models: Option<&Models>, settings: &LlamaSettings) -> Computer {
+    let known = models.map(|it| it.engines.machine().clone());
+    Computer {
+        capacity: known.unwrap_or_else(|| Capacity::new(0, Vec::new())),
+        settings: settings.clone(),
+    }
+}
+
+fn commands_of(config: &Config, options: &Options, computer: Computer) -> Client {
+    Client::new(&config.home)
+        .with_models(&options.hub, options.places.clone())
+        .with_config_file(options.config_file.clone())
+        .with_computer(computer)
 }
 
 /// A machine with the memory that its models may use.
@@ -492,10 +538,10 @@ fn next_boot(database: &Database, now: Wall) -> Result<(u64, u64), StartError> {
 }
 
 fn http_config(
-    (config, options): (&Config, &Options),
-    clock: Clock,
+    config: &Config,
     (me, boot): (NodeId, u64),
-    (ready, rules, presence): (&Readiness, &Rules, &Arc<Presence>),
+    (ready, rules): (&Readiness, &Rules),
+    access: LocalAccess,
 ) -> Result<HttpConfig, StartError> {
     let api_key = config.api_key.as_deref().map(ApiKey::new);
     Ok(HttpConfig {
@@ -510,13 +556,7 @@ fn http_config(
         names: config.hosts.clone(),
         origins: config.origins.clone(),
         conversations: Some(config.home.join(platform::home::CONVERSATIONS)),
-        node: Arc::new(LocalAccess::new(
-            config.home.clone(),
-            clock,
-            options.program.clone(),
-            Arc::clone(presence),
-            config.engine_command.clone(),
-        )),
+        node: Arc::new(access),
         ready: ready.clone(),
         limits: HttpLimits::for_memory(memory_limit()),
     })

@@ -9,6 +9,8 @@
 //! ├─ downloader   which models it fetches; its fetcher
 //! ├─ splitter     who helps with its split models; its store
 //! ├─ stage-host   the stages that it computes for members; their runner
+//! ├─ steward      changes of membership that take several steps
+//! ├─ monitor      readiness, when members were last seen, the log about networks
 //! ├─ transport    one endpoint for all networks
 //! ├─ gateway      Router, HTTP server, control socket; requests [dynamic]: RequestProxy
 //! ├─ inference    per device: engine and InferenceWorker
@@ -56,6 +58,7 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> 
         Seed::Downloader => erased(::downloader::Downloader::new(ctx)),
         Seed::Splitter(seed) => erased(::splitter::Splitter::new(seed.clone(), ctx)),
         Seed::StageHost(seed) => erased(::stage_host::StageHost::new(seed.clone(), ctx)),
+        Seed::Steward(seed) => erased(::steward::Steward::new(seed.clone(), ctx)),
         Seed::Driver => return Err(NotAMachine),
     })
 }
@@ -69,7 +72,7 @@ pub struct Plan {
     pub workers: Vec<inference_worker::Seed>,
     /// What it publishes of its program and its machine.
     pub machine: Machine,
-    /// Whether it has a control socket.
+    /// Whether it has a control socket and a monitor.
     pub control: bool,
     /// Its library, if it has an engine for model files.
     pub library: Option<messages::library::Seed>,
@@ -79,6 +82,8 @@ pub struct Plan {
     pub splits: bool,
     /// Whether members can ask it to compute a stage.
     pub stages: bool,
+    /// Whether it has a steward.
+    pub steward: bool,
 }
 
 impl Plan {
@@ -119,7 +124,14 @@ impl Plan {
             children.push(Child::driver(Address::StageRunner));
             children.push(Child::new(Address::StageHost, Seed::StageHost(seed)));
         }
+        if self.steward {
+            let seed = messages::steward::Seed {
+                networks: networks(),
+            };
+            children.push(Child::new(Address::Steward, Seed::Steward(seed)));
+        }
         if self.control {
+            children.push(Child::driver(Address::Monitor));
             children.push(Child::driver(Address::Control));
         }
         for worker in &self.workers {

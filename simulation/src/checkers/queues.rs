@@ -190,9 +190,11 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::Fetcher
         | Address::SplitStore
         | Address::StageRunner
+        | Address::Monitor
         | Address::ModelStore => &[],
         Address::Downloader => &[("downloads", 16), ("pieces", 8 * 24)],
         Address::Splitter => &[("models", 1)],
+        Address::Steward => &[("changes", 64)],
         Address::StageHost => &[("loans", 64)],
         Address::Library => &[("models", 256), ("tasks", 1_024)],
         Address::Lender => &[("waiting", 8_192)],

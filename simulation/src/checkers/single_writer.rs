@@ -144,6 +144,8 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         }
         Message::Splitter(input) => splitter_hears(who, input),
         Message::StageHost(input) => stage_host_hears(who, input),
+        Message::Steward(input) => steward_hears(who, input),
+        Message::Monitor(_) => who == Address::Observer,
         Message::StageRunner(_) => who == Address::StageHost,
         Message::Engine(device, _) => who == Address::Worker(*device),
         Message::Gateway(command) => gateway_hears(who, command),
@@ -159,6 +161,7 @@ fn is_written_by(who: Address, message: &Message) -> bool {
                 | Address::Observer
                 | Address::Lender
                 | Address::Library
+                | Address::Steward
         ),
         Message::Lender(input) => lender_hears(who, input),
         Message::LendingStore(_) | Message::IdleProbe(_) => who == Address::Lender,
@@ -169,6 +172,16 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::Downloader(input) => downloader_hears(who, input),
         Message::Library(_) => matches!(who, Address::Control | Address::Gateway),
         Message::ModelStore(_) => who == Address::Library,
+    }
+}
+
+fn steward_hears(who: Address, input: &messages::steward::Input) -> bool {
+    use messages::steward::Input;
+    match input {
+        Input::Change(..) => who == Address::Control,
+        Input::Network(_) => who == Address::Observer,
+        Input::Roster(..) => matches!(who, Address::Roster(_)),
+        Input::Loaded(..) | Input::Committed(_) | Input::CommitFailed(_) => who == Address::Store,
     }
 }
 
@@ -358,7 +371,8 @@ fn roster_hears(who: Address, network: NetworkId, input: &roster::Input) -> bool
         Input::Confirm { .. } | Input::Who { .. } | Input::Offers(_) => {
             Address::GossipStore(network)
         }
-        Input::Admin { .. } => Address::Control,
+        Input::Admin { query, .. } if messages::steward::has_asked(*query) => Address::Steward,
+        Input::Admin { .. } | Input::Rejoined => Address::Control,
         Input::Wanted { .. } => Address::Router,
         Input::Signaler | Input::Called { .. } | Input::Unanswered(_) => Address::Signaler(network),
         Input::Leave => return false,
@@ -467,6 +481,7 @@ fn observer_hears(who: Address, input: &Observed) -> bool {
         Observed::Supervised { .. } => false,
         Observed::Follow(follower) | Observed::Unfollow(follower) => who == follower.address(),
         Observed::Sharing(network, _) => who == Address::GossipStore(*network),
+        Observed::Monitor => who == Address::Monitor,
         Observed::Providers(..) => who == Address::Downloader,
         Observed::Query { .. } => matches!(who, Address::Gateway | Address::Control),
     }

@@ -182,6 +182,8 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         | Address::SplitStore
         | Address::StageHost
         | Address::StageRunner
+        | Address::Steward
+        | Address::Monitor
         | Address::ModelStore => true,
     }
 }

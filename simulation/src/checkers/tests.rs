@@ -9,6 +9,7 @@ mod library;
 mod limits;
 mod membership;
 pub(crate) mod plant;
+mod removals;
 mod splits;
 mod supervision;
 pub(crate) mod wiring;

@@ -145,11 +145,13 @@ fn late_update(who: Address) -> Option<Message> {
         Address::StageHost => {
             Message::StageHost(stage_host::Input::Link(Token(0), stage_link::Event::Sent))
         }
+        Address::Steward => Message::Steward(messages::steward::Input::Committed(Token(0))),
         Address::StageRunner => Message::StageRunner(stage_runner::Command::End(Token(0))),
         // An engine takes its commands at once, and keeps them while it stands still.
         Address::Engine(_)
         | Address::Stream(_)
         | Address::Control
+        | Address::Monitor
         | Address::Signaler(_)
         | Address::Nostr(_) => return None,
     })

@@ -56,7 +56,7 @@ impl Mesh {
                 neighbourhood: self.world.plan.neighbourhood,
                 nostr: Some(key_of(me)),
                 revokes_unknown: node == owner && self.is_community(),
-                computer: match self.world.plan.splits.is_empty() {
+                computer: match self.world.plan.splits.is_empty() && !self.world.plan.steward {
                     true => messages::Name::default(),
                     false => messages::Name::new(&Self::computer_name(node)),
                 },
@@ -78,9 +78,9 @@ impl Mesh {
     }
 
     /// Where the owner's list of tickets decides who is a member, the owner has issued a node's
-    /// ticket before the node joins by it.
+    /// ticket before the node joins by it. An owner with a steward knows those of the first nodes.
     pub(super) fn issue_ticket(&mut self, node: NodeIndex) {
-        if !self.is_community() {
+        if !(self.is_community() || self.world.plan.steward && self.world.time == 0) {
             return;
         }
         for seed in self.rosters((node, 0)) {

@@ -198,6 +198,12 @@ impl File {
             Fault::Heal | Fault::LoseUpdates(_) | Fault::RelayGone(_) | Fault::NostrGone(_) => {
                 Ok(())
             }
+            Fault::Remove { .. } if !self.mesh.steward => {
+                Err("`remove` needs `steward = true` under [mesh]".to_owned())
+            }
+            Fault::Remove { node, keeps } => {
+                keeps.iter().chain([node]).try_for_each(|it| self.who(it))
+            }
             Fault::Kill(node)
             | Fault::Close(node)
             | Fault::Start(node)

@@ -28,6 +28,7 @@ impl Run<'_> {
             Fault::Unwedge(node) => self.wedge(node, false),
             Fault::Unload(node) => self.on(node, has_engine, Mesh::unload),
             Fault::Revoke(node) => self.revoke(node),
+            Fault::Remove { node, keeps } => self.remove(node, keeps),
             Fault::Busy { node, late } => self.busy(node, *late),
             Fault::Drain(node) => self.on(node, stays, Mesh::drain),
             Fault::Cut { between, and } => self.cut(between, and) | self.cut(and, between),
@@ -266,6 +267,21 @@ impl Run<'_> {
         true
     }
 
+    fn remove(&mut self, who: &Who, keeps: &[Who]) -> bool {
+        let (mesh, mut keeps) = (&self.mesh, self.find_all(keeps));
+        let Some(node) = self.find(who).filter(|node| is_member(mesh, *node)) else {
+            return false;
+        };
+        let revoked = &mut self.fault_history.revoked;
+        revoked.insert(node);
+        keeps.retain(|kept| *kept != mesh.owner && !revoked.contains(kept));
+        if mesh.world.plan.one_ticket {
+            revoked.extend((1..mesh.world.plan.nodes).filter(|it| !keeps.contains(it)));
+        }
+        self.mesh.remove(node, &keeps);
+        true
+    }
+
     fn heal(&mut self) -> bool {
         let any = self.mesh.world.network.faults.has_cuts();
         self.mesh.heal();
@@ -316,6 +332,7 @@ impl Run<'_> {
             Actor::SplitStore => matches!(who, Address::SplitStore),
             Actor::StageHost => matches!(who, Address::StageHost),
             Actor::StageRunner => matches!(who, Address::StageRunner),
+            Actor::Steward => matches!(who, Address::Steward),
             Actor::Any => !matches!(who, Address::Proxy(_) | Address::Stream(_)),
             Actor::EngineOf(device) => who == Address::Engine(DeviceId(*device)),
             Actor::WorkerOf(device) => who == Address::Worker(DeviceId(*device)),
@@ -350,6 +367,7 @@ impl Run<'_> {
             Address::SplitStore => Actor::SplitStore,
             Address::StageHost => Actor::StageHost,
             Address::StageRunner => Actor::StageRunner,
+            Address::Steward => Actor::Steward,
             Address::Roster(_) => Actor::Roster,
             Address::GossipStore(_) => Actor::Records,
             Address::Publisher(_) => Actor::Publisher,
@@ -366,7 +384,7 @@ impl Run<'_> {
                 let (name, _) = asked.find(|(_, all)| all.first().is_some_and(its))?;
                 Actor::RequestOf(name.clone())
             }
-            Address::Stream(_) | Address::Control => return None,
+            Address::Stream(_) | Address::Control | Address::Monitor => return None,
         })
     }
 
@@ -505,10 +523,11 @@ fn has_engine(mesh: &Mesh, node: usize) -> bool {
     mesh.wedged(node).next().is_some()
 }
 
-/// Whether the owner can still revoke the node's ticket.
+/// Whether the owner can still revoke the node's ticket. Faults do not know those of a steward.
 fn is_member(mesh: &Mesh, node: usize) -> bool {
     let owner = mesh.owner;
-    node != owner && mesh.is_up(owner) && !mesh.knows_revoked(owner, node)
+    let is_known = node != owner && !mesh.renewed.contains(&node);
+    is_known && mesh.is_up(owner) && !mesh.knows_revoked(owner, node)
 }
 
 /// Whether its worker finds out only later.

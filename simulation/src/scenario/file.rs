@@ -115,6 +115,9 @@ pub(crate) struct MeshPart {
     /// node has six gibibytes free.
     #[serde(default)]
     pub(crate) split: Vec<SplitPart>,
+    /// Whether each node has a name and a steward.
+    #[serde(default)]
+    pub(crate) steward: bool,
     /// The nodes that are off until a fault starts them.
     #[serde(default)]
     pub(crate) absent: Vec<usize>,

@@ -231,6 +231,7 @@ impl Plan {
                 .splits
                 .insert(split.node, SplitPlan { with, by_name });
         }
+        builder.steward = part.steward;
         builder.shuffled = part.shuffled;
         builder.one_ticket = part.one_ticket;
         builder.step = part.step.map_or(builder.step, |span| span.0);

@@ -39,6 +39,8 @@ const REFUSED: Micros = secs(31);
 const LIBRARY: Micros = secs(300);
 /// By then parked actors run again, two nodes have met, and a helper has been asked again.
 const SPLIT: Micros = secs(180);
+/// By then parked actors run again, and a steward has repeated the step that it waits for.
+const REMOVAL: Micros = secs(180);
 /// By then a download has left its members and has finished from the hub.
 const DOWNLOAD: Micros = secs(60);
 /// The first try may find its downloader parked, and the second a member's wrong bytes in its file.
@@ -197,6 +199,7 @@ impl<'a> Recovery<'a> {
         }
         // Only time ends a clog.
         mesh.run_for(mesh.clogged_for());
+        self.finish_removals(&all);
         self.revoke_again();
         if self.fault_history.has_rules {
             self.lift_rules(&all);
@@ -290,6 +293,15 @@ impl<'a> Recovery<'a> {
             self.failures.push(what);
         }
         self.mesh.run_for(REFUSED);
+    }
+
+    /// A removal that has reached the disk is completed without its user.
+    fn finish_removals(&mut self, all: &[NodeIndex]) {
+        let are_done = |mesh: &Mesh| all.iter().all(|node| mesh.unfinished_changes(*node) == 0);
+        if self.mesh.world.plan.steward && !until(self.mesh, REMOVAL, are_done) {
+            let what = "a steward has not completed a removal";
+            self.failures.push(what.to_owned());
+        }
     }
 
     /// Power cuts and bad disks may have lost the owner's revocations. The user who made them

@@ -180,6 +180,7 @@ impl Plan {
             engines: self.engines.clone(),
             second: self.second.clone(),
             split: Vec::from_iter(self.split()),
+            steward: self.has_steward(),
             absent: self.late.clone(),
             step: Some(Span(self.step)),
             latency: Some(Span(base)),

@@ -4,6 +4,7 @@ use super::downloads::Downloaders;
 use super::lending::Owners;
 use super::library::Collectors;
 use super::plan::{Plan, index, of, one_of};
+use super::removals::Removals;
 use super::splits::Helpers;
 use super::stage::{Stage, name};
 use super::{Outcome, Tally};
@@ -65,12 +66,14 @@ impl Plan {
         let mut owners = Owners::new(self.seed);
         let mut collectors = Collectors::new(self.seed);
         let mut downloaders = Downloaders::new(self.seed);
+        let mut removals = Removals::new(self.seed);
         for _ in 0..self.rounds {
             self.arrivals(&mut stage, &mut clients);
             self.publications(&mut stage, &mut records, often);
             owners.strike(&mut stage);
             downloaders.strike(&mut stage);
             helpers.strike(&mut stage);
+            removals.strike(&mut stage);
             collectors.strike(&mut stage);
             self.mix.strike(&mut stage, &mut faults);
             // The next requests come after these faults, not before them.

@@ -119,6 +119,7 @@ impl Reasons {
             Observed::Forget(_)
             | Observed::Query { .. }
             | Observed::Providers(..)
+            | Observed::Monitor
             | Observed::Follow(_)
             | Observed::Unfollow(_)
             | Observed::Sharing(..) => {}

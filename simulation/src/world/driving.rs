@@ -190,6 +190,8 @@ impl World {
             }
             Address::Stream(_)
             | Address::Control
+            | Address::Steward
+            | Address::Monitor
             | Address::Worker(_)
             | Address::Roster(_)
             | Address::GossipStore(_)

@@ -159,6 +159,12 @@ fn the_page_has_the_nodes_program_set_limits_and_tell_who_used_it_at_which_hour(
         "{limit}"
     );
     let refused = task(json!({ "task": "lend_memory", "size": "much" }));
+    assert_eq!(refused["error"]["reason"], "invalid_size");
+    assert_eq!(
+        task(json!({ "task": "name_computer", "name": "42" }))["value"],
+        "42"
+    );
+    assert_eq!(json_of(&node, &["config", "show"])["name"], "42");
     assert!(
         refused["error"]["message"].to_string().contains("20GiB"),
         "{refused}"

@@ -5,6 +5,8 @@ use crate::{
     CHAT, Folder, Node, Reply, chat, get, json_of, out, post, refused_with, request_with, scripted,
     until,
 };
+use messages::Address;
+use messages::ports::management::{Request, Response};
 use serde_json::{Value, json};
 
 pub(super) fn home(person: Option<&str>, computer: &str) -> Folder {
@@ -326,4 +328,76 @@ fn whoever_joined_by_a_code_and_is_removed_has_no_link_left_as_root() {
         let said = out(&ben, &["join", replaced["link"].as_str().unwrap()]);
         assert!(said.contains("as carla/pc"), "{said}");
     });
+}
+
+fn restart(node: &Node, actor: Address) {
+    let killed = driver_control::ask(node.home.path(), &Request::Restart { actor });
+    assert_eq!(killed.unwrap(), Response::Done);
+}
+
+#[test]
+fn a_removal_is_completed_when_its_steward_is_killed_in_the_middle() {
+    let anna = anna();
+    let for_carla = link(&anna, "carla");
+    let [laptop, desktop] = ["laptop", "desktop"].map(|name| joined(name, &for_carla));
+    wait_for_role(&anna, "carla/laptop", "controller");
+    wait_for_role(&anna, "carla/desktop", "controller");
+    let tickets = || {
+        json_of(&anna, &["ticket", "list"])["tickets"]
+            .as_array()
+            .map(Vec::len)
+    };
+    // The steward waits for a computer that stands still to take its new ticket.
+    desktop.signal("STOP");
+    std::thread::scope(|scope| {
+        let command = scope.spawn(|| crate::run(&anna, &["remove", "carla/laptop"]));
+        until("the new ticket is made", || tickets() == Some(2));
+        restart(&anna, Address::Steward);
+        desktop.signal("CONT");
+        command.join().unwrap();
+    });
+    wait_for_refusal(&laptop);
+    until("the desktop is served", || ask(&desktop).status == 200);
+    let shown = json_of(&anna, &["console", "--once"]).to_string();
+    assert!(
+        shown.contains("Steward") && shown.contains("Monitor"),
+        "{shown}"
+    );
+}
+
+#[test]
+fn members_are_noted_as_seen_after_a_kill_of_the_monitor_and_of_the_observer() {
+    let anna = anna();
+    for actor in [Address::Monitor, Address::Observer] {
+        restart(&anna, actor);
+        until("it is ready", || {
+            get(&anna.console, "/readyz").status == 200
+        });
+    }
+    let mut ben = joined("pc", &link(&anna, "ben"));
+    let seen = || std::fs::read_to_string(anna.home.path().join("seen.json")).unwrap_or_default();
+    until("Ben is seen", || seen().len() > 2);
+    let first = seen();
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    ben.kill();
+    until("the time at which Ben left is written", || seen() != first);
+}
+
+#[test]
+fn an_error_has_one_code_whether_the_node_runs_or_not() {
+    let code = |home: &Folder, words: &[&str]| {
+        let output = crate::run(home, &[&["--json"], words].concat());
+        assert!(!output.status.success() && output.stdout.is_empty());
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let first: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
+        first["error"]["code"].clone()
+    };
+    let (stopped, running) = (home(None, "pc"), anna());
+    for home in [&stopped, &running.home] {
+        assert_eq!(code(home, &["join", "abc"]), "invalid_ticket");
+        assert_eq!(code(home, &["rm", "nope"]), "model_not_found");
+        assert_eq!(code(home, &["limit", "--unset", "ben"]), "limit_not_found");
+    }
+    assert_eq!(code(&stopped, &["remove", "ben"]), "not_running");
+    assert_eq!(code(&running.home, &["remove", "ben"]), "member_not_found");
 }

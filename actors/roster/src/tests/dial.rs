@@ -382,3 +382,16 @@ fn a_member_of_too_many_addresses_is_dialled_at_those_of_its_records_first() {
     let both = std::iter::once(at(900)).chain((1..ADDRS_MAX).map(at));
     assert_eq!(table.addrs_of(node(PEER)), List::truncated(both));
 }
+
+#[test]
+fn after_a_rejoin_only_the_owners_second_refusal_is_of_the_new_ticket() {
+    let mut bench = Fixture::new(seed(ME));
+    bench.tell(Input::Rejoined);
+    bench.tell(link_up(OWNER, 1));
+    bench.part(OWNER, Ended::DeniedByPeer(Deny::Revoked));
+    assert!(!bench.on.actor.gate.is_out());
+    assert!(!dials(&mut bench, Micros::from_secs(3)).is_empty());
+    bench.tell(link_up(OWNER, 2));
+    bench.part(OWNER, Ended::DeniedByPeer(Deny::Revoked));
+    assert!(bench.on.actor.gate.is_out());
+}

@@ -168,3 +168,20 @@ fn a_choice_that_cannot_be_written_is_tried_again() {
     assert_eq!(bench.commit(false), [Refuse]);
     assert!(bench.wait(Micros::from_secs(5)).contains(&Write));
 }
+
+#[test]
+fn a_guests_roster_that_has_not_read_its_rows_tells_the_steward_to_ask_later() {
+    use messages::steward::{self, RosterAnswer};
+    let seed = Seed {
+        credential: join(&Household::new().dora, node(ME)),
+        ..seed(ME)
+    };
+    let roster = crate::Roster::new(seed, kernel::Ctx::seeded(1));
+    let (query, request) = (steward::query(messages::Token(1)), AdminRequest::TicketList);
+    let told = kernel::Bench::new(roster, messages::Wall(0)).tell(Input::Admin { query, request });
+    let later = RosterAnswer::Later(messages::Label::truncated(
+        &crate::tickets::Refusal::Starting.to_string(),
+    ));
+    let answer = messages::Message::Steward(steward::Input::Roster(query, later));
+    assert!(told.contains(&kernel::Effect::Tell(answer)), "{told:?}");
+}

@@ -113,6 +113,7 @@ fn requests_and_calls() -> Vec<Row> {
         ("Called", [NOTHING, now([TellSignaler, Dial]), NOTHING]),
         always("Called, other", NOTHING),
         always("Unanswered", NOTHING),
+        always("Rejoined", NOTHING),
         always("Leave", NOTHING),
     ]
 }
@@ -220,6 +221,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Admin { request: AdminRequest::Renew { .. }, .. } => ["Renew"],
     Input::Admin { request: AdminRequest::Choose(_), .. } => ["Choose"],
     Input::Signaler => ["Signaler"],
+    Input::Rejoined => ["Rejoined"],
     Input::Called { .. } => ["Called", "Called, other"],
     Input::Unanswered(_) => ["Unanswered"],
     Input::Leave => ["Leave"],
@@ -257,6 +259,8 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     | Address::SplitStore
     | Address::StageHost
     | Address::StageRunner
+    | Address::Steward
+    | Address::Monitor
     | Address::ModelStore
     | Address::Nostr(_) => ["Another down"],
 });
@@ -287,6 +291,8 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     | Message::SplitStore(_)
     | Message::StageHost(_)
     | Message::StageRunner(_)
+    | Message::Steward(_)
+    | Message::Monitor(_)
     | Message::ModelStore(_)
     | Message::Worker(..)
     | Message::Roster(..)
@@ -370,6 +376,7 @@ fn happen(bench: &mut Fixture, row: &str) -> Cell {
         }
         "Own" => Input::Own(Bytes::from_static(b"value")),
         "Signaler" => Input::Signaler,
+        "Rejoined" => Input::Rejoined,
         "Called" | "Called, other" => {
             bench.tell(introduced(OWNER, [relays::with_key(PEER)]));
             relays::called(PEER, if row == "Called" { PEER } else { ME })

@@ -1,13 +1,13 @@
 //! `mesh-node admin`: which other nodes may look into this one.
 
-use super::config;
+use super::node_of;
 use super::status::snapshot_of;
-use super::view::{composed, node_of};
 use crate::cli::{Admin, RoleName};
 use crate::print::Output;
 use anyhow::{Context, Result, bail, ensure};
 use messages::{MemberFact, NodeId};
 use node::Admins;
+use node::commands::composed;
 use node::control::Role;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use std::path::Path;
 pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
     let _edit = match command {
         Admin::List => None,
-        Admin::Grant { .. } | Admin::Revoke { .. } => Some(config::begin(home)?),
+        Admin::Grant { .. } | Admin::Revoke { .. } => Some(node::commands::lock_home(home)?),
     };
     let mut admins = Admins::read(home)?;
     let (what, node) = match command {

@@ -1,7 +1,7 @@
 //! `mesh-node backup` and `restore`: a whole node in one file, without its models.
 
+use super::client;
 use super::moving::{faults, identity_of};
-use super::{answer_if_running, order};
 use crate::file::File;
 use crate::print::{self, Output};
 use anyhow::{Context, Result, anyhow};
@@ -71,12 +71,14 @@ fn exported_state(home: &Path, signer: &NodeSigner) -> Result<Vec<u8>> {
         }
     }
     // The node writes the usage that it has counted since its last write.
-    answer_if_running(home, &Request::Rules)?;
+    client(home).ask_if_running(&Request::Rules)?;
     let random = random_bytes()?;
     let number = u64::from_le_bytes(*random.first_chunk().context("no random number")?);
-    order(home, &Request::ExportState(number)).map_err(|why| {
-        anyhow!("the running node cannot export its state ({why}): stop it, and try again")
-    })?;
+    client(home)
+        .order(&Request::ExportState(number))
+        .map_err(|why| {
+            anyhow!("the running node cannot export its state ({why}): stop it, and try again")
+        })?;
     let path = backup::export_path(home, number);
     let state = fs::read(&path).with_context(|| path.display().to_string());
     let _ = fs::remove_file(path);

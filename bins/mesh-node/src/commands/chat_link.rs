@@ -1,13 +1,11 @@
 //! `mesh-node chat-link`.
 
-use super::answer_of;
+use super::client;
 use crate::print::{self, Output};
-use anyhow::{Context, Result, bail};
-use node::control::{Request, Response, ask};
-use node::local_addresses;
+use anyhow::{Context, Result};
+use node::commands::ChatLinks;
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
-use serde_json::json;
 use std::io::IsTerminal;
 use std::path::Path;
 
@@ -15,24 +13,19 @@ use std::path::Path;
 const VALID_SECS_MAX: u64 = 30 * 86_400;
 
 pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<Output> {
-    let valid_secs = if end {
-        0
+    let outcome = if end {
+        client(home).end_chat_link()?
     } else {
-        super::seconds(valid)
-            .filter(|secs| (1..=VALID_SECS_MAX).contains(secs))
-            .with_context(|| format!("--valid {valid}: write 90s, 30m, 12h or 7d, 30d at most"))?
+        let secs = super::seconds(valid).filter(|secs| (1..=VALID_SECS_MAX).contains(secs));
+        let wrong = || format!("--valid {valid}: write 90s, 30m, 12h or 7d, 30d at most");
+        client(home).open_chat_link(secs.with_context(wrong)?)?
     };
-    let answer = answer_of(home, None, &Request::Guests { valid_secs })?;
-    let Response::Guests { port, key } = answer else {
-        return Ok(Output::new(json!({ "ended": true }), ["ended"]));
+    let links = match &outcome.value {
+        ChatLinks::Links(links) => links.split_first(),
+        ChatLinks::Ended(_) => None,
     };
-    let links: Vec<String> = local_addresses()
-        .iter()
-        .map(|ip| format!("http://{ip}:{port}/chat#{key}"))
-        .collect();
-    let Some((first, others)) = links.split_first() else {
-        let _ = ask(home, &Request::Guests { valid_secs: 0 });
-        bail!("this computer is not connected to a network: connect it first");
+    let Some((first, others)) = links else {
+        return Ok(Output::of(&outcome, ["ended"]));
     };
     // The link stays in sight below its picture.
     if !as_json
@@ -41,15 +34,9 @@ pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<
     {
         print::picture(&code.render::<Dense1x2>().build());
     }
-    let mut output = Output::new(json!({ "links": links }), [first]);
+    let mut output = Output::of(&outcome, [first]);
     for link in others {
         output = output.note(format!("On another network of this computer: {link}"));
-    }
-    let rules = super::rules::read(home).unwrap_or_default();
-    if rules.is_paused {
-        output = output.warn("This computer is paused: guests can chat after `mesh-node resume`.");
-    } else if rules.when_idle {
-        output = output.warn("when-idle is on: guests can chat only while you are away.");
     }
     Ok(output.note(format!(
         "Anybody who has this link and is on the same network can chat with all models here, for \

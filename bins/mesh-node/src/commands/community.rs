@@ -1,11 +1,12 @@
 //! Communities: networks for all users whom the operator of a relay names by their Nostr keys.
 
+use super::client;
 use super::status::snapshot_of;
-use super::ticket::join_network;
 use crate::file::read_text;
 use crate::print::{self, Output};
 use anyhow::{Context, Result, anyhow, bail};
 use messages::{RelayAccess, Welcome};
+use node::commands::community_of;
 use node::store::{Home, NodeSigner, create, load_or_create, read_key};
 use node::{NOSTR_KEY_FILE, ask_to_enter, id_of};
 use nostr::key::Keys;
@@ -38,7 +39,7 @@ pub(super) fn add(home: &Path, address: &str) -> Result<Output> {
         let (relay, key) = (&*access.relay.url, npub(&keys)?);
         bail!("{relay}: {text}. Your key is {key}");
     };
-    let network = join_network(home, &text)?;
+    let network = client(home).join_by_ticket(&text)?;
     let name = &*welcome.name;
     let json = json!({ "network": network.to_string(), "name": name });
     let output = Output::new(json, [format!("joined {name}")]);
@@ -60,19 +61,9 @@ fn welcome(access: &RelayAccess, signer: &NodeSigner, keys: &Keys) -> Result<Str
     })
 }
 
-/// Whether a text looks like the address of a community, or of a relay of Nostr.
-pub(super) fn is_address(text: &str) -> bool {
-    behind_scheme(text.trim()).is_some()
-}
-
-fn behind_scheme(address: &str) -> Option<&str> {
-    let (scheme, rest) = address.split_at_checked(6)?;
-    scheme.eq_ignore_ascii_case("wss://").then_some(rest)
-}
-
 fn relay_of(address: &str) -> Result<RelayAccess> {
     let address = address.trim_matches(|c: char| c.is_whitespace() || "'\"".contains(c));
-    let access = behind_scheme(address)
+    let access = community_of(address)
         .unwrap_or(address)
         .parse::<RelayAccess>();
     access.map_err(|why| anyhow!("{address}: {why}"))

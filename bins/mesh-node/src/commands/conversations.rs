@@ -1,7 +1,7 @@
 //! `mesh-node conversations`: what the chat page of a node keeps.
 
 use super::answer_of;
-use super::view::node_of;
+use super::node_of;
 use crate::cli::ConversationsCommand;
 use crate::print::Output;
 use anyhow::Result;

@@ -24,7 +24,7 @@ pub(super) fn run(home: &Path, arguments: &Import) -> Result<Output> {
     } else {
         let terms = Terms {
             from: &from,
-            now: super::wall(),
+            now: node::commands::now(),
             template: TEMPLATE,
         };
         let home = Home::open(home)?;

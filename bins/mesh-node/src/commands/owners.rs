@@ -2,13 +2,14 @@
 
 use super::session::Session;
 use super::status::snapshot_of;
-use super::view::{Network, composed, network_of, wait};
-use super::{moving, order, stop, wall};
+use super::{client, moving, stop};
 use crate::print::Output;
 use anyhow::{Context, Result, bail, ensure};
 use messages::ports::store::{Asker, Table};
 use messages::roster::Offer;
+use messages::steward::{Renewal, Renewed};
 use messages::{NetworkId, Rank};
+use node::commands::{Network, composed, now};
 use node::control::Request;
 use node::store::{Database, Home, read_key};
 use node::{OwnNetwork, id_of};
@@ -17,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 
 pub(super) fn members(home: &Path, named: Option<&str>) -> Result<Output> {
-    let network = Network::meant(home, named)?;
+    let network = client(home).meant_network(named)?;
     let mut lines = vec![format!("network {} {}", network.name(), network.id)];
     let mut rows: Vec<Value> = Vec::new();
     for member in &network.fact.members {
@@ -40,7 +41,7 @@ pub(super) fn members(home: &Path, named: Option<&str>) -> Result<Output> {
 }
 
 pub(super) fn add(home: &Path, named: Option<&str>, who: &str, is_sure: bool) -> Result<Output> {
-    let network = Network::meant(home, named)?;
+    let network = client(home).meant_network(named)?;
     let (member, title) = (network.computer(who)?, network.name());
     let name = network.names.node(member.node);
     ensure!(
@@ -68,13 +69,16 @@ pub(super) fn add(home: &Path, named: Option<&str>, who: &str, is_sure: bool) ->
         "{name} is not connected: try again when it is"
     );
     let (id, node) = (network.id, member.node);
-    order(home, &Request::GiveKey { network: id, node }).with_context(|| name.clone())?;
-    // A co-owner's membership has no end.
-    let lasting = messages::MemberFact {
+    client(home)
+        .order(&Request::GiveKey { network: id, node })
+        .with_context(|| name.clone())?;
+    let renewal = Renewal {
+        // A co-owner's membership has no end.
         expires: None,
-        ..member.clone()
+        ..Renewal::of(member, Offer::CoOwner)
     };
-    if !member.rank.is_owner() && network.renew(&lasting, Offer::CoOwner)?.is_some() {
+    let renew = || client(home).change_members(id, &[renewal], &[]);
+    if !member.rank.is_owner() && renew()?.renewals != [Renewed::Taken] {
         bail!("{name} has the key, but not yet its new ticket: run this command again");
     }
     let line = format!("{name} is a co-owner of {title}. Only a new network shuts it out again.");
@@ -82,7 +86,7 @@ pub(super) fn add(home: &Path, named: Option<&str>, who: &str, is_sure: bool) ->
 }
 
 /// Whether a network has a key of its own: then its founder has a ticket too.
-const fn has_key(network: &Network<'_>) -> bool {
+const fn has_key(network: &Network) -> bool {
     network.me.basis.own.is_some()
 }
 
@@ -94,14 +98,14 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
         // Only a running node knows names.
         Some(Err(_)) | None => {
             session.start_node()?;
-            let named = named.map(|text| network_of(home, text));
-            named.unwrap_or_else(|| Ok(Network::meant(home, None)?.id))?
+            let named = named.map(|text| client(home).network_id(text));
+            named.unwrap_or_else(|| Ok(client(home).meant_network(None)?.id))?
         }
     };
     let is_by_id = named.is_some_and(|text| text.parse::<NetworkId>().is_ok());
     if own_network(home)?.0 != id {
         if !is_by_id {
-            let name = Network::of(home, id)?.name();
+            let name = client(home).network(id)?.name();
             ensure!(
                 is_sure,
                 "this stops the node and leaves {name}: add --yes to go on"
@@ -111,7 +115,7 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
         return moving::leave(home, id);
     }
     session.start_node()?;
-    let network = Network::of(home, id)?;
+    let network = client(home).network(id)?;
     ensure!(
         is_sure,
         "{} is this node's own network. {} This computer then begins a new one. Add --yes to go on",
@@ -122,7 +126,7 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
     stop(home)?;
     let (signer, home) = (moving::identity_of(home)?, Home::open(home)?);
     let database = Database::open(&home)?;
-    OwnNetwork::of(&signer, &database)?.leave(&database, wall())?;
+    OwnNetwork::of(&signer, &database)?.leave(&database, now())?;
     lines.push(format!("left {id}"));
     let output = Output::new(json!({ "left": id.to_string(), "handover": lines }), lines);
     Ok(output.note("The node is stopped. At its next start it has a new network of its own."))
@@ -150,7 +154,7 @@ fn own_network(home: &Path) -> Result<(NetworkId, bool)> {
 }
 
 /// What becomes of a network without this computer.
-fn afterwards(network: &Network<'_>) -> String {
+fn afterwards(network: &Network) -> String {
     let owners = network.others().iter().filter(|it| it.rank.is_owner());
     let owners: Vec<String> = owners.map(|it| network.names.node(it.node)).collect();
     if network.others().is_empty() {
@@ -171,7 +175,7 @@ pub(super) fn warning(home: &Path) -> Option<String> {
     let (id, _) = own_network(home)
         .ok()
         .filter(|(_, has_members)| *has_members)?;
-    Some(match Network::of(home, id) {
+    Some(match client(home).network(id) {
         Ok(network) => format!(
             "This node owns {}. {}",
             network.name(),
@@ -191,23 +195,32 @@ pub(super) fn hand_over(home: &Path) -> Result<Vec<String>> {
     };
     let session = Session::open(home)?;
     session.start_node()?;
-    wait(home, MEETING, |_, snapshot| {
+    client(home).wait(MEETING, |_, snapshot| {
         let (_, fact) = snapshot.networks().find(|(of, _)| *of == id)?;
         let is_settled = snapshot.uptime.0 > MEETING.as_micros() as u64;
         (is_settled || fact.members > 1 && fact.active + 1 >= fact.members).then_some(())
     })?;
-    let network = Network::of(home, id)?;
+    let network = client(home).network(id)?;
     let mut lines = Vec::new();
     let has_owner = network.others().iter().any(|it| it.rank.is_owner());
     let plain = network
         .others()
         .iter()
         .filter(|it| it.rank < Rank::Controller);
-    for member in plain.filter(|_| !has_owner) {
-        let name = network.names.node(member.node);
-        lines.push(match network.renew(member, Offer::Controller)? {
-            None => format!("{name} is a controller now."),
-            Some(code) => format!("{name} becomes a controller by running: mesh-node join {code}"),
+    let plain = plain.filter(|_| !has_owner);
+    let renewals = Vec::from_iter(plain.map(|member| Renewal::of(member, Offer::Controller)));
+    let report = (!renewals.is_empty()).then(|| client(home).change_members(id, &renewals, &[]));
+    for (renewal, renewed) in renewals
+        .iter()
+        .zip(report.transpose()?.unwrap_or_default().renewals)
+    {
+        let name = network.names.node(renewal.node);
+        lines.push(match renewed {
+            Renewed::Taken => format!("{name} is a controller now."),
+            Renewed::Away(code) => {
+                format!("{name} becomes a controller by running: mesh-node join {code}")
+            }
+            Renewed::Failed(why) => format!("{name} stays a plain member: {why}"),
         });
     }
     lines.push(if has_owner {

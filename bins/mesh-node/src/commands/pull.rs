@@ -3,7 +3,7 @@
 mod members;
 mod progress;
 
-use super::loading::offer;
+use super::client;
 use super::session::Session;
 use crate::file::{self, File};
 use crate::library::{endpoint, hub_settings, places};
@@ -40,7 +40,7 @@ pub(super) fn run(home: &Path, named: &str, as_json: bool) -> Result<Output> {
         session.start_node()?;
     }
     let Downloaded { name, path } = pull(home, named, Form::new(as_json))?;
-    offer(home, &name);
+    client(home).offer(&name);
     if as_json {
         // One line, after those of the progress.
         print::line(&json!({ "model": name, "path": path }).to_string());

@@ -1,8 +1,7 @@
 //! Prompts, tool permissions and the settings of a network, of the running node.
 
 use super::status::snapshot_of;
-use super::view::{Network, composed, name_of, network_of};
-use super::{answer_of, other_answer, rules};
+use super::{answer_of, other_answer};
 use crate::cli::{Mode, NetworkCommand, OfNetwork, Permissions, Prompts};
 use crate::print::Output;
 use anyhow::{Context, Result, bail, ensure};
@@ -13,6 +12,7 @@ use node::catalog::{
     EditError, Effective, PermissionEdit, PromptEdit, decide, edit_permission, edit_prompt,
     permission, permissions, prompt, prompts, remove_prompt, unset_permission,
 };
+use node::commands::{Client, composed};
 use node::control::{Request, Response};
 use node::store::random_bytes;
 use node::{
@@ -34,7 +34,7 @@ pub(super) struct RecordsClient {
 impl RecordsClient {
     pub(super) fn new(home: PathBuf, of: &OfNetwork) -> Result<Self> {
         let network = match &of.network {
-            Some(text) => Some(network_of(&home, text).context("--network")?),
+            Some(text) => Some(Client::new(&home).network_id(text).context("--network")?),
             None => {
                 let (about, snapshot) = snapshot_of(&home)?;
                 meant_network(about.node, &snapshot)
@@ -228,7 +228,7 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
             let shares_files = client.shares_files()?;
             let word = |is_on| if is_on { "on" } else { "off" };
             let on = word(settings.auto_gossip);
-            let when_idle = rules::read(&client.home)?.when_idle;
+            let when_idle = Client::new(&client.home).rules()?.rules.when_idle;
             let idle = if when_idle { ", when-idle" } else { "" };
             let mut lines = vec![
                 format!("network     {}", shared.network),
@@ -239,7 +239,7 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
                 format!("share-files {}", word(shares_files)),
             ];
             let json = settings_json(&shared, Some(shares_files));
-            if let Ok(network) = Network::of(&client.home, shared.network) {
+            if let Ok(network) = Client::new(&client.home).network(shared.network) {
                 let invite = network
                     .me
                     .rank
@@ -258,6 +258,12 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
 
 fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
     let home = &client.home;
+    if let Some(network) = client.network.filter(|_| setting == "name") {
+        return Ok(Output::of(
+            &Client::new(home).rename_network(network, value)?,
+            ["set"],
+        ));
+    }
     if let Some((network, choice)) = client.network.zip(choice_of(setting, value)?) {
         let request = roster::AdminRequest::Choose(choice);
         answer_of(home, None, &Request::Roster { network, request })?;
@@ -281,7 +287,7 @@ fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
     client.ask(AdminRequest::Set(vec![chosen]))?;
     let has_more = || snapshot_of(home).is_ok_and(|(_, it)| it.networks().count() > 1);
     // `limited` and `busy` are restrictions, and lift no other.
-    if is_opened && rules::read(home)?.when_idle {
+    if is_opened && Client::new(home).rules()?.rules.when_idle {
         let ended = set_when_idle(client, false)?;
         output = ended.note("This ends when-idle, in all networks.");
     } else if (setting, value) == ("accepting", "busy") && has_more() {
@@ -292,11 +298,7 @@ fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
 
 /// The rule holds for all networks, and leaves what each of them accepts as it is.
 fn set_when_idle(client: &RecordsClient, is_on: bool) -> Result<Output> {
-    let edited = rules::edit(&client.home, |rules| {
-        rules.when_idle = is_on;
-        Ok(())
-    });
-    let mut output = done("set").unsaved(edited?.is_unsaved);
+    let mut output = Output::of(&Client::new(&client.home).set_when_idle(is_on)?, ["set"]);
     if is_on {
         output =
             output.note("In all networks, members can use this computer only while you do not.");
@@ -311,7 +313,6 @@ fn set_when_idle(client: &RecordsClient, is_on: bool) -> Result<Output> {
 /// A setting that concerns all members, if it is one.
 fn choice_of(setting: &str, value: &str) -> Result<Option<Choice>> {
     Ok(Some(match (setting, value) {
-        ("name", name) => Choice::Name(name_of(name)?),
         ("members-invite", "on") => Choice::MembersInvite(true),
         ("members-invite", "off") => Choice::MembersInvite(false),
         ("relays", "none") => Choice::Relays(List::new()),
@@ -363,7 +364,7 @@ fn trusted_node(client: &RecordsClient, text: &str) -> Result<NodeId> {
     if let Ok(node) = text.trim().to_lowercase().parse() {
         return Ok(node);
     }
-    let network = Network::of(&client.home, client.read(Kind::PROMPT)?.network)?;
+    let network = Client::new(&client.home).network(client.read(Kind::PROMPT)?.network)?;
     let members = network.fact.members.iter().map(|member| member.node);
     // A member may have another name in another network.
     let names = messages::Names::of([(network.id, &network.fact)]);

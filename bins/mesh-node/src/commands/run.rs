@@ -1,11 +1,11 @@
 //! `mesh-node run`: gets a model, serves it, and opens a chat in the terminal.
 
+use super::client;
 use super::pull::{Form, pull, unknown};
 use super::session::Session;
 use super::status::snapshot_of;
-use super::{answer_if_running, loading};
 use crate::file::{self, File};
-use crate::library::{endpoint, reference_elsewhere};
+use crate::library::endpoint;
 use crate::print;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use hub::HubName;
@@ -27,11 +27,11 @@ pub(super) fn run(home: &Path, named: &str, words: &[String], as_json: bool) -> 
     );
     let question = question(words)?;
     let session = Session::open(home)?;
-    let is_running = answer_if_running(home, &Request::Status)?.is_some();
+    let is_running = client(home).ask_if_running(&Request::Status)?.is_some();
     // Somebody in the network may serve it already.
     let is_served = is_running && serves(home, named)?;
     let own = if is_served {
-        loading::check_unambiguous(home, named)?;
+        client(home).check_unambiguous(named)?;
         None
     } else {
         obtain(&session, home, named)?
@@ -72,7 +72,7 @@ fn serves(home: &Path, named: &str) -> Result<bool> {
 /// The reference of a model on this disk, which is downloaded if the hub may have it; nothing for a
 /// name that only a member can know.
 fn obtain(session: &Session<'_>, home: &Path, named: &str) -> Result<Option<String>> {
-    if let Some(found) = reference_elsewhere(home, named)? {
+    if let Some(found) = client(home).reference_for_node(named)? {
         return Ok(Some(found));
     }
     if HubName::parse(named, &endpoint()).is_some() {
@@ -102,8 +102,8 @@ fn of_member(home: &Path, named: &str) -> Result<String> {
 fn load(home: &Path, reference: &str) -> Result<String> {
     // The file is read here, so that its errors are told at once.
     let model = node::resolve(reference, home).map_err(|why| anyhow!(why))?;
-    if !loading::set_loaded(home, reference, true)? {
-        print::note(print::UNSAVED);
+    if !client(home).set_loaded(reference, true)? {
+        print::note(node::commands::UNSAVED);
     }
     // Another file may have the same name.
     let exact = with_id(&model.name, model.id());
@@ -131,7 +131,7 @@ fn load(home: &Path, reference: &str) -> Result<String> {
         if let Some(fact) = fact {
             if fact.state == ModelState::Failed {
                 // The next start does not try it again.
-                let _ = loading::set_loaded(home, &exact, false);
+                let _ = client(home).set_loaded(&exact, false);
                 bail!("{}: {}", model.name, &*fact.text);
             }
             let line = format!("{}: {}", model.name, &*fact.text);

@@ -27,7 +27,7 @@ use systemd as system;
 #[cfg(windows)]
 use task as system;
 
-use super::{answer_if_running, owners, stop};
+use super::{client, owners, stop};
 use crate::cli::{Service as ServiceCommand, Uninstall};
 use crate::file::{self, File};
 use crate::print::Output;
@@ -146,7 +146,7 @@ fn status(service: &Service) -> Result<Output> {
 }
 
 fn runs(home: &Path) -> Result<bool> {
-    Ok(answer_if_running(home, &Request::Status)?.is_some())
+    Ok(client(home).ask_if_running(&Request::Status)?.is_some())
 }
 
 /// Takes the service from the system, if it has one. It may run all the same until its node ends.

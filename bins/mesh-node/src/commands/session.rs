@@ -1,6 +1,6 @@
 //! A node that runs as long as commands need it.
 
-use super::answer_if_running;
+use super::client;
 use super::status::snapshot_of;
 use crate::print;
 use anyhow::{Context, Result, bail};
@@ -35,7 +35,10 @@ impl<'a> Session<'a> {
 
     /// Starts a node, unless one runs.
     pub(super) fn start_node(&self) -> Result<()> {
-        if answer_if_running(self.home, &Request::Status)?.is_some() {
+        if client(self.home)
+            .ask_if_running(&Request::Status)?
+            .is_some()
+        {
             return Ok(());
         }
         if start(self.home, &mut serve(self.home)?)? {
@@ -79,7 +82,7 @@ fn start(home: &Path, command: &mut Command) -> Result<bool> {
     }
     let _ = node.wait();
     // Another command may have started one at the same moment.
-    if answer_if_running(home, &Request::Status)?.is_some() {
+    if client(home).ask_if_running(&Request::Status)?.is_some() {
         return Ok(false);
     }
     let text = fs::read_to_string(&log).unwrap_or_default();

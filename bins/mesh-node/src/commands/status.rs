@@ -1,13 +1,12 @@
 //! The data that a node reports, for users and for scripts.
 
-use super::{answer_of, other_answer};
-use crate::print::{Output, UNSAVED};
+use crate::print::Output;
 use crate::sandbox;
 use anyhow::Result;
 use messages::observer::{DeviceFact, ModelFact, ModelState, NetworkFact, PeerFact, Snapshot};
-use messages::ports::control::TicketRow;
 use messages::{Accepting, DeviceId, Names, NetworkId};
-use node::control::{About, Request, Response};
+use node::commands::{Client, UNSAVED};
+use node::control::About;
 use node::{RulesInForce, status_json};
 use serde_json::{Value, json};
 use std::fmt::Write;
@@ -36,7 +35,7 @@ pub(super) fn show(home: &Path) -> Result<Output> {
         lines.push(format!("management http://{}", about.console));
     }
     lines.extend(of_rules(
-        &super::rules::in_force(home).unwrap_or_default(),
+        &Client::new(home).rules().unwrap_or_default(),
         &mut value,
     ));
     let list = |key: &str| value[key].as_array().into_iter().flatten();
@@ -162,40 +161,8 @@ fn of_device(id: DeviceId, fact: &DeviceFact, files: &[ModelFact]) -> Vec<String
 }
 
 /// `mesh-node ticket list`.
-pub(super) fn tickets(rows: &[TicketRow]) -> Output {
-    let json = rows.iter().map(|row| {
-        json!({
-            "ticket": row.ticket.to_string(),
-            "name": row.name.to_string(),
-            "issued": row.issued.as_secs(),
-            "expires": row.expires.map(messages::Wall::as_secs),
-            "controller": row.controls,
-            "revoked": row.revoked,
-        })
-    });
-    let json: Vec<Value> = json.collect();
-    let lines = rows.iter().map(|row| {
-        let state = if row.revoked { "revoked" } else { "valid" };
-        let sort = if row.controls { "controller " } else { "" };
-        let line = format!("{} {state} {sort}{}", row.ticket, &*row.name);
-        line.trim_end().to_owned()
-    });
-    Output::new(json!({ "tickets": json }), lines)
-}
-
 pub(super) fn snapshot_of(home: &Path) -> Result<(About, Snapshot)> {
-    let inspect = Request::Inspect {
-        types: messages::Address::TYPES,
-        after: None,
-    };
-    // Nodes of earlier releases know only the later requests.
-    let answer = answer_of(home, None, &inspect);
-    let answer = answer.or_else(|_| answer_of(home, None, &Request::Look));
-    let answer = answer.or_else(|_| answer_of(home, None, &Request::Status));
-    let Response::Status(about, snapshot) = answer? else {
-        return Err(other_answer());
-    };
-    Ok((about, *snapshot))
+    Ok(Client::new(home).snapshot()?)
 }
 
 /// The names of a model in a request: its own, and that of its lineage where it is known.

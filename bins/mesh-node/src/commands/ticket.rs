@@ -1,19 +1,18 @@
 //! Tickets, and codes that stand for one: on the local network or at a relay.
 
-use super::status::{snapshot_of, tickets};
-use super::view::network_of;
-use super::{answer_if_running, answer_of, community, config, order, other_answer, seconds, wall};
+use super::status::snapshot_of;
+use super::{client, other_answer, seconds};
 use crate::cli::{NewTicket, Ticket as Command};
-use crate::file::File;
 use crate::print::{self, Output};
-use crate::relays::PUBLIC;
-use anyhow::{Context, Result, anyhow, ensure};
-use messages::{
-    Label, List, NetworkId, NodeId, PUBLIC_DIGITS, Serves, Ticket, TicketKey, Wall, relay_url,
+use anyhow::{Context, Result, ensure};
+use messages::{NetworkId, PUBLIC_DIGITS, Serves, Ticket, Wall};
+use node::commands::{
+    Code, TicketInfo, check_code, check_ticket, digits_of, now, random_digits, refuse_own,
+    ticket_of,
 };
 use node::control::{Request, Response};
-use node::store::{Database, Home, NodeSigner, load_or_create, random_bytes};
-use node::{JoinError, OwnNetwork, close_community, id_of, membership_of, public_relays, redeem};
+use node::store::{Database, Home, load_or_create};
+use node::{id_of, membership_of};
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -21,20 +20,16 @@ use std::path::Path;
 #[cfg(test)]
 mod tests;
 
-/// Digits of a code.
-const DIGITS: usize = 8;
 /// The home's file of codes that were exchanged, a line each: they are not valid any more.
 const USED: &str = platform::home::USED_CODES;
 /// How many of them are remembered: a service's command line has one.
 const USED_MAX: usize = 16;
 
-/// A code, as a user types it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Code {
-    digits: String,
-    /// The relay at which the member offers the code; without one, it is on the local network.
-    relay: Option<String>,
-}
+pub(super) const PUBLIC_RELAYS: &str = "This node has no relay of its own, so from now on it uses \
+    the public relays of iroh's makers. These relays see the addresses of this network's members, \
+    and when and how much the members send, but never the content. The node also asks your router \
+    to forward its port. To undo this, run mesh-node config unset relays, and start the node \
+    again.";
 
 pub(super) fn run(
     home: &Path,
@@ -42,52 +37,26 @@ pub(super) fn run(
     command: Command,
     as_json: bool,
 ) -> Result<Output> {
-    let network = network.map(|text| network_of(home, text)).transpose();
-    let network = network.context("--network")?;
+    let client = client(home);
+    let id = network.map(|text| client.network_id(text)).transpose();
+    let id = id.context("--network")?;
     match command {
-        Command::New(new) => make(home, network, new, as_json),
+        Command::New(new) => make(home, id, new, as_json),
         Command::List => {
-            let answer = answer_of(home, None, &Request::TicketList { network })?;
-            let Response::Tickets(rows) = answer else {
-                return Err(other_answer());
-            };
-            Ok(tickets(&rows))
+            let outcome = client.tickets(network)?;
+            Ok(Output::of(&outcome, outcome.value.tickets.iter().map(line)))
         }
         Command::Revoke { ticket } => {
-            let (of, ticket) = match ticket.parse::<TicketKey>() {
-                Ok(key) => (None, key),
-                Err(_) => match Ticket::parse(&ticket) {
-                    Ok(ticket) => (Some(ticket.grant.grant.network()), ticket.key()),
-                    Err(_) => (None, listed(home, network, &ticket)?),
-                },
-            };
-            let network = network.or(of);
-            let is_stored = super::store(home, &Request::TicketRevoke { network, ticket })?;
-            Ok(Output::new(json!({ "done": true }), ["revoked"]).unsaved(!is_stored))
+            Ok(Output::of(&client.revoke(network, &ticket)?, ["revoked"]))
         }
     }
 }
 
-/// The one valid ticket of this node that has this name, or whose name or key begins like this.
-fn listed(home: &Path, network: Option<NetworkId>, text: &str) -> Result<TicketKey> {
-    const NONE: &str = "this is neither a ticket nor a ticket's key";
-    let answer = answer_of(home, None, &Request::TicketList { network }).context(NONE)?;
-    let Response::Tickets(mut rows) = answer else {
-        return Err(other_answer());
-    };
-    let text = text.trim().to_lowercase();
-    let begins = |whole: String| whole.to_lowercase().starts_with(&text) && !text.is_empty();
-    rows.retain(|it| !it.revoked && (begins(it.name.to_string()) || begins(it.ticket.to_string())));
-    if rows.iter().any(|it| it.name.to_lowercase() == text) {
-        rows.retain(|it| it.name.to_lowercase() == text);
-    }
-    match &rows[..] {
-        [row] => Ok(row.ticket),
-        [] => Err(anyhow!("{NONE}, nor the name of one")),
-        _ => Err(anyhow!(
-            "several tickets fit: name one by its key, as `ticket list` shows it"
-        )),
-    }
+fn line(info: &TicketInfo) -> String {
+    let state = if info.revoked { "revoked" } else { "valid" };
+    let sort = if info.controller { "controller " } else { "" };
+    let line = format!("{} {state} {sort}{}", info.ticket, info.name);
+    line.trim_end().to_owned()
 }
 
 fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) -> Result<Output> {
@@ -117,9 +86,11 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
             "--anywhere works only for this node's own network: in another network, use \
              `mesh-node invite --anywhere`"
         );
-        use_public_relays(home)?;
+        if client(home).use_public_relays()? {
+            print::note(PUBLIC_RELAYS);
+        }
     }
-    let Response::Ticket(text) = answer_of(home, None, &request)? else {
+    let Response::Ticket(text) = client(home).ask(&request)? else {
         return Err(other_answer());
     };
     let ticket = Ticket::parse(&text);
@@ -131,9 +102,7 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
         Some(code) => offer(home, &ticket?, text, code)?.note(whose),
         None => {
             let mut output = Output::new(json!({ "ticket": text }), [text]).note(whose);
-            let snapshot = snapshot_of(home).ok();
-            let outside = snapshot.and_then(|(_, snapshot)| snapshot.relay()?.outside);
-            let works = |ticket: &Ticket| where_it_works(ticket, is_own, outside);
+            let works = |ticket: &Ticket| where_it_works(ticket, is_own, outside(home));
             output.notes.extend(ticket.iter().map(works));
             output
         }
@@ -147,7 +116,7 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
     };
     // The ticket is there, whatever comes of the configuration.
     output.print(as_json);
-    remember(home)?;
+    client(home).remember_public_relays()?;
     Ok(Output::default())
 }
 
@@ -165,7 +134,7 @@ const NO_CODE_ELSEWHERE: &str = "Outside the local network, a code needs a relay
 /// The wall time after a span like `90s`, `30m`, `12h`, `7d`.
 pub(super) fn expiry(text: &str) -> Result<Wall> {
     let micros = seconds(text).and_then(|secs| secs.checked_mul(1_000_000));
-    let end = micros.and_then(|micros| wall().0.checked_add(micros));
+    let end = micros.and_then(|micros| now().0.checked_add(micros));
     let wrong = || format!("--expires-in {text}: write 90s, 30m, 12h or 7d");
     end.map(Wall).with_context(wrong)
 }
@@ -195,35 +164,9 @@ pub(super) fn reach_of(ticket: &Ticket, outside: Option<SocketAddr>, advice: &st
     }
 }
 
-/// Lets the running node use public relays, unless it has others.
-pub(super) fn use_public_relays(home: &Path) -> Result<()> {
-    if !has_relays(home)? {
-        print::note(
-            "This node has no relay of its own, so from now on it uses the public relays of \
-             iroh's makers. These relays see the addresses of this network's members, and when \
-             and how much the members send, but never the content. The node also asks your router \
-             to forward its port. To undo this, run mesh-node config unset relays, and start the \
-             node again.",
-        );
-    }
-    let relays = List::truncated(public_relays());
-    order(home, &Request::RelaysNew { relays })
-}
-
-/// Lets later starts use them too, unless others are configured.
-pub(super) fn remember(home: &Path) -> Result<()> {
-    if !has_relays(home)? {
-        let mut relays = File::read(home)?.0.relays;
-        relays.push(PUBLIC.to_owned());
-        config::change(home, "relays", Some(&relays.join(",")))?;
-    }
-    Ok(())
-}
-
-/// Whether a relay is configured that carries packets: those of Nostr do not.
-fn has_relays(home: &Path) -> Result<bool> {
-    let relays = File::read(home)?.0.relays;
-    Ok(relays.iter().any(|text| !community::is_address(text)))
+/// Where a relay sees the running node.
+pub(super) fn outside(home: &Path) -> Option<SocketAddr> {
+    snapshot_of(home).ok()?.1.relay()?.outside
 }
 
 /// Whether everybody reaches this node at an address: one of its own, or one whose port a router
@@ -254,10 +197,13 @@ fn offer(home: &Path, made: &Ticket, ticket: String, digits: &str) -> Result<Out
     if let Err(why) = check_code(made) {
         // Revokes the ticket, because nobody is to have it.
         let (network, ticket) = (Some(made.grant.grant.network()), made.key());
-        order(home, &Request::TicketRevoke { network, ticket })?;
-        return Err(why);
+        client(home).order(&Request::TicketRevoke { network, ticket })?;
+        return Err(why.into());
     }
-    let (code, elsewhere) = open_code(home, ticket, digits)?;
+    let Code {
+        here: code,
+        elsewhere,
+    } = client(home).open_code(ticket, digits)?;
     let json = json!({ "code": code, "elsewhere": elsewhere });
     let output = Output::new(json, [&*code]).note(format!(
         "On another computer on the same local network, within ten minutes: \
@@ -269,92 +215,11 @@ fn offer(home: &Path, made: &Ticket, ticket: String, digits: &str) -> Result<Out
     })
 }
 
-/// Lets the running node exchange a code for a ticket. Returns the code as it is typed on the local
-/// network, and elsewhere.
-pub(super) fn open_code(
-    home: &Path,
-    ticket: String,
-    digits: &str,
-) -> Result<(String, Option<String>)> {
-    let request = Request::TicketCode {
-        code: Label::truncated(digits),
-        ticket,
-    };
-    let Response::Offered(relays) = answer_of(home, None, &request)? else {
-        return Err(other_answer());
-    };
-    let (first, last) = digits.split_at(DIGITS / 2);
-    let code = format!("{first}-{last}");
-    let elsewhere = relays.first().map(|url| at_relay(&code, url));
-    Ok((code, elsewhere))
-}
-
-pub(super) fn random_digits() -> Result<String> {
-    random_bytes().map(new_code).context("no randomness")
-}
-
-/// Refuses a code for a ticket that no other computer can use.
-pub(super) fn check_code(ticket: &Ticket) -> Result<()> {
-    let is_near = ticket.addrs.iter().all(|addr| addr.ip().is_loopback());
-    ensure!(
-        !ticket.relays.is_empty() || ticket.addrs.is_empty() || !is_near,
-        "no other computer can use a code: the node listens only on this computer. Start it with \
-         another address in --listen, or in `listen` of config.toml"
-    );
-    Ok(())
-}
-
-/// A code with its relay, as short as it can be typed.
-fn at_relay(code: &str, url: &str) -> String {
-    let host = url.trim_start_matches("https://").trim_end_matches('/');
-    format!("{code}@{host}")
-}
-
-/// Each code gets almost equally many of the 2^64 numbers.
-fn new_code(random: [u8; 32]) -> String {
-    let [a, b, c, d, e, f, g, h, ..] = random;
-    let number = u64::from_le_bytes([a, b, c, d, e, f, g, h]) % 10_u64.pow(8);
-    format!("{number:0DIGITS$}")
-}
-
-/// Reads a code as users write it; `None` where the text is none.
-fn code_of(text: &str) -> Option<Code> {
-    let (code, relay) = match text.split_once('@') {
-        Some((code, relay)) => (code, Some(relay.trim().to_owned())),
-        None => (text, None),
-    };
-    let known = |c: char| c.is_ascii_digit() || c == '-' || c.is_whitespace();
-    let digits: String = code.chars().filter(char::is_ascii_digit).collect();
-    let is_code = digits.len() == DIGITS && code.chars().all(known);
-    is_code.then_some(Code { digits, relay })
-}
-
-/// Explains a text that is mistaken for a ticket: an id, or a code with a digit too many or too
-/// few.
-fn check_ticket(text: &str) -> Result<()> {
-    ensure!(
-        text.trim().parse::<NodeId>().is_err(),
-        "this is a public id, not a ticket: on the node that invites you, `mesh-node ticket new` \
-         prints one"
-    );
-    ensure!(
-        !community::is_address(text),
-        "this is the address of a community: mesh-node network add joins it"
-    );
-    let word = text.split('@').next().unwrap_or_default().trim();
-    let known = |c: char| c.is_ascii_digit() || c == '-';
-    ensure!(
-        !(word.contains('-') && word.chars().all(known)),
-        "a code has {DIGITS} digits, as in 4821-9037: {text}"
-    );
-    Ok(())
-}
-
 /// Joins with the codes among these texts, and returns the tickets. A code is valid once, so its
 /// membership is stored before anything else can fail. A code that nobody exchanges is no error for
 /// a home that is in a network.
 pub(crate) fn join_by_codes(home: &Path, join: Vec<String>) -> Result<Vec<String>> {
-    let is_code = |text: &String| code_of(text).is_some();
+    let is_code = |text: &String| digits_of(text).is_some();
     let (codes, tickets): (Vec<_>, Vec<_>) = join.into_iter().partition(is_code);
     tickets.iter().try_for_each(|text| check_ticket(text))?;
     if codes.is_empty() {
@@ -367,14 +232,14 @@ pub(crate) fn join_by_codes(home: &Path, join: Vec<String>) -> Result<Vec<String
     let mut used: Vec<String> = used.lines().map(str::to_owned).collect();
     for text in codes {
         // A service still names the code with which the node first joined.
-        let digits = code_of(&text).map(|code| code.digits).unwrap_or_default();
+        let digits = digits_of(&text).unwrap_or_default();
         if used.contains(&digits) {
             continue;
         }
-        match ticket_of(text) {
+        match ticket_of(&text) {
             Ok(ticket) => {
-                let joined = membership_of(&ticket, id_of(&signer), wall())?;
-                check_other(&signer, &database, joined.network())?;
+                let joined = membership_of(&ticket, id_of(&signer), now())?;
+                refuse_own(&signer, &database, joined.network())?;
                 database.join(&joined)?;
                 used.push(digits);
                 let last = &used[used.len().saturating_sub(USED_MAX)..];
@@ -383,55 +248,8 @@ pub(crate) fn join_by_codes(home: &Path, join: Vec<String>) -> Result<Vec<String
                 let _ = std::fs::write(home.path().join(USED), text);
             }
             Err(why) if !database.memberships()?.is_empty() => tracing::warn!("{why:#}"),
-            Err(why) => return Err(why),
+            Err(why) => return Err(why.into()),
         }
     }
     Ok(tickets)
-}
-
-/// The ticket that a text is or stands for. A code is exchanged for a ticket, and is used up then.
-pub(super) fn ticket_of(text: String) -> Result<String> {
-    let Some(code) = code_of(&text) else {
-        check_ticket(&text)?;
-        return Ok(text);
-    };
-    // Of an address that mesh-relay printed, only the part before `#` matters here.
-    let url = |relay: &String| relay_url(relay.split('#').next().unwrap_or_default());
-    let relay = code.relay.as_ref().map(url).transpose();
-    let form = "write the relay's name after the @, as in 4821-9037@relay.example.org:8443";
-    let relay = relay.map_err(|_| anyhow!(form))?;
-    let runtime = tokio::runtime::Runtime::new().context("the runtime cannot start")?;
-    runtime
-        .block_on(redeem(&code.digits, relay.as_deref()))
-        .map_err(|why| anyhow!("{why}"))
-}
-
-/// Joins by a ticket's text, now or at the node's next start.
-pub(super) fn join_network(path: &Path, ticket: &str) -> Result<NetworkId> {
-    let request = Request::Join {
-        ticket: ticket.to_owned(),
-    };
-    match answer_if_running(path, &request)? {
-        Some(Response::Joined(network)) => Ok(network),
-        Some(_) => Err(other_answer()),
-        None => {
-            let home = Home::open(path)?;
-            let signer = load_or_create(&home)?;
-            let joined = membership_of(ticket, id_of(&signer), wall())?;
-            let database = Database::open(&home)?;
-            check_other(&signer, &database, joined.network())?;
-            close_community(&database, ticket)?;
-            database.join(&joined)?;
-            Ok(joined.network())
-        }
-    }
-}
-
-/// Refuses a ticket that a member has made for this node's own network.
-fn check_other(signer: &NodeSigner, database: &Database, network: NetworkId) -> Result<()> {
-    ensure!(
-        OwnNetwork::of(signer, database)?.id() != network,
-        JoinError::Own
-    );
-    Ok(())
 }

@@ -1,79 +1,49 @@
 //! `mesh-node usage`: who has used how much.
 
-use super::{answer_if_running, wall};
+use super::client;
 use crate::cli::By;
 use crate::print::Output;
-use anyhow::{Error, Result};
-use node::control::Request;
-use node::lending::{Account, Day, Hours, Used};
-use node::{USAGE_DAYS, UsageRow, date_of, read_usage};
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use anyhow::Result;
+use node::commands::{Column, UsageSum};
 use std::path::Path;
 
 const ALL: [By; 5] = [By::Day, By::Person, By::Key, By::Model, By::Computer];
 
 pub(super) fn show(home: &Path, days: u64, by: &[By]) -> Result<Output> {
-    answer_if_running(home, &Request::Rules)?;
     let by = if by.is_empty() { &ALL } else { by };
-    let today = Day::of(wall()).0;
-    let mut sums: BTreeMap<Vec<String>, Used> = BTreeMap::new();
-    let mut hours: BTreeMap<Vec<String>, Hours> = BTreeMap::new();
-    for day in ((today + 1).saturating_sub(days.min(USAGE_DAYS))..=today).map(Day) {
-        for row in read_usage(home, day).map_err(Error::msg)? {
-            let cells = by.iter().map(|by| cell(*by, day, &row));
-            let cells: Vec<String> = cells.collect();
-            let own = hours.entry(cells.clone()).or_default();
-            (row.row.hours.iter())
-                .for_each(|(hour, used)| own.entry(*hour).or_default().add(*used));
-            sums.entry(cells).or_default().add(row.row.used);
-        }
-    }
-    let object = |(cells, used): (&Vec<String>, &Used)| {
-        let mut object = json!(used);
-        object["hours"] = json!(hours.get(cells));
-        for (by, cell) in by.iter().zip(cells) {
-            object[title(*by)] = json!(Some(cell).filter(|it| !it.is_empty()));
-        }
-        object
-    };
-    let json = json!({ "usage": sums.iter().map(object).collect::<Vec<Value>>() });
-    if sums.is_empty() {
-        return Ok(Output::new(
-            json,
+    let (columns, titles): (Vec<Column>, Vec<&str>) = by.iter().map(|by| column(*by)).unzip();
+    let outcome = client(home).usage(days, &columns)?;
+    if outcome.value.usage.is_empty() {
+        return Ok(Output::of(
+            &outcome,
             [format!("nothing was used in the last {days} days")],
         ));
     }
-    let titles = by.iter().map(|by| title(*by));
-    let titles = titles.chain(["requests", "tokens read", "tokens written"]);
-    let mut table = vec![titles.map(str::to_owned).collect::<Vec<_>>()];
-    table.extend(sums.into_iter().map(|(mut cells, used)| {
+    let titles = titles
+        .into_iter()
+        .chain(["requests", "tokens read", "tokens written"]);
+    let row = |UsageSum { cells, used, .. }: &UsageSum| {
+        let cell = |column| cells.get(column).cloned().flatten().unwrap_or_default();
         let numbers = [used.requests, used.prompt_tokens, used.answer_tokens];
-        cells.extend(numbers.map(|it| it.to_string()));
-        cells
-    }));
-    Ok(Output::new(json, aligned(&table)))
+        Vec::from_iter(
+            columns
+                .iter()
+                .map(cell)
+                .chain(numbers.map(|it| it.to_string())),
+        )
+    };
+    let mut table = vec![titles.map(str::to_owned).collect()];
+    table.extend(outcome.value.usage.iter().map(row));
+    Ok(Output::of(&outcome, aligned(&table)))
 }
 
-const fn title(by: By) -> &'static str {
+const fn column(by: By) -> (Column, &'static str) {
     match by {
-        By::Day => "day",
-        By::Person => "person",
-        By::Key => "key",
-        By::Model => "model",
-        By::Computer => "computer",
-    }
-}
-
-fn cell(by: By, day: Day, row: &UsageRow) -> String {
-    let account = &row.row.account;
-    let is_key = matches!(account, Account::Key(_));
-    match by {
-        By::Day => date_of(day),
-        By::Person | By::Key if is_key == (by == By::Key) => account.name().to_string(),
-        By::Person | By::Key => String::new(),
-        By::Model => row.model.clone(),
-        By::Computer => row.computer.clone(),
+        By::Day => (Column::Day, "day"),
+        By::Person => (Column::Person, "person"),
+        By::Key => (Column::Key, "key"),
+        By::Model => (Column::Model, "model"),
+        By::Computer => (Column::Computer, "computer"),
     }
 }
 

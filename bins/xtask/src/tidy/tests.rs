@@ -205,3 +205,46 @@ fn the_texts_of_both_own_licences_are_there() {
     let found = look_at_all(&[], &|path| path == "LICENSE-MIT");
     check_said("a text", &found, &["LICENSE-APACHE: "]);
 }
+
+#[test]
+fn what_the_architecture_calls_absent_is_found_outside_of_tests() {
+    let node = "runtime/node/src/a.rs";
+    for (path, code, what) in [
+        (node, "struct A(Mutex<u8>);", "only puts a node together"),
+        (
+            node,
+            "use driver_control::{Request, ask};",
+            "its own socket",
+        ),
+        (
+            node,
+            "driver_control::ask(home, request);",
+            "its own socket",
+        ),
+        (
+            "runtime/drivers/http/src/a.rs",
+            "use std::process::Command;",
+            "starts no process",
+        ),
+        (
+            "runtime/hub/src/a.rs",
+            "std::env::vars();",
+            "read the environment",
+        ),
+        (
+            "runtime/host/src/a.rs",
+            "mpsc::unbounded_channel();",
+            "has a limit",
+        ),
+        (
+            "runtime/kernel/src/a.rs",
+            "struct A(Secret);",
+            "opaque signer",
+        ),
+    ] {
+        check(path, code, &[what]);
+        check(path, &format!("mod tests {{\n{code}\n}}"), &[]);
+        check("bins/mesh-node/src/a.rs", code, &[]);
+    }
+    check(node, "self.control.ask(request); // no Mutex", &[]);
+}

@@ -336,7 +336,7 @@ impl Ask {
                 "{name} sees no pictures: choose a model with `image` among its inputs in \
                  /v1/models, or put its mmproj file beside it"
             );
-            return Err(ApiError::value(param, &message));
+            return Err(ApiError::value(param, &message).because("no_image_input"));
         }
         let media = std::mem::take(media);
         self.prompts = self.prompts.iter().map(|it| media.unseen_in(it)).collect();

@@ -6,7 +6,7 @@ use messages::{Digest, NodeId};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 /// The command line's name for [`HttpConfig::api`].
@@ -171,28 +171,49 @@ impl fmt::Debug for ApiKey {
 
 /// Whether the node can serve, as `/readyz` reports it. Shared: the node writes, the server reads.
 #[derive(Clone, Debug)]
-pub struct Readiness(Arc<Mutex<Option<String>>>);
+pub struct Readiness {
+    why_not: Arc<Mutex<Option<String>>>,
+    probe: Arc<OnceLock<Probe>>,
+}
+
+struct Probe(Box<dyn Fn() -> Option<String> + Send + Sync>);
+
+impl fmt::Debug for Probe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Probe")
+    }
+}
 
 impl Readiness {
     /// Not ready, for this reason.
     #[must_use]
     pub fn not_yet(why: &str) -> Self {
-        Self(Arc::new(Mutex::new(Some(why.to_owned()))))
+        Self {
+            why_not: Arc::new(Mutex::new(Some(why.to_owned()))),
+            probe: Arc::default(),
+        }
+    }
+
+    /// From now on the node is ready whenever `probe` has no reason against it. Set it once.
+    pub fn set_probe(&self, probe: impl Fn() -> Option<String> + Send + Sync + 'static) {
+        let _ = self.probe.set(Probe(Box::new(probe)));
+        self.set_ready();
     }
 
     /// The node can serve.
     pub fn set_ready(&self) {
-        *self.0.locked() = None;
+        *self.why_not.locked() = None;
     }
 
     /// The node cannot serve, for this reason.
     pub fn set_not_ready(&self, why: &str) {
-        *self.0.locked() = Some(why.to_owned());
+        *self.why_not.locked() = Some(why.to_owned());
     }
 
     /// Why the node cannot serve; nothing where it can.
     #[must_use]
     pub fn why_not(&self) -> Option<String> {
-        self.0.locked().clone()
+        let why_not = self.why_not.locked().clone();
+        why_not.or_else(|| self.probe.get()?.0())
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct ApiError {
     pub(crate) status: u16,
     pub(crate) kind: &'static str,
     pub(crate) code: &'static str,
+    /// Tells apart the errors that clients know by one code.
+    pub(crate) reason: Option<&'static str>,
     pub(crate) param: Option<String>,
     pub(crate) message: String,
     pub(crate) retry_after_ms: Option<u32>,
@@ -52,6 +54,7 @@ impl ApiError {
                 _ => "invalid_request_error",
             },
             code,
+            reason: None,
             param: None,
             message: message.to_owned(),
             retry_after_ms: None,
@@ -96,6 +99,11 @@ impl ApiError {
         self
     }
 
+    pub(crate) const fn because(mut self, reason: &'static str) -> Self {
+        self.reason = Some(reason);
+        self
+    }
+
     fn again_in(mut self, millis: u32) -> Self {
         self.retry_after_ms = Some(millis.clamp(1, RETRY_MS_MAX));
         self
@@ -121,11 +129,14 @@ impl ApiError {
             }
             Failure::Busy { retry_after_ms } => {
                 let message = "every computer that has the model is busy";
-                Self::overloaded(message).again_in(*retry_after_ms)
+                Self::overloaded(message)
+                    .because("busy")
+                    .again_in(*retry_after_ms)
             }
             Failure::Unsupported(why) => Self::new(400, "unsupported_parameter", why),
             Failure::ProvidersLost { attempts: 0, .. } => {
                 Self::overloaded("no live node serves the model at this moment")
+                    .because("no_provider")
             }
             Failure::ProvidersLost { attempts, why } => {
                 let message = format!(
@@ -186,7 +197,9 @@ impl ApiError {
     /// A node reads the model.
     pub(crate) fn loading(model: &str, how_far: &str) -> Self {
         let message = format!("the model `{model}` is loading ({how_far})");
-        Self::overloaded(&message).again_in(LOADING_MS)
+        Self::overloaded(&message)
+            .because("loading")
+            .again_in(LOADING_MS)
     }
 
     /// The last provider of a model is gone.
@@ -194,6 +207,7 @@ impl ApiError {
         Self::overloaded(&format!(
             "the last node that served `{model}` left {secs} s ago"
         ))
+        .because("no_provider")
     }
 
     pub(crate) fn unknown_model(model: &str) -> Self {
@@ -217,12 +231,16 @@ impl ApiError {
 
     /// The error object, as it stands in a body or in an event.
     pub(crate) fn object(&self) -> Value {
-        json!({ "error": {
+        let mut object = json!({ "error": {
             "message": self.message,
             "type": self.kind,
             "param": self.param,
             "code": self.code,
-        }})
+        }});
+        if let Some(reason) = self.reason {
+            object["error"]["reason"] = reason.into();
+        }
+        object
     }
 
     /// The same in the format of Anthropic's API.

@@ -44,6 +44,7 @@ mod tabs;
 #[cfg(test)]
 mod tests;
 
+pub use commands::CommandError;
 pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits, Readiness};
 pub use conversations::{Conversations, Whose};
 pub use downloads::progress_json;

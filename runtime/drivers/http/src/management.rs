@@ -2,12 +2,14 @@
 //! connected to whom, and what a browser that is logged in may have the node do.
 
 use crate::api::{Listener, Sent, ok, reply};
+use crate::commands::CommandError;
 use crate::error::ApiError;
 use crate::in_progress::Gate;
 use crate::status::{activity_json, path_name, status_json};
 use axum::extract::{RawQuery, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use messages::command::Command;
 use messages::gossip_store::CHANGED;
 use messages::observer::{self, ModelFact, ModelState, Snapshot};
 use messages::ports::management::{Request, Response as Answer};
@@ -18,7 +20,6 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
@@ -139,10 +140,11 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     /// There is no answer.
     fn ask(&self, request: &Request) -> Result<Answer, NoAnswer>;
 
-    /// The node's own program, for a command on its home that prints JSON; nothing if it has none.
-    fn program(&self) -> Option<Command> {
-        None
-    }
+    /// Carries out a user's command, and waits for its answer.
+    ///
+    /// # Errors
+    /// Why it was not carried out.
+    fn run(&self, command: &Command) -> Result<serde_json::Value, CommandError>;
 
     /// The text of a document, of at most `most` bytes, and what it lacks.
     ///

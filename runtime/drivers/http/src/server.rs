@@ -50,11 +50,19 @@ impl HttpGateway {
             let listener = TcpListener::from_std(listener)
                 .map_err(|error| Failure(format!("a listener cannot be used: {error}")))?;
             let (gate, stopping) = (Arc::clone(&self.gate), self.stopping.subscribe());
-            self.servers.spawn(run(gate, side, listener, stopping));
+            self.servers.spawn(
+                self.gate
+                    .port
+                    .supervise(run(gate, side, listener, stopping)),
+            );
         }
         for side in [Side::Guests, Side::Phone] {
             let (gate, stopping) = (Arc::clone(&self.gate), self.stopping.subscribe());
-            self.servers.spawn(links::serve_door(gate, side, stopping));
+            self.servers.spawn(
+                self.gate
+                    .port
+                    .supervise(links::serve_door(gate, side, stopping)),
+            );
         }
         Ok(())
     }
@@ -154,12 +162,9 @@ pub(crate) async fn run(
         };
         match accepted {
             Ok((stream, _)) => {
-                open.spawn(connection(
-                    Arc::clone(&gate),
-                    service.clone(),
-                    stream,
-                    stopping.clone(),
-                ));
+                let served =
+                    connection(Arc::clone(&gate), service.clone(), stream, stopping.clone());
+                open.spawn(gate.port.supervise(served));
             }
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");

@@ -44,12 +44,35 @@ pub struct Capacity {
 /// Bytes of main memory that this process can have: the computer's, within the system's limits.
 #[must_use]
 pub fn memory_limit() -> u64 {
-    let look = RefreshKind::nothing().with_memory(MemoryRefreshKind::nothing().with_ram());
-    let total = System::new_with_specifics(look).map_or(MEMORY_UNKNOWN, |it| it.total_memory());
+    let total = main_memory().map_or(MEMORY_UNKNOWN, |it| it.total_memory());
     limits::total(Path::new("/")).map_or(total, |limit| total.min(limit))
 }
 
+fn main_memory() -> Option<System> {
+    let look = RefreshKind::nothing().with_memory(MemoryRefreshKind::nothing().with_ram());
+    System::new_with_specifics(look).ok()
+}
+
+fn free_memory(system: Option<&System>) -> u64 {
+    system.map_or(MEMORY_UNKNOWN, |system| {
+        let mut free = system.available_memory();
+        if cfg!(target_os = "macos") {
+            free = free.min(free_on_macos(system.total_memory(), system.used_memory()));
+        }
+        limits::left(Path::new("/")).map_or(free, |left| free.min(left))
+    })
+}
+
 impl Capacity {
+    /// The same machine with the main memory that is free now. No GPU is asked again.
+    #[must_use]
+    pub fn refreshed(&self) -> Self {
+        Self {
+            memory: free_memory(main_memory().as_ref()),
+            ..self.clone()
+        }
+    }
+
     /// A machine with so many bytes of free main memory and these GPUs, to plan with.
     #[must_use]
     pub fn new(memory: u64, gpus: Vec<Device>) -> Self {
@@ -70,15 +93,8 @@ impl Capacity {
         // This counts the processors that the process may use, and respects its quota.
         let allowed = available_parallelism().map_or(1, |count| narrow(count.get()));
         let physical = System::physical_core_count().map_or(allowed, narrow);
-        let look = RefreshKind::nothing().with_memory(MemoryRefreshKind::nothing().with_ram());
-        let system = System::new_with_specifics(look).ok();
-        let memory = system.as_ref().map_or(MEMORY_UNKNOWN, |system| {
-            let mut free = system.available_memory();
-            if cfg!(target_os = "macos") {
-                free = free.min(free_on_macos(system.total_memory(), system.used_memory()));
-            }
-            limits::left(Path::new("/")).map_or(free, |left| free.min(left))
-        });
+        let system = main_memory();
+        let memory = free_memory(system.as_ref());
         let (mut gpus, separate) = gpus(command, settings)?;
         let chosen = choose(&gpus, separate, &settings.devices)?;
         mark_reserved(&mut gpus, system.map_or(u64::MAX, |it| it.total_memory()));

@@ -141,17 +141,21 @@ pub(crate) fn rows_of<N>(
     Ok(rows)
 }
 
-/// Reads everything; `None` if nothing was ever written.
+/// Reads everything but the steward's unfinished changes, which a restore must not begin again.
+/// `None` if nothing was ever written.
 pub(crate) fn state(database: &Database) -> Result<Option<State>, Fault> {
     let read = database.begin_read()?;
     if !check(&read)? {
         return Ok(None);
     }
     let copy = |name: &[u8]| Some(Bytes::copy_from_slice(name));
+    let is_change = |name: &[u8]| decode_key(name).is_some_and(|key| key.table == Table::Changes);
     Ok(Some(State {
         boot: last_boot(&read.open_table(META)?)?,
         memberships: rows_of(&read, MEMBERSHIPS, &[], copy)?,
-        items: rows_of(&read, ITEMS, &[], copy)?,
+        items: rows_of(&read, ITEMS, &[], |name| {
+            copy(name).filter(|_| !is_change(name))
+        })?,
         ..State::default()
     }))
 }
@@ -167,6 +171,7 @@ pub(crate) fn encode_key(key: &Key) -> Vec<u8> {
         Table::Authors => 6,
         Table::Settings => 7,
         Table::Choices => 8,
+        Table::Changes => 9,
     };
     let mut bytes = key.network.0.to_vec();
     bytes.push(table);
@@ -186,6 +191,7 @@ pub(crate) fn decode_key(bytes: &[u8]) -> Option<Key> {
         6 => Table::Authors,
         7 => Table::Settings,
         8 => Table::Choices,
+        9 => Table::Changes,
         _ => return None,
     };
     Some(Key {
@@ -211,6 +217,7 @@ pub(crate) fn is_sound(key: &Key, value: &[u8]) -> bool {
         Table::Authors => is_id && read::<Credential>(value).is_some(),
         Table::Stamps | Table::Choices => read::<Stamp>(value).is_some(),
         Table::Settings => read::<Setting>(value).is_some(),
+        Table::Changes => read::<messages::steward::Change>(value).is_some(),
     }
 }
 
@@ -224,7 +231,12 @@ pub(crate) fn replaces(key: &Key, here: &[u8], other: &[u8]) -> bool {
     match key.table {
         Table::Records => version(here) < version(other),
         Table::Stamps | Table::Choices => read::<Stamp>(here) < read::<Stamp>(other),
-        Table::Issued | Table::Revoked | Table::Members | Table::Authors | Table::Settings => false,
+        Table::Issued
+        | Table::Revoked
+        | Table::Members
+        | Table::Authors
+        | Table::Settings
+        | Table::Changes => false,
     }
 }
 

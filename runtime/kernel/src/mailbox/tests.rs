@@ -96,6 +96,8 @@ fn every_mailbox_has_a_reserve_for_control_and_room_for_two_of_the_largest_jobs(
         Address::SplitStore,
         Address::StageHost,
         Address::StageRunner,
+        Address::Steward,
+        Address::Monitor,
     ] {
         let limits = address.profile().mailbox;
         assert!(limits.messages > 0 && limits.reserve > 0, "{address}");

@@ -108,7 +108,7 @@ async fn a_network_that_is_joined_is_remembered_and_has_its_records_before_its_r
     let ticket = ticket(inviter.config(ANY).home).await;
     a.stop().await;
     let b = Node::start(folder.config(ANY)).await.unwrap();
-    let (duties, database) = (&b.duties, &b.duties.database);
+    let (duties, database) = (&b.duties, b.duties.database());
     assert!(duties.join("hello").is_err());
     assert_eq!(database.memberships().unwrap(), Vec::new());
     let (network, [records, publisher, roster]) = duties.join(&ticket).unwrap();
@@ -159,4 +159,43 @@ async fn a_community_that_is_joined_at_a_start_is_closed_until_its_user_opens_it
         let (key, value) = tree::setting_row(network, &setting);
         assert!(rows.contains(&(key, value.unwrap())), "{setting:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_program_gives_its_node_commands_without_a_socket_or_a_process() {
+    let folder = Folder::new("commands");
+    let node = Node::start(folder.config(ANY)).await.unwrap();
+    let client = node.commands();
+    #[cfg(unix)]
+    std::fs::remove_file(driver_control::find(&folder.0.join("home"))).unwrap();
+    let used = spawn_blocking(move || {
+        let person = Some("Ben".to_owned());
+        let invite = commands::Invite {
+            person,
+            ..Default::default()
+        };
+        assert!(client.invite(&invite).unwrap().value.link.len() > 100);
+        let mut remove = commands::Remove {
+            name: "nobody".to_owned(),
+            ..Default::default()
+        };
+        assert_eq!(
+            client.remove(&remove).unwrap_err().code(),
+            "member_not_found"
+        );
+        remove.name = "ben".to_owned();
+        client.remove(&remove).unwrap();
+        assert!(client.tickets(None).unwrap().value.tickets[0].revoked);
+        let paused = client.run(&commands::Command::Pause { paused: true });
+        assert_eq!(paused.unwrap(), serde_json::json!({ "paused": true }));
+        let named = client.rename(commands::NameKey::Computer, "shed").unwrap();
+        assert!(named.value.is_in_force && named.warnings.len() == 1);
+        client
+    });
+    let client = used.await.unwrap();
+    node.stop().await;
+    // It must not mistake the stopped node for a folder that it may write.
+    let late = spawn_blocking(move || client.pause(false)).await.unwrap();
+    assert_eq!(late.unwrap_err().code(), "busy");
+    assert!(read_rules(&folder.0.join("home")).unwrap().is_paused);
 }

@@ -2,96 +2,25 @@
 
 use super::*;
 use crate::{Config, Engine, Node};
-use messages::observer::{DUPLICATE, Fact, FactKey};
-use messages::{Label, List, NodeId};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 
 /// Longer than any of this takes, on any machine.
 const WAIT: Duration = Duration::from_secs(60);
 /// Between looks of a test.
 const PAUSE: Duration = Duration::from_millis(10);
 
-const ROSTER: Address = Address::Roster(NetworkId([1; 32]));
-
 #[test]
 fn a_node_is_ready_when_all_is_up_and_every_network_listens() {
     let down = [Address::Router, Address::Store];
-    for (missing, was_ready, listens, expected) in [
-        (
-            &down[..0],
-            false,
-            false,
-            Err("no address to listen on was found"),
-        ),
-        (&down[..0], false, true, Ok(())),
-        (&down[..0], true, false, Ok(())),
-        (&down[..1], false, true, Err("not running: router")),
-        (&down[..1], true, true, Err("not running: router")),
-        (&down[..2], true, true, Err("not running: router, store")),
+    for (missing, listens, expected) in [
+        (&down[..0], false, Some("no address to listen on was found")),
+        (&down[..0], true, None),
+        (&down[..1], false, Some("not running: router")),
+        (&down[..2], true, Some("not running: router, store")),
     ] {
-        let verdict = judge(missing, was_ready, listens);
-        let expected = expected.map_err(str::to_owned);
-        assert_eq!(verdict, expected, "{missing:?} {was_ready} {listens}");
+        assert_eq!(why_not(missing, listens).as_deref(), expected);
     }
-}
-
-fn network(id: u8, addrs: &[SocketAddr], refused: Option<&str>) -> (FactKey, Fact) {
-    let fact = NetworkFact {
-        label: Label::truncated(if id == 1 { "home" } else { "" }),
-        owner: NodeId([0; 32]),
-        members: 1,
-        active: 0,
-        accepting: None,
-        addrs: List::truncated(addrs.iter().copied()),
-        refused: refused.map(Label::truncated),
-        unreached: List::new(),
-    };
-    (FactKey::Network(NetworkId([id; 32])), Fact::Network(fact))
-}
-
-fn snapshot(facts: Vec<(FactKey, Fact)>) -> Snapshot {
-    Snapshot {
-        facts,
-        ..Snapshot::default()
-    }
-}
-
-#[test]
-fn the_log_has_each_reason_once() {
-    let mut refusals = Refusals::default();
-    let mut changes = |facts| refusals.changes(&snapshot(facts));
-    let fine = || network(1, &[], None);
-    assert_eq!(changes(vec![fine(), network(2, &[], None)]), [""; 0]);
-    let revoked = || vec![fine(), network(2, &[], Some("revoked"))];
-    let said = changes(revoked());
-    assert_eq!(said.len(), 1);
-    assert!(said[0].ends_with(" does not let this node in: revoked"));
-    assert_eq!(changes(revoked()), [""; 0]);
-    let twice = || vec![network(1, &[], Some(DUPLICATE))];
-    assert_eq!(changes(twice()), [format!("network home: {DUPLICATE}")]);
-    // An empty answer changes nothing.
-    assert_eq!(changes(Vec::new()), [""; 0]);
-    assert_eq!(changes(twice()), [""; 0]);
-    let over = "network home: no other node has this one's identity any more";
-    assert_eq!(changes(vec![fine()]), [over]);
-    changes(vec![network(1, &[], Some("revoked"))]);
-    assert_eq!(
-        changes(vec![fine()]),
-        ["network home lets this node in again"]
-    );
-}
-
-#[test]
-fn every_network_must_say_where_it_listens() {
-    let fact = |id: u8, addrs: &[SocketAddr]| network(id, addrs, None);
-    let here = [SocketAddr::from((Ipv4Addr::LOCALHOST, 1))];
-    let expected = [Address::Store, ROSTER, Address::Roster(NetworkId([2; 32]))];
-    let listen = |facts| all_listen(&expected, &snapshot(facts));
-    assert!(listen(vec![fact(1, &here), fact(2, &here)]));
-    assert!(!listen(vec![fact(1, &here), fact(2, &[])]));
-    assert!(!listen(vec![fact(1, &here)]));
-    assert!(!listen(Vec::new()));
-    assert!(all_listen(&expected[..1], &snapshot(Vec::new())));
 }
 
 /// A node's folder, gone with the test.

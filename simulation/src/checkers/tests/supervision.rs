@@ -33,6 +33,7 @@ fn start(mesh: &mut Mesh) {
         downloads: false,
         splits: false,
         stages: false,
+        steward: false,
     };
     let children = plan.children().into_iter();
     let router = children.filter(|child| child.at == Address::Router);

@@ -82,6 +82,13 @@ pub(crate) enum Fault {
     Engine { node: Who, is: EngineFault },
     /// The network's owner, or the controller that admitted the node, revokes the node's ticket.
     Revoke(Who),
+    /// The owner's steward gives the nodes in `keeps` new tickets, and then revokes the node's. The
+    /// mesh needs `steward`.
+    Remove {
+        node: Who,
+        #[serde(default)]
+        keeps: Vec<Who>,
+    },
     /// The node's actors run for a tenth of each round of `late`, so inputs are handled up to so
     /// late: ten seconds at most. Without `late` they run at any time again, once this round is
     /// over.
@@ -337,6 +344,8 @@ pub(crate) enum Actor {
     StageHost,
     /// The driver of stages.
     StageRunner,
+    /// Changes of membership that take several steps.
+    Steward,
     /// One that is drawn from all that are alive, except streams and requests.
     Any,
     /// The engine of this device.

@@ -253,7 +253,7 @@ fn what_would_not_be_valid_is_refused_with_the_sentence_of_the_check_and_not_wri
     let home = folder.0.join("home");
     let path = home.join("config.toml");
     let read = || fs::read_to_string(&path);
-    let set = |key, value| change(&home, key, Some(value));
+    let set = |key, value| change_quietly(&home, key, Some(value));
     for (key, value, why) in [
         ("colour", "red", "models, engine, scripted_rate, upstreams"),
         ("llama.colour", "red", "threads, context, parallel"),
@@ -276,16 +276,16 @@ fn what_would_not_be_valid_is_refused_with_the_sentence_of_the_check_and_not_wri
     }
     set("log", "json").unwrap();
     assert_eq!(read().unwrap(), after(TEMPLATE, "log", Some("json")));
-    change(&home, "log", None).unwrap();
+    change_quietly(&home, "log", None).unwrap();
     assert_eq!(read().unwrap(), TEMPLATE);
     // Two faults are fixed one after the other; a third is not let in.
     fs::write(&path, "log = 'loud'\napi = 'localhost:1'\ncolour = 'red'\n").unwrap();
     assert!(set("scripted_rate", "fast").is_err());
     let refused = format!("{:#}", set("api", "0.0.0.0:9337").unwrap_err());
     assert!(refused.contains("set api_key_file"), "{refused}");
-    assert!(change(&home, "colours", None).is_err());
-    change(&home, "log", None).unwrap();
-    change(&home, "colour", None).unwrap();
+    assert!(change_quietly(&home, "colours", None).is_err());
+    change_quietly(&home, "log", None).unwrap();
+    change_quietly(&home, "colour", None).unwrap();
     set("api", "127.0.0.1:1").unwrap();
     assert_eq!(read().unwrap(), "api = \"127.0.0.1:1\"\n");
     assert!(set("log", "loud").is_err());
@@ -301,4 +301,12 @@ fn a_model_of_the_current_folder_gets_its_whole_path() {
     let key = |file: &str| from_here(&file.into(), Path::new("/none"));
     assert_eq!(key("Cargo.toml"), path.to_str().unwrap().into());
     assert_eq!(key("gone"), "gone".into());
+}
+
+fn change_quietly(
+    home: &Path,
+    key: &str,
+    value: Option<&str>,
+) -> anyhow::Result<Option<toml::Value>> {
+    change(home, key, value, |_| ())
 }

@@ -2,9 +2,9 @@
 //! members in.
 
 use super::{Finding, fault, ok, warning};
-use crate::commands::advice::for_devices;
 use crate::{file, llama, sandbox};
 use messages::observer::Snapshot;
+use node::commands::advice::for_devices;
 use node::{Confinement, confinement};
 use std::path::Path;
 use std::process::Command;

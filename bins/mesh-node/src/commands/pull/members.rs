@@ -6,7 +6,7 @@ use crate::print;
 use messages::downloader::{Providers, Wanted};
 use messages::wire::files::{FileAnswer, FileQuestion};
 use messages::{Label, NodeId};
-use node::control::{ClientError, Request, Response};
+use node::control::{Request, Response};
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
@@ -25,7 +25,10 @@ impl hub::Members for ThroughNode {
                 Ok(providers) => return providers,
                 Err(error) => {
                     // The hub is reached without a node.
-                    if !matches!(error.downcast_ref(), Some(ClientError::NotRunning(_))) {
+                    if !error
+                        .downcast_ref()
+                        .is_some_and(node::commands::Error::is_not_running)
+                    {
                         print::note(&format!("Members cannot be asked: {error}"));
                     }
                     return Providers::Nobody;

@@ -12,9 +12,9 @@ localStorage.setItem("browser", browser);
 
 // What the node says in place of an answer, or that it says nothing: `code` is `silent` then.
 export class Refusal extends Error {
-  constructor(message, code, status) {
+  constructor(message, code, status, reason) {
     super(message);
-    Object.assign(this, { code, status });
+    Object.assign(this, { code, status, reason });
   }
 }
 
@@ -51,7 +51,7 @@ export async function call(path, { body, ...options } = {}) {
     return call(path, { body, ...options });
   }
   const why = error?.message ?? `the computer answers with ${response.status}`;
-  throw new Refusal(why, error?.code, response.status);
+  throw new Refusal(why, error?.code, response.status, error?.reason);
 }
 
 // Longer than the slowest command waits for other computers.

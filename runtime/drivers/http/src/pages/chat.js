@@ -164,14 +164,14 @@ async function stream(of, turns, written, signal) {
       if (more) growing.add(more);
     });
     const error = some.find((event) => event.error)?.error;
-    if (error) throw new Refusal(error.message, error.code);
+    if (error) throw new Refusal(error.message, error.code, undefined, error.reason);
   }
   if (written.content) return end;
   throw new Refusal("The model gave no answer.", end === "length" && "context_length_exceeded");
 }
 
 // Says why there is no whole answer, and offers the next step.
-function explain({ name, code, message }, turns) {
+function explain({ name, code, reason, message }, turns) {
   const retry = () => {
     if (join(text.value, tray.parts) === turns.at(-1).content) clear();
     void answer(turns);
@@ -193,20 +193,21 @@ function explain({ name, code, message }, turns) {
     const next = [shorter, rewrite && button("Edit the question", rewrite), other];
     return say(`${what}: ${why}.`, "fault", ...next, button("Begin a new chat", begin));
   }
-  if (/sees no pictures/.test(message)) {
+  if (reason === "no_image_input") {
     const take = () => ((model.value = seeing[0]), retry());
     const next = seeing.length > 0 && button(`Ask ${seeing[0]}`, take);
     const who = next ? "This model sees no" : "No model that is awake sees";
     return say(`${who} pictures.`, "fault", next);
   }
-  const known = [
-    [/is busy/, "Every computer that has this model is busy."],
-    [/is loading/, "The model is still being loaded."],
-    [/live node|last node|served neither/, "No computer that has this model is awake."],
-    [/request failed/, "The computer that answered was lost, and no other one could take over."],
-  ];
-  const own = sentence(message.replace("-per-day", " a day"));
-  const why = known.find(([words]) => words.test(message))?.[1] ?? own;
+  const asleep = "No computer that has this model is awake.";
+  const known = {
+    busy: "Every computer that has this model is busy.",
+    loading: "The model is still being loaded.",
+    no_provider: asleep,
+    model_not_found: asleep,
+    peer_failed: "The computer that answered was lost, and no other one could take over.",
+  };
+  const why = known[reason ?? code] ?? sentence(message.replace("-per-day", " a day"));
   say(why, "fault", code !== "daily_limit_reached" && again, other);
 }
 

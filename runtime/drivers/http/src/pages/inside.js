@@ -2,7 +2,7 @@
 
 import { ask } from "./api.js";
 import { askFirst, button, make, note, size } from "./dom.js";
-import { nameOf as short, node as known, read, slow, speed, takings } from "./node.js";
+import { nameOf as short, node as known, read, slow, speed, takings, task } from "./node.js";
 
 // Connections between other nodes change seldom.
 const mesh = slow(1_000, async () => (await read("mesh")).nodes);
@@ -33,7 +33,7 @@ function table(id, titles, rows) {
 // A button: what it sends, and what its user confirms first.
 function action(text, of, body, cost) {
   const send = () =>
-    ask("api/actions", { body }).catch((error) => {
+    (body.load ? task("load", body.load) : ask("api/actions", { body })).catch((error) => {
       // A restart of the gateway ends this page's connection too, which the page says.
       if (error.code !== "silent") throw error;
     });

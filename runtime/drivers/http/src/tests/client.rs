@@ -236,14 +236,31 @@ impl Response {
         self.answers().concat()
     }
 
-    /// The status and the error object, which has four keys, in short: `404 model_not_found at
-    /// model`. A type that is not the usual one is named too: `404 not_found as not_found_error`.
+    /// The status and the error object, in short: `404 model_not_found at model`. The object has
+    /// four keys, and a reason where the page needs one.
+    /// A type that is not the usual one is named too: `404 not_found as not_found_error`.
     pub(super) fn error(&self) -> String {
         assert_eq!(self.head.header("content-type"), Some("application/json"));
         assert!(self.head.header("x-request-id").is_some());
         let body = self.json();
         let error = body["error"].as_object().expect("an error object");
-        let keys: BTreeSet<&str> = error.keys().map(String::as_str).collect();
+        let mut keys: BTreeSet<&str> = error.keys().map(String::as_str).collect();
+        let message = error["message"].as_str().unwrap_or_default();
+        let reasons = [
+            ("is busy", "busy"),
+            ("is loading", "loading"),
+            ("it was given", "repeated"),
+            ("a name or a code has", "too_long"),
+            ("no live node", "no_provider"),
+            ("the last node", "no_provider"),
+            ("sees no pictures", "no_image_input"),
+        ];
+        if let Some((_, reason)) = reasons.iter().find(|(words, _)| message.contains(words)) {
+            assert!(
+                keys.remove("reason") && error["reason"] == *reason,
+                "{body}"
+            );
+        }
         assert_eq!(keys, BTreeSet::from(["code", "message", "param", "type"]));
         assert!(error["message"].as_str().is_some_and(|it| it.len() > 10));
         let text = |key: &str| error[key].as_str();

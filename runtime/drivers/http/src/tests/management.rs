@@ -702,3 +702,29 @@ async fn a_browser_finds_its_conversations_again() {
     }
     fs::remove_dir_all(folder).expect("its folder");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_reaches_the_node_as_a_typed_command_and_its_error_keeps_its_code() {
+    let stage = Stage::new().await;
+    let (_client, known) = logged_in(&stage).await;
+    let (at, headers) = (stage.at.console, format!("{known}\n{JSON}"));
+    let send = |task: serde_json::Value| {
+        Client::once(at, "POST", "/api/tasks", &headers, task.to_string())
+    };
+    let refused = send(json!({ "task": "remove", "network": "a --b", "name": "--home=x y" })).await;
+    refused.is("409 refused");
+    assert_eq!(refused.json()["error"]["reason"], "repeated");
+    let message = refused.json()["error"]["message"].to_string();
+    assert!(
+        message.contains("Remove") && message.contains("--home=x y"),
+        "{message}"
+    );
+    let long = send(json!({ "task": "delete", "model": "x".repeat(17_000) })).await;
+    long.is("409 refused");
+    for unknown in [
+        json!({ "task": "uninstall" }),
+        json!({ "task": "limit", "per_day": 3 }),
+    ] {
+        assert_eq!(send(unknown).await.status(), 400);
+    }
+}

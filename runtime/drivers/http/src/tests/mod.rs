@@ -288,6 +288,15 @@ impl NodeAccess for Shown {
         Ok(Answer::Refused(format!("{request:?}")))
     }
 
+    /// It repeats the command as its refusal.
+    fn run(
+        &self,
+        command: &messages::command::Command,
+    ) -> Result<serde_json::Value, crate::CommandError> {
+        let (code, message) = ("repeated", format!("it was given {command:?}"));
+        Err(crate::CommandError { code, message })
+    }
+
     fn addresses(&self) -> Vec<std::net::IpAddr> {
         vec![std::net::Ipv4Addr::LOCALHOST.into()]
     }

@@ -379,6 +379,12 @@ impl Engines {
         engines.find(|config| config.device == device).cloned()
     }
 
+    /// The machine before any model was loaded.
+    #[must_use]
+    pub const fn machine(&self) -> &Capacity {
+        &self.machine
+    }
+
     /// The names of the models that are served, or may be.
     #[must_use]
     pub fn names(&self) -> Vec<String> {

@@ -16,14 +16,17 @@ pub fn nostr_secret(signer: &NodeSigner) -> [u8; 32] {
     Identity::of(&signer.secret()).secret()
 }
 
+/// The node's key and its user's.
 #[derive(Clone, Debug)]
-pub(crate) struct NostrKeys {
+pub struct NostrKeys {
     node: Identity,
     file: PathBuf,
 }
 
 impl NostrKeys {
-    pub(crate) fn of(signer: &NodeSigner, home: &Path) -> Self {
+    /// Those of the node with this key and this home.
+    #[must_use]
+    pub fn of(signer: &NodeSigner, home: &Path) -> Self {
         Self {
             node: Identity::of(&signer.secret()),
             file: home.join(NOSTR_KEY_FILE),
@@ -31,13 +34,15 @@ impl NostrKeys {
     }
 
     /// The node's own, for relays that serve anybody.
-    pub(crate) fn node(&self) -> Identity {
+    #[must_use]
+    pub fn node(&self) -> Identity {
         self.node.clone()
     }
 
     /// The user's, if there is one. It is read each time, because the first community that the user
     /// joins finds a running node.
-    pub(crate) fn user(&self) -> Option<Identity> {
+    #[must_use]
+    pub fn user(&self) -> Option<Identity> {
         let why = match fs::read_to_string(&self.file).map(|text| Identity::read(&text)) {
             Ok(Some(found)) => return Some(found),
             Err(error) if error.kind() == ErrorKind::NotFound => return None,

@@ -164,7 +164,7 @@ const fn name_of(role: Role) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::{Admins, AdminsError, FILE};
-    use crate::readiness::tests::Folder;
+    use crate::fixtures::Folder;
     use driver_control::Role;
     use messages::NodeId;
     use std::fs;

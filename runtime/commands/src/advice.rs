@@ -1,21 +1,22 @@
 //! Which model to begin with, by the memory of a computer. `docs/MODELS.md` has the same table.
 
-use node::{Device, DeviceKind};
+use driver_llama::{Device, DeviceKind};
 
 /// A model that is good today.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Advice {
-    /// The least memory of a computer, and of a GPU, for it, in GB.
-    pub(super) computer: u64,
-    pub(super) gpu: u64,
+pub struct Advice {
+    /// The least memory of a computer for it, in GB.
+    pub computer: u64,
+    /// The same for a GPU.
+    pub gpu: u64,
     /// Its name for people.
-    pub(super) name: &'static str,
+    pub name: &'static str,
     /// What gets it.
-    pub(super) command: &'static str,
+    pub command: &'static str,
 }
 
 /// The smallest first.
-pub(super) const ALL: [Advice; 4] = [
+pub const ALL: [Advice; 4] = [
     Advice {
         computer: 0,
         gpu: 0,
@@ -43,16 +44,23 @@ pub(super) const ALL: [Advice; 4] = [
 ];
 
 /// The best model for a computer with these devices.
-pub(super) fn for_devices(devices: &[Device]) -> Advice {
-    let most = |is_gpu: bool| {
-        let such = devices.iter();
-        let has_own_memory = |it: &Device| it.kind == DeviceKind::Gpu && !it.shares_memory();
-        let such = such.filter(|device| has_own_memory(device) == is_gpu);
-        // A computer reports a little less than it was sold with.
-        such.map(|device| (device.total + (1 << 30)) / 1_000_000_000)
-            .max()
-    };
-    let (computer, gpu) = (most(false).unwrap_or(0), most(true).unwrap_or(0));
+#[must_use]
+pub fn for_devices(devices: &[Device]) -> Advice {
+    let shared = devices.iter().filter(|it| !has_own_memory(it));
+    for_memory(shared.map(|it| it.total).max().unwrap_or(0), devices)
+}
+
+fn has_own_memory(device: &Device) -> bool {
+    device.kind == DeviceKind::Gpu && !device.shares_memory()
+}
+
+/// The best model for a computer with so many bytes of main memory, and with these GPUs.
+pub(crate) fn for_memory<'a>(main: u64, gpus: impl IntoIterator<Item = &'a Device>) -> Advice {
+    // A computer reports a little less than it was sold with.
+    let gigabytes = |bytes: u64| bytes.saturating_add(1 << 30) / 1_000_000_000;
+    let gpus = gpus.into_iter().filter(|it| has_own_memory(it));
+    let computer = gigabytes(main);
+    let gpu = gpus.map(|it| gigabytes(it.total)).max().unwrap_or(0);
     let suits = |advice: &&Advice| computer >= advice.computer || gpu >= advice.gpu;
     ALL.iter().rfind(suits).copied().unwrap_or(ALL[0])
 }
@@ -96,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_same_models() {
-        let page = include_str!("../../../../docs/MODELS.md");
+        let page = include_str!("../../../docs/MODELS.md");
         for advice in ALL {
             let memory = format!("| {} GB", advice.computer.max(4));
             let row = page.lines().find(|line| line.contains(advice.command));

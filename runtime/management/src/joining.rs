@@ -1,4 +1,4 @@
-//! Networks that this node is in: its own, and those that it joined by ticket.
+//! The membership that a ticket gives a node.
 
 use driver_store::{Database, Home, HomeError, Membership, load_or_create};
 use kernel::Signer;
@@ -114,7 +114,10 @@ pub fn close_community(database: &Database, text: &str) -> Result<(), HomeError>
 }
 
 /// Writes tickets to the home of the node that issued them.
-pub(crate) fn learn_tickets(home: &Path, tickets: &[Ticket]) -> Result<(), HomeError> {
+///
+/// # Errors
+/// The home cannot be read or written.
+pub fn learn_tickets(home: &Path, tickets: &[Ticket]) -> Result<(), HomeError> {
     let home = Home::open(home)?;
     let me = load_or_create(&home)?.node();
     let grants = tickets.iter().map(|ticket| &ticket.grant.grant);
@@ -125,7 +128,10 @@ pub(crate) fn learn_tickets(home: &Path, tickets: &[Ticket]) -> Result<(), HomeE
 
 /// The memberships that the tickets of a start give. An expired ticket is skipped where the home
 /// knows its network: a service still names the ticket with which the node first joined.
-pub(crate) fn opened_by(
+///
+/// # Errors
+/// A ticket opens no network to this node.
+pub fn opened_by(
     tickets: &[String],
     me: NodeId,
     now: Wall,

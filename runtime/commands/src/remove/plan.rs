@@ -22,10 +22,22 @@ pub(super) struct Plan<'a> {
     pub(super) guests: Vec<&'a MemberFact>,
 }
 
-const OWNER: &str = "an owner has the network's key, and nobody can take it back. Only a new \
-                     network shuts an owner out: `mesh-node leave` begins one";
-const NOT_HOST: &str = "only an owner can, and the computer that made the invitation";
-const ITSELF: &str = "this computer would go too. Ask an owner";
+/// Why somebody cannot be removed from this computer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// They are an owner.
+    #[error(
+        "an owner has the network's key, and nobody can take it back. Only a new network shuts an \
+         owner out: `mesh-node leave` begins one"
+    )]
+    Owner,
+    /// Another computer has invited them.
+    #[error("only an owner can, and the computer that made the invitation")]
+    NotHost,
+    /// This computer's membership depends on theirs.
+    #[error("this computer would go too. Ask an owner")]
+    Itself,
+}
 
 impl<'a> Plan<'a> {
     /// `issued` are the tickets of this computer, `me`.
@@ -34,7 +46,7 @@ impl<'a> Plan<'a> {
         others: &'a [MemberFact],
         issued: &[TicketRow],
         whom: &Whom,
-    ) -> Result<Self, &'static str> {
+    ) -> Result<Self, Obstacle> {
         let (removed, others): (Vec<_>, Vec<_>) = others.iter().partition(|it| match whom {
             Whom::Person(name) => it.person.folded() == *name,
             Whom::Computer(node) => it.node == *node,
@@ -49,11 +61,11 @@ impl<'a> Plan<'a> {
         let mut tickets = BTreeSet::new();
         for member in &removed {
             if member.rank.is_owner() {
-                return Err(OWNER);
+                return Err(Obstacle::Owner);
             }
             let may = |key: &TicketKey| me.rank.is_owner() || valid().any(|it| it.ticket == *key);
             let its: Vec<TicketKey> = own_tickets(member).filter(may).collect();
-            its.first().ok_or(NOT_HOST)?;
+            its.first().ok_or(Obstacle::NotHost)?;
             tickets.extend(its);
         }
         // A removed computer may have a link that it has not used.
@@ -73,7 +85,7 @@ impl<'a> Plan<'a> {
         loop {
             let ends = |it: &&MemberFact| ended.iter().any(|key| it.basis.depends_on(*key));
             if ends(&me) {
-                return Err(ITSELF);
+                return Err(Obstacle::Itself);
             }
             let (next, unaffected): (Vec<_>, Vec<_>) = rest.into_iter().partition(ends);
             if next.is_empty() {
@@ -183,7 +195,7 @@ mod tests {
         let bens = [row(15, "dora")];
         let guest = [vec![15], vec![5], vec![], vec![]];
         assert_eq!(plan(1, &bens, person("dora")), Ok(guest));
-        assert_eq!(plan(1, &bens, person("carla")), Err(NOT_HOST));
-        assert_eq!(plan(1, &bens, person("anna")), Err(OWNER));
+        assert_eq!(plan(1, &bens, person("carla")), Err(Obstacle::NotHost));
+        assert_eq!(plan(1, &bens, person("anna")), Err(Obstacle::Owner));
     }
 }

@@ -1,16 +1,15 @@
 //! When each member last had a session with this node: the file `seen.json` of the home.
 
 use driver_store::replace;
-use host::{Directory, Locked, LogTail};
-use messages::{Address, Micros, NodeId, Wall};
+use host::Locked;
+use messages::{Micros, NodeId, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
-use tokio::task::spawn_blocking;
+use std::sync::Mutex;
 
+/// The times. The monitor writes them, and the page reads them.
 #[derive(Debug)]
-pub(crate) struct Presence {
+pub struct Presence {
     path: PathBuf,
     state: Mutex<State>,
 }
@@ -24,7 +23,8 @@ struct State {
 
 impl Presence {
     /// A file that cannot be read is begun again: nothing depends on it.
-    pub(crate) fn open(home: &Path) -> Self {
+    #[must_use]
+    pub fn open(home: &Path) -> Self {
         let path = home.join(platform::home::SEEN);
         let bytes = std::fs::read(&path).unwrap_or_default();
         let rows: Vec<(NodeId, Wall)> = serde_json::from_slice(&bytes).unwrap_or_default();
@@ -35,7 +35,9 @@ impl Presence {
         Self { path, state }
     }
 
-    pub(crate) fn last_seen(&self) -> BTreeMap<NodeId, Wall> {
+    /// When each member last had a session.
+    #[must_use]
+    pub fn last_seen(&self) -> BTreeMap<NodeId, Wall> {
         self.state.locked().seen.clone()
     }
 
@@ -57,33 +59,6 @@ impl Presence {
     }
 }
 
-/// Notes who is here, and gives the log the members' names. Runs as long as the node.
-pub(crate) async fn keep_noting(presence: Arc<Presence>, log: LogTail, directory: Arc<Directory>) {
-    let mut logged = Arc::default();
-    loop {
-        let names = directory.names();
-        if !Arc::ptr_eq(&names, &std::mem::replace(&mut logged, Arc::clone(&names))) {
-            log.set_names(&names);
-        }
-        let sessions = directory.addresses().into_iter().filter_map(|who| {
-            let Address::Session(_, peer) = who else {
-                return None;
-            };
-            Some(peer)
-        });
-        // A session begins before its peer is admitted, and only members have names.
-        let sessions: BTreeSet<NodeId> = sessions.collect();
-        let members = names.nodes().map(|(node, _)| node);
-        let here = members.filter(|it| sessions.contains(it)).collect();
-        let (presence, now) = (Arc::clone(&presence), directory.clock().now().wall);
-        // After a panic, which is logged, the next poll notes the same members.
-        let _ = spawn_blocking(move || presence.note(now, here)).await;
-        tokio::time::sleep(POLL).await;
-    }
-}
-
-/// How exact the time of a member's last session is.
-const POLL: Duration = Duration::from_secs(1);
 /// After a restart, a time is wrong by at most this much.
 const WRITE_EVERY: Micros = Micros::from_secs(600);
 /// Twice the members of the largest community.
@@ -92,7 +67,7 @@ const KEPT_MAX: usize = 4_096;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::readiness::tests::Folder;
+    use crate::fixtures::Folder;
 
     #[test]
     fn when_a_member_left_is_known_after_a_restart() {

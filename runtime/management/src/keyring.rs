@@ -28,7 +28,8 @@ impl OwnNetwork {
     }
 
     /// That of a community's relay: members reach its owner by that id.
-    pub(crate) const fn of_community(me: NodeId) -> Self {
+    #[must_use]
+    pub const fn of_community(me: NodeId) -> Self {
         Self { me, key: None }
     }
 
@@ -77,19 +78,28 @@ pub fn key_file(home: &Path, owner: NodeId) -> PathBuf {
         .join(format!("{owner}.key"))
 }
 
+/// Why a node does not keep the key of a network.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    /// It is no member of that network.
+    #[error("this is not the key of a network that the node has joined")]
+    OtherNetwork,
+    /// Its disk refuses.
+    #[error("the key cannot be saved there: {0}")]
+    NotSaved(std::io::Error),
+}
+
+/// The signer of a running node.
 #[derive(Debug)]
-pub(crate) struct Keyring {
+pub struct Keyring {
     node: NodeSigner,
     networks: Mutex<BTreeMap<NodeId, NodeSigner>>,
 }
 
 impl Keyring {
-    pub(crate) fn read(
-        home: &Path,
-        node: NodeSigner,
-        own: &OwnNetwork,
-        joined: &[Membership],
-    ) -> Self {
+    /// Reads the keys that this home has of the networks that it has joined.
+    #[must_use]
+    pub fn read(home: &Path, node: NodeSigner, own: &OwnNetwork, joined: &[Membership]) -> Self {
         let files = joined.iter().map(|it| key_file(home, it.owner));
         let keys = files.filter_map(|path| NodeSigner::from_file(&std::fs::read(path).ok()?));
         let own = own.key.as_ref().map(|key| NodeSigner::of(&key.secret()));
@@ -105,7 +115,8 @@ impl Keyring {
     }
 
     /// The secret key of a network. The node's own is none, even where it signs for one.
-    pub(crate) fn secret_of(&self, network: NetworkId) -> Option<[u8; 32]> {
+    #[must_use]
+    pub fn secret_of(&self, network: NetworkId) -> Option<[u8; 32]> {
         let networks = self.networks.locked();
         let mut keys = networks.iter();
         let found = keys.find(|(owner, _)| network_of(**owner, "") == network);
@@ -113,18 +124,21 @@ impl Keyring {
     }
 
     /// Keeps the key of one of these networks.
-    pub(crate) fn take(
+    ///
+    /// # Errors
+    /// It is the key of another network, or cannot be saved.
+    pub fn take(
         &self,
         home: &Path,
         secret: &[u8; 32],
         joined: &[Membership],
-    ) -> Result<(), String> {
+    ) -> Result<(), KeyError> {
         let key = NodeSigner::of(secret);
         if !joined.iter().any(|it| it.owner == key.node()) {
-            return Err("this is not the key of a network that the node has joined".to_owned());
+            return Err(KeyError::OtherNetwork);
         }
         let written = replace(&key_file(home, key.node()), key.to_file().as_bytes());
-        written.map_err(|error| format!("the key cannot be saved there: {error}"))?;
+        written.map_err(KeyError::NotSaved)?;
         self.networks.locked().insert(key.node(), key);
         Ok(())
     }

@@ -1,10 +1,9 @@
 //! What members may copy: the files of the models that this node serves, unless its user keeps them
 //! back.
 
-use crate::duties::NodeDuties;
-use driver_iroh::Library;
-use driver_llama::BUILTIN;
+use driver_llama::{BUILTIN, Engines};
 use driver_store::Database;
+use driver_store::lending::LendingFiles;
 use messages::gossip_store::Setting;
 use messages::wire::files::{
     DIGESTS_MAX, FileAnswer, FileQuestion, FileRow, PARTS_MAX, PIECE_BYTES, PieceId, digest_of,
@@ -15,33 +14,60 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 use tree::setting_row;
 
+/// Why the setting `share-files` cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingError {
+    /// The database cannot be read.
+    #[error(transparent)]
+    Home(#[from] driver_store::HomeError),
+    /// Its row is not a setting.
+    #[error("the setting share-files is damaged: set it again")]
+    Damaged,
+}
+
 /// Whether members of a network may copy models of the node with this database.
-pub(crate) fn shares_files(database: &Database, network: NetworkId) -> Result<bool, String> {
+///
+/// # Errors
+/// The setting cannot be read.
+pub fn shares_files(database: &Database, network: NetworkId) -> Result<bool, SettingError> {
     let (key, _) = setting_row(network, &Setting::ShareFiles(true));
-    let row = database.row(&key).map_err(|error| error.to_string())?;
+    let row = database.row(&key)?;
     let Some(row) = row else {
         return Ok(true);
     };
     match messages::read_whole(&row) {
         Some(Setting::ShareFiles(is_on)) => Ok(is_on),
-        _ => Err("the setting share-files is damaged: set it again".to_owned()),
+        _ => Err(SettingError::Damaged),
     }
 }
 
 /// Whether members of a network may use the models.
-pub(crate) fn serves_members(database: &Database, network: NetworkId) -> bool {
+fn serves_members(database: &Database, network: NetworkId) -> bool {
     let (key, _) = setting_row(network, &Setting::Accepting(Accepting::Busy));
     let row = database.row(&key).ok();
     let busy = Setting::Accepting(Accepting::Busy);
     row.is_some_and(|row| row.is_none_or(|row| messages::read_whole(&row) != Some(busy)))
 }
 
-impl Library for NodeDuties {
-    fn answer(&self, networks: &[NetworkId], question: FileQuestion) -> FileAnswer {
+/// What decides which files members get.
+#[derive(Clone, Copy, Debug)]
+pub struct SharedFiles<'a> {
+    /// It holds the settings of each network.
+    pub database: &'a Database,
+    /// Whether the user lends anything now.
+    pub lending: &'a LendingFiles,
+    /// The models that are served.
+    pub engines: Option<&'a Engines>,
+}
+
+impl SharedFiles<'_> {
+    /// Answers a member that these networks have admitted.
+    #[must_use]
+    pub fn answer(&self, networks: &[NetworkId], question: FileQuestion) -> FileAnswer {
         // What cannot be read is not allowed.
         let shares = |network: &NetworkId| {
-            let serves = serves_members(&self.database, *network);
-            shares_files(&self.database, *network) == Ok(true) && serves
+            let serves = serves_members(self.database, *network);
+            shares_files(self.database, *network).unwrap_or(false) && serves
         };
         if self.lending.terms().is_held {
             return refused("its user lends nothing at the moment");
@@ -52,7 +78,8 @@ impl Library for NodeDuties {
         let (FileQuestion::Files(id)
         | FileQuestion::Digests(PieceId { model: id, .. })
         | FileQuestion::Piece(PieceId { model: id, .. })) = question;
-        match self.model_file(id).filter(|model| model.name != BUILTIN) {
+        let model = self.engines.and_then(|engines| engines.file(id));
+        match model.filter(|model| model.name != BUILTIN) {
             None => refused("it does not serve this model"),
             // Another file may have taken the place of the one that was digested.
             Some(model) => match model.unchanged() {
@@ -63,10 +90,6 @@ impl Library for NodeDuties {
                 Err(why) => refused(&why),
             },
         }
-    }
-
-    fn is_answering(&self) -> bool {
-        self.is_computing()
     }
 }
 

@@ -1,0 +1,144 @@
+//! What a user has a node do. The command line, the page and a program that embeds the node all
+//! build these, and the crate `commands` carries them out. The page sends them as JSON.
+
+use crate::Wall;
+use serde::{Deserialize, Serialize};
+
+/// All that the page may ask. A network is given by its id or its name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "task", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Command {
+    /// Invite a person.
+    Invite(Invite),
+    /// Join a network.
+    Join {
+        /// A code, a link or a ticket.
+        code: String,
+    },
+    /// End a membership.
+    Remove(Remove),
+    /// Stop lending, or lend again.
+    Pause {
+        /// Which of the two.
+        paused: bool,
+    },
+    /// Lend only while nobody uses this computer. This holds for all networks.
+    WhenIdle {
+        /// Without effect: released pages send it.
+        network: Option<String>,
+        /// Whether the rule is in force.
+        on: bool,
+    },
+    /// Read the limits, and whether the node is paused.
+    Rules,
+    /// End an invitation, and the membership of the computers that came by it.
+    Revoke {
+        /// The network.
+        network: String,
+        /// The ticket, its key or its name.
+        ticket: String,
+    },
+    /// List whom this computer has invited.
+    Invitations {
+        /// The network.
+        network: String,
+    },
+    /// Set a daily limit.
+    Limit(SetLimit),
+    /// Give a person the limit of all others.
+    Unlimit {
+        /// Who.
+        person: String,
+    },
+    /// Lend memory for parts of members' models.
+    LendMemory {
+        /// As in `20GiB`, or `off`. Without it the answer says what is lent.
+        size: Option<String>,
+    },
+    /// Read who has used how much.
+    Usage {
+        /// In so many days, today included.
+        days: u16,
+    },
+    /// Read how the models on this disk fit this computer, and which ones to download.
+    Fit,
+    /// Load or unload a model.
+    Load {
+        /// Its name.
+        model: String,
+        /// Whether it is to be in memory.
+        loaded: bool,
+    },
+    /// Delete a downloaded model.
+    Delete {
+        /// Its name.
+        model: String,
+    },
+    /// Rename this computer.
+    NameComputer {
+        /// The new name.
+        name: String,
+    },
+    /// Rename its user.
+    NamePerson {
+        /// The new name.
+        name: String,
+    },
+    /// Rename a network.
+    NameNetwork {
+        /// The network.
+        network: String,
+        /// The new name.
+        name: String,
+    },
+    /// Let guests on the local network chat, or end that.
+    ChatLink {
+        /// Which of the two.
+        open: bool,
+    },
+}
+
+/// An invitation that is to be made.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Invite {
+    /// Without one: the network that this computer has joined, or else its own.
+    pub network: Option<String>,
+    /// The name of all computers that join by it.
+    pub person: Option<String>,
+    /// Whether a network without a relay uses the public ones from now on.
+    pub anywhere: bool,
+    /// When it ends, and its memberships with it.
+    #[serde(skip)]
+    pub expires: Option<Wall>,
+}
+
+/// Who is to be removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Remove {
+    /// Without one: the network that this computer has joined, or else its own.
+    pub network: Option<String>,
+    /// A person, or one computer.
+    pub name: String,
+    /// Whether all whom they invited stay. If they have guests, this or `keep` is needed.
+    pub keep_guests: Option<bool>,
+    /// The guests who stay.
+    #[serde(default)]
+    pub keep: Vec<String>,
+}
+
+/// A daily limit that is to be set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetLimit {
+    /// Without one it holds for each person who has no other limit.
+    pub person: Option<String>,
+    /// Requests a day at most.
+    pub requests_per_day: Option<u64>,
+    /// Tokens a day at most.
+    pub tokens_per_day: Option<u64>,
+    /// Whether a kind of limit that is not given stays as it is. Otherwise it is lifted.
+    #[serde(default)]
+    pub keep_other: bool,
+}

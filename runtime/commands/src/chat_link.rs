@@ -1,0 +1,46 @@
+//! The link by which guests on the local network chat.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::outcome::Outcome;
+use driver_control::{Request, Response};
+use driver_iroh::local_addresses;
+use serde::Serialize;
+
+/// The links for guests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ChatLinks {
+    /// One for each network of this computer; never none.
+    Links(Vec<String>),
+    /// They have ended. The value is always true.
+    Ended(bool),
+}
+
+impl Client {
+    /// Lets guests chat for so many seconds.
+    pub fn open_chat_link(&self, valid_secs: u64) -> Result<Outcome<ChatLinks>, Error> {
+        let Response::Guests { port, key } = self.ask(&Request::Guests { valid_secs })? else {
+            return Err(Error::OtherAnswer);
+        };
+        let link = |ip| format!("http://{ip}:{port}/chat#{key}");
+        let links: Vec<String> = local_addresses().into_iter().map(link).collect();
+        if links.is_empty() {
+            let _ = self.end_chat_link();
+            return Err(Error::Offline);
+        }
+        let rules = self.rules().unwrap_or_default().rules;
+        let warning = if rules.is_paused {
+            Some("This computer is paused: guests can chat after `mesh-node resume`.")
+        } else {
+            (rules.when_idle).then_some("when-idle is on: guests can chat only while you are away.")
+        };
+        Ok(Outcome::new(ChatLinks::Links(links)).warn(warning.map(str::to_owned)))
+    }
+
+    /// Ends the link.
+    pub fn end_chat_link(&self) -> Result<Outcome<ChatLinks>, Error> {
+        self.order(&Request::Guests { valid_secs: 0 })?;
+        Ok(Outcome::new(ChatLinks::Ended(true)))
+    }
+}

@@ -1,0 +1,108 @@
+//! How the models on this disk fit this computer, and which ones to get.
+
+use crate::advice::{ALL, Advice, for_memory};
+use crate::client::Client;
+use crate::error::Error;
+use crate::models::ModelRow;
+use crate::outcome::Outcome;
+use driver_llama::gguf::{Header, read_header};
+use driver_llama::plan::{Capacity, LlamaSettings, memory_limit};
+use hub::Kept;
+use serde::Serialize;
+use std::io::BufReader;
+
+/// What models are planned for.
+#[derive(Clone, Debug)]
+pub struct Computer {
+    /// Its GPUs. The free main memory is read anew for each command.
+    pub capacity: Capacity,
+    /// How llama.cpp runs models there.
+    pub settings: LlamaSettings,
+}
+
+/// The models that this computer has, and those that it could get.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Fits {
+    /// Those on this disk.
+    pub models: Vec<ModelFit>,
+    /// Those that are good today, the smallest first.
+    pub advised: Vec<Advised>,
+    /// The largest of them that suits this computer.
+    #[serde(skip)]
+    pub best: Advice,
+}
+
+/// How a model fits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ModelFit {
+    /// The model.
+    #[serde(flatten)]
+    pub model: ModelRow,
+    /// Its context in tokens; 0 if it does not fit.
+    pub context: u32,
+    /// Whether the GPUs hold it.
+    pub on_gpu: bool,
+}
+
+/// A model to download.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Advised {
+    /// Its name for people.
+    pub name: &'static str,
+    /// Where it is on the hub.
+    pub repository: Option<&'static str>,
+    /// The memory that a computer needs for it.
+    pub memory_gb: u64,
+    /// The same for a GPU.
+    pub gpu_gb: u64,
+    /// Whether this computer has either.
+    pub fits: bool,
+    /// Whether it is the largest that fits.
+    pub best: bool,
+}
+
+impl Client {
+    /// Plans each model on this disk by itself.
+    pub fn fit(&self) -> Result<Outcome<Fits>, Error> {
+        let (capacity, settings) = match self.computer.as_deref() {
+            Some(it) => (it.capacity.refreshed(), it.settings.clone()),
+            None => (
+                Capacity::new(0, Vec::new()).refreshed(),
+                LlamaSettings::default(),
+            ),
+        };
+        let fit = |model: &Kept| {
+            let fit = capacity.fit(&header_of(model)?, model.bytes, &settings);
+            Some(ModelFit {
+                model: model.into(),
+                context: fit.context,
+                on_gpu: fit.is_on_gpu,
+            })
+        };
+        let best = for_memory(memory_limit(), capacity.gpus());
+        let advised = ALL.iter().map(|advice| Advised {
+            name: advice.name,
+            repository: advice.command.rsplit(' ').next(),
+            memory_gb: advice.computer,
+            gpu_gb: advice.gpu,
+            fits: advice.computer <= best.computer,
+            best: *advice == best,
+        });
+        Ok(Outcome::new(Fits {
+            models: self
+                .models_on_disk()
+                .models
+                .iter()
+                .filter_map(fit)
+                .collect(),
+            advised: advised.collect(),
+            best,
+        }))
+    }
+}
+
+fn header_of(model: &Kept) -> Option<Header> {
+    let file = std::fs::File::open(&model.path).ok()?;
+    let length = file.metadata().ok()?.len();
+    read_header(BufReader::new(file), length).ok()
+}

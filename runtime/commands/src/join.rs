@@ -1,0 +1,237 @@
+//! Joins a network by a ticket, a link or a code.
+
+use crate::client::{Client, now};
+use crate::error::Error;
+use crate::invite::DIGITS;
+use crate::outcome::{Outcome, as_text};
+use driver_control::{Request, Response};
+use driver_iroh::redeem;
+use driver_store::{Database, Home, KEY_FILE, NodeSigner, load_or_create};
+use kernel::Signer;
+use management::{JoinError, OwnNetwork, close_community, key_file, membership_of};
+use messages::observer::Snapshot;
+use messages::{Grant, Mark, NetworkId, NodeId, Ticket, relay_url};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A dial over a relay, and a handshake.
+const MEETING: Duration = Duration::from_secs(8);
+/// The first member introduces the others, and those are dialled.
+const OFFERS: Duration = Duration::from_secs(2);
+
+/// A membership that is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Joined {
+    /// The network.
+    #[serde(serialize_with = "as_text")]
+    pub network: NetworkId,
+    /// Whether this computer was a member before.
+    pub was_member: bool,
+    /// Whether the ticket was made for a person. Only then does the command wait for members.
+    #[serde(skip)]
+    pub is_invitation: bool,
+    /// What the running node has found there.
+    #[serde(flatten)]
+    pub meeting: Option<Meeting>,
+}
+
+/// What a node has found in a network that it has just joined.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Meeting {
+    /// Why the network does not let it in.
+    pub refused: Option<String>,
+    /// Whether it has a session with a member.
+    pub reached: bool,
+    /// The network's name.
+    pub name: String,
+    /// The models that members offer.
+    pub models: Vec<String>,
+    /// What this computer is called there.
+    #[serde(skip)]
+    pub me: String,
+}
+
+impl Client {
+    /// Joins a network, now or at the node's next start.
+    pub fn join(&self, code: &str) -> Result<Outcome<Joined>, Error> {
+        let text = ticket_of(code.trim_start_matches('\u{feff}').trim())?;
+        let grant = Ticket::parse(&text).ok().map(|ticket| ticket.grant.grant);
+        let is_invitation = grant.as_ref().is_some_and(|it| it.mark() != Mark::Plain);
+        let (about, snapshot) = self.snapshot().ok().unzip();
+        let is_member = |it: &Grant| self.is_member(snapshot.as_ref(), it.network());
+        let was_member = grant.as_ref().is_some_and(is_member);
+        // A ticket would take from a co-owner what it is, and a join ends the network's sessions.
+        let stays = |it: &Grant| {
+            let is_connected = snapshot.iter().any(|node| is_connected_by(node, it));
+            is_connected || key_file(&self.home, it.owner).exists()
+        };
+        let network = match grant.filter(|it| was_member && stays(it)) {
+            Some(kept) => kept.network(),
+            None => {
+                // A running node would refuse a bad ticket with a sentence alone.
+                about
+                    .map(|it| membership_of(&text, it.node, now()))
+                    .transpose()?;
+                self.join_by_ticket(&text)?
+            }
+        };
+        let meeting = (is_invitation && snapshot.is_some()).then(|| self.meet(network));
+        Ok(Outcome::new(Joined {
+            network,
+            was_member,
+            is_invitation,
+            meeting: meeting.transpose()?,
+        }))
+    }
+
+    /// Stores the membership that a ticket's text gives. A running node joins at once.
+    pub fn join_by_ticket(&self, ticket: &str) -> Result<NetworkId, Error> {
+        let request = Request::Join {
+            ticket: ticket.to_owned(),
+        };
+        match self.ask_if_running(&request)? {
+            Some(Response::Joined(network)) => Ok(network),
+            Some(_) => Err(Error::OtherAnswer),
+            None => {
+                let home = Home::open(&self.home)?;
+                let signer = load_or_create(&home)?;
+                let joined = membership_of(ticket, signer.node(), now())?;
+                let database = Database::open(&home)?;
+                refuse_own(&signer, &database, joined.network())?;
+                close_community(&database, ticket)?;
+                database.join(&joined)?;
+                Ok(joined.network())
+            }
+        }
+    }
+
+    fn is_member(&self, running: Option<&Snapshot>, network: NetworkId) -> bool {
+        if let Some(snapshot) = running {
+            let mut all = snapshot.networks();
+            return all.any(|(id, fact)| id == network && fact.refused.is_none());
+        }
+        let has_key = self.local.is_none() && self.home.join(KEY_FILE).exists();
+        let joined = has_key.then(|| Database::open(&Home::open(&self.home)?)?.memberships());
+        joined.is_some_and(|all| all.is_ok_and(|all| all.iter().any(|it| it.network() == network)))
+    }
+
+    /// Waits until the running node has met the members of a network, for ten seconds at most.
+    pub fn meet(&self, id: NetworkId) -> Result<Meeting, Error> {
+        let models_in = |snapshot: &Snapshot| {
+            let peers = snapshot.peers().filter(|(of, ..)| *of == id);
+            let models = peers.flat_map(|(.., peer)| &peer.models);
+            BTreeSet::from_iter(models.map(ToString::to_string))
+        };
+        let met = self.wait(MEETING, |_, snapshot| {
+            let (_, fact) = snapshot.networks().find(|(of, _)| *of == id)?;
+            (fact.active > 0).then_some(())
+        });
+        let reached = met?.is_some();
+        if reached {
+            self.wait(OFFERS, |_, it| {
+                let mut facts = it.members();
+                let is_named = facts.any(|(of, fact)| of == id && !fact.name.is_empty());
+                (is_named && !models_in(it).is_empty()).then_some(())
+            })?;
+        }
+        let (network, (_, snapshot)) = (self.network(id)?, self.snapshot()?);
+        let mut facts = snapshot.networks().filter(|(of, _)| *of == id && !reached);
+        Ok(Meeting {
+            refused: facts.find_map(|(_, fact)| fact.refused.as_deref().map(str::to_owned)),
+            reached,
+            name: network.name(),
+            models: Vec::from_iter(models_in(&snapshot)),
+            me: network.names.node(network.me.node),
+        })
+    }
+}
+
+/// Whether a node has sessions that this very ticket admits it to.
+fn is_connected_by(snapshot: &Snapshot, grant: &Grant) -> bool {
+    let id = grant.network();
+    let own = snapshot.members().find(|(of, _)| *of == id);
+    let own = own.and_then(|(_, fact)| fact.members.first()?.basis.own);
+    let mut networks = snapshot.networks();
+    own == Some(grant.ticket) && networks.any(|(of, fact)| of == id && fact.active > 0)
+}
+
+/// Refuses a ticket that a member has made for this node's own network.
+pub fn refuse_own(signer: &NodeSigner, database: &Database, of: NetworkId) -> Result<(), Error> {
+    let is_other = OwnNetwork::of(signer, database)?.id() != of;
+    is_other.then_some(()).ok_or(Error::Join(JoinError::Own))
+}
+
+/// The digits of a code as users write it; `None` where the text is none.
+#[must_use]
+pub fn digits_of(text: &str) -> Option<String> {
+    let code = text.split('@').next().unwrap_or_default();
+    let known = |c: char| c.is_ascii_digit() || c == '-' || c.is_whitespace();
+    let digits: String = code.chars().filter(char::is_ascii_digit).collect();
+    (digits.len() == DIGITS && code.chars().all(known)).then_some(digits)
+}
+
+/// The relay at which a member offers a code; without one, it is on the local network.
+fn relay_of(code: &str) -> Result<Option<String>, Error> {
+    // Of an address that mesh-relay printed, only the part before `#` matters here.
+    let url = |(_, relay): (&str, &str)| relay_url(relay.trim().split('#').next().unwrap_or(""));
+    let url = code.split_once('@').map(url).transpose();
+    Ok(url
+        .map_err(|_| Error::InvalidRelay)?
+        .map(|url| url.to_string()))
+}
+
+/// What follows the scheme, if a text is the address of a community.
+#[must_use]
+pub fn community_of(address: &str) -> Option<&str> {
+    let (scheme, rest) = address.split_at_checked(6)?;
+    scheme.eq_ignore_ascii_case("wss://").then_some(rest)
+}
+
+/// Explains a text that is mistaken for a ticket: an id, or a code with a digit too many or too
+/// few.
+pub fn check_ticket(text: &str) -> Result<(), Error> {
+    let word = text.split('@').next().unwrap_or_default().trim();
+    if text.trim().parse::<NodeId>().is_ok() {
+        Err(Error::IdForTicket)
+    } else if community_of(text.trim()).is_some() {
+        Err(Error::CommunityForTicket)
+    } else if word.contains('-') && word.chars().all(|c| c.is_ascii_digit() || c == '-') {
+        Err(Error::InvalidCode(text.to_owned()))
+    } else {
+        Ok(())
+    }
+}
+
+/// The ticket that a text is or stands for. A code is exchanged for a ticket, and is used up then.
+pub fn ticket_of(text: &str) -> Result<String, Error> {
+    let Some(digits) = digits_of(text) else {
+        return check_ticket(text).map(|()| text.to_owned());
+    };
+    let relay = relay_of(text)?;
+    let runtime = tokio::runtime::Runtime::new().map_err(|why| Error::System(why.to_string()))?;
+    let ticket = runtime.block_on(redeem(&digits, relay.as_deref()));
+    ticket.map_err(Error::CodeRefused)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invite::at_relay;
+
+    #[test]
+    fn a_code_is_read_as_people_write_it_and_a_ticket_is_none() {
+        for text in ["48219037", "4821-9037", " 4821 9037\n", "48-21-90-37"] {
+            assert_eq!(digits_of(text).as_deref(), Some("48219037"), "{text}");
+            assert_eq!(relay_of(text).unwrap(), None);
+        }
+        for text in ["", "4821-903", "4821-90371", "4821-9037x", "aaaaaaaa", "@"] {
+            assert_eq!(digits_of(text), None, "{text}");
+        }
+        let url = "https://relay.example.org:8443/";
+        let whole = at_relay("4821-9037", url);
+        assert_eq!(whole, "4821-9037@relay.example.org:8443");
+        assert_eq!(digits_of(&whole).as_deref(), Some("48219037"));
+        assert_eq!(relay_of(&whole).unwrap().as_deref(), Some(url));
+    }
+}

@@ -1,0 +1,114 @@
+//! The names that users give to computers, persons and networks.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::outcome::{Done, Outcome};
+use driver_control::Request;
+use icu_normalizer::ComposingNormalizerBorrowed;
+use management::Called;
+use messages::roster::{AdminRequest, Choice};
+use messages::{Name, NetworkId};
+use serde::Serialize;
+
+const UNTIL_STOP: &str = "The name lasts until the node stops: its program stores no names.";
+
+/// One of a node's two names. It is written as its key in `config.toml`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum NameKey {
+    /// The computer's.
+    #[serde(rename = "name")]
+    Computer,
+    /// Its user's.
+    #[serde(rename = "person")]
+    Person,
+}
+
+/// A new name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Named {
+    /// Which.
+    pub key: NameKey,
+    /// The name.
+    pub value: Name,
+    /// Otherwise it holds from the node's next start on.
+    #[serde(skip)]
+    pub is_in_force: bool,
+}
+
+impl Client {
+    /// Renames this computer or its user.
+    pub fn rename(&self, key: NameKey, name: &str) -> Result<Outcome<Named>, Error> {
+        let value = name_of(name)?;
+        let Called { computer, person } = match (&self.config, key) {
+            (Some(config), _) => config.set_name(key, &value)?,
+            (None, NameKey::Computer) => Called {
+                computer: value.clone(),
+                ..self.called()?
+            },
+            (None, NameKey::Person) => Called {
+                person: value.clone(),
+                ..self.called()?
+            },
+        };
+        let is_in_force = match self.order(&Request::Rename { computer, person }) {
+            Err(error) if self.config.is_none() => return Err(error),
+            told => told.is_ok(),
+        };
+        let named = Named {
+            key,
+            value,
+            is_in_force,
+        };
+        Ok(Outcome::new(named).warn(self.config.is_none().then(|| UNTIL_STOP.to_owned())))
+    }
+
+    /// The names that the running node has in its own network.
+    fn called(&self) -> Result<Called, Error> {
+        let (about, snapshot) = self.snapshot()?;
+        let own = snapshot.networks().find(|(_, it)| it.owner == about.node);
+        let me = self.network(own.ok_or(Error::NoNetwork)?.0)?.me;
+        Ok(Called {
+            computer: me.computer,
+            person: me.person,
+        })
+    }
+
+    /// Renames a network, for all its members.
+    pub fn rename_network(&self, network: NetworkId, name: &str) -> Result<Outcome<Done>, Error> {
+        let request = AdminRequest::Choose(Choice::Name(name_of(name)?));
+        self.order(&Request::Roster { network, request })?;
+        Ok(Outcome::done())
+    }
+}
+
+/// A name that a user gives to something.
+pub fn name_of(text: &str) -> Result<Name, Error> {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let text = composed(&words.join(" "));
+    let name = Name::new(&text);
+    if *name != *text || name.is_empty() {
+        return Err(Error::InvalidName(text));
+    }
+    Ok(name)
+}
+
+/// Some systems write an accent behind its letter.
+#[must_use]
+pub fn composed(text: &str) -> String {
+    let composer = ComposingNormalizerBorrowed::new_nfc();
+    composer.normalize(text).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::name_of;
+
+    #[test]
+    fn a_name_is_taken_in_either_form_of_its_accents_or_refused_with_the_rule() {
+        assert_eq!(&*name_of(" Zoe\u{308}  M. ").unwrap(), "Zoë M.");
+        for wrong in ["", "a/b", "<b>", &"x".repeat(49)] {
+            let why = name_of(wrong).unwrap_err().to_string();
+            assert!(why.contains("a name has letters"), "{why}");
+        }
+    }
+}

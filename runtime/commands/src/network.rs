@@ -1,0 +1,141 @@
+//! The networks and members of the running node, as users name them.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::names::composed;
+use driver_control::{Request, Response};
+use messages::roster::{AdminRequest, Offer};
+use messages::{MemberFact, MembersFact, Name, Names, NetworkId, Ticket, Wall};
+use std::time::Duration;
+
+/// A roster reads its rows in less.
+const START_WAIT: Duration = Duration::from_secs(3);
+
+/// One network of the running node, at one moment.
+#[derive(Clone, Debug)]
+pub struct Network {
+    /// Its id.
+    pub id: NetworkId,
+    /// Its members and settings.
+    pub fact: MembersFact,
+    /// This computer.
+    pub me: MemberFact,
+    /// The names in all of the node's networks.
+    pub names: Names,
+    /// Whether this node began it.
+    pub is_own: bool,
+}
+
+impl Network {
+    /// What it is called.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.names.network(self.id)
+    }
+
+    /// All computers but this one.
+    #[must_use]
+    pub fn others(&self) -> &[MemberFact] {
+        self.fact.members.get(1..).unwrap_or_default()
+    }
+
+    /// The other computer that a user names.
+    pub fn computer(&self, text: &str) -> Result<&MemberFact, Error> {
+        let (all, text) = (self.fact.members.iter().map(|it| it.node), text.to_owned());
+        let node = match self.names.find_node(&composed(&text), all) {
+            Ok(node) if node == self.me.node => return Err(Error::ThisComputer(text)),
+            Ok(node) => node,
+            Err(why) => return Err(Error::UnknownMember { text, why }),
+        };
+        let (found, network) = (self.others().iter().find(|it| it.node == node), self.name());
+        found.ok_or(Error::NotMember { text, network })
+    }
+}
+
+impl Client {
+    /// The network that a user names; without a name the one that this computer has joined, or its
+    /// own if it has joined none. A community does not count: its operator names its members.
+    pub fn meant_network(&self, named: Option<&str>) -> Result<Network, Error> {
+        if let Some(text) = named {
+            return self.network(self.network_id(text)?);
+        }
+        let (about, snapshot) = self.snapshot()?;
+        let open = snapshot.networks().filter(|(_, it)| it.label.is_empty());
+        let open = open.filter(|(_, it)| it.refused.is_none() || it.is_duplicate());
+        let (own, joined): (Vec<_>, Vec<_>) = open.partition(|(_, it)| it.owner == about.node);
+        if joined.len() > 1 {
+            let names = snapshot.names();
+            let all = joined.iter().map(|(id, _)| names.network(*id));
+            return Err(Error::SeveralNetworks(all.collect()));
+        }
+        let (id, _) = joined.iter().chain(&own).next().ok_or(Error::NoNetwork)?;
+        self.network(*id)
+    }
+
+    /// The network with this id. It waits for the first report of one whose actors start.
+    pub fn network(&self, id: NetworkId) -> Result<Network, Error> {
+        let found = self.wait(START_WAIT, |me, snapshot| {
+            let (_, fact) = snapshot.members().find(|(of, _)| *of == id)?;
+            let (_, network) = snapshot.networks().find(|(of, _)| *of == id)?;
+            Some(Network {
+                id,
+                me: fact.members.first()?.clone(),
+                fact: fact.clone(),
+                names: snapshot.names(),
+                is_own: network.owner == me,
+            })
+        });
+        found?.ok_or(Error::NoNetwork)
+    }
+
+    /// The network that an id names, or a name or the beginning of either.
+    pub fn network_id(&self, text: &str) -> Result<NetworkId, Error> {
+        if let Ok(id) = text.parse() {
+            return Ok(id);
+        }
+        let text = text.to_owned();
+        let snapshot = match self.snapshot().map_err(Box::new) {
+            Ok((_, snapshot)) => snapshot,
+            Err(why) => return Err(Error::NoNetworkId { text, why }),
+        };
+        let all = snapshot.networks().map(|(id, _)| id);
+        let found = snapshot.names().find_network(&composed(&text), all);
+        found.map_err(|why| Error::UnknownNetwork { text, why })
+    }
+
+    /// Checks that a text fits one network alone. The owner of another network chooses its name,
+    /// and could take one that fits better than the one that is meant.
+    pub fn ensure_one_network(&self, text: &str) -> Result<(), Error> {
+        let Ok((_, snapshot)) = self.snapshot() else {
+            return Ok(());
+        };
+        let (names, all) = (snapshot.names(), snapshot.networks().map(|(id, _)| id));
+        let fitting = all.filter(|id| names.find_network(&composed(text), [*id]) == Ok(*id));
+        let fitting =
+            Vec::from_iter(fitting.map(|id| format!("{} ({})", names.network(id), id.short())));
+        if fitting.len() > 1 {
+            let text = text.to_owned();
+            return Err(Error::AmbiguousNetwork { text, fitting });
+        }
+        Ok(())
+    }
+
+    /// Makes a ticket for a person.
+    pub(crate) fn new_ticket(
+        &self,
+        network: NetworkId,
+        person: Name,
+        expires: Option<Wall>,
+        offer: Offer,
+    ) -> Result<Ticket, Error> {
+        let request = AdminRequest::Invite {
+            person,
+            expires,
+            offer,
+        };
+        let Response::Ticket(text) = self.ask(&Request::Roster { network, request })? else {
+            return Err(Error::OtherAnswer);
+        };
+        Ok(Ticket::parse(&text)?)
+    }
+}

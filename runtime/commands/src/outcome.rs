@@ -1,0 +1,69 @@
+//! The answer of a command that was carried out.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+/// The warning for a change that the disk has not taken.
+pub const UNSAVED: &str = "The change is in force, but could not be stored yet. Free some disk \
+                           space before the node restarts: it keeps trying.";
+
+/// An answer, and what its user should know besides.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outcome<T> {
+    /// The answer.
+    pub value: T,
+    /// Whether the change is in force, but not on the disk yet.
+    pub is_unsaved: bool,
+    /// Whole sentences. [`UNSAVED`] is among them if it applies.
+    pub warnings: Vec<String>,
+}
+
+/// The answer of a command that has nothing else to say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Done {
+    done: bool,
+}
+
+impl Outcome<Done> {
+    pub(crate) const fn done() -> Self {
+        Self::new(Done { done: true })
+    }
+}
+
+impl<T: Serialize> Outcome<T> {
+    pub(crate) const fn new(value: T) -> Self {
+        Self {
+            value,
+            is_unsaved: false,
+            warnings: Vec::new(),
+        }
+    }
+
+    pub(crate) fn unsaved(mut self, is_unsaved: bool) -> Self {
+        self.is_unsaved = is_unsaved;
+        self.warn(is_unsaved.then(|| UNSAVED.to_owned()))
+    }
+
+    pub(crate) fn warn(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
+        self.warnings.extend(warnings);
+        self
+    }
+
+    /// The fields of the answer, with `warning` and `stored` where they apply.
+    #[must_use]
+    pub fn json(&self) -> Value {
+        let mut json = json!(self.value);
+        if self.is_unsaved {
+            json["stored"] = false.into();
+        }
+        if !self.warnings.is_empty() {
+            json["warning"] = self.warnings.join(" ").into();
+        }
+        json
+    }
+}
+
+/// Writes an id as users see it.
+pub(crate) fn as_text<S: serde::Serializer>(id: &impl ToString, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(&id.to_string())
+}

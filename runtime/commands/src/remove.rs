@@ -1,0 +1,152 @@
+//! Ends the membership of a person, or of one computer.
+
+mod plan;
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::names::composed;
+use crate::network::Network;
+use crate::outcome::Outcome;
+use messages::command::Remove;
+use messages::roster::Offer;
+use messages::steward::{Renewal, Renewed};
+use messages::{MemberFact, Name, NodeId, Rank};
+pub use plan::Obstacle;
+use plan::{Plan, Whom};
+use serde::Serialize;
+
+/// A computer that was invited by the one who is removed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Guest {
+    /// Its id.
+    pub node: NodeId,
+    /// Its name.
+    pub name: String,
+}
+
+/// A removal that is in force. Computers are given by their names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Removal {
+    /// The network's name.
+    #[serde(skip)]
+    pub network: String,
+    /// Who is out. Nobody, if the invitation was not used yet.
+    pub removed: Vec<String>,
+    /// Who has a new ticket, or a code for one.
+    pub stayed: Vec<String>,
+    /// Those of them who were away.
+    pub codes: Vec<Rejoin>,
+}
+
+/// How a computer that was away stays a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Rejoin {
+    /// The computer.
+    pub name: String,
+    /// What it joins with.
+    pub code: String,
+}
+
+impl Client {
+    /// Removes a person or a computer. Those who stay get new tickets first.
+    pub fn remove(&self, asked: &Remove) -> Result<Outcome<Removal>, Error> {
+        let network = self.meant_network(asked.network.as_deref())?;
+        let issued = self.ticket_rows(Some(network.id))?;
+        let persons = network.others().iter().map(|it| it.person.clone());
+        let invited = issued.iter().filter(|it| !it.revoked);
+        let persons = persons.chain(invited.map(|it| Name::new(&it.name)));
+        let whom = whom(&network, &asked.name, persons.collect())?;
+        let plan = Plan::new(&network.me, network.others(), &issued, &whom);
+        let name = asked.name.clone();
+        let plan = plan.map_err(|why| Error::MayNotRemove { name, why })?;
+        check_kept(&network, &plan.guests, asked)?;
+        let stays = |guest: &&MemberFact| {
+            let is_kept = |text: &String| means(&network, text, guest);
+            asked.keep_guests == Some(true) || asked.keep.iter().any(is_kept)
+        };
+        let (staying, going): (Vec<_>, Vec<_>) = plan.guests.iter().copied().partition(stays);
+        let staying = [plan.siblings, staying].concat();
+        let renewals = Vec::from_iter(staying.iter().map(|it| renewal(&network, it)));
+        let report = self.change_members(network.id, &renewals, &Vec::from_iter(plan.tickets))?;
+        let name = |member: &&MemberFact| network.names.node(member.node);
+        let mut removal = Removal {
+            network: network.name(),
+            removed: plan.removed.iter().chain(&going).map(name).collect(),
+            ..Removal::default()
+        };
+        let mut warnings = Vec::new();
+        for (name, renewed) in staying.iter().map(name).zip(report.renewals) {
+            match renewed {
+                Renewed::Taken => removal.stayed.push(name),
+                Renewed::Away(code) => {
+                    removal.stayed.push(name.clone());
+                    removal.codes.push(Rejoin { name, code });
+                }
+                Renewed::Failed(why) => warnings.push(format!(
+                    "{name} got no new ticket, and needs a new invitation: {why}"
+                )),
+            }
+        }
+        Ok(Outcome::new(removal)
+            .unsaved(report.is_unsaved)
+            .warn(warnings))
+    }
+}
+
+fn renewal(network: &Network, member: &MemberFact) -> Renewal {
+    let keeps_right = member.rank == Rank::Controller && network.me.rank.is_owner();
+    Renewal::of(
+        member,
+        if keeps_right {
+            Offer::Controller
+        } else {
+            Offer::Usual
+        },
+    )
+}
+
+/// A whole name of a person means all of that person's computers. Anything else means one computer,
+/// or the one person whose name begins so.
+fn whom(network: &Network, text: &str, persons: Vec<Name>) -> Result<Whom, Error> {
+    let lower = composed(text.trim()).to_lowercase();
+    let mut persons: Vec<Name> = persons.iter().map(Name::folded).collect();
+    persons.retain(|it| it.starts_with(&lower) && !lower.is_empty());
+    persons.sort();
+    persons.dedup();
+    let has_computer = |it: &MemberFact| it.computer.folded().starts_with(&lower);
+    match persons.first() {
+        Some(first) if **first == *lower => Ok(Whom::Person(first.clone())),
+        Some(first) if persons.len() == 1 && !network.others().iter().any(has_computer) => {
+            Ok(Whom::Person(first.clone()))
+        }
+        Some(_) | None => Ok(Whom::Computer(network.computer(text)?.node)),
+    }
+}
+
+fn means(network: &Network, text: &str, guest: &MemberFact) -> bool {
+    *guest.person.folded() == composed(text).to_lowercase()
+        || network.computer(text).is_ok_and(|it| it.node == guest.node)
+}
+
+/// Checks that the user has said which guests stay, and has named each beyond doubt.
+fn check_kept(network: &Network, guests: &[&MemberFact], asked: &Remove) -> Result<(), Error> {
+    for text in asked.keep.iter().cloned() {
+        let meant = Vec::from_iter(guests.iter().filter(|it| means(network, &text, it)));
+        let Some(first) = meant.first() else {
+            return Err(Error::UnknownGuest(text));
+        };
+        // The member who is removed can invite itself under the name of a guest.
+        if meant.iter().any(|it| it.basis.own != first.basis.own) {
+            let fitting = meant.iter().map(|it| network.names.node(it.node)).collect();
+            return Err(Error::AmbiguousGuest { text, fitting });
+        }
+    }
+    if guests.is_empty() || asked.keep_guests.is_some() || !asked.keep.is_empty() {
+        return Ok(());
+    }
+    let guest = |member: &&MemberFact| Guest {
+        node: member.node,
+        name: network.names.node(member.node),
+    };
+    Err(Error::GuestsUndecided(guests.iter().map(guest).collect()))
+}

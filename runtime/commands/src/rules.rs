@@ -1,0 +1,284 @@
+//! The rules for what a node lends: its pause, its memory and its daily limits.
+
+use crate::client::{Client, lock_home};
+use crate::error::Error;
+use crate::names::name_of;
+use crate::outcome::{Done, Outcome};
+use driver_control::{Request, Response};
+use driver_store::lending::{read_rules, write_rules};
+use messages::Name;
+use messages::command::SetLimit;
+use messages::lender::RulesInForce;
+use messages::lending::{Account, Limit, PERSONS_MAX, Rules};
+use serde::Serialize;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// Whether a node lends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Paused {
+    /// Whether it lends nothing.
+    pub paused: bool,
+    /// Whether it lends only while nobody uses it.
+    #[serde(skip)]
+    pub when_idle: bool,
+}
+
+/// The memory that members may borrow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct LentMemory {
+    /// In bytes.
+    pub memory: Option<u64>,
+}
+
+/// The daily limits, and whether the node lends at all.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Limits {
+    /// For each person who has no other limit.
+    pub everybody: Limit,
+    /// Those who have.
+    pub persons: BTreeMap<Name, Limit>,
+    /// Whether it lends nothing.
+    pub paused: bool,
+    /// Whether it lends only while nobody uses it.
+    pub when_idle: bool,
+    /// Whether it cannot tell when that is.
+    pub idle_unknown: bool,
+}
+
+impl From<RulesInForce> for Limits {
+    fn from(in_force: RulesInForce) -> Self {
+        Self {
+            everybody: in_force.rules.everybody,
+            persons: in_force.rules.persons,
+            paused: in_force.rules.is_paused,
+            when_idle: in_force.rules.when_idle,
+            idle_unknown: in_force.is_idle_unknown,
+        }
+    }
+}
+
+impl Client {
+    /// The rules of the running node; `None` if there is none, or it is of an earlier release.
+    fn rules_of_node(&self) -> Result<Option<RulesInForce>, Error> {
+        match self.ask(&Request::RulesInForce) {
+            Ok(Response::RulesInForce(json)) => {
+                serde_json::from_str(&json).map_err(|_| Error::OtherAnswer)
+            }
+            Ok(_) => Err(Error::OtherAnswer),
+            Err(error) if error.is_not_running() => Ok(None),
+            Err(Error::Refused(_)) if self.is_earlier_release() => Ok(None),
+            // This node has a lender, which is the file's only writer.
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether the running node refuses a request that every node with a lender answers.
+    fn is_earlier_release(&self) -> bool {
+        let list = Request::Library(messages::library::Request::List);
+        matches!(self.ask(&list), Err(Error::Refused(_)))
+    }
+
+    fn rules_of_file(&self) -> Result<RulesInForce, Error> {
+        let mut in_force = RulesInForce::default();
+        in_force.rules = read_rules(&self.home).map_err(Error::Storage)?;
+        Ok(in_force)
+    }
+
+    /// The rules that are in force, or will be at the node's next start.
+    pub fn rules(&self) -> Result<RulesInForce, Error> {
+        let running = self.rules_of_node().ok().flatten();
+        running.map_or_else(|| self.rules_of_file(), Ok)
+    }
+
+    /// Changes the rules. A running node applies the change at once, even if it cannot store it.
+    pub fn edit_rules<E: From<Error>>(
+        &self,
+        change: impl FnOnce(&mut Rules) -> Result<(), E>,
+    ) -> Result<RulesInForce, E> {
+        let _edit = lock_home(&self.home)?;
+        let running = self.rules_of_node()?;
+        let is_running = running.is_some();
+        let mut after = running.map_or_else(|| self.rules_of_file(), Ok)?;
+        let before = after.rules.clone();
+        change(&mut after.rules)?;
+        if after.rules == before {
+            return Ok(after);
+        }
+        if is_running {
+            let changes = json!(after.rules.changes_since(&before)).to_string();
+            after.is_unsaved = !self.store(&Request::ChangeRules(changes))?;
+        } else {
+            write_rules(&self.home, &after.rules).map_err(Error::Storage)?;
+            let told = self.ask_if_running(&Request::Rules);
+            told.map_err(|why| Error::NotApplied(Box::new(why)))?;
+        }
+        Ok(after)
+    }
+
+    fn set_rule(&self, change: impl FnOnce(&mut Rules)) -> Result<RulesInForce, Error> {
+        self.edit_rules(|rules| {
+            change(rules);
+            Ok(())
+        })
+    }
+
+    /// Stops lending, or lends again.
+    pub fn pause(&self, paused: bool) -> Result<Outcome<Paused>, Error> {
+        let edited = self.set_rule(|rules| rules.is_paused = paused)?;
+        let when_idle = edited.rules.when_idle;
+        Ok(Outcome::new(Paused { paused, when_idle }).unsaved(edited.is_unsaved))
+    }
+
+    /// Lends only while nobody uses this computer, in all networks, or ends that rule.
+    pub fn set_when_idle(&self, is_on: bool) -> Result<Outcome<Done>, Error> {
+        let edited = self.set_rule(|rules| rules.when_idle = is_on)?;
+        Ok(Outcome::done().unsaved(edited.is_unsaved))
+    }
+
+    /// Lends memory, as in `20GiB`, or none with `off`. Without a size it says what is lent.
+    pub fn lend_memory(&self, size: Option<&str>) -> Result<Outcome<LentMemory>, Error> {
+        let memory = match size.map(str::trim) {
+            None => {
+                let memory = self.rules()?.rules.memory;
+                return Ok(Outcome::new(LentMemory { memory }));
+            }
+            Some(off) if off.eq_ignore_ascii_case("off") || off == "0" => None,
+            Some(size) => {
+                let bytes = bytes_of(size).filter(|bytes| *bytes >= 1 << 20);
+                Some(bytes.ok_or(Error::InvalidSize)?)
+            }
+        };
+        let edited = self.set_rule(|rules| rules.memory = memory)?;
+        // A running node deletes them itself, once no process uses them.
+        if memory.is_none() && matches!(self.rules_of_node(), Ok(None)) {
+            driver_llama::remove_stages(&self.home);
+        }
+        Ok(Outcome::new(LentMemory { memory }).unsaved(edited.is_unsaved))
+    }
+
+    /// The daily limits.
+    pub fn limits(&self) -> Result<Outcome<Limits>, Error> {
+        Ok(Outcome::new(self.rules()?.into()))
+    }
+
+    /// Sets a daily limit.
+    pub fn set_limit(&self, asked: &SetLimit) -> Result<Outcome<Limits>, Error> {
+        let person = asked.person.as_deref().map(account_of).transpose()?;
+        let has_number = asked.requests_per_day.or(asked.tokens_per_day).is_some();
+        if asked.keep_other && !has_number {
+            return self.limits();
+        }
+        let edited = self.edit_rules(|rules| {
+            let limit = match person.clone() {
+                Some(person) => rules.persons.entry(person).or_insert(rules.everybody),
+                None => &mut rules.everybody,
+            };
+            let kept = if asked.keep_other {
+                *limit
+            } else {
+                Limit::default()
+            };
+            *limit = Limit {
+                requests_per_day: asked.requests_per_day.or(kept.requests_per_day),
+                tokens_per_day: asked.tokens_per_day.or(kept.tokens_per_day),
+            };
+            let has_room = rules.persons.len() <= PERSONS_MAX;
+            has_room.then_some(()).ok_or(Error::TooManyLimits)
+        })?;
+        let warning = person.and_then(|name| self.why_unused(&name, &edited.rules));
+        let is_unsaved = edited.is_unsaved;
+        Ok(Outcome::new(edited.into())
+            .unsaved(is_unsaved)
+            .warn(warning))
+    }
+
+    /// Gives a person the limit of all others.
+    pub fn unset_limit(&self, person: &str) -> Result<Outcome<Limits>, Error> {
+        let person = account_of(person)?;
+        let edited = self.edit_rules(|rules| {
+            let had = rules.persons.remove(&person);
+            had.map(drop).ok_or(Error::NoLimit(person))
+        })?;
+        let is_unsaved = edited.is_unsaved;
+        Ok(Outcome::new(edited.into()).unsaved(is_unsaved))
+    }
+
+    /// Why a limit for this name applies to nobody now, if that is so.
+    fn why_unused(&self, name: &Name, rules: &Rules) -> Option<String> {
+        if [Account::GUESTS, Account::UNNAMED].contains(&&**name) {
+            return None;
+        }
+        let Ok((_, snapshot)) = self.snapshot() else {
+            return Some(format!(
+                "The node is not running, so the name {name} was not checked."
+            ));
+        };
+        let members = || snapshot.members().flat_map(|(_, fact)| &fact.members);
+        let is_invited = |(network, _)| {
+            let all = self.ticket_rows(Some(network)).unwrap_or_default();
+            all.iter()
+                .any(|it| !it.revoked && Name::new(&it.name).folded() == *name)
+        };
+        if members().any(|it| it.person.folded() == *name) || snapshot.networks().any(is_invited) {
+            return None;
+        }
+        let hint = if rules.keys.contains_key(name) {
+            "That is a key, which gets its limit from `mesh-node keys new`."
+        } else if members().any(|it| it.computer.folded() == *name) {
+            "That is a computer, and limits apply to persons."
+        } else {
+            "The limit applies once somebody is invited under that name."
+        };
+        Some(format!("No member is called {name}. {hint}"))
+    }
+}
+
+/// The name under which the rules know a person.
+fn account_of(person: &str) -> Result<Name, Error> {
+    Ok(match name_of(person)?.folded() {
+        name if &*name == Account::GUESTS_IN_FULL => Name::new(Account::GUESTS),
+        name => name,
+    })
+}
+
+/// Bytes, as people write them: 6GiB, 6 GB, 6g, 500M, or a plain number.
+#[must_use]
+pub fn bytes_of(text: &str) -> Option<u64> {
+    let text = text.trim();
+    let end = text.find(|c: char| !c.is_ascii_digit());
+    let (number, unit) = text.split_at(end.unwrap_or(text.len()));
+    let shift = match unit.trim().to_ascii_lowercase().as_str() {
+        "" | "b" => 0,
+        "k" | "kb" | "kib" => 10,
+        "m" | "mb" | "mib" => 20,
+        "g" | "gb" | "gib" => 30,
+        "t" | "tb" | "tib" => 40,
+        _ => return None,
+    };
+    let size = number.parse::<u64>().ok()?.checked_mul(1 << shift);
+    // TOML has no larger numbers.
+    size.filter(|size| i64::try_from(*size).is_ok())
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rules_of_a_node_that_does_not_answer_are_not_written_behind_its_back() {
+        let home = std::env::temp_dir().join(format!("mesh-silent-{}", std::process::id()));
+        drop(lock_home(&home).unwrap());
+        let node = std::os::unix::net::UnixListener::bind(driver_control::find(&home)).unwrap();
+        let hangs_up = std::thread::spawn(move || drop(node.accept()));
+        assert_eq!(
+            Client::new(&home).pause(true).unwrap_err().code(),
+            "timeout"
+        );
+        hangs_up.join().unwrap();
+        assert!(!read_rules(&home).unwrap().is_paused);
+        assert!(Client::new(&home).pause(true).is_ok(), "no node runs now");
+        assert!(read_rules(&home).unwrap().is_paused);
+        std::fs::remove_dir_all(home).unwrap();
+    }
+}

@@ -1,0 +1,92 @@
+//! The tickets that this node has issued.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::outcome::{Done, Outcome, as_text};
+use driver_control::{Request, Response};
+use messages::ports::control::TicketRow;
+use messages::{NetworkId, Ticket, TicketKey, Wall};
+use serde::Serialize;
+
+/// The tickets of one network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Tickets {
+    /// The revoked ones too.
+    pub tickets: Vec<TicketInfo>,
+}
+
+/// One issued ticket. Times are seconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct TicketInfo {
+    /// Its key.
+    #[serde(serialize_with = "as_text")]
+    pub ticket: TicketKey,
+    /// What it was called.
+    pub name: String,
+    /// When it was made.
+    pub issued: u64,
+    /// When the membership ends.
+    pub expires: Option<u64>,
+    /// Whether it makes controllers.
+    pub controller: bool,
+    /// Whether it was withdrawn.
+    pub revoked: bool,
+}
+
+impl Client {
+    /// Lists the tickets of a network; without a name, those of the node's own.
+    pub fn tickets(&self, network: Option<&str>) -> Result<Outcome<Tickets>, Error> {
+        let network = network.map(|text| self.network_id(text)).transpose()?;
+        let info = |row: TicketRow| TicketInfo {
+            ticket: row.ticket,
+            name: row.name.to_string(),
+            issued: row.issued.as_secs(),
+            expires: row.expires.map(Wall::as_secs),
+            controller: row.controls,
+            revoked: row.revoked,
+        };
+        let tickets = self.ticket_rows(network)?.into_iter().map(info).collect();
+        Ok(Outcome::new(Tickets { tickets }))
+    }
+
+    /// Revokes a ticket, given by its text, its key or its name.
+    pub fn revoke(&self, network: Option<&str>, ticket: &str) -> Result<Outcome<Done>, Error> {
+        let network = network.map(|text| self.network_id(text)).transpose()?;
+        let (network, ticket) = match (ticket.parse::<TicketKey>(), Ticket::parse(ticket)) {
+            (Ok(key), _) => (network, key),
+            (_, Ok(whole)) => (
+                network.or_else(|| Some(whole.grant.grant.network())),
+                whole.key(),
+            ),
+            (Err(_), Err(_)) => (network, self.listed(network, ticket)?),
+        };
+        let is_stored = self.store(&Request::TicketRevoke { network, ticket })?;
+        Ok(Outcome::done().unsaved(!is_stored))
+    }
+
+    pub(crate) fn ticket_rows(&self, network: Option<NetworkId>) -> Result<Vec<TicketRow>, Error> {
+        let Response::Tickets(rows) = self.ask(&Request::TicketList { network })? else {
+            return Err(Error::OtherAnswer);
+        };
+        Ok(rows)
+    }
+
+    /// The one valid ticket of this node that has this name, or whose name or key begins like this.
+    fn listed(&self, network: Option<NetworkId>, text: &str) -> Result<TicketKey, Error> {
+        let rows = self.ticket_rows(network);
+        let mut rows = rows.map_err(|why| Error::NoTicketKey(Box::new(why)))?;
+        let text = text.trim().to_lowercase();
+        let begins = |whole: String| whole.to_lowercase().starts_with(&text) && !text.is_empty();
+        rows.retain(|it| {
+            !it.revoked && (begins(it.name.to_string()) || begins(it.ticket.to_string()))
+        });
+        if rows.iter().any(|it| it.name.to_lowercase() == text) {
+            rows.retain(|it| it.name.to_lowercase() == text);
+        }
+        match &rows[..] {
+            [row] => Ok(row.ticket),
+            [] => Err(Error::UnknownTicket),
+            _ => Err(Error::AmbiguousTicket),
+        }
+    }
+}

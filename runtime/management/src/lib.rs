@@ -1,0 +1,22 @@
+//! What a node's drivers need beyond their own resource, and what commands do on a stopped node's
+//! folder in the same way: its networks, keys and grants. Also the driver [`Monitor`].
+
+mod admins;
+#[cfg(test)]
+mod fixtures;
+mod joining;
+mod keyring;
+mod monitor;
+mod networks;
+mod nostr_keys;
+mod peer_links;
+mod sharing;
+
+pub use admins::{Admins, AdminsError};
+pub use joining::{JoinError, close_community, learn_tickets, membership_of, opened_by};
+pub use keyring::{KeyError, Keyring, OwnNetwork, key_file};
+pub use monitor::{Monitor, MonitorConfig, Presence};
+pub use networks::{Called, Networks, NetworksConfig, NotJoined};
+pub use nostr_keys::{NOSTR_KEY_FILE, NostrKeys, nostr_secret};
+pub use peer_links::PeerLinks;
+pub use sharing::{SettingError, SharedFiles, shares_files};

@@ -1,0 +1,115 @@
+//! A removal is complete or goes on: the steward revokes only what its row names, only after the
+//! new tickets, and deletes the row only when the revocations are on the disk.
+
+use super::{Checker, EventContext, Findings, Seen};
+use crate::event::NodeIndex;
+use crate::world::World;
+use bytes::Bytes;
+use kernel::TraceEvent;
+use messages::ports::store::{Asker, Command, Key, Table};
+use messages::roster::{AdminRequest, Input as Roster};
+use messages::steward::{Change, Input, RosterAnswer};
+use messages::{Address, Message, QueryId, TicketKey};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub(super) struct Removals(BTreeMap<NodeIndex, Steward>);
+
+/// What one incarnation of a steward has written, read and asked.
+#[derive(Default)]
+struct Steward {
+    rows: BTreeMap<Key, Change>,
+    /// The ticket that each of its revocations is about.
+    revocations: BTreeMap<QueryId, TicketKey>,
+    /// Tickets that stay valid because the roster has refused a step.
+    excused: BTreeSet<TicketKey>,
+    /// The changes whose rows were deleted in this event.
+    deleted: Vec<Change>,
+}
+
+impl Steward {
+    fn on_row(&mut self, key: &Key, value: Option<&Bytes>) {
+        match value.and_then(|value| messages::read_whole(value)) {
+            Some(change) => drop(self.rows.insert(key.clone(), change)),
+            None => self.deleted.extend(self.rows.remove(key)),
+        }
+    }
+
+    fn on_input(&mut self, input: &Input) {
+        if let Input::Loaded(_, rows) = input {
+            for (key, value) in rows {
+                if !self.rows.contains_key(key) {
+                    self.on_row(key, Some(value));
+                }
+            }
+        } else if let Input::Roster(query, answer) = input {
+            match (self.revocations.get(query), answer) {
+                (Some(ticket), RosterAnswer::Failed(_)) => drop(self.excused.insert(*ticket)),
+                (None, RosterAnswer::Failed(_) | RosterAnswer::Later(_)) => {
+                    // Without its new tickets a removal may end before it has revoked anything.
+                    let renewing = self.rows.values().filter(|it| !it.renewals.is_empty());
+                    (self.excused).extend(renewing.flat_map(|it| it.revocations.iter()));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Why it must not revoke this ticket now.
+    fn fault_of(&self, ticket: TicketKey) -> Option<&'static str> {
+        let rows = || (self.rows.values()).filter(|it| it.revocations.contains(&ticket));
+        if rows().next().is_none() {
+            return Some("it revokes a ticket that none of its rows names");
+        }
+        let is_early = rows().all(|it| !it.renewals.is_empty());
+        is_early.then_some("it revokes a ticket before those who stay have new ones")
+    }
+}
+
+impl Checker for Removals {
+    fn see(&mut self, at: &EventContext, seen: &Seen<'_>, found: &mut Findings) {
+        if let Seen::Step(Address::Steward, _, event) = seen {
+            let steward = self.0.entry(at.node).or_default();
+            if matches!(event, TraceEvent::Start) {
+                *steward = Steward::default();
+            } else if let TraceEvent::Message(message) = event
+                && let Message::Steward(input) = &**message
+            {
+                steward.on_input(input);
+            }
+        }
+        for (_, message) in seen.told().filter(|(who, _)| *who == Address::Steward) {
+            let steward = self.0.entry(at.node).or_default();
+            if let Message::Store(Command::Commit { writes, .. }) = message {
+                for (key, value) in writes {
+                    steward.on_row(key, value.as_ref());
+                }
+            } else if let Message::Roster(_, Roster::Admin { query, request }) = message
+                && let AdminRequest::TicketRevoke { ticket } = request
+            {
+                steward.revocations.insert(*query, *ticket);
+                steward.excused.remove(ticket);
+                if let Some(fault) = steward.fault_of(*ticket) {
+                    found.report(at.node, fault);
+                }
+            }
+        }
+    }
+
+    fn after(&mut self, world: &World, node: NodeIndex, found: &mut Findings) {
+        let Some(steward) = self.0.get_mut(&node) else {
+            return;
+        };
+        for change in std::mem::take(&mut steward.deleted) {
+            let rows = world.nodes[node].disk.load(Asker::Roster(change.network));
+            let is_settled = |ticket: &TicketKey| {
+                let mut keys = rows.iter().map(|(key, _)| key);
+                steward.excused.contains(ticket)
+                    || keys.any(|key| key.table == Table::Revoked && *key.row == ticket.0)
+            };
+            if !change.revocations.iter().all(is_settled) {
+                found.report(node, "it forgets a removal that is not on its disk");
+            }
+        }
+    }
+}

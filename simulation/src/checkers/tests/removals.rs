@@ -1,0 +1,61 @@
+//! The promises of a removal, each under the fault that threatens it.
+
+use super::{caught_if, intercept};
+use crate::{DiskFault, Mesh, millis, secs};
+use messages::roster::{AdminRequest, Input as Roster};
+use messages::steward::{Input, RosterAnswer};
+use messages::{Address, Message};
+
+fn household() -> Mesh {
+    let mut builder = Mesh::seed(1).nodes(3).engines(&[0]).checked();
+    (builder.steward, builder.one_ticket) = (true, true);
+    let mut mesh = builder.build();
+    mesh.run_for(secs(12));
+    mesh
+}
+
+#[test]
+fn a_removal_that_is_forgotten_while_the_disk_is_full_is_caught() {
+    for planted in [false, true] {
+        let mut mesh = household();
+        intercept(&mut mesh, move |_, _, message| {
+            if let Message::Steward(Input::Roster(_, answer @ RosterAnswer::Unsaved)) = message
+                && planted
+            {
+                *answer = RosterAnswer::Done;
+            }
+            true
+        });
+        mesh.remove(1, &[2]);
+        assert!(mesh.run_until(secs(1), |mesh| mesh.unfinished_changes(0) == 1));
+        mesh.disk(0, DiskFault::Full);
+        mesh.run_for(secs(3));
+        assert!(!mesh.is_active(0, 1));
+        caught_if(planted, &mesh, "removals", "not on its disk");
+    }
+}
+
+#[test]
+fn a_resumed_removal_that_revokes_before_it_renews_is_caught() {
+    for planted in [false, true] {
+        let mut mesh = household();
+        mesh.remove(1, &[2]);
+        assert!(mesh.run_until(secs(1), |mesh| mesh.unfinished_changes(0) == 1));
+        mesh.kill(0);
+        let ticket = mesh.credential(mesh.id(1)).own_ticket().unwrap();
+        intercept(&mut mesh, move |_, who, message| {
+            if let Message::Roster(_, Roster::Admin { request, .. }) = message
+                && planted
+                && who == Address::Steward
+            {
+                *request = AdminRequest::TicketRevoke { ticket };
+            }
+            true
+        });
+        mesh.run_for(millis(500));
+        mesh.start(0);
+        mesh.run_for(secs(20));
+        caught_if(planted, &mesh, "removals", "before those who stay");
+        assert_eq!(mesh.is_active(0, 2), !planted);
+    }
+}

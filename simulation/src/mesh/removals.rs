@@ -1,0 +1,36 @@
+//! Removals, as `mesh-node remove` asks the owner's steward for them.
+
+use super::Mesh;
+use crate::event::NodeIndex;
+use messages::ports::store::Asker;
+use messages::roster::Offer;
+use messages::steward::{Change, Input, Renewal};
+use messages::{List, Message, Name, QueryId};
+
+impl Mesh {
+    /// The owner revokes a node's ticket, after these nodes have got new ones.
+    pub(crate) fn remove(&mut self, node: NodeIndex, keeps: &[NodeIndex]) {
+        self.disturb();
+        let renewal = |kept: &NodeIndex| Renewal {
+            node: self.id(*kept),
+            held: self.credential(self.id(*kept)).own_ticket(),
+            person: Name::new("kept"),
+            expires: None,
+            offer: Offer::Usual,
+        };
+        let change = Change {
+            network: self.network,
+            renewals: List::truncated(keeps.iter().map(renewal)),
+            revocations: List::truncated(self.credential(self.id(node)).own_ticket()),
+        };
+        self.renewed.extend(keeps);
+        let input = Input::Change(QueryId(node as u64), Box::new(change));
+        self.tell(self.owner, Message::Steward(input));
+    }
+
+    /// The unfinished changes of membership on a node's disk.
+    pub(crate) fn unfinished_changes(&self, node: NodeIndex) -> usize {
+        let disk = &self.world.nodes[node].disk;
+        disk.load(Asker::Steward(self.network)).len()
+    }
+}
