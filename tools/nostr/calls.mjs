@@ -34,7 +34,7 @@ class Nothing extends EventRepository {
 // What clients have said to the relay.
 const said = [];
 
-async function startRelay(port) {
+async function startRelay() {
   const server = createServer({ key: readFileSync(key), cert: readFileSync(cert) });
   const relay = new NostrRelay(new Nothing(), { hostname: "localhost" });
   const sockets = new WebSocketServer({ server });
@@ -54,14 +54,16 @@ async function startRelay(port) {
     });
     socket.on("close", () => relay.handleDisconnect(socket));
   });
-  server.listen(port, "127.0.0.1");
+  server.listen(0, "127.0.0.1");
   await once(server, "listening");
-  const stop = async () => {
+  // It keeps its port while it is away: a node that starts meanwhile could be given a free one.
+  let isAway = false;
+  server.on("connection", (socket) => isAway && socket.destroy());
+  const stop = () => {
+    isAway = true;
     for (const socket of sockets.clients) socket.terminate();
-    server.close();
-    await once(server, "close");
   };
-  return { port: server.address().port, stop };
+  return { port: server.address().port, stop, resume: () => (isAway = false) };
 }
 
 const model = ["--engine", "scripted", "--model", "scripted"];
@@ -84,7 +86,7 @@ async function stopNodes() {
 }
 
 try {
-  let relay = await startRelay(0);
+  const relay = await startRelay();
   const calls = ["--relay", `wss://localhost:${relay.port}`];
   await serve("owner", [...model, ...calls]);
   const ticket = run("mesh-node", ...home("owner"), "ticket", "new");
@@ -107,10 +109,10 @@ try {
   console.log(`ok  two nodes that have both moved find each other (${Date.now() - begun} ms)`);
 
   await stopNodes();
-  await relay.stop();
+  relay.stop();
   const apart = await startAgain();
   assert.equal(await isAnswered(apart), false);
-  relay = await startRelay(relay.port);
+  relay.resume();
   await until(() => isAnswered(apart));
   console.log("ok  and so they do once a relay is back that was away");
 } finally {
