@@ -211,6 +211,10 @@ fn pausing_revoking_and_removing_hold_on_a_full_disk_and_are_stored_later_as_roo
         );
         wait_for_refusal(&ben);
         is_served(&dora);
+        // A commit can shrink the database, and so give pages back.
+        let mut rest = fs::OpenOptions::new().append(true).open(&filler).unwrap();
+        assert!(std::io::Write::write_all(&mut rest, &vec![1; 8 << 20]).is_err());
+        drop(rest);
         let paused = run(&anna, &["pause"]);
         assert!(String::from_utf8_lossy(&paused.stderr).contains("could not be stored yet"));
         assert_ne!(ask(&dora).status, 200);
