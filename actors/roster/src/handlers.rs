@@ -307,11 +307,11 @@ impl Roster {
             if self.neighbours.sessions().is_active(author) {
                 self.offers.released(step.now, author);
             }
-            let addrs = self.offers.update(author, &records);
-            if addrs.is_some() {
+            let provider = self.offers.update(author, &records);
+            if provider.is_some() {
                 self.neighbours.reopen(author);
             }
-            self.members.offers(author, addrs);
+            self.members.offers(author, provider);
             self.neighbours.forget(&self.members, author);
             if self.neighbours.sessions().is_live(author) {
                 let models = self.offers.of(author).unwrap_or_default();

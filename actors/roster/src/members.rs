@@ -17,6 +17,13 @@ use std::net::{IpAddr, SocketAddr};
 /// Where a node listens.
 pub(crate) type Addrs = List<SocketAddr, ADDRS_MAX>;
 
+/// A member that serves models, as its records describe it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RecordedProvider {
+    pub(crate) addrs: Addrs,
+    pub(crate) models: Vec<ModelId>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Member {
     credential: Credential,
@@ -114,7 +121,7 @@ pub(crate) struct Members {
     contacts: BTreeMap<NodeId, Addrs>,
     table: BTreeMap<NodeId, Member>,
     /// Addresses of nodes that serve models, by their records, whether kept as members or not.
-    providers: BTreeMap<NodeId, Addrs>,
+    providers: BTreeMap<NodeId, RecordedProvider>,
     /// The members that are not connected, by ticket and introducer.
     tally: Tally,
     /// Members whose durable row is out of date.
@@ -200,10 +207,10 @@ impl Members {
             || self.providers.contains_key(&peer)
     }
 
-    /// Where a member that serves models is reached; `None`: it serves none any more.
-    pub(crate) fn offers(&mut self, peer: NodeId, at: Option<Addrs>) {
-        match at {
-            Some(addrs) => drop(self.providers.insert(peer, addrs)),
+    /// What a member serves by its records, and where; `None`: it serves none any more.
+    pub(crate) fn offers(&mut self, peer: NodeId, provider: Option<RecordedProvider>) {
+        match provider {
+            Some(provider) => drop(self.providers.insert(peer, provider)),
             None => drop(self.providers.remove(&peer)),
         }
     }
@@ -211,7 +218,7 @@ impl Members {
     /// Where a peer may be reached: the addresses that it publishes, then those of the ticket.
     pub(crate) fn addrs_of(&self, peer: NodeId) -> Addrs {
         let published = self.table.get(&peer).map(|member| &member.addrs);
-        let of_records = self.providers.get(&peer);
+        let of_records = self.providers.get(&peer).map(|provider| &provider.addrs);
         let known = [published, of_records, self.contacts.get(&peer)];
         let mut addrs: Vec<SocketAddr> = Vec::new();
         for addr in known.into_iter().flatten().flat_map(|addrs| addrs.iter()) {
@@ -362,6 +369,15 @@ impl Members {
         let members = self.table.iter();
         let served = members.map(|(peer, member)| (*peer, &*member.serves));
         served.filter(|(_, models)| !models.is_empty())
+    }
+
+    /// The providers of any of these models whose introductions this node does not have.
+    pub(crate) fn serving_by_records(&self, models: &BTreeSet<ModelId>) -> Vec<NodeId> {
+        let providers = self.providers.iter().filter(|(peer, provider)| {
+            let serves = provider.models.iter().any(|it| models.contains(it));
+            serves && self.served_by(**peer).is_empty()
+        });
+        providers.map(|(peer, _)| *peer).collect()
     }
 
     pub(crate) fn serving(&self, model: ModelId) -> impl Iterator<Item = NodeId> {

@@ -346,7 +346,8 @@ impl Neighbours {
             self.plan.dialled(peer, Purpose::LookAround);
             dials.push(dial);
         }
-        if let Some(providers) = self.plan.take_search(cx, &self.sessions, &self.dials) {
+        if let Some(mut providers) = self.plan.take_search(cx, &self.sessions, &self.dials) {
+            providers.retain(|peer| *peer != self.me);
             dials.extend(self.dial_any(cx, providers, Purpose::Provider));
         }
         dials

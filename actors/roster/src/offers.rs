@@ -4,7 +4,7 @@
 //! it a candidate, and a dial shows whether it can be reached.
 
 use crate::gate::OwnMembership;
-use crate::members::{Addrs, capabilities_of};
+use crate::members::{Addrs, RecordedProvider, capabilities_of};
 use kernel::Deadline;
 use messages::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
 use messages::{Kind, Label, List, Micros, ModelAdvert, ModelId, Mono, NodeId, SignedRecord};
@@ -60,8 +60,12 @@ impl Offers {
         self.by.get(&peer).cloned()
     }
 
-    /// Takes all records of one author. Returns its addresses, or `None` if it serves nothing.
-    pub(crate) fn update(&mut self, author: NodeId, records: &[SignedRecord]) -> Option<Addrs> {
+    /// Takes all records of one author. Returns `None` if it serves nothing.
+    pub(crate) fn update(
+        &mut self,
+        author: NodeId,
+        records: &[SignedRecord],
+    ) -> Option<RecordedProvider> {
         // An author that has published something may be back.
         self.absent.remove(&author);
         if let Some((_, unconfirmed)) = &mut self.unconfirmed {
@@ -72,8 +76,9 @@ impl Offers {
             self.by.remove(&author);
             return None;
         }
+        let ids = models.iter().map(|advert| advert.model).collect();
         self.by.insert(author, models);
-        Some(addrs)
+        Some(RecordedProvider { addrs, models: ids })
     }
 
     /// Requests wait in vain once this node is removed, so the router hears of that at once.

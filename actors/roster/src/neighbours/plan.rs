@@ -216,10 +216,13 @@ impl Plan {
         let room = !self.provider.is_some_and(|peer| dials.is_underway(peer))
             && sessions.counts().active + dials.underway() < self.high
             && self.kept_providers(cx.members, sessions).len() < self.high / PROVIDERS_SHARE;
+        let mut providers = substitutes(cx, sessions, dials, &wanted);
         // Where no neighbour serves a model, a provider is asked even if it has enough neighbours
         // or was not reached.
-        wanted.retain(|(peer, none)| room && dials.may_be_taken(*peer, cx.now, *none));
-        Some(wanted.into_iter().map(|(peer, _)| peer).collect())
+        wanted.retain(|(peer, none)| dials.may_be_taken(*peer, cx.now, *none));
+        providers.extend(wanted.into_iter().map(|(peer, _)| peer));
+        providers.retain(|_| room);
+        Some(providers)
     }
 
     /// Whether a request may have one more provider dialled. Above the high watermark a provider
@@ -353,6 +356,29 @@ impl Plan {
         }
         kept
     }
+}
+
+/// Providers that only their records name, for the models that no neighbour serves and whose
+/// `wanted` providers were lost. Their records keep such a model listed until they are dialled.
+fn substitutes(
+    cx: &Context<'_>,
+    sessions: &Sessions,
+    dials: &Dials,
+    wanted: &[(NodeId, bool)],
+) -> Vec<NodeId> {
+    let lost = wanted.iter();
+    let lost = lost.filter(|(peer, none)| *none && dials.was_lost(*peer, cx.now));
+    let models = lost.flat_map(|(peer, _)| cx.members.served_by(*peer));
+    let models: BTreeSet<ModelId> = models.copied().collect();
+    if models.is_empty() {
+        return Vec::new();
+    }
+    let mut providers = cx.members.serving_by_records(&models);
+    providers.retain(|peer| {
+        let may_dial = dials.is_untried(*peer) || dials.may_be_taken(*peer, cx.now, true);
+        may_dial && !sessions.is_live(*peer)
+    });
+    providers
 }
 
 /// The average time between dials beyond the low watermark: a mesh that was cut in two is one again

@@ -378,7 +378,13 @@ fn a_member_of_too_many_addresses_is_dialled_at_those_of_its_records_first() {
     };
     let mut table = Table::new(node(ME), &[contact]);
     assert_eq!(table.addrs_of(node(PEER)), all(1));
-    table.offers(node(PEER), Some(List::truncated([at(900)])));
+    table.offers(
+        node(PEER),
+        Some(crate::members::RecordedProvider {
+            addrs: List::truncated([at(900)]),
+            models: Vec::new(),
+        }),
+    );
     let both = std::iter::once(at(900)).chain((1..ADDRS_MAX).map(at));
     assert_eq!(table.addrs_of(node(PEER)), List::truncated(both));
 }
