@@ -22,7 +22,8 @@ LEAN := --workspace --no-default-features --features simulation/conformance
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export MESH_MODELS := $(TARGET)/models
 MEDIA := tools/models/media/fetch.sh "$(MESH_MODELS)/media"
-MODELS := tools/models/fetch.sh "$(MESH_MODELS)" && $(MEDIA)
+MODELS := tools/models/fetch.sh "$(MESH_MODELS)" && $(MEDIA) && \
+  tools/models/tasks/fetch.sh "$(MESH_MODELS)/tasks"
 # Long runs are worth a build of their own.
 SIM := cargo run --locked --release -q -p mesh-sim --
 # Short ones take what the tests have built: it is half as fast.
@@ -117,6 +118,8 @@ CLIENTS := python3 tools/clients/clients.py "$(TARGET)/debug/mesh-node" "$(TARGE
 clients: openai ## Client libraries and coding agents, at a node whose model another serves
 	tools/clients/install.sh others "$(TARGET)/clients/others"
 	$(CLIENTS) others
+	$(MODELS)
+	tools/clients/ollama.sh "$(TARGET)/debug/mesh-node" "$(TARGET)/clients/ollama"
 
 openai:
 	cargo build --locked $(ALL) --bins

@@ -481,7 +481,11 @@ mod tests {
             is_known(&why, 15);
         }
         for why in each::<GaveUp>() {
-            let why = Failure::ProvidersLost { attempts: 1, why };
+            let why = Failure::ProvidersLost {
+                attempts: 1,
+                why,
+                engine_error: None,
+            };
             let Step::Failed {
                 why: Failure::ProvidersLost { why, .. },
             } = told(Step::Failed { why })

@@ -1,13 +1,15 @@
 //! One inference job and its results.
 
+mod infill;
 mod media;
 mod options;
 mod segment;
 
+pub use infill::{Infill, SourceFile};
 pub use media::{Attachment, Media, MediaKind, OtherBytes, Passage};
 pub(crate) use options::OptionFields;
-pub use options::{Form, Options, Output};
-pub use segment::Segment;
+pub use options::{Form, JobLevel, Options, Output};
+pub use segment::{Segment, Word};
 
 use crate::bounded::{Label, List, TooLong};
 use crate::limits::{
@@ -80,15 +82,37 @@ pub enum Prompt {
     Chat(List<ChatMessage, MESSAGES_MAX>),
     /// Text that the model continues as it stands.
     Raw(Text),
+    /// A query and a document, for a model that scores how well they match.
+    Pair {
+        /// What is searched for.
+        query: Text,
+        /// What was found.
+        document: Text,
+    },
+    /// Code with a gap that the model fills.
+    Infill(Box<Infill>),
 }
 
 impl Prompt {
+    /// The user's texts in it.
+    #[must_use]
+    pub fn texts(&self) -> Vec<&Text> {
+        match self {
+            Self::Chat(messages) => messages.iter().map(|message| &message.content).collect(),
+            Self::Raw(text) => vec![text],
+            Self::Pair { query, document } => vec![query, document],
+            Self::Infill(infill) => infill.texts().collect(),
+        }
+    }
+
     /// The bytes of user text in it.
     #[must_use]
     pub fn len(&self) -> usize {
         match self {
             Self::Chat(messages) => messages.iter().map(|message| message.content.len()).sum(),
             Self::Raw(text) => text.len(),
+            Self::Pair { query, document } => query.len() + document.len(),
+            Self::Infill(infill) => infill.texts().map(Text::len).sum(),
         }
     }
 

@@ -70,9 +70,9 @@ pub use ids::{
 };
 pub use invitation::{Basis, Mark, Origin, Rank, plain_name};
 pub use job::{
-    Attachment, ChatMessage, Compute, Counted, DailyLimit, EndReason, Form, Job, Media, MediaKind,
-    Options, OtherBytes, Output, Passage, Prompt, Refusal, Role, Sampling, Segment, TokenBatch,
-    TokenId, TokenPiece, Usage,
+    Attachment, ChatMessage, Compute, Counted, DailyLimit, EndReason, Form, Infill, Job, JobLevel,
+    Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal, Role, Sampling,
+    Segment, SourceFile, TokenBatch, TokenId, TokenPiece, Usage, Word,
 };
 pub use meeting::{Meeting, OFFERS_NAMED_MAX, PUBLIC_DIGITS};
 pub use members::{MemberFact, MembersFact, Names, NotFound};
@@ -81,9 +81,9 @@ pub use neighbourhood::{HIGH_WATERMARK_MAX, Neighbourhood, NeighbourhoodFault};
 pub use network_view::{Follower, NetworkView, Sharing, Standing};
 pub use pace::{Pace, Paces};
 pub use record::{
-    Accepting, BadAccepting, BadPrefix, Capabilities, Kind, Lineage, ModelAdvert, Prefix, Record,
-    RecordClass, RecordError, RecordKey, SharedPrompt, Signature, SignedRecord, Stamp, Title,
-    ToolMode, ToolPermission,
+    Accepting, BadAccepting, BadPrefix, Capabilities, Kind, Lineage, ModelAdvert, ModelDetails,
+    Prefix, Record, RecordClass, RecordError, RecordKey, SharedPrompt, Signature, SignedRecord,
+    Stamp, Title, ToolMode, ToolPermission,
 };
 pub use relay::{
     Pass, Relay, RelayAccess, RelayError, SecondPort, Serves, pin_of, url_of as relay_url,

@@ -13,6 +13,8 @@ pub const REPLY_FRAME_BYTES_MAX: usize = 272 * 1024;
 pub const PROMPT_BYTES_MAX: usize = 960 * 1024;
 /// Messages of one chat: longer ones exceed every context we serve.
 pub const MESSAGES_MAX: usize = 4096;
+/// Other files in the prompt of a code completion. Editors send 16 to 64 excerpts.
+pub const INFILL_FILES_MAX: usize = 256;
 /// Tokens of one request, and so of a resume log: the largest context in common use.
 pub const TOKENS_MAX: usize = 131_072;
 /// Tokens of one frame: a decode step yields one per job; a re-sent backlog is cut at this.

@@ -203,6 +203,10 @@ pub struct ModelFact {
     pub state: ModelState,
     /// How much of it is read, where it runs, or why it is not served.
     pub text: Label<REASON_BYTES_MAX>,
+    /// When it leaves the memory unless it is used again; nothing if it stays. Released programs
+    /// decode this type, so it does not cross the control socket.
+    #[serde(skip)]
+    pub unloads_at: Option<crate::Wall>,
 }
 
 impl ModelFact {

@@ -1,12 +1,14 @@
 //! Replicated records: one signed register per (network, kind, author, id).
 
 mod capabilities;
+mod details;
 mod fields;
 mod key;
 mod lineage;
 mod shared;
 
 pub use capabilities::{Accepting, BadAccepting, Capabilities, ModelAdvert, Title};
+pub use details::ModelDetails;
 pub use key::{BadPrefix, Prefix, RecordKey};
 pub use lineage::Lineage;
 pub use shared::{SharedPrompt, ToolMode, ToolPermission};

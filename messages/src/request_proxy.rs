@@ -1,7 +1,7 @@
 //! Messages to a request in progress.
 
 use crate::bounded::{Label, List};
-use crate::limits::{NAME_BYTES_MAX, STOP_BYTES_MAX, STOPS_MAX};
+use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX, STOP_BYTES_MAX, STOPS_MAX};
 use crate::router::{Choice, NoRoute, OTHERS_MAX, Other, Wish};
 use crate::wire::latest::JobReply;
 use crate::{
@@ -140,6 +140,10 @@ pub enum Failure {
         attempts: u32,
         /// Why no other one.
         why: GaveUp,
+        /// What the last provider's engine said, if it failed. It is for the client alone: released
+        /// consoles decode this type, and an engine may quote the prompt.
+        #[serde(skip)]
+        engine_error: Option<Label<REASON_BYTES_MAX>>,
     },
     /// No token came in time.
     #[error("no token came in time")]

@@ -4,8 +4,8 @@ use crate::bounded::{Label, List};
 use crate::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
 use crate::wire::latest::{Load, Room};
 use crate::{
-    Accepting, Class, Coalesce, Compute, DeviceId, MediaKind, Micros, ModelAdvert, ModelId,
-    NetworkId, NodeId, Paces, RequestId,
+    Accepting, Class, Coalesce, Compute, DeviceId, JobLevel, MediaKind, Micros, ModelAdvert,
+    ModelId, NetworkId, NodeId, Paces, RequestId,
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -103,8 +103,8 @@ pub struct PeerState {
     pub paces: Paces,
     /// Whether its owner lets members use it.
     pub accepting: Accepting,
-    /// Whether it takes jobs with options.
-    pub options: bool,
+    /// Which jobs it takes.
+    pub level: JobLevel,
     /// The load that it reported last.
     pub load: Load,
     /// Jobs of ours in flight there.
@@ -132,8 +132,8 @@ pub struct Query {
     pub exclude: List<Via, EXCLUDED_MAX>,
     /// Tokens that the request has at least: only a longer context has room for it.
     pub context_above: u32,
-    /// Whether the provider must take jobs with options.
-    pub options: bool,
+    /// Which jobs the provider must take.
+    pub level: JobLevel,
     /// What the provider's model must take besides text.
     pub media: Option<MediaKind>,
     /// Which computer the client wants.
@@ -162,7 +162,7 @@ impl Query {
             resumable: false,
             exclude: List::new(),
             context_above: 0,
-            options: false,
+            level: JobLevel::Plain,
             media: None,
             wish: None,
             turn: Turn::default(),

@@ -13,6 +13,11 @@ At home the dog was waiting at the door. Everybody was tired and very happy. \
 Next year they want to travel to another country. Thank you for listening. This is the end." |
   ffmpeg -v error -y -i - -c:a libopus -b:a 16k -bitexact minute.opus
 
+for text in "Good morning." "Thank you for listening."; do
+  espeak-ng -v en-us -s 115 --stdout "$text" |
+    ffmpeg -v error -i - -af apad=whole_dur=3 -b:a 32k -bitexact -f mp3 -
+done >joined.mp3
+
 for word in STOP OPEN; do
   convert -size 512x384 xc:white -font DejaVu-Sans-Bold -pointsize 130 -gravity center \
     -annotate 0 "$word" -strip -colors 8 "${word,,}.png"

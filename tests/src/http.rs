@@ -209,6 +209,7 @@ impl Stream {
         let thoughts = choice["delta"]["reasoning_content"].as_str();
         self.thoughts.push_str(thoughts.unwrap_or_default());
         let text = choice["delta"]["content"].as_str();
+        let text = text.or_else(|| choice["text"].as_str());
         let text = text.or_else(|| event["delta"].as_str()).unwrap_or_default();
         if !text.is_empty() {
             self.waited();

@@ -49,6 +49,8 @@ mod shared;
 mod split;
 mod stop;
 mod survival;
+#[cfg(feature = "real")]
+mod tasks;
 mod traces;
 mod upstreams;
 

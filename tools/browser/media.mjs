@@ -54,10 +54,31 @@ await inBrowser(async (open) => {
 
   // A dropped document becomes text, and the page says what it lacks.
   await give("drop", "runtime/media/samples/letter.pdf", "application/pdf");
-  await page.getByText("1 of 2 pages, which are scans").waitFor();
+  await page.getByText("Left out of letter.pdf: the scanned page 2.").waitFor();
   assert.match(await page.getByLabel("Attached").textContent(), /under the blue pot/);
   await look(page, "media");
   await press(page, "Remove letter.pdf");
+
+  // A document that is too long says so before it is sent, and offers the part that fits.
+  await press(page, "New chat");
+  await give("drop", "docs/PROTOCOL.md", "text/markdown");
+  const tooLong = page.getByText(/PROTOCOL.md is too long for .*: the first \d+ % fits/);
+  await tooLong.waitFor();
+  await look(page, "too-long");
+  await press(page, "Send");
+  await tooLong.waitFor();
+  assert.equal(await page.getByLabel("You", { exact: true }).count(), 0);
+  await press(page, "Use the part that fits");
+  const part = await page.getByLabel("Attached").locator(".raw").textContent();
+  const body = JSON.stringify({ model: "smolvlm", prompt: part });
+  const counted = await fetch(client.api.replace("/v1", "/tokenize"), { method: "POST", body });
+  const { count, max_model_len } = await counted.json();
+  assert.ok(count > max_model_len / 2 && count < max_model_len, `${count} of ${max_model_len}`);
+  await press(page, "Remove PROTOCOL.md");
+  await give("drop", "docs/PROTOCOL.md", "text/markdown");
+  await tooLong.waitFor();
+  await press(page, "Remove PROTOCOL.md");
+  await tooLong.waitFor({ state: "hidden" });
 
   // What the microphone hears is the next message. Here it hears a recording.
   await page.evaluate(

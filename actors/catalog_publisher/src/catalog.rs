@@ -208,8 +208,18 @@ impl Catalog {
             let id = Label::truncated(&model.to_string());
             // If a record cannot hold all names of a model, others know the first ones.
             (1..=names.len()).rev().find_map(|count| {
+                // The details are the same under all names.
+                let named = names.iter().take(count).enumerate();
+                let named = named.map(|(index, model)| ModelAdvert {
+                    details: if index == 0 {
+                        model.details.clone()
+                    } else {
+                        Box::default()
+                    },
+                    ..model.clone()
+                });
                 let alone = Capabilities {
-                    llms: List::truncated(names.iter().take(count).cloned()),
+                    llms: List::truncated(named),
                     ..Capabilities::default()
                 };
                 fact(Kind::MODEL, id.clone(), &alone)
@@ -224,14 +234,22 @@ impl Catalog {
     }
 
     /// The value of this node's own record, which introduces it to its neighbours. What has no room
-    /// in it is left out: first how fast it computes, then hardware, from the last entry on, then
-    /// features, the names of speech models, families and modes, and at last models, which have
-    /// records of their own as well.
+    /// in it is left out: first the details of models, then how fast it computes, hardware, from
+    /// the last entry on, features, the names of speech models, families and modes, and at last
+    /// models, which have records of their own as well.
     pub(crate) fn own(&self) -> Bytes {
         let mut all = self.capabilities();
         loop {
             if let Ok(value) = all.encode() {
                 return value;
+            }
+            if all.llms.iter().any(|model| model.details.are_known()) {
+                let brief = all.llms.into_iter().map(|model| ModelAdvert {
+                    details: Box::default(),
+                    ..model
+                });
+                all.llms = List::truncated(brief);
+                continue;
             }
             if !std::mem::take(&mut all.paces).is_empty() {
                 continue;

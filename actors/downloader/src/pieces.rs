@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use kernel::sometimes;
 use messages::downloader::MemberAnswer;
+use messages::ports::fetcher::Operation;
 use messages::wire::files::{FileQuestion, PIECE_BYTES, PieceId};
 use messages::{Digest, Micros, ModelId, Mono, NodeId};
 use serde::{Deserialize, Serialize};
@@ -189,14 +190,14 @@ impl Pieces {
         }
     }
 
-    /// The next piece to write, with the byte at which it begins.
-    pub(crate) fn take(&mut self) -> Option<(u64, Bytes)> {
+    /// The operation that writes the next piece.
+    pub(crate) fn take(&mut self) -> Option<Operation> {
         let piece = self.next.piece;
         let bytes = self.ready.remove(&piece)?;
         self.digests.remove(&piece);
         self.next.piece += 1;
         self.writing += 1;
-        Some((u64::from(piece) * PIECE, bytes))
+        Some(Operation::Append(u64::from(piece) * PIECE, bytes))
     }
 
     /// The fetcher has written a piece, and the file has `done` of its `bytes`.

@@ -8,9 +8,10 @@ use crate::watched::RETURNED_WAIT;
 use kernel::{Outbox, ReturnReason};
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
-use messages::wire::latest::{Accepted, JobReply, Reused};
+use messages::wire::latest::{Accepted, JobReply, Reused, UsageReport};
 use messages::{
     Address, Digest, EndReason, JobId, Label, List, Mono, Now, Refusal, TokenBatch, TokenPiece,
+    Usage,
 };
 
 impl InferenceWorker {
@@ -47,6 +48,7 @@ impl InferenceWorker {
                     self.reply(now, job, JobReply::Reused(reused), out);
                 }
             }
+            Event::Usage { job, usage } => self.on_usage(now, job, usage, out),
             Event::Rejected { job, why } => {
                 kernel::sometimes!(true, "worker: the engine rejects a job");
                 self.engine.began(now.mono);
@@ -141,6 +143,15 @@ impl InferenceWorker {
         if is_whole {
             // No token was asked for: the client only wants the prompt's length.
             self.end_job(id, EndReason::Length, out);
+        }
+    }
+
+    fn on_usage(&mut self, now: Now, id: JobId, usage: Usage, out: &mut Outbox) {
+        let is_read = |entry: &Entry| entry.stage == Stage::Running && entry.reads_usage;
+        if self.jobs.get(&id).is_some_and(is_read) {
+            let attempt = id.attempt;
+            let report = UsageReport { attempt, usage };
+            self.reply(now, id, JobReply::Usage(report), out);
         }
     }
 

@@ -32,6 +32,8 @@ pub(crate) struct Entry {
     pub(crate) sent: Mono,
     /// Whether its tokens are computed one by one.
     pub(crate) is_text: bool,
+    /// Whether its sink knows the reply `Usage`.
+    pub(crate) reads_usage: bool,
     /// When its prompt began to be read, and then when it drew its last token; nothing after a
     /// pause.
     pub(crate) drawn: Option<Mono>,
@@ -69,6 +71,7 @@ impl Entry {
             stage: Stage::Queued,
             sent: now,
             is_text: job.options.output == Output::Text,
+            reads_usage: !matches!(sink, Sink::Stream(_)) || job.options.peer_reads_usage,
             drawn: None,
             read: 0,
             full: None,

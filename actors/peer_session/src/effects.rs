@@ -59,7 +59,7 @@ impl PeerSession {
             withheld: Vec::new(),
             paces: List::new(),
             accepting,
-            options: self.links.handshake().peer_has(Hello::OPTIONS),
+            level: self.links.handshake().peer_level(),
             load,
             in_flight: u32::try_from(self.streams.ours()).unwrap_or(u32::MAX),
             rtt: path.rtt,

@@ -7,7 +7,7 @@
 use messages::observer::PeerFact;
 use messages::peer_session::Verdict;
 use messages::wire::latest::{Deny, Hello, VERSION};
-use messages::{Credential, Micros, Mono, Now, Wall};
+use messages::{Credential, JobLevel, Micros, Mono, Now, Wall};
 use serde::{Deserialize, Serialize};
 
 /// The handshake of one link.
@@ -227,6 +227,17 @@ impl Handshake {
         greeted.is_some_and(|greeted| greeted.hello.features & feature != 0)
     }
 
+    /// Which jobs the peer has announced that it takes.
+    pub(crate) fn peer_level(&self) -> JobLevel {
+        if !self.peer_has(Hello::OPTIONS) {
+            JobLevel::Plain
+        } else if self.peer_has(Hello::TASKS) {
+            JobLevel::Tasks
+        } else {
+            JobLevel::Options
+        }
+    }
+
     /// Only the link in use is judged.
     pub(crate) fn invariants(&self, is_in_use: bool) {
         let proof = self.greeted.as_ref().and_then(|it| it.proof.as_ref());
@@ -245,7 +256,10 @@ const fn own_hello(boot: u64, answers: bool) -> Hello {
     Hello {
         version_min: VERSION,
         version_max: VERSION,
-        features: Hello::OPTIONS | Hello::TREE | if answers { Hello::ANSWER } else { 0 },
+        features: Hello::OPTIONS
+            | Hello::TREE
+            | Hello::TASKS
+            | if answers { Hello::ANSWER } else { 0 },
         boot,
     }
 }

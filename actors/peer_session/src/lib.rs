@@ -20,7 +20,7 @@
 //! peer's adverts, load and path reach the router within 100 ms. Users are shown only the models
 //! that the router was told of, so a request finds each of them.
 //!
-//! Phases are those of the link in use. A greeting is a Hello without [`Hello::ANSWER`], and an
+//! Phases are those of the link in use. A greeting is a Hello without `Hello::ANSWER`, and an
 //! answer is one with it. `tests/table.rs` has the effects of every input in every phase.
 //!
 //! | input | in phase | next phase |
@@ -92,10 +92,10 @@ use messages::limits::JOBS_PER_PEER_MAX;
 use messages::peer_session::{Ended, Input, LinkLoss, Seed, Verdict};
 use messages::ports::{stream, transport};
 use messages::request_proxy::{self, NotOpened};
-use messages::wire::latest::{ControlFrame, Deny, Hello, Load};
+use messages::wire::latest::{ControlFrame, Deny, Load};
 use messages::{
-    Address, Credential, Job, Label, LinkId, Message, Mono, NetworkId, Now, Refusal, StreamId,
-    Wall, roster, router,
+    Address, Credential, Job, JobLevel, Label, LinkId, Message, Mono, NetworkId, Now, Refusal,
+    StreamId, Wall, roster, router,
 };
 use report::{Advertised, Report};
 use serde::{Deserialize, Serialize};
@@ -177,7 +177,7 @@ impl PeerSession {
             is_admitted,
             is_leaving: self.leave.is_leaving(),
             is_fresh: self.live.is_fresh(),
-            takes_options: self.links.handshake().peer_has(Hello::OPTIONS),
+            level: self.links.handshake().peer_level(),
         }
     }
 
@@ -326,7 +326,7 @@ impl PeerSession {
 
     /// The peer asks for a job. Only this side's Admit is required: the peer's own may still be on
     /// its way, because it travels on another stream.
-    fn on_inbound(&mut self, stream: StreamId, link: LinkId, job: Box<Job>, out: &mut Outbox) {
+    fn on_inbound(&mut self, stream: StreamId, link: LinkId, mut job: Box<Job>, out: &mut Outbox) {
         let (origin, model) = (self.seed.peer, job.model);
         let admits = matches!(self.phase(), Phase::Admitting | Phase::Active);
         // A job travels one hop: its origin is the peer itself.
@@ -340,6 +340,7 @@ impl PeerSession {
                 }
             }
             Ok(device) => {
+                job.options.peer_reads_usage = gate.level >= JobLevel::Tasks;
                 let (sink, limited) = (Sink::Stream(stream), self.streams.is_limited());
                 let job = inference_worker::Input::Job { sink, job, limited };
                 out.tell(Message::Worker(device, job));

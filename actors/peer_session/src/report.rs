@@ -93,8 +93,9 @@ impl Advertised {
     /// first, and models last.
     fn serves(&self) -> List<ModelAdvert, MODELS_MAX> {
         let is_cut = self.capabilities.hardware.is_empty() && self.models.len() >= CUT_FROM;
+        let detailed = |advert: ModelAdvert| self.with_details(advert);
         if !is_cut {
-            return self.models.clone();
+            return List::truncated(self.models.iter().cloned().map(detailed));
         }
         let is_new = |offer: &&ModelAdvert| {
             let mut known = self.models.iter();
@@ -112,7 +113,18 @@ impl Advertised {
                 ..advert.clone()
             }
         };
-        List::truncated(self.models.iter().map(whole).chain(offers.cloned()))
+        let all = self.models.iter().map(whole).chain(offers.cloned());
+        List::truncated(all.map(detailed))
+    }
+
+    /// A message without room drops the details of models first. The model's own record has them.
+    fn with_details(&self, mut advert: ModelAdvert) -> ModelAdvert {
+        if !advert.details.are_known()
+            && let Some(offer) = self.offers.iter().find(|it| it.model == advert.model)
+        {
+            advert.details.clone_from(&offer.details);
+        }
+        advert
     }
 }
 

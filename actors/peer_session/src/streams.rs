@@ -4,7 +4,8 @@ use kernel::{Awaited, Reasons};
 use messages::limits::JOBS_PER_PEER_MAX;
 use messages::request_proxy::NotOpened;
 use messages::{
-    Accepting, DeviceId, Job, Micros, ModelId, Mono, Options, Refusal, RequestId, StreamId,
+    Accepting, DeviceId, Job, JobLevel, Micros, ModelId, Mono, Options, Refusal, RequestId,
+    StreamId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -40,8 +41,8 @@ pub(crate) struct Gate {
     pub(crate) is_leaving: bool,
     /// Whether the peer was heard lately, and hears this node.
     pub(crate) is_fresh: bool,
-    /// Whether the peer takes jobs with options.
-    pub(crate) takes_options: bool,
+    /// Which jobs the peer takes.
+    pub(crate) level: JobLevel,
 }
 
 impl Streams {
@@ -59,13 +60,13 @@ impl Streams {
         } else if gate.is_leaving {
             kernel::sometimes!(true, "session: a job is to go out while it leaves");
             Err(NotOpened::Refused(Refusal::Draining))
-        } else if !gate.takes_options && job.options.are_needed() {
+        } else if gate.level < JobLevel::of(&job.prompt, &job.options) {
             Err(NotOpened::Outdated)
         } else if is_full || !gate.is_fresh {
             kernel::sometimes!(true, "session: a job is to go to a silent or full peer");
             Err(why_not_opened(is_full))
         } else {
-            if !gate.takes_options {
+            if gate.level == JobLevel::Plain {
                 // The prompt repeats the options that are left, or the model does without them.
                 job.options = Options::default();
             }

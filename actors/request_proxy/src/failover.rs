@@ -9,8 +9,8 @@ use messages::ports::gateway;
 use messages::request_proxy::{Failure, Flow, GaveUp, NotOpened};
 use messages::router::{Choice, EXCLUDED_MAX, Loss, NoRoute, Outcome, Query, Via};
 use messages::{
-    Address, DailyLimit, EndReason, Job, JobId, Label, Message, Micros, Mono, Refusal, Sampling,
-    StreamId, inference_worker, peer_session, router,
+    Address, DailyLimit, EndReason, Job, JobId, JobLevel, Label, Message, Micros, Mono, Prompt,
+    Refusal, Sampling, StreamId, inference_worker, peer_session, router,
 };
 
 impl RequestProxy {
@@ -41,7 +41,7 @@ impl RequestProxy {
             resumable,
             exclude: self.search.excluded(now, suspected),
             context_above: self.length_known(),
-            options: self.seed.options.are_needed(),
+            level: self.level(),
             media: self.seed.options.media.kind(),
             wish: self.seed.wish,
             turn: turn(&self.seed),
@@ -49,6 +49,10 @@ impl RequestProxy {
             answer: self.seed.max_tokens,
             waits_at: None,
         }
+    }
+
+    fn level(&self) -> JobLevel {
+        JobLevel::of(&self.seed.prompt, &self.seed.options)
     }
 
     /// The job has no slot, or its provider wants the slot back: asks whether another has one free.
@@ -137,50 +141,61 @@ impl RequestProxy {
                 self.begin(now, *choice, out);
             }
             Ok(_) => self.found_nobody(now, Why::Lost, out),
-            Err(NoRoute::Busy { retry_after_ms }) => {
+            Err(why) => self.on_no_route(now, why, out),
+        }
+    }
+
+    fn on_no_route(&mut self, now: Mono, why: NoRoute, out: &mut Outbox) {
+        match why {
+            NoRoute::Busy { retry_after_ms } => {
                 self.found_nobody(now, Why::Busy(retry_after_ms), out);
             }
-            Err(_) if self.has_nothing_to_wait_for() => {
+            _ if self.has_nothing_to_wait_for() => {
                 self.give_up(GaveUp::NoneLeft, out);
             }
-            Err(NoRoute::NotMember(network)) if self.phase.attempt().is_none() => {
+            NoRoute::NotMember(network) if self.phase.attempt().is_none() => {
                 kernel::sometimes!(
                     true,
                     "request: its model's network has no place for this node"
                 );
                 self.fail(Failure::NotMember(network), out);
             }
-            Err(NoRoute::Removed) if self.attempts > 0 && self.phase.attempt().is_none() => {
+            NoRoute::Removed if self.attempts > 0 && self.phase.attempt().is_none() => {
                 kernel::sometimes!(true, "request: its only provider was removed");
                 self.give_up(GaveUp::Removed, out);
             }
-            Err(why) if self.is_model_unknown(&why) => {
+            why if self.is_model_unknown(&why) => {
                 kernel::sometimes!(true, "request: nobody knows the model");
                 self.fail(Failure::UnknownModel, out);
             }
-            Err(NoRoute::Outdated) if self.attempts == 0 => {
+            NoRoute::Outdated if self.attempts == 0 => {
                 kernel::sometimes!(true, "request: only older releases serve the model");
                 self.fail(Failure::Unsupported(Label::truncated(OUTDATED)), out);
             }
-            Err(NoRoute::Unwanted) if self.attempts == 0 => {
+            NoRoute::Unwanted if self.attempts == 0 => {
                 self.fail(Failure::Unsupported(Label::truncated(UNWANTED)), out);
             }
-            Err(
-                NoRoute::NoneLeft
-                | NoRoute::UnknownModel
-                | NoRoute::Outdated
-                | NoRoute::Removed
-                | NoRoute::Unwanted,
-            ) if self.exceeded.is_some() && self.first.is_none() => {
+            NoRoute::NoneLeft
+            | NoRoute::UnknownModel
+            | NoRoute::Outdated
+            | NoRoute::Removed
+            | NoRoute::Unwanted
+                if self.exceeded.is_some() && self.first.is_none() =>
+            {
                 let (context, prompt) = self.exceeded.unwrap_or_default();
                 self.fail(Failure::ContextExceeded { context, prompt }, out);
             }
+            NoRoute::NoneLeft | NoRoute::Outdated | NoRoute::Unwanted
+                if self.unable.is_some() && self.phase.attempt().is_none() =>
+            {
+                self.give_up(GaveUp::NoneLeft, out);
+            }
             // The providers that are left out gave the reason themselves.
-            Err(NoRoute::NoneLeft | NoRoute::Outdated | NoRoute::Unwanted) => {
+            NoRoute::NoneLeft | NoRoute::Outdated | NoRoute::Unwanted => {
                 self.found_nobody(now, self.search.why, out);
             }
             // The model was known: its providers are gone.
-            Err(NoRoute::UnknownModel | NoRoute::NotMember(_) | NoRoute::Removed) => {
+            NoRoute::UnknownModel | NoRoute::NotMember(_) | NoRoute::Removed => {
                 self.found_nobody(now, Why::Lost, out);
             }
         }
@@ -280,6 +295,11 @@ impl RequestProxy {
                 self.exceeded = self.exceeded.max(Some((context, prompt)));
                 Loss::TooShort
             }
+            // Servers behind nodes differ in what they can do with models of one name.
+            Refusal::Unsupported(why) if fresh && self.level() == JobLevel::Tasks => {
+                self.unable = Some(why);
+                Loss::Unfit
+            }
             Refusal::Unsupported(why) if fresh => {
                 self.end_attempt(Outcome::Served, false, out);
                 return self.fail(Failure::Unsupported(Label::truncated(&why)), out);
@@ -293,7 +313,10 @@ impl RequestProxy {
             // A provider whose engine starts again serves nothing for a moment.
             Refusal::NoModel => Loss::NoModel,
             Refusal::NotAdmitted => Loss::NotAdmitted,
-            Refusal::EngineFailed(_) => Loss::EngineFailed,
+            Refusal::EngineFailed(error) => {
+                self.engine_error = Some(error).filter(|it| !it.is_empty());
+                Loss::EngineFailed
+            }
             Refusal::Draining => Loss::Leaving,
             Refusal::TooSlow if self.full => Loss::TooSlow,
             Refusal::TooSlow => Loss::Failed,
@@ -323,6 +346,9 @@ impl RequestProxy {
         };
         let (via, has_replied) = (attempt.via, attempt.has_replied());
         let (wait, goes_on) = exclusion_after(loss);
+        if matches!(loss, Loss::Failed | Loss::Severed | Loss::Silent) {
+            self.engine_error = None;
+        }
         self.search.rule_out(now, via, wait);
         if self.handover.is_underway() {
             return self.fall_back(now, loss, goes_on, out);
@@ -384,10 +410,21 @@ impl RequestProxy {
         if let Some(failure) = self.limits.failure().filter(|_| self.first.is_none()) {
             return self.fail(failure, out);
         }
+        let has_only_refusals = self.first.is_none() && self.engine_error.is_none();
+        if let Some(why) = self.unable.take().filter(|_| has_only_refusals)
+            && self.search.retry_after_ms().is_none()
+        {
+            return self.fail(Failure::Unsupported(Label::truncated(&why)), out);
+        }
         kernel::sometimes!(true, "request: it gives up");
-        let failure = self
-            .search
-            .failure(!self.log.is_empty(), self.attempts, why);
+        let failure = match self.search.retry_after_ms().filter(|_| self.log.is_empty()) {
+            Some(retry_after_ms) => Failure::Busy { retry_after_ms },
+            None => Failure::ProvidersLost {
+                attempts: self.attempts,
+                why,
+                engine_error: self.engine_error.take(),
+            },
+        };
         let busy = matches!(failure, Failure::Busy { .. });
         kernel::sometimes!(busy, "request: all providers are full for too long");
         self.fail(failure, out);
@@ -416,6 +453,7 @@ impl RequestProxy {
     pub(crate) fn progress(&mut self, now: Mono) {
         self.quiet = now;
         self.expires = Some(now + self.seed.silence);
+        self.engine_error = None;
         self.search.forget();
     }
 
@@ -447,6 +485,10 @@ impl RequestProxy {
     fn job(&self, choice: &Choice, span: u64) -> Job {
         let seed = &self.seed;
         let expect = self.first.as_ref().map(|(accepted, _)| accepted.prompt);
+        let mut prompt = seed.prompt.clone();
+        if let Prompt::Infill(infill) = &mut prompt {
+            infill.tokens = (!self.log.is_empty()).then(|| self.prompt_tokens());
+        }
         Job {
             id: JobId {
                 origin: seed.me,
@@ -455,7 +497,7 @@ impl RequestProxy {
             },
             trace: seed.trace.under(span),
             model: choice.advert.model,
-            prompt: seed.prompt.clone(),
+            prompt,
             template_time: seed.arrived,
             sampling: Sampling {
                 temperature_e6: seed.temperature_e6,

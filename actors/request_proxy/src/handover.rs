@@ -94,6 +94,7 @@ impl RequestProxy {
             JobReply::Accepted(_)
             | JobReply::Beacon(_)
             | JobReply::Reused(_)
+            | JobReply::Usage(_)
             | JobReply::Waits(_)
             | JobReply::Limited(_) => {}
         }

@@ -139,10 +139,11 @@ use handover::Handover;
 use kernel::{Ctx, Deadline, Entropy, How, Machine, Outbox, Signal, View};
 use limits::Limits;
 use log::Log;
+use messages::limits::REASON_BYTES_MAX;
 use messages::ports::{gateway, stream};
 use messages::request_proxy::{Failure, GaveUp, Input, Seed};
 use messages::wire::latest::Accepted;
-use messages::{Address, EndReason, Message, ModelAdvert, Mono, Now, Usage, router};
+use messages::{Address, EndReason, Label, Message, ModelAdvert, Mono, Now, Usage, router};
 use router::{Loss, Outcome};
 use search::{ProviderSearch, Question, Why};
 use serde::{Deserialize, Serialize};
@@ -179,6 +180,12 @@ pub struct RequestProxy {
     first: Option<(Accepted, ModelAdvert)>,
     /// How many of the prompt's tokens that provider does not need to read again.
     reused: u32,
+    /// The counts of the server behind the provider, which replace this request's own.
+    reported: Option<Usage>,
+    /// What an engine has said of its failure since the last token.
+    engine_error: Option<Label<REASON_BYTES_MAX>>,
+    /// Why a provider cannot rerank or complete code in the middle. Another one may.
+    unable: Option<Label<REASON_BYTES_MAX>>,
     /// The longest context that was too short for the request, and how many tokens its prompt has.
     exceeded: Option<(u32, u32)>,
     limits: Limits,
@@ -259,6 +266,9 @@ impl RequestProxy {
             suspicions: 0,
             first: None,
             reused: 0,
+            reported: None,
+            engine_error: None,
+            unable: None,
             exceeded: None,
             limits: Limits::default(),
             handover: Handover::default(),
@@ -293,11 +303,11 @@ impl RequestProxy {
         self.end_attempt(Outcome::Served, cancel, out);
         self.deliver_all(out);
         let prompt = self.prompt_tokens();
-        let usage = Usage {
+        let usage = self.reported.unwrap_or_else(|| Usage {
             prompt,
             completion: self.log.len(),
             cached: self.reused.min(prompt),
-        };
+        });
         let (request, resumption) = (self.seed.request, self.log.resumption());
         let finished = gateway::Command::Finished {
             request,

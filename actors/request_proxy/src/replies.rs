@@ -20,6 +20,7 @@ impl RequestProxy {
             // What a later provider of the same answer has read before saves its client nothing.
             JobReply::Reused(reused) if self.log.is_empty() => self.reused = reused.tokens,
             JobReply::Reused(_) => {}
+            JobReply::Usage(report) => self.reported = Some(report.usage),
             JobReply::Waits(_) => self.on_waits(now, out),
             JobReply::Limited(limited) => self.on_limited(now, limited.limit, out),
         }
@@ -55,6 +56,7 @@ impl RequestProxy {
             return self.lose(now, Loss::Rejected, out);
         }
         attempt.accept(now, accepted.compute);
+        self.reported = None;
         // The search's time keeps running, because the provider may do no more.
         *question = None;
         let advert = attempt.advert.clone();

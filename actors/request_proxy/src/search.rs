@@ -1,7 +1,6 @@
 //! The search for a provider: which ones not to ask, when to ask again, and when to give up.
 
 use kernel::Deadline;
-use messages::request_proxy::{Failure, GaveUp};
 use messages::router::{EXCLUDED_MAX, Via};
 use messages::{List, Micros, Mono};
 use serde::{Deserialize, Serialize};
@@ -138,11 +137,11 @@ impl ProviderSearch {
         Deadline::at(at, "there is no provider")
     }
 
-    /// What the client is told in the end.
-    pub(crate) const fn failure(&self, has_tokens: bool, attempts: u32, why: GaveUp) -> Failure {
+    /// When to ask again, if the search has found every provider full.
+    pub(crate) const fn retry_after_ms(&self) -> Option<u32> {
         match self.why {
-            Why::Busy(retry_after_ms) if !has_tokens => Failure::Busy { retry_after_ms },
-            Why::Busy(_) | Why::Lost => Failure::ProvidersLost { attempts, why },
+            Why::Busy(retry_after_ms) => Some(retry_after_ms),
+            Why::Lost => None,
         }
     }
 

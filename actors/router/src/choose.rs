@@ -238,7 +238,7 @@ fn bar(query: &Query, via: Via, report: &Report, advert: &ModelAdvert) -> Option
     let is_quiet = report.contact == Contact::Quiet;
     let mute = query.resumable && !advert.compute.resumable;
     let short = advert.context <= query.context_above;
-    let outdated = query.options && !report.options;
+    let outdated = query.level > report.level;
     let is_text_only = query.media.is_some_and(|it| !advert.lineage.takes(it));
     kernel::sometimes!(excluded, "router: a provider is excluded");
     kernel::sometimes!(!report.is_fresh(), "router: a provider is silent");
@@ -325,7 +325,7 @@ fn best_of<'a>(
             };
             add(others, *via, why);
             ranked.left_out += 1;
-            outdated += u32::from(query.options && !provider.report.options);
+            outdated += u32::from(query.level > provider.report.level);
             unwanted += u32::from(why == WhyNot::Unwanted);
             is_full |= why == WhyNot::Full;
         }

@@ -36,7 +36,15 @@ pub(crate) struct Names {
 }
 
 /// Names in order, then ids; of one model this node's own advert comes first.
-type Rank = (Name, ModelId, Place, (Digest, bool));
+type Rank = (Name, ModelId, Place, Variant);
+
+/// What differs between the adverts of one model. Those with details come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Variant {
+    lacks_details: bool,
+    compute: Digest,
+    sees: bool,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Place {
@@ -114,7 +122,7 @@ impl Names {
                 *sees |= advert.lineage.sees;
                 *context = advert.context.max(*context);
                 // Some provider has it in memory.
-                if !known.compute.is_loaded() {
+                if !known.compute.is_loaded() && advert.compute.is_loaded() {
                     *known = advert;
                 }
             }
@@ -190,8 +198,12 @@ fn key(standing: Standing, advert: &ModelAdvert) -> (Name, Standing, ModelId) {
 }
 
 fn rank(place: Place, advert: &ModelAdvert) -> Rank {
-    let (name, compute) = (advert.name.clone(), advert.compute.digest);
-    (name, advert.model, place, (compute, advert.lineage.sees))
+    let variant = Variant {
+        lacks_details: !advert.details.are_known(),
+        compute: advert.compute.digest,
+        sees: advert.lineage.sees,
+    };
+    (advert.name.clone(), advert.model, place, variant)
 }
 
 /// The name, cut where both have no room, and the digits, which are never cut.

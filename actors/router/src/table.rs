@@ -9,8 +9,8 @@ use messages::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
 use messages::router::{Contact, PeerState, Via};
 use messages::wire::latest::Load;
 use messages::{
-    Accepting, Address, DeviceId, Label, List, Micros, ModelAdvert, ModelId, Mono, NetworkId,
-    NodeId, Pace, Paces,
+    Accepting, Address, DeviceId, JobLevel, Label, List, Micros, ModelAdvert, ModelId, Mono,
+    NetworkId, NodeId, Pace, Paces,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,8 +64,8 @@ pub(crate) struct Report {
     pub(crate) standing: Standing,
     /// Whether its owner lets members use it, or have one job at a time.
     pub(crate) accepting: Accepting,
-    /// Whether it takes jobs with options.
-    pub(crate) options: bool,
+    /// Which jobs it takes.
+    pub(crate) level: JobLevel,
     load: Load,
     /// Jobs of ours that its session counts.
     in_flight: u32,
@@ -177,7 +177,7 @@ impl Table {
             paces: state.paces,
             standing: Standing::Current,
             accepting: state.accepting,
-            options: state.options,
+            level: state.level,
             load: state.load,
             in_flight: state.in_flight,
             rtt: state.rtt,
@@ -201,7 +201,7 @@ impl Table {
             paces,
             standing: Standing::Current,
             accepting: Accepting::Available,
-            options: true,
+            level: JobLevel::Tasks,
             load,
             in_flight: 0,
             rtt: Micros::ZERO,

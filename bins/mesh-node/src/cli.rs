@@ -6,6 +6,7 @@ pub(crate) use household::{By, Invite, Keys, LimitCommand, Remove};
 
 use crate::file::{below_home, read_collector};
 use crate::llama::Llama;
+use crate::units;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::net::SocketAddr;
@@ -151,8 +152,8 @@ pub(crate) enum Command {
     LendMemory {
         /// For all members together, as in 20GiB: of the GPUs, if there are any. `off` lends none,
         /// and deletes the parts of models that were fetched.
-        #[arg(value_name = "SIZE|off")]
-        size: Option<String>,
+        #[arg(value_name = "SIZE|off", num_args = 0..=2)]
+        size: Vec<String>,
     },
     /// Show or set how much this computer gives a person in a day.
     #[command(
@@ -446,12 +447,6 @@ pub(crate) struct Console {
     pub(crate) open: bool,
 }
 
-/// Reads an address. Names are none: a node asks no resolver.
-pub(crate) fn read_address(text: &str) -> Result<SocketAddr, String> {
-    let wanted = "write an IP address and a port from 0 to 65535, for example 127.0.0.1:9337";
-    text.parse().map_err(|_| wanted.to_owned())
-}
-
 fn rate(text: &str) -> Result<u32, String> {
     let wanted = "write tokens per second as a whole number, for example 50";
     text.parse().map_err(|_| wanted.to_owned())
@@ -475,14 +470,14 @@ pub(crate) struct Serve {
     pub(crate) join: Vec<String>,
     /// Where the OpenAI-compatible API listens [default: 127.0.0.1:9337, or the port in
     /// MESH_API_PORT].
-    #[arg(long, value_name = "ADDR", value_parser = read_address)]
+    #[arg(long, value_name = "ADDR", value_parser = units::http_address)]
     pub(crate) api: Option<SocketAddr>,
     /// Where the management API listens [default: 127.0.0.1:3131, or the port in
     /// MESH_CONSOLE_PORT].
-    #[arg(long, value_name = "ADDR", value_parser = read_address)]
+    #[arg(long, value_name = "ADDR", value_parser = units::http_address)]
     pub(crate) console: Option<SocketAddr>,
     /// Where peers connect, UDP; repeat for more [default: every interface, IPv4 and IPv6].
-    #[arg(long, value_name = "ADDR", value_parser = read_address)]
+    #[arg(long, value_name = "ADDR", value_parser = units::address)]
     pub(crate) listen: Vec<SocketAddr>,
     /// A relay for this node's own network, as mesh-relay printed it; repeat for more, four at
     /// most. Members who do not reach each other meet there. `public` chooses the public relays of

@@ -83,7 +83,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Leave { network, yes } => owners::leave(&home?, network.as_deref(), yes)?,
         Command::Pause => rules::pause(&home?, true)?,
         Command::Resume => rules::pause(&home?, false)?,
-        Command::LendMemory { size } => rules::lend_memory(&home?, size.as_deref())?,
+        Command::LendMemory { size } => rules::lend_memory(&home?, &size)?,
         Command::Limit(arguments) => rules::limit(&home?, &arguments)?,
         Command::Keys(command) => rules::keys(&home?, &command)?,
         Command::Usage { days, by } => usage::show(&home?, days, &by)?,
@@ -198,9 +198,10 @@ fn node_of(home: &Path, text: &str) -> Result<NodeId> {
     if let Ok(node) = text.to_lowercase().parse() {
         return Ok(node);
     }
-    let (_, snapshot) = client(home).snapshot().with_context(|| {
-        format!("{text} is not a whole node id, and the connected nodes cannot be listed")
-    })?;
+    let node::commands::NodeStatus { snapshot, .. } =
+        client(home).snapshot().with_context(|| {
+            format!("{text} is not a whole node id, and the connected nodes cannot be listed")
+        })?;
     let members = snapshot.members().flat_map(|(_, fact)| &fact.members);
     let peers = snapshot.peers().map(|(_, peer, _)| peer);
     let all = peers.chain(members.map(|it| it.node));
@@ -229,16 +230,8 @@ fn identity(path: &Path) -> Result<Output> {
     Ok(Output::new(json!({ "node": node }), [node]))
 }
 
-/// The seconds in a span like `90s`, `30m`, `12h`, `7d`.
+/// The seconds in a span like `90s`, `30min`, `7 days`. A number alone could mean any of these.
 fn seconds(text: &str) -> Option<u64> {
-    let unit = text.chars().last()?;
-    let secs = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3_600,
-        'd' => 86_400,
-        _ => return None,
-    };
-    let count: u64 = text[..text.len() - 1].parse().ok()?;
-    count.checked_mul(secs)
+    let has_unit = text.contains(char::is_alphabetic);
+    crate::units::seconds(text).ok().filter(|_| has_unit)
 }

@@ -2,7 +2,7 @@
 
 use crate::commands::client;
 use crate::file::variable;
-use hub::{Kept, Owner, Places, Settings};
+use hub::{LocalModel, Owner, Places, Settings};
 use messages::model_name::Quantization;
 use node::commands::Error;
 use std::env::home_dir;
@@ -70,13 +70,13 @@ pub(crate) fn reference_of(home: &Path, named: &str) -> Result<Option<String>, E
         return Ok(Some(named.to_owned()));
     }
     let client = client(home);
-    let mut shelf = client.models_on_disk();
+    let mut local = client.models_on_disk();
     // What another program downloads must not take a model from a node that serves it.
-    let is_own = |model: &Kept| matches!(model.owner, Owner::MeshNode | Owner::User);
-    if shelf.find(named, &endpoint()).into_iter().any(is_own) {
-        shelf.models.retain(is_own);
+    let is_own = |model: &LocalModel| matches!(model.owner, Owner::MeshNode | Owner::User);
+    if local.find(named, &endpoint()).into_iter().any(is_own) {
+        local.models.retain(is_own);
     }
     Ok(client
-        .resolve(&shelf, named, Quantization::Any)?
-        .map(Kept::reference))
+        .resolve(&local, named, Quantization::Any)?
+        .map(LocalModel::reference))
 }

@@ -1,13 +1,11 @@
 //! What the user says of llama.cpp: flags, and the table `llama` of config.toml.
 
-use crate::file::one_or_more;
+use crate::units;
 use clap::Args;
 use node::commands::{bytes_of, composed};
 use node::{Helpers, InUse, LlamaSettings, ModelSettings};
-use serde::de::{Error, Unexpected, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
 
 #[cfg(test)]
 mod tests;
@@ -33,26 +31,24 @@ const OF_MODELS: usize = KEYS.len() - 2;
 #[serde(default)]
 pub(crate) struct Llama {
     /// How many threads compute [default: this machine's cores].
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
     pub(crate) threads: Option<u32>,
     /// The most tokens that a request and its answer may have together [default: what the model and
     /// the memory allow].
-    #[arg(long, value_name = "TOKENS")]
+    #[arg(long, value_name = "TOKENS", value_parser = units::context)]
     pub(crate) context: Option<u32>,
     /// How many requests each model answers at once; further ones wait [default: 32].
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
     pub(crate) parallel: Option<u32>,
     /// How many layers of each model go on a GPU, if the program was built for GPUs [default: all].
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
     pub(crate) gpu_layers: Option<u32>,
     /// A GPU to use, by its name in `mesh-node devices`; repeat for more [default: all].
     #[arg(long = "device", value_name = "NAME")]
-    #[serde(deserialize_with = "one_or_more")]
     pub(crate) devices: Vec<String>,
     /// Memory of each device for models and running requests together, as in 6GiB [default: what is
     /// free on a graphics card; of the main memory half of what the models leave free].
     #[arg(long, value_name = "SIZE", value_parser = bytes)]
-    #[serde(deserialize_with = "some_bytes")]
     pub(crate) memory: Option<u64>,
     /// Make an answer that another node continues byte-identical to an unbroken one, if both nodes
     /// have the same build, processor and settings. This costs most of the speed when several
@@ -62,12 +58,10 @@ pub(crate) struct Llama {
     /// Split the largest model over this computer and a member's, who allows it with `lend-memory`:
     /// a person or a computer, as `members` shows them. Repeat for those who take over first.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    #[serde(deserialize_with = "one_or_more")]
     pub(crate) with: Vec<String>,
     /// Free an engine's memory after so long without a request, as in 10min; the next request loads
     /// the model again [default: models stay in memory].
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
-    #[serde(deserialize_with = "some_seconds")]
+    #[arg(long, value_name = "TIME", value_parser = units::seconds)]
     pub(crate) idle_unload: Option<u64>,
     /// What holds for single models instead, by their names.
     #[arg(skip)]
@@ -85,20 +79,13 @@ pub(crate) struct OfModel {
     parallel: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     gpu_layers: Option<u32>,
-    #[serde(
-        deserialize_with = "one_or_more",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     devices: Vec<String>,
-    #[serde(deserialize_with = "some_bytes")]
     #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     exact: Option<bool>,
-    #[serde(
-        deserialize_with = "one_or_more",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     with: Vec<String>,
 }
 
@@ -271,52 +258,6 @@ const OF_DRIVERS: [&str; 9] = [
 ];
 
 /// A size in a flag or in the file.
-fn bytes(text: &str) -> Result<u64, String> {
+pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     bytes_of(text).ok_or_else(|| "write a size, for example 6GiB".to_owned())
-}
-
-/// A time, as people write it: 10min, 5m, 90 s, 1h, or a plain number of seconds.
-fn seconds(text: &str) -> Result<u64, String> {
-    let text = text.trim();
-    let end = text.find(|c: char| !c.is_ascii_digit());
-    let (number, unit) = text.split_at(end.unwrap_or(text.len()));
-    let factor = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "s" | "sec" => Some(1),
-        "m" | "min" => Some(60),
-        "h" => Some(3_600),
-        _ => None,
-    };
-    let number = number.parse::<u64>().ok().zip(factor);
-    let seconds = number.and_then(|(number, factor)| number.checked_mul(factor));
-    let seconds = seconds.filter(|seconds| *seconds <= u64::from(u32::MAX));
-    seconds.ok_or_else(|| "write a time, for example 10min".to_owned())
-}
-
-fn some_bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
-    from.deserialize_any(Quantity(bytes, "a size, for example \"6GiB\""))
-        .map(Some)
-}
-
-fn some_seconds<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
-    from.deserialize_any(Quantity(seconds, "a time, for example \"10min\""))
-        .map(Some)
-}
-
-/// A number, or a text with a unit, and what is expected.
-struct Quantity(fn(&str) -> Result<u64, String>, &'static str);
-
-impl Visitor<'_> for Quantity {
-    type Value = u64;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.1)
-    }
-
-    fn visit_str<E: Error>(self, text: &str) -> Result<u64, E> {
-        (self.0)(text).map_err(|_| E::invalid_value(Unexpected::Str(text), &self))
-    }
-
-    fn visit_i64<E: Error>(self, number: i64) -> Result<u64, E> {
-        u64::try_from(number).map_err(|_| E::invalid_value(Unexpected::Signed(number), &self))
-    }
 }

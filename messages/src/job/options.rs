@@ -2,7 +2,7 @@
 
 use crate::bounded::{List, TooLong};
 use crate::limits::{BIASES_MAX, FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
-use crate::{Media, Text, TokenId};
+use crate::{Media, Prompt, Text, TokenId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -33,6 +33,37 @@ pub struct Options {
     pub variables: Text,
     /// Pictures or a recording. Only a provider whose model takes them is asked.
     pub media: Media,
+    /// Whether the asking peer has announced that it reads the reply `Usage`. The provider's
+    /// session sets this; no frame carries it.
+    pub peer_reads_usage: bool,
+}
+
+/// Which jobs a node takes. Each level includes those before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum JobLevel {
+    /// Chats and raw texts without options.
+    #[default]
+    Plain,
+    /// Jobs with options.
+    Options,
+    /// Reranking, infill and the times of words.
+    Tasks,
+}
+
+impl JobLevel {
+    /// The lowest level that serves a job.
+    #[must_use]
+    pub fn of(prompt: &Prompt, options: &Options) -> Self {
+        if matches!(prompt, Prompt::Pair { .. } | Prompt::Infill(_))
+            || matches!(options.output, Output::Relevance | Output::Words)
+        {
+            Self::Tasks
+        } else if options.are_needed() {
+            Self::Options
+        } else {
+            Self::Plain
+        }
+    }
 }
 
 /// [`Options`] as a frame has them: nodes that know no media read this form.
@@ -51,6 +82,8 @@ pub(crate) struct OptionFields {
     variables: Text,
     #[serde(skip)]
     media: Media,
+    #[serde(skip)]
+    peer_reads_usage: bool,
 }
 
 /// What an answer consists of. It is always text, so that another provider can resume it.
@@ -67,6 +100,10 @@ pub enum Output {
     Embedding,
     /// The ids of the prompt's tokens, each on a line.
     Tokens,
+    /// How well the document of a [`Prompt::Pair`] matches its query: one decimal number.
+    Relevance,
+    /// A transcript whose lines have the times of their words.
+    Words,
 }
 
 /// The format of an answer's text, after the model's reasoning. A schema, a grammar or a list of

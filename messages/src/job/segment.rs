@@ -21,6 +21,30 @@ pub struct Segment {
     /// The words, in one line, with the blank before them if the language has one. Empty if the
     /// segment only tells the progress.
     pub text: String,
+    /// The words of the text in their order, if their times were asked for.
+    pub words: Vec<Word>,
+}
+
+/// One word of a segment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Word {
+    /// How many bytes of the segment's text it takes, with the blank before it.
+    pub bytes: usize,
+    /// When it begins.
+    pub start: u32,
+    /// When it ends.
+    pub end: u32,
+}
+
+impl Word {
+    fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.splitn(3, ',');
+        Some(Self {
+            bytes: numbers.next()?.parse().ok()?,
+            start: numbers.next()?.parse().ok()?,
+            end: numbers.next()?.parse().ok()?,
+        })
+    }
 }
 
 impl Segment {
@@ -30,7 +54,7 @@ impl Segment {
     /// Reads a line without its end.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
-        let mut fields = line.splitn(7, '\t');
+        let mut fields = line.splitn(8, '\t');
         Some(Self {
             start: fields.next()?.parse().ok()?,
             end: fields.next()?.parse().ok()?,
@@ -39,6 +63,18 @@ impl Segment {
             logprob_e3: fields.next()?.parse().ok()?,
             no_speech_e3: fields.next()?.parse().ok()?,
             text: fields.next()?.to_owned(),
+            words: (fields.next().unwrap_or_default().split_whitespace())
+                .map(Word::parse)
+                .collect::<Option<_>>()?,
+        })
+    }
+
+    /// Each word with its text. It ends at a word that is not a part of the text.
+    pub fn timed_words(&self) -> impl Iterator<Item = (&str, Word)> {
+        self.words.iter().scan(&*self.text, |rest, word| {
+            let (text, after) = rest.split_at_checked(word.bytes)?;
+            *rest = after;
+            Some((text, *word))
         })
     }
 }
@@ -46,11 +82,17 @@ impl Segment {
 impl fmt::Display for Segment {
     /// Its line, with the end.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = self.text.replace(char::is_control, " ");
+        // The length stays, because words are given by theirs.
+        let text = self.text.replace(|it: char| it.is_ascii_control(), " ");
         let (start, end, of, language) = (self.start, self.end, self.of, &self.language);
         let (logprob, no_speech) = (self.logprob_e3, self.no_speech_e3);
         write!(f, "{start}\t{end}\t{of}\t{language}\t")?;
-        writeln!(f, "{logprob}\t{no_speech}\t{text}")
+        write!(f, "{logprob}\t{no_speech}\t{text}")?;
+        for (index, Word { bytes, start, end }) in self.words.iter().enumerate() {
+            let separator = if index == 0 { '\t' } else { ' ' };
+            write!(f, "{separator}{bytes},{start},{end}")?;
+        }
+        writeln!(f)
     }
 }
 
@@ -66,5 +108,16 @@ mod tests {
         let text = " Grüß\nGott".to_owned();
         assert_eq!(Segment { text, ..read }.to_string(), format!("{line}\n"));
         assert_eq!(Segment::parse("0\t250\t6000\tgerman"), None);
+    }
+
+    #[test]
+    fn words_are_cut_out_of_the_text_and_never_out_of_a_character() {
+        let line = "0\t250\t6000\tgerman\t-310\t20\t Grüß Gott\t7,10,90 5,120,240";
+        let mut read = Segment::parse(line).unwrap();
+        assert_eq!(read.to_string(), format!("{line}\n"));
+        let words: Vec<_> = read.timed_words().map(|(it, at)| (it, at.end)).collect();
+        assert_eq!(words, [(" Grüß", 90), (" Gott", 240)]);
+        read.words[0].bytes = 4;
+        assert_eq!(read.timed_words().count(), 0);
     }
 }

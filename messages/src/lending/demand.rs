@@ -27,14 +27,18 @@ impl Demand {
     ) -> Self {
         let context = context.map_or(TOKENS_MAX as u64, u64::from);
         let answer = match options.output {
-            Output::Embedding | Output::Tokens => 0,
-            Output::Text | Output::Scores(_) => max_tokens.map_or(context, u64::from).min(context),
+            Output::Embedding | Output::Tokens | Output::Relevance => 0,
+            Output::Text | Output::Scores(_) | Output::Words => {
+                max_tokens.map_or(context, u64::from).min(context)
+            }
         };
         // No token is shorter than a byte.
         let text = prompt.len() as u64
             + match prompt {
                 Prompt::Chat(all) => TEMPLATE_TOKENS + MARKER_TOKENS * all.len() as u64,
                 Prompt::Raw(_) => MARKER_TOKENS,
+                Prompt::Pair { .. } => TEMPLATE_TOKENS,
+                Prompt::Infill(infill) => INFILL_TOKENS * (infill.files.len() as u64 + 1),
             };
         let (tokens, sound) = match options.media.kind() {
             None => ((text + answer).min(context), 0),
@@ -71,5 +75,7 @@ impl Demand {
 const TEMPLATE_TOKENS: u64 = 512;
 /// The markers around one message.
 const MARKER_TOKENS: u64 = 8;
+/// The markers around one file of a code completion.
+const INFILL_TOKENS: u64 = 32;
 /// Bytes of sound for each token: a second counts ten tokens, and has 750 bytes at 6 kbit/s.
 const SOUND_BYTES: u64 = 75;

@@ -2,7 +2,7 @@
 
 use crate::bounded::{Label, List};
 use crate::limits::{MODELS_MAX, REASON_BYTES_MAX};
-use crate::{Digest, EndReason, Job, JobId, ModelAdvert, Refusal, TokenPiece};
+use crate::{Digest, EndReason, Job, JobId, ModelAdvert, Refusal, TokenPiece, Usage};
 use serde::{Deserialize, Serialize};
 
 /// A command to an engine.
@@ -70,6 +70,13 @@ pub enum Event {
         job: JobId,
         /// How many of the prompt's tokens.
         tokens: u32,
+    },
+    /// Before a job's last token or its end: the counts of a server whose pieces are not tokens.
+    Usage {
+        /// The job.
+        job: JobId,
+        /// Its tokens.
+        usage: Usage,
     },
     /// Models that are being read, or wait for that: none of them is served yet. The next Ready or
     /// Loading replaces them.

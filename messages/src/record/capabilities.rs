@@ -1,7 +1,7 @@
 //! What a member publishes about itself, in its own record.
 
 use super::fields::{Field, decode_fields, encode_fields, field, value};
-use super::{Lineage, RecordError};
+use super::{Lineage, ModelDetails, RecordError};
 use crate::bounded::{Label, List};
 use crate::limits::{
     ADDRS_MAX, CAPABILITIES_BYTES_MAX, FEATURES_MAX, HARDWARE_MAX, MODELS_MAX, NAME_BYTES_MAX,
@@ -27,6 +27,10 @@ pub struct ModelAdvert {
     pub context: u32,
     /// Its family (`qwen2.5`), and what it was made for (`instruct`).
     pub lineage: Lineage,
+    /// What clients list about it. Records have it in a field of its own, and a node's status does
+    /// not have it: released programs decode this type.
+    #[serde(skip)]
+    pub details: Box<ModelDetails>,
 }
 
 /// Whether a node takes jobs of others.
@@ -210,6 +214,10 @@ impl Capabilities {
         fields.extend((!self.name.is_empty()).then(|| field(18, &self.name)));
         fields.extend((!self.title.name.is_empty()).then(|| field(19, &self.title)));
         fields.extend(sees.contains(&true).then(|| field(20, &sees)));
+        let details = loaded.iter().chain(&resting).map(|of| &*of.details);
+        let details: Vec<&ModelDetails> = details.collect();
+        let has_details = details.iter().any(|it| it.are_known());
+        fields.extend(has_details.then(|| field(21, &details)));
         encode_fields(&fields, CAPABILITIES_BYTES_MAX)
     }
 
@@ -220,15 +228,10 @@ impl Capabilities {
     /// Where the bytes are no list of fields at all, or too many bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut read = Self::default();
-        let mut llms: List<PlainAdvert, MODELS_MAX> = List::new();
-        let mut lineage: List<Lineage, MODELS_MAX> = List::new();
-        let mut resting: List<RestingAdvert, MODELS_MAX> = List::new();
-        let mut coming: List<ModelId, MODELS_MAX> = List::new();
-        let mut percents: List<u8, MODELS_MAX> = List::new();
-        let mut sees: List<bool, MODELS_MAX> = List::new();
+        let mut models = ModelFields::default();
         for Field { tag, body } in &decode_fields(bytes, CAPABILITIES_BYTES_MAX)? {
             match tag {
-                1 => llms = value(body),
+                1 => models.llms = value(body),
                 2 => read.asr = value(body),
                 3 => read.diarize = value(body),
                 4 => read.hardware = value(body),
@@ -238,19 +241,52 @@ impl Capabilities {
                 8 => read.app_version = value(body),
                 9 => read.features = value(body),
                 10 => read.addrs = value(body),
-                11 => lineage = value(body),
+                11 => models.lineage = value(body),
                 12 => read.relays = value(body),
                 13 => read.nostr = value(body),
-                14 => resting = value(body),
+                14 => models.resting = value(body),
                 15 => read.paces = value(body),
-                16 => coming = value(body),
-                17 => percents = value(body),
+                16 => models.coming = value(body),
+                17 => models.percents = value(body),
                 18 => read.name = value(body),
                 19 => read.title = value(body),
-                20 => sees = value(body),
+                20 => models.sees = value(body),
+                21 => models.details = value(body),
                 _ => {}
             }
         }
+        read.llms = List::truncated(models.adverts());
+        if read.paces.len() != read.llms.len() {
+            // They belong to other models.
+            read.paces = List::new();
+        }
+        Ok(read)
+    }
+}
+
+/// The fields of a record that describe its models.
+#[derive(Default)]
+struct ModelFields {
+    llms: List<PlainAdvert, MODELS_MAX>,
+    lineage: List<Lineage, MODELS_MAX>,
+    resting: List<RestingAdvert, MODELS_MAX>,
+    coming: List<ModelId, MODELS_MAX>,
+    percents: List<u8, MODELS_MAX>,
+    sees: List<bool, MODELS_MAX>,
+    details: List<ModelDetails, MODELS_MAX>,
+}
+
+impl ModelFields {
+    fn adverts(self) -> Vec<ModelAdvert> {
+        let Self {
+            llms,
+            mut lineage,
+            resting,
+            coming,
+            percents,
+            sees,
+            details,
+        } = self;
         if lineage.len() != llms.len() {
             // It belongs to other models.
             lineage = List::new();
@@ -262,6 +298,7 @@ impl Capabilities {
             compute,
             context,
             lineage: lineage.next().unwrap_or_default(),
+            details: Box::default(),
         };
         let resting = resting.into_iter();
         let resting = resting.map(|(model, name, context, lineage)| ModelAdvert {
@@ -273,16 +310,15 @@ impl Capabilities {
             },
             context,
             lineage,
+            details: Box::default(),
         });
         let mut all: Vec<ModelAdvert> = llms.into_iter().map(whole).chain(resting).collect();
         if sees.len() == all.len() {
             (all.iter_mut().zip(sees)).for_each(|(model, sees)| model.lineage.sees = sees);
         }
-        read.llms = List::truncated(all);
-        if read.paces.len() != read.llms.len() {
-            // They belong to other models.
-            read.paces = List::new();
+        if details.len() == all.len() {
+            (all.iter_mut().zip(details)).for_each(|(model, details)| *model.details = details);
         }
-        Ok(read)
+        all
     }
 }

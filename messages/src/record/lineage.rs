@@ -49,6 +49,8 @@ impl From<Written> for Lineage {
 impl Lineage {
     /// The mode of models that turn texts into vectors.
     pub const EMBEDDING: &'static str = "embedding";
+    /// The mode of models that score documents for a query.
+    pub const RERANK: &'static str = "rerank";
     /// The mode of models that turn speech into text.
     pub const TRANSCRIPTION: &'static str = "transcription";
 
@@ -97,6 +99,18 @@ impl Lineage {
     #[must_use]
     pub fn embeds(&self) -> bool {
         *self.mode == *Self::EMBEDDING
+    }
+
+    /// Whether a model of such lineage scores documents, and writes no text.
+    #[must_use]
+    pub fn reranks(&self) -> bool {
+        *self.mode == *Self::RERANK
+    }
+
+    /// Whether a model of such lineage continues texts and answers chats.
+    #[must_use]
+    pub fn writes(&self) -> bool {
+        !self.embeds() && !self.reranks() && !self.hears()
     }
 
     /// Whether this text of a client means a model of such lineage.

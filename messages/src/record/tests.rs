@@ -14,6 +14,7 @@ fn advert(n: u8) -> ModelAdvert {
         },
         context: 4_096,
         lineage: Lineage::new("tiny", if n == 1 { "chat" } else { "code" }),
+        details: Box::default(),
     }
 }
 
@@ -365,4 +366,30 @@ fn sight_reaches_members_and_consoles_and_changes_no_mode_for_released_nodes() {
     assert!(!value.windows(5).any(|bytes| bytes == b"image"));
     let told = postcard::to_stdvec(&llms[1]).unwrap();
     assert_eq!(crate::read_whole(&told).as_ref(), Some(&llms[1]));
+}
+
+#[test]
+fn details_reach_members_with_their_own_model_and_leave_a_status_as_it_was_released() {
+    let model = |n, compute, file_bytes| ModelAdvert {
+        compute,
+        details: Box::new(ModelDetails {
+            file_bytes,
+            ..ModelDetails::default()
+        }),
+        ..advert(n)
+    };
+    let (resting, loaded) = (
+        model(1, Compute::NOT_LOADED, 10),
+        model(2, advert(2).compute, 20),
+    );
+    let all = Capabilities {
+        llms: List::truncated([resting.clone(), loaded.clone()]),
+        ..Capabilities::default()
+    };
+    let read = Capabilities::decode(&all.encode().unwrap()).unwrap();
+    assert_eq!(read.llms.to_vec(), [loaded.clone(), resting]);
+    assert_eq!(
+        postcard::to_stdvec(&loaded),
+        postcard::to_stdvec(&advert(2))
+    );
 }

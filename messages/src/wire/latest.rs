@@ -9,7 +9,8 @@ pub use super::v1::gossip::{
     payload_bytes,
 };
 pub use super::v1::job::{
-    ARRIVING, Accepted, Beacon, End, JobReply, JobRequest, Limited, Refused, Reused, Waits,
+    ARRIVING, Accepted, Beacon, End, JobReply, JobRequest, Limited, Refused, Reused, UsageReport,
+    Waits,
 };
 pub use super::v1::preface::{Preface, Purpose, network_tag};
 pub use super::v1::{ALPN, EXPORTER_LABEL, VERSION};

@@ -45,6 +45,15 @@ pub struct Client {
     pub(crate) computer: Option<Arc<Computer>>,
 }
 
+/// A running node as it is.
+#[derive(Clone, Debug)]
+pub struct NodeStatus {
+    /// Who it is, and where it listens.
+    pub about: About,
+    /// What its actors report.
+    pub snapshot: Snapshot,
+}
+
 impl Client {
     /// A client that reaches the node of this home through its control socket.
     #[must_use]
@@ -123,7 +132,7 @@ impl Client {
     }
 
     /// The running node as it is.
-    pub fn snapshot(&self) -> Result<(About, Snapshot), Error> {
+    pub fn snapshot(&self) -> Result<NodeStatus, Error> {
         let inspect = Request::Inspect {
             types: Address::TYPES,
             after: None,
@@ -138,7 +147,8 @@ impl Client {
         let Response::Status(about, snapshot) = answer? else {
             return Err(Error::OtherAnswer);
         };
-        Ok((about, *snapshot))
+        let snapshot = *snapshot;
+        Ok(NodeStatus { about, snapshot })
     }
 
     /// Looks at the running node until something is found, for so long at most.
@@ -148,7 +158,7 @@ impl Client {
         find: impl Fn(NodeId, &Snapshot) -> Option<T>,
     ) -> Result<Option<T>, Error> {
         for _ in 0..time.as_millis() / POLL.as_millis() {
-            let (about, snapshot) = self.snapshot()?;
+            let NodeStatus { about, snapshot } = self.snapshot()?;
             if let Some(found) = find(about.node, &snapshot) {
                 return Ok(Some(found));
             }

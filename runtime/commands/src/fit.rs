@@ -7,7 +7,7 @@ use crate::models::ModelRow;
 use crate::outcome::Outcome;
 use driver_llama::gguf::{Header, read_header};
 use driver_llama::plan::{Capacity, LlamaSettings, memory_limit};
-use hub::Kept;
+use hub::LocalModel;
 use serde::Serialize;
 use std::io::BufReader;
 
@@ -71,7 +71,7 @@ impl Client {
                 LlamaSettings::default(),
             ),
         };
-        let fit = |model: &Kept| {
+        let fit = |model: &LocalModel| {
             let fit = capacity.fit(&header_of(model)?, model.bytes, &settings);
             Some(ModelFit {
                 model: model.into(),
@@ -101,7 +101,7 @@ impl Client {
     }
 }
 
-fn header_of(model: &Kept) -> Option<Header> {
+fn header_of(model: &LocalModel) -> Option<Header> {
     let file = std::fs::File::open(&model.path).ok()?;
     let length = file.metadata().ok()?.len();
     read_header(BufReader::new(file), length).ok()

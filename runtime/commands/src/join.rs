@@ -58,7 +58,8 @@ impl Client {
         let text = ticket_of(code.trim_start_matches('\u{feff}').trim())?;
         let grant = Ticket::parse(&text).ok().map(|ticket| ticket.grant.grant);
         let is_invitation = grant.as_ref().is_some_and(|it| it.mark() != Mark::Plain);
-        let (about, snapshot) = self.snapshot().ok().unzip();
+        let status = self.snapshot().ok();
+        let (about, snapshot) = status.map(|it| (it.about, it.snapshot)).unzip();
         let is_member = |it: &Grant| self.is_member(snapshot.as_ref(), it.network());
         let was_member = grant.as_ref().is_some_and(is_member);
         // A ticket would take from a co-owner what it is, and a join ends the network's sessions.
@@ -135,7 +136,7 @@ impl Client {
                 (is_named && !models_in(it).is_empty()).then_some(())
             })?;
         }
-        let (network, (_, snapshot)) = (self.network(id)?, self.snapshot()?);
+        let (network, snapshot) = (self.network(id)?, self.snapshot()?.snapshot);
         let mut facts = snapshot.networks().filter(|(of, _)| *of == id && !reached);
         Ok(Meeting {
             refused: facts.find_map(|(_, fact)| fact.refused.as_deref().map(str::to_owned)),

@@ -29,7 +29,7 @@ mod tickets;
 mod usage;
 
 pub use chat_link::ChatLinks;
-pub use client::{Client, ConfigError, ConfigFile, lock_home, now};
+pub use client::{Client, ConfigError, ConfigFile, NodeStatus, lock_home, now};
 pub use error::Error;
 pub use fit::{Advised, Computer, Fits, ModelFit};
 pub use invite::{Code, Invitation, check_code, random_digits};

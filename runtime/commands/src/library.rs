@@ -34,12 +34,14 @@ impl Client {
         Ok(answer? == Reply::Done)
     }
 
-    /// Has a running node let go of a file. Returns whether it has left it out of `served` too.
+    /// Has a running node let go of a file. Returns whether its library keeps `served`: then
+    /// nobody else may write that file.
     pub(crate) fn release(&self, name: &str, file: &Path) -> Result<bool, Error> {
         let path = real_path(file).display().to_string();
         match self.ask_library(library::Request::Unload(path))? {
-            Some(Err(Refusal::NotFound(_) | Refusal::NoEngine)) => Ok(false),
-            Some(answer) => Ok(answer? == Reply::Done),
+            Some(Err(Refusal::NoEngine)) => Ok(false),
+            Some(Ok(_) | Err(Refusal::NotFound(_))) => Ok(true),
+            Some(Err(refusal)) => Err(refusal.into()),
             None => {
                 let (model, is_loaded) = (name.to_owned(), false);
                 // A node of an earlier release refuses a model that it does not have.
@@ -64,7 +66,7 @@ impl Client {
         if let Some(found) = self.ask_library(library::Request::Find(name.to_owned()))? {
             return Ok(matches!(found, Ok(_) | Err(Refusal::Ambiguous { .. })));
         }
-        let (_, snapshot) = self.snapshot()?;
+        let snapshot = self.snapshot()?.snapshot;
         let mut files = snapshot.devices().flat_map(|(id, _)| snapshot.files(id));
         let name = name.split('@').next().unwrap_or(name);
         Ok(files.any(|file| is_spelling_of(name, &file.name)))

@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::outcome::Outcome;
 use driver_llama::{BUILTIN, locate, name_of, real_path};
 use driver_store::served;
-use hub::{Kept, Owner, Shelf, is_busy};
+use hub::{LocalModel, LocalModels, Owner, is_busy};
 use messages::library;
 use messages::model_name::{Quantization, Unresolved};
 use serde::Serialize;
@@ -32,8 +32,8 @@ pub struct ModelRow {
     pub repository: Option<String>,
 }
 
-impl From<&Kept> for ModelRow {
-    fn from(model: &Kept) -> Self {
+impl From<&LocalModel> for ModelRow {
+    fn from(model: &LocalModel) -> Self {
         Self {
             name: model.name.clone(),
             bytes: model.bytes,
@@ -74,8 +74,8 @@ pub struct Deleted {
 impl Client {
     /// The models that this home and other programs keep.
     #[must_use]
-    pub fn models_on_disk(&self) -> Shelf {
-        Shelf::look(&self.home, &self.places)
+    pub fn models_on_disk(&self) -> LocalModels {
+        LocalModels::look(&self.home, &self.places)
     }
 
     /// The models that the node has, or would have at its start.
@@ -100,22 +100,22 @@ impl Client {
 
     /// Those on the disk and these too, which may be served by their paths.
     #[must_use]
-    pub fn models_with(&self, served: &[Served]) -> Shelf {
-        let mut shelf = self.models_on_disk();
+    pub fn models_with(&self, served: &[Served]) -> LocalModels {
+        let mut local = self.models_on_disk();
         for Served { name, file } in served.iter().cloned() {
-            shelf.add(name, file);
+            local.add(name, file);
         }
-        shelf
+        local
     }
 
-    /// The one model on a shelf that a name means, if any.
+    /// The one model on this disk that a name means, if any.
     pub fn resolve<'a>(
         &self,
-        shelf: &'a Shelf,
+        local: &'a LocalModels,
         named: &str,
         quantization: Quantization,
-    ) -> Result<Option<&'a Kept>, Error> {
-        match shelf.resolve(named, &self.hub, quantization) {
+    ) -> Result<Option<&'a LocalModel>, Error> {
+        match local.resolve(named, &self.hub, quantization) {
             Ok(model) => Ok(Some(model)),
             Err(Unresolved::NotFound) => Ok(None),
             Err(Unresolved::Ambiguous(choices)) => {
@@ -126,9 +126,13 @@ impl Client {
     }
 
     /// The only model that a name or a path means.
-    pub fn find_model<'a>(&self, shelf: &'a Shelf, named: &str) -> Result<&'a Kept, Error> {
-        let found = self.resolve(shelf, named, Quantization::Named)?;
-        let found = found.or_else(|| shelf.at(&std::path::absolute(named).ok()?));
+    pub fn find_model<'a>(
+        &self,
+        local: &'a LocalModels,
+        named: &str,
+    ) -> Result<&'a LocalModel, Error> {
+        let found = self.resolve(local, named, Quantization::Named)?;
+        let found = found.or_else(|| local.at(&std::path::absolute(named).ok()?));
         found.ok_or_else(|| Error::NoModel(named.to_owned()))
     }
 
@@ -137,12 +141,12 @@ impl Client {
         if named == BUILTIN {
             return Ok(Some(named.to_owned()));
         }
-        let shelf = self.models_on_disk();
-        let on_shelf = self.resolve(&shelf, named, Quantization::Any)?;
+        let local = self.models_on_disk();
+        let on_disk = self.resolve(&local, named, Quantization::Any)?;
         Ok(match locate(named, &self.home) {
             Ok(_) if named.contains('=') => Some(named.to_owned()),
             Ok(path) => Some(path.display().to_string()),
-            Err(_) => on_shelf.map(Kept::reference),
+            Err(_) => on_disk.map(LocalModel::reference),
         })
     }
 
@@ -171,13 +175,13 @@ impl Client {
         if named == BUILTIN {
             return Err(Error::BuiltIn);
         }
-        let (mut shelf, unfinished) = (
+        let (mut local, unfinished) = (
             self.models_with(&self.served()),
-            Shelf::unfinished(&self.home),
+            LocalModels::unfinished(&self.home),
         );
-        (shelf.models).retain(|model| unfinished.iter().all(|it| it.path != model.path));
-        shelf.models.splice(..0, unfinished);
-        let model = self.find_model(&shelf, named)?;
+        (local.models).retain(|model| unfinished.iter().all(|it| it.path != model.path));
+        local.models.splice(..0, unfinished);
+        let model = self.find_model(&local, named)?;
         let name = model.name.clone();
         if model.is_being_downloaded() {
             return Err(Error::Downloading(name));
@@ -186,17 +190,17 @@ impl Client {
             return Err(Error::NotDownloaded { name, owner, path });
         }
         // A node that has it in memory lets it go first.
-        let is_unserved = self.release(&name, &model.path)?;
+        let has_library = self.release(&name, &model.path)?;
         for file in model.files() {
             delete_file(&file).map_err(Error::file(&file))?;
         }
         self.offer(&name);
-        if !is_unserved {
+        if !has_library {
             let is_it = |line: &str| real_path(Path::new(line)) == real_path(&model.path);
             let list = self.home.join(platform::home::SERVED);
             served::remove(&self.home, is_it).map_err(Error::file(&list))?;
         }
-        delete_folder(&shelf, model);
+        delete_folder(&local, model);
         Ok(Outcome::new(Deleted {
             removed: name,
             bytes: model.bytes,
@@ -218,9 +222,9 @@ fn delete_file(file: &Path) -> io::Result<()> {
 }
 
 /// Deletes the folder of a model that was the last one in it.
-fn delete_folder(shelf: &Shelf, model: &Kept) {
+fn delete_folder(local: &LocalModels, model: &LocalModel) {
     let folder = model.path.parent();
-    let mut others = shelf.models.iter().filter(|it| it.path != model.path);
+    let mut others = local.models.iter().filter(|it| it.path != model.path);
     // What was copied from members has no repository, and a folder for each model.
     let is_last = !others.any(|it| match model.repo {
         Some(_) => it.repo == model.repo && it.owner == model.owner,

@@ -1,5 +1,6 @@
 //! The names that users give to computers, persons and networks.
 
+use crate::NodeStatus;
 use crate::client::Client;
 use crate::error::Error;
 use crate::outcome::{Done, Outcome};
@@ -64,7 +65,7 @@ impl Client {
 
     /// The names that the running node has in its own network.
     fn called(&self) -> Result<Called, Error> {
-        let (about, snapshot) = self.snapshot()?;
+        let NodeStatus { about, snapshot } = self.snapshot()?;
         let own = snapshot.networks().find(|(_, it)| it.owner == about.node);
         let me = self.network(own.ok_or(Error::NoNetwork)?.0)?.me;
         Ok(Called {

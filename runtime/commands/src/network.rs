@@ -1,5 +1,6 @@
 //! The networks and members of the running node, as users name them.
 
+use crate::NodeStatus;
 use crate::client::Client;
 use crate::error::Error;
 use crate::names::composed;
@@ -59,7 +60,7 @@ impl Client {
         if let Some(text) = named {
             return self.network(self.network_id(text)?);
         }
-        let (about, snapshot) = self.snapshot()?;
+        let NodeStatus { about, snapshot } = self.snapshot()?;
         let open = snapshot.networks().filter(|(_, it)| it.label.is_empty());
         let open = open.filter(|(_, it)| it.refused.is_none() || it.is_duplicate());
         let (own, joined): (Vec<_>, Vec<_>) = open.partition(|(_, it)| it.owner == about.node);
@@ -95,7 +96,7 @@ impl Client {
         }
         let text = text.to_owned();
         let snapshot = match self.snapshot().map_err(Box::new) {
-            Ok((_, snapshot)) => snapshot,
+            Ok(status) => status.snapshot,
             Err(why) => return Err(Error::NoNetworkId { text, why }),
         };
         let all = snapshot.networks().map(|(id, _)| id);
@@ -106,7 +107,7 @@ impl Client {
     /// Checks that a text fits one network alone. The owner of another network chooses its name,
     /// and could take one that fits better than the one that is meant.
     pub fn ensure_one_network(&self, text: &str) -> Result<(), Error> {
-        let Ok((_, snapshot)) = self.snapshot() else {
+        let Ok(NodeStatus { snapshot, .. }) = self.snapshot() else {
             return Ok(());
         };
         let (names, all) = (snapshot.names(), snapshot.networks().map(|(id, _)| id));

@@ -1,5 +1,6 @@
 //! The rules for what a node lends: its pause, its memory and its daily limits.
 
+use crate::NodeStatus;
 use crate::client::{Client, lock_home};
 use crate::error::Error;
 use crate::names::name_of;
@@ -209,7 +210,7 @@ impl Client {
         if [Account::GUESTS, Account::UNNAMED].contains(&&**name) {
             return None;
         }
-        let Ok((_, snapshot)) = self.snapshot() else {
+        let Ok(NodeStatus { snapshot, .. }) = self.snapshot() else {
             return Some(format!(
                 "The node is not running, so the name {name} was not checked."
             ));
@@ -242,11 +243,11 @@ fn account_of(person: &str) -> Result<Name, Error> {
     })
 }
 
-/// Bytes, as people write them: 6GiB, 6 GB, 6g, 500M, or a plain number.
+/// Bytes, as people write them: 6GiB, 6 GB, 1.5g, 500M, or a plain number.
 #[must_use]
 pub fn bytes_of(text: &str) -> Option<u64> {
     let text = text.trim();
-    let end = text.find(|c: char| !c.is_ascii_digit());
+    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.' && c != ',');
     let (number, unit) = text.split_at(end.unwrap_or(text.len()));
     let shift = match unit.trim().to_ascii_lowercase().as_str() {
         "" | "b" => 0,
@@ -256,7 +257,14 @@ pub fn bytes_of(text: &str) -> Option<u64> {
         "t" | "tb" | "tib" => 40,
         _ => return None,
     };
-    let size = number.parse::<u64>().ok()?.checked_mul(1 << shift);
+    let (whole, hundredths) = match number.split_once(['.', ',']) {
+        None => (number, 0),
+        // Three digits may be thousands, and a byte has no parts.
+        Some((_, fraction)) if !(1..=2).contains(&fraction.len()) || shift == 0 => return None,
+        Some((whole, fraction)) => (whole, format!("{fraction:0<2}").parse::<u64>().ok()?),
+    };
+    let size = whole.parse::<u64>().ok()?.checked_mul(1 << shift);
+    let size = size?.checked_add((hundredths << shift) / 100);
     // TOML has no larger numbers.
     size.filter(|size| i64::try_from(*size).is_ok())
 }

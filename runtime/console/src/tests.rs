@@ -202,6 +202,7 @@ fn a_model_of_this_node_is_unloaded_and_loaded_again() {
     for (state, is_loaded) in [(ModelState::Loaded, true), (ModelState::Unloaded, false)] {
         let mut model = model();
         let files = List::truncated([ModelFact {
+            unloads_at: None,
             name: Label::truncated("smol"),
             state,
             text: Label::default(),

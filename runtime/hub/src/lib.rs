@@ -1,14 +1,14 @@
 //! Models from a hub, and those that other programs keep on this disk.
 //!
-//! | file         | what it holds                                                      |
-//! |--------------|--------------------------------------------------------------------|
-//! | `listing`    | the models among the files of a repository                         |
-//! | `choice`     | which of them suits a computer                                     |
-//! | `client`     | questions to the hub                                               |
-//! | `fetcher`    | the downloader's driver                                            |
-//! | `standalone` | the downloader and its driver in the process of a command          |
-//! | `part`       | a file that is underway, and its digests                           |
-//! | `shelf`      | models on this disk: downloaded ones, and those of other programs  |
+//! | file           | what it holds                                                      |
+//! | -------------- | ------------------------------------------------------------------ |
+//! | `listing`      | the models among the files of a repository                         |
+//! | `choice`       | which of them suits a computer                                     |
+//! | `client`       | questions to the hub                                               |
+//! | `fetcher`      | the downloader's driver                                            |
+//! | `standalone`   | the downloader and its driver in the process of a command          |
+//! | `part`         | a file that is underway, and its digests                           |
+//! | `local_models` | models on this disk: downloaded ones, and those of other programs  |
 //!
 //! Packets go to the hub that the user's own command or environment names, and to hosts that it
 //! redirects to. The user's token goes to the hub alone, and passes no machine.
@@ -17,17 +17,17 @@ mod choice;
 mod client;
 mod fetcher;
 mod listing;
+mod local_models;
 mod part;
-mod shelf;
 mod standalone;
 #[cfg(test)]
 mod tests;
 
 pub use client::{Hub, HubError, Settings};
 pub use fetcher::{Fetcher, FetcherConfig};
+pub use local_models::{LocalModel, LocalModels, Owner, Places};
 pub use messages::model_name::{HubName, Pick};
 pub use part::is_busy;
-pub use shelf::{Kept, Owner, Places, Shelf};
 pub use standalone::{Members, pull};
 
 /// A size as users read it.

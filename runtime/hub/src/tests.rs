@@ -1,7 +1,7 @@
 //! The hub's habits, from a server on loopback: redirects to another host, ranges, cut connections,
 //! refusals.
 
-use crate::{FetcherConfig, Hub, Members, Owner, Places, Settings, Shelf, pull};
+use crate::{FetcherConfig, Hub, LocalModels, Members, Owner, Places, Settings, pull};
 use data_encoding::HEXLOWER;
 use messages::NodeId;
 use messages::downloader::{Downloaded, Failure, Providers, Status, Wanted};
@@ -245,7 +245,7 @@ fn two_commands_share_one_download_and_an_earlier_part_counts() {
     let (server, folder) = (repository(usize::MAX, digest()), Folder::new("shared"));
     let part = folder.put(&format!("{FILE}.part"), "");
     fs::write(&part, &content()[..2_500_000]).unwrap();
-    let unfinished = Shelf::unfinished(&folder.0).remove(0);
+    let unfinished = LocalModels::unfinished(&folder.0).remove(0);
     assert_eq!(
         (&*unfinished.name, unfinished.bytes),
         ("Smol-Q8_0", 2_500_000)
@@ -292,7 +292,7 @@ fn nothing_begins_that_the_disk_cannot_hold() {
     let folder = Folder::new("huge");
     let why = server.pull(&folder, &mut |_| {}).unwrap_err().to_string();
     assert!(why.contains("B free"), "{why}");
-    assert_eq!(Shelf::unfinished(&folder.0), []);
+    assert_eq!(LocalModels::unfinished(&folder.0), []);
 }
 
 #[test]
@@ -311,10 +311,10 @@ fn a_download_that_is_refused_or_cut_between_its_files_is_no_model() {
         server.pull(&folder, &mut |_| {}),
         Err(Failure::Hub(_))
     ));
-    assert_eq!(Shelf::unfinished(&folder.0), []);
+    assert_eq!(LocalModels::unfinished(&folder.0), []);
     folder.put("models/hub/org/big/big-00001-of-00002.gguf", "12");
     folder.put("models/hub/org/big/big-00002-of-00002.gguf.part", "3");
-    assert_eq!(Shelf::unfinished(&folder.0)[0].bytes, 3);
+    assert_eq!(LocalModels::unfinished(&folder.0)[0].bytes, 3);
     let config = FetcherConfig {
         home: folder.0.clone(),
         ..FetcherConfig::default()
@@ -328,7 +328,9 @@ fn a_model_whose_projector_is_under_way_is_being_downloaded() {
     let folder = Folder::new("projector");
     folder.put("models/hub/org/a/a-Q4_0.gguf", "1");
     let part = fs::File::open(folder.put("models/hub/org/a/mmproj-a.gguf.part", "1")).unwrap();
-    let model = Shelf::look(&folder.0, &Places::default()).models.remove(0);
+    let model = LocalModels::look(&folder.0, &Places::default())
+        .models
+        .remove(0);
     assert!(!model.is_being_downloaded());
     part.lock().unwrap();
     assert!(model.is_being_downloaded());
@@ -393,7 +395,7 @@ fn a_refusal_says_what_to_do() {
 
 #[test]
 fn models_of_other_programs_are_found_by_their_names() {
-    let folder = Folder::new("shelf");
+    let folder = Folder::new("local");
     let digest = "ab".repeat(32);
     let manifest = json!({ "layers": [
         { "mediaType": "application/vnd.ollama.image.template", "digest": "sha256:00" },
@@ -421,14 +423,14 @@ fn models_of_other_programs_are_found_by_their_names() {
         llama_cpp: place("cpp"),
         hub: place("hub"),
     };
-    let shelf = Shelf::look(&folder.0.join("home"), &places);
+    let local = LocalModels::look(&folder.0.join("home"), &places);
     let found = |text: &str| {
-        let found = shelf.find(text, Hub::ENDPOINT).into_iter();
+        let found = local.find(text, Hub::ENDPOINT).into_iter();
         found
             .map(|it| (&*it.name, it.owner, it.bytes))
             .collect::<Vec<_>>()
     };
-    assert_eq!(shelf.models.len(), 7, "{:?}", shelf.models);
+    assert_eq!(local.models.len(), 7, "{:?}", local.models);
     assert_eq!(found("llama3.2"), [("llama3.2", Owner::Ollama, 7)]);
     assert_eq!(found("llama3.2:3b"), [("llama3.2:3b", Owner::Ollama, 7)]);
     assert_eq!(
@@ -440,10 +442,10 @@ fn models_of_other_programs_are_found_by_their_names() {
     assert_eq!(found("Big"), [("Big", Owner::Hub, 5)]);
     assert_eq!(found("own.gguf"), [("own", Owner::User, 1)]);
     assert_eq!(found("org/Smol-GGUF"), [("Smol-Q8_0", Owner::MeshNode, 1)]);
-    let llama = shelf.find("llama3.2:3b", Hub::ENDPOINT)[0];
+    let llama = local.find("llama3.2:3b", Hub::ENDPOINT)[0];
     assert_eq!(llama.reference(), format!("llama3.2:3b={}", blob.display()));
-    assert_eq!(shelf.find("big", Hub::ENDPOINT)[0].files().len(), 2);
-    let none = Shelf::look(Path::new("nowhere"), &Places::default());
+    assert_eq!(local.find("big", Hub::ENDPOINT)[0].files().len(), 2);
+    let none = LocalModels::look(Path::new("nowhere"), &Places::default());
     assert!(none.models.is_empty());
 }
 
@@ -515,11 +517,11 @@ fn draft_files_on_the_disk_are_no_models() {
         ..Places::default()
     };
     let home = folder.0.join("home");
-    let shelf = Shelf::look(&home, &places);
-    let names: Vec<&str> = shelf.models.iter().map(|it| &*it.name).collect();
+    let local = LocalModels::look(&home, &places);
+    let names: Vec<&str> = local.models.iter().map(|it| &*it.name).collect();
     assert_eq!(names, ["a-Q4_0", "d-MTP-Q4_0"]);
     assert_eq!(
         driver_llama::downloads(&home),
-        [shelf.models[0].path.clone()]
+        [local.models[0].path.clone()]
     );
 }

@@ -28,6 +28,7 @@ pub fn advert() -> ModelAdvert {
         },
         context: CONTEXT_TOKENS,
         lineage: Lineage::new("scripted", "text"),
+        details: Box::default(),
     }
 }
 
@@ -46,6 +47,7 @@ pub fn plain(number: u8, name: &str) -> ModelAdvert {
         compute: Compute::default(),
         context: 1_024,
         lineage: Lineage::default(),
+        details: Box::default(),
     }
 }
 

@@ -13,6 +13,10 @@ pub struct Meter {
     of: (ModelId, NodeId),
     attempt: u32,
     phase: Phase,
+    /// The pieces of the answer so far. Each has at least one token.
+    pieces: u64,
+    /// The tokens that were counted so far, reported or not.
+    counted: Used,
     unreported: Used,
     reported_at: Wall,
     asked_to_move: Option<Wall>,
@@ -44,6 +48,8 @@ impl Meter {
             of: (job.model, peer),
             attempt: job.id.attempt,
             phase: Phase::Queued,
+            pieces: 0,
+            counted: Used::default(),
             unreported: Used::default(),
             reported_at: Wall::default(),
             asked_to_move: None,
@@ -91,8 +97,12 @@ impl Meter {
                 prompt_tokens: accepted.prompt_tokens.into(),
                 ..Used::REQUEST
             };
+            self.counted = self.unreported;
         } else if let JobReply::Tokens(batch) = reply {
-            self.unreported.answer_tokens += batch.tokens.len() as u64;
+            self.pieces += batch.tokens.len() as u64;
+            self.count_up_to(0, self.pieces);
+        } else if let JobReply::Usage(report) = reply {
+            self.count_up_to(report.usage.prompt.into(), report.usage.completion.into());
         }
         if reply.is_last() {
             return Metered {
@@ -119,6 +129,16 @@ impl Meter {
         Metered {
             report: is_due.then(|| self.report(false)),
             request_to_move: should_move.then_some(JobReply::Waits(Waits { attempt })),
+        }
+    }
+
+    /// Raises the counts. The ledger takes nothing back, so an estimate that was too high stays.
+    fn count_up_to(&mut self, prompt: u64, answer: u64) {
+        let prompt = prompt.saturating_sub(self.counted.prompt_tokens);
+        let answer = answer.saturating_sub(self.counted.answer_tokens);
+        for used in [&mut self.counted, &mut self.unreported] {
+            used.prompt_tokens += prompt;
+            used.answer_tokens += answer;
         }
     }
 

@@ -1,8 +1,15 @@
 //! A document's text, as Markdown.
 
+mod annotations;
+mod fonts;
+mod legacy;
+mod office;
+mod pdf;
+mod text;
+
 use crate::guarded;
 use anydoc::{ConvertError, Format};
-use encoding_rs::{Encoding, WINDOWS_1252};
+use std::collections::BTreeSet;
 
 /// What a model can read of a document.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,15 +26,16 @@ pub struct Document {
 /// A sentence for the sender.
 pub fn read_document(bytes: &[u8], most: usize) -> Result<Document, String> {
     let mut document = guarded("document", || match Format::from_bytes(bytes) {
-        Some(Format::Pdf) => pdf(bytes),
-        Some(format) => Ok(Document {
-            text: anydoc::to_markdown_bytes(bytes, format).map_err(why)?,
-            left_out: vec![PICTURES.to_owned()],
-        }),
-        None => text(bytes),
+        Some(Format::Pdf) => pdf::read(bytes),
+        Some(format) if bytes.starts_with(b"PK") => office::read(bytes, format),
+        Some(format) => legacy::read(bytes, format),
+        None => text::read(bytes),
     })?;
     if document.text.trim().is_empty() {
-        return Err(NO_TEXT.to_owned());
+        return Err(match &document.left_out[..] {
+            [] => "the document has no text".to_owned(),
+            lost => format!("{NO_TEXT} {}: send its pages as pictures", lost.join("; ")),
+        });
     }
     let all = document.text.len();
     if all > most {
@@ -42,54 +50,40 @@ pub fn read_document(bytes: &[u8], most: usize) -> Result<Document, String> {
     Ok(document)
 }
 
-fn pdf(bytes: &[u8]) -> Result<Document, String> {
-    let mut left_out = vec![PICTURES.to_owned()];
-    let text = match anydoc::to_markdown_bytes(bytes, Format::Pdf) {
-        Err(ConvertError::NeedsOcr { pages, page_count }) => {
-            left_out.push(format!(
-                "{} of {page_count} pages, which are scans",
-                pages.len()
-            ));
-            let read = pdf_inspector::extract_pages_markdown_mem(bytes, None);
-            let pages = read.map_err(|_| DAMAGED)?.pages.into_iter();
-            let texts = pages.filter(|it| !it.needs_ocr).map(|it| it.markdown);
-            texts.collect::<Vec<_>>().join("\n\n")
+impl Document {
+    /// Adds text from outside the body under a heading. A text that repeats is added once.
+    fn add_section(&mut self, title: &str, texts: impl IntoIterator<Item = String>) {
+        let mut seen = BTreeSet::new();
+        let texts = texts.into_iter().map(|text| text.trim().to_owned());
+        let texts = texts.filter(|text| !text.is_empty() && seen.insert(text.clone()));
+        let texts: Vec<String> = texts.collect();
+        if !texts.is_empty() {
+            self.text.truncate(self.text.trim_end().len());
+            self.text += &format!("\n\n## {title}\n\n{}\n", texts.join("\n\n"));
         }
-        Err(ConvertError::Unsupported(_)) => String::new(),
-        text => text.map_err(why)?,
-    };
-    Ok(Document { text, left_out })
-}
-
-/// A text in UTF-8, in an encoding that its first bytes name, or in that of Western Windows.
-fn text(bytes: &[u8]) -> Result<Document, String> {
-    let mut left_out = Vec::new();
-    let text = match (Encoding::for_bom(bytes), std::str::from_utf8(bytes)) {
-        (Some((encoding, _)), _) => encoding.decode(bytes).0,
-        (None, Ok(text)) => text.into(),
-        (None, Err(_)) => {
-            left_out.push("perhaps some letters, because it is not in UTF-8".to_owned());
-            WINDOWS_1252.decode(bytes).0
-        }
-    };
-    if text.contains('\0') {
-        return Err(UNKNOWN.to_owned());
     }
-    let text = text.replace("\r\n", "\n");
-    Ok(Document { text, left_out })
+
+    /// Notes that so many things of a kind are not in the text.
+    fn leave_out(&mut self, count: usize, what: &str) {
+        match count {
+            0 => {}
+            1 => self.left_out.push(format!("1 {what}")),
+            _ => self.left_out.push(format!("{count} {what}s")),
+        }
+    }
 }
 
 fn why(error: ConvertError) -> &'static str {
     if matches!(error, ConvertError::Encrypted) {
-        "the document has a password: send a copy without one"
+        PASSWORD
     } else if matches!(error, ConvertError::ResourceLimit { .. }) {
-        "the document is too large once it is unpacked"
+        TOO_LARGE
     } else {
         DAMAGED
     }
 }
 
-const PICTURES: &str = "its pictures and layout";
-const UNKNOWN: &str = "the file is no PDF, office file or text";
-const NO_TEXT: &str = "the document has no text: send scanned pages as pictures";
+const PASSWORD: &str = "the document has a password: send a copy without one";
+const TOO_LARGE: &str = "the document is too large once it is unpacked";
+const NO_TEXT: &str = "the document has no readable text, only";
 const DAMAGED: &str = "the document is damaged or incomplete";

@@ -1,4 +1,4 @@
-//! A picture's pixels, as its sender sees them: upright, and on white.
+//! A picture's pixels, as its sender sees them: upright, and on a background on which it shows.
 
 use crate::guarded;
 use image::metadata::Orientation;
@@ -49,7 +49,7 @@ pub fn read_picture(bytes: &[u8]) -> Result<Picture, String> {
         if image.width().max(image.height()) > SIDE_MAX {
             image = image.thumbnail(SIDE_MAX, SIDE_MAX);
         }
-        let image = on_white(image);
+        let image = flattened(image);
         Ok(Picture {
             width: image.width(),
             height: image.height(),
@@ -107,21 +107,62 @@ fn check_size((width, height): (u32, u32)) -> Result<(), &'static str> {
     }
 }
 
-/// Transparent pixels are often black, and so is the text on them.
-fn on_white(image: DynamicImage) -> RgbImage {
+/// Models take no transparency, and the colour of transparent pixels means nothing.
+fn flattened(image: DynamicImage) -> RgbImage {
     if !image.color().has_alpha() {
         return image.into_rgb8();
     }
     let image = image.into_rgba8();
-    let mut white = RgbImage::new(image.width(), image.height());
-    for (shown, pixel) in white.pixels_mut().zip(image.pixels()) {
-        let [red, green, blue, alpha] = pixel.0;
-        let mixed = |part: u8| 255 - (u16::from(255 - part) * u16::from(alpha) / 255) as u8;
+    let background = u16::from(background(&image));
+    let mut flat = RgbImage::new(image.width(), image.height());
+    for (shown, pixel) in flat.pixels_mut().zip(image.pixels()) {
+        let [red, green, blue, alpha] = pixel.0.map(u16::from);
+        let mixed = |part: u16| ((part * alpha + background * (255 - alpha)) / 255) as u8;
         shown.0 = [red, green, blue].map(mixed);
     }
-    white
+    flat
 }
 
+/// White, unless light parts touch the transparent ones: then the first shade on which all show, or
+/// the one that hides least.
+fn background(image: &RgbaImage) -> u8 {
+    let (mut all, mut hidden) = (0_u64, BACKGROUNDS.map(|shade| (0_u64, shade)));
+    let pixels = image.as_raw().as_chunks::<4>().0;
+    let width = image.width() as usize;
+    for (at, [red, green, blue, alpha]) in pixels.iter().enumerate() {
+        let around = [
+            at.wrapping_sub(width),
+            at.wrapping_sub(1),
+            at,
+            at + 1,
+            at + width,
+        ];
+        if *alpha == 0
+            || !around
+                .iter()
+                .any(|it| pixels.get(*it).is_some_and(|it| it[3] < 255))
+        {
+            continue;
+        }
+        let luma = (3 * u32::from(*red) + 6 * u32::from(*green) + u32::from(*blue)) / 10;
+        let weight = u64::from(*alpha);
+        all += weight;
+        for (hidden, shade) in &mut hidden {
+            *hidden += weight * u64::from(luma.abs_diff(u32::from(*shade)) < CONTRAST_MIN);
+        }
+    }
+    let specks = (all / 50).min(SPECK_PIXELS * 255);
+    let least = hidden
+        .into_iter()
+        .min_by_key(|(hidden, _)| specks.max(*hidden));
+    least.map_or(255, |(_, shade)| shade)
+}
+
+const BACKGROUNDS: [u8; 5] = [255, 0, 128, 180, 75];
+/// Fewer pixels than a small letter has may vanish.
+const SPECK_PIXELS: u64 = 16;
+/// A shape that differs less in brightness from its background is hard to read.
+const CONTRAST_MIN: u32 = 64;
 /// The 50 megapixels of a phone's largest usual setting, with room to spare: 256 MB of memory.
 const PIXELS_MAX: u64 = 64_000_000;
 /// No model looks at more, and each would scale the rest down more slowly.

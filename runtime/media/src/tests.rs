@@ -1,5 +1,8 @@
 //! Files of other people's encoders (`samples/make.sh`), whole and damaged.
 
+mod documents;
+mod sound;
+
 use super::*;
 use bytes::Bytes;
 use image::{ImageFormat, Rgba, RgbaImage};
@@ -9,6 +12,8 @@ const PICTURES: &str = "upright.png upright.webp upright.gif turned.jpg turned.h
 const TONES: &str =
     "tone.wav tone.mp3 tone.m4a safari.mp4 chromium.webm tone.opus tone.ogg tone.flac";
 const DOCUMENTS: &str = "letter.docx letter.pdf";
+const MORE_DOCUMENTS: &str =
+    "more/margins.doc more/margins.rtf more/margins.xls more/margins.xlsx more/standard-fonts.pdf";
 
 fn sample(name: &str) -> Vec<u8> {
     std::fs::read(format!("{}/samples/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
@@ -42,6 +47,27 @@ fn what_is_transparent_is_white_and_a_long_side_is_scaled() {
     assert_eq!(clear.unwrap().pixels, [255; 3]);
     let long = read_picture(&png(&RgbaImage::new(8_192, 2))).unwrap();
     assert_eq!((long.width, long.height), (4_096, 1));
+}
+
+#[test]
+fn shapes_on_a_transparent_background_stay_visible() {
+    let [white, yellow, black] = [[255, 255, 255], [255, 240, 120], [0, 0, 0]];
+    for colours in [
+        [white, white],
+        [yellow, yellow],
+        [black, black],
+        [white, black],
+    ] {
+        let image = RgbaImage::from_fn(64, 64, |x, y| {
+            let [red, green, blue] = colours[usize::from(x >= 32)];
+            Rgba([red, green, blue, if y % 16 < 8 { 0 } else { 255 }])
+        });
+        let pixels = read_picture(&png(&image)).unwrap().pixels;
+        let green = |x: usize, y: usize| pixels[(y * 64 + x) * 3 + 1];
+        for x in [8, 56] {
+            assert!(green(x, 4).abs_diff(green(x, 12)) > 100, "{colours:?}");
+        }
+    }
 }
 
 #[test]
@@ -79,10 +105,8 @@ fn documents_give_their_text_and_say_what_it_lacks() {
     for name in DOCUMENTS.split(' ') {
         let document = read_document(&sample(name), 1_000).unwrap();
         assert!(document.text.contains("under the blue pot"), "{document:?}");
-        let has_scan = document
-            .left_out
-            .contains(&"1 of 2 pages, which are scans".to_owned());
-        assert_eq!(has_scan, name.ends_with(".pdf"), "{document:?}");
+        let lost = Some("the scanned page 2").filter(|_| name.ends_with(".pdf"));
+        assert_eq!(document.left_out, lost.as_slice(), "{name}");
     }
     let cut = read_document("äöüß".as_bytes(), 3).unwrap();
     assert_eq!(cut.text, "ä");
@@ -111,7 +135,10 @@ fn a_damaged_file_is_read_or_refused() {
             .wrapping_add(1);
         (random >> 33) as usize % end
     };
-    for name in [PICTURES, TONES, DOCUMENTS].join(" ").split(' ') {
+    for name in [PICTURES, TONES, DOCUMENTS, MORE_DOCUMENTS]
+        .join(" ")
+        .split(' ')
+    {
         for round in 0..20 {
             let mut file = sample(name);
             let at = below(file.len().min(if round % 2 == 0 { 600 } else { 1 << 20 }));
@@ -127,5 +154,5 @@ fn a_damaged_file_is_read_or_refused() {
             refused += usize::from(is_refused);
         }
     }
-    assert!((30..270).contains(&refused), "{refused} of 320");
+    assert!((40..350).contains(&refused), "{refused} of 420");
 }

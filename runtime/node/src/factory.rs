@@ -1,6 +1,6 @@
 //! Builds the drivers of one node, at each of their starts.
 
-use crate::duties::NodeDuties;
+use crate::services::NodeServices;
 use driver_control::{ControlConfig, ControlSocket, LocalListener, Socket};
 use driver_http::HttpGateway;
 use driver_idle::IdleProbe;
@@ -28,7 +28,7 @@ pub(crate) enum EngineConfig {
 
 /// Builds drivers from the state that outlives them.
 pub(crate) struct Factory {
-    pub(crate) node: Arc<NodeDuties>,
+    pub(crate) node: Arc<NodeServices>,
     pub(crate) transport: IrohConfig,
     pub(crate) socket: Arc<Socket>,
     pub(crate) local: LocalListener,

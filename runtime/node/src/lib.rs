@@ -4,7 +4,7 @@
 //! [`Settings`] too. Nothing here reads the environment or the command line.
 
 mod config;
-mod duties;
+
 mod factory;
 mod hardware;
 mod listen;
@@ -12,6 +12,7 @@ mod models;
 mod node;
 mod node_access;
 mod readiness;
+mod services;
 mod traces;
 
 pub use catalog;

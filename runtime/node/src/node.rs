@@ -1,13 +1,13 @@
 //! Starting and stopping a node.
 
 use crate::config::{Config, Engine, LlamaSettings, Options, Settings};
-use crate::duties::NodeDuties;
 use crate::factory::{EngineConfig, Factory};
 use crate::hardware::{host_name, machine_of, megabytes};
 use crate::listen::{everywhere, exactly};
 use crate::models::Models;
 use crate::node_access::LocalAccess;
 use crate::readiness;
+use crate::services::NodeServices;
 use crate::traces::{Traces, exporter};
 use commands::{Client, Computer};
 use driver_control::{LocalClient, PlaceError, Socket};
@@ -140,7 +140,7 @@ impl Purpose {
 #[derive(Debug)]
 pub struct Node {
     system: ActorSystem,
-    duties: Arc<NodeDuties>,
+    services: Arc<NodeServices>,
     commands: Client,
     traces: Option<Traces>,
     _home: Home,
@@ -243,7 +243,8 @@ impl Node {
         let (engine, models) = engine_of(purpose, &config, (&settings.llama, &options), &home)?;
         let vram = models.as_ref().map_or(0, |models| models.vram);
         let ready = Readiness::not_yet("the node is starting");
-        let (boot, session_boot) = next_boot(&database, clock.now().wall)?;
+        let boot = database.next_boot()?;
+        let session_boot = session_boot(boot, clock.now().wall);
         let (control, local) = LocalClient::pair();
         let computer = computer_of(models.as_ref(), &settings.llama);
         let commands = commands_of(&config, &options, computer).within(control.clone());
@@ -284,7 +285,7 @@ impl Node {
             log: settings.log.clone(),
         };
         let relays = settings.relays.into_iter().map(|it| it.relay).collect();
-        let duties = Arc::new(NodeDuties {
+        let services = Arc::new(NodeServices {
             me,
             boot,
             machine: lent_of(machine_of(&config.version), &settings.llama, vram),
@@ -300,21 +301,21 @@ impl Node {
             models,
         });
         let factory = Factory {
-            node: Arc::clone(&duties),
-            transport: lending_by(&duties, transport),
+            node: Arc::clone(&services),
+            transport: lending_by(&services, transport),
             socket,
             local,
             monitor,
             engine,
             fetcher,
-            stages: duties.stages(),
+            stages: services.stages(),
             upstreams,
         };
         let system = start_actors(factory, workers).await?;
         Ok(Self {
             traces: exporter.and_then(|exporter| Traces::begin(exporter, system.directory())),
             system,
-            duties,
+            services,
             commands,
             _home: home,
         })
@@ -323,26 +324,26 @@ impl Node {
     /// Its id.
     #[must_use]
     pub fn id(&self) -> NodeId {
-        self.duties.me
+        self.services.me
     }
 
     /// Where it listens: real ports, where port 0 was asked for.
     #[must_use]
     pub fn addresses(&self) -> Addresses {
-        self.duties.front.addresses().unwrap_or(Addresses::NONE)
+        self.services.front.addresses().unwrap_or(Addresses::NONE)
     }
 
     /// The names of its own models.
     #[must_use]
     pub fn models(&self) -> Vec<String> {
-        let models = self.duties.models.iter();
+        let models = self.services.models.iter();
         models.flat_map(|it| it.engines.names()).collect()
     }
 
     /// Has its engines give their memory back after so long without a request; nothing: models stay
     /// in memory. The next request loads its model again.
     pub fn unload_idle_after(&self, time: Option<Duration>) {
-        if let Some(models) = &self.duties.models {
+        if let Some(models) = &self.services.models {
             models.engines.unload_idle_after(time);
         }
     }
@@ -361,13 +362,13 @@ impl Node {
 
     /// Waits until somebody asks it to stop over the control socket.
     pub async fn stop_asked(&self) {
-        self.duties.stop.notified().await;
+        self.services.stop.notified().await;
     }
 
     /// Why it cannot serve; nothing where it can.
     #[must_use]
     pub fn why_not_ready(&self) -> Option<String> {
-        self.duties.ready.why_not()
+        self.services.ready.why_not()
     }
 
     /// Stops it gracefully: no new work, a time for running answers to end, then requests
@@ -381,7 +382,7 @@ impl Node {
     pub async fn stop_after(self, drain: Duration) {
         // A node that leaves forgets the names of its members, which the usage needs.
         self.system.tell(Message::Lender(lender::Input::Flush));
-        self.duties.ready.set_not_ready("the node is stopping");
+        self.services.ready.set_not_ready("the node is stopping");
         self.begin_to_leave();
         // Members hear that this node offers nothing any more, while it has sessions.
         tokio::time::sleep(WITHDRAWAL).await;
@@ -408,7 +409,7 @@ impl Node {
             traces.end().await;
         }
         // What its actors share has the database and the ports: it is closed here, after their use.
-        let shared = &self.duties;
+        let shared = &self.services;
         let released = async {
             while Arc::strong_count(shared) > 1 {
                 tokio::time::sleep(DRAIN_LOOK).await;
@@ -473,28 +474,28 @@ async fn start_actors(
     workers: Vec<inference_worker::Seed>,
 ) -> Result<ActorSystem, StartError> {
     let listens = Arc::clone(&factory.monitor.listens);
-    let duties = Arc::clone(&factory.node);
+    let services = Arc::clone(&factory.node);
     let plan = tree::Plan {
-        networks: duties.networks.seeds()?,
+        networks: services.networks.seeds()?,
         workers,
-        machine: duties.machine.clone(),
+        machine: services.machine.clone(),
         control: true,
         downloads: factory.fetcher.is_some(),
-        splits: duties.models.is_some(),
+        splits: services.models.is_some(),
         stages: true,
         steward: true,
-        library: duties.models.as_ref().map(|it| it.library.clone()),
+        library: services.models.as_ref().map(|it| it.library.clone()),
     };
     let children = plan.children();
     let expected = children.iter().map(|child| child.at).collect();
     let actors = ActorSystemConfig {
-        boot: duties.boot,
+        boot: services.boot,
         entropy_seed: random_bytes().map_err(text)?,
-        signer: Arc::clone(&duties.networks.config.keys) as _,
+        signer: Arc::clone(&services.networks.config.keys) as _,
         drivers: Arc::new(factory),
     };
     let system = ActorSystem::start(actors, children).await.map_err(text)?;
-    readiness::begin(&duties.ready, system.directory(), expected, listens).await;
+    readiness::begin(&services.ready, system.directory(), expected, listens).await;
     Ok(system)
 }
 
@@ -528,13 +529,12 @@ fn text(error: impl std::fmt::Display) -> StartError {
     StartError::Config(error.to_string())
 }
 
-/// The number of this boot, and what peers tell it by: greater at each boot, also where a home is
-/// set back to what it was, and another one on a copy of it, which counts its boots alike.
-fn next_boot(database: &Database, now: Wall) -> Result<(u64, u64), StartError> {
-    let boot = database.next_boot()?;
+/// What peers tell a boot by: greater at each boot, also where a home is set back to what it was,
+/// and another one on a copy of it, which counts its boots alike.
+fn session_boot(boot: u64, now: Wall) -> u64 {
     let counted = boot.min(u64::MAX >> MILLIS_BITS) << MILLIS_BITS;
     let millis = (now.0 / 1_000) & ((1 << MILLIS_BITS) - 1);
-    Ok((boot, counted | millis))
+    counted | millis
 }
 
 fn http_config(
@@ -646,9 +646,9 @@ fn workers_of(
 }
 
 /// The transport that gives members answers and files, by this node's rules.
-fn lending_by(duties: &Arc<NodeDuties>, transport: IrohConfig) -> IrohConfig {
+fn lending_by(services: &Arc<NodeServices>, transport: IrohConfig) -> IrohConfig {
     IrohConfig {
-        library: Some(Arc::clone(duties) as _),
+        library: Some(Arc::clone(services) as _),
         is_metered: true,
         ..transport
     }

@@ -308,7 +308,7 @@ fn the_check_says_in_json_what_is_wrong() {
     for (text, ok, keys, error) in [
         ("", true, json!([]), None),
         ("modles = []", false, json!(["modles"]), None),
-        ("api = 5", false, json!([]), Some("api = 5")),
+        ("api = 5.5", false, json!([]), Some("api = 5.5")),
         ("x = 1\nmodels = ['y']", false, json!(["x"]), Some("models")),
     ] {
         fs::write(home.path().join("config.toml"), text).unwrap();

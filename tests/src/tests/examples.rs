@@ -44,9 +44,10 @@ fn every_request_in_the_manual_is_answered() {
         let answer = String::from_utf8_lossy(&output.stdout).into_owned();
         let value: Value = serde_json::from_str(&answer)
             .unwrap_or_else(|error| panic!("{page}: {words:?}: {error}: {answer}"));
-        // No scripted model makes vectors, or hears.
+        // No scripted model makes vectors, hears, reranks or fills a gap.
         let is_route = |route| words.iter().any(|word| word.ends_with(route));
-        let is_other = is_route("/v1/embeddings") || is_route("/v1/audio/transcriptions");
+        let others = ["/embeddings", "/transcriptions", "/rerank", "/infill"];
+        let is_other = others.into_iter().any(is_route);
         let error = value.get("error").map(|error| error["code"].as_str());
         let expected = is_other.then_some(Some("model_not_found"));
         assert_eq!(error, expected, "{page}: {words:?}: {answer}");

@@ -181,6 +181,38 @@ fn a_spoken_minute_comes_back_as_subtitles_although_its_server_dies() {
 }
 
 #[test]
+fn the_words_of_a_joined_recording_come_with_their_times() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let server = provider(&client, &file("media/ggml-tiny.bin"), &[]);
+    wait_until_loaded(&client, [&server]);
+    client.wait_for_model("whisper-tiny", true);
+    let fields = [
+        ("response_format", "verbose_json"),
+        ("timestamp_granularities[]", "word"),
+        ("language", "en_US.UTF-8"),
+    ];
+    let heard = transcribe(&client.api, &sample("joined.mp3"), &fields).json();
+    let words = heard["words"]
+        .as_array()
+        .unwrap_or_else(|| panic!("{heard}"));
+    // The word that ends each of the two files of three seconds, and its middle.
+    for (word, seconds) in [("morning", 0.65), ("listening", 4.45)] {
+        let timed = words.iter().find(|it| it["word"] == word);
+        let times = ["start", "end"].map(|it| timed?[it].as_f64());
+        let [Some(start), Some(end)] = times else {
+            panic!("{word}: {heard}")
+        };
+        assert!(
+            (start.midpoint(end) - seconds).abs() < 0.5,
+            "{word}: {heard}"
+        );
+    }
+    let norwegian = [("language", "nb"), ("response_format", "verbose_json")];
+    let heard = transcribe(&client.api, &sample("joined.mp3"), &norwegian).json();
+    assert_eq!(heard["language"], "norwegian", "{heard}");
+}
+
+#[test]
 fn a_node_without_a_model_turns_documents_into_text() {
     let node = Node::serve(&Folder::new(), &[]);
     for name in ["letter.pdf", "letter.docx"] {

@@ -37,15 +37,21 @@ fn answer(mut connection: TcpStream) -> Option<()> {
     let head = head.to_ascii_lowercase();
     let length = head.split_once("content-length: ").map(|(_, rest)| rest);
     let length = length.and_then(|rest| rest.lines().next()?.parse().ok());
-    reader.read_exact(&mut vec![0; length.unwrap_or(0)]).ok()?;
+    let mut asked = vec![0; length.unwrap_or(0)];
+    reader.read_exact(&mut asked).ok()?;
     let has_key = head.contains("authorization: bearer of-the-program\r\n");
     let (status, body) = match (has_key, head.starts_with("get /v1/models ")) {
         (false, _) => ("401 Unauthorized", String::new()),
         (true, true) => ("200 OK", r#"{"data":[{"id":"other"}]}"#.to_owned()),
+        (true, false) if String::from_utf8_lossy(&asked).contains("a whole book") => (
+            "500 Internal Server Error",
+            r#"{"error":{"message":"CUDA error: out of memory"}}"#.to_owned(),
+        ),
         (true, false) => {
             let part = |text| format!(r#"{{"choices":[{{"delta":{{"content":"{text}"}}}}]}}"#);
             let end = r#"{"choices":[{"delta":{},"finish_reason":"stop"}]}"#.to_owned();
-            let events = [part("Good "), part("morning"), end];
+            let usage = r#"{"choices":[],"usage":{"prompt_tokens":1234,"completion_tokens":5}}"#;
+            let events = [part("Good "), part("morning"), end, usage.to_owned()];
             (
                 "200 OK",
                 events.map(|event| format!("data: {event}\n\n")).concat(),
@@ -75,9 +81,23 @@ fn members_use_the_models_of_another_program_as_long_as_it_runs() {
         "Good morning"
     );
     assert_eq!(reply.header("x-mesh-served-by"), Some(&*a.id));
+    let usage = &reply.json()["usage"];
+    assert!(
+        usage["prompt_tokens"] == 1_234 && usage["completion_tokens"] == 5,
+        "{usage}"
+    );
+    until("the provider has counted as its server has", || {
+        json_of(&a, &["usage", "--by", "model"])["usage"][0]["prompt_tokens"] == 1_234
+    });
     let mut streamed = stream(&b.api, CHAT, &body(true));
     streamed.read_all();
     assert_eq!(streamed.text, "Good morning");
+    let long = r#"{"model":"other","messages":[{"role":"user","content":"a whole book"}]}"#;
+    let failed = post(&b.api, CHAT, long).text();
+    assert!(
+        failed.contains("out of memory") && !failed.contains("try again"),
+        "{failed}"
+    );
     is_gone.store(true, Ordering::Relaxed);
     b.wait_for_model("other", false);
     until("the owner reads why", || {
@@ -93,7 +113,7 @@ fn one_key_is_for_one_server() {
     fs::write(home.path().join("key"), "secret").expect("it is written");
     for (file, why) in [
         (
-            "upstreams = 'localhost:11434'",
+            "upstreams = 'example.com:11434'",
             "write the server's address",
         ),
         (

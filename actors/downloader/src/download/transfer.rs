@@ -345,8 +345,8 @@ impl Transfer {
             (*before, self.until) = (self.done, now + period);
         }
         if !is_whole && !is_slow {
-            while let Some((offset, piece)) = pieces.take() {
-                job.work(Operation::Append(offset, piece));
+            while let Some(append) = pieces.take() {
+                job.work(append);
             }
             (pieces.ask(now).into_iter()).for_each(|(peer, about)| job.ask(peer, about));
             if !pieces.is_exhausted() {

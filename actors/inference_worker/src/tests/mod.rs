@@ -98,7 +98,9 @@ impl Bench {
 
     /// Sends another job, with its sink.
     pub(crate) fn job(&mut self, id: JobId, sink: Sink) -> Vec<String> {
-        self.ask(job(id), sink)
+        let mut job = job(id);
+        job.options.peer_reads_usage = true;
+        self.ask(job, sink)
     }
 
     /// The same with options of its own.
@@ -239,6 +241,7 @@ fn reply_line(sink: &str, reply: &JobReply) -> String {
         JobReply::Beacon(beacon) => format!("beacon {sink} {}", beacon.steps),
         JobReply::Reused(reused) => format!("reused {sink} {}", reused.tokens),
         JobReply::Waits(_) => format!("waits {sink}"),
+        JobReply::Usage(report) => format!("usage {sink} {}", report.usage.prompt),
         JobReply::Limited(_) => panic!("no worker counts days"),
         JobReply::End(end) => {
             let reason = match end.reason {

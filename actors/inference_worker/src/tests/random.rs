@@ -70,7 +70,11 @@ fn see(consumer: &mut Consumer, reply: &JobReply) -> bool {
         }
         JobReply::End(end) => assert_eq!(end.tokens, consumer.next),
         JobReply::Limited(_) => panic!("no worker counts days"),
-        JobReply::Beacon(_) | JobReply::Refused(_) | JobReply::Reused(_) | JobReply::Waits(_) => {}
+        JobReply::Beacon(_)
+        | JobReply::Refused(_)
+        | JobReply::Reused(_)
+        | JobReply::Usage(_)
+        | JobReply::Waits(_) => {}
     }
     consumer.over = reply.is_last();
     consumer.over

@@ -168,3 +168,17 @@ fn what_was_measured_is_forgotten_ten_minutes_later_and_everyone_is_told() {
     assert!(only(bench.wait(590_000), &told).is_empty());
     assert_eq!(only(bench.wait(10_000), &told), ["local 1 0+0", "paces 0"]);
 }
+
+#[test]
+fn a_peer_gets_the_counts_of_a_server_only_if_it_has_announced_that_it_reads_them() {
+    let one = id('a', 1, 1);
+    for reads in [false, true] {
+        let (mut bench, mut job) = (Bench::ready(4, 4, 9), resumed(one, 0));
+        job.options.peer_reads_usage = reads;
+        bench.ask(job, stream(1));
+        bench.began(one);
+        let usage = messages::Usage::default();
+        let sent = bench.engine(Event::Usage { job: one, usage });
+        assert_eq!(sent.iter().any(|it| it.starts_with("usage")), reads);
+    }
+}

@@ -25,6 +25,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Engine(Event::Failed { .. }) => ["engine failed"],
     Input::Engine(Event::Began { .. }) => ["began", "began otherwise"],
     Input::Engine(Event::Reused { .. }) => ["reused"],
+    Input::Engine(Event::Usage { .. }) => ["usage"],
     Input::Engine(Event::Rejected { .. }) => ["rejected"],
     Input::Engine(Event::Stepped(_)) => [
         "drew a token", "drew nothing yet", "drew the end", "could not draw",
@@ -135,10 +136,11 @@ fn enter(phase: &str, sink: Sink) -> Bench {
 const NETWORK: NetworkId = NetworkId([1; 32]);
 
 fn subject_job(sink: Sink) -> Input {
-    let job = Job {
+    let mut job = Job {
         expect: Some(Digest([7; 32])),
         ..job(SUBJECT)
     };
+    job.options.peer_reads_usage = true;
     Input::Job {
         sink,
         job: Box::new(job),
@@ -195,6 +197,10 @@ fn give(bench: &mut Bench, input: &str, sink: Sink) -> Vec<String> {
         "began" => bench.began(job),
         "began otherwise" => bench.engine(began(job, Digest([8; 32]))),
         "reused" => bench.engine(Event::Reused { job, tokens: 1 }),
+        "usage" => bench.engine(Event::Usage {
+            job,
+            usage: messages::Usage::default(),
+        }),
         "rejected" => {
             let why = unsupported();
             bench.engine(Event::Rejected { job, why })

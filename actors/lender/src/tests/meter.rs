@@ -4,7 +4,7 @@ use super::{NOON, answer_of};
 use kernel::scripted;
 use lending::{Denial, Meter, Used};
 use messages::lender::Input;
-use messages::wire::latest::{Accepted, JobReply};
+use messages::wire::latest::{Accepted, JobReply, UsageReport};
 use messages::{Compute, Digest, JobId, List, Micros, NodeId, RequestId, StreamId, TokenBatch};
 
 fn meter() -> Meter {
@@ -73,4 +73,25 @@ fn a_pause_refuses_a_queued_job_without_a_verdict_and_only_moves_a_running_one()
         metered.request_to_move.is_some()
     });
     assert_eq!(asks, [true, false, true]);
+}
+
+#[test]
+fn the_counts_of_a_server_raise_the_estimate_and_its_last_piece_is_not_counted_twice() {
+    let mut meter = meter();
+    let usage = messages::Usage {
+        prompt: 1_234,
+        completion: 56,
+        cached: 0,
+    };
+    let counted = JobReply::Usage(UsageReport { attempt: 1, usage });
+    let replies = [ACCEPTED, token(0), counted, token(1)];
+    let reports = replies.map(|reply| meter.follow(NOON, &reply, false).report);
+    let mut total = Used::default();
+    for input in reports.into_iter().flatten().chain(meter.finish()) {
+        let Input::Report(report) = input else {
+            panic!("{input:?}")
+        };
+        total.add(report.used);
+    }
+    assert_eq!((total.prompt_tokens, total.answer_tokens), (1_234, 56));
 }

@@ -19,7 +19,9 @@ use messages::ports::gateway::Resumption;
 use messages::ports::{gateway, stream};
 use messages::request_proxy::{Failure, Flow, GaveUp, Input, Seed};
 use messages::router::{Because, Choice, Input as ToRouter, NoRoute, Outcome, Query, Via, Why};
-use messages::wire::latest::{Accepted, Beacon, End, JobReply, Refused, Reused, Waits};
+use messages::wire::latest::{
+    Accepted, Beacon, End, JobReply, Refused, Reused, UsageReport, Waits,
+};
 use messages::{
     Address, Compute, DeviceId, Digest, EndReason, Job, Label, List, Message, Micros, NetworkId,
     NodeId, Now, Options, Prompt, Refusal, RequestId, StreamId, Text, TokenBatch, TokenId,
@@ -90,7 +92,11 @@ pub(super) type Ended = Result<(EndReason, Usage, Resumption), Failure>;
 
 /// A request that lost so many providers, and tries no other.
 pub(super) const fn lost(attempts: u32, why: GaveUp) -> Option<Ended> {
-    Some(Err(Failure::ProvidersLost { attempts, why }))
+    Some(Err(Failure::ProvidersLost {
+        attempts,
+        why,
+        engine_error: None,
+    }))
 }
 
 /// A request with a clock, a client that reads, and providers that reply as the test tells them.
@@ -284,6 +290,12 @@ impl Rig {
     pub(super) fn reused(&mut self, tokens: u32) -> Vec<Effect> {
         let attempt = self.attempt();
         self.reply(JobReply::Reused(Reused { attempt, tokens }))
+    }
+
+    /// The server behind the provider has counted the job's tokens.
+    pub(super) fn usage(&mut self, usage: messages::Usage) -> Vec<Effect> {
+        let attempt = self.attempt();
+        self.reply(JobReply::Usage(UsageReport { attempt, usage }))
     }
 
     /// The provider has no slot for the job.

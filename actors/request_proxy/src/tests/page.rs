@@ -23,6 +23,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     // If a request has asked no provider, an acceptance can only come from an earlier attempt.
     Input::Reply(JobReply::Beacon(_)) => ["Beacon", "Beacon, still", "reply, late", "Accepted"],
     Input::Reply(JobReply::Reused(_)) => ["Reused"],
+    Input::Reply(JobReply::Usage(_)) => ["Usage"],
     Input::Reply(JobReply::Waits(_)) => ["Waits"],
     Input::Reply(JobReply::Limited(_)) => ["Limited"],
     Input::Reply(JobReply::End(_)) => ["End"],
@@ -109,6 +110,7 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
         "Beacon" => rig.beacon(2),
         "Beacon, still" => rig.beacon(1),
         "Reused" => rig.reused(1),
+        "Usage" => rig.usage(messages::Usage::default()),
         "Waits" => rig.waits(),
         "Limited" => rig.limit_reached(),
         "End" => rig.end(EndReason::Length, received),

@@ -316,3 +316,30 @@ fn spans_are_drawn_from_the_requests_own_stream() {
     let other = TraceContext::new([0x4b; 16], [0xf0; 8], 0).unwrap();
     assert_eq!(drawn(trace), drawn(other), "a client has no part in it");
 }
+
+#[test]
+fn the_counts_of_a_server_hold_for_its_own_attempt_alone() {
+    let counted = Usage {
+        prompt: 1_234,
+        completion: 56,
+        cached: 7,
+    };
+    for is_lost in [false, true] {
+        let mut rig = Rig::new(seed());
+        rig.asked(peer(1));
+        rig.accept();
+        rig.usage(counted);
+        if is_lost {
+            rig.stream_ended();
+            rig.asked(peer(2));
+            rig.accept();
+        }
+        rig.stream_tokens(0..2);
+        rig.end(EndReason::Stop, 2);
+        let usage = rig.finished().1;
+        assert_eq!(
+            (usage == counted, usage.completion == 2),
+            (!is_lost, is_lost)
+        );
+    }
+}

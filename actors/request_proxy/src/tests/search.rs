@@ -4,7 +4,7 @@ use super::{LOCAL, Rig, choice, lost, names, peer, seed};
 use kernel::scripted;
 use messages::request_proxy::{Failure, GaveUp, Input, NotOpened, Seed};
 use messages::router::{Loss, NoRoute, Outcome, Via};
-use messages::{EndReason, Label, Micros, Refusal};
+use messages::{EndReason, Job, Label, Micros, Prompt, Refusal};
 
 const BUSY: NoRoute = NoRoute::Busy {
     retry_after_ms: 700,
@@ -139,7 +139,11 @@ fn a_provider_that_has_room_at_last_is_taken() {
 
 const fn none_left(attempts: u32) -> Failure {
     let why = GaveUp::NoneLeft;
-    Failure::ProvidersLost { attempts, why }
+    Failure::ProvidersLost {
+        attempts,
+        why,
+        engine_error: None,
+    }
 }
 
 #[test]
@@ -246,12 +250,44 @@ fn a_client_learns_that_only_older_nodes_have_the_model() {
     let mut asked = seed();
     asked.options.top_k = 5;
     let mut rig = Rig::new(asked);
-    assert!(rig.query.as_ref().unwrap().options);
+    assert_eq!(
+        rig.query.as_ref().unwrap().level,
+        messages::JobLevel::Options
+    );
     rig.routed(Err(NoRoute::Outdated));
     let Some(Err(Failure::Unsupported(why))) = &rig.ended else {
         panic!("{:?}", rig.ended)
     };
     assert!(why.contains("older release"), "{why}");
+}
+
+#[test]
+fn a_gap_that_one_provider_cannot_fill_goes_to_the_next() {
+    let why = || Label::truncated("it has no `/infill`");
+    let asked = || {
+        let prompt = Prompt::Infill(Box::default());
+        let mut rig = Rig::new(Seed { prompt, ..seed() });
+        rig.asked(peer(1));
+        rig.refused(Refusal::Unsupported(why()));
+        assert!(rig.ended.is_none() && rig.excludes(peer(1)));
+        rig
+    };
+    let mut rig = asked();
+    rig.routed(Err(NoRoute::NoneLeft));
+    let unsupported = Failure::Unsupported(Label::truncated(&why()));
+    assert_eq!(rig.ended, Some(Err(unsupported)));
+
+    let mut rig = asked();
+    rig.accepted(peer(2));
+    rig.stream_tokens(0..2);
+    rig.stream_ended();
+    rig.asked(peer(3));
+    let is_cut_alike = |(_, job): &(Via, Job)| {
+        let prompt = &job.prompt;
+        matches!(prompt, Prompt::Infill(infill) if infill.tokens.is_some())
+    };
+    let cut_alike: Vec<bool> = rig.jobs.iter().map(is_cut_alike).collect();
+    assert_eq!(cut_alike, [false, false, true]);
 }
 
 #[test]
@@ -269,7 +305,11 @@ fn an_answer_ends_at_once_where_its_only_provider_was_removed() {
     rig.stream_ended();
     rig.routed(Err(NoRoute::Removed));
     let (attempts, why) = (1, GaveUp::Removed);
-    let lost = Failure::ProvidersLost { attempts, why };
+    let lost = Failure::ProvidersLost {
+        attempts,
+        why,
+        engine_error: None,
+    };
     assert_eq!(rig.ended, Some(Err(lost)));
     let mut rig = Rig::new(seed());
     rig.routed(Err(NoRoute::Removed));

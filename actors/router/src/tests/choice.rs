@@ -205,11 +205,11 @@ fn a_provider_that_cannot_go_on_or_has_too_little_context_is_none() {
 #[test]
 fn a_job_with_options_goes_to_who_takes_them() {
     let older = || PeerState {
-        options: false,
+        level: messages::JobLevel::Options,
         ..peer(1, &m())
     };
     let asks = || Query {
-        options: true,
+        level: messages::JobLevel::Tasks,
         ..query(1, "m")
     };
     let mut rig = knowing([older()]);

@@ -40,6 +40,7 @@ pub(super) fn advert(name: &str, digest: u8, compute: &str) -> ModelAdvert {
         },
         context: 4_096,
         lineage: messages::Lineage::default(),
+        details: Box::default(),
     }
 }
 
@@ -62,7 +63,7 @@ pub(super) fn peer(n: u8, models: &[ModelAdvert]) -> PeerState {
         withheld: Vec::new(),
         paces: List::new(),
         accepting: Accepting::Available,
-        options: true,
+        level: messages::JobLevel::Tasks,
         load: load(0, 0),
         in_flight: 0,
         rtt: Micros::from_millis(10),

@@ -41,10 +41,10 @@ pub(crate) struct Remove {
 #[derive(Debug, Args)]
 pub(crate) struct PerDay {
     /// Requests a day at most.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = crate::units::count::<u64>)]
     pub(crate) requests_per_day: Option<u64>,
     /// Tokens a day at most, of prompts and answers together.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = crate::units::count::<u64>)]
     pub(crate) tokens_per_day: Option<u64>,
 }
 

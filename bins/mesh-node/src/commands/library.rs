@@ -4,7 +4,7 @@ use super::{client, other_answer};
 use crate::library::endpoint;
 use crate::print::Output;
 use anyhow::{Context, Result, anyhow};
-use hub::{Kept, Owner, Shelf, gigabytes};
+use hub::{LocalModel, LocalModels, Owner, gigabytes};
 use messages::observer::ModelState;
 use node::commands::{Deleted, ModelRow};
 use node::control::{Request, Response};
@@ -14,7 +14,7 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 
-fn row(model: &Kept) -> Value {
+fn row(model: &LocalModel) -> Value {
     json!(ModelRow::from(model))
 }
 
@@ -31,13 +31,14 @@ pub(super) fn columns(rows: Vec<[String; 3]>) -> Vec<String> {
 
 /// `mesh-node list`: the models of this home, and the files that its node serves from elsewhere.
 pub(super) fn list(home: &Path) -> Output {
-    let (served, unfinished) = (client(home).served(), Shelf::unfinished(home));
-    let mut shelf = client(home).models_with(&served);
+    let (served, unfinished) = (client(home).served(), LocalModels::unfinished(home));
+    let mut local = client(home).models_with(&served);
     // The first files of a model may be there while it lacks others.
-    (shelf.models).retain(|model| unfinished.iter().all(|it| it.path != model.path));
-    let served: Vec<&Kept> = served.iter().filter_map(|it| shelf.at(&it.file)).collect();
-    let own = |it: &&Kept| matches!(it.owner, Owner::MeshNode | Owner::User) || served.contains(it);
-    let own: Vec<&Kept> = shelf.models.iter().filter(own).collect();
+    (local.models).retain(|model| unfinished.iter().all(|it| it.path != model.path));
+    let served: Vec<&LocalModel> = served.iter().filter_map(|it| local.at(&it.file)).collect();
+    let own =
+        |it: &&LocalModel| matches!(it.owner, Owner::MeshNode | Owner::User) || served.contains(it);
+    let own: Vec<&LocalModel> = local.models.iter().filter(own).collect();
     let rows = own.iter().map(|model| {
         let from = if matches!(model.owner, Owner::MeshNode | Owner::User) {
             model.repo.clone().unwrap_or_default()
@@ -68,9 +69,9 @@ pub(super) fn list(home: &Path) -> Output {
 
 /// `mesh-node models find`: those that other programs keep.
 pub(super) fn find(home: &Path) -> Output {
-    let shelf = client(home).models_on_disk();
-    let others = |model: &&Kept| !matches!(model.owner, Owner::MeshNode | Owner::User);
-    let others: Vec<&Kept> = shelf.models.iter().filter(others).collect();
+    let local = client(home).models_on_disk();
+    let others = |model: &&LocalModel| !matches!(model.owner, Owner::MeshNode | Owner::User);
+    let others: Vec<&LocalModel> = local.models.iter().filter(others).collect();
     let rows = others.iter().map(|model| {
         let from = model.owner.name().to_owned();
         [model.name.clone(), gigabytes(model.bytes), from]
@@ -128,8 +129,8 @@ pub(super) fn running(home: &Path) -> Result<Output> {
 /// `mesh-node show`.
 pub(super) fn show(home: &Path, named: &str) -> Result<Output> {
     let client = client(home);
-    let shelf = client.models_with(&client.served());
-    let model = client.find_model(&shelf, named)?;
+    let local = client.models_with(&client.served());
+    let model = client.find_model(&local, named)?;
     let file = File::open(&model.path).with_context(|| model.path.display().to_string())?;
     let length = file.metadata()?.len();
     let header = gguf::read_header(BufReader::new(file), length);
@@ -142,6 +143,7 @@ pub(super) fn show(home: &Path, named: &str) -> Result<Output> {
     json["chat_template"] = json!(header.chat_template);
     let chats = match (header.embeds(), &header.chat_template) {
         _ if header.hears() => "turns speech into text",
+        _ if header.reranks() => "ranks documents for a query",
         (Ok(true), _) => "turns texts into vectors",
         (_, Some(_)) => "chats",
         (_, None) => "continues texts: it has no template for chats",

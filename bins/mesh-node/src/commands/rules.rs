@@ -21,8 +21,10 @@ pub(super) fn pause(home: &Path, is_paused: bool) -> Result<Output> {
     Ok(Output::of(&outcome, [line]))
 }
 
-pub(super) fn lend_memory(home: &Path, size: Option<&str>) -> Result<Output> {
-    let outcome = client(home).lend_memory(size)?;
+/// A shell makes two words of `20 GB`.
+pub(super) fn lend_memory(home: &Path, words: &[String]) -> Result<Output> {
+    let size = (!words.is_empty()).then(|| words.join(" "));
+    let outcome = client(home).lend_memory(size.as_deref())?;
     let line = match outcome.value.memory.map(node::size) {
         Some(size) => format!("members may borrow {size} of memory, for parts of their models"),
         None => "members may borrow no memory".to_owned(),

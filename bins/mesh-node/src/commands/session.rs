@@ -3,6 +3,7 @@
 use super::client;
 use super::status::snapshot_of;
 use crate::print;
+use crate::serve::{NOT_READY, READY};
 use anyhow::{Context, Result, bail};
 use node::control::Request;
 use std::fs;
@@ -77,7 +78,7 @@ fn start(home: &Path, command: &mut Command) -> Result<bool> {
     let mut node = command.stderr(errors).spawn()?;
     let lines = node.stdout.take().context("the node has no output")?;
     let mut lines = BufReader::new(lines).lines().map_while(Result::ok);
-    if lines.any(|line| line == "ready" || line.starts_with("not ready yet")) {
+    if lines.any(|line| line == READY || line.starts_with(NOT_READY)) {
         return Ok(true);
     }
     let _ = node.wait();

@@ -160,9 +160,9 @@ fn of_device(id: DeviceId, fact: &DeviceFact, files: &[ModelFact]) -> Vec<String
     lines
 }
 
-/// `mesh-node ticket list`.
 pub(super) fn snapshot_of(home: &Path) -> Result<(About, Snapshot)> {
-    Ok(Client::new(home).snapshot()?)
+    let status = Client::new(home).snapshot()?;
+    Ok((status.about, status.snapshot))
 }
 
 /// The names of a model in a request: its own, and that of its lineage where it is known.

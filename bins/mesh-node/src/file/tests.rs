@@ -17,10 +17,34 @@ fn a_fault_is_one_line_with_the_line_of_the_file() {
     for (text, parts) in [
         ("models = [\n", &["line"][..]),
         ("api = 'x'", &["line 1", "api = 'x'"]),
-        ("api = 'localhost:9337'", &["for example 127.0.0.1:9337"]),
-        ("console = '127.0.0.1:99999'", &["for example 127"]),
-        ("listen = ['127.0.0.1:1', 'x']", &["for example 127"]),
-        ("\n\napi = 5 # five", &["line 3", "api = 5"]),
+        (
+            "api = 'node.lan:9337'",
+            &["for example api = \"127.0.0.1:9337\""],
+        ),
+        (
+            "console = '127.0.0.1:99999'",
+            &["for example console = \"127"],
+        ),
+        (
+            "listen = ['127.0.0.1:1', 'x']",
+            &["for example listen = [\"0.0.0.0"],
+        ),
+        ("\n\napi = 5.5 # five", &["line 3", "api = 5.5"]),
+        (
+            "[llama]\nthreads = many",
+            &["line 2 (`threads = many`)", "for example threads = 6"],
+        ),
+        (
+            "llama.models.a = { memory = [] }",
+            &["line 1", "memory must be a size"],
+        ),
+        ("llama = 3", &["line 1", "a table of settings"]),
+        ("neighbours_kept = 70000", &["line 1", "up to 65535"]),
+        (
+            "models = [\n  a.gguf,\n]",
+            &["line 2", "a right line is models = [\""],
+        ),
+        ("mdns = true\nmdns = false", &["line 2", "duplicate"]),
         ("models = 5", &["line 1", "models", "a list of texts"]),
         ("scripted_rate = -1", &["line 1", "scripted_rate"]),
         ("engine = 'steam'", &["engine", "steam", "\"llama\""]),
@@ -32,6 +56,9 @@ fn a_fault_is_one_line_with_the_line_of_the_file() {
     ] {
         let line = fault(text);
         assert_eq!(line.lines().count(), 1, "{text}: {line}");
+        for of_rust in ["u16", "u32", "struct", "sequence"] {
+            assert!(!line.contains(of_rust), "{text}: {line}");
+        }
         for part in parts {
             assert!(line.contains(part), "{text}: {line}");
         }
@@ -169,4 +196,74 @@ fn the_home_of_another_user_is_to_be_written_in_full() {
     let why = why.to_string();
     assert!(why.contains("write the folder in full"), "{why}");
     assert!(super::home(Some("./~odd".into())).is_ok());
+}
+
+#[test]
+fn a_windows_path_in_double_quotes_is_that_path() {
+    for path in [
+        r"C:\Users\anna\qwen.gguf",
+        r"D:\temp\new.gguf",
+        r"C:\Users\O'Neil\a #1.gguf",
+        r"\\nas\models\b.gguf",
+        r"keys\team.key",
+    ] {
+        let text = format!("models = [\r\n  \"{path}\", # mine\r\n]\r\napi_key_file = \"{path}\"");
+        let (file, _) = File::parse(&text).unwrap();
+        assert_eq!(
+            (file.models, file.api_key_file),
+            (vec![path.to_owned()], Some(path.into()))
+        );
+    }
+    let escaped = r#"models = ["C:\\temp\\new.gguf", "caf\u00e9.gguf", 'C:\a']"#;
+    assert_eq!(
+        File::parse(escaped).unwrap().0.models,
+        [r"C:\temp\new.gguf", "café.gguf", r"C:\a"]
+    );
+}
+
+#[test]
+fn a_value_with_one_meaning_is_taken_however_it_is_typed() {
+    let typed = "name = 42\nperson = “anna”\napi = localhost:9400 # mine\nconsole = 3200\n\
+                 mdns = Yes\nsandbox = 'false'\nlog = 'JSON'\notlp = 'localhost:4318'\n\
+                 models = C:\\models\\a b.gguf\n\
+                 [llama]\nthreads = \"6\"\ncontext = 32k\nmemory = 1.5 GB\nidle_unload = 1h30m\n\
+                 models.a.parallel = 4.0";
+    let clean = "name = '42'\nperson = 'anna'\napi = '127.0.0.1:9400'\nconsole = '127.0.0.1:3200'\n\
+                 mdns = true\nsandbox = false\nlog = 'json'\notlp = 'http://localhost:4318'\n\
+                 models = ['C:\\models\\a b.gguf']\n\
+                 [llama]\nthreads = 6\ncontext = 32768\nmemory = 1610612736\nidle_unload = 5400\n\
+                 models.a.parallel = 4";
+    let [typed, clean] = [typed, clean].map(|text| format!("{:?}", File::parse(text).unwrap()));
+    assert_eq!(typed, clean);
+}
+
+#[test]
+fn a_damaged_file_is_read_or_refused_in_one_line() {
+    let whole = TEMPLATE.replace("\n# ", "\n");
+    let whole: Vec<char> = whole
+        .chars()
+        .skip_while(|it| *it != '\n')
+        .skip(40)
+        .collect();
+    let noise = ['"', '\'', '\\', '=', '#', '\n', '[', '“', 'é', '.'];
+    let mut refused = 0;
+    for at in (0..whole.len()).step_by(3) {
+        let mut text = whole.clone();
+        text[at] = noise[at % noise.len()];
+        if let Err(why) = File::parse(&String::from_iter(text)) {
+            assert_eq!(format!("{why:#}").lines().count(), 1, "{why:#}");
+            refused += 1;
+        }
+    }
+    assert!((20..whole.len() / 3 - 20).contains(&refused), "{refused}");
+}
+
+#[test]
+fn a_dot_between_thousands_and_a_comment_after_a_tab_change_no_value() {
+    let text = "hosts = node.lan\t# mine\n[llama]\ncontext = 128.000 # long\r\nthreads = 6.0\n";
+    let plain = "hosts = ['node.lan']\n[llama]\ncontext = 128000\nthreads = 6\n";
+    let read = |text| format!("{:?}", File::parse(text).unwrap());
+    assert_eq!(read(text), read(plain));
+    let refused = File::parse("llama = { context = 128.000 }").unwrap_err();
+    assert!(refused.to_string().contains("32768"), "{refused}");
 }

@@ -8,18 +8,28 @@ fn sizes_are_read_as_people_write_them() {
         ("500m", 500 << 20),
         (" 12 ", 12),
         ("1TiB", 1 << 40),
+        ("6.5GiB", 13 << 29),
+        ("1,5 gb", 3 << 29),
     ] {
         assert_eq!(bytes(text), Ok(size), "{text}");
     }
-    for text in ["", "GiB", "6.5GiB", "-1", "6 lots", "99999999999999999999"] {
+    for text in [
+        "",
+        "GiB",
+        "6.5",
+        "1,500MB",
+        "-1",
+        "6 lots",
+        "99999999999999999999",
+    ] {
         assert!(bytes(text).is_err(), "{text}");
     }
 }
 
 #[test]
 fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
-    let text = "threads = 3\ncontext = 4096\nmemory = '2GiB'\nexact = true";
-    let file: Llama = toml::from_str(text).unwrap();
+    let text = "[llama]\nthreads = 3\ncontext = 4096\nmemory = '2GiB'\nexact = true";
+    let file = crate::file::File::parse(text).unwrap().0.llama;
     let flags = Llama {
         threads: Some(7),
         ..Llama::default()

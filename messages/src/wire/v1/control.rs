@@ -35,6 +35,8 @@ impl Hello {
     pub const OPTIONS: u64 = 2;
     /// The sender takes part in broadcast trees.
     pub const TREE: u64 = 4;
+    /// The sender takes jobs of [`crate::JobLevel::Tasks`], and reads the reply `Usage`.
+    pub const TASKS: u64 = 8;
 
     /// The highest version that both know, or nothing.
     #[must_use]

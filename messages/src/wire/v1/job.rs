@@ -6,7 +6,7 @@ use crate::job::{OptionFields, bounded_prompt};
 use crate::limits::{JOB_FRAME_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
 use crate::{
     Compute, DailyLimit, Digest, EndReason, Job, JobId, List, Media, ModelId, Options, Prompt,
-    Refusal, Sampling, TokenBatch, TokenId, TraceContext, Wall,
+    Refusal, Sampling, TokenBatch, TokenId, TraceContext, Usage, Wall,
 };
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -108,6 +108,15 @@ pub struct Reused {
     pub tokens: u32,
 }
 
+/// What the server behind a provider has counted. It replaces the provider's estimates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageReport {
+    /// The attempt.
+    pub attempt: u32,
+    /// The tokens of the whole job.
+    pub usage: Usage,
+}
+
 /// The job still runs, or waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beacon {
@@ -181,6 +190,8 @@ pub enum JobReply {
     Waits(Waits),
     /// First, before a refusal.
     Limited(Limited),
+    /// Before the last token or the end, for peers that announce [`super::control::Hello::TASKS`].
+    Usage(UsageReport),
 }
 
 impl JobReply {
@@ -196,6 +207,7 @@ impl JobReply {
             Self::Reused(reused) => reused.attempt,
             Self::Waits(waits) => waits.attempt,
             Self::Limited(limited) => limited.attempt,
+            Self::Usage(report) => report.attempt,
         }
     }
 
@@ -224,6 +236,7 @@ impl JobReply {
             | Self::Refused(_)
             | Self::Reused(_)
             | Self::Waits(_)
+            | Self::Usage(_)
             | Self::Limited(_) => REPLY_BYTES,
         }
     }
@@ -244,4 +257,5 @@ frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
     6 => Reused(Reused),
     7 => Waits(Waits),
     8 => Limited(Limited),
+    9 => Usage(UsageReport),
 });

@@ -9,13 +9,14 @@ use kernel::{Child, Incarnation, Signal, StepInput};
 use messages::activity::{LogLine, Page};
 use messages::ports::management::{VERSION, decode, length};
 use messages::ports::transport;
-use messages::{Address, Label, Message, NetworkId, NodeId, QueryId};
+use messages::{Address, Label, Message, NetworkId, NodeId, QueryId, roster};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -136,7 +137,9 @@ impl Duties for OneTicket {
     fn take_key(&self, _key: &messages::ports::management::Secret) -> Result<(), String> {
         Err("no keys".to_owned())
     }
-    fn stop(&self) {}
+    fn stop(&self) {
+        panic!("a defect in a task of the driver");
+    }
     fn guests(&self, _valid: Duration) -> Result<Response, String> {
         Err("nobody is let in".to_owned())
     }
@@ -157,7 +160,10 @@ impl Duties for OneTicket {
     }
 }
 
-async fn system(home: &Path) -> (ActorSystem, mpsc::UnboundedReceiver<Begun>) {
+async fn system(
+    home: &Path,
+    rejoined: Arc<Notify>,
+) -> (ActorSystem, mpsc::UnboundedReceiver<Begun>) {
     let (tell, begun) = mpsc::unbounded_channel();
     let control = ControlConfig {
         socket: Arc::new(Socket::bind(home, home).unwrap()),
@@ -170,6 +176,8 @@ async fn system(home: &Path) -> (ActorSystem, mpsc::UnboundedReceiver<Begun>) {
         move |port, input| {
             if let StepInput::Signal(Signal::Started(incarnation)) = input {
                 let _ = tell.send((port.address(), incarnation));
+            } else if let StepInput::Message(Message::Roster(_, roster::Input::Rejoined)) = input {
+                rejoined.notify_one();
             }
             Ok(())
         },
@@ -201,7 +209,8 @@ async fn all(begun: &mut mpsc::UnboundedReceiver<Begun>) -> [Incarnation; 3] {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_network_that_is_joined_has_all_its_actors_and_new_ones_when_joined_again() {
     let home = folder("joining");
-    let (system, mut begun) = system(&home).await;
+    let rejoined = Arc::new(Notify::new());
+    let (system, mut begun) = system(&home, Arc::clone(&rejoined)).await;
     let refused = join(home.clone(), "bad").await;
     assert_eq!(refused, Response::Refused("no ticket".to_owned()));
     assert_eq!(join(home.clone(), "good").await, Response::Joined(OTHER));
@@ -212,5 +221,36 @@ async fn a_network_that_is_joined_has_all_its_actors_and_new_ones_when_joined_ag
         assert!(first.n < second.n, "an incarnation of its own");
     }
     assert!(begun.try_recv().is_err(), "and no more");
+    let told = timeout(Duration::from_secs(20), rejoined.notified()).await;
+    assert!(told.is_ok(), "the new roster knows that it had sessions");
+    system.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_in_a_connection_restarts_the_driver() {
+    let home = folder("panic");
+    let starts = Arc::new(AtomicUsize::new(0));
+    let control = ControlConfig {
+        socket: Arc::new(Socket::bind(&home, &home).unwrap()),
+        network: OWN,
+        duties: Arc::new(OneTicket),
+    };
+    let counted = Arc::clone(&starts);
+    let build = move |port| {
+        counted.fetch_add(1, Ordering::Relaxed);
+        Ok(Box::new(ControlSocket::new(control.clone(), port)) as _)
+    };
+    let config = ActorSystemConfig::for_test(Address::Control, build, |_, _| Ok(()));
+    let system = ActorSystem::start(config, vec![Child::driver(Address::Control)]);
+    let (system, place) = (system.await.unwrap(), home.clone());
+    let asked = spawn_blocking(move || ask(&place, &Request::Stop)).await;
+    assert!(asked.unwrap().is_err());
+    let restarted = async {
+        while starts.load(Ordering::Relaxed) < 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(20), restarted).await.unwrap();
+    assert_eq!(join(home, "good").await, Response::Joined(OTHER));
     system.stop().await;
 }

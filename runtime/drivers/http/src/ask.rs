@@ -5,10 +5,13 @@ mod anthropic;
 mod chat;
 mod fields;
 mod gbnf;
+mod infill;
+mod language;
 mod ollama;
 mod options;
 mod pictures;
 mod prompt;
+mod rerank;
 mod responses;
 mod speech;
 
@@ -26,6 +29,7 @@ use messages::{
 };
 use options::Variables;
 use prompt::{Conversation, Tools};
+pub(crate) use rerank::Ranking;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -47,6 +51,10 @@ pub(crate) enum Shape {
     OllamaVector,
     /// `/tokenize`, as vLLM and llama.cpp's server have it.
     Tokens,
+    /// `/v1/rerank`, as Jina and llama.cpp's server have it.
+    Rerank,
+    /// `/infill` of llama.cpp's server.
+    Infill,
     /// The words of a recording.
     Transcript(TranscriptForm),
 }
@@ -92,6 +100,8 @@ pub(crate) struct Ask {
     pub(crate) keep_alive: Option<u64>,
     /// The parameter of a picture that the model must see to answer.
     pub(crate) asked_picture: Option<String>,
+    /// What the answer to a rerank request lists.
+    pub(crate) ranking: Ranking,
 }
 
 impl Shape {
@@ -115,6 +125,8 @@ impl Shape {
             Self::Chat | Self::Messages | Self::Count | Self::OllamaChat => "messages",
             Self::Text | Self::OllamaText | Self::OllamaVector | Self::Tokens => "prompt",
             Self::Responses | Self::Vectors | Self::OllamaVectors => "input",
+            Self::Rerank => "documents",
+            Self::Infill => "input_prefix",
             Self::Transcript(_) => "file",
         }
     }
@@ -145,6 +157,8 @@ impl Ask {
                 Self::vectors(shape, &top_level(body, KNOWN_OF_TEXTS)?)
             }
             Shape::Tokens => Self::tokens(&top_level(body, KNOWN_OF_TEXTS)?),
+            Shape::Rerank => rerank::ask(&top_level(body, rerank::KNOWN)?),
+            Shape::Infill => infill::ask(&top_level(body, infill::KNOWN)?),
             Shape::Transcript(_) => Err(speech::no_form()),
         }
     }
@@ -160,7 +174,7 @@ impl Ask {
 
     fn text(fields: &Fields<'_>) -> Result<Self, ApiError> {
         let mut ask = Self::new(Shape::Text, fields)?;
-        ask.ask_for_each(texts(fields, "prompt")?)?;
+        ask.ask_for_each(texts(fields, "prompt")?, infill::suffix(fields)?.as_ref())?;
         ask.of_openai(fields)?;
         if ask.choices > 1 && ask.has_several_prompts {
             let message = "`n` above 1 is only for a single `prompt`";
@@ -190,7 +204,7 @@ impl Ask {
             ask.keep_alive = ollama::keep_alive(fields)?;
             ask.truncates = fields.flag("truncate")?.unwrap_or(true);
         }
-        ask.ask_for_each(texts(fields, shape.prompt_param())?)?;
+        ask.ask_for_each(texts(fields, shape.prompt_param())?, None)?;
         Ok(ask)
     }
 
@@ -216,7 +230,7 @@ impl Ask {
     /// A request for a model, with the way in which its tokens are drawn.
     fn new(shape: Shape, fields: &Fields<'_>) -> Result<Self, ApiError> {
         options::check(shape, fields)?;
-        let mut ask = Self::plain(shape, model(fields)?);
+        let mut ask = Self::plain(shape, model(shape, fields)?);
         ask.stream = fields.flag("stream")?.unwrap_or(false);
         ask.parse_sampling(fields)?;
         ask.parse_response_format(fields)?;
@@ -245,6 +259,7 @@ impl Ask {
             truncates: false,
             keep_alive: None,
             asked_picture: None,
+            ranking: Ranking::default(),
         }
     }
 
@@ -358,7 +373,9 @@ impl Ask {
         for asked in &mut self.prompts {
             *asked = match asked {
                 Prompt::Raw(_) => cut(asked, longest, &self.options.output)?,
-                Prompt::Chat(_) => cut(asked, keep(asked.len()), &self.options.output)?,
+                Prompt::Chat(_) | Prompt::Pair { .. } | Prompt::Infill(_) => {
+                    cut(asked, keep(asked.len()), &self.options.output)?
+                }
             };
         }
         if let Some(Prompt::Chat(messages)) = self.prompts.first() {
@@ -383,9 +400,13 @@ impl Ask {
         passages.iter().filter(is_picture).count()
     }
 
-    fn ask_for_each(&mut self, texts: Vec<String>) -> Result<(), ApiError> {
-        for text in texts {
-            self.ask_for(Prompt::Raw(Text::from(text)))?;
+    /// With a `suffix`, the model fills the gap between each text and that one.
+    fn ask_for_each(&mut self, texts: Vec<String>, suffix: Option<&Text>) -> Result<(), ApiError> {
+        for text in texts.into_iter().map(Text::from) {
+            self.ask_for(match suffix {
+                Some(suffix) => infill::between(text, suffix.clone()),
+                None => Prompt::Raw(text),
+            })?;
         }
         self.has_several_prompts = self.prompts.len() > 1;
         Ok(())
@@ -419,8 +440,8 @@ fn cut(prompt: &Prompt, most: usize, output: &Output) -> Option<Prompt> {
             let whole = String::from_utf8_lossy(&text.0);
             let most = most.min(whole.len());
             Some(Prompt::Raw(Text::from(match output {
-                Output::Embedding => &whole[..whole.floor_char_boundary(most)],
-                Output::Text | Output::Scores(_) | Output::Tokens => {
+                Output::Embedding | Output::Relevance => &whole[..whole.floor_char_boundary(most)],
+                Output::Text | Output::Scores(_) | Output::Tokens | Output::Words => {
                     &whole[whole.ceil_char_boundary(whole.len() - most)..]
                 }
             })))
@@ -430,6 +451,7 @@ fn cut(prompt: &Prompt, most: usize, output: &Output) -> Option<Prompt> {
             let left: &[ChatMessage] = newest.as_deref().unwrap_or(messages);
             end_of_last(left, most).or(newest).map(Prompt::Chat)
         }
+        Prompt::Pair { .. } | Prompt::Infill(_) => None,
     }
 }
 
@@ -516,8 +538,12 @@ fn texts(fields: &Fields<'_>, name: &str) -> Result<Vec<String>, ApiError> {
     }
 }
 
-fn model(fields: &Fields<'_>) -> Result<Label<NAME_BYTES_MAX>, ApiError> {
+fn model(shape: Shape, fields: &Fields<'_>) -> Result<Label<NAME_BYTES_MAX>, ApiError> {
     let Some(name) = fields.string("model")?.filter(|name| !name.is_empty()) else {
+        // Clients of llama.cpp's server name none, because that server has only one.
+        if matches!(shape, Shape::Rerank | Shape::Infill) {
+            return Ok(Label::default());
+        }
         let message = "you must name a model: GET /v1/models lists the available ones";
         return Err(ApiError::value("model", message));
     };

@@ -58,6 +58,9 @@ pub(crate) async fn run(
     mut arrival: Arrival,
     mut ask: Ask,
 ) -> Result<Response, ApiError> {
+    if ask.model.is_empty() {
+        ask.model = gate.front.models().any_for(ask.shape)?;
+    }
     ask.model = library::resolve(gate, &ask.model).await?;
     if let Some(model) = gate
         .front
@@ -86,6 +89,11 @@ async fn unload(gate: &Arc<Gate>, arrival: Arrival, ask: Ask) -> Result<Response
     // The request must not load the model first.
     if (models.find(&model)).is_some_and(|advert| !advert.compute.is_loaded()) {
         return Ok(reply(200, own.unloaded(None)));
+    }
+    // Such a model would refuse the request's text.
+    if (models.find(&model)).is_some_and(|advert| !advert.lineage.writes()) {
+        let stays = library::keep_loaded(gate, &model, 0).await;
+        return Ok(reply(200, own.unloaded(stays.as_deref())));
     }
     let response = answer(gate, &arrival, ask).await?;
     let server = response.headers().get(SERVED_BY).cloned();

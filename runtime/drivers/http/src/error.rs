@@ -138,7 +138,16 @@ impl ApiError {
                 Self::overloaded("no live node serves the model at this moment")
                     .because("no_provider")
             }
-            Failure::ProvidersLost { attempts, why } => {
+            Failure::ProvidersLost {
+                engine_error: Some(error),
+                ..
+            } => {
+                let error = without_places(error);
+                let message =
+                    format!("the model `{model}` failed on the computer that runs it: {error}");
+                Self::new(502, "peer_failed", &message).because("engine_failed")
+            }
+            Failure::ProvidersLost { attempts, why, .. } => {
                 let message = format!(
                     "the nodes that served the request failed ({attempts} tried), and {why}: try \
                      again"
@@ -294,4 +303,13 @@ impl IntoResponse for ApiError {
         response.extensions_mut().insert(self);
         response
     }
+}
+
+/// An engine's error without addresses and paths, which are only its owner's business.
+fn without_places(error: &str) -> String {
+    let is_place = |word: &str| word.contains("://") || word.matches(['/', '\\']).count() > 1;
+    let words = error
+        .split(' ')
+        .map(|word| if is_place(word) { "…" } else { word });
+    words.collect::<Vec<_>>().join(" ")
 }

@@ -8,7 +8,7 @@ use crate::error::{ApiError, failure_of};
 use crate::front::Front;
 use crate::metrics::Measured;
 use crate::queries::Queries;
-use crate::render::Ending;
+use crate::render::{Ending, Phases};
 use crate::tabs::{Patience, Tab, Tabs};
 use bytes::Bytes;
 use host::{Locked, Port};
@@ -19,7 +19,7 @@ use messages::observer::Snapshot;
 use messages::ports::control::Answer;
 use messages::ports::gateway::{Command, Place};
 use messages::request_proxy::{Failure, Flow, Input, Seed};
-use messages::{Address, Message, ModelAdvert, NodeId, Output, QueryId, RequestId};
+use messages::{Address, Message, ModelAdvert, Mono, NodeId, Output, QueryId, RequestId};
 use platform::sleep::{Awake, stay_awake};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -59,6 +59,9 @@ struct Open {
     prompt_tokens: u32,
     /// The pieces of text that it has received. Each has at least one token.
     pieces: u64,
+    started: Mono,
+    accepted: Option<Mono>,
+    first_text: Option<Mono>,
     _awake: Awake,
 }
 
@@ -110,6 +113,9 @@ impl Gate {
                 tab,
                 prompt_tokens: 0,
                 pieces: 0,
+                started: self.port.now().mono,
+                accepted: None,
+                first_text: None,
                 _awake: stay_awake(),
                 queue: Arc::clone(&queue),
                 measured: Measured::new(self.port.now().mono, is_answer(&seed)),
@@ -169,6 +175,7 @@ impl Gate {
                     resumption,
                     stop,
                     at: self.port.now().wall,
+                    phases: self.phases(request),
                 };
                 self.last(request, Event::Finished(ending));
             }
@@ -186,6 +193,20 @@ impl Gate {
             }
             Command::Answer { query, answer } => self.answer(query, *answer),
         }
+    }
+
+    /// How long the parts of a request took that ends now.
+    fn phases(&self, id: RequestId) -> Phases {
+        let (now, calls) = (self.port.now().mono, self.calls.locked());
+        calls.get(&id).map_or_else(Phases::default, |open| {
+            let (accepted, first_text) =
+                (open.accepted.unwrap_or(now), open.first_text.unwrap_or(now));
+            Phases {
+                loading: accepted.since(open.started),
+                reading: first_text.since(accepted),
+                writing: now.since(first_text),
+            }
+        })
     }
 
     fn answer(&self, query: QueryId, answer: Answer) {
@@ -243,6 +264,7 @@ impl Gate {
         }
         open.tab.begin(model.model, served_by);
         open.prompt_tokens = prompt;
+        open.accepted = Some(self.port.now().mono);
         let is_here = served_by == self.front.config().me;
         (self.front.metrics()).accepted(&mut open.measured, &model.name, is_here);
         let queue = Arc::clone(&open.queue);
@@ -269,9 +291,10 @@ impl Gate {
             return;
         };
         if offset == 0
-            && let Some(open) = self.calls.locked().get(&id)
+            && let Some(open) = self.calls.locked().get_mut(&id)
         {
             let now = self.port.now().mono;
+            open.first_text = Some(now);
             self.front.metrics().first_text(&open.measured, now);
         }
         let full = || {
@@ -336,9 +359,12 @@ impl Gate {
     }
 }
 
-/// Whether a model is to write something: vectors and counts of tokens are no answers.
+/// Whether a model is to write something: vectors, scores and counts of tokens are no answers.
 const fn is_answer(seed: &Seed) -> bool {
-    !matches!(seed.options.output, Output::Embedding | Output::Tokens)
+    !matches!(
+        seed.options.output,
+        Output::Embedding | Output::Tokens | Output::Relevance
+    )
 }
 
 impl Call {

@@ -29,6 +29,7 @@ mod links;
 mod management;
 mod metrics;
 mod models;
+mod ollama;
 mod pages;
 mod parts;
 mod queries;

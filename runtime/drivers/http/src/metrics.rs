@@ -344,6 +344,7 @@ mod tests {
 
     fn answered(providers: u32) -> Event {
         Event::Finished(Ending {
+            phases: crate::render::Phases::default(),
             reason: EndReason::Stop,
             usage: Usage {
                 prompt: 5,

@@ -1,17 +1,16 @@
 //! The models that a client may name, and what clients ask about them.
 
-use crate::api::{Listener, Named, Whole, ok};
+use crate::api::{Listener, Named, ok};
+use crate::ask::Shape;
 use crate::error::ApiError;
 use crate::in_progress::Gate;
 use crate::library;
-use crate::render::date;
 use axum::extract::{Path, State};
 use axum::http::Uri;
 use axum::response::Response;
 use messages::limits::NAME_BYTES_MAX;
 use messages::model_name::is_spelling_of;
 use messages::{Label, MediaKind, Micros, ModelAdvert, ModelId, Wall};
-use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -21,7 +20,7 @@ pub(crate) struct Models {
     /// Those that providers read for the first time: clients are not shown them yet.
     coming: Vec<ModelAdvert>,
     /// When the first list came: the creation time of all models.
-    since: Wall,
+    pub(crate) since: Wall,
     /// Those whose last provider left, and when: the oldest first.
     gone: Vec<(ModelAdvert, Wall)>,
 }
@@ -150,6 +149,32 @@ impl Models {
         })
     }
 
+    /// The model for a request to rerank or to infill that names none. One that is loaded comes
+    /// first, and then the smallest: an editor asks after each keystroke.
+    pub(crate) fn any_for(&self, shape: Shape) -> Result<Label<NAME_BYTES_MAX>, ApiError> {
+        let is_rerank = shape == Shape::Rerank;
+        let able = self.with_coming().filter(|it| {
+            if is_rerank {
+                it.lineage.reranks()
+            } else {
+                it.details.infills && it.lineage.writes()
+            }
+        });
+        let found = able.min_by_key(|it| (!it.compute.is_loaded(), it.details.file_bytes));
+        found.map(|it| it.name.clone()).ok_or_else(|| {
+            let what = if is_rerank {
+                "reranks"
+            } else {
+                "completes code in the middle"
+            };
+            let message = format!(
+                "no connected computer has a model that {what}: get one with `mesh-node pull`, or \
+                 name one in `model`"
+            );
+            ApiError::new(404, "model_not_found", &message).about("model")
+        })
+    }
+
     /// The name of the model that a client means, where no model has exactly this name.
     pub(crate) fn corrected(&self, id: &str) -> Option<Label<NAME_BYTES_MAX>> {
         match self.named(id) {
@@ -179,8 +204,13 @@ impl Models {
 fn model_json(advert: &ModelAdvert, since: Wall) -> Value {
     let mut about = json!({ "digest": advert.model.to_string(), "context": advert.context });
     about["inputs"] = json!(advert.lineage.inputs());
-    if advert.lineage.embeds() {
-        about["embeds"] = Value::Bool(true);
+    let abilities = [
+        ("embeds", advert.lineage.embeds()),
+        ("reranks", advert.lineage.reranks()),
+        ("infills", advert.details.infills),
+    ];
+    for (name, _) in abilities.into_iter().filter(|(_, has)| *has) {
+        about[name] = true.into();
     }
     json!({
         "id": &*advert.name,
@@ -208,7 +238,7 @@ pub(crate) async fn model(
 }
 
 /// The listed model that a client means, in any spelling.
-async fn meant(gate: &Gate, text: &str) -> Result<ModelAdvert, ApiError> {
+pub(crate) async fn meant(gate: &Gate, text: &str) -> Result<ModelAdvert, ApiError> {
     if text.len() > NAME_BYTES_MAX {
         return Err(ApiError::unknown_model(text));
     }
@@ -217,130 +247,6 @@ async fn meant(gate: &Gate, text: &str) -> Result<ModelAdvert, ApiError> {
     advert.ok_or_else(|| ApiError::unknown_model(text))
 }
 
-/// What programs for Ollama ask to see whether anybody is there, and whether it is new enough.
-pub(crate) async fn version(State(at): State<Listener>) -> Response {
-    ok(&json!({ "version": OLLAMA_VERSION, "mesh_node": at.gate.front.config().version }))
-}
-
-/// All models.
-pub(crate) async fn tags(State(at): State<Listener>) -> Response {
-    list(&at, |_| true)
-}
-
-/// Those that are in memory somewhere.
-pub(crate) async fn running(State(at): State<Listener>) -> Response {
-    list(&at, |advert| advert.compute.is_loaded())
-}
-
-fn list(at: &Listener, is_meant: impl Fn(&&ModelAdvert) -> bool) -> Response {
-    let all = at.gate.front.models();
-    let models = all.iter().filter(is_meant).map(|advert| {
-        json!({
-            "name": &*advert.name,
-            "model": &*advert.name,
-            "modified_at": date(all.since),
-            "size": 0,
-            "digest": advert.model.to_string(),
-            "details": details(advert),
-        })
-    });
-    ok(&json!({ "models": models.collect::<Vec<_>>() }))
-}
-
-/// Programs for Ollama refuse a list in which one of these fields is missing.
-fn details(advert: &ModelAdvert) -> Value {
-    let family = &*advert.lineage.family;
-    json!({
-        "parent_model": "",
-        "format": "gguf",
-        "family": family,
-        "families": [family],
-        "parameter_size": in_name(&advert.name, is_size),
-        "quantization_level": in_name(&advert.name, is_quantization),
-    })
-}
-
-/// What the name of a model says of its size and of its weights: records of models say neither.
-fn in_name(name: &str, is_meant: fn(&str) -> bool) -> String {
-    let parts = name.split(['-', ':', '/', ' ', '@']);
-    let mut parts = parts.map(str::to_ascii_uppercase);
-    let found = parts.find(|part| is_meant(part));
-    found.unwrap_or_else(|| UNKNOWN.to_owned())
-}
-
-/// `7B`, `0.5B`, `8X7B`, `135M`.
-fn is_size(part: &str) -> bool {
-    let number = part.strip_suffix(['B', 'M']).unwrap_or_default();
-    number.starts_with(|it: char| it.is_ascii_digit())
-        && number
-            .bytes()
-            .all(|it| it.is_ascii_digit() || b".X".contains(&it))
-}
-
-/// `Q4_K_M`, `IQ2_XS`, `F16`.
-fn is_quantization(part: &str) -> bool {
-    let kinds = ["BF", "F", "IQ", "Q", "TQ", "MXFP"];
-    let mut behind = kinds.iter().filter_map(|kind| part.strip_prefix(kind));
-    behind.any(|behind| behind.starts_with(|it: char| it.is_ascii_digit()))
-}
-
-/// The model that a body names.
-async fn named(gate: &Gate, body: &[u8]) -> Result<ModelAdvert, ApiError> {
-    #[derive(Deserialize)]
-    struct Asked {
-        #[serde(alias = "name")]
-        model: String,
-    }
-    let asked: Asked = serde_json::from_slice(body).map_err(|_| {
-        let message = "send a JSON object with the name of a `model`";
-        ApiError::new(400, "invalid_json", message)
-    })?;
-    meant(gate, &asked.model).await
-}
-
-/// The answer to a client that pulls a model: it is here already.
-pub(crate) async fn pull(
-    State(at): State<Listener>,
-    Whole(body): Whole,
-) -> Result<Response, ApiError> {
-    named(&at.gate, &body).await?;
-    Ok(ok(&json!({ "status": "success" })))
-}
-
-/// One model. Clients read from it whether they may offer tools, and how long a chat may be.
-pub(crate) async fn show(
-    State(at): State<Listener>,
-    Whole(body): Whole,
-) -> Result<Response, ApiError> {
-    let advert = &named(&at.gate, &body).await?;
-    let family = match &*advert.lineage.family {
-        "" => UNKNOWN,
-        family => family,
-    };
-    let context = format!("{family}.context_length");
-    let capabilities: &[&str] = match &advert.lineage {
-        lineage if lineage.embeds() => &["embedding"],
-        lineage if lineage.hears() => &["audio"],
-        lineage if lineage.sees => &["completion", "tools", "vision"],
-        _ => &["completion", "tools"],
-    };
-    Ok(ok(&json!({
-        "modelfile": "",
-        "parameters": "",
-        "template": "",
-        "details": details(advert),
-        "model_info": {
-            "general.architecture": family,
-            "general.basename": &*advert.name,
-            context: advert.context,
-        },
-        "capabilities": capabilities,
-    })))
-}
-
-/// The release of Ollama whose API this is: programs refuse older ones, VS Code those before 0.6.4.
-const OLLAMA_VERSION: &str = "0.12.0";
-const UNKNOWN: &str = "unknown";
 /// How long an error reports that a model's last provider left, and not that the model is unknown.
 const GONE: Micros = Micros::from_secs(3_600);
 /// Models for which that time is remembered: those of a few providers.
@@ -358,6 +264,7 @@ mod tests {
             compute,
             context: 0,
             lineage,
+            details: Box::default(),
         }
     }
 
@@ -397,19 +304,5 @@ mod tests {
             assert_eq!(&*models.for_speech("", Wall(2)).unwrap(), "whisper-tiny");
         }
         assert!(left.for_speech("", Wall(1 + GONE.0)).is_err());
-    }
-
-    #[test]
-    fn the_size_and_the_weights_are_read_from_the_names_that_files_have() {
-        for (name, size, quantization) in [
-            ("Qwen2.5-0.5B-Instruct-Q4_K_M", "0.5B", "Q4_K_M"),
-            ("mixtral:8x7b-instruct-iq2_xs", "8X7B", "IQ2_XS"),
-            ("smollm2-135m-f16", "135M", "F16"),
-            ("builtin", "unknown", "unknown"),
-            ("b-quick-m", "unknown", "unknown"),
-        ] {
-            assert_eq!(in_name(name, is_size), size);
-            assert_eq!(in_name(name, is_quantization), quantization);
-        }
     }
 }

@@ -22,6 +22,7 @@ const BOTH: &[File] = files![
     "api.js",
     "dom.js",
     "attachments.js",
+    "fit.js",
     "chat.js",
     "markdown.js",
     "marked.js"

@@ -1,8 +1,10 @@
 //! Answers as bytes, in the format of the API that the client used.
 
 mod anthropic;
+mod infill;
 mod ollama;
 mod openai;
+mod rerank;
 mod responses;
 mod speech;
 mod texts;
@@ -15,7 +17,7 @@ use crate::parts::{Part, Reader, Whole};
 use bytes::Bytes;
 use messages::ports::gateway::Resumption;
 use messages::request_proxy::Failure;
-use messages::{EndReason, ModelAdvert, NodeId, Usage, Wall};
+use messages::{EndReason, Micros, ModelAdvert, NodeId, Usage, Wall};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::borrow::Cow;
@@ -46,6 +48,18 @@ pub(crate) struct Ending {
     pub(crate) stop: Option<u16>,
     /// The time at which it ended.
     pub(crate) at: Wall,
+    pub(crate) phases: Phases,
+}
+
+/// How long the parts of a request took, as its client's node saw them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Phases {
+    /// Until a provider accepted it: its queue, and the loading of the model.
+    pub(crate) loading: Micros,
+    /// From then until its first text.
+    pub(crate) reading: Micros,
+    /// From then until its end.
+    pub(crate) writing: Micros,
 }
 
 #[derive(Debug)]
@@ -134,6 +148,8 @@ impl Answer {
             Shape::Count => json!({ "input_tokens": ending.usage.prompt }),
             Shape::OllamaChat | Shape::OllamaText => ollama::whole(first),
             Shape::Tokens => texts::tokens(first),
+            Shape::Rerank => rerank::whole(answer, all)?,
+            Shape::Infill => infill::whole(first),
             Shape::Vectors => return texts::of_openai(answer, all),
             Shape::OllamaVectors => return texts::of_ollama(answer, all),
             Shape::OllamaVector => return texts::one_of_ollama(first),
@@ -169,7 +185,9 @@ impl Answer {
             | Shape::Vectors
             | Shape::OllamaVectors
             | Shape::OllamaVector
+            | Shape::Rerank
             | Shape::Tokens => Box::new(openai::Stream::new(self)),
+            Shape::Infill => Box::new(infill::Stream(self)),
             Shape::Responses => Box::new(responses::Stream::new(self)),
             Shape::Messages | Shape::Count => Box::new(anthropic::Stream::new(self)),
             Shape::OllamaChat | Shape::OllamaText => Box::new(ollama::Stream(self)),

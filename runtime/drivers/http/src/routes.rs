@@ -7,9 +7,9 @@ use crate::completion::{self, Arrival};
 use crate::error::ApiError;
 use crate::front::Side;
 use crate::links::{log_in, open_for_phone};
-use crate::models::{model, models, pull, running, show, tags, version};
+use crate::models::{model, models};
 use crate::{
-    body, commands, conversations, documents, downloads, guard, management, pages, records,
+    body, commands, conversations, documents, downloads, guard, management, ollama, pages, records,
 };
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
@@ -65,13 +65,16 @@ async fn passed(
 }
 
 /// Routes that have a model do something.
-pub(crate) const COMPLETIONS: [(&str, Shape); 11] = [
+pub(crate) const COMPLETIONS: [(&str, Shape); 14] = [
     ("/v1/chat/completions", Shape::Chat),
     ("/v1/completions", Shape::Text),
     ("/v1/responses", Shape::Responses),
     ("/v1/messages", Shape::Messages),
     ("/v1/messages/count_tokens", Shape::Count),
     ("/v1/embeddings", Shape::Vectors),
+    ("/v1/rerank", Shape::Rerank),
+    ("/rerank", Shape::Rerank),
+    ("/infill", Shape::Infill),
     ("/tokenize", Shape::Tokens),
     ("/api/chat", Shape::OllamaChat),
     ("/api/generate", Shape::OllamaText),
@@ -85,12 +88,8 @@ fn api() -> Router<Listener> {
     let routes = Router::new()
         .route("/v1/models", get(models))
         .route("/v1/models/{*id}", get(model))
-        .route("/api/tags", get(tags))
-        .route("/api/ps", get(running))
-        .route("/api/pull", post(pull))
-        .route("/api/show", post(show))
-        .route("/api/version", get(version))
         .route("/v1/audio/translations", transcribe(true))
+        .merge(ollama::routes())
         .merge(beside_chats());
     let completions = COMPLETIONS.into_iter();
     completions.fold(routes, |routes, (path, shape)| {
@@ -126,6 +125,7 @@ fn console() -> Router<Listener> {
 fn owners() -> Router<Listener> {
     let chat = beside_chats()
         .route("/v1/models", get(models))
+        .route("/tokenize", complete(Shape::Tokens))
         .route(COMPLETIONS[0].0, complete(Shape::Chat));
     Router::new()
         .route("/api/activity", get(management::activity))
@@ -232,9 +232,9 @@ async fn no_route(State(at): State<Listener>, uri: Uri) -> ApiError {
         Side::Api => {
             "there is no such route here: this port answers GET /v1/models, GET /v1/models/{id}, \
              POST /v1/chat/completions, /v1/completions, /v1/responses, /v1/messages, \
-             /v1/embeddings, /v1/audio/transcriptions, /tokenize, /api/chat, /api/generate, \
-             /api/embed and /api/show, GET /api/tags, /api/ps, /health, /readyz, and /chat for \
-             browsers"
+             /v1/embeddings, /v1/rerank, /v1/audio/transcriptions, /infill, /tokenize, /api/chat, \
+             /api/generate, /api/embed and /api/show, GET /api/tags, /api/ps, /health, /readyz, \
+             and /chat for browsers"
         }
         Side::Guests => "there is only a chat here: open the link as you got it",
         Side::Console | Side::Phone => {

@@ -228,9 +228,9 @@ impl Shared {
                 Ok(Ok((send, receive))) => {
                     let (shared, library) = (Arc::clone(self), Arc::clone(library));
                     let sent = Arc::clone(sent);
-                    streams.spawn(async move {
+                    streams.spawn(self.port.supervise(async move {
                         shared.give((peer, &sent), &library, send, receive).await;
-                    });
+                    }));
                 }
                 Err(_) if !streams.is_empty() => {}
                 Ok(Err(_)) | Err(_) => return,

@@ -70,6 +70,7 @@ impl JobLine {
             JobReply::Tokens(_)
             | JobReply::Beacon(_)
             | JobReply::Reused(_)
+            | JobReply::Usage(_)
             | JobReply::Waits(_)
             | JobReply::Limited(_) => {}
         }

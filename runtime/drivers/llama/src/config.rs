@@ -653,7 +653,9 @@ impl LlamaConfig {
             // The length of a recording costs no memory.
             _ if model.header.hears() => CONTEXT_MAX,
             // Such a model reads a text at once, which takes memory quadratic in its length.
-            None if model.embeds() => self.all.context_max.min(EMBEDDED_MAX),
+            None if model.embeds() || model.header.reranks() => {
+                self.all.context_max.min(EMBEDDED_MAX)
+            }
             _ => self.run(model).context_max,
         };
         model.header.context_length.min(most).max(1)

@@ -475,7 +475,7 @@ impl Shared {
                 }
                 asked.wanted
             }
-            Event::Reused { job, .. } => state.jobs.contains(job),
+            Event::Reused { job, .. } | Event::Usage { job, .. } => state.jobs.contains(job),
             Event::Beacon { .. } => true,
             Event::Ready { .. }
             | Event::Note { .. }

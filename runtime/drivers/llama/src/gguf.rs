@@ -10,6 +10,7 @@ mod facts;
 mod foreign;
 mod layout;
 mod stages;
+mod summary;
 mod view;
 mod whisper;
 
@@ -25,6 +26,7 @@ pub(crate) use cache::window_of;
 pub use cache::{Cache, Sequences};
 pub(crate) use layout::{Layout, Table};
 pub(crate) use stages::sample;
+pub use summary::Summary;
 #[cfg(feature = "llama")]
 pub(crate) use view::Reader;
 pub(crate) use view::View;
@@ -64,10 +66,12 @@ pub struct Header {
     /// keep a state, and layers with a sliding window keep the window.
     pub reserves: bool,
     /// `<architecture>.pooling_type`, in llama.cpp's numbers: how the model pools a text. The
-    /// default is 0, for no pooling.
+    /// default is 0, for no pooling, or that of a reranker if an encoder has a classifier.
     pub pooling_type: u32,
     /// Its place among the files of a split model; nothing if the file is a whole model.
     pub split: Option<Split>,
+    /// What clients list about it.
+    pub summary: Summary,
 }
 
 /// The sizes of a network, as given in its file. A size that is missing is 0, or nothing if
@@ -135,13 +139,19 @@ impl Header {
         self.architecture == whisper::ARCHITECTURE
     }
 
+    /// Whether the model scores documents for a query.
+    #[must_use]
+    pub fn reranks(&self) -> bool {
+        self.pooling_type == POOLING_RANK && self.architecture != "clef"
+    }
+
     /// Whether the model turns texts into vectors, and does not continue them, by its architecture
     /// and the keys `attention.causal` and `pooling_type`, as the pinned llama.cpp reads them. An
     /// unknown architecture is taken for one that continues text.
     ///
     /// # Errors
-    /// Returns the reason why a model of another purpose is not served, as a clause that follows
-    /// the model's name and a colon.
+    /// Returns what a model of another purpose is, as a clause that follows the model's name and a
+    /// colon. Only those for which [`Self::reranks`] holds are served.
     pub fn embeds(&self) -> Result<bool, &'static str> {
         let embeds = match self.architecture.as_str() {
             "bert" | "modern-bert" | "nomic-bert" | "nomic-bert-moe" | "neo-bert"
@@ -201,7 +211,20 @@ pub fn read_header(mut file: impl Read, length: u64) -> Result<Header, GgufError
         return header;
     }
     let Parsed { facts, tensors, .. } = read(head.chain(file), length)?;
-    facts.header(tensors.len())
+    let mut header = facts.header(tensors.len())?;
+    header.summary.parameters = parameters_of(&tensors);
+    // Most files of rerankers name no pooling: llama.cpp's server is told by a flag.
+    let is_classifier = |tensor: &Tensor| CLASSIFIERS.contains(&&*tensor.name);
+    let names_none = !(POOLING_MEAN..=POOLING_RANK).contains(&header.pooling_type);
+    if names_none && header.embeds() == Ok(true) && tensors.iter().any(is_classifier) {
+        header.pooling_type = POOLING_RANK;
+    }
+    Ok(header)
+}
+
+fn parameters_of(tensors: &[Tensor]) -> u64 {
+    let counts = tensors.iter().map(|it| it.shape.iter().product::<u64>());
+    counts.fold(0, u64::saturating_add)
 }
 
 /// Reads and checks the header of a projector. Returns the width of the model that it is for, or 0
@@ -218,8 +241,24 @@ pub(crate) fn read_projector(file: impl Read, length: u64) -> Option<u32> {
 /// # Errors
 /// Returns a [`GgufError`], which describes the problem in a sentence.
 pub fn read_part(file: impl Read, length: u64) -> Result<(Option<Split>, usize), GgufError> {
+    read_later_part(file, length).map(|part| (part.split, part.tensors))
+}
+
+/// What a later file of a split model adds to the first one's header.
+#[derive(Debug, Default)]
+pub(crate) struct Part {
+    pub(crate) split: Option<Split>,
+    pub(crate) tensors: usize,
+    pub(crate) parameters: u64,
+}
+
+pub(crate) fn read_later_part(file: impl Read, length: u64) -> Result<Part, GgufError> {
     let Parsed { facts, tensors, .. } = read(file, length)?;
-    Ok((facts.split()?, tensors.len()))
+    Ok(Part {
+        split: facts.split()?,
+        tensors: tensors.len(),
+        parameters: parameters_of(&tensors),
+    })
 }
 
 /// The header of one file.
@@ -444,6 +483,8 @@ const DIMENSIONS_MAX: u32 = 4;
 const ELEMENTS_MAX: u64 = 1 << 62;
 /// The size of a half-precision number.
 const HALF_BYTES: u64 = 2;
+/// The tensors with which an encoder scores a text.
+const CLASSIFIERS: [&str; 2] = ["cls.weight", "cls.output.weight"];
 const RANKING: &str = "it is a ranking model, which scores texts and cannot answer chats";
 const DIFFUSION: &str = "it is a diffusion model, and only models that write token by token can be \
     served";

@@ -72,8 +72,7 @@ pub(crate) struct ModelSetup {
     pub(crate) spare: u64,
     /// Bytes for the states of ended jobs.
     pub(crate) state_cache: u64,
-    /// Whether it turns texts into vectors.
-    pub(crate) embeds: bool,
+    pub(crate) purpose: Purpose,
     /// Whether it turns speech into text.
     pub(crate) hears: bool,
     /// The file with which it sees.
@@ -82,6 +81,25 @@ pub(crate) struct ModelSetup {
     pub(crate) waits: bool,
     /// The layers that are computed here, if the model is split.
     pub(crate) stage: Option<StageSetup>,
+}
+
+/// What a model does with a text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Purpose {
+    /// It continues the text.
+    Generate,
+    /// It turns the text into a vector.
+    Embed,
+    /// It scores how well a document matches a query.
+    Rerank,
+}
+
+impl Purpose {
+    /// Whether the model reads a text in one computation, and draws no tokens.
+    #[cfg(feature = "llama")]
+    pub(crate) fn pools(self) -> bool {
+        self != Self::Generate
+    }
 }
 
 impl Setup {

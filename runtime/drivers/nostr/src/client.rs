@@ -86,7 +86,7 @@ impl NostrClient {
             not_sent: None,
         };
         let mut task = JoinSet::new();
-        task.spawn(connection.stay_connected());
+        task.spawn(self.port.supervise(connection.stay_connected()));
         Some(Connected {
             commands: sender,
             _task: task,

@@ -154,10 +154,10 @@ impl ScriptedEngine {
             return self.tell(event);
         }
         let (port, device) = (self.port.clone(), self.config.device);
-        self.waiting.spawn(async move {
+        self.waiting.spawn(self.port.supervise(async move {
             sleep_until(&port, due).await;
             port.tell(message(device, event));
-        });
+        }));
     }
 
     fn tell(&self, event: Event) {

@@ -22,7 +22,10 @@ const TOKEN_BYTES: usize = 4;
 pub(crate) fn answer(prompt: &Prompt) -> Option<Bytes> {
     let messages: Vec<(Role, &Text)> = match prompt {
         Prompt::Chat(messages) => messages.iter().map(|it| (it.role, &it.content)).collect(),
-        Prompt::Raw(text) => vec![(Role::User, text)],
+        Prompt::Raw(_) | Prompt::Pair { .. } | Prompt::Infill(_) => {
+            let texts = prompt.texts().into_iter();
+            texts.map(|text| (Role::User, text)).collect()
+        }
     };
     // What the model has answered since.
     let mut given = 0;

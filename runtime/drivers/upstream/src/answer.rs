@@ -2,6 +2,7 @@
 //! Pure.
 
 use crate::server::{failed, refused};
+use data_encoding::BASE64;
 use messages::tools::{CALL_CLOSE, CALL_OPEN, THOUGHTS_CLOSE, THOUGHTS_OPEN};
 use messages::{EndReason, Refusal};
 use serde::Deserialize;
@@ -23,6 +24,12 @@ pub(crate) struct Reader {
     pub(crate) end: Option<EndReason>,
     /// The tokens of the prompt, once the server has said so.
     pub(crate) prompt_tokens: Option<u32>,
+    /// The tokens of the answer, as the server has counted them last.
+    pub(crate) answer_tokens: Option<u32>,
+    /// The tokens of the prompt that the server had read before.
+    pub(crate) cached_tokens: u32,
+    /// Whether nothing of use follows. Most servers send their counts after the answer's end.
+    pub(crate) is_over: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,6 +48,10 @@ struct Chunk {
     usage: Option<Usage>,
     timings: Option<Timings>,
     error: Option<Value>,
+    /// The fields of llama.cpp's `/infill`, which has no choices.
+    content: Option<String>,
+    stop: Option<Value>,
+    stop_type: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -80,6 +91,7 @@ struct Function {
 struct Usage {
     prompt_tokens: u32,
     completion_tokens: u32,
+    prompt_tokens_details: Option<Value>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -87,6 +99,22 @@ struct Usage {
 struct Timings {
     prompt_n: u32,
     cache_n: u32,
+    predicted_n: u32,
+}
+
+impl Chunk {
+    fn into_choices(mut self) -> Vec<Choice> {
+        if self.choices.is_empty() && self.content.is_some() {
+            let is_cut = self.stop_type.as_deref() == Some("limit");
+            let reason = if is_cut { "length" } else { "stop" };
+            self.choices.push(Choice {
+                text: self.content,
+                finish_reason: (self.stop == Some(true.into())).then(|| reason.to_owned()),
+                ..Choice::default()
+            });
+        }
+        self.choices
+    }
 }
 
 impl Reader {
@@ -116,25 +144,24 @@ impl Reader {
         };
         let data = data.trim_ascii();
         if data.is_empty() || data == b"[DONE]" {
+            self.is_over |= !data.is_empty();
             return Ok(());
         }
         let chunk = serde_json::from_slice::<Chunk>(data);
-        let chunk = chunk.map_err(|_| failed(NO_ANSWER))?;
-        if let Some(error) = chunk.error {
+        let mut chunk = chunk.map_err(|_| failed(NO_ANSWER))?;
+        if let Some(error) = chunk.error.take() {
             return Err(refused(&error));
         }
         // vLLM says of a call that it is complete where it was cut.
         let written = chunk.usage.as_ref().map(|usage| usage.completion_tokens);
         let is_full = self.most.is_some_and(|most| written >= Some(most));
-        let usage = chunk.usage.map(|usage| usage.prompt_tokens);
-        let timings = chunk
-            .timings
-            .map(|it| it.prompt_n.saturating_add(it.cache_n));
-        self.prompt_tokens = usage.or(timings).or(self.prompt_tokens);
+        self.count(&chunk);
+        let is_counted = written.is_some_and(|count| count > 0);
         let mut text = String::new();
-        for choice in chunk.choices {
+        for choice in chunk.into_choices() {
             self.choice(choice, is_full, &mut text);
         }
+        self.is_over |= self.end.is_some() && is_counted;
         if self.arguments.len() > LINE_MAX {
             return Err(failed(
                 "the server behind this node sends a tool call that is too long",
@@ -152,6 +179,24 @@ impl Reader {
             add(&late);
         }
         Ok(())
+    }
+
+    /// Takes the counts of an event. Some servers fill the fields with zeros until the end.
+    fn count(&mut self, chunk: &Chunk) {
+        let known = |count: u32| (count > 0).then_some(count);
+        if let Some(timings) = &chunk.timings {
+            let prompt = timings.prompt_n.saturating_add(timings.cache_n);
+            self.prompt_tokens = known(prompt).or(self.prompt_tokens);
+            self.answer_tokens = known(timings.predicted_n).or(self.answer_tokens);
+            self.cached_tokens = timings.cache_n;
+        }
+        if let Some(usage) = &chunk.usage {
+            self.prompt_tokens = known(usage.prompt_tokens).or(self.prompt_tokens);
+            self.answer_tokens = known(usage.completion_tokens).or(self.answer_tokens);
+            let details = usage.prompt_tokens_details.as_ref();
+            let cached = details.and_then(|it| u32::try_from(it["cached_tokens"].as_u64()?).ok());
+            self.cached_tokens = cached.unwrap_or(self.cached_tokens);
+        }
     }
 
     fn choice(&mut self, choice: Choice, is_full: bool, text: &mut String) {
@@ -230,6 +275,24 @@ impl Reader {
         }
         self.place = place;
     }
+}
+
+/// The vector in an answer to `/v1/embeddings`, in base64.
+pub(crate) fn vector_in(answer: &Value) -> Option<String> {
+    let vector = &answer["data"][0]["embedding"];
+    // Some programs know numbers only.
+    let Some(numbers) = vector.as_array() else {
+        return vector.as_str().map(str::to_owned);
+    };
+    let numbers = numbers.iter().filter_map(Value::as_f64);
+    let bytes = numbers.flat_map(|number| (number as f32).to_le_bytes());
+    Some(BASE64.encode(&bytes.collect::<Vec<u8>>()))
+}
+
+/// The score in an answer to `/v1/rerank` with one document.
+pub(crate) fn score_in(answer: &Value) -> Option<String> {
+    let score = answer["results"][0]["relevance_score"].as_f64()?;
+    Some((score as f32).to_string())
 }
 
 /// What a server says of a failure: a text, or an object with a message.

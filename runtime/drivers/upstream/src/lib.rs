@@ -15,16 +15,15 @@ mod tests;
 
 pub use server::Upstream;
 
-use answer::{NO_ANSWER, Reader};
+use answer::{NO_ANSWER, Reader, score_in, vector_in};
 use bytes::Bytes;
-use data_encoding::BASE64;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, StepInput};
 use messages::limits::TOKEN_BYTES_MAX;
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
 use messages::{
     DeviceId, Digest, EndReason, Job, JobId, Label, List, Message, ModelAdvert, ModelId, Output,
-    Prompt, Refusal, TokenId, TokenPiece, inference_worker,
+    Prompt, Refusal, TokenId, TokenPiece, Usage, inference_worker,
 };
 use models::{Kind, Offered};
 use request::{Request, is_about_pictures, request, without_pictures};
@@ -100,16 +99,20 @@ impl UpstreamEngine {
         Self { shared, tasks }
     }
 
+    fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        self.tasks.spawn(self.shared.port.supervise(task))
+    }
+
     fn on_command(&mut self, command: Command) {
         while self.tasks.try_join_next().is_some() {}
-        let shared = &self.shared;
+        let shared = Arc::clone(&self.shared);
         match command {
             Command::Split(..) => {}
             Command::Attach => {
                 self.tasks.abort_all();
                 shared.jobs.locked().clear();
-                self.tasks.spawn(Arc::clone(shared).watch_models());
-                self.tasks.spawn(Arc::clone(shared).beacon());
+                self.spawn(Arc::clone(&shared).watch_models());
+                self.spawn(shared.beacon());
             }
             Command::Begin(job) => {
                 if let Err(why) = self.begin(&job) {
@@ -117,7 +120,7 @@ impl UpstreamEngine {
                 }
             }
             Command::Step(jobs) => {
-                self.tasks.spawn(Arc::clone(shared).step(jobs));
+                self.spawn(shared.step(jobs));
             }
             Command::End(job) => {
                 shared.jobs.locked().remove(&job);
@@ -143,13 +146,13 @@ impl UpstreamEngine {
             prompt_tokens: u32::try_from(job.prompt.len() / BYTES_PER_TOKEN + 1)
                 .unwrap_or(u32::MAX),
         };
-        let is_vector = job.options.output == Output::Embedding;
+        let output = job.options.output;
         let shared = Arc::clone(&self.shared);
         let most = job.max_tokens;
-        let task = self.tasks.spawn(async move {
+        let task = self.spawn(async move {
             let mut begun = Some(begun);
-            let ended = if is_vector {
-                shared.embed(&asked, &mut begun, &sender).await
+            let ended = if matches!(output, Output::Embedding | Output::Relevance) {
+                shared.pool(&asked, output, &mut begun, &sender).await
             } else {
                 match (
                     shared.answer(&asked, most, &mut begun, &sender).await,
@@ -162,7 +165,6 @@ impl UpstreamEngine {
                 }
             };
             if let Err(Refusal::EngineFailed(why)) = &ended {
-                // Who asked hears only that it failed.
                 tracing::warn!(server = shared.server.address, %why, "the server failed a request");
             }
             match (ended, begun) {
@@ -281,9 +283,14 @@ impl Shared {
             let known = self.offered.locked().1.get(&model.advert().model).cloned();
             if let Some(known) = known {
                 (model.context, model.sees) = (known.context, known.sees);
+                model.infills = known.infills;
             }
             if kind == Kind::Ollama && model.sees.is_none() {
-                model.sees = self.sees_at_ollama(&model.id).await;
+                let abilities = self.abilities_at_ollama(&model.id).await;
+                let has = |it: &str| Some(abilities.as_ref()?.contains(&it.into()));
+                (model.sees, model.infills) = (has("vision"), has("insert"));
+            } else if kind == Kind::LlamaCpp && model.infills.is_none() {
+                model.infills = self.infills_at_llama_cpp().await;
             }
         }
         if let Some(route) = kind.limits()
@@ -313,6 +320,7 @@ impl Shared {
         models.retain(|model| !models::is_cloud(&model.id));
         if matches!(kind, Kind::Ollama | Kind::Other) {
             let tags = self.server.get("/api/tags").await;
+            models::read_details_at_ollama(tags.as_deref().unwrap_or_default(), models);
             match tags.ok().as_deref().and_then(models::remote_at_ollama) {
                 Some(remote) => models.retain(|model| !remote.contains(&model.id)),
                 None if kind == Kind::Ollama => {
@@ -333,17 +341,19 @@ impl Shared {
         Ok(())
     }
 
-    /// Ollama says for one model at a time whether it sees.
-    async fn sees_at_ollama(&self, model: &str) -> Option<bool> {
-        let asked = Request {
-            path: "/api/show",
-            body: serde_json::json!({ "model": model }),
-            in_turns: None,
-            in_words: None,
-        };
+    /// Ollama says for one model at a time what it can do.
+    async fn abilities_at_ollama(&self, model: &str) -> Option<Vec<Value>> {
+        let asked = Request::plain("/api/show", serde_json::json!({ "model": model }));
         let text = async { whole(self.server.ask(&asked).await.ok()?).await.ok() };
         let said: Value = serde_json::from_str(&timeout(LIST_MAX, text).await.ok()??).ok()?;
-        Some(said["capabilities"].as_array()?.contains(&"vision".into()))
+        said["capabilities"].as_array().cloned()
+    }
+
+    /// llama.cpp's server checks the model's tokens before it misses the fields of a request.
+    async fn infills_at_llama_cpp(&self) -> Option<bool> {
+        let asked = Request::plain("/infill", serde_json::json!({}));
+        let refusal = timeout(LIST_MAX, self.server.ask(&asked)).await.ok()?.err();
+        Some(matches!(refusal, Some(Refusal::Unsupported(why)) if why.contains("input_prefix")))
     }
 
     /// Sends signs of life while the server loads a model, or reads a long prompt. It shows none
@@ -391,7 +401,7 @@ impl Shared {
                 };
             }
         }
-        let mut answer = answer?;
+        let answer = answer?;
         if is_json(&answer) {
             // Some servers refuse like this, with a status of success.
             let text = timeout(LIST_MAX, whole(answer)).await;
@@ -399,32 +409,78 @@ impl Shared {
             let said: Value = serde_json::from_str(&text).unwrap_or_default();
             return Err(said.get("error").map_or_else(|| failed(NO_ANSWER), refused));
         }
+        self.relay(answer, most, begun, sender).await
+    }
+
+    /// Reads the stream of an answer, and reports the server's own counts before its end.
+    async fn relay(
+        &self,
+        mut answer: Response,
+        most: Option<u32>,
+        begun: &mut Option<Begun>,
+        sender: &mpsc::Sender<Drawn>,
+    ) -> Result<EndReason, Refusal> {
+        let (job, estimate) =
+            (begun.as_ref()).map_or((None, 0), |it| (Some(it.job), it.prompt_tokens));
         let mut reader = Reader::default();
         reader.most = most;
-        loop {
-            let next = timeout(SILENCE_MAX, answer.chunk()).await;
-            let next = next.map_err(|_| failed("the server behind this node has stopped"))?;
-            let next = next.map_err(|_| failed(CUT))?.ok_or_else(|| failed(CUT))?;
+        // The worker ends a job at its last piece, so that one waits for the counts.
+        let (mut pieces, mut last) = (0, None);
+        while !reader.is_over {
+            let is_whole = reader.end.is_some() || last.is_some();
+            let wait = if is_whole { COUNTS_WAIT } else { SILENCE_MAX };
+            let next = match timeout(wait, answer.chunk()).await {
+                Ok(Ok(Some(next))) => next,
+                Ok(_) | Err(_) if is_whole => break,
+                Ok(_) => return Err(failed(CUT)),
+                Err(_) => return Err(failed("the server behind this node has stopped")),
+            };
             let mut texts = Vec::new();
-            let read = reader.feed(&next, &mut |text| texts.push(text.to_owned()));
-            read?;
+            if let Err(why) = reader.feed(&next, &mut |text| texts.push(text.to_owned())) {
+                // What follows the end of an answer cannot spoil it.
+                reader.end.ok_or(why)?;
+                reader.is_over = true;
+            }
             if !texts.is_empty() || reader.end.is_some() {
                 self.accept(begun, reader.prompt_tokens);
             }
             // Who wants no token has the model loaded.
-            for text in texts.iter().filter(|_| most != Some(0)) {
-                self.send_text(sender, text).await;
-            }
-            if let Some(why) = reader.end {
-                return Ok(why);
+            let texts = texts.iter().filter(|_| most != Some(0));
+            for piece in texts.flat_map(|text| pieces_of(text)) {
+                if last.is_some() {
+                    // The server goes on beyond the limit.
+                    reader.is_over = true;
+                    break;
+                }
+                pieces += 1;
+                if Some(pieces) == most {
+                    last = Some(piece);
+                } else {
+                    self.draw(sender, piece).await;
+                }
             }
         }
+        if let Some(job) = job.filter(|_| reader.prompt_tokens.or(reader.answer_tokens).is_some()) {
+            let prompt = reader.prompt_tokens.unwrap_or(estimate);
+            let usage = Usage {
+                prompt,
+                completion: reader.answer_tokens.unwrap_or(pieces),
+                cached: reader.cached_tokens.min(prompt),
+            };
+            self.tell(Event::Usage { job, usage });
+        }
+        if let Some(piece) = last {
+            self.draw(sender, piece).await;
+            return Ok(reader.end.unwrap_or(EndReason::Length));
+        }
+        reader.end.ok_or_else(|| failed(CUT))
     }
 
-    /// Hands on the vector of a text.
-    async fn embed(
+    /// Hands on the vector of a text, or the score of a document.
+    async fn pool(
         &self,
         asked: &Request,
+        output: Output,
         begun: &mut Option<Begun>,
         sender: &mpsc::Sender<Drawn>,
     ) -> Result<EndReason, Refusal> {
@@ -434,21 +490,19 @@ impl Shared {
         if let Some(error) = answer.get("error").filter(|error| !error.is_null()) {
             return Err(refused(error));
         }
-        let vector = match &answer["data"][0]["embedding"] {
-            Value::String(text) => text.clone(),
-            // Some programs know numbers only.
-            Value::Array(numbers) => {
-                let numbers = numbers.iter().filter_map(Value::as_f64);
-                let bytes = numbers.flat_map(|number| (number as f32).to_le_bytes());
-                BASE64.encode(&bytes.collect::<Vec<u8>>())
-            }
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => {
-                return Err(failed("the server behind this node returns no embedding"));
-            }
+        let result = if output == Output::Relevance {
+            score_in(&answer)
+                .ok_or_else(|| failed("the server behind this node returns no score"))?
+        } else {
+            let none = || failed("the server behind this node returns no embedding");
+            vector_in(&answer).ok_or_else(none)?
         };
-        let tokens = answer["usage"]["prompt_tokens"].as_u64();
+        let usage = &answer["usage"];
+        let tokens = (usage["prompt_tokens"].as_u64()).or_else(|| usage["total_tokens"].as_u64());
         self.accept(begun, tokens.and_then(|it| u32::try_from(it).ok()));
-        self.send_text(sender, &vector).await;
+        for piece in pieces_of(&result) {
+            self.draw(sender, piece).await;
+        }
         Ok(EndReason::Stop)
     }
 
@@ -463,16 +517,6 @@ impl Shared {
             // Its first token is there already: that tells nothing of how fast it reads.
             let (job, tokens) = (begun.job, 0);
             self.tell(Event::Reused { job, tokens });
-        }
-    }
-
-    async fn send_text(&self, sender: &mpsc::Sender<Drawn>, text: &str) {
-        for part in text.as_bytes().chunks(TOKEN_BYTES_MAX) {
-            let piece = TokenPiece {
-                id: TokenId(0),
-                bytes: Bytes::copy_from_slice(part),
-            };
-            self.draw(sender, Drawn::Token(piece)).await;
         }
     }
 
@@ -517,6 +561,16 @@ impl Shared {
     }
 }
 
+/// A text in pieces that fit a token.
+fn pieces_of(text: &str) -> impl Iterator<Item = Drawn> {
+    text.as_bytes().chunks(TOKEN_BYTES_MAX).map(|part| {
+        Drawn::Token(TokenPiece {
+            id: TokenId(0),
+            bytes: Bytes::copy_from_slice(part),
+        })
+    })
+}
+
 /// Whether an answer is no stream.
 fn is_json(answer: &Response) -> bool {
     let kind = answer.headers().get(CONTENT_TYPE);
@@ -533,10 +587,7 @@ struct Begun {
 
 /// The same at every server.
 fn digest_of(prompt: &Prompt) -> Digest {
-    let texts: Vec<&[u8]> = match prompt {
-        Prompt::Raw(text) => vec![&text.0],
-        Prompt::Chat(messages) => messages.iter().map(|it| &it.content.0[..]).collect(),
-    };
+    let texts: Vec<&[u8]> = prompt.texts().into_iter().map(|it| &*it.0).collect();
     Digest::of("mesh-node upstream prompt v1", &texts)
 }
 
@@ -547,6 +598,8 @@ const FAILURES_MAX: u32 = 2;
 /// More often than a worker tells that a job moves: who waits leaves an engine that stands still
 /// for a second.
 const BEACON: Duration = Duration::from_millis(300);
+/// How long the counts may follow the end of an answer. Servers send both together.
+const COUNTS_WAIT: Duration = Duration::from_secs(1);
 /// Results that wait for their step.
 const AHEAD: usize = 64;
 /// As models read most languages of Europe.

@@ -1,9 +1,11 @@
 //! The models that a server lists. Pure.
 
-use messages::{Compute, Digest, Label, Lineage, ModelAdvert, ModelId};
+use messages::{Compute, Digest, Label, Lineage, ModelAdvert, ModelDetails, ModelId};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// What answers at the address: programs say the length of a conversation in different places.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,6 +37,10 @@ pub(crate) struct Offered {
     pub(crate) embeds: bool,
     /// Whether it takes pictures; nothing if the server does not say, and is to be tried.
     pub(crate) sees: Option<bool>,
+    /// Whether it completes code in the middle; nothing until the server was asked.
+    pub(crate) infills: Option<bool>,
+    /// What the server says of its file.
+    pub(crate) details: ModelDetails,
 }
 
 #[derive(Debug, Deserialize)]
@@ -49,6 +55,9 @@ struct Entry {
     owned_by: Option<String>,
     #[serde(default)]
     max_model_len: Option<u32>,
+    /// Of llama.cpp's server.
+    #[serde(default)]
+    meta: Value,
 }
 
 /// Reads the answer to `/v1/models`.
@@ -73,6 +82,12 @@ pub(crate) fn read(text: &str) -> Option<(Kind, Vec<Offered>)> {
         }),
         embeds: embeds(&entry.id),
         sees: None,
+        infills: None,
+        details: ModelDetails {
+            file_bytes: entry.meta["size"].as_u64().unwrap_or_default(),
+            parameters: entry.meta["n_params"].as_u64().unwrap_or_default(),
+            ..ModelDetails::default()
+        },
         id: entry.id,
     });
     Some((kind, models.collect()))
@@ -91,6 +106,50 @@ pub(crate) fn remote_at_ollama(text: &str) -> Option<BTreeSet<String>> {
             .filter_map(|it| Some(it.as_str()?.to_owned()))
             .collect(),
     )
+}
+
+/// Takes the details of these models from Ollama's answer to `/api/tags`.
+pub(crate) fn read_details_at_ollama(text: &str, models: &mut [Offered]) {
+    let said: Value = serde_json::from_str(text).unwrap_or_default();
+    for model in models {
+        let Some(entry) = entry_at_ollama(&said, &model.id) else {
+            continue;
+        };
+        let text = |key: &str| entry["details"][key].as_str().unwrap_or_default();
+        model.details = ModelDetails {
+            file_bytes: entry["size"].as_u64().unwrap_or_default(),
+            architecture: Label::truncated(text("family")),
+            quantization: Label::truncated(text("quantization_level")),
+            parameters: parameters_of(text("parameter_size")).unwrap_or_default(),
+            ..ModelDetails::default()
+        };
+    }
+}
+
+fn entry_at_ollama<'a>(said: &'a Value, id: &str) -> Option<&'a Value> {
+    said["models"]
+        .as_array()?
+        .iter()
+        .find(|it| it["name"] == id)
+}
+
+/// The next full minute after a date, in seconds since 1970. Each change is announced to all peers,
+/// and each request moves the date.
+fn minute_of(date: &Value) -> Option<u64> {
+    let date = OffsetDateTime::parse(date.as_str()?, &Rfc3339).ok()?;
+    Some(
+        u64::try_from(date.unix_timestamp())
+            .ok()?
+            .next_multiple_of(60),
+    )
+}
+
+/// `8.0B`, `137M`.
+fn parameters_of(text: &str) -> Option<u64> {
+    let units = [('T', 1e12), ('B', 1e9), ('M', 1e6), ('K', 1e3)];
+    let (unit, factor) = units.into_iter().find(|(unit, _)| text.ends_with(*unit))?;
+    let number: f64 = text.strip_suffix(unit)?.parse().ok()?;
+    Some((number * factor) as u64)
 }
 
 /// Whether a name has the tag of Ollama's cloud, which also shows through a proxy.
@@ -147,6 +206,18 @@ impl Kind {
             Self::Ollama | Self::Vllm | Self::Mesh | Self::Other => None,
         };
         for model in models {
+            let loaded = entry_at_ollama(&said, &model.id);
+            model.details.is_on_disk = match self {
+                Self::Ollama => loaded.is_none(),
+                Self::LmStudio => (said["data"].as_array().into_iter().flatten())
+                    .any(|it| it["id"] == model.id && it["state"] == "not-loaded"),
+                Self::LlamaCpp | Self::Vllm | Self::Mesh | Self::Other => false,
+            };
+            if let Some(loaded) = loaded {
+                model.details.unloads_secs = minute_of(&loaded["expires_at"]).unwrap_or_default();
+                model.details.memory_bytes = loaded["size"].as_u64().unwrap_or_default();
+                model.details.gpu_bytes = loaded["size_vram"].as_u64().unwrap_or_default();
+            }
             model.sees = sees(&model.id).or(model.sees);
             let context = context_of(&model.id).and_then(|tokens| u32::try_from(tokens).ok());
             model.context = context.filter(|it| *it > 0).unwrap_or(model.context);
@@ -169,7 +240,13 @@ impl Offered {
         let parts: [&[u8]; 1] = [name.as_bytes()];
         let family = last(name);
         let family = family.split(':').next().unwrap_or(family);
-        let mode = if self.embeds { Lineage::EMBEDDING } else { "" };
+        // Few programs say which models rerank, and their names do.
+        let lower = self.id.to_ascii_lowercase();
+        let mode = match self.embeds {
+            _ if lower.contains("rerank") || lower.contains("ms-marco") => Lineage::RERANK,
+            true => Lineage::EMBEDDING,
+            false => "",
+        };
         ModelAdvert {
             model: ModelId(Digest::of("mesh-node upstream model v1", &parts).0),
             name: Label::truncated(name),
@@ -179,7 +256,11 @@ impl Offered {
                 resumable: false,
             },
             context: self.context,
-            lineage: Lineage::new(family, mode).seeing(self.sees.unwrap_or(!self.embeds)),
+            lineage: Lineage::new(family, mode).seeing(self.sees.unwrap_or(mode.is_empty())),
+            details: Box::new(ModelDetails {
+                infills: self.infills == Some(true),
+                ..self.details.clone()
+            }),
         }
     }
 }
@@ -242,6 +323,18 @@ mod tests {
             assert_eq!(models[0].context, after, "{kind:?}");
         }
         assert!(read("<html>").is_none());
+    }
+
+    #[test]
+    fn ollama_says_which_models_are_in_memory_and_until_when() {
+        let (kind, mut models) =
+            listed(r#"{"data":[{"id":"a","owned_by":"library"},{"id":"b","owned_by":"library"}]}"#);
+        let running = r#"{"models":[{"name":"b","expires_at":"1970-01-01T01:02:03.25+01:00"}]}"#;
+        kind.read_limits(running, &mut models);
+        let told = models
+            .iter()
+            .map(|it| (it.details.is_on_disk, it.details.unloads_secs));
+        assert_eq!(told.collect::<Vec<_>>(), [(true, 0), (false, 180)]);
     }
 
     #[test]

@@ -4,7 +4,10 @@ use crate::models::Kind;
 use data_encoding::BASE64;
 use dialogue::Dialogue;
 use messages::tools::RESULT_OPEN;
-use messages::{ChatMessage, Form, Job, Label, Media, Output, Passage, Prompt, Refusal, Text};
+use messages::{
+    ChatMessage, Form, Infill, Job, Label, Media, Output, Passage, Prompt, Refusal, SourceFile,
+    Text,
+};
 use serde_json::{Map, Value, json};
 
 /// What is sent to the server.
@@ -20,6 +23,16 @@ pub(crate) struct Request {
 }
 
 impl Request {
+    /// A request that has one form only.
+    pub(crate) const fn plain(path: &'static str, body: Value) -> Self {
+        Self {
+            path,
+            body,
+            in_turns: None,
+            in_words: None,
+        }
+    }
+
     /// The same without a limit of the answer, if it has one: what is left of the context is.
     pub(crate) fn without_limit(&self) -> Option<Self> {
         let mut asked = self.clone();
@@ -123,17 +136,18 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
             let body = json!({
                 "model": name, "input": read(text), "encoding_format": "base64",
             });
-            return Ok(Request {
-                path: "/v1/embeddings",
-                body,
-                in_turns: None,
-                in_words: None,
-            });
+            return Ok(Request::plain("/v1/embeddings", body));
+        }
+        (Output::Relevance, Prompt::Pair { query, document }) => {
+            return rerank(name, query, document, kind);
+        }
+        (Output::Text, Prompt::Infill(infill)) if job.options.form == Form::Free => {
+            infill_of(infill, kind)?
         }
         (Output::Text, Prompt::Raw(text)) if job.options.form == Form::Free => {
             ("/v1/completions", prompt_of(text))
         }
-        (Output::Text, Prompt::Raw(_)) => {
+        (Output::Text, Prompt::Raw(_) | Prompt::Infill(_)) => {
             return Err(unsupported(
                 "the server behind this node supports an answer format only in chats",
             ));
@@ -152,7 +166,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
             }
             ("/v1/chat/completions", chat)
         }
-        (Output::Scores(_) | Output::Tokens | Output::Embedding, _) => {
+        (_, _) => {
             return Err(unsupported(
                 "the server behind this node does not report single tokens",
             ));
@@ -178,6 +192,52 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         in_turns,
         in_words,
     })
+}
+
+fn rerank(name: &str, query: &Text, document: &Text, kind: Kind) -> Result<Request, Refusal> {
+    if matches!(kind, Kind::Ollama | Kind::LmStudio) {
+        return Err(unsupported("the server behind this node does not rerank"));
+    }
+    let body = json!({ "model": name, "query": read(query), "documents": [read(document)] });
+    Ok(Request::plain("/v1/rerank", body))
+}
+
+/// Other servers would ignore the code after the gap, and say nothing.
+fn infill_of(infill: &Infill, kind: Kind) -> Result<(&'static str, Map<String, Value>), Refusal> {
+    if kind == Kind::LlamaCpp {
+        let file = |it: &SourceFile| json!({ "filename": read(&it.name), "text": read(&it.text) });
+        let mut body = prompt_of(&infill.middle);
+        body.insert("input_prefix".to_owned(), read(&infill.prefix).into());
+        body.insert("input_suffix".to_owned(), read(&infill.suffix).into());
+        body.insert(
+            "input_extra".to_owned(),
+            infill.files.iter().map(file).collect(),
+        );
+        return Ok(("/infill", body));
+    }
+    if kind != Kind::Ollama {
+        return Err(unsupported(
+            "the server behind this node cannot complete code in the middle",
+        ));
+    }
+    if !infill.files.is_empty() {
+        return Err(unsupported(
+            "the server behind this node takes no `input_extra`: leave it out",
+        ));
+    }
+    let mut body = prompt_of(&Text::from(format!(
+        "{}{}",
+        read(&infill.prefix),
+        read(&infill.middle)
+    )));
+    // Ollama takes a prompt without a suffix for a chat message.
+    let suffix = if infill.suffix.is_empty() {
+        "\n".into()
+    } else {
+        read(&infill.suffix)
+    };
+    body.insert("suffix".to_owned(), suffix.into());
+    Ok(("/v1/completions", body))
 }
 
 /// A conversation, with its messages in turns and with its tools in words where that differs.

@@ -7,6 +7,7 @@ use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY
 use reqwest::{Client, Response, StatusCode, Url, redirect};
 use serde_json::{Value, json};
 use std::fmt;
+use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -43,12 +44,13 @@ impl fmt::Debug for Upstream {
 }
 
 impl Upstream {
-    /// Reads an address as users write it: with or without `/v1`.
+    /// Reads an address as users write it: with or without `/v1`, and for a server in the same
+    /// house also without `http://`.
     ///
     /// # Errors
     /// A sentence that says what to write.
     pub fn new(address: &str, key: Option<&str>) -> Result<Self, String> {
-        let url = Url::parse(address.trim()).ok();
+        let url = with_scheme(address.trim());
         let url = url.filter(|url| ["http", "https"].contains(&url.scheme()));
         // Its address is shown to others, so it may hold no secret.
         let url = url.filter(|url| url.username().is_empty() && url.password().is_none());
@@ -127,8 +129,36 @@ impl Upstream {
         let wait = wait.and_then(|wait| wait.to_str().ok()?.parse::<u32>().ok());
         let text = timeout(LIST_MAX, whole(answer)).await;
         let text = text.ok().and_then(Result::ok).unwrap_or_default();
-        Err(refusal(status, wait, &text))
+        let is_task = ["/v1/rerank", "/infill"].contains(&asked.path);
+        match status {
+            StatusCode::NOT_FOUND if is_task => Err(unsupported(&format!(
+                "the server behind this node has no {}",
+                asked.path
+            ))),
+            // Such as llama.cpp's server without `--reranking`.
+            StatusCode::NOT_IMPLEMENTED if is_task => {
+                Err(refusal(StatusCode::BAD_REQUEST, wait, &text))
+            }
+            _ => Err(refusal(status, wait, &text)),
+        }
     }
+}
+
+/// A server elsewhere needs its scheme: a guess could send prompts and the key unencrypted.
+fn with_scheme(address: &str) -> Option<Url> {
+    if address.contains("://") {
+        return Url::parse(address).ok();
+    }
+    let url = Url::parse(&format!("http://{address}")).ok()?;
+    let host = url.host_str()?.trim_matches(['[', ']']);
+    let is_local = match host.parse() {
+        Ok(IpAddr::V4(ip)) => ip.is_loopback() || ip.is_private() || ip.is_unspecified(),
+        Ok(IpAddr::V6(ip)) => ip.is_loopback() || ip.is_unique_local(),
+        Err(_) => host
+            .rsplit_once('.')
+            .is_none_or(|(_, end)| LOCAL_DOMAINS.contains(&end)),
+    };
+    (is_local && url.port().is_some_and(|port| port != 443)).then_some(url)
 }
 
 /// What an error means that comes in the place of an answer, or in the middle of one.
@@ -160,6 +190,10 @@ fn refusal(status: StatusCode, wait: Option<u32>, text: &str) -> Refusal {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
             failed("the server behind this node wants another key")
         }
+        // Waiting does not help, so the client gets the server's own words.
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE if is_lasting(&why) => {
+            failed(&why)
+        }
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Refusal::Busy {
             retry_after_ms: wait.unwrap_or(1).saturating_mul(1_000),
         },
@@ -168,6 +202,14 @@ fn refusal(status: StatusCode, wait: Option<u32>, text: &str) -> Refusal {
         }
         _ => failed(&why),
     }
+}
+
+/// Whether a server that calls itself busy names a cause that outlasts its other requests.
+fn is_lasting(why: &str) -> bool {
+    let why = why.to_ascii_lowercase();
+    ["memory", "quota", "billing"]
+        .iter()
+        .any(|it| why.contains(it))
 }
 
 /// Whether the prompt is too long for the model: llama.cpp's server says so in numbers, vLLM in a
@@ -208,6 +250,7 @@ pub(crate) fn failed(why: &str) -> Refusal {
 }
 
 pub(crate) const CUT: &str = "the server behind this node has ended the connection";
+const LOCAL_DOMAINS: [&str; 4] = ["home", "internal", "lan", "local"];
 const KEY_FLAG: &str = "--upstream-key-file";
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// How long a list of models takes.

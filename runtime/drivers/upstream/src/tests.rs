@@ -393,7 +393,9 @@ async fn a_server_that_is_away_or_has_no_models_says_what_to_do() {
     let refused = with_key.get("/v1/models").await.unwrap_err();
     assert!(refused.why.contains("refuses the key"), "{refused:?}");
     for bad in [
-        "127.0.0.1:11434",
+        "example.com:11434",
+        "203.0.113.7:11434",
+        "localhost",
         "ftp://a",
         "http://user:word@a",
         "http://a/v1?key=b",
@@ -528,4 +530,138 @@ async fn a_model_that_moves_to_the_cloud_is_withdrawn_at_the_next_poll() {
     assert!(why.contains("only cloud models"), "{why}");
     let polls = asked.try_iter().filter(|it| it.line.contains("/api/tags"));
     assert!(polls.count() <= 2);
+}
+
+#[test]
+fn a_server_in_the_same_house_needs_no_scheme() {
+    for address in [
+        "localhost:11434",
+        "192.168.1.5:1234",
+        "[::1]:8080",
+        "gpu.lan:8000",
+    ] {
+        let server = Upstream::new(&format!("{address}/v1"), None).unwrap();
+        assert_eq!(server.address, format!("http://{address}"));
+    }
+}
+
+fn events(stream: &mut TcpStream, events: &[&str]) {
+    let head = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\nconnection: close\r\n\r\n";
+    let _ = stream.write_all(head.as_bytes());
+    for event in events {
+        let _ = stream.write_all(format!("data: {event}\n\n").as_bytes());
+        // Each comes in a packet of its own.
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn counts_that_follow_the_end_are_reported_also_for_an_answer_at_its_limit() {
+    let (address, _asked) = server(|asked, stream| {
+        if !asked.line.starts_with("POST") {
+            return usual(asked, stream);
+        }
+        events(
+            stream,
+            &[
+                r#"{"choices":[{"delta":{"content":"Hello there"}}],"usage":{"prompt_tokens":0}}"#,
+                r#"{"choices":[{"delta":{},"finish_reason":"stop"}]}"#,
+                concat!(
+                    r#"{"choices":[],"usage":{"prompt_tokens":1234,"completion_tokens":56,"#,
+                    r#""prompt_tokens_details":{"cached_tokens":7}}}"#,
+                ),
+            ],
+        );
+    });
+    let mut world = start(&address, None).await;
+    world.attach().await;
+    for most in [None, Some(1)] {
+        let mut job = world.job(says("Hi"));
+        job.max_tokens = most;
+        world.usage = None;
+        let answer = world.answer(&job, most.map_or(9, |_| 1)).await;
+        let usage = world.usage.map(|it| (it.prompt, it.completion, it.cached));
+        assert_eq!(
+            (&*answer.text(), usage),
+            ("Hello there", Some((1_234, 56, 7)))
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_server_of_llama_cpp_reranks_and_fills_gaps() {
+    let (address, _asked) = server(|asked, stream| match asked.line.split(' ').nth(1) {
+        Some("/v1/rerank") if asked.body["documents"][0] == "found" => {
+            say(
+                stream,
+                "200 OK",
+                r#"{"results":[{"index":0,"relevance_score":-2.5}]}"#,
+            );
+        }
+        Some("/infill") if asked.body["input_suffix"] == "after" => events(
+            stream,
+            &[
+                r#"{"content":"gap","stop":false}"#,
+                r#"{"content":"","stop":true,"stop_type":"limit"}"#,
+            ],
+        ),
+        _ => say(
+            stream,
+            "200 OK",
+            r#"{"data":[{"id":"small","owned_by":"llamacpp"}]}"#,
+        ),
+    });
+    let mut world = start(&address, None).await;
+    world.attach().await;
+    let (query, document) = ("sought".into(), "found".into());
+    let mut job = world.job(Prompt::Pair { query, document });
+    job.options.output = Output::Relevance;
+    assert_eq!(world.answer(&job, 9).await.text(), "-2.5");
+    let infill = messages::Infill {
+        suffix: "after".into(),
+        ..Default::default()
+    };
+    let answer = world.ask(Prompt::Infill(Box::new(infill)), 9).await;
+    assert_eq!(
+        (&*answer.text(), answer.end),
+        ("gap", Some(EndReason::Length))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_follows_the_end_of_an_answer_does_not_spoil_it() {
+    let (address, _asked) = server(|asked, stream| {
+        let whole = r#"{"choices":[{"delta":{"content":"Hello"},"finish_reason":"stop"}]}"#;
+        match asked.line.starts_with("POST") {
+            true => events(stream, &[whole, "keep-alive"]),
+            false => usual(asked, stream),
+        }
+    });
+    let mut world = start(&address, None).await;
+    world.attach().await;
+    let answer = world.ask(says("Hi"), 9).await;
+    assert_eq!(
+        (&*answer.text(), answer.end),
+        ("Hello", Some(EndReason::Stop))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_does_not_rerank_is_no_failure() {
+    let (address, _asked) = server(|asked, stream| match asked.body["query"].as_str() {
+        Some(status) => say(stream, status, r#"{"error":"no /v1/rerank here"}"#),
+        None => usual(asked, stream),
+    });
+    let mut world = start(&address, None).await;
+    world.attach().await;
+    for status in ["404 Not Found", "501 Not Implemented"] {
+        let (query, document) = (status.into(), "found".into());
+        let mut job = world.job(Prompt::Pair { query, document });
+        job.options.output = Output::Relevance;
+        let Event::Rejected { why, .. } = world.begin(&job).await else {
+            panic!("{status} is accepted")
+        };
+        let is_named = matches!(&why, Refusal::Unsupported(why) if why.contains("/v1/rerank"));
+        assert!(is_named, "{why:?}");
+    }
 }

@@ -4,7 +4,7 @@ use super::FetcherConfig;
 use super::resolve::resolve;
 use crate::client::{Hub, HubError};
 use crate::part::{BUFFER, Part, bytes_at, part_of};
-use crate::{Shelf, gigabytes};
+use crate::{LocalModels, gigabytes};
 use messages::downloader::{Downloaded, Failure};
 use messages::ports::fetcher::{Disconnect, Operation, Outcome, Plan, RemoteFile};
 use messages::wire::files::{PIECE_BYTES, model_name};
@@ -88,7 +88,7 @@ impl Job {
     }
 
     fn folder(&self, plan: &Plan) -> PathBuf {
-        Shelf::downloads(&self.config.home).join(&plan.folder)
+        LocalModels::downloads(&self.config.home).join(&plan.folder)
     }
 
     fn file(&self, index: usize) -> Result<(RemoteFile, PathBuf), Failure> {

@@ -1,6 +1,6 @@
 //! The stored list of a node's downloads: a JSON array in the folder of downloads.
 
-use crate::Shelf;
+use crate::LocalModels;
 use crate::part::part_of;
 use host::Locked;
 use messages::ports::fetcher::{Command, Event, Unfinished};
@@ -18,7 +18,7 @@ const BYTES_MAX: u64 = 64 << 10;
 static IN_USE: Mutex<()> = Mutex::new(());
 
 pub(super) fn run(home: &Path, command: Command, is_ended: &AtomicBool) -> Option<Event> {
-    let (_in_use, folder) = (IN_USE.locked(), Shelf::downloads(home));
+    let (_in_use, folder) = (IN_USE.locked(), LocalModels::downloads(home));
     if is_ended.load(Ordering::Relaxed) {
         return None;
     }

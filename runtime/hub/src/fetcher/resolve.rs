@@ -5,7 +5,7 @@ use crate::choice::{Precision, choose};
 use crate::client::{Hub, HubError};
 use crate::listing::{Variant, by_quant, projector, variants};
 use crate::part::bytes_at;
-use crate::{Kept, Owner, Shelf, gigabytes};
+use crate::{LocalModel, LocalModels, Owner, gigabytes};
 use driver_llama::plan::Capacity;
 use driver_llama::{CONTEXT_USUAL, gguf, is_draft, locate};
 use messages::downloader::{Downloaded, Failure};
@@ -40,7 +40,7 @@ pub(super) fn resolve(
     }
     let (folder, sight) = (spelled_before(&config.home, repo), projector(&files));
     // A download that was cut goes on, whatever else would fit now.
-    let place = Shelf::downloads(&config.home).join(&folder);
+    let place = LocalModels::downloads(&config.home).join(&folder);
     let is_begun = |it: &&Variant| {
         it.files
             .iter()
@@ -71,13 +71,13 @@ fn of_hub(error: HubError) -> Failure {
 }
 
 fn on_disk(config: &FetcherConfig, asked: &str) -> Result<Resolved, Failure> {
-    let shelf = Shelf::look(&config.home, &config.places);
-    match shelf.resolve(asked, config.hub.endpoint(), Quantization::Any) {
+    let local = LocalModels::look(&config.home, &config.places);
+    match local.resolve(asked, config.hub.endpoint(), Quantization::Any) {
         Ok(model) if is_whole(&config.home, model) => Ok(Resolved::OnDisk(Downloaded {
             name: model.name.clone(),
             path: model.path.display().to_string(),
         })),
-        Ok(Kept {
+        Ok(LocalModel {
             name,
             repo: Some(repo),
             ..
@@ -95,8 +95,8 @@ fn on_disk(config: &FetcherConfig, asked: &str) -> Result<Resolved, Failure> {
 
 /// A download may have been cut between two files. A copy from members may also have been cut
 /// before it was compared with the id that its folder is named after.
-fn is_whole(home: &Path, model: &Kept) -> bool {
-    let Ok(below) = model.path.strip_prefix(Shelf::of_members(home)) else {
+fn is_whole(home: &Path, model: &LocalModel) -> bool {
+    let Ok(below) = model.path.strip_prefix(LocalModels::of_members(home)) else {
         return model.owner != Owner::MeshNode || locate(&model.reference(), home).is_ok();
     };
     let found = driver_llama::resolve(&model.reference(), home);
@@ -106,8 +106,8 @@ fn is_whole(home: &Path, model: &Kept) -> bool {
 
 /// A repository's name as the folder of an earlier download has it: the hub takes any letters.
 fn spelled_before(home: &Path, repo: &str) -> String {
-    let shelf = Shelf::look(home, &crate::Places::default()).models;
-    let own = shelf.into_iter().chain(Shelf::unfinished(home));
+    let local = LocalModels::look(home, &crate::Places::default()).models;
+    let own = local.into_iter().chain(LocalModels::unfinished(home));
     let mut repos = own
         .filter(|it| it.owner == Owner::MeshNode)
         .filter_map(|it| it.repo);

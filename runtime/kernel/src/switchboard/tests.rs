@@ -224,7 +224,7 @@ fn updates(peer: u64, n: u32) -> Message {
         load: Load::default(),
         in_flight: n,
         rtt: Micros::ZERO,
-        options: true,
+        level: messages::JobLevel::Tasks,
     };
     Message::Router(Routing::Peer(Box::new(state)))
 }

@@ -108,10 +108,10 @@ async fn a_network_that_is_joined_is_remembered_and_has_its_records_before_its_r
     let ticket = ticket(inviter.config(ANY).home).await;
     a.stop().await;
     let b = Node::start(folder.config(ANY)).await.unwrap();
-    let (duties, database) = (&b.duties, b.duties.database());
-    assert!(duties.join("hello").is_err());
+    let (services, database) = (&b.services, b.services.database());
+    assert!(services.join("hello").is_err());
     assert_eq!(database.memberships().unwrap(), Vec::new());
-    let (network, [records, publisher, roster]) = duties.join(&ticket).unwrap();
+    let (network, [records, publisher, roster]) = services.join(&ticket).unwrap();
     let remembered = database.memberships().unwrap();
     assert_eq!(remembered.len(), 1);
     assert_eq!(remembered[0].network(), network);
@@ -121,11 +121,11 @@ async fn a_network_that_is_joined_is_remembered_and_has_its_records_before_its_r
     let Seed::GossipStore(seed) = records.seed else {
         panic!("{:?}", records.seed)
     };
-    assert_eq!((seed.network, seed.me), (network, duties.me));
+    assert_eq!((seed.network, seed.me), (network, services.me));
     let Seed::Roster(seed) = roster.seed else {
         panic!("{:?}", roster.seed)
     };
-    assert_eq!((seed.network, seed.me), (network, duties.me));
+    assert_eq!((seed.network, seed.me), (network, services.me));
     b.stop().await;
 }
 

@@ -3,13 +3,13 @@ use crate::streams::{BUSY, Gate, Streams};
 use crate::tests::{ME, MODEL, job, request};
 use messages::limits::JOBS_PER_PEER_MAX;
 use messages::request_proxy::NotOpened;
-use messages::{Accepting, DeviceId, Refusal, StreamId};
+use messages::{Accepting, DeviceId, JobLevel, Refusal, StreamId};
 
 const OPEN: Gate = Gate {
     is_admitted: true,
     is_leaving: false,
     is_fresh: true,
-    takes_options: true,
+    level: JobLevel::Tasks,
 };
 
 #[test]
@@ -20,7 +20,7 @@ fn a_job_of_this_node_is_refused_for_the_first_reason_that_holds() {
         is_admitted: false,
         is_leaving: true,
         is_fresh: false,
-        takes_options: false,
+        level: JobLevel::Plain,
     };
     let mut request = |gate| streams.request(ms(0), &mut job, gate);
     assert_eq!(request(gate), Err(NotOpened::Refused(Refusal::NotAdmitted)));
@@ -28,7 +28,7 @@ fn a_job_of_this_node_is_refused_for_the_first_reason_that_holds() {
     assert_eq!(request(gate), Err(NotOpened::Refused(Refusal::Draining)));
     gate.is_leaving = false;
     assert_eq!(request(gate), Err(NotOpened::Outdated));
-    gate.takes_options = true;
+    gate.level = JobLevel::Options;
     assert_eq!(request(gate), Err(NotOpened::Unanswered));
     assert_eq!(request(OPEN), Ok(()));
 }
@@ -72,4 +72,17 @@ fn jobs_of_the_peer_are_spread_over_the_devices_up_to_the_limit() {
     streams.on_closed(StreamId(1));
     assert_eq!(streams.accept(one_more, MODEL, OPEN), Ok(devices[1]));
     assert_eq!(streams.refusals().count(), 2);
+}
+
+#[test]
+fn a_new_kind_of_job_goes_only_to_a_peer_that_has_announced_it() {
+    let (mut infill, mut words) = (job(ME, 1), job(ME, 2));
+    infill.prompt = messages::Prompt::Infill(Box::default());
+    words.options.output = messages::Output::Words;
+    for mut job in [infill, words] {
+        let mut request =
+            |level| Streams::default().request(ms(0), &mut job, Gate { level, ..OPEN });
+        assert_eq!(request(JobLevel::Options), Err(NotOpened::Outdated));
+        assert_eq!(request(JobLevel::Tasks), Ok(()));
+    }
 }

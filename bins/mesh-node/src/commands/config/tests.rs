@@ -264,11 +264,15 @@ fn what_would_not_be_valid_is_refused_with_the_sentence_of_the_check_and_not_wri
             "config.toml: llama: threads is a number from",
         ),
         ("llama.models.a.context", "0", "is a number from"),
-        ("log", "loud", "use \"pretty\""),
-        ("api", "localhost:1", "for example 127.0.0.1:9337"),
+        ("log", "loud", "must be \"pretty\" or \"json\""),
+        ("api", "localhost:x", "for example api = \"127.0.0.1:9337\""),
         ("api", "0.0.0.0:9337", "set api_key_file"),
         ("scripted_rate", "fast", "scripted_rate"),
-        ("upstreams", "localhost:11434", "write the server's address"),
+        (
+            "upstreams",
+            "example.com:11434",
+            "write the server's address",
+        ),
     ] {
         let refused = format!("{:#}", set(key, value).unwrap_err());
         assert!(refused.contains(why), "{key} {value}: {refused}");
@@ -279,7 +283,7 @@ fn what_would_not_be_valid_is_refused_with_the_sentence_of_the_check_and_not_wri
     change_quietly(&home, "log", None).unwrap();
     assert_eq!(read().unwrap(), TEMPLATE);
     // Two faults are fixed one after the other; a third is not let in.
-    fs::write(&path, "log = 'loud'\napi = 'localhost:1'\ncolour = 'red'\n").unwrap();
+    fs::write(&path, "log = 'loud'\napi = 'localhost:x'\ncolour = 'red'\n").unwrap();
     assert!(set("scripted_rate", "fast").is_err());
     let refused = format!("{:#}", set("api", "0.0.0.0:9337").unwrap_err());
     assert!(refused.contains("set api_key_file"), "{refused}");
@@ -309,4 +313,25 @@ fn change_quietly(
     value: Option<&str>,
 ) -> anyhow::Result<Option<toml::Value>> {
     change(home, key, value, |_| ())
+}
+
+#[test]
+fn a_value_on_the_command_line_is_read_like_one_in_the_file() {
+    let cases = [
+        (
+            "models",
+            r#"["C:\temp\new.gguf"]"#,
+            vec![r"C:\temp\new.gguf"].into(),
+        ),
+        (
+            "models",
+            r#""C:\Users\a.gguf""#,
+            vec![r"C:\Users\a.gguf"].into(),
+        ),
+        ("with", "anna,bob", vec!["anna", "bob"].into()),
+        ("context", "128.000", toml::Value::from("128.000")),
+    ];
+    for (key, text, value) in cases {
+        assert_eq!(super::value_of(key, text), value);
+    }
 }

@@ -205,6 +205,7 @@ fn a_device_that_does_not_serve_says_why() {
 fn each_model_of_a_device_has_a_finding_of_its_own() {
     let found = |ready, models: &[(ModelState, &str)]| {
         let models = models.iter().map(|(state, text)| ModelFact {
+            unloads_at: None,
             name: Label::truncated("m"),
             state: *state,
             text: Label::truncated(text),

@@ -215,7 +215,7 @@ pub(super) const REQUESTS: [Golden; 3] = [
 ];
 
 /// Job replies.
-pub(super) const REPLIES: [Golden; 16] = [
+pub(super) const REPLIES: [Golden; 17] = [
     (
         "accepted",
         "460000000100010808080808080808080808080808080808080808080808080808080808080808ac0207\
@@ -236,4 +236,5 @@ pub(super) const REPLIES: [Golden; 16] = [
     ("draining", "0400000005000108"),
     ("reused", "05000000060001ac02"),
     ("waits", "03000000070001"),
+    ("usage", "07000000090001ac020702"),
 ];

@@ -5,7 +5,7 @@ pub(super) mod gossip;
 use crate::tests::{delegated, grant, joined};
 use crate::wire::latest::{
     Accepted, Beacon, ControlFrame, Deny, End, Hello, Introduction, JobReply, JobRequest, Load,
-    Refused, Reused, Room, Waits,
+    Refused, Reused, Room, UsageReport, Waits,
 };
 use crate::{
     ChatMessage, Compute, Credential, Digest, EndReason, Form, Job, JobId, Kind, Label, List,
@@ -139,6 +139,7 @@ pub(super) fn requests() -> [JobRequest; 3] {
     let with = Job {
         options: Options {
             media: crate::Media::default(),
+            peer_reads_usage: false,
             output: Output::Scores(5),
             form: Form::Calls {
                 tools: Text::from("[]"),
@@ -216,5 +217,11 @@ pub(super) fn replies() -> Vec<JobReply> {
     let tokens = 300;
     replies.push(JobReply::Reused(Reused { attempt, tokens }));
     replies.push(JobReply::Waits(Waits { attempt }));
+    let usage = crate::Usage {
+        prompt: 300,
+        completion: 7,
+        cached: 2,
+    };
+    replies.push(JobReply::Usage(UsageReport { attempt, usage }));
     replies
 }

@@ -3,7 +3,7 @@
 use super::fields::{Fields, Kind, is_empty};
 use super::options::Variables;
 use super::prompt::Conversation;
-use super::{Ask, Shape, chat, options, stops, tokens};
+use super::{Ask, Shape, chat, infill, options, stops, tokens};
 use crate::error::ApiError;
 use messages::{Form, Prompt, Role, Text};
 
@@ -16,8 +16,9 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
             .raw(name)
             .is_some_and(|it| !is_empty(it) && !is_nothing(it.get()))
     };
-    if has("suffix") {
-        let message = "`suffix` is not supported yet: leave it out";
+    let suffix = infill::suffix(fields)?;
+    if suffix.is_some() && (shape == Shape::OllamaChat || has("images") || has("system")) {
+        let message = "`suffix` needs a plain `prompt`: leave out messages, `system` and `images`";
         return Err(ApiError::unsupported("suffix", message));
     }
     if has("images") && (shape == Shape::OllamaChat || fields.flag("raw")? == Some(true)) {
@@ -41,7 +42,9 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
     let asked = if shape == Shape::OllamaChat {
         fields.raw("messages").is_some_and(|all| !is_empty(all))
     } else {
-        fields.raw("prompt").is_some_and(|it| !is_nothing(it.get())) || has("images")
+        fields.raw("prompt").is_some_and(|it| !is_nothing(it.get()))
+            || has("images")
+            || has("suffix")
     };
     if !asked {
         // Any prompt will do where no answer is wanted.
@@ -56,8 +59,8 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
         return Ok(ask);
     }
     let prompt = fields.string("prompt")?.unwrap_or_default();
-    if fields.flag("raw")? == Some(true) {
-        ask.ask_for(Prompt::Raw(Text::from(prompt)))?;
+    if suffix.is_some() || fields.flag("raw")? == Some(true) {
+        ask.ask_for_each(vec![prompt], suffix.as_ref())?;
         return Ok(ask);
     }
     let mut conversation = Conversation::default();

@@ -382,7 +382,7 @@ const CHAT: &[(&str, &str)] = &[
     ("modalities", "[\"text\"]"),
     ("audio", "null"),
 ];
-const TEXT: &[(&str, &str)] = &[("best_of", "1"), ("echo", "false"), ("suffix", "\"\"")];
+const TEXT: &[(&str, &str)] = &[("best_of", "1"), ("echo", "false")];
 
 const GIVEN: &str = "chat_template_kwargs";
 /// The variables that a template gets from the conversation itself. Some clients send them again.

@@ -1,10 +1,11 @@
 //! Requests for the words of a recording: forms, as OpenAI's API takes them.
 
+use super::language::whisper_code;
 use super::{Ask, Shape, TranscriptForm, millionths};
 use crate::error::ApiError;
 use axum::body::{Body, Bytes};
 use messages::limits::MEDIA_BYTES_MAX;
-use messages::{Attachment, Label, Media, MediaKind, Prompt, Text};
+use messages::{Attachment, Label, Media, MediaKind, Output, Prompt, Text};
 use std::collections::BTreeMap;
 
 impl Ask {
@@ -46,10 +47,16 @@ impl Ask {
             text => text.parse().ok().filter(|it| (0.0..=1.0).contains(it)),
         };
         ask.temperature_e6 = millionths(temperature.ok_or_else(|| wrong("temperature", "0 to 1"))?);
-        // Browsers write `de-DE`.
-        let language = word("language");
-        let language = language.split(['-', '_']).next().filter(|it| *it != "auto");
-        let language = Label::try_from(language.unwrap_or_default());
+        if wants_words(&word(GRANULARITIES))? {
+            if !matches!(form, TranscriptForm::Json | TranscriptForm::VerboseJson) {
+                return Err(wrong(
+                    "response_format",
+                    "json or verbose_json for the times of words",
+                ));
+            }
+            ask.options.output = Output::Words;
+        }
+        let language = Label::try_from(whisper_code(&word("language")));
         ask.options.media = Media {
             language: language.map_err(|_| wrong("language", "a code such as en or de"))?,
             translates,
@@ -58,6 +65,20 @@ impl Ask {
         ask.ask_for(Prompt::Raw(Text::from(field("prompt"))))?;
         Ok(ask)
     }
+}
+
+/// Whether a list of granularities has words. Some clients write it as JSON.
+fn wants_words(list: &str) -> Result<bool, ApiError> {
+    let names = list
+        .split([',', ' ', '[', ']', '"'])
+        .filter(|it| !it.is_empty());
+    if names
+        .clone()
+        .any(|name| !["word", "segment"].contains(&name))
+    {
+        return Err(wrong(GRANULARITIES, "word, segment or both"));
+    }
+    Ok(names.into_iter().any(|name| name == "word"))
 }
 
 /// The file of a form, and its other fields.
@@ -84,7 +105,14 @@ async fn read_form(
                 return Err(ApiError::new(413, "payload_too_large", &message).about("file"));
             }
             (_, 0..=FIELD_BYTES_MAX) => {
-                fields.insert(name, String::from_utf8_lossy(&value).trim().to_owned());
+                let value = String::from_utf8_lossy(&value);
+                // A list comes as several fields, with or without brackets and indexes.
+                if name.split('[').next() == Some(GRANULARITIES) {
+                    let all: &mut String = fields.entry(GRANULARITIES.to_owned()).or_default();
+                    all.extend([",", &value]);
+                } else {
+                    fields.insert(name, value.trim().to_owned());
+                }
             }
             _ => {
                 return Err(wrong(
@@ -110,6 +138,7 @@ pub(super) fn no_form() -> ApiError {
     ApiError::new(400, "invalid_body", message)
 }
 
+const GRANULARITIES: &str = "timestamp_granularities";
 /// The API has a dozen.
 const FIELDS_MAX: usize = 64;
 /// A hint of some pages.

@@ -3,6 +3,7 @@
 
 import { Refusal, ask, call, random } from "./api.js";
 import { button, fill, make } from "./dom.js";
+import { beginning, shareThatFits } from "./fit.js";
 
 // The data URLs of pictures, by their keys.
 export const pictures = new Map();
@@ -61,11 +62,11 @@ async function scaled(file) {
   if (!image || (part === 1 && file.size <= PLAIN_BYTES_MAX)) return file;
   const [width, height] = [image.width, image.height].map((side) => Math.ceil(side * part));
   const canvas = new OffscreenCanvas(width, height);
-  const pen = Object.assign(canvas.getContext("2d"), { fillStyle: "white" });
+  const pen = canvas.getContext("2d");
   pen.imageSmoothingQuality = "high";
-  pen.fillRect(0, 0, width, height);
   pen.drawImage(image, 0, 0, width, height);
-  return canvas.convertToBlob({ type: "image/jpeg", quality: 0.9 });
+  const isClear = pen.getImageData(0, 0, width, height).data.some((it, at) => at % 4 === 3 && it < 250);
+  return canvas.convertToBlob({ type: isClear ? "image/png" : "image/jpeg", quality: 0.9 });
 }
 
 function limited(file, most) {
@@ -74,7 +75,7 @@ function limited(file, most) {
 }
 
 // The files of the message that is being written. `page` has what it needs of the chat: `say`,
-// `write`, `events` and `base`.
+// `write`, `events`, `base`, `model` and `rest`.
 export class Tray {
   parts = [];
   // How many files are being read.
@@ -106,7 +107,10 @@ export class Tray {
     this.parts = parts;
     this.element.hidden = !parts.length;
     const row = (part, at) => {
-      const remove = () => this.set(this.parts.toSpliced(at, 1));
+      const remove = () => {
+        this.set(this.parts.toSpliced(at, 1));
+        if (this.isTooLong) this.page.say(""), void this.fits();
+      };
       const label = `Remove ${part.match(DOCUMENT)?.[1] ?? "the picture"}`;
       return make("li", {}, [shown(part), button("×", remove, { "aria-label": label })]);
     };
@@ -129,8 +133,45 @@ export class Tray {
     this.isFault ||= isFault;
     this.reading -= 1;
     // What is to be said of one file must outlast the reading of another.
-    this.page.say(this.notes.join(" "), this.isFault ? "fault" : "");
+    const said = this.notes.join(" ");
+    this.page.say(said, this.isFault ? "fault" : "");
     if (!this.reading) [this.notes, this.isFault] = [[], false];
+    if (!this.reading) await this.fits(said);
+  }
+
+  async fits(said = "") {
+    const [parts, model] = [this.parts, this.page.model()];
+    const documents = parts.map((part) => part.match(DOCUMENT)).filter(Boolean);
+    this.isTooLong = false;
+    if (!documents.length || !model.context) return true;
+    if (this.agreed?.parts === parts && this.agreed.name === model.name) return true;
+    const texts = documents.map(([, , text]) => text).join("\n");
+    const share = await shareThatFits(this.page.base(), model, texts, this.page.rest());
+    if (parts !== this.parts || model.name !== this.page.model().name) return false;
+    if (share === 1) return true;
+    this.isTooLong = true;
+    const agree = (kept, note) => {
+      if (parts !== this.parts) return;
+      this.set(kept);
+      this.agreed = { parts: kept, name: model.name };
+      this.page.say(note);
+    };
+    const percent = share < 0.01 ? "less than 1 %" : `the first ${Math.floor(share * 100)} %`;
+    const cut = (part) => {
+      const [, name, text] = part.match(DOCUMENT) ?? [];
+      if (!text) return part;
+      return `<document name="${name}">\n${beginning(text, share)}\n[The rest is left out.]\n</document>`;
+    };
+    const names = documents.map(([, name]) => name).join(", ");
+    const [is, of] = documents.length > 1 ? ["are", " of each"] : ["is", ""];
+    const fitting = share > 0 ? `${percent}${of} fits` : "this chat leaves no room";
+    this.page.say(
+      `${said} ${names} ${is} too long for ${model.name}: ${fitting}.`.trim(),
+      "fault",
+      share > 0 && button("Use the part that fits", () => agree(parts.map(cut), `Kept ${percent}${of}.`)),
+      button("Keep it whole", () => agree(parts, "")),
+    );
+    return false;
   }
 
   // Returns what its sender should know.

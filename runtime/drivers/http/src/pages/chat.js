@@ -25,7 +25,15 @@ const steps = actions();
 const label = "Your message";
 const text = make("textarea", { rows: 2, "aria-label": label, placeholder: label });
 const write = (more, isFirst) => (text.value += isFirst && text.value ? ` ${more}` : more);
-const tray = new Tray({ say, write, events, base: () => base });
+let contexts = new Map();
+const tray = new Tray({
+  say,
+  write,
+  events,
+  base: () => base,
+  model: () => ({ name: model.value, context: contexts.get(model.value) }),
+  rest: () => [chat.system, ...chat.turns.slice(chat.leftOut).map((it) => it.content), text.value].join("\n"),
+});
 // The names of the models that take pictures.
 let seeing = [];
 const sending = button("Send", () => void send(), { class: "main" });
@@ -263,6 +271,7 @@ function clear() {
 
 async function send() {
   if (!model.value) await listModels();
+  if (tray.parts.length && !tray.reading && stopping.hidden && !(await tray.fits())) return;
   const content = join(text.value, tray.parts);
   if (!stopping.hidden || !model.value || !content.trim()) return;
   if (tray.reading) return say("A file is still being read: send in a moment.");
@@ -422,9 +431,10 @@ async function listModels() {
     const { data } = await ask(`${base}v1/models`);
     const chosen = model.value || localStorage.getItem("model");
     const taking = (input) =>
-      data.filter(({ mesh }) => !mesh.embeds && mesh.inputs.includes(input)).map(({ id }) => id);
+      data.filter(({ mesh }) => !mesh.embeds && !mesh.reranks && mesh.inputs.includes(input)).map(({ id }) => id);
     const names = taking("text");
     seeing = taking("image");
+    contexts = new Map(data.map(({ id, mesh }) => [id, mesh.context]));
     if (names.join() !== [...model.options].map(({ value }) => value).join()) {
       model.replaceChildren(...names.map((name) => new Option(name, name, false, name === chosen)));
     }
@@ -473,6 +483,9 @@ search.addEventListener("input", () => {
 });
 search.placeholder = "Search";
 model.addEventListener("change", () => localStorage.setItem("model", model.value));
+model.addEventListener("change", async () => {
+  if (tray.parts.length && !running && (await tray.fits())) say("");
+});
 model.addEventListener("focus", listModels);
 addEventListener("beforeunload", (event) => {
   if (running || chat.isUnsaved) event.preventDefault();

@@ -5,7 +5,7 @@ use crate::ask::Shape;
 use crate::parts::{Call, Part, Whole};
 use bytes::Bytes;
 use messages::request_proxy::Failure;
-use messages::{EndReason, Wall};
+use messages::{EndReason, Micros, Wall};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -62,14 +62,14 @@ fn last(answer: &Answer, parts: &Whole, ending: Ending) -> Value {
         },
         EndReason::Length => "length".into(),
     };
-    // The parts of the duration are not measured separately.
+    let nanos = |time: Micros| time.0.saturating_mul(1_000);
     for (name, value) in [
         ("total_duration", took),
-        ("load_duration", 0),
+        ("load_duration", nanos(ending.phases.loading)),
         ("prompt_eval_count", ending.usage.prompt.into()),
-        ("prompt_eval_duration", 0),
+        ("prompt_eval_duration", nanos(ending.phases.reading)),
         ("eval_count", ending.usage.completion.into()),
-        ("eval_duration", took),
+        ("eval_duration", nanos(ending.phases.writing)),
     ] {
         last[name] = value.into();
     }

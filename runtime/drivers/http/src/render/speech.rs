@@ -4,7 +4,7 @@ use super::{Answer, Completed, Ending, Events, write_event};
 use crate::ask::TranscriptForm;
 use crate::parts::{Part, Reader};
 use messages::request_proxy::Failure;
-use messages::{NodeId, Segment};
+use messages::{NodeId, Output, Segment};
 use serde_json::{Value, json};
 
 /// A transcript as it grows: events with the text that each segment adds, and comments with the
@@ -98,10 +98,10 @@ pub(super) fn whole(completed: &Completed, form: TranscriptForm) -> String {
     let mut writer = Writer::new(form);
     said.clone().for_each(|segment| drop(writer.add(segment)));
     let (text, usage) = (writer.text, usage(completed.ending));
-    match form {
-        TranscriptForm::Srt | TranscriptForm::Vtt => text,
-        TranscriptForm::Text => text + "\n",
-        TranscriptForm::Json => json!({ "text": text, "usage": usage }).to_string(),
+    let mut body = match form {
+        TranscriptForm::Srt | TranscriptForm::Vtt => return text,
+        TranscriptForm::Text => return text + "\n",
+        TranscriptForm::Json => json!({ "text": text, "usage": usage }),
         TranscriptForm::VerboseJson => {
             let ask = &completed.answer.ask;
             let segments = said.enumerate().map(|(id, it)| {
@@ -122,10 +122,25 @@ pub(super) fn whole(completed: &Completed, form: TranscriptForm) -> String {
                 "duration": duration,
                 "text": text, "segments": segments.collect::<Vec<_>>(), "usage": usage,
             })
-            .to_string()
         }
+    };
+    if completed.answer.ask.options.output == Output::Words {
+        body["words"] = all.iter().flat_map(words).collect();
     }
+    body.to_string()
 }
+
+/// As in OpenAI's API, a word has neither the blank before it nor the punctuation around it.
+fn words(segment: &Segment) -> impl Iterator<Item = Value> {
+    let is_mark = |it: char| it.is_whitespace() || PUNCTUATION.contains(it);
+    let words = segment.timed_words();
+    let words = words.map(move |(text, at)| (text.trim_matches(is_mark), at));
+    words.filter(|(word, _)| !word.is_empty()).map(
+        |(word, at)| json!({ "word": word, "start": seconds(at.start), "end": seconds(at.end) }),
+    )
+}
+
+const PUNCTUATION: &str = ".,;:!?\"()[]«»“”„¿¡…。，、！？：；「」،؟।";
 
 impl Stream {
     pub(super) fn new(answer: Answer, form: TranscriptForm) -> Self {
@@ -137,17 +152,14 @@ impl Stream {
     }
 }
 
-fn write_delta(delta: &str, out: &mut Vec<u8>) {
-    write_event(
-        &json!({ "type": "transcript.text.delta", "delta": delta }),
-        out,
-    );
+fn delta_event(delta: &str) -> Value {
+    json!({ "type": "transcript.text.delta", "delta": delta })
 }
 
 impl Events for Stream {
     fn begin(&mut self, out: &mut Vec<u8>) {
         if !self.writer.text.is_empty() {
-            write_delta(&self.writer.text, out);
+            write_event(&delta_event(&self.writer.text), out);
         }
     }
 
@@ -160,7 +172,11 @@ impl Events for Stream {
             let (heard, of) = (seconds(segment.end), seconds(segment.of));
             out.extend(format!(": heard {heard} of {of} s\n").bytes());
             if !segment.text.trim().is_empty() {
-                write_delta(&self.writer.add(&segment), out);
+                let mut event = delta_event(&self.writer.add(&segment));
+                if !segment.words.is_empty() {
+                    event["words"] = words(&segment).collect();
+                }
+                write_event(&event, out);
             }
         }
         self.begun.drain(..ended);

@@ -42,7 +42,7 @@ pub(super) fn one_of_ollama(completed: &Completed) -> Result<String, ApiError> {
     Ok(format!("{{\"embedding\":{}}}", vector(completed)?))
 }
 
-fn tokens_of(all: &[Completed]) -> u32 {
+pub(super) fn tokens_of(all: &[Completed]) -> u32 {
     let counts = all.iter().map(|completed| completed.ending.usage.prompt);
     counts.fold(0, u32::saturating_add)
 }

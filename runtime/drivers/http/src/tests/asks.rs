@@ -126,7 +126,7 @@ fn values_that_change_nothing_are_taken_and_wrong_ones_named() {
         ["logprobs", null, [21, 1.5, "x"]],
         ["best_of", [1], [2]],
         ["echo", [false], [true]],
-        ["suffix", [""], ["end"]],
+        ["suffix", [""], [1]],
         ["prompt", null, [1, [], [1, 2], {}, null]],
     ]);
     check(TEXT, &text);

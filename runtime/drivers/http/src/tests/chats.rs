@@ -204,10 +204,7 @@ fn of_a_single_text_the_end_is_kept() {
         let ask = Ask::parse(shape, body.to_string().as_bytes()).expect("a request");
         assert!(ask.truncates);
         let shorter = ask.shortened((512, 5_000)).expect("a shorter one");
-        let text = match &shorter.prompts[0] {
-            Prompt::Raw(text) => text,
-            Prompt::Chat(messages) => &messages[0].content,
-        };
+        let text = shorter.prompts[0].texts()[0];
         let text = String::from_utf8_lossy(&text.0);
         assert!((300..512).contains(&text.len()), "{}", text.len());
         assert!(text.starts_with(begin) && text.ends_with("x end"), "{text}");

@@ -29,7 +29,11 @@ async fn each_failure_of_a_request_has_its_status_streamed_or_not() {
     };
     let busy = |retry_after_ms| Failure::Busy { retry_after_ms };
     let why = GaveUp::NoneLeft;
-    let lost = |attempts| Failure::ProvidersLost { attempts, why };
+    let lost = |attempts| Failure::ProvidersLost {
+        attempts,
+        why,
+        engine_error: None,
+    };
     // The last column has the two headers that say when to try again.
     for (why, error, retry) in [
         (Failure::UnknownModel, "404 model_not_found at model", None),

@@ -167,6 +167,7 @@ pub(super) fn snapshot() -> Snapshot {
         finished: 9,
     };
     let model_fact = ModelFact {
+        unloads_at: None,
         name: Label::truncated("smol"),
         state: ModelState::Loading,
         text: Label::truncated("12 % are read"),

@@ -212,3 +212,35 @@ fn a_chat_is_not_shortened_by_the_picture_of_its_question() {
     let later = json!([shown, answer, { "role": "user", "content": "And?" }]);
     assert_eq!(shortened(later), Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_times_of_words_come_whichever_granularity_is_named_last() {
+    let stage = Stage::new().await;
+    let said = (
+        "prompt",
+        "say 0\t150\t150\tnorwegian\t0\t0\t Ja, takk.\t4,10,40 6,60,140\n|-",
+    );
+    let [word, segment] = ["word", "segment"].map(|it| ("timestamp_granularities[]", it));
+    let fields = [
+        ("file", "sound"),
+        said,
+        word,
+        segment,
+        ("response_format", "verbose_json"),
+    ];
+    let words = json!([
+        { "word": "Ja", "start": 0.1, "end": 0.4 }, { "word": "takk", "start": 0.6, "end": 1.4 },
+    ]);
+    assert_eq!(transcribe(&stage, &fields).await.json()["words"], words);
+    for wrong in [
+        ("response_format", "srt"),
+        ("timestamp_granularities[]", "letter"),
+    ] {
+        assert_eq!(
+            transcribe(&stage, &[("file", "sound"), word, wrong])
+                .await
+                .status(),
+            400
+        );
+    }
+}

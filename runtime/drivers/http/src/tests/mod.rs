@@ -12,6 +12,7 @@ mod management;
 mod media;
 mod probes;
 mod streams;
+mod tasks;
 mod tools;
 
 use crate::{

@@ -34,6 +34,7 @@ pub(super) fn advert(name: &str) -> ModelAdvert {
         },
         context: 4096,
         lineage: messages::Lineage::default(),
+        details: Box::default(),
     }
 }
 
@@ -206,6 +207,9 @@ pub(super) fn said(prompt: &Prompt) -> Vec<(Role, String)> {
             let messages = messages.iter();
             messages.map(|it| (it.role, text(&it.content))).collect()
         }
-        Prompt::Raw(raw) => vec![(Role::User, text(raw))],
+        Prompt::Raw(_) | Prompt::Pair { .. } | Prompt::Infill(_) => {
+            let texts = prompt.texts().into_iter();
+            texts.map(|it| (Role::User, text(it))).collect()
+        }
     }
 }

@@ -283,5 +283,9 @@ async fn an_answer_with_a_hole_or_without_its_last_text_is_an_error() {
 
 const fn lost(attempts: u32) -> Failure {
     let why = GaveUp::NoneLeft;
-    Failure::ProvidersLost { attempts, why }
+    Failure::ProvidersLost {
+        attempts,
+        why,
+        engine_error: None,
+    }
 }

@@ -322,7 +322,9 @@ async fn what_clients_ask_besides_answers_is_told() {
         let value = &tags["models"][0]["details"][field];
         assert!(value.is_string(), "programs for Ollama want `{field}`");
     }
-    assert_eq!(stage.get("/api/ps").await.json(), tags);
+    let running = stage.get("/api/ps").await.json();
+    assert!(super::has(&running, &tags), "{running}");
+    assert_eq!(running["models"][0]["context_length"], 4096);
     let version = stage.get("//api/version").await.json();
     assert_eq!(
         version,

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// What was asked, in the name of which networks.
 #[derive(Debug, Default)]
-struct Shelf {
+struct Offered {
     asked: Mutex<Vec<(Vec<NetworkId>, FileQuestion)>>,
     is_answering: AtomicBool,
     /// Questions that are answered now, and the most that were at any time.
@@ -23,7 +23,7 @@ struct Shelf {
     most: AtomicUsize,
 }
 
-impl Library for Shelf {
+impl Library for Offered {
     fn answer(&self, networks: &[NetworkId], question: FileQuestion) -> FileAnswer {
         self.asked.locked().push((networks.to_vec(), question));
         let now = self.now.fetch_add(1, Ordering::Relaxed) + 1;
@@ -46,13 +46,13 @@ fn question(piece: u32) -> FileQuestion {
     })
 }
 
-async fn asking() -> (Node, Node, Arc<Shelf>) {
-    let shelf = Arc::new(Shelf::default());
-    let library = Arc::clone(&shelf);
+async fn asking() -> (Node, Node, Arc<Offered>) {
+    let offered = Arc::new(Offered::default());
+    let library = Arc::clone(&offered);
     let mut a = Node::start(1).await;
     let b = Node::with(2, |config| config.library = Some(library)).await;
     a.probe(Address::Control).await;
-    (a, b, shelf)
+    (a, b, offered)
 }
 
 fn ask(node: &Node, peer: NodeId, piece: u32) {
@@ -75,7 +75,7 @@ async fn answer(node: &mut Node) -> Answer {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_get_files_until_their_session_ends() {
-    let (mut a, mut b, shelf) = asking().await;
+    let (mut a, mut b, offered) = asking().await;
     ask(&a, b.id, 0);
     assert!(matches!(answer(&mut a).await, Answer::Refused(_)));
     let (link, _) = pair(&mut a, &mut b).await;
@@ -86,7 +86,7 @@ async fn members_get_files_until_their_session_ends() {
         let piece = FileAnswer::Piece(vec![7; 1 << 20].into());
         assert_eq!(answer(&mut a).await, Answer::File(piece));
     }
-    let asked = shelf.asked.locked().clone();
+    let asked = offered.asked.locked().clone();
     assert_eq!(asked.len(), 3);
     assert!(asked.iter().all(|(of, _)| *of == [NETWORK]), "{asked:?}");
     a.command(close(link, NETWORK));
@@ -102,7 +102,7 @@ async fn members_get_files_until_their_session_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_else_gets_files() {
-    let (_a, b, shelf) = asking().await;
+    let (_a, b, offered) = asking().await;
     let (endpoint, _) = visit(&b).await;
     let conn: Connection = endpoint.connect(b.at(), FILES_ALPN).await.unwrap();
     let opened = conn.open_bi().await;
@@ -114,19 +114,19 @@ async fn nobody_else_gets_files() {
     }
     conn.closed().await;
     assert!(is_refused(&conn), "{:?}", conn.close_reason());
-    assert!(shelf.asked.locked().is_empty());
+    assert!(offered.asked.locked().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn while_the_node_answers_it_gives_one_piece_at_a_time() {
-    let (mut a, mut b, shelf) = asking().await;
+    let (mut a, mut b, offered) = asking().await;
     pair(&mut a, &mut b).await;
-    shelf.is_answering.store(true, Ordering::Relaxed);
+    offered.is_answering.store(true, Ordering::Relaxed);
     for piece in 0..4 {
         ask(&a, b.id, piece);
     }
     for _ in 0..4 {
         answer(&mut a).await;
     }
-    assert_eq!(shelf.most.load(Ordering::Relaxed), 1);
+    assert_eq!(offered.most.load(Ordering::Relaxed), 1);
 }

@@ -12,10 +12,10 @@ use super::partner::{self, Caller, Partner};
 use super::sight::Sight;
 use super::stage::{self, Tap};
 use crate::gguf::window_of;
-use crate::protocol::{ModelSetup, Placed, Setup, StageSetup};
+use crate::protocol::{ModelSetup, Placed, Purpose, Setup, StageSetup};
 use crate::sampling::{Draw, sample};
 use llama_cpp_2::context::LlamaContext;
-use llama_cpp_2::context::params::LlamaContextParams;
+use llama_cpp_2::context::params::{LlamaContextParams, LlamaPoolingType};
 use llama_cpp_2::llama_backend::LlamaBackend;
 use llama_cpp_2::llama_batch::LlamaBatch;
 use llama_cpp_2::model::LlamaModel;
@@ -83,6 +83,27 @@ impl State {
 /// The vocabulary of a model, which all threads may use.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Vocabulary(&'static LlamaModel);
+
+/// The special tokens of a completion in the middle of code.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct InfillTokens {
+    pub(super) prefix: i32,
+    pub(super) suffix: i32,
+    pub(super) middle: i32,
+    /// Before the name of the repository.
+    pub(super) repository: Option<i32>,
+    /// Before the name of each file.
+    pub(super) file: Option<i32>,
+}
+
+/// The special tokens of a reranker's prompt.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PairTokens {
+    /// After the query, and after the document.
+    pub(super) end: Option<i32>,
+    /// Before the document.
+    pub(super) separator: Option<i32>,
+}
 
 /// The context of a loaded model. Both live as long as the process: a signal ends it, so that no
 /// destructor of llama.cpp runs in parallel to a computation.
@@ -309,13 +330,24 @@ impl Llama {
         allowed
     }
 
-    /// The vector of a text, of length 1.
-    pub(super) fn embed(&mut self, tokens: &[i32]) -> Result<Vec<f32>, String> {
+    /// The numbers that the model makes of a whole text.
+    fn pool(&mut self, tokens: &[i32]) -> Result<Vec<f32>, String> {
         let read = self.decode(&alone(tokens, true));
         let vector = read.map(|()| self.context.embeddings_seq_ith(0).map(<[f32]>::to_vec));
         self.keep(0, 0);
         let vector = vector.map_err(|fault| fault.to_string())?;
-        let mut vector = vector.map_err(|_| "the model gives no vector")?;
+        vector.map_err(|_| "the model gives no vector".to_owned())
+    }
+
+    /// A reranker's score for the tokens of a query and a document.
+    pub(super) fn score(&mut self, tokens: &[i32]) -> Result<f32, String> {
+        let score = self.pool(tokens)?.first().copied();
+        (score.filter(|it| it.is_finite())).ok_or_else(|| "the model computed no score".to_owned())
+    }
+
+    /// The vector of a text, of length 1.
+    pub(super) fn embed(&mut self, tokens: &[i32]) -> Result<Vec<f32>, String> {
+        let mut vector = self.pool(tokens)?;
         let length = vector.iter().map(|part| part * part).sum::<f32>().sqrt();
         if length > 0.0 {
             vector.iter_mut().for_each(|part| *part /= length);
@@ -485,6 +517,38 @@ impl Vocabulary {
         (vocab.should_add_bos() && self.knows(begin)).then_some(begin)
     }
 
+    /// The tokens that frame a gap in code, if it has them.
+    pub(super) fn infill_tokens(self) -> Option<InfillTokens> {
+        let vocab = self.0.vocab();
+        Some(InfillTokens {
+            prefix: self.known(vocab.fim_pre())?,
+            suffix: self.known(vocab.fim_suf())?,
+            middle: self.known(vocab.fim_mid())?,
+            repository: self.known(vocab.fim_rep()),
+            file: self.known(vocab.fim_sep()),
+        })
+    }
+
+    /// The tokens that a reranker reads around a query and a document.
+    pub(super) fn pair_tokens(self) -> PairTokens {
+        let vocab = self.0.vocab();
+        let separator = self.known(vocab.sep());
+        let end = self.known(vocab.eos()).or(separator);
+        PairTokens {
+            end: end.filter(|_| vocab.should_add_eos()),
+            separator: separator.filter(|_| vocab.should_add_sep()),
+        }
+    }
+
+    /// A reranker's own prompt, with `{query}` and `{document}` in it.
+    pub(super) fn rerank_template(self) -> Option<String> {
+        self.0.meta_val_str("tokenizer.chat_template.rerank").ok()
+    }
+
+    fn known(self, token: LlamaToken) -> Option<i32> {
+        self.knows(token.0).then_some(token.0)
+    }
+
     /// The names of the tokens that begin and end a text, for templates.
     pub(super) fn edges(self) -> (String, String) {
         let vocab = self.0.vocab();
@@ -539,13 +603,18 @@ fn context_params(setup: &ModelSetup, all: &Setup) -> LlamaContextParams {
         true => rounded(setup.room.context).saturating_mul(setup.run.slots),
         false => rounded(setup.room.cells.max(setup.room.context)),
     };
-    let batch = match setup.embeds {
+    let batch = match setup.purpose.pools() {
         // Each token is computed together with all others of the text.
         true => setup.room.context,
         false => all.chunk.max(setup.run.slots),
     };
     let threads = i32::try_from(setup.run.threads).unwrap_or(i32::MAX);
+    let pooling = match setup.purpose {
+        Purpose::Rerank => LlamaPoolingType::Rank,
+        Purpose::Generate | Purpose::Embed => LlamaPoolingType::Unspecified,
+    };
     LlamaContextParams::default()
+        .with_pooling_type(pooling)
         .with_n_ctx(NonZeroU32::new(cells))
         .with_n_batch(batch)
         .with_n_ubatch(batch)
@@ -555,7 +624,7 @@ fn context_params(setup: &ModelSetup, all: &Setup) -> LlamaContextParams {
         .with_kv_unified(!setup.run.exact)
         // Layers with a sliding window keep the windows, and not the whole context.
         .with_swa_full(false)
-        .with_embeddings(setup.embeds)
+        .with_embeddings(setup.purpose.pools())
 }
 
 /// A batch of these tokens alone, in the first sequence.

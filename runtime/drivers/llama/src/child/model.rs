@@ -11,13 +11,13 @@ use super::plan::{self, Pace, Parts, guess};
 use super::prompt::Tokenizer;
 use super::reader::{self, Next};
 use super::state_cache::{StateCache, common};
-use crate::protocol::{ModelSetup, Placed, Setup};
+use crate::protocol::{ModelSetup, Placed, Purpose, Setup};
 use crate::sampling::{Draw, scores};
 use data_encoding::BASE64;
 use messages::limits::TOKEN_BYTES_MAX;
 use messages::ports::engine::Drawn;
 use messages::{
-    Digest, EndReason, Form, Job, Label, ModelId, Output, Refusal, Sampling, Text, TokenId,
+    Digest, EndReason, Form, Job, Label, ModelId, Output, Prompt, Refusal, Sampling, Text, TokenId,
     TokenPiece,
 };
 use serde_json::json;
@@ -58,14 +58,16 @@ impl Model {
         llama.placed.sees = sight.is_some();
         let mut tokenizer = Tokenizer::new(vocabulary, setup, llama.placed.context, chat)?;
         tokenizer.sight = sight;
-        if setup.embeds {
-            llama.embed(&vocabulary.tokenize_whole("hello"))?;
-        } else {
-            let first = vocabulary.first().unwrap_or(0);
-            if llama.placed.layers > 0 {
-                warm_up(&mut llama, first)?;
+        match setup.purpose {
+            Purpose::Embed => drop(llama.embed(&vocabulary.tokenize_whole("hello"))?),
+            Purpose::Rerank => drop(llama.score(&vocabulary.tokenize_whole("hello"))?),
+            Purpose::Generate => {
+                let first = vocabulary.first().unwrap_or(0);
+                if llama.placed.layers > 0 {
+                    warm_up(&mut llama, first)?;
+                }
+                probe(&mut llama, first)?;
             }
-            probe(&mut llama, first)?;
         }
         let chunk = usize::try_from(all.chunk).unwrap_or(1).max(1);
         let exact = setup.run.exact.then_some(chunk.min(EXACT_CHUNK));
@@ -89,13 +91,19 @@ impl Model {
         self.llama.placed
     }
 
-    /// Refuses an output that the model cannot produce.
-    pub(super) fn gives(&self, output: Output) -> Result<(), Refusal> {
-        let why = match (self.tokenizer.embeds, output) {
-            (true, Output::Text | Output::Scores(_)) => NO_TEXT,
-            (false, Output::Embedding) => NO_VECTOR,
-            (true, Output::Embedding | Output::Tokens)
-            | (false, Output::Text | Output::Scores(_) | Output::Tokens) => return Ok(()),
+    /// Refuses a job of a kind that the model is not made for.
+    pub(super) fn takes(&self, job: &Job) -> Result<(), Refusal> {
+        let is_pair = matches!(job.prompt, Prompt::Pair { .. });
+        let why = match (self.tokenizer.purpose, job.options.output) {
+            (_, Output::Tokens)
+            | (Purpose::Embed, Output::Embedding)
+            | (Purpose::Generate, Output::Text | Output::Scores(_)) => return Ok(()),
+            (Purpose::Rerank, Output::Relevance) if is_pair => return Ok(()),
+            (_, Output::Words) => NO_SPEECH,
+            (Purpose::Rerank, _) => ONLY_SCORES,
+            (_, Output::Relevance) => NO_SCORES,
+            (Purpose::Embed, Output::Text | Output::Scores(_)) => NO_TEXT,
+            (Purpose::Generate, Output::Embedding) => NO_VECTOR,
         };
         Err(unsupported(why))
     }
@@ -112,8 +120,8 @@ impl Model {
     /// next token of each job whose tokens are all read. Returns whether any job needed it.
     /// `answers`: whether any model has running answers, which wait for this computation.
     pub(super) fn compute(&mut self, jobs: &mut [&mut Running], turn: u64, answers: bool) -> bool {
-        if self.tokenizer.embeds {
-            return self.embed(jobs);
+        if self.tokenizer.purpose.pools() {
+            return self.pool(jobs);
         }
         self.start(jobs);
         for job in jobs.iter_mut() {
@@ -187,18 +195,23 @@ impl Model {
         true
     }
 
-    /// Turns the text of the next job into a vector.
-    fn embed(&mut self, jobs: &mut [&mut Running]) -> bool {
+    /// Turns the text of the next job into a vector or a score.
+    fn pool(&mut self, jobs: &mut [&mut Running]) -> bool {
         let waiting = jobs.iter_mut().filter(|job| job.over.is_none());
         let Some(job) = waiting.min_by_key(|job| job.order) else {
             return false;
         };
         let sent = job.tokens.split_off(job.prompt).len();
-        match self.llama.embed(&job.tokens) {
-            Ok(vector) => {
+        let answer = if job.output == Output::Relevance {
+            self.llama.score(&job.tokens).map(|score| score.to_string())
+        } else {
+            self.llama.embed(&job.tokens).map(|vector| {
                 let bytes: Vec<u8> = vector.into_iter().flat_map(f32::to_le_bytes).collect();
-                job.answer_with(&BASE64.encode(&bytes), sent);
-            }
+                BASE64.encode(&bytes)
+            })
+        };
+        match answer {
+            Ok(text) => job.answer_with(&text, sent),
             Err(why) => job.over = Some(Drawn::Failed(failed(&why))),
         }
         true
@@ -789,6 +802,10 @@ pub(super) fn unsupported(why: impl AsRef<str>) -> Refusal {
 }
 
 const NO_TEXT: &str = "it is an embedding model, which turns text into vectors and writes none";
+pub(super) const NO_SPEECH: &str = "it hears no speech: transcripts come from models of Whisper";
+const ONLY_SCORES: &str = "this model is a reranker: send a query and documents to /v1/rerank";
+const NO_SCORES: &str =
+    "this model is not a reranker: choose one that has `mesh.reranks` in /v1/models";
 const NO_VECTOR: &str = "it writes text: vectors come from embedding models";
 /// Numbers of tokens: llama.cpp's back ends have separate programs for some, for dozens and for
 /// hundreds at once.

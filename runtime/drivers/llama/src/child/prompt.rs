@@ -10,6 +10,9 @@
 //! other tool does. Tokens that the vocabulary calls user-defined are plain text by their nature
 //! and not guarded.
 
+mod infill;
+mod pair;
+
 use super::calls::{self, Calls};
 use super::chat::{Ask, Chat, ChatError, Question, Template, complaint};
 use super::job::Asked;
@@ -18,12 +21,13 @@ use super::model::{digest, unsupported};
 use super::no_calls::NoCalls;
 use super::reader;
 use super::sight::{Pictures, Sight};
-use crate::protocol::ModelSetup;
+use crate::protocol::{ModelSetup, Purpose};
 use dialogue::Dialogue;
 use messages::limits::TOKENS_MAX;
 use messages::tools::{CALL_OPEN, RESULT_OPEN};
 use messages::{Attachment, ChatMessage, Form, Job, Media, Output, Passage, Prompt, Refusal, Text};
 use serde_json::Value;
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -42,8 +46,7 @@ pub(super) struct Tokenizer {
     longest: usize,
     /// The maximum number of tokens of a request with its answer.
     pub(super) context: u32,
-    /// Whether the model turns texts into vectors, and draws no tokens.
-    pub(super) embeds: bool,
+    pub(super) purpose: Purpose,
     pub(super) sight: Option<Sight>,
     /// The number of messages that the template takes too long to render together with tools.
     too_many: AtomicUsize,
@@ -121,7 +124,7 @@ impl Tokenizer {
             specials: Specials::new(special.into_keys()),
             longest: lengths.max().unwrap_or(0).max(1),
             context,
-            embeds: setup.embeds,
+            purpose: setup.purpose,
             sight: None,
             too_many: AtomicUsize::new(usize::MAX),
             vocabulary,
@@ -133,13 +136,15 @@ impl Tokenizer {
     /// tools of a chat are described in the format that the model was trained with, or else in
     /// texts, as for every other model.
     pub(super) fn prompt(&self, job: &Job, ask: Ask<'_>) -> Result<Asked, Refusal> {
-        let texts: Vec<&[u8]> = match &job.prompt {
-            Prompt::Raw(text) => vec![&text.0],
-            Prompt::Chat(messages) => messages.iter().map(|it| &*it.content.0).collect(),
-        };
-        self.fits(&texts, job)?;
+        // Only the code next to a gap is read, so its file may be longer than the context.
+        if !matches!(job.prompt, Prompt::Infill(_)) {
+            let texts = job.prompt.texts().into_iter().map(|text| &*text.0);
+            self.fits(&texts.collect::<Vec<_>>(), job)?;
+        }
         let messages = match &job.prompt {
-            Prompt::Raw(text) => return self.raw(&String::from_utf8_lossy(&text.0), job),
+            Prompt::Raw(text) => return self.raw(&lossy(text), job),
+            Prompt::Pair { query, document } => return self.pair(&lossy(query), &lossy(document)),
+            Prompt::Infill(infill) => return self.infill(infill),
             Prompt::Chat(messages) => messages,
         };
         let ask_with_tools = |question: &Question<'_>| {
@@ -196,12 +201,12 @@ impl Tokenizer {
 
     /// The tokens of a raw text, to continue it or to turn it into a vector.
     fn raw(&self, text: &str, job: &Job) -> Result<Asked, Refusal> {
-        let mut tokens = if self.embeds {
+        let mut tokens = if self.purpose.pools() {
             self.vocabulary.tokenize_whole(text)
         } else {
             self.vocabulary.tokenize(text, true)
         };
-        if !self.embeds && job.options.output != Output::Tokens {
+        if !self.purpose.pools() && job.options.output != Output::Tokens {
             self.begin(&mut tokens)?;
         }
         Ok(Asked {
@@ -400,7 +405,7 @@ impl Tokenizer {
         };
         let last = match &job.prompt {
             Prompt::Chat(messages) => messages.last().map(|it| &it.content),
-            Prompt::Raw(_) => None,
+            Prompt::Raw(_) | Prompt::Pair { .. } | Prompt::Infill(_) => None,
         };
         let question = last.filter(|text| !text.0.starts_with(RESULT_OPEN.as_bytes()));
         if question.is_some_and(|text| Media::of([file.clone()]).is_in(text)) {
@@ -504,6 +509,10 @@ impl Tokenizer {
             prompt,
         }
     }
+}
+
+fn lossy(text: &Text) -> Cow<'_, str> {
+    String::from_utf8_lossy(&text.0)
 }
 
 /// Whether a form demands an answer without calls.

@@ -4,7 +4,7 @@ use super::chat::{Chat, Question};
 use super::heartbeat::Heartbeat;
 use super::job::{Asked, Running};
 use super::llama::{Weights, narrow};
-use super::model::{Model, digest, failed, unsupported};
+use super::model::{Model, NO_SPEECH, digest, failed, unsupported};
 use super::native;
 use super::prompt::Tokenizer;
 use super::speech::{Heard, Listener};
@@ -230,13 +230,11 @@ impl Engine {
         let Some((index, model)) = found else {
             return self.hold(job);
         };
-        model.gives(job.options.output)?;
+        model.takes(&job)?;
         if job.options.media.kind() == Some(MediaKind::Sound) {
-            return Err(unsupported(
-                "it hears no speech: transcripts come from models of Whisper",
-            ));
+            return Err(unsupported(NO_SPEECH));
         }
-        if matches!(job.prompt, Prompt::Raw(_)) {
+        if !matches!(job.prompt, Prompt::Chat(_)) {
             let ask = |question: &Question<'_>| self.chat.ask(question);
             let asked = model.tokenizer.prompt(&job, &ask)?;
             return self.start(&job, index, asked);
@@ -317,7 +315,7 @@ impl Engine {
         let mut running = Running::new(job, asked, Some(index), self.begun);
         let prompt_tokens = narrow(running.prompt);
         // A vector takes no room after the prompt, and counting tokens takes no room at all.
-        let answer = u32::from(!model.tokenizer.embeds);
+        let answer = u32::from(!model.tokenizer.purpose.pools());
         let room = model.tokenizer.context.saturating_sub(answer);
         if prompt_tokens > room && output != Output::Tokens {
             return Err(model.tokenizer.exceeded(prompt_tokens));
@@ -332,8 +330,8 @@ impl Engine {
             running.form = model.hold(&form)?;
         }
         match output {
-            Output::Text | Output::Scores(_) => model.resume(&mut running, job)?,
-            Output::Embedding => {
+            Output::Text | Output::Scores(_) | Output::Words => model.resume(&mut running, job)?,
+            Output::Embedding | Output::Relevance => {
                 running.end = usize::MAX;
                 // These are the pieces that were sent already.
                 running.tokens.resize(running.prompt + job.resume.len(), 0);

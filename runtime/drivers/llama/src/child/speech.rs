@@ -8,11 +8,12 @@ use super::heartbeat::Heartbeat;
 use super::model::{failed, unsupported};
 use super::serve::Input;
 use super::whisper::{Language, Manner, Whisper, Window};
+use super::words::{place_words, split_at_words};
 use crate::protocol::{ModelSetup, Setup};
 use media::{RATE, Recording};
 use messages::limits::{TOKEN_BYTES_MAX, TOKENS_MAX};
 use messages::ports::engine::Drawn;
-use messages::{EndReason, Job, MediaKind, Prompt, Refusal, Segment, TokenId, TokenPiece};
+use messages::{EndReason, Job, MediaKind, Output, Prompt, Refusal, Segment, TokenId, TokenPiece};
 use std::collections::VecDeque;
 use std::ffi::CString;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel};
@@ -133,6 +134,7 @@ impl Transcript {
                 translates: media.translates,
                 hint: CString::new(hint).unwrap_or_default(),
                 temperature: (job.sampling.temperature_e6 as f32 / 1e6).min(1.0),
+                times_words: job.options.output == Output::Words,
             },
             length,
             at: 0,
@@ -187,7 +189,13 @@ impl Transcript {
             heard = segment.end.clamp(start, here);
             (segment.start, segment.end) = (self.at + start, self.at + heard);
             if !["", "[BLANK_AUDIO]"].contains(&segment.text.trim()) {
-                drawn.extend(in_lines(&segment).map(|line| self.token(line)));
+                place_words(&mut segment, self.at);
+                let lines = if segment.words.is_empty() {
+                    in_lines(&segment).collect()
+                } else {
+                    split_at_words(&segment, TEXT_BYTES_MAX)
+                };
+                drawn.extend(lines.into_iter().map(|line| self.token(line)));
             }
         }
         if !goes_on && !window.has_more {

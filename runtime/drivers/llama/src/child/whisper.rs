@@ -2,9 +2,10 @@
 #![expect(unsafe_code, reason = "the C API of whisper.cpp")]
 
 use super::native::{self, string};
+use super::words::{TimedToken, set_words, skip_pauses};
 use llama_cpp_sys_2 as sys;
 use messages::Segment;
-use std::ffi::{CString, c_char, c_int, c_void};
+use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::ptr::{self, NonNull};
 
 unsafe extern "C" {
@@ -18,7 +19,16 @@ unsafe extern "C" {
         translates: bool,
         hint: *const c_char,
         temperature: f32,
+        times_tokens: bool,
     ) -> c_int;
+    fn mesh_whisper_token(
+        context: *mut c_void,
+        segment: c_int,
+        token: c_int,
+        start: *mut i64,
+        end: *mut i64,
+    ) -> *const c_char;
+    fn whisper_full_n_tokens(context: *mut c_void, segment: c_int) -> c_int;
     fn mesh_whisper_logprob(context: *mut c_void, segment: c_int) -> f32;
     fn whisper_log_set(callback: sys::ggml_log_callback, data: *mut c_void);
     fn whisper_is_multilingual(context: *mut c_void) -> c_int;
@@ -56,6 +66,8 @@ pub(super) struct Manner {
     /// Words that the model is to expect.
     pub(super) hint: CString,
     pub(super) temperature: f32,
+    /// Whether the times of words are wanted.
+    pub(super) times_words: bool,
 }
 
 /// What was heard in one window. Times count from its beginning.
@@ -134,14 +146,14 @@ impl Whisper {
                 manner.translates,
                 manner.hint.as_ptr(),
                 manner.temperature,
+                manner.times_words,
             )
         };
         if result < 0 {
             return Err("the model's computation failed".to_owned());
         }
-        let time = |time: i64| u32::try_from(time).unwrap_or(0);
         // SAFETY: the context has the results of that call, and each index is below their number.
-        let (segments, language) = unsafe {
+        let (mut segments, language): (Vec<Segment>, _) = unsafe {
             let segments = (0..whisper_full_n_segments(context)).map(|at| Segment {
                 start: time(whisper_full_get_segment_t0(context, at)),
                 end: time(whisper_full_get_segment_t1(context, at)),
@@ -153,10 +165,46 @@ impl Whisper {
             (segments.collect(), whisper_full_lang_id(context))
         };
         let found = u8::try_from(language).ok().and_then(Language::numbered);
+        let language = manner.language.or(found);
+        if manner.times_words {
+            // A translation is English, whatever was spoken.
+            let written = language.filter(|_| !manner.translates).map(Language::name);
+            for (at, segment) in (0..).zip(&mut segments) {
+                set_words(
+                    segment,
+                    &self.tokens(at),
+                    &written.clone().unwrap_or_default(),
+                );
+                skip_pauses(segment, samples);
+            }
+        }
         Ok(Window {
             segments,
-            language: manner.language.or(found),
+            language,
             has_more: result > 0,
         })
     }
+
+    /// The tokens of the text of a segment of the last window.
+    fn tokens(&self, segment: c_int) -> Vec<TimedToken> {
+        let context = self.context.as_ptr();
+        let token = |at| {
+            let (mut start, mut end) = (0, 0);
+            // SAFETY: both indexes are below their counts. The text is null, or a C string of the
+            // model's vocabulary.
+            let bytes = unsafe {
+                let text = mesh_whisper_token(context, segment, at, &raw mut start, &raw mut end);
+                (!text.is_null()).then(|| CStr::from_ptr(text).to_bytes().to_vec())?
+            };
+            let (start, end) = (time(start), time(end));
+            Some(TimedToken { bytes, start, end })
+        };
+        // SAFETY: the context has this segment.
+        let count = unsafe { whisper_full_n_tokens(context, segment) };
+        (0..count).filter_map(token).collect()
+    }
+}
+
+fn time(time: i64) -> u32 {
+    u32::try_from(time).unwrap_or(0)
 }

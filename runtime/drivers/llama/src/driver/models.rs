@@ -33,6 +33,8 @@ pub(super) struct Models {
     pub(super) split: Option<String>,
     /// The name of its helper, and what that one's results depend on.
     pub(super) helper: Option<(String, Digest)>,
+    /// When the running child ends unless it gets a request; nothing if it stays.
+    pub(super) unloads_at: Option<messages::Wall>,
     /// The models that saw nothing when they were last in memory.
     blind: BTreeSet<ModelId>,
     /// The models of the running child.

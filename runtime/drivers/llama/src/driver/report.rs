@@ -3,13 +3,14 @@
 use super::Shared;
 use super::models::Models;
 use crate::config::{CONTEXT_MAX, LlamaConfig};
+use crate::gguf::Sequences;
 use crate::models::ModelFile;
 use crate::protocol::Placed;
 use host::Locked;
 use messages::limits::{ENGINE_MODELS_MAX, REASON_BYTES_MAX};
 use messages::observer::{Fact, FactKey, Input, ModelFact, ModelState};
 use messages::ports::engine::Event;
-use messages::{Compute, Digest, Label, List, Message, ModelAdvert};
+use messages::{Compute, Digest, Label, List, Message, ModelAdvert, ModelDetails};
 use std::time::Duration;
 
 /// The state of each model of an engine, as the node's status shows it.
@@ -126,10 +127,20 @@ impl Models {
                 resumable: true,
             }
         };
+        let idle_secs = config.keep_loaded.longest(self.placed.keys().copied());
+        let idle_secs = idle_secs.map(|time| u32::try_from(time.0 / 1_000_000).unwrap_or(u32::MAX));
         let names = config.models.iter().filter_map(|model| {
             let id = model.id();
             Some(match self.placed.get(&id) {
-                Some(placed) => model.adverts(placed.context, compute(model, placed), placed.sees),
+                Some(placed) => {
+                    let mut all =
+                        model.adverts(placed.context, compute(model, placed), placed.sees);
+                    for advert in &mut all {
+                        add_memory(&mut advert.details, config, model, *placed);
+                        advert.details.idle_secs = idle_secs;
+                    }
+                    all
+                }
                 None => model.adverts(
                     *self.resting.get(&id)?,
                     Compute::NOT_LOADED,
@@ -205,6 +216,7 @@ impl Models {
                 Some(advice) => format!("{text}; {advice}"),
                 None => text.to_owned(),
             }),
+            unloads_at: self.unloads_at.filter(|_| state == ModelState::Loaded),
         };
         let unserved = config.unserved.iter();
         let unserved = unserved.map(|of| fact(&of.name, ModelState::Failed, &of.why));
@@ -225,6 +237,20 @@ impl Models {
         all.sort_by_key(|fact| !matches!(fact.state, ModelState::Failed | ModelState::Unloaded));
         all
     }
+}
+
+/// Adds what a loaded model takes with its whole context.
+fn add_memory(details: &mut ModelDetails, config: &LlamaConfig, model: &ModelFile, placed: Placed) {
+    let run = config.run(model);
+    let sequences = Sequences {
+        count: run.slots,
+        is_unified: !run.exact,
+    };
+    let cache = model.header.cache.bytes(placed.context.into(), sequences);
+    details.memory_bytes = model.bytes().saturating_add(cache);
+    let on_gpus = u128::from(details.memory_bytes) * u128::from(placed.layers);
+    let on_gpus = on_gpus / u128::from(placed.layers_all.max(1));
+    details.gpu_bytes = u64::try_from(on_gpus).unwrap_or(u64::MAX);
 }
 
 /// Where a model runs, how long a request may be, and why not longer. Also returns whether there is

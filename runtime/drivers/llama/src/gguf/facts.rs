@@ -1,6 +1,7 @@
 //! Reads a file from its beginning, and never past its end; and its key-value pairs.
 
 use super::cache::{Cache, LAYERS_MAX};
+use super::summary::{INFILL_KEYS, INFILL_TOKENS, Summary, quantization};
 use super::{DOWNLOAD_AGAIN, GgufError, Header, Shape, Split, damaged, unsupported};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Take};
@@ -130,6 +131,8 @@ pub(super) struct Facts {
     /// The arrays that are short enough to have an entry for each layer.
     per_layer: BTreeMap<String, Vec<u32>>,
     texts: BTreeMap<String, String>,
+    /// Whether one of its tokens has a name of [`INFILL_TOKENS`].
+    has_infill_token: bool,
 }
 
 impl Facts {
@@ -160,7 +163,7 @@ impl Facts {
         }
         let number = match kind {
             ARRAY => {
-                let (largest, entries) = read_array(&key, source)?;
+                let (largest, entries) = read_array(&key, source, &mut self.has_infill_token)?;
                 self.per_layer.extend(entries.map(|it| (key.clone(), it)));
                 largest
             }
@@ -243,8 +246,18 @@ impl Facts {
             basename: text("general.basename"),
             finetune: text("general.finetune"),
             chat_template: text("tokenizer.chat_template"),
+            summary: self.summary(),
             architecture,
         })
+    }
+
+    fn summary(&self) -> Summary {
+        let has_key = INFILL_KEYS.iter().any(|key| self.number(key).is_some());
+        Summary {
+            parameters: 0,
+            quantization: self.number("general.file_type").and_then(quantization),
+            infills: has_key || self.has_infill_token,
+        }
     }
 
     fn reserves(&self, architecture: &str) -> bool {
@@ -294,6 +307,7 @@ impl Facts {
 fn read_array<R: Read>(
     key: &str,
     source: &mut Source<R>,
+    has_infill_token: &mut bool,
 ) -> Result<(Option<u32>, Option<Vec<u32>>), GgufError> {
     let kind = source.u32()?;
     if kind == ARRAY {
@@ -304,6 +318,15 @@ fn read_array<R: Read>(
     let count = source.count(&what, ELEMENTS_MAX, size)?;
     if !matches!(kind, U16 | U32 | I32 | BOOL | TEXT) {
         return source.skip(size * count as u64).map(|()| (None, None));
+    }
+    if kind == TEXT && key == "tokenizer.ggml.tokens" {
+        for _ in 0..count {
+            let length = source.length_of(key, ELEMENT_BYTES_MAX)?;
+            let token = source.buffer(length)?;
+            let may_be = matches!(token.last(), Some(b'>'));
+            *has_infill_token |= may_be && INFILL_TOKENS.iter().any(|it| it.as_bytes() == token);
+        }
+        return Ok((None, None));
     }
     let mut largest = None;
     let mut entries = (kind != TEXT && count <= LAYERS_MAX as usize).then(Vec::new);

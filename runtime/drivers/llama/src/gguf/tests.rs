@@ -1,5 +1,5 @@
 use super::forge::{CONTEXT, Forge, Random, TEMPLATE, Tensor, Value};
-use super::{Header, Shape, Split, read_header, read_part};
+use super::{Header, Shape, Split, Summary, read_header, read_part};
 use std::io::Read;
 
 /// Counts the bytes read, and fails if it is read past its end.
@@ -236,6 +236,10 @@ fn only_the_first_part_of_a_split_model_describes_it() {
     }
     let first = read(&parts[0].bytes()).unwrap();
     let expected = Header {
+        summary: Summary {
+            parameters: 0,
+            ..whole.summary.clone()
+        },
         tensors: 0,
         split: first.split,
         ..whole.clone()
@@ -395,4 +399,33 @@ fn flipped_bytes_never_panic_and_never_read_past_the_file() {
         refused += usize::from(read(&bytes).is_err());
     }
     assert!(refused > 5_000, "only {refused} broken files were refused");
+}
+
+#[test]
+fn an_encoder_with_a_classifier_reranks_unless_it_names_another_pooling() {
+    let reranks = |pooling: Option<u32>, has_classifier| {
+        let forge = changed(|forge| {
+            forge.set("general.architecture", Value::Text("bert".into()));
+            forge.set("bert.context_length", Value::U32(512));
+            pooling.inspect(|kind| forge.set("bert.pooling_type", Value::U32(*kind)));
+            if has_classifier {
+                forge.tensors[0].name = "cls.output.weight".into();
+            }
+        });
+        read(&forge.bytes()).unwrap().reranks()
+    };
+    assert!(reranks(None, true) && reranks(Some(4), false));
+    assert!(!reranks(None, false) && !reranks(Some(1), true));
+}
+
+#[test]
+fn tokens_for_a_gap_in_code_are_found_by_their_key_or_their_name() {
+    let infills = |key: &str, value: Value| {
+        let forge = changed(|forge| forge.set(key, value));
+        read(&forge.bytes()).unwrap().summary.infills
+    };
+    let tokens = |name: &str| Value::Texts(vec!["a".into(), name.into()]);
+    assert!(infills("tokenizer.ggml.tokens", tokens("<fim_prefix>")));
+    assert!(!infills("tokenizer.ggml.tokens", tokens("<fim>")));
+    assert!(infills("tokenizer.ggml.fim_pre_token_id", Value::U32(3)));
 }

@@ -37,6 +37,7 @@ pub(super) fn header(head: &[u8], length: u64) -> Option<Result<Header, GgufErro
         reserves: false,
         pooling_type: 0,
         split: None,
+        summary: super::Summary::default(),
     }))
 }
 

@@ -74,7 +74,7 @@ impl StageProcess {
             },
             spare: 0,
             state_cache,
-            embeds: false,
+            purpose: crate::protocol::Purpose::Generate,
             hears: false,
             projector: None,
             waits: false,

@@ -18,6 +18,19 @@ async fn offered(world: &mut World) -> Vec<ModelAdvert> {
     models.into_vec()
 }
 
+/// The offer after the models' time in memory was set. One that only announces this time, while
+/// they are still loaded, may come before it.
+async fn offered_after_keep(world: &mut World) -> Vec<ModelAdvert> {
+    loop {
+        let models = offered(world).await;
+        let is_leaving =
+            |it: &ModelAdvert| it.compute.is_loaded() && it.details.idle_secs == Some(0);
+        if !models.iter().all(is_leaving) {
+            return models;
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_engine_gives_its_memory_back_and_a_request_loads_its_model_alone() {
     let (home, mut config) = config("tiny", |_| {});
@@ -33,7 +46,7 @@ async fn an_idle_engine_gives_its_memory_back_and_a_request_loads_its_model_alon
     // Another model stays for longer, and the process with it.
     keep.set(loaded[1].model, Micros::from_millis(600));
     keep.set_usual(Some(Micros(0)));
-    let resting = offered(&mut world).await;
+    let resting = offered_after_keep(&mut world).await;
     assert_eq!(resting.len(), 2);
     assert!(!resting.iter().any(|model| model.compute.is_loaded()));
     gone(process).await;
@@ -62,7 +75,7 @@ async fn a_request_whose_model_does_not_load_costs_no_later_one() {
     // A wish for what is there already wakes nobody later.
     unloaded.set(world.advert.model, false);
     keep.set_usual(Some(Micros(0)));
-    assert!(!offered(&mut world).await[0].compute.is_loaded());
+    assert!(!offered_after_keep(&mut world).await[0].compute.is_loaded());
     let (content, modified) = (fs::read(&file).unwrap(), fs::metadata(&file).unwrap());
     fs::write(&file, "no model").unwrap();
     let job = world.job(says("hello"));

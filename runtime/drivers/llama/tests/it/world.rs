@@ -52,6 +52,8 @@ pub(crate) struct World {
     pub(crate) coming: Vec<Vec<String>>,
     /// The number of prompt tokens that the engine had cached, by its last report.
     pub(crate) reused: u32,
+    /// What a server has counted last.
+    pub(crate) usage: Option<messages::Usage>,
     next_request: u64,
 }
 
@@ -77,6 +79,7 @@ impl World {
             note: String::new(),
             coming: Vec::new(),
             reused: 0,
+            usage: None,
             next_request: 0,
         }
     }
@@ -98,6 +101,7 @@ impl World {
             match self.any().await {
                 Seen::Event(Event::Beacon { .. }) => {}
                 Seen::Event(Event::Reused { tokens, .. }) => self.reused = tokens,
+                Seen::Event(Event::Usage { usage, .. }) => self.usage = Some(usage),
                 Seen::Event(Event::Note { text }) => self.note = text.to_string(),
                 Seen::Event(Event::Loading { models }) => {
                     let names = models.iter().map(|advert| advert.name.to_string());

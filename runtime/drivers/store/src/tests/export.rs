@@ -12,8 +12,9 @@ use ed25519_dalek::{Signer as _, SigningKey};
 use kernel::Signer;
 use messages::gossip_store::Setting;
 use messages::ports::store::Table;
+use messages::steward::Change;
 use messages::{
-    Credential, Grant, Kind as RecordKind, Label, NetworkId, NodeId, Record, RecordClass,
+    Credential, Grant, Kind as RecordKind, Label, List, NetworkId, NodeId, Record, RecordClass,
     Signature, SignedGrant, SignedRecord, Stamp, TicketKey, Wall,
 };
 use serde::Serialize;
@@ -263,4 +264,23 @@ fn a_home_without_a_database_has_no_state() {
     let refused = State::of(&home).unwrap_err();
     assert!(matches!(refused, HomeError::LostDatabase(_)), "{refused}");
     assert!(!home.path().join("state.redb").exists(), "none is made");
+}
+
+#[test]
+fn an_export_leaves_out_a_removal_that_is_not_finished() {
+    let (_home, database) = opened("unfinished");
+    let change = Change {
+        network: NETWORK,
+        renewals: List::new(),
+        revocations: List::new(),
+    };
+    let change = postcard::to_stdvec(&change).unwrap();
+    let stamp = row(Table::Stamps, &[1, 0], &Stamp(2));
+    let writes = [
+        (key(7, Table::Changes, b"1"), Some(change.into())),
+        (key(7, Table::Stamps, &[1, 0]), Some(stamp.1.clone())),
+    ];
+    database.commit(&writes).unwrap();
+    assert!(database.row(&writes[0].0).unwrap().is_some());
+    assert_eq!(database.state().unwrap().items, [stamp]);
 }

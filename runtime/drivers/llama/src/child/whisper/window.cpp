@@ -37,13 +37,14 @@ whisper_context * mesh_whisper_open(const char * path, int gpu) {
 // less if it fails. `language` may be null.
 int mesh_whisper_hear(whisper_context * context, const float * samples, int count, int threads,
                       const char * language, bool translates, const char * hint,
-                      float temperature) {
+                      float temperature, bool times_tokens) {
     whisper_full_params params = whisper_full_default_params(WHISPER_SAMPLING_GREEDY);
     params.n_threads = threads;
     params.language = language;
     params.translate = translates;
     params.initial_prompt = *hint ? hint : nullptr;
     params.temperature = temperature;
+    params.token_timestamps = times_tokens;
     params.print_progress = false;
     // Windows of other jobs come between those of one, and a lost one is heard again elsewhere.
     params.no_context = true;
@@ -57,6 +58,15 @@ int mesh_whisper_hear(whisper_context * context, const float * samples, int coun
     } catch (const std::exception &) {
         return -1;
     }
+}
+
+// The bytes of a segment's token, and its times. Null for a token that is not text.
+const char * mesh_whisper_token(whisper_context * context, int segment, int token, int64_t * start,
+                                int64_t * end) {
+    const whisper_token_data data = whisper_full_get_token_data(context, segment, token);
+    *start = data.t0;
+    *end = data.t1;
+    return data.id < whisper_token_eot(context) ? whisper_token_to_str(context, data.id) : nullptr;
 }
 
 // The mean logarithm of the probabilities of a segment's tokens.

@@ -60,7 +60,7 @@ impl Owner {
 
 /// A model on this disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct LocalModel {
     /// Its name for users.
     pub name: String,
     /// Its file: the first one if there are several.
@@ -77,12 +77,12 @@ pub struct Kept {
 
 /// The models that can be served without a download.
 #[derive(Clone, Debug)]
-pub struct Shelf {
+pub struct LocalModels {
     /// All of them, the home's first.
-    pub models: Vec<Kept>,
+    pub models: Vec<LocalModel>,
 }
 
-impl Shelf {
+impl LocalModels {
     /// Where the models of this home are that mesh-node downloaded.
     #[must_use]
     pub fn downloads(home: &Path) -> PathBuf {
@@ -103,7 +103,7 @@ impl Shelf {
         let of_repos = |root: &Path, owner| {
             let found = files_below(root, DEPTH).into_iter();
             let model = found.filter_map(move |path| of_repository(root, path, owner));
-            model.collect::<Vec<Kept>>()
+            model.collect::<Vec<LocalModel>>()
         };
         models.extend(of_repos(&downloads, Owner::MeshNode));
         let own = files_below(&home.join(platform::home::MODELS), 1);
@@ -127,15 +127,15 @@ impl Shelf {
 
     /// The downloads of this home that lack some bytes, each with the length that it has so far.
     #[must_use]
-    pub fn unfinished(home: &Path) -> Vec<Kept> {
+    pub fn unfinished(home: &Path) -> Vec<LocalModel> {
         let downloads = Self::downloads(home);
         let parts = files_below_any(&downloads, DEPTH).into_iter();
         let places = parts
             .filter_map(|part| place_of(&part))
             .filter(|it| !is_companion(it));
-        let mut models: Vec<Kept> = Vec::new();
+        let mut models: Vec<LocalModel> = Vec::new();
         for place in places {
-            let mut model = Kept {
+            let mut model = LocalModel {
                 name: stem_of(&place),
                 repo: repo_of(&downloads, &place),
                 path: place,
@@ -161,7 +161,7 @@ impl Shelf {
 
     /// The model of this file, if it is among them.
     #[must_use]
-    pub fn at(&self, file: &Path) -> Option<&Kept> {
+    pub fn at(&self, file: &Path) -> Option<&LocalModel> {
         let file = real_path(file);
         self.models.iter().find(|it| real_path(&it.path) == file)
     }
@@ -175,7 +175,7 @@ impl Shelf {
 
     /// The models that a user means by a name: their own name, or their repository's.
     #[must_use]
-    pub fn find(&self, text: &str, endpoint: &str) -> Vec<&Kept> {
+    pub fn find(&self, text: &str, endpoint: &str) -> Vec<&LocalModel> {
         matching(text, endpoint, self.models.iter())
     }
 
@@ -188,12 +188,12 @@ impl Shelf {
         text: &str,
         endpoint: &str,
         quantization: Quantization,
-    ) -> Result<&Kept, Unresolved> {
+    ) -> Result<&LocalModel, Unresolved> {
         resolve(text, endpoint, self.models.iter(), quantization)
     }
 }
 
-impl Named for Kept {
+impl Named for LocalModel {
     fn name(&self) -> &str {
         &self.name
     }
@@ -214,7 +214,7 @@ impl Named for Kept {
     }
 }
 
-impl Kept {
+impl LocalModel {
     /// What `--model` takes for it.
     #[must_use]
     pub fn reference(&self) -> String {
@@ -275,14 +275,14 @@ fn is_model(path: &Path) -> bool {
 }
 
 /// The model of a file, by the file's name.
-fn plain(path: PathBuf, owner: Owner) -> Option<Kept> {
+fn plain(path: PathBuf, owner: Owner) -> Option<LocalModel> {
     let name = stem_of(&path);
     kept(name, path, owner)
 }
 
-fn kept(name: String, path: PathBuf, owner: Owner) -> Option<Kept> {
+fn kept(name: String, path: PathBuf, owner: Owner) -> Option<LocalModel> {
     let facts = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
-    let mut model = Kept {
+    let mut model = LocalModel {
         name,
         path,
         bytes: facts.len(),
@@ -301,10 +301,10 @@ fn kept(name: String, path: PathBuf, owner: Owner) -> Option<Kept> {
 }
 
 /// A model below `ORG/REPO` of a folder.
-fn of_repository(root: &Path, path: PathBuf, owner: Owner) -> Option<Kept> {
+fn of_repository(root: &Path, path: PathBuf, owner: Owner) -> Option<LocalModel> {
     // A file directly in the folder belongs to no such model.
     path.strip_prefix(root).ok()?.iter().nth(1)?;
-    Some(Kept {
+    Some(LocalModel {
         repo: repo_of(root, &path),
         ..plain(path, owner)?
     })
@@ -312,7 +312,7 @@ fn of_repository(root: &Path, path: PathBuf, owner: Owner) -> Option<Kept> {
 
 /// llama.cpp's cache has all files in one folder, named `ORG_REPO_FILE`, and a manifest for each
 /// repository.
-fn of_llama_cpp(root: &Path) -> Vec<Kept> {
+fn of_llama_cpp(root: &Path) -> Vec<LocalModel> {
     let names = names_in(root);
     let repos: Vec<(String, String)> = names
         .iter()
@@ -342,7 +342,7 @@ fn of_llama_cpp(root: &Path) -> Vec<Kept> {
 }
 
 /// The hub's cache has `models--ORG--REPO/snapshots/REVISION/FILE`.
-fn of_hub_cache(root: &Path) -> Vec<Kept> {
+fn of_hub_cache(root: &Path) -> Vec<LocalModel> {
     let folders = names_in(root).into_iter().filter_map(|folder| {
         let name = folder.file_name()?.to_str()?.strip_prefix("models--")?;
         Some((name.replacen("--", "/", 1), folder.join("snapshots")))
@@ -352,14 +352,14 @@ fn of_hub_cache(root: &Path) -> Vec<Kept> {
         files.filter_map(move |path| {
             let repo = Some(repo.clone());
             let model = plain(path, Owner::Hub)?;
-            Some(Kept { repo, ..model })
+            Some(LocalModel { repo, ..model })
         })
     });
     models.collect()
 }
 
 /// Ollama has a manifest for each name, and files that are named by their digests.
-fn of_ollama(root: &Path) -> Vec<Kept> {
+fn of_ollama(root: &Path) -> Vec<LocalModel> {
     let manifests = root.join("manifests");
     let found = files_below_any(&manifests, 4).into_iter();
     let model = |manifest: PathBuf| {

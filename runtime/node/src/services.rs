@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The parts of a node that outlive its drivers. It passes each call on to the part that owns it.
-pub(crate) struct NodeDuties {
+pub(crate) struct NodeServices {
     pub(crate) me: NodeId,
     pub(crate) boot: u64,
     pub(crate) machine: Machine,
@@ -39,7 +39,7 @@ pub(crate) struct NodeDuties {
     pub(crate) models: Option<Models>,
 }
 
-impl NodeDuties {
+impl NodeServices {
     pub(crate) const fn database(&self) -> &Database {
         &self.networks.config.database
     }
@@ -56,7 +56,7 @@ impl NodeDuties {
     }
 }
 
-impl driver_iroh::Library for NodeDuties {
+impl driver_iroh::Library for NodeServices {
     fn answer(&self, networks: &[NetworkId], question: FileQuestion) -> FileAnswer {
         let files = SharedFiles {
             database: self.database(),
@@ -71,7 +71,7 @@ impl driver_iroh::Library for NodeDuties {
     }
 }
 
-impl Duties for NodeDuties {
+impl Duties for NodeServices {
     fn about(&self) -> About {
         let addresses = self.front.addresses();
         let text = |at: fn(Addresses) -> SocketAddr| {
@@ -192,8 +192,8 @@ fn secret() -> Result<String, String> {
 
 const UNKNOWN: &str = "no conversation has this id: `mesh-node conversations list` shows the ids";
 
-impl fmt::Debug for NodeDuties {
+impl fmt::Debug for NodeServices {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "NodeDuties({})", self.me)
+        write!(f, "NodeServices({})", self.me)
     }
 }

@@ -1,0 +1,42 @@
+//! What clients list about a model. No decision of a node depends on it.
+
+use crate::bounded::Label;
+use crate::limits::LINEAGE_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+
+/// Facts about a model at one provider. A zero or an empty text is unknown.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ModelDetails {
+    /// The size of its files.
+    pub file_bytes: u64,
+    /// When its file was last changed, in seconds since 1970.
+    pub modified_secs: u64,
+    /// As llama.cpp names it: `qwen3`.
+    pub architecture: Label<LINEAGE_BYTES_MAX>,
+    /// The type of most of its weights: `Q4_K_M`.
+    pub quantization: Label<LINEAGE_BYTES_MAX>,
+    /// The number of its weights.
+    pub parameters: u64,
+    /// The length of its vectors.
+    pub embedding_length: u32,
+    /// Whether it has the tokens to complete code in the middle.
+    pub infills: bool,
+    /// The memory of its weights and its context, while it is loaded.
+    pub memory_bytes: u64,
+    /// The part of that memory that is on GPUs.
+    pub gpu_bytes: u64,
+    /// How long it stays loaded after a request; nothing if it stays for good.
+    pub idle_secs: Option<u32>,
+    /// When the server behind the provider unloads it, in seconds since 1970.
+    pub unloads_secs: u64,
+    /// Whether that server has to load it first. Such a model is advertised as loaded all the same.
+    pub is_on_disk: bool,
+}
+
+impl ModelDetails {
+    /// Whether its provider has said anything. Earlier releases do not.
+    #[must_use]
+    pub fn are_known(&self) -> bool {
+        *self != Self::default()
+    }
+}

@@ -1,0 +1,73 @@
+//! What the control driver needs of its node besides messages.
+
+use kernel::Child;
+use messages::activity::{LogLine, Page};
+use messages::ports::management::{About, Kept, Response, Role, Secret};
+use messages::{Name, NetworkId, NodeId};
+use std::fmt;
+use std::pin::Pin;
+use std::time::Duration;
+
+/// The ticket that a community's relay may give.
+pub type NewTicket<'a> = Pin<Box<dyn Future<Output = Option<String>> + Send + 'a>>;
+
+/// What the socket cannot do by messages. Each error is a sentence for the user.
+pub trait Duties: fmt::Debug + Send + Sync {
+    /// Who answers.
+    fn about(&self) -> About;
+    /// Makes a membership durable; gives the network and the actors to start, in this order.
+    fn join(&self, ticket: &str) -> Result<(NetworkId, [Child; 3]), String>;
+    /// Asks the relay of a community for this node's ticket. Gives it if it is a new one.
+    fn new_ticket(&self, _network: NetworkId) -> NewTicket<'_> {
+        Box::pin(std::future::ready(None))
+    }
+    /// Gives the node other names; returns the actors to start again.
+    fn rename(&self, computer: Name, person: Name) -> Result<Vec<Child>, String>;
+    /// Notes relays that the node's own network gets, unless it has some that carry packets.
+    fn add_relays(&self, relays: &[messages::Relay]);
+    /// Does nothing but refuse: the actor `Lender` reads the rules.
+    #[deprecated = "send `Request::Rules` to the control socket"]
+    fn read_rules(&self) -> Result<(), String> {
+        Err("send `Request::Rules` to the control socket".to_owned())
+    }
+    /// The key of a network, if this node has it.
+    fn key_of(&self, network: NetworkId) -> Option<Secret>;
+    /// Keeps the key of a network that this node has joined, durably.
+    fn take_key(&self, key: &Secret) -> Result<(), String>;
+    /// Writes the export of the database for the request with this number.
+    fn export_state(&self, _number: u64) -> Result<(), String> {
+        Err("this node exports no state".to_owned())
+    }
+    /// Stops the node, after the answer.
+    fn stop(&self);
+    /// Lets guests on the local network chat; for no time: ends that.
+    fn guests(&self, valid: Duration) -> Result<Response, String>;
+    /// Makes a link that logs a browser in to the management port.
+    fn login_link(&self) -> Result<String, String>;
+    /// What this node's user lets a peer do here.
+    fn role_of(&self, peer: NodeId) -> Option<Role>;
+    /// Always false: the actor `Library` knows the models.
+    #[deprecated = "send `Request::Library` to the control socket"]
+    fn has_model(&self, _model: &str) -> bool {
+        false
+    }
+    /// Does nothing but refuse: the actor `Library` loads and unloads models.
+    #[deprecated = "send `Request::Library` to the control socket"]
+    fn set_loaded(&self, _model: &str, _is_loaded: bool) -> Result<(), String> {
+        Err("send `Request::Library` to the control socket".to_owned())
+    }
+    /// Does nothing but refuse: the actor `Library` offers models.
+    #[deprecated = "send `Request::Library` to the control socket"]
+    fn want(&self, _model: &str) -> Result<(), String> {
+        Err("send `Request::Library` to the control socket".to_owned())
+    }
+    /// Does nothing: the actor `Library` sets such times.
+    #[deprecated = "send `Request::Library` to the control socket"]
+    fn keep_loaded(&self, _model: &str, _time: Duration) {}
+    /// Whether members of a network may copy the models of this node.
+    fn shares_files(&self, network: NetworkId) -> Result<bool, String>;
+    /// Lists, gives or deletes conversations of the chat page.
+    fn conversations(&self, what: &Kept) -> Result<Response, String>;
+    /// The lines of the node's log from this number on.
+    fn log(&self, cursor: u64) -> Page<LogLine>;
+}
