@@ -10,9 +10,10 @@ use crate::ports::{
     split_store, stage_runner, store, stream, transport,
 };
 use crate::{
-    Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, catalog_publisher,
-    downloader, gossip_store, inference_worker, lender, library, observer, peer_session,
-    relay_signaler, request_proxy, roster, router, splitter, stage_host, steward,
+    ActorName, Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, app,
+    catalog_publisher, downloader, exchange, gossip_store, inference_worker, lender, library,
+    observer, peer_session, relay_signaler, request_proxy, roster, router, splitter, stage_host,
+    steward,
 };
 use declare::{Part as _, Uniform as _};
 use serde::{Deserialize, Serialize};
@@ -141,6 +142,18 @@ actors! {
     Steward, "steward": steward::Input => machine("Steward", Branch::Node, OF_NODE);
     /// The node's readiness, when members were last seen, and the log's lines about networks.
     Monitor, "monitor": monitor::Command => driver("Monitor", Branch::Node, OF_NODE);
+    /// Carries the messages of application actors, on this node and to members.
+    Exchange, "exchange": exchange::Input => Profile {
+        restart_costs: "application actors lose the messages that are on their way",
+        ..machine("Exchange", Branch::Node, OF_EXCHANGE)
+    };
+    /// An actor of the program that embeds the node, or that program's handle.
+    App(name: ActorName), "app": app::Input => Profile {
+        is_driver: name.is_handle(),
+        stops: 0,
+        restart_costs: "it loses what it has not saved",
+        ..machine("Application", Branch::Apps, OF_APP)
+    };
 }
 
 impl Address {
@@ -215,6 +228,8 @@ pub enum Branch {
     Gateway,
     /// Requests in progress.
     Requests,
+    /// Application actors.
+    Apps,
 }
 
 impl fmt::Display for Branch {
@@ -228,6 +243,7 @@ impl fmt::Display for Branch {
             Self::Sessions(network) => write!(f, "node/network/{}/sessions", network.short()),
             Self::Gateway => f.write_str("node/gateway"),
             Self::Requests => f.write_str("node/gateway/requests"),
+            Self::Apps => f.write_str("node/apps"),
         }
     }
 }
@@ -240,9 +256,12 @@ impl Branch {
             Self::Node => None,
             Self::Sessions(network) => Some(Self::Network(network)),
             Self::Requests => Some(Self::Gateway),
-            Self::Store | Self::Transport | Self::Inference | Self::Network(_) | Self::Gateway => {
-                Some(Self::Node)
-            }
+            Self::Store
+            | Self::Apps
+            | Self::Transport
+            | Self::Inference
+            | Self::Network(_)
+            | Self::Gateway => Some(Self::Node),
         }
     }
 }
@@ -270,6 +289,10 @@ const OF_SESSION: MailboxLimits = mailbox(4 * JOBS_PER_PEER_MAX, 1_024, 32 << 20
 const OF_NODE: MailboxLimits = mailbox(1_024, 1_024, 32 << 20);
 /// One stream: a second of tokens at any speed, because its writer is told Full long before.
 const OF_STREAM: MailboxLimits = mailbox(512, 64, 4 << 20);
+/// The reserve holds the windows of the actor streams of all 1,024 connections.
+const OF_EXCHANGE: MailboxLimits = mailbox(16_384, 16_384, 64 << 20);
+/// Sixteen messages from each of 256 neighbours; the reserve has a report on every node.
+const OF_APP: MailboxLimits = mailbox(4_096, 4_096, 16 << 20);
 /// Frames about records from all neighbours together. What is rejected is synced again.
 const OF_RECORDS: MailboxLimits = MailboxLimits {
     frame_bytes: 16 * FRAMES_WAITING_BYTES_MAX,

@@ -1,6 +1,6 @@
 //! How a message is delivered to an actor that has much to do, or none at the moment.
 
-use crate::{Address, DeviceId, ModelId, NetworkId, NodeId, observer};
+use crate::{ActorName, Address, DeviceId, ModelId, NetworkId, NodeId, observer};
 use serde::{Deserialize, Serialize};
 
 /// The delivery class: what happens to a message when a mailbox is full or its actor restarts.
@@ -36,6 +36,10 @@ pub enum Coalesce {
     Wanted(ModelId),
     /// The view of a network.
     Network(NetworkId),
+    /// The application actors of a node.
+    Node(NodeId),
+    /// The notice that an application actor has rejected a message.
+    Actor(NodeId, ActorName),
 }
 
 /// A message was handed to an actor of another kind.

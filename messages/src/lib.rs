@@ -4,10 +4,12 @@
 //! [`Address`] is derived from it. The bytes between peers live in [`wire`]; the messages to an
 //! actor live in the module of its name; the commands and events of the drivers live in [`ports`].
 
+mod actor_name;
 mod actors;
 mod base32;
 mod bounded;
 mod call;
+mod chat;
 mod conversation;
 mod delivery;
 mod digest;
@@ -34,9 +36,11 @@ mod welcome;
 mod tests;
 
 pub mod activity;
+pub mod app;
 pub mod catalog_publisher;
 pub mod command;
 pub mod downloader;
+pub mod exchange;
 pub mod gossip_store;
 pub mod inference_worker;
 pub mod lender;
@@ -57,9 +61,11 @@ pub mod steward;
 pub mod tools;
 pub mod wire;
 
+pub use actor_name::{ActorName, InvalidName};
 pub use actors::{Address, Branch, LAST_STOP, MailboxLimits, Message, Profile, Restart};
 pub use bounded::{Label, List, TooLong};
 pub use call::{Attempt, Call};
+pub use chat::{Chat, ModelError};
 pub use conversation::{Conversation, Speaker, Turn};
 pub use delivery::{Class, Coalesce, WrongActor};
 pub use digest::{Digest, Hasher};

@@ -1,6 +1,9 @@
 //! What the observer tells the actors that follow this node's networks.
 
-use crate::{Address, MemberFact, MembersFact, Message, NetworkId, splitter, stage_host, steward};
+use crate::{
+    ActorName, Address, MemberFact, MembersFact, Message, NetworkId, app, splitter, stage_host,
+    steward,
+};
 use serde::{Deserialize, Serialize};
 
 /// One network, as its roster and its gossip store have last reported it.
@@ -58,6 +61,8 @@ pub enum Follower {
     StageHost,
     /// It sees members take new tickets, and communities refuse this node.
     Steward,
+    /// It tells the program that embeds the node when members come and go.
+    Handle,
 }
 
 impl Follower {
@@ -68,6 +73,7 @@ impl Follower {
             Self::Splitter => Address::Splitter,
             Self::StageHost => Address::StageHost,
             Self::Steward => Address::Steward,
+            Self::Handle => Address::App(ActorName::HANDLE),
         }
     }
 
@@ -79,6 +85,7 @@ impl Follower {
             Self::Splitter => Message::Splitter(splitter::Input::Network(view)),
             Self::StageHost => Message::StageHost(stage_host::Input::Network(view)),
             Self::Steward => Message::Steward(steward::Input::Network(view)),
+            Self::Handle => Message::App(ActorName::HANDLE, app::Input::Network(view)),
         }
     }
 }

@@ -27,6 +27,8 @@ pub struct Seed {
     pub link: LinkId,
     /// Whether this side dialled it.
     pub dialled: bool,
+    /// Whether this node has application actors in the network.
+    pub has_actors: bool,
 }
 
 /// A message to a session.

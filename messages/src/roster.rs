@@ -47,6 +47,8 @@ pub struct Seed {
     pub revokes_unknown: bool,
     /// What this computer is called. The roster of one without a name reports no names at all.
     pub computer: Name,
+    /// Whether this node has application actors in the network.
+    pub has_actors: bool,
 }
 
 /// A node and where it may be reached.

@@ -42,4 +42,8 @@ pub enum Seed {
     StageHost(crate::stage_host::Seed),
     /// Changes of membership that take several steps.
     Steward(crate::steward::Seed),
+    /// The messages of application actors.
+    Exchange(crate::exchange::Seed),
+    /// An application actor: the program that embeds the node builds it.
+    App(crate::app::Seed),
 }

@@ -63,6 +63,9 @@ pub struct MeshBuilder {
     pub(crate) splits: BTreeMap<NodeIndex, SplitPlan>,
     /// Whether each node has a name and a steward, and the owner knows the first tickets.
     pub(crate) steward: bool,
+    /// The application actors of each node that has any.
+    pub(crate) actors: BTreeMap<NodeIndex, Vec<actor::Registration>>,
+    pub(crate) invariants: Vec<crate::mesh::actors::Invariant>,
 }
 
 /// The helpers that a user has named.

@@ -177,6 +177,8 @@ impl Findings {
 pub(crate) struct Checks {
     checkers: Vec<(&'static str, Box<dyn Checker>)>,
     found: Findings,
+    /// The node on which an application actor has last taken a step or ended.
+    pub(crate) app_changed: Option<NodeIndex>,
 }
 
 impl Checks {
@@ -206,6 +208,7 @@ impl Checks {
         }
         Self {
             checkers,
+            app_changed: None,
             found: Findings {
                 ids: ids.into_iter().zip(0..).collect(),
                 ..Findings::default()
@@ -218,7 +221,16 @@ impl Checks {
         &self.found.violations
     }
 
+    /// Adds a violation of a test's own invariant.
+    pub(crate) fn report(&mut self, time: Time, node: NodeIndex, name: &'static str, what: String) {
+        (self.found.time, self.found.checker) = (time, name);
+        self.found.report(node, what);
+    }
+
     pub(crate) fn see(&mut self, at: &EventContext, seen: &Seen<'_>) {
+        if matches!(seen, Seen::Step(Address::App(_), ..) | Seen::Dies) {
+            self.app_changed = Some(at.node);
+        }
         self.each(at.time, |checker, found| checker.see(at, seen, found));
     }
 

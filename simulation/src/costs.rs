@@ -172,7 +172,7 @@ const fn kind_of(who: Address) -> Kind {
         | Address::Signaler(_)
         | Address::Nostr(_) => Kind::Records,
         Address::Session(..) => Kind::Session,
-        Address::Router => Kind::Router,
+        Address::Router | Address::Exchange => Kind::Router,
         Address::Proxy(_) => Kind::Proxy,
         Address::Gateway => Kind::Gateway,
         Address::Control => Kind::Control,
@@ -184,6 +184,7 @@ const fn kind_of(who: Address) -> Kind {
         | Address::Splitter
         | Address::StageHost
         | Address::Steward
+        | Address::App(_)
         | Address::Monitor
         | Address::Downloader => Kind::Observer,
     }

@@ -48,6 +48,7 @@ mod world;
 #[cfg(test)]
 mod tests;
 
+pub use actor;
 pub use builder::MeshBuilder;
 pub use checkers::Violation;
 pub use clock::Clock;

@@ -1,5 +1,6 @@
 //! The world as tests and commands use it.
 
+pub(crate) mod actors;
 mod downloads;
 mod graph;
 mod lending;
@@ -134,6 +135,8 @@ impl Mesh {
             networks: Vec::new(),
             splits: BTreeMap::new(),
             steward: false,
+            actors: BTreeMap::new(),
+            invariants: Vec::new(),
         }
     }
 
@@ -182,14 +185,7 @@ impl Mesh {
         let arrived = self.world.now(node).wall;
         let place = &mut self.world.nodes[node];
         let me = place.me;
-        let mut request = RequestId {
-            boot: place.boots,
-            n: 0,
-        };
-        if let Some(boot) = &mut place.boot {
-            boot.requests += 1;
-            request.n = boot.requests;
-        }
+        let request = place.next_request();
         let boot = place.boot.as_ref();
         if boot.is_some_and(|boot| boot.live(Address::Gateway).is_some()) {
             let seed = ask.seed_for(request, me, arrived);
@@ -344,8 +340,10 @@ impl Mesh {
             queue_max: 64,
             per_origin_max: 64,
         });
+        let networks = self.rosters((node, boot));
         tree::Plan {
-            networks: self.rosters((node, boot)),
+            apps: self.app_seeds(node, &networks),
+            networks,
             workers: workers.collect(),
             machine: Machine {
                 app_version: Label::truncated("simulated"),

@@ -15,7 +15,9 @@ use crate::event::{Event, NodeIndex, Time};
 use crate::executor::{Executor, Outlet};
 use crate::world::checking::Reasons;
 use ed25519_dalek::{Signer as _, SigningKey};
-use kernel::{Depth, Directory, Incarnation, Mail, Mono, Signed, Signer, Switchboard, admit};
+use kernel::{
+    Depth, Directory, Incarnation, Mail, Mono, Signal, Signed, Signer, Switchboard, admit,
+};
 use messages::{
     Address, Class, DeviceId, Digest, MailboxLimits, Message, NodeId, RequestId, Signature,
 };
@@ -121,6 +123,20 @@ pub(crate) struct Mailbox {
 
 /// What a signal adds to a mailbox.
 const SIGNAL: Depth = Depth::of(&Class::Control);
+
+impl Node {
+    /// An id that no request of this boot has had.
+    pub(crate) fn next_request(&mut self) -> RequestId {
+        let n = self.boot.as_mut().map_or(0, |boot| {
+            boot.requests += 1;
+            boot.requests
+        });
+        RequestId {
+            boot: self.boots,
+            n,
+        }
+    }
+}
 
 impl Mailbox {
     pub(crate) fn new(who: Address, incarnation: Incarnation) -> Self {
@@ -243,6 +259,7 @@ impl Drivers {
             Mail::Message(Message::Store(command)) => self.store.command(disk, command, ctx.out),
             Mail::Message(Message::Gateway(command)) => {
                 self.gateway.command(ctx.now, command, ctx.out);
+                self.gateway.answer_chats(ctx.out);
             }
             Mail::Message(Message::Nostr(network, command)) => {
                 self.nostr.command(network, command, ctx.out);
@@ -275,6 +292,14 @@ impl Drivers {
                     self.transport.signal(signal, ctx);
                 } else if to == Address::Gateway {
                     self.gateway.signal(ctx.now, &signal);
+                    if let Signal::Down {
+                        who: Address::App(actor),
+                        ..
+                    } = signal
+                    {
+                        self.gateway.cancel_chats(actor, None, ctx.out);
+                    }
+                    self.gateway.answer_chats(ctx.out);
                 } else if let Address::Engine(device) = to
                     && let Some(engine) = self.engines.get_mut(&device)
                 {

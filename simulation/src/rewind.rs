@@ -1,5 +1,7 @@
 //! Runs the recording of a live actor again: the same inputs through the same code.
 
+use actor::Registration;
+use actor::runtime::Registry;
 use kernel::{Ctx, DynMachine, Entropy, Exit, Outbox, Recorded, Signed, Signer, View};
 use messages::{NodeId, Now, Signature};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -39,6 +41,18 @@ impl Rewound {
     /// # Errors
     /// A sentence: the bytes are none, or of another release.
     pub fn open(bytes: &[u8]) -> Result<Self, String> {
+        Self::read(bytes, &Registry::default())
+    }
+
+    /// Reads the recording of an application actor, and runs it through that actor's code.
+    ///
+    /// # Errors
+    /// Those of [`Self::open`], and a recording of another actor.
+    pub fn open_with(bytes: &[u8], actor: Registration) -> Result<Self, String> {
+        Self::read(bytes, &Registry::new([actor]).map_err(|it| it.to_string())?)
+    }
+
+    fn read(bytes: &[u8], apps: &Registry) -> Result<Self, String> {
         let recorded = Recorded::parse(bytes).ok_or(
             "this is no recording of `mesh-node rewind`, or one of another release: use the \
              mesh-sim of the same source",
@@ -49,8 +63,15 @@ impl Rewound {
             signer: Arc::new(Absent(origin.node)),
             tree: Some(driver_gossip::tree),
         };
-        let mut machine = tree::build(&origin.seed, ctx)
-            .map_err(|_| format!("{} is a driver: it has no steps of its own", origin.at))?;
+        let at = origin.at;
+        let machine = crate::executor::build(apps, &origin.seed, ctx);
+        let mut machine = machine.ok_or_else(|| match at.profile().is_driver {
+            true => format!("{at} is a driver: it has no steps of its own"),
+            false => format!(
+                "{at} is an actor of another program: replay it there, with \
+                 `simulation::Rewound::open_with`"
+            ),
+        })?;
         if let Some(state) = &recorded.state {
             machine.restore(state).map_err(|failure| failure.0)?;
         }

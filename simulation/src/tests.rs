@@ -1,5 +1,6 @@
 //! What the foundation guarantees, in virtual time.
 
+mod actors;
 mod clients;
 #[cfg(feature = "conformance")]
 mod conformance;

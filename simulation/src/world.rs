@@ -100,12 +100,13 @@ impl World {
     }
 
     /// What runs the machines of a boot.
-    pub(crate) fn executor(&self) -> Box<dyn Executor> {
+    pub(crate) fn executor(&self, node: NodeIndex) -> Box<dyn Executor> {
+        let apps = self.plan.registry(node);
         #[cfg(feature = "conformance")]
         if self.plan.hosts {
-            return Box::new(crate::executor::hosts::Hosts::new());
+            return Box::new(crate::executor::hosts::Hosts::new(apps));
         }
-        Box::new(Machines::new(self.plan.bare, self.plan.saved))
+        Box::new(Machines::new(apps, self.plan.bare, self.plan.saved))
     }
 
     /// Processes the next event, unless it lies after `until`.

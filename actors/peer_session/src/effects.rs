@@ -13,7 +13,9 @@ use messages::ports::transport::Command;
 use messages::request_proxy::{self, NotOpened};
 use messages::router::{self, Contact, PeerState};
 use messages::wire::latest::{ControlFrame, Deny, Hello};
-use messages::{Address, Label, LinkId, List, Message, Mono, NodeId, SignedRecord, roster};
+use messages::{
+    Address, Label, LinkId, List, Message, Mono, NodeId, SignedRecord, exchange, roster,
+};
 
 impl PeerSession {
     /// Carries out what the links decided.
@@ -88,6 +90,8 @@ impl PeerSession {
             self.report.resync_router(None);
         } else if who == Address::Observer {
             self.report.resync_observer();
+        } else if who == Address::Exchange {
+            self.tell_exchange(out);
         } else if matches!(who, Address::GossipStore(_)) && self.is_active() {
             self.tell_records_active(out);
         } else if let Address::Roster(_) = who {
@@ -124,6 +128,7 @@ impl PeerSession {
         if std::mem::replace(&mut self.state, State::Ended(why.clone())) == State::Active {
             self.tell_records(Records::Gone, out);
         }
+        self.update_exchange(out);
         if let Ended::DeniedHere(deny) = &why {
             self.send(ControlFrame::Deny(deny.clone()), out);
         }
@@ -188,6 +193,28 @@ impl PeerSession {
     pub(crate) fn tell_revoked(&self, record: Box<SignedRecord>, out: &mut Outbox) {
         let from = self.seed.peer;
         self.tell_roster(roster::Input::Revoked { from, record }, out);
+    }
+
+    /// Tells the exchange if the link on which actors may reach the peer has changed.
+    pub(crate) fn update_exchange(&mut self, out: &mut Outbox) {
+        let is_open = self.seed.has_actors
+            && self.is_active()
+            && self.links.handshake().peer_has(Hello::ACTORS);
+        let link = is_open.then(|| self.links.in_use());
+        if std::mem::replace(&mut self.actor_link, link) != link {
+            self.tell_exchange(out);
+        }
+    }
+
+    fn tell_exchange(&self, out: &mut Outbox) {
+        let Seed { network, peer, .. } = self.seed;
+        let person = self.links.handshake().peer_person();
+        let admitted = (self.actor_link).map(|link| exchange::Admitted { link, person });
+        out.tell(Message::Exchange(exchange::Input::Session {
+            network,
+            peer,
+            admitted,
+        }));
     }
 
     /// Tells the gossip store something about the peer.

@@ -7,7 +7,7 @@
 use messages::observer::PeerFact;
 use messages::peer_session::Verdict;
 use messages::wire::latest::{Deny, Hello, VERSION};
-use messages::{Credential, JobLevel, Micros, Mono, Now, Wall};
+use messages::{Credential, JobLevel, Micros, Mono, Name, Now, Wall};
 use serde::{Deserialize, Serialize};
 
 /// The handshake of one link.
@@ -225,6 +225,12 @@ impl Handshake {
     pub(crate) fn peer_has(&self, feature: u64) -> bool {
         let greeted = self.greeted.as_ref();
         greeted.is_some_and(|greeted| greeted.hello.features & feature != 0)
+    }
+
+    /// The name in the ticket that the peer has shown.
+    pub(crate) fn peer_person(&self) -> Name {
+        let proof = self.greeted.as_ref().and_then(|it| it.proof.as_ref());
+        proof.map(|(shown, _)| shown.person()).unwrap_or_default()
     }
 
     /// Which jobs the peer has announced that it takes.

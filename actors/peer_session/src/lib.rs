@@ -18,7 +18,8 @@
 //! admitted each other, the roster, the gossip store and the router are told, in this order. At
 //! the end the session closes every link, tells the same actors, and stops itself. Changes of the
 //! peer's adverts, load and path reach the router within 100 ms. Users are shown only the models
-//! that the router was told of, so a request finds each of them.
+//! that the router was told of, so a request finds each of them. If both nodes have application
+//! actors, the session also watches the exchange, and tells it while the peer is admitted.
 //!
 //! Phases are those of the link in use. A greeting is a Hello without `Hello::ANSWER`, and an
 //! answer is one with it. `tests/table.rs` has the effects of every input in every phase.
@@ -120,6 +121,8 @@ pub struct PeerSession {
     report: Report,
     backlog: Backlog,
     watched: Watched,
+    /// The link on which the exchange was told that actors may reach the peer.
+    actor_link: Option<LinkId>,
 }
 
 /// What the other actors were told of the session.
@@ -150,6 +153,7 @@ impl PeerSession {
             report: Report::default(),
             backlog: Backlog::default(),
             watched: Watched::default(),
+            actor_link: None,
         }
     }
 
@@ -186,6 +190,9 @@ impl PeerSession {
         self.live.heard(now);
         for who in watched(self.seed.network) {
             out.watch(who);
+        }
+        if self.seed.has_actors {
+            out.watch(Address::Exchange);
         }
         if self.seed.peer == self.seed.me {
             let why = Deny::Protocol(Label::truncated("a node cannot connect to itself"));
@@ -358,7 +365,7 @@ impl PeerSession {
         } else if who == Address::Transport {
             // The transport's connections died with it.
             self.end(Ended::LinkLost(LinkLoss::Reset), out);
-        } else if watched(self.seed.network).contains(&who) {
+        } else if watched(self.seed.network).contains(&who) || who == Address::Exchange {
             kernel::sometimes!(!why.is_crash(), "session: a watched actor is absent");
             if self.watched.on_down(now, who, why) {
                 self.resync(now, who, out);
@@ -398,6 +405,8 @@ impl PeerSession {
         } else if let Message::Observer(_) = message {
             let is_full = self.watched.on_returned(now, who, why);
             kernel::sometimes!(is_full, "session: the observer is told again");
+        } else if let Message::Exchange(_) = message {
+            self.watched.on_returned(now, who, why);
         }
     }
 
@@ -448,6 +457,7 @@ impl PeerSession {
             self.leave.on_peer_boot(boot);
         }
         self.follow_handshake(now.mono, out);
+        self.update_exchange(out);
         if self.is_active() {
             self.live.refresh(now.mono);
         }
@@ -633,7 +643,8 @@ impl Machine for PeerSession {
         let phase = self.phase();
         assert_eq!(self.is_active(), phase == Phase::Active, "{phase:?}");
         assert!(self.streams.peers() <= JOBS_PER_PEER_MAX, "too many jobs");
-        assert!(self.watched.len() <= WATCHED_MAX, "too many watched actors");
+        let most = WATCHED_MAX + usize::from(self.seed.has_actors);
+        assert!(self.watched.len() <= most, "too many watched actors");
         self.links.invariants();
         self.backlog.invariants();
     }

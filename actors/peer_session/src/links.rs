@@ -64,6 +64,7 @@ pub(crate) struct Links {
     is_smaller: bool,
     /// This node's boot.
     boot: u64,
+    has_actors: bool,
     primary: Link,
     others: Vec<Link>,
     /// The last links that were closed or lost: frames that still arrive from them are ignored.
@@ -76,6 +77,7 @@ impl Links {
         Self {
             is_smaller: seed.me < seed.peer,
             boot: seed.boot,
+            has_actors: seed.has_actors,
             primary: Link::new(seed.link, Some(seed.dialled), Mono::default()),
             others: Vec::new(),
             gone: VecDeque::new(),
@@ -114,7 +116,10 @@ impl Links {
     /// Sends Hello on a link: a greeting, or an answer if the peer's Hello has arrived.
     pub(crate) fn greet(&mut self, now: Mono, id: LinkId) -> Option<Action> {
         let boot = self.boot;
-        let hello = self.get_mut(id)?.handshake.greet(now, boot);
+        let mut hello = self.get_mut(id)?.handshake.greet(now, boot);
+        if self.has_actors {
+            hello.features |= Hello::ACTORS;
+        }
         Some(Action::Send(id, ControlFrame::Hello(hello)))
     }
 

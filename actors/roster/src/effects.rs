@@ -45,6 +45,7 @@ impl<'a> Step<'a> {
             credential: seed.credential.clone(),
             link: link.id,
             dialled: link.dialled,
+            has_actors: seed.has_actors,
         });
         let at = Address::Session(self.network, peer);
         self.outbox.start(Child::new(at, seed));

@@ -817,6 +817,8 @@ impl Roster {
             | Message::StageHost(_)
             | Message::StageRunner(_)
             | Message::Steward(_)
+            | Message::Exchange(_)
+            | Message::App(..)
             | Message::Monitor(_)
             | Message::ModelStore(_)
             | Message::Control(_)

@@ -62,7 +62,8 @@ impl Row {
             | Table::Authors
             | Table::Settings
             | Table::Choices
-            | Table::Changes => {
+            | Table::Changes
+            | Table::Apps => {
                 return None;
             }
         })

@@ -4,7 +4,7 @@ use crate::ports::{
     control, engine, fetcher, idle_probe, lending_store, model_store, nostr, split_store,
     stage_runner, store,
 };
-use crate::{Class, DeviceId, NetworkId, NodeId, RequestId, StreamId};
+use crate::{ActorName, Class, DeviceId, NetworkId, NodeId, RequestId, StreamId};
 use std::fmt::Display;
 
 /// An id in an address.
@@ -30,6 +30,7 @@ parts! {
     DeviceId: |id| id.0;
     StreamId: |id| id.0;
     RequestId: |id| *id;
+    ActorName: |name| *name;
 }
 
 /// Commands that all have one delivery class. Other types say it for each message.

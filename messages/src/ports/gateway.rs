@@ -4,7 +4,10 @@ use crate::bounded::List;
 use crate::limits::LISTED_MAX;
 use crate::ports::control::Answer;
 use crate::request_proxy::Failure;
-use crate::{Class, Coalesce, EndReason, ModelAdvert, NodeId, QueryId, RequestId, Text, Usage};
+use crate::{
+    ActorName, Chat, Class, Coalesce, EndReason, ModelAdvert, NodeId, QueryId, RequestId, Text,
+    Usage,
+};
 use serde::{Deserialize, Serialize};
 
 /// A command to the HTTP server.
@@ -78,6 +81,10 @@ pub enum Command {
     },
     /// From the lender, at its start and at each change: the API keys that have a name.
     Keys(NamedKeys),
+    /// From an application actor: ask a model, and send back its whole answer under this id.
+    Chat(ActorName, u64, Box<Chat>),
+    /// From an application actor: it has given that chat up.
+    CancelChat(ActorName, u64),
 }
 
 /// The digest of each API key that has a name.
@@ -121,11 +128,13 @@ impl Place {
 impl Command {
     /// Its delivery class.
     #[must_use]
-    pub const fn class(&self) -> Class {
+    pub fn class(&self) -> Class {
         match self {
             Self::Delta { text, .. } => Class::Data(text.len() + 64),
             Self::Models(_) => Class::Coalesce(Coalesce::Models),
-            Self::Started { .. }
+            Self::Chat(.., chat) => Class::Data(chat.weight()),
+            Self::CancelChat(..)
+            | Self::Started { .. }
             | Self::Moved { .. }
             | Self::Finished { .. }
             | Self::Failed { .. }

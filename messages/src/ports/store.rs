@@ -1,6 +1,6 @@
 //! The database: keys, values, and one promise. What was `Committed` survives a power cut.
 
-use crate::{Address, Message, NetworkId, Token, gossip_store, roster, steward};
+use crate::{ActorName, Address, Message, NetworkId, Token, app, gossip_store, roster, steward};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ pub struct Key {
     pub network: NetworkId,
     /// Which of its tables.
     pub table: Table,
-    /// Which row; at most 64 bytes.
+    /// Which row; at most [`Table::row_bytes_max`] bytes.
     pub row: Bytes,
 }
 
@@ -36,6 +36,45 @@ pub enum Table {
     Choices,
     /// Changes of membership that are not complete yet, each a [`steward::Change`].
     Changes,
+    /// What application actors have saved, under [`NO_NETWORK`]: see [`app_key`].
+    Apps,
+}
+
+/// The rows of application actors belong to no network, and stay when the node leaves one.
+pub const NO_NETWORK: NetworkId = NetworkId([0; 32]);
+/// Bytes of a key under which an application actor saves a value: room for two ids as text.
+pub const APP_KEY_BYTES_MAX: usize = 128;
+
+impl Table {
+    /// The longest name of a row.
+    #[must_use]
+    pub const fn row_bytes_max(self) -> usize {
+        match matches!(self, Self::Apps) {
+            true => 64 + APP_KEY_BYTES_MAX,
+            false => 64,
+        }
+    }
+}
+
+/// The row `name/key` of an application actor. The one with the empty key is empty, and marks that
+/// the actor has written to this database.
+#[must_use]
+pub fn app_key(name: ActorName, key: &str) -> Key {
+    Key {
+        network: NO_NETWORK,
+        table: Table::Apps,
+        row: format!("{name}/{key}").into(),
+    }
+}
+
+impl Key {
+    /// The reverse of [`app_key`].
+    #[must_use]
+    pub fn of_app(&self) -> Option<(ActorName, &str)> {
+        let row = (self.table == Table::Apps).then_some(&self.row)?;
+        let (name, key) = str::from_utf8(row).ok()?.split_once('/')?;
+        Some((ActorName::new(name).ok()?, key))
+    }
 }
 
 /// A key and its value.
@@ -50,6 +89,8 @@ pub enum Asker {
     GossipStore(NetworkId),
     /// The unfinished changes of a network.
     Steward(NetworkId),
+    /// An application actor.
+    App(ActorName),
 }
 
 impl Asker {
@@ -68,13 +109,15 @@ impl Asker {
     pub const fn network(self) -> NetworkId {
         match self {
             Self::Roster(network) | Self::GossipStore(network) | Self::Steward(network) => network,
+            Self::App(_) => NO_NETWORK,
         }
     }
 
-    /// Whether a table belongs to this actor.
+    /// Whether a row of its network belongs to this actor.
     #[must_use]
-    pub const fn owns(self, table: Table) -> bool {
-        match table {
+    pub fn owns(self, key: &Key) -> bool {
+        match key.table {
+            Table::Apps => (key.of_app()).is_some_and(|(name, _)| self == Self::App(name)),
             Table::Issued | Table::Revoked | Table::Members | Table::Stamps | Table::Choices => {
                 matches!(self, Self::Roster(_))
             }
@@ -92,6 +135,7 @@ impl Asker {
             Self::Roster(network) => Address::Roster(network),
             Self::GossipStore(network) => Address::GossipStore(network),
             Self::Steward(_) => Address::Steward,
+            Self::App(name) => Address::App(name),
         }
     }
 }
@@ -122,6 +166,7 @@ pub const fn loaded(asker: Asker, items: Vec<Item>) -> Message {
             Message::GossipStore(network, gossip_store::Input::Loaded(items))
         }
         Asker::Steward(network) => Message::Steward(steward::Input::Loaded(network, items)),
+        Asker::App(name) => Message::App(name, app::Input::Loaded(items)),
     }
 }
 
@@ -141,5 +186,7 @@ pub const fn committed(asker: Asker, token: Token, durable: bool) -> Message {
         }
         (Asker::Steward(_), true) => Message::Steward(steward::Input::Committed(token)),
         (Asker::Steward(_), false) => Message::Steward(steward::Input::CommitFailed(token)),
+        (Asker::App(name), true) => Message::App(name, app::Input::Committed(token)),
+        (Asker::App(name), false) => Message::App(name, app::Input::CommitFailed(token)),
     }
 }

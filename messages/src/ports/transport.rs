@@ -1,6 +1,7 @@
 //! The endpoint. Events are the [`crate::roster::Input`] and [`crate::peer_session::Input`]
 //! variants that name the transport as their sender.
 
+use super::actor_stream;
 use crate::bounded::{Label, List};
 use crate::limits::{ADDRS_MAX, REASON_BYTES_MAX, RELAYS_MAX};
 use crate::wire::files::FileQuestion;
@@ -130,6 +131,10 @@ pub enum Command {
         /// What the peer is told.
         why: Label<REASON_BYTES_MAX>,
     },
+    /// From the exchange.
+    Actors(actor_stream::Stream, actor_stream::Command),
+    /// From the exchange: reset all actor streams, because it may have lost track of some.
+    ResetActors,
 }
 
 /// Why a dial led to no session. The last two are the roster's, and come after a handshake.
@@ -196,7 +201,11 @@ impl Command {
     pub fn class(&self) -> Class {
         match self {
             Self::Open { job, .. } => Class::Data(crate::peer_session::job_weight(job)),
-            Self::Attach(_)
+            // The mailbox's reserve stays free for heartbeats. The window limits the bytes.
+            Self::Actors(_, actor_stream::Command::Write(_)) => Class::Data(0),
+            Self::Actors(..)
+            | Self::ResetActors
+            | Self::Attach(_)
             | Self::Detach(_)
             | Self::Relays { .. }
             | Self::Person { .. }

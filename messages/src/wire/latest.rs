@@ -1,6 +1,7 @@
 //! The version that this program speaks first. Re-exports are explicit: a new version is a new
 //! folder and an edit of this list.
 
+pub use super::v1::actors;
 pub use super::v1::control::{ControlFrame, Deny, Hello, Introduction, Load, ROOM_MAX, Room};
 pub use super::v1::frame::{Frame, FrameError, HEADER_BYTES, Header};
 pub use super::v1::gossip::{

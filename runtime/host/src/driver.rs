@@ -3,8 +3,11 @@
 use crate::actor::Envelope;
 use crate::directory::Directory;
 use crate::recipient::Leaf;
-use kernel::{Child, Effect, Exit, Failure, Incarnation, NewTree, Now, Source, StepInput, View};
-use messages::{Address, Message};
+use kernel::{
+    Child, Ctx, DynMachine, Effect, Exit, Failure, Incarnation, NewTree, Now, Source, StepInput,
+    View,
+};
+use messages::{Address, Message, app};
 use ractor::ActorRef;
 use std::fmt;
 use std::future::Future;
@@ -41,6 +44,11 @@ pub trait DriverFactory: Send + Sync {
     /// # Errors
     /// A sentence: the start failed and counts against the child's budget.
     fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String>;
+
+    /// Builds an application actor, at each start, if the program has registered it.
+    fn app(&self, _seed: &app::Seed, _ctx: Ctx) -> Option<Box<dyn DynMachine>> {
+        None
+    }
 
     /// What makes the broadcast trees of gossip stores, if the node takes part in any.
     fn tree(&self) -> Option<NewTree> {

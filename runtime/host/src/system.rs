@@ -5,6 +5,7 @@ use crate::clock::Clock;
 use crate::directory::{Directory, gauge_of};
 use crate::driver::{DriverFactory, Port};
 use crate::locked::Locked;
+use crate::panics::guard;
 use crate::recipient::Gauge;
 use crate::supervisor::{ActorFactory, Supervise, Supervisor};
 use kernel::{Child, Ctx, Effect, Entropy, Exit, How, Incarnation, Origin, Signer, Source};
@@ -169,8 +170,14 @@ impl ActorFactory for NodeActors {
                 signer: Arc::clone(&self.config.signer),
                 tree: self.config.drivers.tree(),
             };
-            let machine =
-                tree::build(&child.seed, ctx).map_err(|_| format!("{at} is no machine"))?;
+            let machine = if let Seed::App(seed) = &child.seed {
+                // A constructor that panics must not end the supervisor of the other actors.
+                let built = guard(|| self.config.drivers.app(seed, ctx));
+                built.map_err(|place| format!("its constructor panicked {place}"))?
+            } else {
+                tree::build(&child.seed, ctx).ok()
+            };
+            let machine = machine.ok_or_else(|| format!("{at} is no machine"))?;
             recording = self.directory.recorder().start(at, || Origin {
                 node: self.config.signer.node(),
                 at,

@@ -4,6 +4,7 @@ use crate::{Entropy, NewTree, Outbox, Signal};
 use messages::{Message, Mono, NodeId, Now, Signature, WrongActor};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
@@ -198,6 +199,8 @@ pub trait DynMachine: Send {
     fn view(&self) -> View;
     /// See [`Machine::invariants`].
     fn invariants(&self);
+    /// The machine itself, for a simulated test that knows its type.
+    fn as_any(&self) -> &dyn Any;
     /// Its whole state, except what [`Machine::keep`] takes over.
     fn save(&self) -> Vec<u8>;
     /// Replaces its state by a saved one.
@@ -275,6 +278,10 @@ impl<M: Machine> DynMachine for Erased<M> {
 
     fn invariants(&self) {
         self.machine.invariants();
+    }
+
+    fn as_any(&self) -> &dyn Any {
+        &self.machine
     }
 
     fn save(&self) -> Vec<u8> {

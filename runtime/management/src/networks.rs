@@ -101,6 +101,7 @@ impl Networks {
             relays: membership.relays,
             neighbourhood: config.neighbourhood,
             revokes_unknown: config.revokes_unknown && membership.owner == me,
+            has_actors: false,
         }
     }
 

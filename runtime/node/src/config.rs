@@ -6,7 +6,7 @@ use host::LogTail;
 use management::Called;
 use messages::{Neighbourhood, RelayAccess};
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -99,6 +99,29 @@ pub struct Config {
     pub engine_command: Vec<String>,
     /// The program's version, for status and adverts.
     pub version: String,
+}
+
+impl Config {
+    /// A node in this folder that serves no model. Its HTTP ports are any free ones on loopback.
+    pub fn new(home: impl Into<PathBuf>) -> Self {
+        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        Self {
+            home: home.into(),
+            runtime: std::env::temp_dir(),
+            api: loopback,
+            console: loopback,
+            listen: Vec::new(),
+            models: Vec::new(),
+            engine: Engine::Llama,
+            neighbourhood: Neighbourhood::DEFAULT,
+            join: Vec::new(),
+            api_key: None,
+            hosts: Vec::new(),
+            origins: Vec::new(),
+            engine_command: Vec::new(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        }
+    }
 }
 
 impl fmt::Debug for Config {

@@ -2,6 +2,7 @@
 
 use crate::services::NodeServices;
 use driver_control::{ControlConfig, ControlSocket, LocalListener, Socket};
+use driver_handle::HandleDriver;
 use driver_http::HttpGateway;
 use driver_idle::IdleProbe;
 use driver_iroh::{IrohConfig, IrohTransport};
@@ -13,9 +14,9 @@ use driver_store::lending::LendingStore;
 use driver_upstream::{Upstream, UpstreamEngine};
 use host::{Driver, DriverFactory, Port};
 use hub::{Fetcher, FetcherConfig};
-use kernel::{Child, NewTree};
+use kernel::{Child, Ctx, DynMachine, NewTree};
 use management::{Monitor, MonitorConfig};
-use messages::{Address, DeviceId};
+use messages::{Address, DeviceId, app};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -69,6 +70,10 @@ impl DriverFactory for Factory {
         Some(driver_gossip::tree)
     }
 
+    fn app(&self, seed: &app::Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
+        self.node.apps.as_ref()?.registry.build(seed, ctx)
+    }
+
     fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String> {
         let (at, node) = (child.at, &self.node);
         Ok(match at {
@@ -107,7 +112,16 @@ impl DriverFactory for Factory {
                 let config = self.fetcher.clone().ok_or("this node downloads nothing")?;
                 Box::new(Fetcher::new(config, port))
             }
+            Address::App(_) => {
+                let apps = node.apps.as_ref().ok_or("no program embeds this node")?;
+                Box::new(HandleDriver::new(
+                    apps.messenger.clone(),
+                    apps.network,
+                    port,
+                ))
+            }
             Address::Stream(_)
+            | Address::Exchange
             | Address::Downloader
             | Address::Library
             | Address::Splitter

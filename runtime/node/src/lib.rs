@@ -1,11 +1,17 @@
 //! A whole node: actors, drivers and home.
 //!
-//! [`Node::start`] takes a typed [`Config`] and gives a [`Node`]; [`Node::start_with`] takes
-//! [`Settings`] too. Nothing here reads the environment or the command line.
+//! [`Node::builder`] starts one inside another program and gives a [`Handle`]. [`actor`] has what
+//! that program needs for actors of its own. `docs/EMBEDDING.md` is the manual.
+//!
+//! [`Node::start`] and its variants take a whole [`Config`], and open both HTTP ports. Nothing here
+//! reads `config.toml` or a variable of `mesh-node`.
 
+mod builder;
 mod config;
-
+mod embedding;
+mod events;
 mod factory;
+mod handle;
 mod hardware;
 mod listen;
 mod models;
@@ -15,6 +21,8 @@ mod readiness;
 mod services;
 mod traces;
 
+pub use actor;
+pub use builder::Builder;
 pub use catalog;
 pub use commands;
 pub use config::{Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings};
@@ -24,8 +32,10 @@ pub use driver_http::{
     permissions_json, policy_name, progress_json, prompt_id, prompt_json, prompts_json,
     settings_json, status_json,
 };
+pub use driver_http::{ChatStream, Delta, Done};
 pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
 pub use driver_llama::plan::{Capacity, Fit, InUse, check as check_llama, fit_of, fits_of, in_use};
+pub use driver_llama::run_engine_if_asked;
 pub use driver_llama::{
     BUILTIN, CONTEXT_USUAL, Confinement, Device, DeviceKind, ENGINE_MARKER, HAS_GPU, confinement,
     devices, engine_main, gguf, locate, means, name_of, real_path, remember_digest, remove_stages,
@@ -37,6 +47,8 @@ pub use driver_store::lending::{
 };
 pub use driver_store::served::remove as unserve;
 pub use driver_upstream::Upstream;
+pub use events::{Event, Events};
+pub use handle::{Error, Handle, Member, Model};
 pub use hardware::{free_disk, host_name};
 pub use host::{LogTail, escape_controls};
 pub use hub::{Places, Settings as HubSettings};
@@ -45,7 +57,9 @@ pub use management::{
     Admins, AdminsError, Called, JoinError, NOSTR_KEY_FILE, OwnNetwork, close_community, key_file,
     membership_of, nostr_secret,
 };
+pub use messages::downloader::{Downloaded, Progress};
 pub use messages::lender::RulesInForce;
+pub use messages::{Chat, ModelError, Neighbourhood, NetworkId, NodeId, RelayAccess};
 pub use node::{Node, StartError};
 pub use split::size;
 pub use traces::install_tls;

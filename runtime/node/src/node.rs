@@ -1,6 +1,7 @@
 //! Starting and stopping a node.
 
 use crate::config::{Config, Engine, LlamaSettings, Options, Settings};
+use crate::embedding::Embedding;
 use crate::factory::{EngineConfig, Factory};
 use crate::hardware::{host_name, machine_of, megabytes};
 use crate::listen::{everywhere, exactly};
@@ -21,7 +22,7 @@ use driver_store::{
 };
 use driver_upstream::Upstream;
 use host::{ActorSystem, ActorSystemConfig, Clock, Directory};
-use kernel::Signer;
+use kernel::{Effect, How, Signer, Source};
 use lending::Rules;
 use management::{
     Called, JoinError, Keyring, MonitorConfig, Networks, NetworksConfig, NostrKeys, OwnNetwork,
@@ -128,10 +129,11 @@ impl Purpose {
         (self == Self::Clients).then(|| Arc::new(config))
     }
 
-    fn front(self, config: HttpConfig) -> Result<Front, StartError> {
-        match self {
-            Self::Clients => Front::bind(config).map_err(text),
-            Self::Community { .. } => Ok(Front::closed(config)),
+    fn front(self, config: HttpConfig, of: Option<&Embedding>) -> Result<Front, StartError> {
+        match (self, of) {
+            (Self::Clients, None) => Front::bind(config).map_err(text),
+            (Self::Clients, Some(it)) => Front::bind_only(config, it.api, it.console).map_err(text),
+            (Self::Community { .. }, _) => Ok(Front::closed(config)),
         }
     }
 }
@@ -188,7 +190,16 @@ impl Node {
         settings: Settings,
         options: Options,
     ) -> Result<Self, StartError> {
-        Self::start_for(Purpose::Clients, config, settings, options).await
+        Self::start_for(Purpose::Clients, None, config, settings, options).await
+    }
+
+    pub(crate) async fn start_embedded(
+        embedding: Embedding,
+        config: Config,
+        settings: Settings,
+        options: Options,
+    ) -> Result<Self, StartError> {
+        Self::start_for(Purpose::Clients, Some(embedding), config, settings, options).await
     }
 
     /// Starts the node that owns the network of a community. It opens no port for clients, so it
@@ -215,7 +226,7 @@ impl Node {
             called,
             ..Options::default()
         };
-        Self::start_for(purpose, config, settings, options).await
+        Self::start_for(purpose, None, config, settings, options).await
     }
 
     #[expect(
@@ -224,6 +235,7 @@ impl Node {
     )]
     async fn start_for(
         purpose: Purpose,
+        embedding: Option<Embedding>,
         config: Config,
         settings: Settings,
         options: Options,
@@ -257,7 +269,7 @@ impl Node {
             engine_command: config.engine_command.clone(),
         };
         let http = http_config(&config, (me, boot), (&ready, &rules), access)?;
-        let front = purpose.front(http)?;
+        let front = purpose.front(http, embedding.as_ref())?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
         join(&database, &config.join, &joined)?;
@@ -285,12 +297,16 @@ impl Node {
             log: settings.log.clone(),
         };
         let relays = settings.relays.into_iter().map(|it| it.relay).collect();
+        let networks = Networks::new(networks, options.called, relays);
+        let own = networks.config.own.id();
+        let apps = embedding.map(|it| it.apps(own, &config.join, &networks.seeds()?));
         let services = Arc::new(NodeServices {
+            apps: apps.transpose()?,
             me,
             boot,
             machine: lent_of(machine_of(&config.version), &settings.llama, vram),
             devices: workers.iter().map(|worker| worker.device).collect(),
-            networks: Networks::new(networks, options.called, relays),
+            networks,
             lending: LendingFiles::new(home.path().to_owned(), &rules),
             ready,
             clock,
@@ -319,6 +335,10 @@ impl Node {
             commands,
             _home: home,
         })
+    }
+
+    pub(crate) fn services(&self) -> &NodeServices {
+        &self.services
     }
 
     /// Its id.
@@ -386,6 +406,8 @@ impl Node {
         self.begin_to_leave();
         // Members hear that this node offers nothing any more, while it has sessions.
         tokio::time::sleep(WITHDRAWAL).await;
+        // They could keep asking models for as long as answers are waited for.
+        self.stop_apps();
         let gone = async {
             // Requests of this node's clients may yet look for another provider.
             self.without(|who| matches!(who, Address::Proxy(_))).await;
@@ -436,6 +458,12 @@ impl Node {
         }
     }
 
+    fn stop_apps(&self) {
+        let apps = self.services.app_seeds().iter();
+        let stops = apps.map(|app| Effect::Stop(Address::App(app.name), How::Drain));
+        (self.system.directory()).apply(Source::World, &mut stops.collect());
+    }
+
     fn leave_peers(&self) {
         for who in self.system.directory().addresses() {
             if let Address::Session(network, peer) = who {
@@ -484,6 +512,7 @@ async fn start_actors(
         splits: services.models.is_some(),
         stages: true,
         steward: true,
+        apps: services.app_seeds().to_vec(),
         library: services.models.as_ref().map(|it| it.library.clone()),
     };
     let children = plan.children();

@@ -1,5 +1,6 @@
 //! What the control socket asks of the node itself.
 
+use crate::embedding::Apps;
 use crate::models::Models;
 use data_encoding::HEXLOWER;
 use driver_control::{About, Duties, Kept, NewTicket, Response, Role};
@@ -37,11 +38,17 @@ pub(crate) struct NodeServices {
     pub(crate) front: Front,
     /// Nothing where it has no engine for model files.
     pub(crate) models: Option<Models>,
+    /// Nothing unless another program embeds it.
+    pub(crate) apps: Option<Apps>,
 }
 
 impl NodeServices {
     pub(crate) const fn database(&self) -> &Database {
         &self.networks.config.database
+    }
+
+    pub(crate) fn app_seeds(&self) -> &[messages::app::Seed] {
+        self.apps.as_ref().map_or(&[], |apps| &apps.seeds)
     }
 
     /// Whether one of its engines computes an answer.
@@ -91,7 +98,7 @@ impl Duties for NodeServices {
         let seed = self.networks.join(ticket, self.clock.now().wall);
         let seed = seed.map_err(|error| error.to_string())?;
         let network = seed.network;
-        let children = tree::network_children(seed, &self.devices, &self.machine);
+        let children = tree::network_children(seed, &self.devices, &self.machine, self.app_seeds());
         Ok((network, children))
     }
 
@@ -107,7 +114,8 @@ impl Duties for NodeServices {
             .map_err(|error| error.to_string())?
             .into_iter();
         let roster = |seed| {
-            let [.., roster] = tree::network_children(seed, &self.devices, &self.machine);
+            let [.., roster] =
+                tree::network_children(seed, &self.devices, &self.machine, self.app_seeds());
             roster
         };
         Ok(seeds.map(roster).collect())

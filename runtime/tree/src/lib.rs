@@ -10,6 +10,7 @@
 //! ├─ splitter     who helps with its split models; its store
 //! ├─ stage-host   the stages that it computes for members; their runner
 //! ├─ steward      changes of membership that take several steps
+//! ├─ exchange     if a program has added actors: their messages; apps: those actors
 //! ├─ monitor      readiness, when members were last seen, the log about networks
 //! ├─ transport    one endpoint for all networks
 //! ├─ gateway      Router, HTTP server, control socket; requests [dynamic]: RequestProxy
@@ -23,7 +24,7 @@
 
 use kernel::{Child, Ctx, DynMachine, Erased};
 use messages::catalog_publisher::{self, Machine};
-use messages::{Address, DeviceId, Seed, gossip_store, inference_worker, roster};
+use messages::{Address, DeviceId, Seed, app, exchange, gossip_store, inference_worker, roster};
 
 /// A node and an import write a network's settings before its actors start.
 pub use ::gossip_store::setting_row;
@@ -35,7 +36,7 @@ pub struct NotAMachine;
 /// Builds the machine of a seed.
 ///
 /// # Errors
-/// [`NotAMachine`] for a driver: the world builds it.
+/// [`NotAMachine`] for a driver or an application actor: the world builds those.
 pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> {
     fn erased(machine: impl kernel::Machine) -> Box<dyn DynMachine> {
         Box::new(Erased::new(machine))
@@ -59,7 +60,8 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> 
         Seed::Splitter(seed) => erased(::splitter::Splitter::new(seed.clone(), ctx)),
         Seed::StageHost(seed) => erased(::stage_host::StageHost::new(seed.clone(), ctx)),
         Seed::Steward(seed) => erased(::steward::Steward::new(seed.clone(), ctx)),
-        Seed::Driver => return Err(NotAMachine),
+        Seed::Exchange(seed) => erased(::exchange::Exchange::new(seed.clone())),
+        Seed::Driver | Seed::App(_) => return Err(NotAMachine),
     })
 }
 
@@ -84,6 +86,8 @@ pub struct Plan {
     pub stages: bool,
     /// Whether it has a steward.
     pub steward: bool,
+    /// Its application actors, and the handle if it has one.
+    pub apps: Vec<app::Seed>,
 }
 
 impl Plan {
@@ -140,18 +144,37 @@ impl Plan {
             children.push(Child::new(at, Seed::Worker(worker.clone())));
         }
         let devices: Vec<_> = self.workers.iter().map(|worker| worker.device).collect();
-        let networks = self.networks.iter();
-        let of =
-            |network: &roster::Seed| network_children(network.clone(), &devices, &self.machine);
-        children.extend(networks.flat_map(of));
+        children.extend(app_children(&self.apps));
+        let of = |seed| network_children(seed, &devices, &self.machine, &self.apps);
+        children.extend(self.networks.iter().cloned().flat_map(of));
         children
     }
 }
 
+/// The exchange and the application actors, if there are any.
+fn app_children(apps: &[app::Seed]) -> impl Iterator<Item = Child> {
+    let exchange = apps.first().map(|app| exchange::Seed {
+        me: app.me,
+        actors: apps.to_vec(),
+    });
+    let exchange = exchange.map(|seed| Child::new(Address::Exchange, Seed::Exchange(seed)));
+    let apps = apps.iter().map(|app| match app.name.is_handle() {
+        true => Child::driver(Address::App(app.name)),
+        false => Child::new(Address::App(app.name), Seed::App(app.clone())),
+    });
+    exchange.into_iter().chain(apps)
+}
+
 /// A network's static children, for a network that a running node joins too.
 #[must_use]
-pub fn network_children(seed: roster::Seed, devices: &[DeviceId], machine: &Machine) -> [Child; 3] {
+pub fn network_children(
+    mut seed: roster::Seed,
+    devices: &[DeviceId],
+    machine: &Machine,
+    apps: &[app::Seed],
+) -> [Child; 3] {
     let network = seed.network;
+    seed.has_actors = apps.iter().any(|app| app.network == network);
     let publisher = Seed::Publisher(catalog_publisher::Seed {
         network,
         devices: devices.to_vec(),

@@ -194,6 +194,8 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::ModelStore => &[],
         Address::Downloader => &[("downloads", 16), ("pieces", 8 * 24)],
         Address::Splitter => &[("models", 1)],
+        Address::Exchange => &[("peers", 1_024)],
+        Address::App(_) => &[("open", 4_096)],
         Address::Steward => &[("changes", 64)],
         Address::StageHost => &[("loans", 64)],
         Address::Library => &[("models", 256), ("tasks", 1_024)],

@@ -182,6 +182,8 @@ const fn request_of(mail: &Mail) -> Option<RequestId> {
             Command::Models(_)
             | Command::Answer { .. }
             | Command::Verdict { .. }
+            | Command::Chat(..)
+            | Command::CancelChat(..)
             | Command::Keys(_) => None,
         },
         Mail::Signal(Signal::Down {

@@ -145,13 +145,15 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::Splitter(input) => splitter_hears(who, input),
         Message::StageHost(input) => stage_host_hears(who, input),
         Message::Steward(input) => steward_hears(who, input),
+        Message::Exchange(input) => exchange_hears(who, input),
+        Message::App(_, input) => app_hears(who, input),
         Message::Monitor(_) => who == Address::Observer,
         Message::StageRunner(_) => who == Address::StageHost,
         Message::Engine(device, _) => who == Address::Worker(*device),
         Message::Gateway(command) => gateway_hears(who, command),
         Message::Store(Stored::Load(asker)) => who == asker.address(),
         Message::Store(Stored::Commit { asker, writes, .. }) => {
-            let own = |key: &Key| key.network == asker.network() && asker.owns(key.table);
+            let own = |key: &Key| key.network == asker.network() && asker.owns(key);
             who == asker.address() && writes.iter().all(|(key, _)| own(key))
         }
         Message::Control(_) => matches!(
@@ -172,6 +174,26 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::Downloader(input) => downloader_hears(who, input),
         Message::Library(_) => matches!(who, Address::Control | Address::Gateway),
         Message::ModelStore(_) => who == Address::Library,
+    }
+}
+
+fn exchange_hears(who: Address, input: &messages::exchange::Input) -> bool {
+    use messages::exchange::Input;
+    match input {
+        Input::Attach { name, .. } => who == Address::App(*name),
+        Input::Send(all) => all.iter().all(|(_, it)| who == Address::App(it.from)),
+        Input::Session { network, peer, .. } => who == Address::Session(*network, *peer),
+        Input::Stream(..) => who == Address::Transport,
+    }
+}
+
+fn app_hears(who: Address, input: &messages::app::Input) -> bool {
+    use messages::app::Input;
+    who == match input {
+        Input::Deliver { .. } | Input::Node(..) | Input::Attached(_) => Address::Exchange,
+        Input::Loaded(_) | Input::Committed(_) | Input::CommitFailed(_) => Address::Store,
+        Input::Answer(..) => Address::Gateway,
+        Input::Network(_) => Address::Observer,
     }
 }
 
@@ -306,6 +328,7 @@ fn transport_hears(who: Address, command: &transport::Command) -> bool {
         | Command::Answer { .. } => who == Address::Control,
         Command::Held(_) => who == Address::Lender,
         Command::Stage(command) => who == actor_of(command),
+        Command::Actors(..) | Command::ResetActors => who == Address::Exchange,
         Command::Download(_) => who == Address::Downloader,
         Command::Send { network, .. } | Command::Open { network, .. } => {
             matches!(who, Address::Session(of, _) if of == *network)
@@ -340,6 +363,7 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
         | Command::Finished { request, .. }
         | Command::Failed { request, .. } => who == Address::Proxy(*request),
         Command::Models(_) => who == Address::Router,
+        Command::Chat(actor, ..) | Command::CancelChat(actor, _) => who == Address::App(*actor),
         Command::Verdict { .. } | Command::Keys(_) => who == Address::Lender,
         Command::Answer { answer, .. } => match matches!(**answer, control::Answer::Snapshot(_)) {
             true => who == Address::Observer,

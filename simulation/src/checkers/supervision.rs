@@ -183,6 +183,8 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         | Address::StageHost
         | Address::StageRunner
         | Address::Steward
+        | Address::Exchange
+        | Address::App(_)
         | Address::Monitor
         | Address::ModelStore => true,
     }

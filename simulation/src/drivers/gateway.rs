@@ -1,6 +1,8 @@
 //! Clients and the HTTP server that they use. As in the real server, all text that waits for a slow
 //! client goes to its socket at once, when the socket is empty.
 
+pub(crate) mod actor_chats;
+
 use super::DriverOut;
 use crate::event::{Driven, Time};
 use kernel::{Effect, Signal};
@@ -209,6 +211,7 @@ pub(crate) struct Gateway {
     pub(crate) models: Vec<ModelAdvert>,
     /// Clients that read slowly, and how their answers end once they have read everything.
     readers: BTreeMap<RequestId, (Reader, Option<State>)>,
+    chats: BTreeMap<(messages::ActorName, u64), RequestId>,
 }
 
 impl Answer {
@@ -322,6 +325,9 @@ impl Gateway {
             Command::Failed { request, why } => self.end(now, request, State::Failed(why)),
             // Its clients are the owner's, who needs no key and no verdict.
             Command::Answer { .. } | Command::Verdict { .. } | Command::Keys(_) => {}
+            // The world gives it a request's id.
+            Command::Chat(..) => {}
+            Command::CancelChat(actor, id) => self.cancel_chats(actor, Some(id), out),
         }
     }
 

@@ -222,7 +222,7 @@ impl Disk {
 
     /// All rows of a network that belong to this asker.
     pub(crate) fn load(&self, asker: Asker) -> Vec<Item> {
-        let is_its = |key: &Key| key.network == asker.network() && asker.owns(key.table);
+        let is_its = |key: &Key| key.network == asker.network() && asker.owns(key);
         let of_it = self.rows.iter().filter(|(key, _)| is_its(key));
         of_it
             .map(|(key, value)| (key.clone(), value.clone()))

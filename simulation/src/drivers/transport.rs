@@ -4,6 +4,7 @@
 //! Inbound control frames wait until the session has sent its first frame on that link. Before that
 //! the session does not read them.
 
+pub(crate) mod actors;
 mod dials;
 mod flow;
 mod jobs;
@@ -70,6 +71,7 @@ pub(crate) struct Transport {
     streams: BTreeMap<StreamId, Stream>,
     /// The packets that this node does not read.
     unread: Vec<Packet>,
+    actor_streams: actors::ActorStreams,
     pub(crate) stages: super::stage_links::StageLinks,
 }
 
@@ -157,6 +159,8 @@ impl Transport {
             | Command::Fetch { .. }
             | Command::Answer { .. } => {}
             Command::Stage(command) => self.stages.command(ctx.now, command, ctx.out),
+            Command::Actors(stream, command) => self.actor_command(stream, command, ctx),
+            Command::ResetActors => self.reset_actors(ctx),
             Command::Download(question) => {
                 let answer = Driven::MemberAnswers(question);
                 ctx.out.later.push((super::fetcher::MEMBER_US, answer));
@@ -189,6 +193,9 @@ impl Transport {
         if let Some(link) = messages::ports::stage_link::Link::of(&message) {
             return self.stages.lose(link, ctx.out);
         }
+        if let Some(stream) = messages::ports::actor_stream::Stream::of(&message) {
+            return self.lose_actors(stream, ctx);
+        }
         let Message::Session(network, _, input) = *message else {
             return;
         };
@@ -218,7 +225,10 @@ impl Transport {
         } = packet;
         let speaks = matches!(
             body,
-            Body::Control { .. } | Body::JobOpen { .. } | Body::JobReply { .. }
+            Body::Control { .. }
+                | Body::JobOpen { .. }
+                | Body::JobReply { .. }
+                | Body::Actors { .. }
         );
         if speaks && self.link_of(connection).is_none() {
             // This end has given up the connection, so the endpoint resets it.
@@ -250,6 +260,11 @@ impl Transport {
             Body::JobRead { stream, bytes } => self.job_read(connection, stream, bytes, ctx),
             Body::JobEnd { stream } => self.job_end(stream, ctx),
             Body::JobCancel { stream } => self.job_cancel(connection, stream, ctx),
+            Body::Actors {
+                network,
+                number,
+                part,
+            } => self.actor_packet(connection, (network, number), part, ctx),
             Body::Close => {
                 if let Some(link) = self.link_of(connection) {
                     self.lose(link, LinkLoss::ClosedByPeer, ctx);
@@ -473,6 +488,7 @@ impl Transport {
             self.forget_stream(stream, ctx);
         }
         for network in entry.carried.into_keys() {
+            self.end_actors(entry.connection, (network, entry.peer), ctx);
             let input = Session::LinkDown { link, why };
             ctx.tell(Message::Session(network, entry.peer, input));
         }
@@ -496,6 +512,8 @@ impl Transport {
             return;
         }
         let (peer, is_last) = (entry.peer, entry.carried.is_empty());
+        let connection = entry.connection;
+        self.end_actors(connection, (network, peer), ctx);
         if let Some(why) = why {
             let input = Session::LinkDown { link, why };
             ctx.tell(Message::Session(network, peer, input));

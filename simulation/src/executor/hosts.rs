@@ -5,6 +5,7 @@
 
 use super::{Executor, Outcome};
 use crate::event::Instance;
+use actor::runtime::Registry;
 use host::{ActorFactory, Body, Envelope, Gauge, HostArgs, Locked, Post, Supervise, Supervisor};
 use kernel::{
     Child, Ctx, Deadline, Depth, Effect, Exit, Incarnation, Now, Source, StepInput, View,
@@ -28,7 +29,7 @@ pub(crate) struct Hosts {
 
 /// Receives the reports of hosts and supervisors.
 #[derive(Clone, Default)]
-struct Stage(Arc<Mutex<Scene>>);
+struct Stage(Arc<Mutex<Scene>>, Registry);
 
 #[derive(Default)]
 struct Scene {
@@ -45,11 +46,11 @@ impl Hosts {
         clippy::expect_used,
         reason = "a laboratory without a runtime has no result to give"
     )]
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(apps: Registry) -> Self {
         let runtime = Builder::new_current_thread()
             .build()
             .expect("a runtime of one thread");
-        let stage = Stage::default();
+        let stage = Stage(Arc::default(), apps);
         let supervisor = Supervisor {
             branch: Branch::Node,
             factory: Arc::new(stage.clone()),
@@ -152,7 +153,7 @@ impl ActorFactory for Stage {
     fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, String> {
         let unborn = self.0.locked().unborn.remove(&incarnation);
         let (ctx, gauge) = unborn.ok_or("an incarnation without a context")?;
-        let machine = tree::build(&child.seed, ctx).map_err(|_| "no machine".to_owned())?;
+        let machine = super::build(&self.1, &child.seed, ctx).ok_or("no machine")?;
         Ok(HostArgs {
             body: Body::Machine(machine),
             at: child.at,

@@ -2,6 +2,7 @@
 
 use super::{Executor, Outcome};
 use crate::event::Instance;
+use actor::runtime::Registry;
 use kernel::{Child, Ctx, Directory, DynMachine, Exit, Incarnation, Now, Outbox, StepInput, View};
 use messages::Address;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,6 +12,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 pub(crate) struct Machines {
     incarnations: Directory<(Incarnation, Box<dyn DynMachine>)>,
     out: Outbox,
+    apps: Registry,
     /// Whether their invariants are not asserted.
     trusted: bool,
     /// Whether the state of each is saved and read again after each of its steps.
@@ -19,8 +21,9 @@ pub(crate) struct Machines {
 
 impl Machines {
     /// Creates machines whose invariants are asserted after each step, unless they are trusted.
-    pub(crate) fn new(trusted: bool, saved: bool) -> Self {
+    pub(crate) fn new(apps: Registry, trusted: bool, saved: bool) -> Self {
         Self {
+            apps,
             trusted,
             saved,
             ..Self::default()
@@ -30,8 +33,8 @@ impl Machines {
 
 impl Executor for Machines {
     fn spawn(&mut self, child: &Child, incarnation: Incarnation, ctx: Ctx) -> Result<(), Exit> {
-        let machine = tree::build(&child.seed, ctx)
-            .map_err(|_| Exit::StartFailed(format!("{} is no machine", child.at)))?;
+        let machine = super::build(&self.apps, &child.seed, ctx)
+            .ok_or_else(|| Exit::StartFailed(format!("{} is no machine", child.at)))?;
         self.incarnations.insert(child.at, (incarnation, machine));
         Ok(())
     }
@@ -69,6 +72,10 @@ impl Executor for Machines {
         self.incarnations
             .get(&who)
             .map(|(_, machine)| machine.view())
+    }
+
+    fn machine(&self, who: Address) -> Option<&dyn DynMachine> {
+        self.incarnations.get(&who).map(|(_, machine)| &**machine)
     }
 
     fn halt(&mut self, (who, incarnation): Instance) {

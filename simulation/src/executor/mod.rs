@@ -5,8 +5,19 @@ pub(crate) mod hosts;
 pub(crate) mod machines;
 
 use crate::event::Instance;
-use kernel::{Child, Ctx, Deadline, Effect, Exit, Incarnation, Now, Source, StepInput, View};
-use messages::Address;
+use actor::runtime::Registry;
+use kernel::{
+    Child, Ctx, Deadline, DynMachine, Effect, Exit, Incarnation, Now, Source, StepInput, View,
+};
+use messages::{Address, Seed};
+
+/// Builds a machine of the node, or one of these application actors.
+pub(crate) fn build(apps: &Registry, seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
+    if let Seed::App(seed) = seed {
+        return apps.build(seed, ctx);
+    }
+    tree::build(seed, ctx).ok()
+}
 
 /// The effects of a machine's step and the deadline of its next one, or how its incarnation ended.
 pub(crate) type Outcome = Result<(Vec<Effect>, Option<Deadline>), Exit>;
@@ -19,6 +30,10 @@ pub(crate) trait Executor {
     fn step(&mut self, instance: Instance, now: Now, input: StepInput) -> Outcome;
     /// What a console would show of an actor, if the world can inspect it.
     fn view(&self, who: Address) -> Option<View>;
+    /// The machine of an actor, if the world can inspect it.
+    fn machine(&self, _who: Address) -> Option<&dyn DynMachine> {
+        None
+    }
     /// Ends an incarnation.
     fn halt(&mut self, instance: Instance);
 }

@@ -146,6 +146,11 @@ fn late_update(who: Address) -> Option<Message> {
             Message::StageHost(stage_host::Input::Link(Token(0), stage_link::Event::Sent))
         }
         Address::Steward => Message::Steward(messages::steward::Input::Committed(Token(0))),
+        Address::Exchange => {
+            let (name, incarnation) = (messages::ActorName::HANDLE, 0);
+            Message::Exchange(messages::exchange::Input::Attach { name, incarnation })
+        }
+        Address::App(name) => Message::App(name, messages::app::Input::Committed(Token(0))),
         Address::StageRunner => Message::StageRunner(stage_runner::Command::End(Token(0))),
         // An engine takes its commands at once, and keeps them while it stands still.
         Address::Engine(_)

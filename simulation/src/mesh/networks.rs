@@ -56,6 +56,7 @@ impl Mesh {
                 neighbourhood: self.world.plan.neighbourhood,
                 nostr: Some(key_of(me)),
                 revokes_unknown: node == owner && self.is_community(),
+                has_actors: false,
                 computer: match self.world.plan.splits.is_empty() && !self.world.plan.steward {
                     true => messages::Name::default(),
                     false => messages::Name::new(&Self::computer_name(node)),

@@ -60,7 +60,7 @@ impl Mesh {
         place.disk.recover();
         let started = place.clock.ticks(self.world.time);
         let number = place.boots;
-        let executor = self.world.executor();
+        let executor = self.world.executor(node);
         self.world.nodes[node].boot = Some(Boot {
             number,
             started,
@@ -319,6 +319,12 @@ impl Mesh {
     /// Processes the next event of the world or of a leaving node. Returns false if there is none
     /// before `until`.
     pub(crate) fn advance(&mut self, until: Time) -> bool {
+        let has_advanced = self.next_event(until);
+        self.check_invariants();
+        has_advanced
+    }
+
+    fn next_event(&mut self, until: Time) -> bool {
         let looks = self.leaving.iter().map(|leaving| leaving.look);
         let next = looks.enumerate().min_by_key(|(_, look)| *look);
         let Some((place, look)) = next.filter(|(_, look)| *look <= until) else {

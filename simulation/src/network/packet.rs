@@ -1,11 +1,12 @@
 //! The packets that travel through the network.
 
 use super::Network;
+use crate::drivers::transport::actors::Part;
 use crate::drivers::transport::decode;
 use crate::event::NodeIndex;
 use messages::ports::transport::DialError;
 use messages::wire::latest::{ControlFrame, Gossip};
-use messages::{NetworkId, NodeId, StreamId};
+use messages::{NetworkId, NodeId, StreamId, Token};
 use std::net::SocketAddrV4;
 
 /// The way of a connection's first packet, if it did not go through the relay. Its answer takes the
@@ -63,6 +64,12 @@ pub(crate) enum Body {
     JobEnd { stream: StreamId },
     /// The asking side reset the stream.
     JobCancel { stream: StreamId },
+    /// A part of an actor stream. `number` is the id at the side that has opened it.
+    Actors {
+        network: NetworkId,
+        number: Token,
+        part: Part,
+    },
     /// The connection is closed.
     Close,
 }
@@ -97,6 +104,8 @@ impl Packet {
             | Body::JobReply { stream, .. }
             | Body::JobEnd { stream }
             | Body::JobCancel { stream } => Channel::Job(stream.0),
+            // No job stream has such an id.
+            Body::Actors { number, .. } => Channel::Job(!number.0),
             // A close follows what was sent before it: the driver flushes first.
             Body::Control { .. } | Body::Close => Channel::Control,
             Body::Dial { .. } | Body::Answer { .. } | Body::JobRead { .. } => Channel::Loose,
@@ -107,12 +116,18 @@ impl Packet {
     pub(super) const fn bytes(&self) -> u64 {
         match &self.body {
             Body::Control { frame, .. } => frame.len() as u64,
-            Body::JobOpen { bytes, .. } | Body::JobReply { bytes, .. } => bytes.len() as u64,
+            Body::Actors {
+                part: Part::Bytes(bytes),
+                ..
+            }
+            | Body::JobOpen { bytes, .. }
+            | Body::JobReply { bytes, .. } => bytes.len() as u64,
             Body::Dial { .. }
             | Body::Answer { .. }
             | Body::JobRead { .. }
             | Body::JobEnd { .. }
             | Body::JobCancel { .. }
+            | Body::Actors { .. }
             | Body::Close => BARE_BYTES,
         }
     }

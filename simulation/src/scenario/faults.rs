@@ -368,6 +368,8 @@ impl Run<'_> {
             Address::StageHost => Actor::StageHost,
             Address::StageRunner => Actor::StageRunner,
             Address::Steward => Actor::Steward,
+            // Files cannot register application actors.
+            Address::Exchange | Address::App(_) => return None,
             Address::Roster(_) => Actor::Roster,
             Address::GossipStore(_) => Actor::Records,
             Address::Publisher(_) => Actor::Publisher,

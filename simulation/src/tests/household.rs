@@ -45,6 +45,7 @@ fn start(mesh: &mut Mesh, node: usize, credential: Credential, contact: Option<C
         neighbourhood: Neighbourhood::DEFAULT,
         nostr: None,
         revokes_unknown: false,
+        has_actors: false,
         computer: format!("computer-{node}").as_str().into(),
     };
     mesh.household.insert(node, seed);

@@ -6,6 +6,7 @@ use crate::checkers::Seen;
 use crate::drivers::DriverOut;
 use crate::drivers::engine::Engine;
 use crate::drivers::fetcher::Fetcher;
+use crate::drivers::gateway::actor_chats;
 use crate::drivers::nostr::key_of;
 use crate::drivers::stage_links::StageLinks;
 use crate::drivers::stages::StageRunner;
@@ -15,6 +16,7 @@ use crate::event::{Driven, NodeIndex, Occurrence, Time};
 use crate::network::{Hearing, Packet};
 use crate::node::Drivers;
 use kernel::{Exit, Incarnation, Mail, Source};
+use messages::ports::gateway;
 use messages::ports::stage_link::Link;
 use messages::wire::files::FileAnswer;
 use messages::{Address, Call, Label, Message, NostrKey, downloader, network_of};
@@ -31,6 +33,13 @@ impl World {
             self.hear(node, message);
         }
         self.show(node, &Seen::Takes(to, &mail));
+        if let Mail::Message(Message::Gateway(gateway::Command::Chat(actor, id, chat))) = &mail {
+            let (now, place) = (self.now(node).wall, &mut self.nodes[node]);
+            let seed = actor_chats::seed_of(chat, place.next_request(), place.me, now);
+            return self.with_drivers(node, |it, _, ctx| {
+                it.gateway.begin_chat(ctx.now, (*actor, *id), seed, ctx.out);
+            });
+        }
         self.with_drivers(node, |drivers, disk, ctx| drivers.take(disk, to, mail, ctx));
     }
 
@@ -191,6 +200,8 @@ impl World {
             Address::Stream(_)
             | Address::Control
             | Address::Steward
+            | Address::Exchange
+            | Address::App(_)
             | Address::Monitor
             | Address::Worker(_)
             | Address::Roster(_)

@@ -6,6 +6,7 @@
 
 #![expect(clippy::print_stdout, reason = "the report is what the program is for")]
 
+mod actors;
 mod bare;
 mod client;
 mod conversations;
@@ -34,10 +35,15 @@ fn main() -> Result<()> {
     let arguments = arguments.iter().map(String::as_str);
     let arguments: Vec<&str> = arguments.filter(|it| *it != "--bench").collect();
     match arguments[..] {
-        [] => all(&["messages", "rates", "latency", "memory", "records", "pool"]),
+        [] => all(&[
+            "messages", "rates", "latency", "memory", "records", "pool", "actors",
+        ]),
         ["bare-upstream"] => runtime()?.block_on(bare::upstream()),
         ["bare-proxy", to] => runtime()?.block_on(bare::proxy(to.to_owned())),
         ["plain-sender", file] => Runtime::new()?.block_on(copy::send(file)),
+        [side @ ("mesh-node" | "iroh"), ref server @ ..] => {
+            actors::side(side, server.first().copied())
+        }
         ref parts => all(parts),
     }
 }
@@ -54,8 +60,11 @@ fn all(parts: &[&str]) -> Result<()> {
             "records" => records::measure()?,
             "pool" => pool::measure()?,
             "copy" => copy::measure()?,
+            "actors" => actors::measure()?,
             other => {
-                bail!("no part {other}: messages, rates, latency, memory, records, pool, copy")
+                bail!(
+                    "no part {other}: messages, rates, latency, memory, records, pool, copy, actors"
+                )
             }
         }
     }

@@ -151,6 +151,7 @@ fn seed(me: NodeId, peer: NodeId, link: LinkId, dialled: bool) -> Seed {
         credential,
         link,
         dialled,
+        has_actors: false,
     }
 }
 

@@ -443,6 +443,8 @@ impl Rig {
             gateway::Command::Models(_)
             | gateway::Command::Answer { .. }
             | gateway::Command::Verdict { .. }
+            | gateway::Command::Chat(..)
+            | gateway::Command::CancelChat(..)
             | gateway::Command::Keys(_) => {
                 panic!("not a request's message: {command:?}")
             }

@@ -252,6 +252,7 @@ fn seed(me: u8) -> Seed {
         neighbourhood: Neighbourhood::DEFAULT,
         nostr: Some(NostrKey([me; 32])),
         revokes_unknown: false,
+        has_actors: false,
         computer: messages::Name::default(),
     }
 }

@@ -23,6 +23,7 @@ fn the_sessions_seed_names_the_link_and_this_nodes_credential() {
         credential: credential(ME),
         link: LinkId(7),
         dialled: false,
+        has_actors: false,
     });
     let child = kernel::Child::new(Address::Session(network, peer), seed);
     assert!(bench.sent.contains(&Effect::Start(child.into())));

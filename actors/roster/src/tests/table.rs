@@ -260,6 +260,8 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     | Address::StageHost
     | Address::StageRunner
     | Address::Steward
+    | Address::Exchange
+    | Address::App(_)
     | Address::Monitor
     | Address::ModelStore
     | Address::Nostr(_) => ["Another down"],
@@ -292,6 +294,8 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     | Message::StageHost(_)
     | Message::StageRunner(_)
     | Message::Steward(_)
+    | Message::Exchange(_)
+    | Message::App(..)
     | Message::Monitor(_)
     | Message::ModelStore(_)
     | Message::Worker(..)

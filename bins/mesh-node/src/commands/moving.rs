@@ -84,8 +84,9 @@ pub(super) fn check_state(home: &Path) -> Result<Output> {
             });
         }
     };
-    let contents = state.contents();
+    let mut contents = state.contents();
     let faults = faults(&contents);
+    contents.remove(&messages::ports::store::NO_NETWORK);
     let networks: Vec<Value> = contents.iter().map(|(id, of)| row(*id, of)).collect();
     let json = json!({
         "ok": faults.is_empty(),

@@ -37,6 +37,8 @@ impl Hello {
     pub const TREE: u64 = 4;
     /// The sender takes jobs of [`crate::JobLevel::Tasks`], and reads the reply `Usage`.
     pub const TASKS: u64 = 8;
+    /// The sender has application actors in this network, and takes an actor stream.
+    pub const ACTORS: u64 = 16;
 
     /// The highest version that both know, or nothing.
     #[must_use]

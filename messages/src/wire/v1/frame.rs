@@ -94,15 +94,27 @@ pub trait Frame: Sized {
     /// # Errors
     /// [`FrameError::TooLarge`]: nothing may be sent.
     fn encode(&self) -> Result<Vec<u8>, FrameError> {
-        let mut bytes = vec![0; HEADER_BYTES];
-        self.encode_body(&mut bytes);
+        let mut bytes = Vec::new();
+        self.encode_into(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Appends the whole frame.
+    ///
+    /// # Errors
+    /// [`FrameError::TooLarge`]: none of `bytes` may be sent.
+    fn encode_into(&self, bytes: &mut Vec<u8>) -> Result<(), FrameError> {
+        let begin = bytes.len();
+        bytes.resize(begin + HEADER_BYTES, 0);
+        self.encode_body(bytes);
+        let bytes = &mut bytes[begin..];
         let len = bytes.len() - HEADER_BYTES + KIND_BYTES;
         let (kind, max) = (self.kind(), Self::BYTES_MAX);
         match u32::try_from(len) {
             Ok(prefix) if len <= max => {
                 bytes[..4].copy_from_slice(&prefix.to_le_bytes());
                 bytes[4..HEADER_BYTES].copy_from_slice(&kind.to_le_bytes());
-                Ok(bytes)
+                Ok(())
             }
             Ok(_) | Err(_) => Err(FrameError::TooLarge { kind, len, max }),
         }

@@ -1,5 +1,6 @@
 //! Version 1: `docs/PROTOCOL.md` describes it and carries the hash of this folder.
 
+pub mod actors;
 pub mod control;
 pub mod frame;
 pub mod gossip;

@@ -13,6 +13,8 @@ pub enum Purpose {
     Gossip,
     /// One job.
     Job,
+    /// Messages of application actors; one per session and link.
+    Actors,
 }
 
 /// The first 33 bytes of a stream.
@@ -36,6 +38,7 @@ impl Preface {
             Purpose::Control => 1,
             Purpose::Gossip => 2,
             Purpose::Job => 3,
+            Purpose::Actors => 4,
         };
         bytes[1..].copy_from_slice(&self.tag);
         bytes
@@ -48,6 +51,7 @@ impl Preface {
             1 => Purpose::Control,
             2 => Purpose::Gossip,
             3 => Purpose::Job,
+            4 => Purpose::Actors,
             _ => {
                 return Err(FrameError::Malformed {
                     kind: u16::from(bytes[0]),

@@ -1,5 +1,6 @@
 //! The bytes of version 1: these tests define the protocol.
 
+mod actors;
 mod golden_bytes;
 mod goldens;
 mod gossip;

@@ -7,7 +7,7 @@ use crate::queries;
 use axum::extract::State;
 use axum::response::Response;
 use messages::Message;
-use messages::downloader::{ANSWER_WAIT, Error, Input, Progress, Request, Status};
+use messages::downloader::{ANSWER_WAIT, Downloads, Error, Input, Progress, Request, Status};
 use messages::ports::control::Answer;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -43,12 +43,16 @@ pub(crate) async fn change(
     ask(&at.gate, request).await
 }
 
-async fn ask(gate: &Gate, request: Request) -> Result<Response, ApiError> {
+pub(crate) async fn request(gate: &Gate, request: Request) -> Result<Downloads, ApiError> {
     let message = |query| Message::Downloader(Input::Request(query, request));
     let Some(Answer::Downloads(answer)) = queries::ask(gate, message, WAIT).await else {
         return Err(refusal(Error::Busy));
     };
-    let downloads = answer.map_err(refusal)?;
+    answer.map_err(refusal)
+}
+
+async fn ask(gate: &Gate, asked: Request) -> Result<Response, ApiError> {
+    let downloads = request(gate, asked).await?;
     let all: Vec<Value> = downloads.all.iter().map(status_json).collect();
     Ok(ok(
         &json!({ "downloads": all, "stored": !downloads.is_unsaved }),

@@ -2,6 +2,7 @@
 
 use crate::config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig};
 use crate::conversations::Conversations;
+use crate::in_progress::Gate;
 use crate::links::{Door, Logins};
 use crate::metrics::Metrics;
 use crate::models::Models;
@@ -13,7 +14,7 @@ use messages::{Digest, ModelAdvert, QueryId, RequestId, TraceContext, Wall};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use tokio::sync::watch;
 
 /// The bound sockets and the other state that all incarnations of the driver share. Cheap to clone.
@@ -69,6 +70,9 @@ struct Shared {
     logins: Mutex<Logins>,
     conversations: Option<Arc<Conversations>>,
     models: Mutex<Arc<Models>>,
+    models_changed: watch::Sender<()>,
+    /// The running incarnation of the driver, for requests from inside the process.
+    gate: watch::Sender<Weak<Gate>>,
     /// A copy of the keys that the lender has last sent.
     keys: Mutex<NamedKeys>,
 }
@@ -80,21 +84,38 @@ impl Front {
     /// One sentence that says what to do: a port is taken or may not be used, or a listener would
     /// be reachable from other machines without a key.
     pub fn bind(config: HttpConfig) -> Result<Self, String> {
-        let api = listen(config.api, API_FLAG, &config)?;
-        let console = listen(config.console, CONSOLE_FLAG, &config)?;
-        let unnamed = |error: io::Error| format!("a listener has no address: {error}");
-        let addresses = Addresses {
-            api: api.local_addr().map_err(unnamed)?,
-            console: console.local_addr().map_err(unnamed)?,
-        };
-        let mut listeners = vec![(Side::Api, api), (Side::Console, console)];
+        let (api, console) = (config.api, config.console);
+        Self::bind_only(config, Some(api), Some(console))
+    }
+
+    /// Binds the listeners that have an address here, whatever the configuration has.
+    ///
+    /// # Errors
+    /// Those of [`Self::bind`].
+    pub fn bind_only(
+        config: HttpConfig,
+        api: Option<SocketAddr>,
+        console: Option<SocketAddr>,
+    ) -> Result<Self, String> {
+        let (mut listeners, mut addresses) = (Vec::new(), Addresses::NONE);
+        for (side, wanted, flag, bound) in [
+            (Side::Api, api, API_FLAG, &mut addresses.api),
+            (Side::Console, console, CONSOLE_FLAG, &mut addresses.console),
+        ] {
+            let Some(wanted) = wanted else { continue };
+            let listener = listen(wanted, flag, &config)?;
+            let at = listener.local_addr();
+            *bound = at.map_err(|error| format!("a listener has no address: {error}"))?;
+            listeners.push((side, listener));
+        }
         for (side, at) in [
             (Side::Api, addresses.api),
             (Side::Console, addresses.console),
         ] {
             listeners.extend(other_loopback(at).map(|other| (side, other)));
         }
-        Ok(Self::with(config, listeners, Some(addresses)))
+        let addresses = Some(addresses).filter(|it| *it != Addresses::NONE);
+        Ok(Self::with(config, listeners, addresses))
     }
 
     /// Opens no port: for a node that nobody sends requests to.
@@ -125,6 +146,8 @@ impl Front {
             logins: Mutex::default(),
             conversations,
             models: Mutex::default(),
+            models_changed: watch::Sender::new(()),
+            gate: watch::Sender::default(),
         }))
     }
 
@@ -240,6 +263,17 @@ impl Front {
         // Requests do not wait for the list while it is written. Only the gateway replaces it.
         let next = self.models().next(adverts, now);
         *self.0.models.locked() = Arc::new(next);
+        self.0.models_changed.send_replace(());
+    }
+
+    /// Changes whenever the list of models may have.
+    #[must_use]
+    pub fn model_changes(&self) -> watch::Receiver<()> {
+        self.0.models_changed.subscribe()
+    }
+
+    pub(crate) fn gate(&self) -> &watch::Sender<Weak<Gate>> {
+        &self.0.gate
     }
 }
 

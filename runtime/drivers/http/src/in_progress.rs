@@ -192,6 +192,8 @@ impl Gate {
                 self.tell_models();
             }
             Command::Answer { query, answer } => self.answer(query, *answer),
+            // The driver has their tasks.
+            Command::Chat(..) | Command::CancelChat(..) => {}
         }
     }
 

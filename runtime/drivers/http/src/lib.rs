@@ -10,6 +10,7 @@
 //! incarnation of [`HttpGateway`] accepts from the same sockets. What a client sees is in
 //! [`HttpConfig`] and, for `GET /api/status`, in [`status_json`].
 
+mod actor_chats;
 mod api;
 mod ask;
 mod body;
@@ -26,6 +27,7 @@ mod guard;
 mod in_progress;
 mod library;
 mod links;
+mod local;
 mod management;
 mod metrics;
 mod models;
@@ -50,6 +52,7 @@ pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits, Readine
 pub use conversations::{Conversations, Whose};
 pub use downloads::progress_json;
 pub use front::{Addresses, Front};
+pub use local::{ChatStream, Delta, Done};
 pub use management::{Links, NoAnswer, NodeAccess, links_of};
 pub use records::{
     decision_name, edit_records, meant_network, mode_name, permission_json, permissions_json,

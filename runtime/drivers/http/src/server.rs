@@ -1,7 +1,9 @@
 //! The driver: it runs a server on each listener, and passes on the events of requests.
 
+use crate::actor_chats::ActorChats;
 use crate::front::{Front, Side};
 use crate::in_progress::{Event, Gate};
+use crate::local::Published;
 use crate::socket::{Socket, gone, linger};
 use crate::{api, links};
 use axum::{Extension, Router};
@@ -11,6 +13,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use kernel::{Exit, Failure, ReturnReason, Signal, StepInput};
 use messages::ports::control::Answer;
+use messages::ports::gateway::Command;
 use messages::{Address, Message, request_proxy};
 use messages::{downloader, library};
 use platform::connection::Connection;
@@ -32,6 +35,8 @@ pub struct HttpGateway {
     /// so that a client that reconnects at once reaches the next incarnation.
     servers: JoinSet<()>,
     stopping: watch::Sender<bool>,
+    chats: ActorChats,
+    published: Option<Published>,
 }
 
 impl HttpGateway {
@@ -42,10 +47,13 @@ impl HttpGateway {
             gate: Arc::new(Gate::new(front, port)),
             stopping: watch::Sender::new(false),
             servers: JoinSet::new(),
+            chats: ActorChats::default(),
+            published: None,
         }
     }
 
     fn open(&mut self) -> Result<(), Failure> {
+        self.published = Some(Published::new(&self.gate));
         for (side, listener) in self.gate.front.listeners().map_err(Failure)? {
             let listener = TcpListener::from_std(listener)
                 .map_err(|error| Failure(format!("a listener cannot be used: {error}")))?;
@@ -92,6 +100,10 @@ impl HttpGateway {
                 who: Address::Lender,
                 ..
             } => self.gate.on_lender_down(),
+            Signal::Down {
+                who: Address::App(actor),
+                ..
+            } => self.chats.cancel(actor, None),
             Signal::Returned { message, why } if message.to() == Address::Lender => {
                 let is_busy = why == ReturnReason::Busy;
                 self.gate.tabs.on_returned((*message).try_into()?, is_busy);
@@ -117,6 +129,12 @@ impl HttpGateway {
 impl Driver for HttpGateway {
     fn on_input(&mut self, input: StepInput) -> Result<(), Failure> {
         match input {
+            StepInput::Message(Message::Gateway(Command::Chat(actor, id, chat))) => {
+                self.chats.begin(&self.gate, actor, id, chat);
+            }
+            StepInput::Message(Message::Gateway(Command::CancelChat(actor, id))) => {
+                self.chats.cancel(actor, Some(id));
+            }
             StepInput::Message(Message::Gateway(command)) => self.gate.command(command),
             StepInput::Message(other) => {
                 tracing::warn!(to = %other.to(), "a message for another actor was dropped");

@@ -142,7 +142,7 @@ fn reasons(counts: &Counts) -> [(u64, &'static str); REASONS] {
         (counts.tags.get(), "for a network that is not here"),
         (counts.early_streams.get(), "with too many streams"),
         (counts.unauthenticated.get(), "without a member"),
-        (counts.jobs.get(), "for jobs of no member"),
+        (counts.jobs.get(), "for jobs or actors of no member"),
         (
             counts.unread_jobs.get(),
             "for jobs that did not arrive whole",

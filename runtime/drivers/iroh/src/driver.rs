@@ -6,6 +6,7 @@ use host::{Driver, Port};
 use iroh::Endpoint;
 use kernel::{Failure, ReturnReason, Signal, StepInput};
 use messages::peer_session::{self, LinkLoss};
+use messages::ports::actor_stream;
 use messages::ports::stage_link::Link;
 use messages::ports::transport::Command;
 use messages::{LinkId, Message, NetworkId, roster};
@@ -54,6 +55,8 @@ impl IrohTransport {
             self.shared.close(*link, *network, why);
         } else if let Some(link) = Link::of(message) {
             self.shared.lose_stage(link, crate::stages::ENDED);
+        } else if let Some(stream) = actor_stream::Stream::of(message) {
+            self.shared.lose_actors(stream);
         }
     }
 }
@@ -144,6 +147,8 @@ impl Shared {
             } => self.spawn(Arc::clone(self).fetch(query, peer, question)),
             Command::Download(question) => self.spawn(Arc::clone(self).download(question)),
             Command::Stage(command) => self.stage_command(command),
+            Command::Actors(stream, command) => self.actor_command(stream, command),
+            Command::ResetActors => self.reset_actors(),
             Command::Answer { ask, response } => self.consoles.answer(ask, response),
             Command::Revoked { network, records } => self.relays.revoked(network, &records),
             Command::Dial {

@@ -53,6 +53,7 @@
 //! Links and streams of an earlier incarnation are closed. A `Send` on such a link is answered with
 //! `LinkDown`, because [`SavedState`] remembers its peer. The port number stays the same.
 
+mod actors;
 mod admin;
 mod admission;
 mod arrival;

@@ -37,7 +37,7 @@ const UNPROVED_PER_ADDRESS_MAX: usize = 4;
 pub(crate) const EARLY_STREAMS_MAX: u32 = 8;
 /// Streams that an unauthenticated peer may hold open at once.
 pub(crate) const UNAUTHENTICATED_STREAMS: u32 = 4;
-/// Streams of sessions, in addition to those of jobs: two per session if both sides opened one.
+/// Streams besides those of jobs: for each session two for control, and one for actors.
 const SESSION_STREAMS: u32 = 16;
 /// The incomplete large frames of job streams that a link's readers hold, in KiB: nine of the
 /// largest jobs. A peer that begins more of them and does not end them blocks only itself.

@@ -82,6 +82,7 @@ impl Shared {
         match preface.purpose {
             Purpose::Control => self.control_opened(link, network, send, recv),
             Purpose::Job => self.take_job(link, network, send, recv).await,
+            Purpose::Actors => self.actors_opened(link, network, send, recv),
             Purpose::Gossip => reset(&mut send, &mut recv, code::BAD),
         }
     }

@@ -31,6 +31,7 @@ pub(crate) struct Shared {
     pub(crate) consoles: Consoles,
     pub(crate) files: Files,
     pub(crate) stages: crate::stages::Stages,
+    pub(crate) actor_streams: crate::actors::ActorStreams,
     /// The budget of all peers' jobs for their files, in KiB.
     pub(crate) media: Arc<tokio::sync::Semaphore>,
     /// Whether the owner lends nothing, as the lender has last announced.
@@ -56,6 +57,7 @@ impl Shared {
             consoles: Consoles::default(),
             files: Files::default(),
             stages: crate::stages::Stages::default(),
+            actor_streams: crate::actors::ActorStreams::default(),
             media,
             is_held: false.into(),
             links,

@@ -23,8 +23,6 @@ pub const SCHEMA: u32 = 1;
 pub(crate) const KIND: &[u8] = b"mesh-node state";
 /// The memory for pages: it holds all pages of a small network, and the busy ones of a large one.
 pub(crate) const CACHE_BYTES: usize = 32 << 20;
-/// The largest name of a row in bytes, as the contract of the store defines it.
-pub(crate) const ROW_BYTES_MAX: usize = 64;
 
 pub(crate) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 pub(crate) const ITEMS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("items");
@@ -172,6 +170,7 @@ pub(crate) fn encode_key(key: &Key) -> Vec<u8> {
         Table::Settings => 7,
         Table::Choices => 8,
         Table::Changes => 9,
+        Table::Apps => 10,
     };
     let mut bytes = key.network.0.to_vec();
     bytes.push(table);
@@ -192,6 +191,7 @@ pub(crate) fn decode_key(bytes: &[u8]) -> Option<Key> {
         7 => Table::Settings,
         8 => Table::Choices,
         9 => Table::Changes,
+        10 => Table::Apps,
         _ => return None,
     };
     Some(Key {
@@ -218,6 +218,7 @@ pub(crate) fn is_sound(key: &Key, value: &[u8]) -> bool {
         Table::Stamps | Table::Choices => read::<Stamp>(value).is_some(),
         Table::Settings => read::<Setting>(value).is_some(),
         Table::Changes => read::<messages::steward::Change>(value).is_some(),
+        Table::Apps => key.of_app().is_some(),
     }
 }
 
@@ -236,7 +237,8 @@ pub(crate) fn replaces(key: &Key, here: &[u8], other: &[u8]) -> bool {
         | Table::Members
         | Table::Authors
         | Table::Settings
-        | Table::Changes => false,
+        | Table::Changes
+        | Table::Apps => false,
     }
 }
 

@@ -356,8 +356,13 @@ fn tables(database: &Database, asker: Asker) -> Vec<Table> {
 fn each_table_is_one_askers() {
     let network = NetworkId([1; 32]);
     for table in TABLES {
-        let askers = Asker::all(network);
-        let owners = askers.iter().filter(|asker| asker.owns(table)).count();
+        let (askers, row) = (Asker::all(network), Bytes::new());
+        let key = Key {
+            network,
+            table,
+            row,
+        };
+        let owners = askers.iter().filter(|asker| asker.owns(&key)).count();
         assert_eq!(owners, 1, "{table:?}");
     }
     for asker in Asker::all(network) {

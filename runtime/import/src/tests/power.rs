@@ -209,7 +209,7 @@ impl Disk for Power {
             self.now.insert(BEGUN.to_owned(), begun);
             self.durable.insert(BEGUN.to_owned(), begun);
         }
-        let of_it = |key: &Key| key.network == asker.network() && asker.owns(key.table);
+        let of_it = |key: &Key| key.network == asker.network() && asker.owns(key);
         let rows = self.rows.clone().into_iter();
         Ok(rows.filter(|(key, _)| of_it(key)).collect())
     }

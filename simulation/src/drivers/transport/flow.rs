@@ -262,6 +262,7 @@ impl Transport {
                 | Body::JobOpen { .. }
                 | Body::JobReply { .. }
                 | Body::JobEnd { .. }
+                | Body::Actors { .. }
         );
         let is_unread = on_stream && !ctx.network.faults.reads(packet.from, self.index);
         if !is_unread || self.link_of(packet.connection).is_none() {

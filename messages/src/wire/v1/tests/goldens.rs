@@ -108,13 +108,14 @@ fn prefaces_have_these_bytes() {
         (Purpose::Control, 1),
         (Purpose::Gossip, 2),
         (Purpose::Job, 3),
+        (Purpose::Actors, 4),
     ] {
         let preface = Preface { purpose, tag };
         let bytes = preface.encode();
         assert_eq!(bytes, [&[first][..], &tag].concat()[..]);
         assert_eq!(Preface::decode(&bytes), Ok(preface));
     }
-    for unknown in (0..=255).filter(|byte| !(1..=3).contains(byte)) {
+    for unknown in (0..=255).filter(|byte| !(1..=4).contains(byte)) {
         let mut bytes = [9; Preface::BYTES];
         bytes[0] = unknown;
         let kind = u16::from(unknown);

@@ -199,6 +199,34 @@ async fn a_members_garbage_costs_one_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_member_gets_an_actor_stream_and_its_garbage_ends_that_stream() {
+    use messages::exchange::Input as Exchange;
+    use messages::ports::actor_stream::Event;
+    let mut node = Node::start(2).await;
+    node.probe(Address::Exchange).await;
+    let (conn, mut control, mut answers, link) = unauthenticated(&mut node).await;
+    let (_send, mut recv) = stream(&conn, Purpose::Actors, NETWORK).await;
+    let refused = within_patience(recv.received_reset()).await;
+    assert_eq!(refused, Ok(Some(crate::shared::code::UNAUTHENTICATED)));
+    node.send(link, NETWORK, ControlFrame::Admit(()));
+    let both = hello(2).encoded_len() + ControlFrame::Admit(()).encoded_len();
+    answers.read_exact(&mut vec![0; both]).await.unwrap();
+    let (mut send, mut recv) = stream(&conn, Purpose::Actors, NETWORK).await;
+    send.write_all(&[0xff; 64]).await.unwrap();
+    let Exchange::Stream(accepted, Event::Accepted(_)) = node.exchange().await else {
+        panic!("the stream is not accepted")
+    };
+    node.tell(accepted.command(messages::ports::actor_stream::Command::Read));
+    assert!(within_patience(recv.read_to_end(10)).await.is_err());
+    assert_eq!(
+        node.exchange().await,
+        Exchange::Stream(accepted, Event::Closed)
+    );
+    say(&mut control, ControlFrame::Ping(2)).await;
+    assert_eq!(node.frame().await, ControlFrame::Ping(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn streams_in_one_direction_and_datagrams_are_off() {
     let node = Node::start(2).await;
     let (_endpoint, conn) = visit(&node).await;

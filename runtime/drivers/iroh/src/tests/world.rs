@@ -226,6 +226,14 @@ impl Node {
         .await
     }
 
+    pub(super) async fn exchange(&mut self) -> messages::exchange::Input {
+        self.expect("a message to the exchange", |event| match event {
+            Event::Message(Message::Exchange(input)) => Some(input.clone()),
+            _ => None,
+        })
+        .await
+    }
+
     /// A job that reaches the session, and its stream.
     pub(super) async fn inbound(&mut self) -> (StreamId, Box<Job>) {
         match self.session("a job").await {

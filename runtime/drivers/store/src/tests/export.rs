@@ -284,3 +284,34 @@ fn an_export_leaves_out_a_removal_that_is_not_finished() {
     assert!(database.row(&writes[0].0).unwrap().is_some());
     assert_eq!(database.state().unwrap().items, [stamp]);
 }
+
+#[test]
+fn an_export_restores_an_actor_only_where_it_has_never_written() {
+    use messages::ports::store::{Asker, app_key};
+    let [used, new] = ["used", "new"].map(|name| messages::ActorName::new(name).unwrap());
+    let put = |name, key| (app_key(name, key), Some(Bytes::from("value")));
+    let (_home, old) = opened("actors-old");
+    old.commit(&[
+        put(used, ""),
+        put(used, "deleted"),
+        put(new, ""),
+        put(new, "kept"),
+    ])
+    .unwrap();
+    let (_home, database) = opened("actors-new");
+    database.commit(&[put(used, "")]).unwrap();
+    database
+        .merge(&old.state().unwrap(), NodeId([1; 32]))
+        .unwrap();
+    let keys = |name| {
+        Vec::from_iter(
+            database
+                .load(Asker::App(name))
+                .unwrap()
+                .into_iter()
+                .map(|it| it.0),
+        )
+    };
+    assert_eq!(keys(used), [app_key(used, "")]);
+    assert_eq!(keys(new), [app_key(new, ""), app_key(new, "kept")]);
+}

@@ -1,0 +1,475 @@
+//! Exchange: carries the messages of application actors.
+//!
+//! # Role
+//! Knows which application actors run on this node and on each peer, and has one stream with each
+//! admitted peer that has any. It passes each message to a mailbox or a stream, or tells its sender
+//! why not. It reads no payload, sends nothing twice and judges no peer: sessions report who is
+//! admitted. A node without application actors has no exchange.
+//!
+//! # Inputs
+//! `exchange::Input`: messages from application actors, admissions from sessions, and the events of
+//! streams. `Down` of those actors and sessions.
+//!
+//! # Output
+//! Of two nodes, the one with the smaller id opens the stream. Each side sends its directory first.
+//! A peer is up from the arrival of its directory until the stream ends. The actors of that network
+//! are told of each change.
+//!
+//! | input              | no stream   | stream open | peer up            |
+//! |--------------------|-------------|-------------|--------------------|
+//! | message for it     | Unreachable | Unreachable | queued, or Busy    |
+//! | Accepted           | stream open | stream open | stream open        |
+//! | Directory          | -           | peer up     | peer up            |
+//! | Envelope           | -           | no stream   | delivered/rejected |
+//! | Closed             | -           | no stream   | no stream          |
+//! | session not active | forgotten   | forgotten   | forgotten          |
+//!
+//! # Invariants
+//! A tell or an ask from a peer reaches only an actor that is shared with the session's network.
+//! A reply or a notice reaches only an actor that has sent to its sender.
+//! Messages leave in the order in which they came, and none of an old stream follows one of a new
+//! stream. At most `WINDOW` batches of a stream are at the transport.
+//!
+//! # Failure
+//! None of its own. A stream that would have a gap is closed, and opened again after a back-off.
+//!
+//! # After restart
+//! Queued messages are lost, and actors treat every node as lost. They attach again, sessions
+//! report again, and the old streams are reset, so that peers learn of the loss too.
+
+mod local;
+mod peer;
+
+#[cfg(test)]
+mod tests;
+
+use kernel::{Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View};
+use local::Local;
+use messages::app::{self, NodeActors};
+use messages::exchange::{Admitted, Input, Seed};
+use messages::ports::actor_stream::{CONFIRMED, Command, Event, Stream, WINDOW};
+use messages::ports::transport;
+use messages::wire::latest::actors::{ActorFrame, Body, Envelope, Rejection};
+use messages::{ActorName, Address, Message, Micros, Mono, Name, NetworkId, NodeId, Now, Token};
+use peer::Peer;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The wait before an actor or the transport is told again, if its mailbox was full.
+const TELL_AGAIN: Micros = Micros::from_millis(100);
+
+/// Messages of one step that go to mailboxes: twice what one holds. Each that finds no room comes
+/// back as a signal, and more of those would fill the exchange's own mailbox.
+const LOCAL_BURST_MAX: usize = 8_192;
+
+type Session = (NetworkId, NodeId);
+
+/// Carries the messages of application actors.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Exchange {
+    me: NodeId,
+    /// The first id of this incarnation, and the last one that it has given a stream.
+    ids: (Token, Token),
+    local: Local,
+    peers: BTreeMap<Session, Peer>,
+    /// When to open a stream again. An entry is void if the peer has one by then.
+    reopen: BTreeMap<Session, Mono>,
+    /// Actors that have missed a report on a node, and when they get it.
+    untold: (BTreeSet<(ActorName, NodeId)>, Option<Mono>),
+    /// When to reset all streams: the transport had no room for the end of one.
+    reset_at: Option<Mono>,
+    /// Peers whose queues have changed in this step.
+    touched: Vec<Session>,
+    passed: u64,
+    rejected: u64,
+}
+
+impl Exchange {
+    /// An exchange for these actors.
+    #[must_use]
+    pub fn new(seed: Seed) -> Self {
+        Self {
+            me: seed.me,
+            ids: (Token(0), Token(0)),
+            local: Local::new(seed.actors),
+            peers: BTreeMap::new(),
+            reopen: BTreeMap::new(),
+            untold: Default::default(),
+            reset_at: None,
+            touched: Vec::new(),
+            passed: 0,
+            rejected: 0,
+        }
+    }
+
+    fn on_attach(&mut self, name: ActorName, incarnation: u64, out: &mut Outbox) {
+        let Some(network) = self.local.network_of(name) else {
+            return;
+        };
+        out.watch(Address::App(name));
+        if self.local.attach(name, incarnation) {
+            self.announce(name, out);
+        }
+        let up =
+            (self.peers.iter()).filter(|((of, _), it)| *of == network && it.actors().is_some());
+        for node in up.map(|((_, node), _)| *node).chain([self.me]) {
+            self.report(name, node, out);
+        }
+        out.tell(Message::App(name, app::Input::Attached(incarnation)));
+    }
+
+    /// Tells this node's actors, and the peers that may know, that an actor has come or gone.
+    fn announce(&mut self, name: ActorName, out: &mut Outbox) {
+        for actor in self.local.names() {
+            self.report(actor, self.me, out);
+        }
+        let Some(network) = self.local.shared_with(name) else {
+            return;
+        };
+        for (session, peer) in self.peers.iter_mut().filter(|((of, _), _)| *of == network) {
+            peer.push_directory(self.local.directory(Some(network)));
+            self.touched.push(*session);
+        }
+    }
+
+    /// Tells an actor what it can reach on a node.
+    fn report(&self, name: ActorName, node: NodeId, out: &mut Outbox) {
+        let actors = if node == self.me {
+            let (epoch, actors) = (self.ids.0, self.local.directory(None));
+            Some(NodeActors { epoch, actors })
+        } else {
+            let network = self.local.network_of(name);
+            network.and_then(|network| self.peers.get(&(network, node))?.actors().cloned())
+        };
+        out.tell(Message::App(name, app::Input::Node(node, actors)));
+    }
+
+    fn report_to_all(&self, (network, node): Session, out: &mut Outbox) {
+        let is_in_it = |name: &ActorName| self.local.network_of(*name) == Some(network);
+        for name in self.local.names().filter(is_in_it) {
+            self.report(name, node, out);
+        }
+    }
+
+    /// Passes on a message of one of this node's actors.
+    fn send(&mut self, node: NodeId, envelope: Envelope, out: &mut Outbox) {
+        let Some(network) = self.local.network_of(envelope.from) else {
+            return;
+        };
+        if node == self.me {
+            let person = self.local.person_of(envelope.from);
+            return match self.local.network_of(envelope.to) {
+                Some(_) => self.deliver(node, person, envelope, out),
+                None => self.reject_own(node, &envelope, Rejection::NoActor, out),
+            };
+        }
+        let Some(peer) = self.peers.get_mut(&(network, node)) else {
+            return self.reject_own(node, &envelope, Rejection::Unreachable, out);
+        };
+        match peer.push(envelope) {
+            Ok(()) => self.passed += 1,
+            Err((envelope, why)) => self.reject_own(node, &envelope, why, out),
+        }
+        if self.touched.last() != Some(&(network, node)) {
+            self.touched.push((network, node));
+        }
+    }
+
+    fn deliver(&mut self, node: NodeId, person: Name, envelope: Envelope, out: &mut Outbox) {
+        self.passed += 1;
+        let to = envelope.to;
+        let input = app::Input::Deliver {
+            node,
+            person,
+            envelope,
+        };
+        out.tell(Message::App(to, input));
+    }
+
+    /// Tells one of this node's actors that its message for `node` goes no further.
+    fn reject_own(&mut self, node: NodeId, message: &Envelope, why: Rejection, out: &mut Outbox) {
+        self.rejected += 1;
+        if let Some(notice) = message.rejected(why) {
+            self.deliver(node, Name::default(), notice, out);
+        }
+    }
+
+    /// Tells a peer's actor that its message is not handled.
+    fn reject_peers(&mut self, session: Session, message: &Envelope, why: Rejection) {
+        self.rejected += 1;
+        if let Some((peer, notice)) = self.peers.get_mut(&session).zip(message.rejected(why)) {
+            // Without a stream the sender learns that this node is lost.
+            let _ = peer.push(notice);
+            if self.touched.last() != Some(&session) {
+                self.touched.push(session);
+            }
+        }
+    }
+
+    fn on_session(&mut self, session: Session, admitted: Option<Admitted>, out: &mut Outbox) {
+        if self.peers.get(&session).map(|it| &it.admitted) == admitted.as_ref() {
+            return;
+        }
+        self.close(session, out);
+        self.peers.remove(&session);
+        self.reopen.remove(&session);
+        if let Some(admitted) = admitted {
+            out.watch(Address::Session(session.0, session.1));
+            self.peers.insert(session, Peer::new(admitted));
+            self.open(session, out);
+        }
+    }
+
+    fn open(&mut self, session @ (network, peer): Session, out: &mut Outbox) {
+        let found = self.peers.get(&session);
+        let Some(found) = found.filter(|it| self.me < peer && it.stream().is_none()) else {
+            return;
+        };
+        self.ids.1.0 += 1;
+        let id = self.ids.1;
+        out.tell(Stream { network, peer, id }.command(Command::Open(found.admitted.link)));
+        self.begin(session, id);
+    }
+
+    fn begin(&mut self, session: Session, id: Token) {
+        if let Some(peer) = self.peers.get_mut(&session) {
+            peer.begin(id);
+            peer.push_directory(self.local.directory(Some(session.0)));
+            self.touched.push(session);
+        }
+    }
+
+    /// Ends the stream with a peer, if there is one.
+    fn close(&mut self, session @ (network, peer): Session, out: &mut Outbox) {
+        let Some(found) = self.peers.get_mut(&session) else {
+            return;
+        };
+        let was_up = found.actors().is_some();
+        if let Some(id) = found.end() {
+            out.tell(Stream { network, peer, id }.command(Command::Close));
+        }
+        if was_up {
+            self.report_to_all(session, out);
+        }
+    }
+
+    /// Ends a stream that has failed, and plans the next one.
+    fn lose(&mut self, now: Mono, session: Session, out: &mut Outbox) {
+        self.close(session, out);
+        if let Some(peer) = self.peers.get_mut(&session) {
+            self.reopen.insert(session, now + peer.back_off());
+        }
+    }
+
+    fn is_current(&self, stream: Stream) -> bool {
+        let peer = self.peers.get(&(stream.network, stream.peer));
+        peer.is_some_and(|peer| peer.stream() == Some(stream.id))
+    }
+
+    fn on_stream(&mut self, now: Mono, stream: Stream, event: Event, out: &mut Outbox) {
+        let session = (stream.network, stream.peer);
+        match event {
+            Event::Accepted(link) => {
+                // The peer's session may be active before this side's. It opens another stream.
+                if self
+                    .peers
+                    .get(&session)
+                    .is_none_or(|it| it.admitted.link != link)
+                {
+                    return out.tell(stream.command(Command::Close));
+                }
+                self.close(session, out);
+                self.begin(session, stream.id);
+                for _ in 0..WINDOW / CONFIRMED {
+                    out.tell(stream.command(Command::Read));
+                }
+            }
+            Event::Closed if !self.is_current(stream) => {}
+            _ if !self.is_current(stream) => out.tell(stream.command(Command::Close)),
+            Event::Closed => self.lose(now, session, out),
+            Event::Written => {
+                self.peers.entry(session).and_modify(Peer::on_written);
+                self.touched.push(session);
+            }
+            Event::Frames(frames) => {
+                if !frames.into_iter().all(|it| self.on_frame(session, it, out)) {
+                    self.lose(now, session, out);
+                } else if self.peers.get_mut(&session).is_some_and(Peer::on_batch) {
+                    out.tell(stream.command(Command::Read));
+                }
+            }
+        }
+    }
+
+    /// Returns false if the peer has broken the protocol.
+    fn on_frame(&mut self, session: Session, frame: ActorFrame, out: &mut Outbox) -> bool {
+        let Some(peer) = self.peers.get_mut(&session) else {
+            return false;
+        };
+        let envelope = match frame {
+            ActorFrame::Directory(actors) => {
+                if peer.on_directory(actors) {
+                    self.report_to_all(session, out);
+                }
+                return true;
+            }
+            ActorFrame::Envelope(_) if peer.actors().is_none() => return false,
+            ActorFrame::Envelope(envelope) => envelope,
+        };
+        let reaches = match envelope.body {
+            Body::Tell(_) | Body::Ask(..) => self.local.shared_with(envelope.to),
+            Body::Reply(..) | Body::Rejected(..) if peer.expects(&envelope) => Some(session.0),
+            // It answers nothing, or comes from an actor whose end was reported.
+            Body::Reply(..) | Body::Rejected(..) => return true,
+        };
+        if reaches == Some(session.0) {
+            let person = peer.admitted.person.clone();
+            self.deliver(session.1, person, envelope, out);
+        } else {
+            self.reject_peers(session, &envelope, Rejection::NoActor);
+        }
+        true
+    }
+
+    fn on_returned(&mut self, now: Mono, message: Message, why: ReturnReason, out: &mut Outbox) {
+        if let Message::Transport(command) = message {
+            if let transport::Command::Actors(stream, _) = command
+                && self.is_current(stream)
+            {
+                self.lose(now, (stream.network, stream.peer), out);
+            } else if why.is_full() {
+                self.reset_at.get_or_insert(now + TELL_AGAIN);
+            }
+        } else if let Message::App(name, app::Input::Node(node, _)) = message {
+            if why.is_full() {
+                self.untold.0.insert((name, node));
+                self.untold.1.get_or_insert(now + TELL_AGAIN);
+            }
+        } else if let Message::App(name, app::Input::Deliver { node, envelope, .. }) = message {
+            let why = match why.is_full() && self.local.is_up(name) {
+                true => Rejection::MailboxFull,
+                false => Rejection::NoActor,
+            };
+            if node == self.me {
+                self.reject_own(node, &envelope, why, out);
+            } else if let Some(network) = self.local.network_of(name) {
+                self.reject_peers((network, node), &envelope, why);
+            }
+        }
+    }
+
+    fn on_down(&mut self, who: Address, why: &Exit, out: &mut Outbox) {
+        if let Address::Session(network, peer) = who {
+            self.on_session((network, peer), None, out);
+        } else if let Address::App(name) = who
+            && self.local.on_down(name, why)
+        {
+            self.announce(name, out);
+        }
+    }
+
+    /// Gives the transport what the windows of the changed streams allow.
+    fn flush(&mut self, now: Mono, out: &mut Outbox) {
+        while let Some(session @ (network, peer)) = self.touched.pop() {
+            let Some(found) = self.peers.get_mut(&session) else {
+                continue;
+            };
+            while let Some((id, batch)) = found.next_batch() {
+                out.tell(Stream { network, peer, id }.command(Command::Write(batch)));
+            }
+            if found.is_overrun() {
+                self.lose(now, session, out);
+            }
+        }
+    }
+}
+
+impl Machine for Exchange {
+    type Input = Input;
+
+    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
+        match input {
+            Input::Attach { name, incarnation } => self.on_attach(name, incarnation, out),
+            Input::Send(all) => {
+                for (count, (node, envelope)) in all.into_iter().enumerate() {
+                    match count >= LOCAL_BURST_MAX && node == self.me {
+                        true => self.reject_own(node, &envelope, Rejection::Busy, out),
+                        false => self.send(node, envelope, out),
+                    }
+                }
+            }
+            Input::Session {
+                network,
+                peer,
+                admitted,
+            } => self.on_session((network, peer), admitted, out),
+            Input::Stream(stream, event) => self.on_stream(now.mono, stream, event, out),
+        }
+        self.flush(now.mono, out);
+        Ok(())
+    }
+
+    fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
+        match signal {
+            Signal::Started(incarnation) => {
+                // The transport numbers its ids in the same way, by an incarnation of its own.
+                let first = Token(incarnation.n << 32);
+                self.ids = (first, first);
+                out.tell(Message::Transport(transport::Command::ResetActors));
+                for name in self.local.names() {
+                    out.watch(Address::App(name));
+                }
+            }
+            Signal::Down { who, why, .. } => self.on_down(who, &why, out),
+            Signal::Returned { message, why } => self.on_returned(now.mono, *message, why, out),
+        }
+        self.flush(now.mono, out);
+        Ok(())
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        Deadline::earliest([
+            Deadline::at(self.reopen.values().min().copied(), "open a stream again"),
+            Deadline::at(self.reset_at, "reset the streams"),
+            Deadline::at(self.untold.1, "tell an actor of a node again"),
+        ])
+    }
+
+    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        if self.reset_at.take_if(|at| *at <= now.mono).is_some() {
+            out.tell(Message::Transport(transport::Command::ResetActors));
+        }
+        let due = self.reopen.extract_if(.., |_, at| *at <= now.mono);
+        for (session, _) in Vec::from_iter(due) {
+            self.open(session, out);
+        }
+        if self.untold.1.is_some_and(|at| at <= now.mono) {
+            for (name, node) in std::mem::take(&mut self.untold).0 {
+                self.report(name, node, out);
+            }
+        }
+        self.flush(now.mono, out);
+        Ok(())
+    }
+
+    fn view(&self) -> View {
+        let up = self.peers.values().filter(|it| it.actors().is_some());
+        let queued: usize = self.peers.values().map(Peer::queued_bytes).sum();
+        View {
+            phase: "running",
+            facts: vec![
+                ("peers", self.peers.len().to_string()),
+                ("peers up", up.count().to_string()),
+                ("bytes queued", queued.to_string()),
+                ("passed on", self.passed.to_string()),
+                ("rejected", self.rejected.to_string()),
+            ],
+        }
+    }
+
+    fn invariants(&self) {
+        assert!(self.touched.is_empty(), "a queue was not flushed");
+        assert!(self.reopen.len() <= self.peers.len(), "a stream for nobody");
+        self.peers.values().for_each(Peer::invariants);
+    }
+}

@@ -1,0 +1,87 @@
+//! The application actors of this node.
+
+use kernel::Exit;
+use messages::wire::latest::actors::Directory;
+use messages::{ActorName, Name, NetworkId, app};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Local(BTreeMap<ActorName, Entry>);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Entry {
+    seed: app::Seed,
+    /// True before its first start too: messages wait for that, so actors may start in any order.
+    is_up: bool,
+    /// How many of its incarnations have ended.
+    ends: u64,
+    attached: Option<u64>,
+}
+
+impl Local {
+    pub(crate) fn new(seeds: Vec<app::Seed>) -> Self {
+        let entry = |seed| Entry {
+            seed,
+            is_up: true,
+            ends: 0,
+            attached: None,
+        };
+        Self(seeds.into_iter().map(|it| (it.name, entry(it))).collect())
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = ActorName> {
+        self.0.keys().copied()
+    }
+
+    pub(crate) fn network_of(&self, name: ActorName) -> Option<NetworkId> {
+        self.0.get(&name).map(|it| it.seed.network)
+    }
+
+    pub(crate) fn person_of(&self, name: ActorName) -> Name {
+        let person = self.0.get(&name).map(|it| it.seed.person.clone());
+        person.unwrap_or_default()
+    }
+
+    /// The network whose members may send to an actor.
+    pub(crate) fn shared_with(&self, name: ActorName) -> Option<NetworkId> {
+        let seed = &self.0.get(&name)?.seed;
+        seed.is_shared.then_some(seed.network)
+    }
+
+    pub(crate) fn is_up(&self, name: ActorName) -> bool {
+        self.0.get(&name).is_some_and(|it| it.is_up)
+    }
+
+    /// The running actors that a network may know of, or else all of them.
+    pub(crate) fn directory(&self, network: Option<NetworkId>) -> Directory {
+        let is_shown = |name| network.is_none() || self.shared_with(name) == network;
+        let shown = self
+            .0
+            .iter()
+            .filter(|(name, it)| it.is_up && is_shown(**name));
+        Directory::truncated(shown.map(|(name, it)| (*name, it.ends)))
+    }
+
+    /// Returns whether the directory has changed.
+    pub(crate) fn attach(&mut self, name: ActorName, incarnation: u64) -> bool {
+        let Some(entry) = self.0.get_mut(&name) else {
+            return false;
+        };
+        // An incarnation that ends before it is watched has no `Down`.
+        let has_replaced =
+            (entry.attached.replace(incarnation)).is_some_and(|it| it != incarnation);
+        entry.ends += u64::from(has_replaced);
+        !std::mem::replace(&mut entry.is_up, true) || has_replaced
+    }
+
+    /// Returns whether the directory has changed.
+    pub(crate) fn on_down(&mut self, name: ActorName, why: &Exit) -> bool {
+        let has_started = |it: &&mut Entry| *why != Exit::NoActor || it.attached.is_some();
+        let Some(entry) = self.0.get_mut(&name).filter(has_started) else {
+            return false;
+        };
+        (entry.attached, entry.ends) = (None, entry.ends + 1);
+        std::mem::replace(&mut entry.is_up, false)
+    }
+}

@@ -1,0 +1,202 @@
+//! One admitted peer: its stream, its actors, and what waits to be sent to it.
+
+use messages::app::NodeActors;
+use messages::exchange::Admitted;
+use messages::ports::actor_stream::{BATCH_BYTES, CONFIRMED, WINDOW};
+use messages::wire::latest::actors::{ActorFrame, Body, Directory, Envelope, Rejection};
+use messages::{ActorName, Micros, Token};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// Bytes of one actor that may wait for one peer: eight of the largest messages. Each actor has its
+/// own limit, so that a flood gets no other actor's messages rejected.
+pub(crate) const QUEUED_BYTES_MAX: usize = 2 << 20;
+/// Notices and directories that may wait. A peer that causes more and reads none loses its stream.
+pub(crate) const NOTICES_MAX: usize = 32_768;
+/// The first stream may come before the peer's session is active, which takes a round trip at most.
+const FIRST_RETRY: Micros = Micros::from_millis(10);
+const LAST_RETRY: Micros = Micros::from_secs(2);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Peer {
+    pub(crate) admitted: Admitted,
+    open: Option<Open>,
+    /// Streams in a row that have ended before the peer was up.
+    failures: u32,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Open {
+    id: Token,
+    actors: Option<NodeActors>,
+    queue: VecDeque<ActorFrame>,
+    bytes: BTreeMap<ActorName, usize>,
+    notices: usize,
+    /// The peer's actors that were sent a tell or an ask, each with the actor that sent it.
+    addressed: BTreeSet<(ActorName, ActorName)>,
+    /// Batches that the transport has not confirmed.
+    unwritten: usize,
+    /// Batches of the peer that this side has not confirmed.
+    unread: usize,
+}
+
+/// The actor whose limit a frame counts against, and its bytes. Other frames are notices.
+fn charge(frame: &ActorFrame) -> Option<(ActorName, usize)> {
+    match frame {
+        ActorFrame::Envelope(it) if !matches!(it.body, Body::Rejected(..)) => {
+            Some((it.from, it.weight()))
+        }
+        ActorFrame::Envelope(_) | ActorFrame::Directory(_) => None,
+    }
+}
+
+impl Peer {
+    pub(crate) const fn new(admitted: Admitted) -> Self {
+        Self {
+            admitted,
+            open: None,
+            failures: 0,
+        }
+    }
+
+    pub(crate) fn stream(&self) -> Option<Token> {
+        self.open.as_ref().map(|it| it.id)
+    }
+
+    /// Nothing unless the peer is up.
+    pub(crate) fn actors(&self) -> Option<&NodeActors> {
+        self.open.as_ref()?.actors.as_ref()
+    }
+
+    pub(crate) fn begin(&mut self, id: Token) {
+        self.open = Some(Open {
+            id,
+            actors: None,
+            queue: VecDeque::new(),
+            bytes: BTreeMap::new(),
+            notices: 0,
+            addressed: BTreeSet::new(),
+            unwritten: 0,
+            unread: 0,
+        });
+    }
+
+    /// Forgets the stream and its queue.
+    pub(crate) fn end(&mut self) -> Option<Token> {
+        self.open.take().map(|it| it.id)
+    }
+
+    /// Counts a failure, and returns the wait before the next stream.
+    pub(crate) fn back_off(&mut self) -> Micros {
+        self.failures = self.failures.saturating_add(1);
+        FIRST_RETRY.doubled(self.failures, LAST_RETRY)
+    }
+
+    /// Returns whether it differs from the last one.
+    pub(crate) fn on_directory(&mut self, actors: Directory) -> bool {
+        let Some(open) = &mut self.open else {
+            return false;
+        };
+        self.failures = 0;
+        (open.addressed).retain(|(theirs, _)| actors.iter().any(|(name, _)| name == theirs));
+        let epoch = open.id;
+        let before = open.actors.replace(NodeActors { epoch, actors });
+        before != open.actors
+    }
+
+    pub(crate) fn push_directory(&mut self, actors: Directory) {
+        if let Some(open) = &mut self.open {
+            open.notices += 1;
+            open.queue.push_back(ActorFrame::Directory(actors));
+        }
+    }
+
+    /// Queues a message, or gives it back with the reason.
+    pub(crate) fn push(&mut self, envelope: Envelope) -> Result<(), (Envelope, Rejection)> {
+        let Some(open) = self.open.as_mut().filter(|it| it.actors.is_some()) else {
+            return Err((envelope, Rejection::Unreachable));
+        };
+        if let Body::Rejected(..) = envelope.body {
+            // One notice stands for a run of tells that were rejected alike.
+            if matches!(open.queue.back(), Some(ActorFrame::Envelope(last)) if *last == envelope) {
+                return Ok(());
+            }
+            open.notices += 1;
+        } else {
+            let bytes = open.bytes.entry(envelope.from).or_default();
+            if *bytes + envelope.weight() > QUEUED_BYTES_MAX {
+                return Err((envelope, Rejection::Busy));
+            }
+            *bytes += envelope.weight();
+            if !matches!(envelope.body, Body::Reply(..)) {
+                open.addressed.insert((envelope.to, envelope.from));
+            }
+        }
+        open.queue.push_back(ActorFrame::Envelope(envelope));
+        Ok(())
+    }
+
+    /// Whether a reply or a notice of the peer can be about something that was sent to it.
+    pub(crate) fn expects(&self, answer: &Envelope) -> bool {
+        (self.open.as_ref()).is_some_and(|it| it.addressed.contains(&(answer.from, answer.to)))
+    }
+
+    /// The next batch for the transport, if the window has room.
+    pub(crate) fn next_batch(&mut self) -> Option<(Token, Vec<ActorFrame>)> {
+        let open = self.open.as_mut();
+        let open = open.filter(|it| it.unwritten < WINDOW && !it.queue.is_empty())?;
+        let (mut batch, mut size) = (Vec::new(), 0);
+        while let Some(frame) = open.queue.pop_front_if(|_| size < BATCH_BYTES) {
+            if let Some((from, bytes)) = charge(&frame) {
+                open.bytes.entry(from).and_modify(|queued| *queued -= bytes);
+                size += bytes;
+            } else {
+                open.notices -= 1;
+                size += BATCH_BYTES / 256;
+            }
+            batch.push(frame);
+        }
+        open.unwritten += 1;
+        Some((open.id, batch))
+    }
+
+    pub(crate) fn on_written(&mut self) {
+        if let Some(open) = &mut self.open {
+            open.unwritten = open.unwritten.saturating_sub(CONFIRMED);
+        }
+    }
+
+    /// Counts a batch of the peer. Returns whether a confirmation is due.
+    pub(crate) fn on_batch(&mut self) -> bool {
+        self.open.as_mut().is_some_and(|open| {
+            open.unread = (open.unread + 1) % CONFIRMED;
+            open.unread == 0
+        })
+    }
+
+    pub(crate) fn is_overrun(&self) -> bool {
+        (self.open.as_ref()).is_some_and(|it| it.notices > NOTICES_MAX)
+    }
+
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.open.iter().flat_map(|it| it.bytes.values()).sum()
+    }
+
+    pub(crate) fn invariants(&self) {
+        let Some(open) = &self.open else { return };
+        assert!(
+            open.unwritten <= WINDOW && !self.is_overrun(),
+            "a limit is exceeded"
+        );
+        assert!(
+            open.queue.is_empty() || open.unwritten == WINDOW,
+            "a batch waits in vain"
+        );
+        let is_counted = open.notices + self.queued_bytes() > 0;
+        assert_eq!(
+            is_counted,
+            !open.queue.is_empty(),
+            "the queue is miscounted"
+        );
+    }
+}

@@ -1,0 +1,367 @@
+//! All that an actor can do in a step.
+
+use crate::nodes::{Change, Nodes};
+use crate::payload::{decode, encode};
+use crate::storage::Storage;
+use crate::{Actor, ActorId, ActorRef, Data, Error, Event, Name, Sender};
+use kernel::{Deadline, Entropy};
+use messages::ports::gateway;
+use messages::wire::latest::actors::{Body, Envelope, Payload};
+use messages::{ActorName, Chat, Micros, Mono, NodeId, Now, app};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::time::Duration;
+
+/// Open asks, timers and chats together. As many messages fit the actor's mailbox.
+const OPEN_MAX: usize = 4_096;
+/// Open chats: a request for each slot of a large GPU. Each costs the node an actor.
+const CHATS_MAX: usize = 64;
+/// Watched actors and groups.
+const WATCHES_MAX: usize = 4_096;
+/// Saved values have no version but their type's fingerprint.
+const SAVED: u32 = 0;
+
+/// An actor's way to other actors, models, timers and its disk. What it does here takes effect when
+/// the step has succeeded, and after what it has saved is durable.
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "")]
+pub struct Context<A: Actor> {
+    pub(crate) seed: app::Seed,
+    pub(crate) now: Now,
+    entropy: Entropy,
+    /// The last id. They begin at random, so a reply to an earlier incarnation matches nothing.
+    last_id: u64,
+    pub(crate) nodes: Nodes,
+    pub(crate) storage: Storage,
+    open: BTreeMap<u64, Open<A::Tag>>,
+    /// The entries of `open`, by the time at which they end.
+    due: BTreeSet<(Mono, u64)>,
+    chats: usize,
+    watched: BTreeSet<ActorId>,
+    groups: BTreeSet<ActorName>,
+    /// The actors that were sent a tell since they came up.
+    told: BTreeSet<ActorId>,
+    /// Events that the actor has yet to get.
+    pub(crate) events: VecDeque<Event>,
+    pub(crate) outgoing: Vec<(NodeId, Envelope)>,
+    pub(crate) to_gateway: Vec<gateway::Command>,
+}
+
+/// A timer, an ask or a chat that has not ended.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Open<T> {
+    until: Mono,
+    pub(crate) kind: Kind,
+    pub(crate) tag: T,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Kind {
+    Timer,
+    Ask(ActorId),
+    /// An ask that is known to get no reply. It is due at once.
+    Failed(ActorId, Error),
+    Chat,
+    /// A chat that is known to get no answer. It is due at once.
+    Interrupted,
+}
+
+impl<A: Actor> Context<A> {
+    /// This node.
+    #[must_use]
+    pub const fn node(&self) -> NodeId {
+        self.seed.me
+    }
+
+    /// The time since the node started. It never goes back, and stands still during a step.
+    #[must_use]
+    pub const fn uptime(&self) -> Duration {
+        Duration::from_micros(self.now.mono.0)
+    }
+
+    /// The time since 1970 by this computer's clock, which may be wrong and may jump.
+    #[must_use]
+    pub const fn unix_time(&self) -> Duration {
+        Duration::from_micros(self.now.wall.0)
+    }
+
+    /// A random number. In the simulator it follows from the seed.
+    pub fn random(&mut self) -> u64 {
+        self.entropy.number()
+    }
+
+    /// Sends a message that expects no reply. The error is about the message itself. If it cannot
+    /// be delivered, [`Event::SendFailed`] follows.
+    pub fn tell<B: Actor>(&mut self, to: ActorRef<B>, message: &B::Message) -> Result<(), Error> {
+        let (to, payload) = (to.id(), encode(B::VERSION, message)?);
+        match self.nodes.check(to) {
+            Ok(()) => {
+                self.told.insert(to);
+                self.send(to, Body::Tell(payload));
+            }
+            Err(why) => self.notify(Event::SendFailed(to, why)),
+        }
+        Ok(())
+    }
+
+    /// Sends a message that expects a reply. Unless this returns an error, [`Actor::on_reply`] is
+    /// called once with the tag, within the timeout.
+    pub fn ask<B: Actor>(
+        &mut self,
+        to: ActorRef<B>,
+        message: &B::Message,
+        timeout: Duration,
+        tag: A::Tag,
+    ) -> Result<(), Error> {
+        let (to, payload) = (to.id(), encode(B::VERSION, message)?);
+        if let Err(why) = self.nodes.check(to) {
+            return self
+                .begin(Kind::Failed(to, why), Duration::ZERO, tag)
+                .map(drop);
+        }
+        let id = self.begin(Kind::Ask(to), timeout, tag)?;
+        self.send(to, Body::Ask(id, payload));
+        Ok(())
+    }
+
+    /// Replies to an ask. It does nothing for a tell. The asker gets only the first reply.
+    pub fn reply(&mut self, to: &Sender<A::Reply>, reply: &A::Reply) -> Result<(), Error> {
+        if let Some(id) = to.ask {
+            self.send(to.actor, Body::Reply(id, encode(A::VERSION, reply)?));
+        }
+        Ok(())
+    }
+
+    /// Asks a model, on whichever node serves it best. Unless this returns an error,
+    /// [`Actor::on_answer`] is called once with the tag, within the timeout.
+    pub fn chat(&mut self, chat: Chat, timeout: Duration, tag: A::Tag) -> Result<(), Error> {
+        if self.chats >= CHATS_MAX {
+            return Err(Error::TooMany);
+        }
+        let id = self.begin(Kind::Chat, timeout, tag)?;
+        self.chats += 1;
+        (self.to_gateway).push(gateway::Command::Chat(self.seed.name, id, chat.into()));
+        Ok(())
+    }
+
+    /// Has [`Actor::on_timer`] called with the tag after this time.
+    pub fn after(&mut self, time: Duration, tag: A::Tag) -> Result<(), Error> {
+        self.begin(Kind::Timer, time, tag).map(drop)
+    }
+
+    /// Asks for one [`Event::Down`], when the actor ends or its node is lost. It follows at once if
+    /// the actor cannot be reached.
+    pub fn watch<B>(&mut self, actor: ActorRef<B>) -> Result<(), Error> {
+        self.check_watches()?;
+        match self.nodes.check(actor.id()) {
+            Ok(()) => drop(self.watched.insert(actor.id())),
+            Err(why) => self.notify(Event::Down(actor.id(), why)),
+        }
+        Ok(())
+    }
+
+    /// Ends a watch.
+    pub fn unwatch<B>(&mut self, actor: ActorRef<B>) {
+        self.watched.remove(&actor.id());
+    }
+
+    /// The actors of this name that can be reached now, on this node too, in the order of their
+    /// nodes' ids.
+    #[must_use]
+    pub fn group<B>(&self, name: Name<B>) -> Vec<ActorRef<B>> {
+        let nodes = self.nodes.with(name.untyped());
+        nodes.map(|node| name.at(node)).collect()
+    }
+
+    /// Asks for [`Event::Up`] for each actor of the group, now and later, and for [`Event::Down`]
+    /// when one leaves it.
+    pub fn watch_group<B>(&mut self, name: Name<B>) -> Result<(), Error> {
+        self.check_watches()?;
+        if self.groups.insert(name.untyped()) {
+            let present = self.group(name).into_iter();
+            self.events.extend(present.map(|it| Event::Up(it.id())));
+        }
+        Ok(())
+    }
+
+    /// Saves a value under a key. All that one step saves and deletes becomes durable together.
+    pub fn save<T: Data>(&mut self, key: &str, value: &T) -> Result<(), Error> {
+        self.storage.put(key, encode(SAVED, value)?)
+    }
+
+    /// The value of a key. One that was saved as another type is [`Error::Incompatible`].
+    pub fn load<T: Data>(&self, key: &str) -> Result<Option<T>, Error> {
+        let value = self.storage.get(key);
+        value.map(|value| decode(SAVED, value)).transpose()
+    }
+
+    /// Deletes the value of a key, if there is one.
+    pub fn delete(&mut self, key: &str) {
+        self.storage.delete(key);
+    }
+
+    /// The keys that have a value, in order.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.storage.keys()
+    }
+}
+
+impl<A: Actor> Context<A> {
+    pub(crate) fn new(seed: app::Seed, mut entropy: Entropy) -> Self {
+        Self {
+            seed,
+            now: Now::default(),
+            last_id: entropy.number() >> 16,
+            entropy,
+            nodes: Nodes::default(),
+            storage: Storage::default(),
+            open: BTreeMap::new(),
+            due: BTreeSet::new(),
+            chats: 0,
+            watched: BTreeSet::new(),
+            groups: BTreeSet::new(),
+            told: BTreeSet::new(),
+            events: VecDeque::new(),
+            outgoing: Vec::new(),
+            to_gateway: Vec::new(),
+        }
+    }
+
+    pub(crate) const fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    pub(crate) fn send(&mut self, to: ActorId, body: Body) {
+        let (node, from, to) = (to.node, self.seed.name, to.name);
+        self.outgoing.push((node, Envelope { from, to, body }));
+    }
+
+    /// Queues an event, unless it would say nothing new.
+    pub(crate) fn notify(&mut self, event: Event) {
+        let is_queued = matches!(event, Event::SendFailed(..)) && self.events.contains(&event);
+        if !is_queued && self.events.back() != Some(&event) {
+            self.events.push_back(event);
+        }
+    }
+
+    /// Whether a notice about a tell to this actor can be true.
+    pub(crate) fn has_told(&self, actor: ActorId) -> bool {
+        self.told.contains(&actor)
+    }
+
+    fn check_watches(&self) -> Result<(), Error> {
+        let has_room = self.watched.len() + self.groups.len() < WATCHES_MAX;
+        has_room.then_some(()).ok_or(Error::TooMany)
+    }
+
+    fn begin(&mut self, kind: Kind, time: Duration, tag: A::Tag) -> Result<u64, Error> {
+        if self.open.len() >= OPEN_MAX {
+            return Err(Error::TooMany);
+        }
+        // Half of the range is 290,000 years, and leaves the hosts room for their own sums.
+        let time = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        let (id, until) = (
+            self.next_id(),
+            self.now.mono + Micros(time.min(u64::MAX / 2)),
+        );
+        self.open.insert(id, Open { until, kind, tag });
+        self.due.insert((until, id));
+        Ok(id)
+    }
+
+    /// Ends what has this id, if it is of this kind, and returns its tag.
+    pub(crate) fn end(&mut self, id: u64, kind: Kind) -> Option<A::Tag> {
+        self.open.get(&id).filter(|open| open.kind == kind)?;
+        let open = self.open.remove(&id)?;
+        self.due.remove(&(open.until, id));
+        self.chats -= usize::from(matches!(kind, Kind::Chat | Kind::Interrupted));
+        Some(open.tag)
+    }
+
+    /// Ends the first timer, ask or chat that is due.
+    pub(crate) fn take_due(&mut self) -> Option<(u64, Kind, A::Tag)> {
+        let (_, id) = *self.due.first().filter(|(at, _)| *at <= self.now.mono)?;
+        let kind = self.open.get(&id)?.kind;
+        Some((id, kind, self.end(id, kind)?))
+    }
+
+    /// Makes what has this id due at once, as another kind.
+    pub(crate) fn fail(&mut self, id: u64, from: Kind, to: Kind) {
+        if let Some(open) = self.open.get_mut(&id).filter(|open| open.kind == from) {
+            self.due.remove(&(open.until, id));
+            (open.until, open.kind) = (self.now.mono, to);
+            self.due.insert((open.until, id));
+        }
+    }
+
+    /// The same for all of one kind.
+    pub(crate) fn fail_all(&mut self, from: Kind, to: Kind) {
+        let such = self.open.iter().filter(|(_, open)| open.kind == from);
+        for id in Vec::from_iter(such.map(|(id, _)| *id)) {
+            self.fail(id, from, to);
+        }
+    }
+
+    pub(crate) fn apply(&mut self, changes: Vec<Change>) {
+        for change in changes {
+            match change {
+                Change::Up(id) if self.groups.contains(&id.name) => self.notify(Event::Up(id)),
+                Change::Up(_) => {}
+                Change::Down(id, why) => {
+                    self.fail_all(Kind::Ask(id), Kind::Failed(id, why));
+                    if self.told.remove(&id) {
+                        self.notify(Event::SendFailed(id, why));
+                    }
+                    if self.watched.remove(&id) || self.groups.contains(&id.name) {
+                        self.notify(Event::Down(id, why));
+                    }
+                }
+            }
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Deadline> {
+        Deadline::earliest([
+            Deadline::at(self.events.front().map(|_| self.now.mono), "an event"),
+            Deadline::at(self.due.first().map(|(at, _)| *at), "a timer or a timeout"),
+        ])
+    }
+
+    pub(crate) fn open_count(&self) -> usize {
+        self.open.len()
+    }
+
+    pub(crate) fn invariants(&self) {
+        assert_eq!(self.open.len(), self.due.len(), "something never ends");
+        assert!(self.open.len() <= OPEN_MAX && self.chats <= CHATS_MAX);
+        assert!(self.outgoing.is_empty() && self.to_gateway.is_empty());
+    }
+}
+
+impl<A: Actor> fmt::Debug for Context<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Context({})", self.seed.name)
+    }
+}
+
+/// How an ask has ended.
+#[derive(Clone, Debug)]
+pub struct Reply {
+    pub(crate) from: ActorId,
+    pub(crate) result: Result<Payload, Error>,
+}
+
+impl Reply {
+    /// The actor that was asked.
+    #[must_use]
+    pub const fn from(&self) -> ActorId {
+        self.from
+    }
+
+    /// The reply of an actor of the type `B`, or why there is none.
+    pub fn read<B: Actor>(&self) -> Result<B::Reply, Error> {
+        decode(B::VERSION, self.result.as_ref().map_err(|why| *why)?)
+    }
+}

@@ -1,0 +1,136 @@
+//! The actors that a program adds to a node.
+
+use crate::hosted::Hosted;
+use crate::{Actor, Name};
+use kernel::{Ctx, DynMachine, Erased};
+use messages::wire::latest::actors::ACTORS_MAX;
+use messages::{ActorName, NetworkId, app, roster};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+type Constructor = dyn Fn(app::Seed, Ctx) -> Box<dyn DynMachine> + Send + Sync;
+
+/// An actor's name, its constructor, and who may send to it. A node and a simulated mesh take it.
+#[derive(Clone)]
+#[must_use]
+pub struct Registration {
+    name: ActorName,
+    constructor: Arc<Constructor>,
+    network: Option<NetworkId>,
+    is_shared: bool,
+}
+
+impl Registration {
+    /// An actor that only its own node can send to. `new` builds each of its incarnations.
+    pub fn new<A: Actor>(name: Name<A>, new: impl Fn() -> A + Send + Sync + 'static) -> Self {
+        let constructor = move |seed, ctx| -> Box<dyn DynMachine> {
+            Box::new(Erased::new(Hosted::new(new(), seed, ctx)))
+        };
+        Self {
+            name: name.untyped(),
+            constructor: Arc::new(constructor),
+            network: None,
+            is_shared: false,
+        }
+    }
+
+    /// Lets the members of its network send to it, and find it in its group.
+    pub const fn shared(mut self) -> Self {
+        self.is_shared = true;
+        self
+    }
+
+    /// Puts it into this network, and not into the one that the node's handle uses.
+    pub const fn network(mut self, network: NetworkId) -> Self {
+        self.network = Some(network);
+        self
+    }
+
+    /// The name under which it runs.
+    #[must_use]
+    pub const fn name(&self) -> ActorName {
+        self.name
+    }
+}
+
+impl fmt::Debug for Registration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Registration({})", self.name)
+    }
+}
+
+/// Why a node cannot have these actors.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RegistrationError {
+    /// Two actors have one name, or one is called `handle`.
+    #[error("the name `{0}` is taken on this node: give the actor another one")]
+    NameTaken(ActorName),
+    /// There are too many.
+    #[error("a node runs at most {} actors of a program", ACTORS_MAX - 1)]
+    TooMany,
+    /// The node is not in an actor's network.
+    #[error("the actor `{0}` is registered for the network {1}, which this node has not joined")]
+    NotAMember(ActorName, NetworkId),
+}
+
+/// The actors of one node.
+#[derive(Clone, Debug, Default)]
+pub struct Registry(BTreeMap<ActorName, Registration>);
+
+impl Registry {
+    /// Checks the names and the number of these actors.
+    pub fn new(all: impl IntoIterator<Item = Registration>) -> Result<Self, RegistrationError> {
+        let mut named = BTreeMap::new();
+        for registration in all {
+            let name = registration.name;
+            if name.is_handle() || named.insert(name, registration).is_some() {
+                return Err(RegistrationError::NameTaken(name));
+            }
+        }
+        // The handle takes one place.
+        match named.len() < ACTORS_MAX {
+            true => Ok(Self(named)),
+            false => Err(RegistrationError::TooMany),
+        }
+    }
+
+    /// The seeds of its actors, on a node in these networks.
+    pub fn seeds(
+        &self,
+        networks: &[roster::Seed],
+        default: NetworkId,
+    ) -> Result<Vec<app::Seed>, RegistrationError> {
+        let seed = |it: &Registration| {
+            let seed = Self::seed(it.name, networks, it.network.unwrap_or(default))?;
+            let is_shared = it.is_shared;
+            Ok(app::Seed { is_shared, ..seed })
+        };
+        self.0.values().map(seed).collect()
+    }
+
+    /// The seed of an actor that is not shared.
+    pub fn seed(
+        name: ActorName,
+        networks: &[roster::Seed],
+        network: NetworkId,
+    ) -> Result<app::Seed, RegistrationError> {
+        let roster = networks.iter().find(|it| it.network == network);
+        let roster = roster.ok_or(RegistrationError::NotAMember(name, network))?;
+        Ok(app::Seed {
+            name,
+            me: roster.me,
+            network,
+            person: roster.credential.person(),
+            is_shared: false,
+        })
+    }
+
+    /// Builds an incarnation of a registered actor.
+    #[must_use]
+    pub fn build(&self, seed: &app::Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
+        let registration = self.0.get(&seed.name)?;
+        Some((registration.constructor)(seed.clone(), ctx))
+    }
+}

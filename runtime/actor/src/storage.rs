@@ -1,0 +1,167 @@
+//! What an actor has saved, and the effects that wait until that is durable.
+
+use crate::Error;
+use kernel::{Deadline, Outbox};
+use messages::ports::store::{APP_KEY_BYTES_MAX, Asker, Command, Item, app_key};
+use messages::wire::latest::actors::Payload;
+use messages::{ActorName, Class, Message, Micros, Mono, Token};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Bytes of one actor's rows. All of them are in memory, and are read at each of its starts.
+const STORED_BYTES_MAX: usize = 64 << 20;
+/// What a row costs besides its key and value.
+const ROW_BYTES: usize = 128;
+/// A store that is silent for so long has lost the command or its answer.
+const STORE_WAIT: Micros = Micros::from_secs(30);
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Storage {
+    rows: BTreeMap<String, Payload>,
+    bytes: usize,
+    pub(crate) is_loaded: bool,
+    /// An empty commit before the load. Rows that come before its answer are an earlier
+    /// incarnation's, and may be out of date.
+    barrier: Option<Token>,
+    /// The keys that have changed since the last commit began.
+    changed: BTreeSet<String>,
+    /// Effects that wait for the next commit.
+    held: Vec<Message>,
+    /// The commit that is under way, and the effects that wait for it.
+    commit: Option<(Token, Vec<Message>)>,
+    /// The bytes of all effects that wait.
+    held_bytes: usize,
+    /// When the answer to the load or the commit is late.
+    late_at: Option<Mono>,
+}
+
+fn cost(key: &str, value: &Payload) -> usize {
+    ROW_BYTES + key.len() + value.0.len()
+}
+
+fn weight(message: &Message) -> usize {
+    match message.class() {
+        Class::Data(bytes) | Class::Frame(bytes) => ROW_BYTES + bytes,
+        Class::Control | Class::Coalesce(_) => ROW_BYTES,
+    }
+}
+
+impl Storage {
+    pub(crate) fn load(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
+        (self.barrier, self.late_at) = (Some(token), Some(now + STORE_WAIT));
+        let (asker, writes) = (Asker::App(name), Vec::new());
+        out.tell(Message::Store(Command::Commit {
+            asker,
+            token,
+            writes,
+        }));
+        out.tell(Message::Store(Command::Load(asker)));
+    }
+
+    pub(crate) fn pass_barrier(&mut self, token: Token) {
+        self.barrier.take_if(|barrier| *barrier == token);
+    }
+
+    pub(crate) fn on_loaded(&mut self, items: Vec<Item>) {
+        if self.barrier.is_some() || std::mem::replace(&mut self.is_loaded, true) {
+            return;
+        }
+        self.late_at = None;
+        for (row, value) in items {
+            if let Some((_, key)) = row.of_app().filter(|(_, key)| !key.is_empty()) {
+                let value = Payload(value);
+                self.bytes += cost(key, &value);
+                self.rows.insert(key.to_owned(), value);
+            }
+        }
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&Payload> {
+        self.rows.get(key)
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.rows.keys().map(String::as_str)
+    }
+
+    pub(crate) fn put(&mut self, key: &str, value: Payload) -> Result<(), Error> {
+        if key.is_empty() || key.len() > APP_KEY_BYTES_MAX {
+            return Err(Error::InvalidKey);
+        }
+        let before = self.rows.get(key).map_or(0, |old| cost(key, old));
+        let bytes = self.bytes - before + cost(key, &value);
+        if bytes > STORED_BYTES_MAX {
+            return Err(Error::StorageFull);
+        }
+        self.bytes = bytes;
+        self.rows.insert(key.to_owned(), value);
+        self.changed.insert(key.to_owned());
+        Ok(())
+    }
+
+    pub(crate) fn delete(&mut self, key: &str) {
+        if let Some((key, old)) = self.rows.remove_entry(key) {
+            self.bytes -= cost(&key, &old);
+            self.changed.insert(key);
+        }
+    }
+
+    /// Lets an effect leave once all that was saved before the end of its step is durable.
+    pub(crate) fn release(&mut self, message: Message, out: &mut Outbox) {
+        let queue = match &mut self.commit {
+            _ if !self.changed.is_empty() => &mut self.held,
+            Some((_, waiting)) => waiting,
+            None => return out.tell(message),
+        };
+        self.held_bytes += weight(&message);
+        queue.push(message);
+    }
+
+    /// Whether there are changes, and no commit is under way.
+    pub(crate) fn should_commit(&self) -> bool {
+        self.commit.is_none() && !self.changed.is_empty()
+    }
+
+    /// Writes all changes at once, so the steps during one commit share the next.
+    pub(crate) fn commit(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
+        let changed = std::mem::take(&mut self.changed).into_iter();
+        let row = |key: String| (app_key(name, &key), self.get(&key).map(|it| it.0.clone()));
+        let marker = (app_key(name, ""), Some(bytes::Bytes::new()));
+        out.tell(Message::Store(Command::Commit {
+            asker: Asker::App(name),
+            token,
+            writes: changed.map(row).chain([marker]).collect(),
+        }));
+        self.commit = Some((token, std::mem::take(&mut self.held)));
+        self.late_at = Some(now + STORE_WAIT);
+    }
+
+    pub(crate) fn is_awaited(&self, token: Token) -> bool {
+        self.commit.as_ref().is_some_and(|(of, _)| *of == token)
+    }
+
+    pub(crate) fn on_committed(&mut self, token: Token, out: &mut Outbox) {
+        self.pass_barrier(token);
+        if let Some((_, waiting)) = self.commit.take_if(|(of, _)| *of == token) {
+            self.late_at = None;
+            for message in waiting {
+                self.held_bytes -= weight(&message);
+                out.tell(message);
+            }
+        }
+    }
+
+    /// Bytes that wait for the disk.
+    pub(crate) fn backlog(&self) -> usize {
+        self.held_bytes + self.changed.len() * ROW_BYTES
+    }
+
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Nothing unless an answer of the store is awaited.
+    pub(crate) fn deadline(&self) -> Option<Deadline> {
+        Deadline::at(self.late_at, "the store is silent")
+    }
+}

@@ -1,0 +1,223 @@
+//! The driver at `app/handle`: it lets the program that embeds a node send messages to actors, and
+//! tells it when actors and members come and go.
+//!
+//! To the exchange it is an application actor that is not shared. [`Messenger`] outlives the
+//! driver's incarnations; asks that are open when one ends fail.
+
+mod driver;
+
+pub use driver::HandleDriver;
+
+use actor::runtime::{Change, Nodes, decode, encode};
+use actor::{Actor, ActorId, ActorRef, Error, Name};
+use host::{Locked, Port};
+use messages::wire::latest::actors::{Body, Envelope, Payload};
+use messages::{ActorName, MemberFact, Message, NodeId, exchange};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{broadcast, oneshot, watch};
+
+/// Open asks. As many messages fit the driver's mailbox.
+const ASKS_MAX: usize = 4_096;
+/// Notices that wait for the slowest reader: every member of a large network, several times.
+const NOTICES_MAX: usize = 4_096;
+
+/// What the program is told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// Something has happened to an actor.
+    Actor(actor::Event),
+    /// A member has connected, or its connection has ended.
+    Member(MemberFact),
+}
+
+/// Sends messages in the program's name. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Messenger(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    state: Mutex<State>,
+    is_attached: watch::Sender<bool>,
+}
+
+#[derive(Debug)]
+struct State {
+    /// That of the running incarnation.
+    port: Option<Port>,
+    nodes: Nodes,
+    last_id: u64,
+    asks: BTreeMap<u64, (ActorId, oneshot::Sender<Result<Payload, Error>>)>,
+    /// The actors that were sent a tell since they came up.
+    told: BTreeSet<ActorId>,
+    online: BTreeMap<NodeId, MemberFact>,
+    /// Nothing once the node has stopped.
+    notices: Option<broadcast::Sender<Notice>>,
+}
+
+impl Messenger {
+    /// `first_id` is random, so that a reply to an earlier boot matches no ask.
+    #[must_use]
+    pub fn new(first_id: u64) -> Self {
+        let state = State {
+            port: None,
+            nodes: Nodes::default(),
+            last_id: first_id >> 16,
+            asks: BTreeMap::new(),
+            told: BTreeSet::new(),
+            online: BTreeMap::new(),
+            notices: Some(broadcast::Sender::new(NOTICES_MAX)),
+        };
+        Self(Arc::new(Shared {
+            state: Mutex::new(state),
+            is_attached: watch::Sender::new(false),
+        }))
+    }
+
+    /// Waits until it knows this node's actors. The caller bounds the wait.
+    pub async fn attached(&self) {
+        // It holds the sender itself.
+        let _ = self.0.is_attached.subscribe().wait_for(|it| *it).await;
+    }
+
+    /// Sends a message that expects no reply.
+    pub fn tell<A: Actor>(&self, to: ActorRef<A>, message: &A::Message) -> Result<(), Error> {
+        let body = Body::Tell(encode(A::VERSION, message)?);
+        let mut state = self.0.state.locked();
+        state.send(to.id(), body)?;
+        state.told.insert(to.id());
+        Ok(())
+    }
+
+    /// Sends a message, and waits for the reply.
+    pub async fn ask<A: Actor>(
+        &self,
+        to: ActorRef<A>,
+        message: &A::Message,
+        timeout: Duration,
+    ) -> Result<A::Reply, Error> {
+        let message = encode(A::VERSION, message)?;
+        let (sender, reply) = oneshot::channel();
+        let _open = {
+            let mut state = self.0.state.locked();
+            if state.asks.len() >= ASKS_MAX {
+                return Err(Error::TooMany);
+            }
+            state.last_id += 1;
+            let id = state.last_id;
+            state.send(to.id(), Body::Ask(id, message))?;
+            state.asks.insert(id, (to.id(), sender));
+            OpenAsk(self, id)
+        };
+        let reply = tokio::time::timeout(timeout, reply).await;
+        let reply = reply.map_err(|_| Error::Timeout)?;
+        decode(A::VERSION, &reply.map_err(|_| Error::NodeLost)??)
+    }
+
+    /// The actors of this name that can be reached now.
+    #[must_use]
+    pub fn group<A>(&self, name: Name<A>) -> Vec<ActorRef<A>> {
+        let state = self.0.state.locked();
+        let nodes = state.nodes.with(name.untyped());
+        nodes.map(|node| name.at(node)).collect()
+    }
+
+    /// Whether an actor can be reached now.
+    pub fn check(&self, actor: ActorId) -> Result<(), Error> {
+        self.0.state.locked().nodes.check(actor)
+    }
+
+    /// Waits until an actor cannot be reached, and says why.
+    pub async fn watch(&self, id: ActorId) -> Error {
+        let mut notices = self.subscribe().1;
+        if let Err(why) = self.check(id) {
+            return why;
+        }
+        loop {
+            match notices.recv().await {
+                Ok(Notice::Actor(actor::Event::Down(who, why))) if who == id => return why,
+                Ok(_) => {}
+                // Its end may be among the notices that were missed.
+                Err(_) => return Error::NodeLost,
+            }
+        }
+    }
+
+    /// The members and actors that are there now, and every change from then on.
+    #[must_use]
+    pub fn subscribe(&self) -> (Vec<Notice>, broadcast::Receiver<Notice>) {
+        let state = self.0.state.locked();
+        let members = state.online.values().cloned().map(Notice::Member);
+        let actors = state.nodes.all().filter(|it| !it.name.is_handle());
+        let present = members.chain(actors.map(|it| Notice::Actor(actor::Event::Up(it))));
+        let changes = state.notices.as_ref().map(broadcast::Sender::subscribe);
+        (
+            present.collect(),
+            changes.unwrap_or_else(|| broadcast::channel(1).1),
+        )
+    }
+
+    /// The node has stopped: subscriptions end.
+    pub fn close(&self) {
+        self.0.state.locked().notices = None;
+    }
+}
+
+/// Forgets an ask whose caller has stopped waiting.
+struct OpenAsk<'a>(&'a Messenger, u64);
+
+impl Drop for OpenAsk<'_> {
+    fn drop(&mut self) {
+        self.0.0.state.locked().asks.remove(&self.1);
+    }
+}
+
+impl State {
+    fn send(&self, to: ActorId, body: Body) -> Result<(), Error> {
+        self.nodes.check(to)?;
+        let (node, from, to) = (to.node, ActorName::HANDLE, to.name);
+        let send = exchange::Input::Send(vec![(node, Envelope { from, to, body })]);
+        let port = self.port.as_ref().ok_or(Error::Unreachable)?;
+        port.offer(Message::Exchange(send)).map_err(|_| Error::Busy)
+    }
+
+    fn publish(&self, notice: Notice) {
+        if let Some(notices) = &self.notices {
+            // Nobody may be listening.
+            let _ = notices.send(notice);
+        }
+    }
+
+    fn end_ask(&mut self, id: u64, from: ActorId, result: Result<Payload, Error>) {
+        for (_, (_, caller)) in self.asks.extract_if(id..=id, |_, (to, _)| *to == from) {
+            // The caller may have given up.
+            let _ = caller.send(result.clone());
+        }
+    }
+
+    fn fail_tells(&self, to: ActorId, why: Error) {
+        if self.told.contains(&to) {
+            self.publish(Notice::Actor(actor::Event::SendFailed(to, why)));
+        }
+    }
+
+    fn apply(&mut self, changes: Vec<Change>) {
+        for change in changes {
+            let (id, event) = match change {
+                Change::Up(id) => (id, actor::Event::Up(id)),
+                Change::Down(id, why) => {
+                    for (_, (_, caller)) in self.asks.extract_if(.., |_, (to, _)| *to == id) {
+                        let _ = caller.send(Err(why));
+                    }
+                    self.fail_tells(id, why);
+                    self.told.remove(&id);
+                    (id, actor::Event::Down(id, why))
+                }
+            };
+            if !id.name.is_handle() {
+                self.publish(Notice::Actor(event));
+            }
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Requests from inside the process: those of a program that embeds the node, and of its actors.
+//!
+//! They take the routes' own code, without a socket, so that names, limits, usage, reasoning and
+//! errors are the same as over HTTP. They count as the owner's.
+
+use crate::ask::{Ask, Shape};
+use crate::budget::Room;
+use crate::completion::{self, Arrival};
+use crate::error::ApiError;
+use crate::front::{Front, Side};
+use crate::in_progress::Gate;
+use axum::body::{Body, HttpBody};
+use lending::Account;
+use messages::downloader::{Downloads, Request};
+use messages::{Chat, Micros, ModelAdvert, ModelError, Role};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::future::poll_fn;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// A gateway that has failed is back within this time, unless it has used up its restarts.
+const GATEWAY_WAIT: Duration = Duration::from_secs(5);
+/// How long a request waits for a model that loads: a large file on a slow disk.
+const LOADING_WAIT: Micros = Micros::from_secs(600);
+/// So long after its start, a node may not have met the member that serves a model.
+const MEETING_WAIT: Micros = Micros::from_secs(10);
+/// The pause before such a request is made again.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// A part of an answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Delta {
+    /// More of the answer.
+    Text(String),
+    /// More of what a reasoning model writes before it answers.
+    Reasoning(String),
+    /// The last part.
+    Done(Done),
+}
+
+/// How an answer has ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Done {
+    /// Whether `max_tokens` or the model's context has cut it short.
+    pub is_truncated: bool,
+    /// Tokens of the prompt.
+    pub prompt_tokens: u64,
+    /// Tokens of the answer.
+    pub completion_tokens: u64,
+}
+
+/// An answer as it is written. If its server is lost, another one continues it. Dropping it cancels
+/// the request.
+#[derive(Debug)]
+pub struct ChatStream {
+    /// Nothing once the answer has ended.
+    body: Option<Body>,
+    gateway: watch::Receiver<Weak<Gate>>,
+    buffer: Vec<u8>,
+    done: Done,
+}
+
+impl ChatStream {
+    /// The next part; nothing after [`Delta::Done`] or an error. It can be cancelled safely.
+    pub async fn next(&mut self) -> Option<Result<Delta, ModelError>> {
+        self.body.as_ref()?;
+        let next = self.read().await;
+        if matches!(next, Ok(Delta::Done(_)) | Err(_)) {
+            self.body = None;
+        }
+        Some(next)
+    }
+
+    /// The rest of the answer as one text, without the reasoning.
+    pub async fn text(mut self) -> Result<String, ModelError> {
+        let mut text = String::new();
+        while let Some(delta) = self.next().await {
+            if let Delta::Text(more) = delta? {
+                text.push_str(&more);
+            }
+        }
+        Ok(text)
+    }
+
+    async fn read(&mut self) -> Result<Delta, ModelError> {
+        loop {
+            while let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.buffer.drain(..=end).collect();
+                if let Some(delta) = self.parse(&line)? {
+                    return Ok(delta);
+                }
+            }
+            let body = self.body.as_mut().ok_or_else(ModelError::interrupted)?;
+            let next = poll_fn(|cx| std::pin::Pin::new(&mut *body).poll_frame(cx));
+            let frame = tokio::select! {
+                biased;
+                frame = next => frame,
+                _ = self.gateway.changed() => None,
+            };
+            let data = frame.and_then(|frame| frame.ok()?.into_data().ok());
+            (self.buffer).extend_from_slice(&data.ok_or_else(ModelError::interrupted)?);
+        }
+    }
+
+    fn parse(&mut self, line: &[u8]) -> Result<Option<Delta>, ModelError> {
+        let Some(data) = line.trim_ascii().strip_prefix(b"data: ") else {
+            return Ok(None);
+        };
+        if data == b"[DONE]" {
+            return Ok(Some(Delta::Done(self.done)));
+        }
+        let chunk: Value = serde_json::from_slice(data).map_err(|_| typed(ApiError::lost()))?;
+        let (error, choice, usage) = (&chunk["error"], &chunk["choices"][0], &chunk["usage"]);
+        if let Some(message) = error["message"].as_str() {
+            let code = error["code"].as_str().unwrap_or_default();
+            return Err(ModelError::new(code, message));
+        }
+        self.done.is_truncated |= choice["finish_reason"] == "length";
+        if let Some(tokens) = usage["prompt_tokens"].as_u64() {
+            self.done.prompt_tokens = tokens;
+            self.done.completion_tokens = usage["completion_tokens"].as_u64().unwrap_or(0);
+        }
+        let text = |field: &str| {
+            let text = choice["delta"][field].as_str();
+            text.filter(|it| !it.is_empty()).map(str::to_owned)
+        };
+        let reasoning = || text("reasoning_content").map(Delta::Reasoning);
+        Ok(text("content").map(Delta::Text).or_else(reasoning))
+    }
+}
+
+fn typed(error: ApiError) -> ModelError {
+    ModelError::new(error.code, &error.message)
+}
+
+fn body_of(chat: &Chat) -> Value {
+    let message = |it: &messages::ChatMessage| {
+        let role = match it.role {
+            Role::System => "system",
+            Role::User => "user",
+            Role::Assistant => "assistant",
+            Role::Tool => "tool",
+        };
+        json!({ "role": role, "content": String::from_utf8_lossy(&it.content.0) })
+    };
+    json!({
+        "model": chat.model,
+        "messages": Vec::from_iter(chat.messages.iter().map(message)),
+        "max_tokens": chat.max_tokens,
+        "temperature": chat.temperature_e6.map(|it| it as f64 / 1e6),
+        "seed": chat.seed,
+        "stream": true,
+        "stream_options": { "include_usage": true },
+    })
+}
+
+#[derive(Deserialize)]
+struct Vectors {
+    data: Vec<Vector>,
+}
+
+#[derive(Deserialize)]
+struct Vector {
+    embedding: Vec<f32>,
+}
+
+impl Front {
+    /// Asks a model. Returns once a provider has accepted the request.
+    pub async fn chat(&self, chat: &Chat) -> Result<ChatStream, ModelError> {
+        let (body, gateway) = self.request(Shape::Chat, &body_of(chat)).await?;
+        Ok(ChatStream {
+            body: Some(body),
+            gateway,
+            buffer: Vec::new(),
+            done: Done::default(),
+        })
+    }
+
+    /// A vector for each text, in order.
+    pub async fn embed(&self, model: &str, texts: &[&str]) -> Result<Vec<Vec<f32>>, ModelError> {
+        let request = json!({ "model": model, "input": texts });
+        let (body, _) = self.request(Shape::Vectors, &request).await?;
+        let body = axum::body::to_bytes(body, usize::MAX).await.ok();
+        let vectors = body.and_then(|body| serde_json::from_slice::<Vectors>(&body).ok());
+        let vectors = vectors.ok_or_else(|| typed(ApiError::lost()))?;
+        Ok(vectors.data.into_iter().map(|it| it.embedding).collect())
+    }
+
+    /// Asks the downloader.
+    pub async fn downloads(&self, request: Request) -> Result<Downloads, ModelError> {
+        let (gate, _) = self.gateway().await?;
+        crate::downloads::request(&gate, request)
+            .await
+            .map_err(typed)
+    }
+
+    /// The models that a request can name now.
+    #[must_use]
+    pub fn listed_models(&self) -> Vec<ModelAdvert> {
+        self.models().iter().cloned().collect()
+    }
+
+    /// The running incarnation of the driver, and what changes when that ends.
+    async fn gateway(&self) -> Result<(Arc<Gate>, watch::Receiver<Weak<Gate>>), ModelError> {
+        let mut gateway = self.gate().subscribe();
+        let running = timeout(GATEWAY_WAIT, gateway.wait_for(|it| it.strong_count() > 0)).await;
+        let gate = running.ok().and_then(|found| found.ok()?.upgrade());
+        Ok((gate.ok_or_else(ModelError::interrupted)?, gateway))
+    }
+
+    /// Runs a request up to the body of its answer. It waits for a model that is on its way, as
+    /// clients of the API do by their own retries.
+    async fn request(
+        &self,
+        shape: Shape,
+        body: &Value,
+    ) -> Result<(Body, watch::Receiver<Weak<Gate>>), ModelError> {
+        let ask = Ask::parse(shape, body.to_string().as_bytes()).map_err(typed)?;
+        let (gate, mut gateway) = self.gateway().await?;
+        let begun = gate.port.now().mono;
+        loop {
+            let answered = tokio::select! {
+                answered = completion::run(&gate, arrival(&gate), ask.clone()) => answered,
+                _ = gateway.changed() => return Err(ModelError::interrupted()),
+            };
+            let error = match answered {
+                Ok(response) => return Ok((response.into_body(), gateway)),
+                Err(error) => error,
+            };
+            let now = gate.port.now().mono;
+            let is_loading = error.reason == Some("loading") && now.since(begun) < LOADING_WAIT;
+            let is_early = error.status == 404 && now.0 < MEETING_WAIT.0;
+            if !is_loading && !is_early {
+                return Err(typed(error));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+fn arrival(gate: &Gate) -> Arrival {
+    let id = gate.front.mint();
+    Arrival {
+        id,
+        at: gate.port.now(),
+        trace: gate.front.begin_trace().under(id.span()),
+        parent: None,
+        wish: Ok(None),
+        tenant: gate.front.tenant(Side::Api, None),
+        account: Account::Owner,
+        room: Room::default(),
+    }
+}
+
+/// Lets requests from inside find one incarnation of the driver. Dropping it ends them.
+#[derive(Debug)]
+pub(crate) struct Published(Arc<Gate>);
+
+impl Published {
+    pub(crate) fn new(gate: &Arc<Gate>) -> Self {
+        gate.front.gate().send_replace(Arc::downgrade(gate));
+        Self(Arc::clone(gate))
+    }
+}
+
+impl Drop for Published {
+    fn drop(&mut self) {
+        // The next incarnation may have replaced it already.
+        self.0.front.gate().send_if_modified(|current| {
+            let is_own = current.as_ptr() == Arc::as_ptr(&self.0);
+            if is_own {
+                *current = Weak::new();
+            }
+            is_own
+        });
+    }
+}

@@ -1,0 +1,68 @@
+//! Two nodes: one has the actor, and the other's handle sends to it.
+
+use super::load;
+use anyhow::{Context as _, Result};
+use bytes::Bytes;
+use node::actor::{Actor, ActorRef, Context, Name, Outcome, Registration, Sender};
+use node::{Handle, Node};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+const SINK: Name<Sink> = Name::new("sink");
+const PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Sink(u64);
+
+impl Actor for Sink {
+    type Message = Bytes;
+    type Reply = Bytes;
+    type Tag = ();
+
+    fn handle(&mut self, ctx: &mut Context<Self>, from: Sender<Bytes>, payload: Bytes) -> Outcome {
+        if from.is_asking() {
+            return Ok(ctx.reply(&from, &load::reply(self.0, payload.into()).into())?);
+        }
+        self.0 += 1;
+        Ok(())
+    }
+}
+
+#[expect(
+    clippy::expect_used,
+    reason = "a lost message leaves nothing to measure"
+)]
+impl load::Client for (&Handle, ActorRef<Sink>) {
+    async fn tell(&mut self, payload: &[u8]) {
+        let told = self.0.tell(self.1, &Bytes::copy_from_slice(payload));
+        told.expect("a tell");
+    }
+
+    async fn ask(&mut self, payload: &[u8]) -> Vec<u8> {
+        let payload = Bytes::copy_from_slice(payload);
+        self.0
+            .ask(self.1, &payload, PATIENCE)
+            .await
+            .expect("a reply")
+            .into()
+    }
+}
+
+pub(super) async fn run(server: Option<String>) -> Result<()> {
+    let builder = Node::builder().listen("127.0.0.1:0".parse()?);
+    let Some(server) = server else {
+        let sink = Registration::new(SINK, Sink::default).shared();
+        let node = builder.home("server").actor(sink).start().await?;
+        println!("{} {}", node.id(), node.invite("client").await?.ticket);
+        return std::future::pending().await;
+    };
+    let (id, ticket) = server.split_once(' ').context("an id and a ticket")?;
+    let (node, sink) = (
+        builder.home("client").join(ticket).start().await?,
+        SINK.at(id.parse()?),
+    );
+    node.wait_for(sink, PATIENCE).await?;
+    println!("{}", load::measure((&node, sink)).await);
+    node.stop().await;
+    Ok(())
+}
