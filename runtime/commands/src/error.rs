@@ -44,7 +44,7 @@ pub enum Error {
         max = Name::BYTES_MAX
     )]
     InvalidName(String),
-    #[error("write a whole number with its unit, as in 20GiB or 500MiB, or off")]
+    #[error("write a number with its unit, as in 20GiB or 500MiB, or off")]
     InvalidSize,
 
     #[error(

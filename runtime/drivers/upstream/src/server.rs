@@ -55,8 +55,10 @@ impl Upstream {
         // Its address is shown to others, so it may hold no secret.
         let url = url.filter(|url| url.username().is_empty() && url.password().is_none());
         let url = url.filter(|url| url.query().is_none() && url.fragment().is_none());
-        let url =
-            url.ok_or("write the server's address and nothing else, as in http://127.0.0.1:11434")?;
+        let url = url.ok_or(
+            "write the server's address and nothing else, as in http://127.0.0.1:11434. A server \
+                 outside your own network needs http:// or https://",
+        )?;
         let text = url.as_str().trim_end_matches('/');
         let text = text.strip_suffix("/v1").unwrap_or(text);
         let (mut headers, mut has_key) = (HeaderMap::new(), false);
