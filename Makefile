@@ -214,10 +214,11 @@ fresh:
 
 bench: ## What the mesh costs, and models beside llama.cpp's own server: ratios in one run
 	cargo build --locked --release -p mesh-node --no-default-features
-	cargo build --locked --release --manifest-path tools/bench/actors/Cargo.toml \
-	  --target-dir "$(TARGET)"
 	cargo bench --locked -q -p system-tests --bench mesh
 	$(MAKE) --no-print-directory speed
+	cargo build --locked --release --manifest-path tools/bench/actors/Cargo.toml \
+	  --target-dir "$(TARGET)"
+	cargo bench --locked -q -p system-tests --bench mesh -- actors
 
 looking: ## What a console costs a node, in instructions; needs valgrind
 	cargo build --locked --release -p mesh-node --no-default-features

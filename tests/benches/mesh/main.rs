@@ -35,9 +35,7 @@ fn main() -> Result<()> {
     let arguments = arguments.iter().map(String::as_str);
     let arguments: Vec<&str> = arguments.filter(|it| *it != "--bench").collect();
     match arguments[..] {
-        [] => all(&[
-            "messages", "rates", "latency", "memory", "records", "pool", "actors",
-        ]),
+        [] => all(&["messages", "rates", "latency", "memory", "records", "pool"]),
         ["bare-upstream"] => runtime()?.block_on(bare::upstream()),
         ["bare-proxy", to] => runtime()?.block_on(bare::proxy(to.to_owned())),
         ["plain-sender", file] => Runtime::new()?.block_on(copy::send(file)),
