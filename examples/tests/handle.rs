@@ -255,3 +255,28 @@ async fn a_start_that_cannot_work_says_what_to_do() {
     assert!(std::net::TcpStream::connect(addresses.api).is_ok() && addresses.console.port() == 0);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_ticket_chooses_the_network_and_a_dropped_handle_ends_its_events() {
+    let folder = Folder::new("networks");
+    let mut both = builder(&folder, "laptop");
+    let mut networks = Vec::new();
+    for name in ["home", "work"] {
+        let owner = builder(&folder, name).start().await.unwrap();
+        both = both.join(owner.invite("ben").await.unwrap().ticket);
+        networks.push(owner.network());
+        owner.stop().await;
+    }
+    let node = both.start().await.unwrap();
+    assert_eq!(node.network(), networks[1]);
+    node.stop().await;
+    let undecided = builder(&folder, "laptop").start().await.unwrap_err();
+    assert!(undecided.to_string().contains(".network("), "{undecided}");
+    let chosen = builder(&folder, "laptop").network(networks[0]);
+    let node = chosen.start().await.unwrap();
+    assert_eq!(node.network(), networks[0]);
+    let mut events = node.events();
+    drop(node);
+    let ended = async { while events.next().await.is_some() {} };
+    tokio::time::timeout(PATIENCE, ended).await.unwrap();
+}

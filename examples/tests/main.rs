@@ -4,6 +4,7 @@
 #![cfg(test)]
 
 mod handle;
+mod manual;
 mod programs;
 mod simulated;
 

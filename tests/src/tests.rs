@@ -13,6 +13,8 @@ mod control;
 #[cfg(feature = "llama")]
 mod downloads;
 mod edge;
+#[cfg(feature = "real")]
+mod embedded;
 mod examples;
 #[cfg(feature = "llama")]
 mod friends;

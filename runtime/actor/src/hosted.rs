@@ -1,9 +1,12 @@
 //! Makes a program's actor a machine like the node's own, which hosts and the simulator run.
 
+#[cfg(test)]
+mod tests;
+
 use crate::context::Kind;
 use crate::payload::decode;
 use crate::{Actor, ActorId, Context, Error, Event, Outcome, Reply, Sender};
-use kernel::{Ctx, Deadline, DynMachine, Failure, Machine, Outbox, Signal, View, Watched};
+use kernel::{Deadline, DynMachine, Entropy, Failure, Machine, Outbox, Signal, View, Watched};
 use messages::app::{Input, Seed};
 use messages::ports::gateway;
 use messages::wire::latest::actors::{Body, Envelope, Payload, Rejection};
@@ -50,10 +53,10 @@ pub(crate) struct Hosted<A: Actor> {
 }
 
 impl<A: Actor> Hosted<A> {
-    pub(crate) fn new(actor: A, seed: Seed, ctx: Ctx) -> Self {
+    pub(crate) fn new(actor: A, seed: Seed, entropy: Entropy) -> Self {
         Self {
             actor,
-            ctx: Context::new(seed, ctx.entropy),
+            ctx: Context::new(seed, entropy),
             incarnation: 0,
             is_attached: false,
             has_started: false,

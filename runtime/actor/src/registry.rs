@@ -24,8 +24,8 @@ pub struct Registration {
 impl Registration {
     /// An actor that only its own node can send to. `new` builds each of its incarnations.
     pub fn new<A: Actor>(name: Name<A>, new: impl Fn() -> A + Send + Sync + 'static) -> Self {
-        let constructor = move |seed, ctx| -> Box<dyn DynMachine> {
-            Box::new(Erased::new(Hosted::new(new(), seed, ctx)))
+        let constructor = move |seed, ctx: Ctx| -> Box<dyn DynMachine> {
+            Box::new(Erased::new(Hosted::new(new(), seed, ctx.entropy)))
         };
         Self {
             name: name.untyped(),

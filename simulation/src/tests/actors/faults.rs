@@ -121,4 +121,17 @@ fn messages_come_in_order_at_most_once_and_no_loss_is_silent() {
     assert!((100..SEEDS as usize * 300).contains(&lost), "{lost}");
 }
 
+#[test]
+fn the_invariant_notices_a_repeated_message_and_one_that_was_overtaken() {
+    for (second, verdict) in [(3, None), (2, Some("2 follows 2")), (1, Some("1 follows 2"))] {
+        let mut mesh = super::with_probes(NODES).build();
+        mesh.run_for(secs(5));
+        let to = at(&mesh, RECEIVER);
+        for number in [2, second] {
+            assert_eq!(reply(&mut mesh, SENDER, to, note(number)), Ok(number));
+        }
+        assert_eq!(in_order_and_at_most_once(&mesh).err().as_deref(), verdict);
+    }
+}
+
 const SEEDS: u64 = 24;

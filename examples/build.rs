@@ -1,0 +1,28 @@
+//! Cuts the Rust code out of the manual, for `tests/manual.rs` to compile.
+
+use std::error::Error;
+use std::path::PathBuf;
+
+const MANUAL: &str = "../docs/EMBEDDING.md";
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "Cargo names the folder for a build script's files in a variable"
+)]
+fn main() -> Result<(), Box<dyn Error>> {
+    println!("cargo::rerun-if-changed={MANUAL}");
+    let manual = std::fs::read_to_string(MANUAL)?;
+    let mut programs: Vec<String> = Vec::new();
+    for after in manual.split("```rust").skip(1) {
+        let (code, _) = after.split_once("```").ok_or("a block has no end")?;
+        // A block without `main` adds to the program before it.
+        match programs.last_mut().filter(|_| !code.contains("fn main")) {
+            Some(program) => program.push_str(code),
+            None => programs.push(code.to_owned()),
+        }
+    }
+    let modules = programs.iter().enumerate();
+    let modules = modules.map(|(at, code)| format!("mod program_{at} {{{code}}}\n"));
+    let file = PathBuf::from(std::env::var("OUT_DIR")?).join("manual.rs");
+    Ok(std::fs::write(file, modules.collect::<String>())?)
+}

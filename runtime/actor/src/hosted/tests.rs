@@ -1,0 +1,86 @@
+//! Full mailboxes and crowded steps. `simulation/src/tests/actors.rs` has the rest.
+
+use super::*;
+use kernel::{Bench, Effect, Entropy, ReturnReason};
+use messages::{ActorName, NetworkId, Wall};
+use std::time::Duration;
+
+const PEER: NodeId = NodeId([1; 32]);
+const LOG: crate::Name<Log> = crate::Name::new("log");
+
+/// Writes down whether it got an event or a timer.
+#[derive(Default, Serialize, Deserialize)]
+struct Log(String);
+
+impl Actor for Log {
+    type Message = ();
+    type Reply = ();
+    type Tag = ();
+
+    fn handle(&mut self, _: &mut Context<Self>, _: Sender<()>, (): ()) -> Outcome {
+        Ok(())
+    }
+
+    fn on_event(&mut self, _: &mut Context<Self>, _: Event) -> Outcome {
+        self.0.push('e');
+        Ok(())
+    }
+
+    fn on_timer(&mut self, _: &mut Context<Self>, (): ()) -> Outcome {
+        self.0.push('t');
+        Ok(())
+    }
+}
+
+fn started() -> Bench<Hosted<Log>> {
+    let seed = Seed {
+        name: LOG.untyped(),
+        me: NodeId([2; 32]),
+        network: NetworkId([7; 32]),
+        person: Name::default(),
+        is_shared: true,
+    };
+    let mut hosted = Hosted::new(Log::default(), seed, Entropy::from_number(1));
+    hosted.has_started = true;
+    Bench::new(hosted, Wall(0))
+}
+
+#[test]
+fn a_rejection_that_finds_no_room_at_the_exchange_is_sent_again() {
+    let mut bench = started();
+    let envelope = Envelope {
+        from: ActorName::HANDLE,
+        to: LOG.untyped(),
+        body: Body::Tell(Payload(vec![0; 9].into())),
+    };
+    let notice = envelope.rejected(Rejection::Incompatible).unwrap();
+    let send = Message::Exchange(exchange::Input::Send(vec![(PEER, notice)]));
+    let delivery = Input::Deliver {
+        node: PEER,
+        person: Name::default(),
+        envelope,
+    };
+    assert_eq!(bench.tell(delivery), [Effect::Tell(send.clone())]);
+    let returned = Signal::Returned {
+        message: Box::new(send.clone()),
+        why: ReturnReason::Busy,
+    };
+    assert_eq!(bench.signal(returned), []);
+    assert!(bench.comes_due(bench.now.mono + ATTACH_AGAIN));
+    assert_eq!(bench.wake(), [Effect::Tell(send)]);
+    assert_eq!(bench.actor.deadline(), None);
+}
+
+#[test]
+fn events_and_timers_take_turns_so_that_neither_starves_the_other() {
+    let mut bench = started();
+    let ctx = &mut bench.actor.ctx;
+    for node in 3..6 {
+        ctx.tell(LOG.at(NodeId([node; 32])), &()).unwrap();
+    }
+    for _ in 0..2 {
+        ctx.after(Duration::ZERO, ()).unwrap();
+    }
+    bench.wake();
+    assert_eq!(bench.actor.actor.0, "etete");
+}
