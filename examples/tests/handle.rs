@@ -164,6 +164,9 @@ async fn messages_cross_real_streams_in_order_and_saved_state_outlasts_a_panic_a
         server.ask(to, &(1_002, String::new()), PATIENCE).await,
         Ok(1_002)
     );
+    // A single tell leaves although nothing follows it. This one ends the actor.
+    let ended = tokio::join!(biased; server.watch(to), async { server.tell(to, &wrong) });
+    assert_eq!(ended, (Error::ActorEnded, Ok(())));
     tokio::join!(client.stop(), server.stop());
 }
 

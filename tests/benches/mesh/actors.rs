@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 const ROUNDS: usize = 5;
-const OWN: [&str; 2] = ["mesh-node", "iroh"];
+pub(crate) const OWN: [&str; 3] = ["mesh-node", "iroh", "iroh-bounded"];
 const RIVALS: [&str; 3] = ["kameo-quic", "kameo-tcp", "ractor_cluster"];
 const FIGURES: [&str; 4] = [
     "round trip, 100 B",
@@ -23,11 +23,12 @@ const FIGURES: [&str; 4] = [
 
 /// One of this program's sides: the server, or else the client of that server.
 pub(crate) fn side(name: &str, server: Option<&str>) -> Result<()> {
-    let (is_bare, server) = (name == OWN[1], server.map(str::to_owned));
+    let (is_bare, is_bounded) = (name != OWN[0], name == OWN[2]);
+    let server = server.map(str::to_owned);
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(runtime.spawn(async move {
         match is_bare {
-            true => bare::run(server).await,
+            true => bare::run(server, is_bounded).await,
             false => own::run(server).await,
         }
     }))?
@@ -89,7 +90,7 @@ pub(crate) fn measure() -> Result<()> {
             &format!("{name}: 0.8 of a bare stream"),
             speed(1, figure) >= 0.8,
         );
-        let is_ahead = speed(2, figure).min(speed(3, figure)) > 1.0;
+        let is_ahead = speed(3, figure).min(speed(4, figure)) > 1.0;
         aim(&format!("{name}: ahead of kameo"), is_ahead);
     }
     println!();

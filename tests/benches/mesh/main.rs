@@ -39,7 +39,7 @@ fn main() -> Result<()> {
         ["bare-upstream"] => runtime()?.block_on(bare::upstream()),
         ["bare-proxy", to] => runtime()?.block_on(bare::proxy(to.to_owned())),
         ["plain-sender", file] => Runtime::new()?.block_on(copy::send(file)),
-        [side @ ("mesh-node" | "iroh"), ref server @ ..] => {
+        [side, ref server @ ..] if actors::OWN.contains(&side) => {
             actors::side(side, server.first().copied())
         }
         ref parts => all(parts),

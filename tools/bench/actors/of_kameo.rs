@@ -4,6 +4,7 @@ use crate::{Failure, load};
 use kameo::prelude::*;
 use kameo::remote::{self, messaging};
 use libp2p::futures::StreamExt;
+use libp2p::multiaddr::Protocol;
 use libp2p::swarm::SwarmEvent;
 use libp2p::{Multiaddr, SwarmBuilder, noise, tcp, yamux};
 use serde::{Deserialize, Serialize};
@@ -69,7 +70,15 @@ pub(crate) async fn run(listen: &str, server: Option<String>) -> Result<(), Fail
     swarm.behaviour().try_init_global()?;
     let is_server = server.is_none();
     match server {
-        Some(server) => swarm.dial(server.parse::<Multiaddr>()?)?,
+        Some(server) => {
+            let mut address: Multiaddr = server.parse()?;
+            let Some(Protocol::P2p(peer)) = address.pop() else {
+                return Err("the server's address names no peer".into());
+            };
+            // The registry asks only peers whose addresses it was told.
+            swarm.add_peer_address(peer, address.clone());
+            swarm.dial(address.with(Protocol::P2p(peer)))?;
+        }
         None => drop(swarm.listen_on(listen.parse()?)?),
     }
     let running = tokio::spawn(async move {

@@ -21,7 +21,7 @@ pub struct HandleDriver {
     messenger: Messenger,
     network: NetworkId,
     port: Port,
-    resyncs: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 impl HandleDriver {
@@ -32,7 +32,7 @@ impl HandleDriver {
             messenger,
             network,
             port,
-            resyncs: JoinSet::new(),
+            tasks: JoinSet::new(),
         }
     }
 
@@ -44,10 +44,22 @@ impl HandleDriver {
             false => Message::Observer(observer::Input::Follow(Follower::Handle)),
         };
         let port = self.port.clone();
-        while self.resyncs.try_join_next().is_some() {}
-        self.resyncs.spawn(self.port.supervise(async move {
+        while self.tasks.try_join_next().is_some() {}
+        self.tasks.spawn(self.port.supervise(async move {
             tokio::time::sleep(after).await;
             port.post(vec![Effect::Watch(who), Effect::Tell(request)]);
+        }));
+    }
+
+    /// Passes tells on as soon as a thread is free. Those that come until then go with them.
+    fn forward_tells(&mut self) {
+        let shared = std::sync::Arc::clone(&self.messenger.0);
+        self.tasks.spawn(self.port.supervise(async move {
+            loop {
+                // Their loss is reported as an event.
+                let _ = shared.state.locked().flush();
+                shared.has_gathered.notified().await;
+            }
         }));
     }
 
@@ -76,6 +88,7 @@ impl HandleDriver {
                 forget_nodes(&mut state);
                 state.port = Some(self.port.clone());
                 drop(state);
+                self.forward_tells();
                 self.resync(Address::Exchange, Duration::ZERO);
                 self.resync(Address::Observer, Duration::ZERO);
             }
@@ -103,6 +116,8 @@ impl HandleDriver {
 }
 
 fn forget_nodes(state: &mut State) {
+    // They would follow the report of their loss.
+    state.gathered = Default::default();
     let changes = state.nodes.clear();
     state.apply(changes);
 }

@@ -16,10 +16,12 @@ use messages::{ActorName, MemberFact, Message, NodeId, exchange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{broadcast, oneshot, watch};
+use tokio::sync::{Notify, broadcast, oneshot, watch};
 
 /// Open asks. As many messages fit the driver's mailbox.
 const ASKS_MAX: usize = 4_096;
+/// Tells are gathered up to this weight, and cost the exchange one step together.
+const GATHERED_BYTES_MAX: usize = 16 << 10;
 /// Notices that wait for the slowest reader: every member of a large network, several times.
 const NOTICES_MAX: usize = 4_096;
 
@@ -40,6 +42,8 @@ pub struct Messenger(Arc<Shared>);
 struct Shared {
     state: Mutex<State>,
     is_attached: watch::Sender<bool>,
+    /// Wakes the driver's task that passes gathered tells on.
+    has_gathered: Notify,
 }
 
 #[derive(Debug)]
@@ -49,6 +53,8 @@ struct State {
     nodes: Nodes,
     last_id: u64,
     asks: BTreeMap<u64, (ActorId, oneshot::Sender<Result<Payload, Error>>)>,
+    /// Tells that the exchange has yet to get, and their weight.
+    gathered: (Vec<(NodeId, Envelope)>, usize),
     /// The actors that were sent a tell since they came up.
     told: BTreeSet<ActorId>,
     online: BTreeMap<NodeId, MemberFact>,
@@ -65,6 +71,7 @@ impl Messenger {
             nodes: Nodes::default(),
             last_id: first_id >> 16,
             asks: BTreeMap::new(),
+            gathered: Default::default(),
             told: BTreeSet::new(),
             online: BTreeMap::new(),
             notices: Some(broadcast::Sender::new(NOTICES_MAX)),
@@ -72,6 +79,7 @@ impl Messenger {
         Self(Arc::new(Shared {
             state: Mutex::new(state),
             is_attached: watch::Sender::new(false),
+            has_gathered: Notify::new(),
         }))
     }
 
@@ -85,8 +93,14 @@ impl Messenger {
     pub fn tell<A: Actor>(&self, to: ActorRef<A>, message: &A::Message) -> Result<(), Error> {
         let body = Body::Tell(encode(A::VERSION, message)?);
         let mut state = self.0.state.locked();
-        state.send(to.id(), body)?;
+        state.gather(to.id(), body)?;
         state.told.insert(to.id());
+        if state.gathered.1 >= GATHERED_BYTES_MAX {
+            return state.flush();
+        }
+        if state.gathered.0.len() == 1 {
+            self.0.has_gathered.notify_one();
+        }
         Ok(())
     }
 
@@ -174,12 +188,43 @@ impl Drop for OpenAsk<'_> {
 }
 
 impl State {
-    fn send(&self, to: ActorId, body: Body) -> Result<(), Error> {
+    /// Sends a message at once, behind the gathered tells.
+    fn send(&mut self, to: ActorId, body: Body) -> Result<(), Error> {
+        self.gather(to, body)?;
+        self.flush()
+    }
+
+    fn gather(&mut self, to: ActorId, body: Body) -> Result<(), Error> {
         self.nodes.check(to)?;
+        self.port.as_ref().ok_or(Error::Unreachable)?;
         let (node, from, to) = (to.node, ActorName::HANDLE, to.name);
-        let send = exchange::Input::Send(vec![(node, Envelope { from, to, body })]);
-        let port = self.port.as_ref().ok_or(Error::Unreachable)?;
-        port.offer(Message::Exchange(send)).map_err(|_| Error::Busy)
+        let envelope = Envelope { from, to, body };
+        self.gathered.1 += envelope.weight();
+        self.gathered.0.push((node, envelope));
+        Ok(())
+    }
+
+    /// Gives the exchange what is gathered. If it has no room, the receivers of the tells are
+    /// reported.
+    fn flush(&mut self) -> Result<(), Error> {
+        let (all, _) = std::mem::take(&mut self.gathered);
+        let Some(port) = self.port.as_ref().filter(|_| !all.is_empty()) else {
+            return Ok(());
+        };
+        let Err(returned) = port.offer(Message::Exchange(exchange::Input::Send(all))) else {
+            return Ok(());
+        };
+        if let Message::Exchange(exchange::Input::Send(all)) = *returned {
+            let tells = all
+                .iter()
+                .filter(|(_, it)| matches!(it.body, Body::Tell(_)));
+            let lost = tells.map(|(node, it)| ActorId {
+                node: *node,
+                name: it.to,
+            });
+            (BTreeSet::from_iter(lost).into_iter()).for_each(|to| self.fail_tells(to, Error::Busy));
+        }
+        Err(Error::Busy)
     }
 
     fn publish(&self, notice: Notice) {

@@ -123,7 +123,11 @@ fn messages_come_in_order_at_most_once_and_no_loss_is_silent() {
 
 #[test]
 fn the_invariant_notices_a_repeated_message_and_one_that_was_overtaken() {
-    for (second, verdict) in [(3, None), (2, Some("2 follows 2")), (1, Some("1 follows 2"))] {
+    for (second, verdict) in [
+        (3, None),
+        (2, Some("2 follows 2")),
+        (1, Some("1 follows 2")),
+    ] {
         let mut mesh = super::with_probes(NODES).build();
         mesh.run_for(secs(5));
         let to = at(&mesh, RECEIVER);

@@ -1,9 +1,9 @@
-//! One iroh stream with iroh's own settings: a write for each message, and buffered reads. The task
-//! that reads a message handles it.
+//! One iroh stream: a write for each message, and buffered reads. The task that reads a message
+//! handles it.
 
 use super::load;
 use anyhow::{Context, Result};
-use iroh::endpoint::{RecvStream, SendStream, presets};
+use iroh::endpoint::{QuicTransportConfig, RecvStream, SendStream, VarInt, presets};
 use iroh::{Endpoint, EndpointAddr};
 use tokio::io::{AsyncReadExt, BufReader};
 
@@ -45,8 +45,15 @@ impl load::Client for Stream {
     }
 }
 
-pub(super) async fn run(server: Option<String>) -> Result<()> {
-    let builder = Endpoint::builder(presets::Minimal).alpns(vec![ALPN.to_vec()]);
+/// It has iroh's own settings, unless it `is_bounded` like a node's streams: then 64 KiB may be on
+/// their way, in packets of the smallest size.
+pub(super) async fn run(server: Option<String>, is_bounded: bool) -> Result<()> {
+    let mut builder = Endpoint::builder(presets::Minimal).alpns(vec![ALPN.to_vec()]);
+    if is_bounded {
+        let config =
+            QuicTransportConfig::builder().stream_receive_window(VarInt::from_u32(64 << 10));
+        builder = builder.transport_config(config.mtu_discovery_config(None).build());
+    }
     let endpoint = builder
         .clear_ip_transports()
         .bind_addr("127.0.0.1:0")?
