@@ -15,6 +15,9 @@ use tokio::task::JoinSet;
 /// The wait for an actor that is absent or had no room.
 const RESYNC_WAIT: Duration = Duration::from_millis(250);
 
+/// The wait for room in the exchange's mailbox, which it empties in about this time.
+const FLUSH_AGAIN: Duration = Duration::from_millis(10);
+
 /// The driver.
 #[derive(Debug)]
 pub struct HandleDriver {
@@ -56,9 +59,11 @@ impl HandleDriver {
         let shared = std::sync::Arc::clone(&self.messenger.0);
         self.tasks.spawn(self.port.supervise(async move {
             loop {
-                // Their loss is reported as an event.
-                let _ = shared.state.locked().flush();
-                shared.has_gathered.notified().await;
+                let flushed = shared.state.locked().flush();
+                match flushed {
+                    Ok(()) => shared.has_gathered.notified().await,
+                    Err(_) => tokio::time::sleep(FLUSH_AGAIN).await,
+                }
             }
         }));
     }

@@ -94,10 +94,10 @@ impl Messenger {
         let body = Body::Tell(encode(A::VERSION, message)?);
         let mut state = self.0.state.locked();
         state.gather(to.id(), body)?;
-        state.told.insert(to.id());
         if state.gathered.1 >= GATHERED_BYTES_MAX {
-            return state.flush();
+            state.flush_or_take_back()?;
         }
+        state.told.insert(to.id());
         if state.gathered.0.len() == 1 {
             self.0.has_gathered.notify_one();
         }
@@ -191,7 +191,15 @@ impl State {
     /// Sends a message at once, behind the gathered tells.
     fn send(&mut self, to: ActorId, body: Body) -> Result<(), Error> {
         self.gather(to, body)?;
-        self.flush()
+        self.flush_or_take_back()
+    }
+
+    /// If the exchange has no room, only the last message is refused.
+    fn flush_or_take_back(&mut self) -> Result<(), Error> {
+        self.flush().inspect_err(|_| {
+            let last = self.gathered.0.pop();
+            self.gathered.1 -= last.map_or(0, |(_, it)| it.weight());
+        })
     }
 
     fn gather(&mut self, to: ActorId, body: Body) -> Result<(), Error> {
@@ -204,27 +212,19 @@ impl State {
         Ok(())
     }
 
-    /// Gives the exchange what is gathered. If it has no room, the receivers of the tells are
-    /// reported.
+    /// Gives the exchange what is gathered, if it has room.
     fn flush(&mut self) -> Result<(), Error> {
-        let (all, _) = std::mem::take(&mut self.gathered);
-        let Some(port) = self.port.as_ref().filter(|_| !all.is_empty()) else {
+        let Some(port) = self.port.as_ref().filter(|_| !self.gathered.0.is_empty()) else {
             return Ok(());
         };
-        let Err(returned) = port.offer(Message::Exchange(exchange::Input::Send(all))) else {
-            return Ok(());
-        };
-        if let Message::Exchange(exchange::Input::Send(all)) = *returned {
-            let tells = all
-                .iter()
-                .filter(|(_, it)| matches!(it.body, Body::Tell(_)));
-            let lost = tells.map(|(node, it)| ActorId {
-                node: *node,
-                name: it.to,
-            });
-            (BTreeSet::from_iter(lost).into_iter()).for_each(|to| self.fail_tells(to, Error::Busy));
-        }
-        Err(Error::Busy)
+        let (all, weight) = std::mem::take(&mut self.gathered);
+        let offered = port.offer(Message::Exchange(exchange::Input::Send(all)));
+        offered.map_err(|returned| {
+            if let Message::Exchange(exchange::Input::Send(all)) = *returned {
+                self.gathered = (all, weight);
+            }
+            Error::Busy
+        })
     }
 
     fn publish(&self, notice: Notice) {
