@@ -87,10 +87,7 @@ pub enum Reply {
     /// The model is new, and is offered once its file is checked.
     Offered,
     /// The time is set.
-    Kept {
-        /// Models that stay longer in the same process, and so keep this one in memory.
-        held_by: Vec<String>,
-    },
+    Kept,
     /// The known models.
     Models(Vec<ModelInfo>),
 }

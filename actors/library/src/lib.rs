@@ -50,7 +50,7 @@ use messages::library::{Answer, Error, Input, Inventory, Reply, Request, Seed};
 use messages::model_name::Quantization;
 use messages::observer::Asker;
 use messages::ports::model_store::{Command, Event, Operation, Outcome};
-use messages::{Address, Message, Micros, ModelId, Mono, Now, QueryId, Token};
+use messages::{Address, Message, Micros, Mono, Now, QueryId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use tasks::{Goal, Intent, Task};
@@ -198,22 +198,13 @@ impl Library {
                 let tasks = self.digests.finish(token, &file);
                 self.do_next(tasks);
             }
-            Outcome::Kept { held_by } => {
-                let held_by = held_by.into_iter().filter_map(|id| self.name_of(id));
-                let held_by = held_by.collect();
-                self.answer(Some(token), Ok(Reply::Kept { held_by }), out);
-            }
+            Outcome::Kept => self.answer(Some(token), Ok(Reply::Kept), out),
             // Answers to operations that were given up.
             Outcome::Opened { .. }
             | Outcome::Scanned { .. }
             | Outcome::Applied { .. }
             | Outcome::Rejected(_) => {}
         }
-    }
-
-    fn name_of(&self, id: ModelId) -> Option<String> {
-        let file = self.inventory.files().find(|file| file.id == id)?;
-        Some(file.name.clone())
     }
 
     fn on_opened(&mut self, now: Mono, inventory: Inventory, is_saved: bool) {

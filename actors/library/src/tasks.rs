@@ -278,7 +278,7 @@ impl Library {
                 self.fail(task, Error::Unservable(why), out);
             }
             Outcome::Rejected(Rejection::NeedsRestart) => self.fail(task, Error::NeedsRestart, out),
-            Outcome::Rejected(Rejection::Stale) | Outcome::Opened { .. } | Outcome::Kept { .. } => {
+            Outcome::Rejected(Rejection::Stale) | Outcome::Opened { .. } | Outcome::Kept => {
                 self.reopen(now, out);
                 self.retry(task, out);
             }

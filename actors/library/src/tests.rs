@@ -2,6 +2,7 @@
 
 use super::*;
 use kernel::{Bench, Effect, Exit, Harness, ReturnReason};
+use messages::ModelId;
 use messages::Wall;
 use messages::library::{ANSWER_WAIT, Entry, FailedModel, ModelInfo};
 use messages::model_name::DEFAULT_HUB;
@@ -59,11 +60,7 @@ impl Store {
                     Outcome::Applied { is_saved }
                 }
             },
-            Operation::KeepLoaded(id, _) => {
-                let others = self.in_force.files().map(|it| it.id).filter(|it| *it != id);
-                let held_by = others.collect();
-                Outcome::Kept { held_by }
-            }
+            Operation::KeepLoaded(..) => Outcome::Kept,
         };
         Input::Store(Box::new(Event { token, outcome }))
     }
@@ -351,14 +348,13 @@ fn clients_cannot_fill_the_owners_queue() {
 }
 
 #[test]
-fn a_time_is_answered_with_the_models_that_stay_longer() {
+fn a_time_is_answered_once_the_store_has_set_it() {
     let mut it = Fixture::with(&[("/models/hub/one", 1), ("/models/hub/two", 2)]);
     let keep = |model| Request::KeepLoaded {
         model,
         time: Micros(0),
     };
-    let held_by = vec!["two".to_owned()];
-    assert_eq!(it.ask(keep, "one"), [Ok(Reply::Kept { held_by })]);
+    assert_eq!(it.ask(keep, "one"), [Ok(Reply::Kept)]);
     it.store.hangs = true;
     it.ask(keep, "one");
     let message = Message::ModelStore(it.store.held.remove(0));

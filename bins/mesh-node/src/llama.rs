@@ -2,16 +2,17 @@
 
 use crate::units;
 use clap::Args;
+use clap::builder::PossibleValuesParser;
 use node::commands::{bytes_of, composed};
-use node::{Helpers, InUse, LlamaSettings, ModelSettings};
+use node::{CacheChoice, Helpers, InUse, LlamaSettings, ModelSettings, Speculation, Tuning};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 #[cfg(test)]
 mod tests;
 
-/// Keys of the table. All but the last two stand in the table of a single model too.
-pub(crate) const KEYS: [&str; 10] = [
+/// Keys of the table. All but the last three stand in the table of a single model too.
+pub(crate) const KEYS: [&str; 14] = [
     "threads",
     "context",
     "parallel",
@@ -19,11 +20,15 @@ pub(crate) const KEYS: [&str; 10] = [
     "devices",
     "memory",
     "exact",
+    "cache_type",
+    "speculation",
+    "draft",
     "with",
     "idle_unload",
+    "disk_cache",
     "models",
 ];
-const OF_MODELS: usize = KEYS.len() - 2;
+const OF_MODELS: usize = KEYS.len() - 3;
 
 /// What is said; all else follows the machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
@@ -55,14 +60,31 @@ pub(crate) struct Llama {
     /// requests run at once.
     #[arg(long)]
     pub(crate) exact: bool,
+    /// How a model stores its context. q8_0 takes about half the memory of f16, and q4_0 a quarter
+    /// [default: auto, which takes q8_0 if memory would keep the context short].
+    #[arg(long, value_name = "TYPE", ignore_case = true)]
+    #[arg(value_parser = PossibleValuesParser::new(CacheChoice::WORDS))]
+    pub(crate) cache_type: Option<String>,
+    /// When a model guesses tokens ahead, which can make its answers faster [default: auto, for as
+    /// long as it is measured to be faster].
+    #[arg(long, value_name = "WHEN", ignore_case = true)]
+    #[arg(value_parser = PossibleValuesParser::new(Speculation::WORDS))]
+    pub(crate) speculation: Option<String>,
+    /// A small model of the same family that guesses tokens for the largest one: a path or a name.
+    #[arg(long, value_name = "MODEL")]
+    pub(crate) draft: Option<String>,
     /// Split the largest model over this computer and a member's, who allows it with `lend-memory`:
     /// a person or a computer, as `members` shows them. Repeat for those who take over first.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) with: Vec<String>,
-    /// Free an engine's memory after so long without a request, as in 10min; the next request loads
+    /// Free a model's memory after so long without a request, as in 10min; the next request loads
     /// the model again [default: models stay in memory].
     #[arg(long, value_name = "TIME", value_parser = units::seconds)]
     pub(crate) idle_unload: Option<u64>,
+    /// Disk space for the caches of conversations whose model is not in memory; 0 keeps none
+    /// [default: 4GiB].
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    pub(crate) disk_cache: Option<u64>,
     /// What holds for single models instead, by their names.
     #[arg(skip)]
     pub(crate) models: BTreeMap<String, OfModel>,
@@ -85,6 +107,12 @@ pub(crate) struct OfModel {
     memory: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     exact: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cache_type: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    speculation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    draft: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     with: Vec<String>,
 }
@@ -130,6 +158,29 @@ impl Llama {
             environment: for_drivers(),
             models: file.models.iter().map(OfModel::settings).collect(),
         }
+    }
+
+    /// How the engines are tuned: a flag wins over the file. Both have checked their words.
+    pub(crate) fn tuning(&self, file: &Self) -> Tuning {
+        let of = |[cache_type, speculation, draft]: [Option<&String>; 3]| {
+            let mut tuning = node::ModelTuning::default();
+            tuning.cache_type = cache_type.and_then(|word| word.parse().ok());
+            tuning.speculation = speculation.and_then(|word| word.parse().ok());
+            tuning.draft = draft.cloned();
+            tuning
+        };
+        let mut tuning = Tuning::default();
+        tuning.all = of([
+            self.cache_type.as_ref().or(file.cache_type.as_ref()),
+            self.speculation.as_ref().or(file.speculation.as_ref()),
+            self.draft.as_ref().or(file.draft.as_ref()),
+        ]);
+        for (name, own) in &file.models {
+            let own = [&own.cache_type, &own.speculation, &own.draft].map(Option::as_ref);
+            tuning.models.insert(name.clone(), of(own));
+        }
+        tuning.disk_cache = self.disk_cache.or(file.disk_cache);
+        tuning
     }
 
     /// With whom models are split: a flag wins over the file.
@@ -211,11 +262,18 @@ fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
         ("devices", devices),
         ("memory", memory),
         ("exact", "exact = false".to_owned()),
+        ("cache_type", "cache_type = \"auto\"".to_owned()),
+        ("speculation", "speculation = \"auto\"".to_owned()),
+        (
+            "draft",
+            "draft: a model's own MTP head, if it has one".to_owned(),
+        ),
         ("with", "with: no model is split".to_owned()),
         (
             "idle_unload",
             "idle_unload: models stay in memory".to_owned(),
         ),
+        ("disk_cache", "disk_cache = \"4GiB\"".to_owned()),
     ]
 }
 

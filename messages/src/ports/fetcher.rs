@@ -62,7 +62,7 @@ pub struct Plan {
     pub repo: Option<String>,
     /// Where they go, below the folder of downloads.
     pub folder: String,
-    /// The weights in order, then any projector.
+    /// The weights in order, then any projector and draft model.
     pub files: Vec<RemoteFile>,
     /// How many of them are weights.
     pub weights: usize,

@@ -84,10 +84,7 @@ pub enum Outcome {
     /// The inventory is not in force.
     Rejected(Rejection),
     /// The answer to `KeepLoaded`.
-    Kept {
-        /// Models that stay longer in the same process.
-        held_by: Vec<ModelId>,
-    },
+    Kept,
 }
 
 /// Why an inventory was not put into force.

@@ -1,10 +1,11 @@
-//! Compiles the calls of llama.cpp's chat code, which its bindings lack, and whisper.cpp.
+//! Compiles whisper.cpp, and the calls for chat and MTP that llama.cpp's bindings lack.
 
 use std::error::Error;
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=src/child/chat");
+    println!("cargo::rerun-if-changed=src/child/speculation/nextn.cpp");
     #[cfg(feature = "llama")]
     chat::compile()?;
     println!("cargo::rerun-if-changed=src/child/whisper");
@@ -77,7 +78,7 @@ mod chat {
 
     pub(super) fn compile() -> Result<(), Box<dyn Error>> {
         let llama = source()?;
-        let folders = ["common", "include", "ggml/include", "vendor"];
+        let folders = ["common", "src", "include", "ggml/include", "vendor"];
         cc::Build::new()
             .cpp(true)
             .std("c++17")
@@ -87,6 +88,7 @@ mod chat {
             .warnings(false)
             .includes(folders.map(|folder| llama.join(folder)))
             .files(["chat", "tools"].map(|name| format!("src/child/chat/{name}.cpp")))
+            .file("src/child/speculation/nextn.cpp")
             .compile("mesh_chat");
         Ok(())
     }

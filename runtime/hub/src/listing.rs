@@ -1,6 +1,6 @@
 //! The models among the files of a repository.
 
-use driver_llama::is_companion;
+use driver_llama::{is_companion, is_mtp_file, is_named_after};
 use messages::ports::fetcher::RemoteFile;
 use messages::wire::files::{model_name, split_name, whisper_name};
 use serde::Deserialize;
@@ -110,6 +110,19 @@ pub(crate) fn projector(files: &[RemoteFile]) -> Option<&RemoteFile> {
     files.iter().filter(is_it).min_by_key(rank)
 }
 
+/// The MTP file that guesses tokens for a model of this repository, if there is one. Fewer bits
+/// would save little, and guess worse.
+#[must_use]
+pub(crate) fn draft<'a>(files: &'a [RemoteFile], model: &Variant) -> Option<&'a RemoteFile> {
+    let model = Path::new(&model.files.first()?.path);
+    let is_it = |file: &&RemoteFile| {
+        let path = Path::new(&file.path);
+        is_mtp_file(path) && is_named_after(path, model) && split_name(&file.path).is_none()
+    };
+    let rank = |file: &&RemoteFile| (quant_of(&file.path) != "Q8_0", file.bytes);
+    files.iter().filter(is_it).min_by_key(rank)
+}
+
 fn is_model(path: &str) -> bool {
     let is_gguf = path.to_ascii_lowercase().ends_with(".gguf");
     is_gguf && !is_companion(Path::new(path)) || whisper_name(path).is_some()
@@ -185,6 +198,11 @@ mod tests {
         let both = files(&[("a-Q6_K_L.gguf", 7), ("a-Q6_K.gguf", 6)]);
         assert_eq!(by_quant(&variants(&both), "Q6_K").unwrap().bytes(), 6);
         assert_eq!(projector(&all).unwrap().path, "mmproj-Smol-Q8_0.gguf");
+        let drafts = |all| draft(all, &found[1]).map(|it| &*it.path);
+        assert_eq!(drafts(&all), Some("MTP/Smol-Q8_0.gguf"));
+        assert_eq!(drafts(&all[..9]), Some("mtp-Smol-Q4_K_M.gguf"));
+        let others = files(&[("mtp-Large-Q8_0.gguf", 4), ("dflash-Smol.gguf", 4)]);
+        assert_eq!(draft(&others, &found[1]), None);
     }
 
     #[test]

@@ -152,6 +152,12 @@ impl Builder {
         self
     }
 
+    /// Sets the type of the models' caches, and their speculative decoding.
+    pub fn tuning(mut self, tuning: crate::Tuning) -> Self {
+        self.options.tuning = tuning;
+        self
+    }
+
     /// The hub from which [`Handle::pull`] downloads.
     pub fn hub(mut self, hub: hub::Settings) -> Self {
         self.options.hub = hub;

@@ -1,7 +1,9 @@
 //! What a node is told at its start.
 
 pub use driver_llama::ModelSettings;
-pub use driver_llama::plan::{Helpers, LlamaSettings};
+pub use driver_llama::plan::{
+    CacheChoice, Helpers, LlamaSettings, ModelTuning, Speculation, Tuning,
+};
 use host::LogTail;
 use management::Called;
 use messages::{Neighbourhood, RelayAccess};
@@ -13,7 +15,7 @@ use std::sync::Arc;
 /// Which engine runs the models.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
-    /// llama.cpp, in a child process per device.
+    /// llama.cpp, in a child process per model.
     Llama,
     /// Deterministic tokens, for tests and benchmarks.
     Scripted {
@@ -52,6 +54,8 @@ pub struct Options {
     pub upstreams: Vec<driver_upstream::Upstream>,
     /// With whom it splits models.
     pub helpers: Helpers,
+    /// The type of its models' caches, and their speculative decoding.
+    pub tuning: Tuning,
     /// Has no effect: the node carries out the commands of its page itself.
     pub program: Option<PathBuf>,
     /// Where commands store names and relays for the next start. Without it such a change lasts

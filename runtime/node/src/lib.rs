@@ -25,6 +25,7 @@ pub use actor;
 pub use builder::Builder;
 pub use catalog;
 pub use commands;
+pub use config::{CacheChoice, ModelTuning, Speculation, Tuning};
 pub use config::{Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings};
 pub use driver_control as control;
 pub use driver_http::{

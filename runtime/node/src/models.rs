@@ -37,6 +37,7 @@ impl Models {
             home: home.to_owned(),
             command: command.clone(),
             settings: settings.clone(),
+            tuning: options.tuning.clone(),
             machine,
             helpers: options.helpers.clone(),
             is_confined: !options.is_unconfined,

@@ -154,9 +154,7 @@ impl ModelStore {
                 let is_saved = in_force.lines() == files.served;
                 Outcome::Applied { is_saved }
             }
-            Operation::KeepLoaded(..) => Outcome::Kept {
-                held_by: Vec::new(),
-            },
+            Operation::KeepLoaded(..) => Outcome::Kept,
         };
         let token = command.token;
         let event = Input::Store(Box::new(Event { token, outcome }));

@@ -49,6 +49,24 @@ fn digest() -> String {
     said.split(' ').next().unwrap().to_owned()
 }
 
+/// The header of an MTP file for Gemma 4, with one tensor of one number.
+fn mtp_head() -> Vec<u8> {
+    let text = |text: &str| [&(text.len() as u64).to_le_bytes(), text.as_bytes()].concat();
+    let words = |words: &[u32]| Vec::from_iter(words.iter().flat_map(|it| it.to_le_bytes()));
+    let parts = [
+        b"GGUF".to_vec(),
+        words(&[3, 1, 0, 2, 0]),
+        text("general.architecture"),
+        words(&[8]),
+        text("gemma4-assistant"),
+        text("gemma4-assistant.context_length"),
+        words(&[4, 2_048]),
+        text("output_norm.weight"),
+        words(&[1, 1, 0, 0, 0, 0]),
+    ];
+    parts.concat()
+}
+
 fn answer(mut stream: TcpStream, files: &Value, log: &Asked) {
     let lines = BufReader::new(stream.try_clone().unwrap()).lines();
     let mut lines = lines.map_while(Result::ok);
@@ -57,6 +75,7 @@ fn answer(mut stream: TcpStream, files: &Value, log: &Asked) {
     lines.take_while(|line| !line.is_empty()).for_each(drop);
     let is_asked = |file: &&Value| first.contains(&format!("/{} ", file["path"].as_str().unwrap()));
     let (body, length) = match files.as_array().unwrap().iter().find(is_asked) {
+        Some(file) if file["is_head"] == true => (mtp_head(), file["size"].as_u64()),
         Some(file) => (MODEL.to_vec(), file["size"].as_u64()),
         None => (files.to_string().into_bytes(), None),
     };

@@ -136,7 +136,7 @@ fn a_start_serves_its_download_although_another_program_has_a_file_of_that_name(
 }
 
 #[test]
-fn a_model_that_stays_in_memory_for_another_says_so() {
+fn a_model_leaves_the_memory_alone_and_the_other_one_keeps_its_process() {
     let home = Folder::new();
     let other = put(&home, "models/other.gguf", 1);
     let node = serve(&home, &["--model", "builtin", "--model", &other]);
@@ -153,13 +153,14 @@ fn a_model_that_stays_in_memory_for_another_says_so() {
         let body = json!({ "model": model, "keep_alive": 0 }).to_string();
         post(&node.api, "/api/generate", &body).json()
     };
-    let reply = free("builtin");
-    assert_eq!(reply["done_reason"], "load", "{reply}");
+    let both = children(&node);
+    assert_eq!(free("builtin")["done_reason"], "unload");
+    until("one process is left", || children(&node).len() == 1);
+    assert!(both.len() == 2 && both.contains(&children(&node)[0]));
+    let loaded = out(&node, &["ps"]);
     assert!(
-        reply["warning"]
-            .as_str()
-            .unwrap()
-            .contains("as long as other")
+        loaded.contains("other") && !loaded.contains("builtin"),
+        "{loaded}"
     );
     assert_eq!(free("other")["done_reason"], "unload");
     until("the memory is free", || children(&node).is_empty());

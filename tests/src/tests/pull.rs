@@ -33,6 +33,27 @@ fn the_readmes_model_is_run_with_four_bits() {
 }
 
 #[test]
+fn an_mtp_file_comes_along_if_an_engine_can_use_it() {
+    for is_head in [true, false] {
+        let file = |path| json!({ "type": "file", "path": path, "size": MODEL.len() });
+        let mut files = json!([file("Tiny-Q8_0.gguf"), file("MTP/Tiny-Q8_0-MTP.gguf")]);
+        files[1]["is_head"] = is_head.into();
+        let (home, (hub, _)) = (Folder::new(), hub_with(files));
+        let ask = |arguments: &[&str]| out(command(&home, arguments).env("HF_ENDPOINT", &hub));
+        ask(&["pull", "org/Tiny-GGUF"]);
+        let head = home
+            .path()
+            .join("models/hub/org/Tiny-GGUF/MTP/Tiny-Q8_0-MTP.gguf");
+        assert_eq!(
+            (head.exists(), ask(&["list"]).lines().count()),
+            (is_head, 1)
+        );
+        ask(&["rm", "Tiny-Q8_0"]);
+        assert!(!head.exists());
+    }
+}
+
+#[test]
 fn fewer_than_four_bits_are_taken_only_if_nothing_else_fits_and_with_a_warning() {
     let (repo, files) = published();
     let (hub, _) = hub_with(files);

@@ -2,6 +2,7 @@
 
 use super::read_collector;
 use crate::{llama, units};
+use node::{CacheChoice, Speculation};
 use std::ops::Range;
 use toml::{Table, Value};
 use toml_edit::{Item, TableLike};
@@ -17,7 +18,7 @@ pub(super) struct Fault {
 enum Kind {
     Text,
     /// One of these words, in any case.
-    Word([&'static str; 2]),
+    Word(&'static [&'static str]),
     Texts,
     Flag,
     /// A whole number up to this one.
@@ -48,7 +49,7 @@ const KEYS: [Key; 22] = [
         Kind::Texts,
         r#"["builtin", 'C:\models\qwen.gguf']"#,
     ),
-    ("engine", Kind::Word(["llama", "scripted"]), r#""llama""#),
+    ("engine", Kind::Word(&["llama", "scripted"]), r#""llama""#),
     ("scripted_rate", U32, "50"),
     ("upstreams", Kind::Texts, r#"["http://127.0.0.1:11434"]"#),
     ("upstream_key_file", Kind::Text, "'upstream.key'"),
@@ -63,13 +64,13 @@ const KEYS: [Key; 22] = [
     ("api_key_file", Kind::Text, "'api.key'"),
     ("hosts", Kind::Texts, r#"["node.lan"]"#),
     ("origins", Kind::Texts, r#"["http://localhost:3000"]"#),
-    ("log", Kind::Word(["pretty", "json"]), r#""pretty""#),
+    ("log", Kind::Word(&["pretty", "json"]), r#""pretty""#),
     ("otlp", Kind::Collector, r#""http://127.0.0.1:4318""#),
     ("sandbox", Kind::Flag, "true"),
     ("llama", Kind::Llama, "{ threads = 6 }"),
 ];
 
-const LLAMA_KEYS: [Key; 10] = [
+const LLAMA_KEYS: [Key; 14] = [
     ("threads", U32, "6"),
     ("context", Kind::Context, "32768"),
     ("parallel", U32, "4"),
@@ -77,8 +78,12 @@ const LLAMA_KEYS: [Key; 10] = [
     ("devices", Kind::Texts, r#"["CUDA0"]"#),
     ("memory", Kind::Size, r#""6GiB""#),
     ("exact", Kind::Flag, "true"),
+    ("cache_type", Kind::Word(&CacheChoice::WORDS), r#""q8_0""#),
+    ("speculation", Kind::Word(&Speculation::WORDS), r#""off""#),
+    ("draft", Kind::Text, r#""smollm2-135m""#),
     ("with", Kind::Texts, r#"["anna"]"#),
     ("idle_unload", Kind::Time, r#""10min""#),
+    ("disk_cache", Kind::Size, r#""4GiB""#),
     ("models", Kind::Models, "{ NAME = { context = 8192 } }"),
 ];
 
@@ -135,7 +140,7 @@ impl Kind {
             (Self::Llama | Self::Models, ..) | (_, None, _) => None,
             (Self::Text, Some(text), _) => Some(text.into()),
             (Self::Word(words), Some(text), _) => {
-                let mut words = words.into_iter();
+                let mut words = words.iter().copied();
                 words
                     .find(|word| word.eq_ignore_ascii_case(text.trim()))
                     .map(Value::from)
@@ -155,7 +160,7 @@ impl Kind {
     fn wanted(self) -> String {
         match self {
             Self::Text => "a text in quotes",
-            Self::Word([one, other]) => return format!("\"{one}\" or \"{other}\""),
+            Self::Word(words) => return format!("\"{}\"", words.join("\" or \"")),
             Self::Texts => "a list of texts in quotes",
             Self::Flag => "true or false",
             Self::Count(most) if most < u32::MAX.into() => {

@@ -51,12 +51,47 @@ fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
         "# llama.parallel = 4",
         "# llama.gpu_layers = 0",
         "# llama.devices: the processor, because no GPU can be used",
+        "# llama.cache_type = \"auto\"",
+        "# llama.speculation = \"auto\"",
+        "# llama.draft: a model's own MTP head, if it has one",
         "# llama.with: no model is split",
         "# llama.idle_unload: models stay in memory",
+        "# llama.disk_cache = \"4GiB\"",
     ];
     assert_eq!(file.others(&Llama::default(), &used), left);
     assert_eq!(
         file.others(&flags, &used)[0],
         "# llama.threads = 7, a flag of the running node"
+    );
+}
+
+#[test]
+fn tuning_is_read_in_any_case_and_a_wrong_word_names_the_right_ones() {
+    let text = "[llama]\ncache_type = 'Q8_0'\nspeculation = 'off'\ndisk_cache = 0\n\
+                [llama.models.big]\ndraft = 'small'\nspeculation = ' Always'";
+    let file = crate::file::File::parse(text).unwrap().0.llama;
+    let flags = Llama {
+        speculation: Some("AUTO".to_owned()),
+        ..Llama::default()
+    };
+    let tuning = flags.tuning(&file);
+    let q8 = CacheChoice::Fixed(node::gguf::CacheType::Q8_0);
+    assert_eq!(
+        (tuning.all.cache_type, tuning.all.speculation),
+        (Some(q8), Some(Speculation::Auto))
+    );
+    let big = &tuning.models["big"];
+    assert_eq!(
+        (big.draft.as_deref(), big.speculation),
+        (Some("small"), Some(Speculation::Always))
+    );
+    assert_eq!(tuning.disk_cache, Some(0));
+    let refused = format!(
+        "{:?}",
+        crate::file::File::parse("llama.cache_type = 'q8'").unwrap_err()
+    );
+    assert!(
+        refused.contains("f16") && refused.contains("q4_0"),
+        "{refused}"
     );
 }

@@ -71,11 +71,6 @@ pub(crate) async fn keep_loaded(gate: &Gate, model: &str, secs: u64) -> Option<S
         time: Micros(secs.saturating_mul(1_000_000)),
     };
     match ask(gate, request, LOOK_UP_WAIT).await {
-        Ok(Reply::Kept { held_by }) if !held_by.is_empty() => Some(format!(
-            "{model} stays in memory as long as {}, because they share an engine. To free its \
-             memory now, run `mesh-node models unload {model}`.",
-            held_by.join(" and ")
-        )),
         Ok(_) => None,
         Err(Error::NotFound(_) | Error::NoEngine) => Some(runs_elsewhere(&model)),
         Err(error) => Some(format!("{model} stays in memory. {error}")),

@@ -1,6 +1,7 @@
 //! The settings of an engine, and how the memory that it may use is divided.
 
-use crate::gguf::Sequences;
+use crate::disk_cache::DiskCache;
+use crate::gguf::{Cache, Sequences};
 use crate::models::{Checked, ModelFile};
 use crate::process::Device;
 use host::Locked;
@@ -13,10 +14,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
+pub(crate) mod rooms;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod together;
 
+pub(crate) use rooms::{Room, Rooms};
 pub use together::{COMPUTING, CONTEXT_USUAL};
 
 /// How an engine serves its one model with a helper.
@@ -67,6 +70,8 @@ pub struct LlamaConfig {
     pub silence_max: Micros,
     /// How long models stay in memory after their last request.
     pub keep_loaded: KeepLoaded,
+    /// Where the caches of their conversations go then.
+    pub disk_cache: DiskCache,
     /// Environment variables for the child besides the allowlist, such as `CUDA_VISIBLE_DEVICES`.
     pub environment: Vec<(String, String)>,
     /// Whether the child runs in a sandbox.
@@ -83,9 +88,9 @@ pub struct LlamaConfig {
     pub advice: BTreeMap<String, String>,
 }
 
-/// How long models stay in memory after their last request. All engines of a node share it. An
-/// engine's process ends when the time of all its models is over, which gives all its memory back;
-/// the next request starts another one, which loads what it is asked for.
+/// How long models stay in memory after their last request. All engines of a node share it. A
+/// model's process ends when its time is over, which gives all its memory back; the next request
+/// starts another one.
 #[derive(Clone, Debug, Default)]
 pub struct KeepLoaded(Arc<Mutex<Times>>);
 
@@ -99,15 +104,6 @@ struct Times {
     used: Vec<ModelId>,
     /// The models that have been in memory. This outlives an engine that crashes.
     loaded: BTreeSet<ModelId>,
-    /// The models that are in the process of each engine now.
-    in_memory: BTreeMap<DeviceId, Vec<ModelId>>,
-}
-
-impl Times {
-    /// How long a model stays; nothing if it stays for good.
-    fn of(&self, model: ModelId) -> Option<Micros> {
-        self.asked.get(&model).copied().or(self.usual)
-    }
 }
 
 impl KeepLoaded {
@@ -121,34 +117,16 @@ impl KeepLoaded {
         self.0.locked().asked.insert(model, time);
     }
 
-    /// How long a process with these models stays; nothing if it does not end.
-    pub(crate) fn longest(&self, models: impl Iterator<Item = ModelId>) -> Option<Micros> {
+    /// How long a model stays; nothing if it stays for good.
+    pub(crate) fn time_of(&self, model: ModelId) -> Option<Micros> {
         let times = self.0.locked();
-        models
-            .map(|model| times.of(model))
-            .reduce(|one, next| one.zip(next).map(|(one, next)| one.max(next)))?
+        times.asked.get(&model).copied().or(times.usual)
     }
 
-    /// The process of this engine has these models.
-    pub(crate) fn set_in_memory(&self, device: DeviceId, models: Vec<ModelId>) {
-        self.0.locked().in_memory.insert(device, models);
-    }
-
-    /// The models that share a process with this one, and stay longer.
-    pub(crate) fn holders(&self, model: ModelId) -> Vec<ModelId> {
-        let times = self.0.locked();
-        let time = |model| times.of(model).unwrap_or(Micros(u64::MAX));
-        let together = times.in_memory.values().filter(|all| all.contains(&model));
-        let others = together.flatten().copied();
-        others.filter(|it| time(*it) > time(model)).collect()
-    }
-
-    /// A process with these models has ended.
-    pub(crate) fn is_over(&self, models: &[ModelId]) {
+    /// A model has left the memory because its time was over.
+    pub(crate) fn is_over(&self, model: ModelId) {
         let mut times = self.0.locked();
-        let is_once =
-            |model: &ModelId, time: &mut Micros| models.contains(model) && *time == Micros(0);
-        times.asked.retain(|model, time| !is_once(model, time));
+        (times.asked).retain(|known, time| *known != model || *time != Micros(0));
     }
 
     /// An engine has this model in memory.
@@ -357,15 +335,6 @@ pub struct Run {
 /// Models that are not served: whether they failed or are unloaded, and the reason in words.
 pub(crate) type Unfit = BTreeMap<ModelId, (ModelState, String)>;
 
-/// The number of tokens that a model has room for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Room {
-    /// The tokens of one request, its answer included.
-    pub(crate) context: u32,
-    /// The tokens of all requests together.
-    pub(crate) cells: u32,
-}
-
 impl LlamaConfig {
     /// The defaults: one thread of the processor, and 32 requests at once that share a gibibyte.
     #[must_use]
@@ -394,6 +363,7 @@ impl LlamaConfig {
             own: BTreeMap::new(),
             silence_max: SILENCE_MAX,
             keep_loaded: KeepLoaded::default(),
+            disk_cache: DiskCache::default(),
             environment: Vec::new(),
             is_confined: true,
             unloaded: Unloaded::default(),
@@ -445,21 +415,6 @@ impl LlamaConfig {
     pub fn slots_max(&self) -> u32 {
         let slots = self.models.iter().map(|model| self.run(model).slots);
         slots.max().unwrap_or(self.all.slots)
-    }
-
-    /// The number of tokens that each model has room for. If the engine fits a model to the memory
-    /// of its GPUs, it tries this first. It fills a GPU's own memory, but not the main memory.
-    pub(crate) fn rooms(&self) -> Vec<Room> {
-        let models = self.models.iter().zip(self.shares());
-        let room = |(model, bytes)| {
-            let may_fill = !self.uses_main_memory() || self.run(model).keeps_context;
-            if self.is_fitted(model) && may_fill {
-                self.room(model, u64::MAX)
-            } else {
-                self.room(model, bytes)
-            }
-        };
-        models.map(room).collect()
     }
 
     /// Whether models and caches are in the main memory: on the processor, or on GPUs that share
@@ -572,40 +527,21 @@ impl LlamaConfig {
         self.own.get(&model.name).cloned().unwrap_or_default()
     }
 
-    fn room(&self, model: &ModelFile, bytes: u64) -> Room {
-        let run = self.run(model);
-        let affordable = self.affordable(model, bytes);
-        let longest = self.longest(model);
-        if model.header.hears() {
-            let (context, cells) = (longest, 0);
-            return Room { context, cells };
-        }
-        let context = longest.min((affordable / own_cells(run)).max(CONTEXT_LEAST));
-        let mut shared = run.slots.saturating_mul(CELLS_PER_REQUEST);
-        if self.uses_main_memory() && !self.is_limited() && self.own(model).memory.is_none() {
-            shared = shared.min(self.affordable(model, SHARED_MAX));
-        }
-        let wanted = context.max(shared);
-        Room {
-            context,
-            cells: wanted.min(affordable).max(context),
-        }
-    }
-
     /// The number of tokens that running requests may have together in this many bytes.
-    fn affordable(&self, model: &ModelFile, bytes: u64) -> u32 {
-        self.cells(model, running(bytes))
+    fn affordable(&self, model: &ModelFile, cache: &Cache, bytes: u64) -> u32 {
+        self.cells(model, cache, running(bytes))
     }
 
     /// The number of tokens for which llama.cpp allocates at most this many bytes.
-    fn cells(&self, model: &ModelFile, bytes: u64) -> u32 {
-        let tokens = model.header.cache.cells(bytes, self.sequences(model));
-        u32::try_from(tokens).unwrap_or(u32::MAX)
+    fn cells(&self, model: &ModelFile, cache: &Cache, bytes: u64) -> u32 {
+        u32::try_from(cache.cells(bytes, self.sequences(model))).unwrap_or(u32::MAX)
     }
 
-    /// The bytes that llama.cpp allocates for this many tokens of all running requests.
+    /// The bytes that llama.cpp allocates for this many tokens of all running requests, and for a
+    /// draft model that its user insists on.
     fn cache(&self, model: &ModelFile, cells: u64) -> u64 {
-        model.header.cache.bytes(cells, self.sequences(model))
+        let cache = self.usual_layout(model).bytes(cells, self.sequences(model));
+        cache.saturating_add(self.forced_draft_bytes(model))
     }
 
     fn sequences(&self, model: &ModelFile) -> Sequences {
@@ -622,7 +558,14 @@ impl LlamaConfig {
         let Some(left) = memory.checked_sub(model.bytes().saturating_add(COMPUTING)) else {
             return 0;
         };
-        (self.cells(model, left) / own_cells(self.run(model))).min(self.longest(model))
+        let (longest, mut context) = (self.longest(model), 0);
+        for kind in self.cache_types(model) {
+            if context < longest.min(rooms::CONTEXT_LONG) {
+                let cells = self.cells(model, &model.header.cache.with(kind, 0), left);
+                context = longest.min(cells / own_cells(self.run(model)));
+            }
+        }
+        context
     }
 
     /// Bytes that a model takes with its shortest context.
@@ -638,7 +581,9 @@ impl LlamaConfig {
     #[must_use]
     pub fn lacks_memory(&self, at: usize) -> bool {
         let (model, share) = (&self.models[at], self.shares()[at]);
-        !model.header.hears() && self.affordable(model, share) < self.least_cells(model)
+        let share = share.saturating_sub(self.forced_draft_bytes(model));
+        let affordable = self.affordable(model, &self.usual_layout(model), share);
+        !model.header.hears() && affordable < self.least_cells(model)
     }
 
     fn least_cells(&self, model: &ModelFile) -> u32 {

@@ -23,7 +23,7 @@ mod tests;
 pub(crate) use architectures::ARCHITECTURES;
 #[cfg(feature = "llama")]
 pub(crate) use cache::window_of;
-pub use cache::{Cache, Sequences};
+pub use cache::{Cache, CacheType, Sequences};
 pub(crate) use layout::{Layout, Table};
 pub(crate) use stages::sample;
 pub use summary::Summary;
@@ -139,6 +139,12 @@ impl Header {
         self.architecture == whisper::ARCHITECTURE
     }
 
+    /// Whether the file has layers for multi-token prediction that an engine can use.
+    #[must_use]
+    pub fn has_mtp_head(&self) -> bool {
+        self.cache.head_bytes_per_token > 0 || self.architecture == "gemma4-assistant"
+    }
+
     /// Whether the model scores documents for a query.
     #[must_use]
     pub fn reranks(&self) -> bool {
@@ -183,13 +189,21 @@ impl Shape {
         (self.layer_bytes_per_token()).saturating_mul(u64::from(self.block_count))
     }
 
+    /// The numbers in one head's key, and in its value.
+    pub(crate) fn head_lengths(&self) -> (u32, u32) {
+        let share = self.embedding_length.checked_div(self.head_count);
+        let share = share.unwrap_or_default();
+        (
+            self.key_length.unwrap_or(share),
+            self.value_length.unwrap_or(share),
+        )
+    }
+
     /// Bytes of one token's keys and values in the largest layer. It is 0 if the file lacks the
     /// necessary sizes.
     pub(crate) fn layer_bytes_per_token(&self) -> u64 {
-        let share = self.embedding_length.checked_div(self.head_count);
-        let share = share.unwrap_or_default();
-        let key = u64::from(self.key_length.unwrap_or(share));
-        let value = u64::from(self.value_length.unwrap_or(share));
+        let (key, value) = self.head_lengths();
+        let (key, value) = (u64::from(key), u64::from(value));
         let heads = u64::from(self.head_count_kv.unwrap_or(self.head_count));
         // The sizes in a hostile file may have a product that overflows.
         (key + value)

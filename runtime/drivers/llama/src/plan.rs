@@ -19,6 +19,8 @@ pub(crate) use found::Found;
 pub use settings::{Helpers, LlamaSettings};
 pub(crate) use splits::helpers_of;
 pub use splits::least;
+pub(crate) use tuning::Tuner;
+pub use tuning::{CacheChoice, ModelTuning, Speculation, Tuning};
 
 mod fit;
 mod found;
@@ -28,6 +30,7 @@ mod settings;
 mod splits;
 #[cfg(test)]
 mod tests;
+mod tuning;
 
 /// The resources of a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,14 +4,15 @@
 //! authors, and one of them may take it over: the parent decodes its frames like those of an
 //! untrusted peer.
 
-use crate::config::{Room, Run};
-use crate::gguf::{Table, View};
+use crate::config::{Room, Rooms, Run};
+use crate::gguf::{CacheType, Table, View};
+use crate::plan::Speculation;
 use crate::process::Device;
 use bytes::Bytes;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::{Command, Event};
 use messages::wire::stage::{Call, Reply};
-use messages::{Label, List, ModelId};
+use messages::{Digest, Label, List, ModelId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Read};
@@ -20,8 +21,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// A message to the child.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum ToChild {
-    /// The first frame, sent once: load these models.
-    Load(Box<Setup>),
+    /// The first frame, sent once: load this model.
+    Load(Box<(Setup, ModelSetup)>),
     /// A command of the worker, except Attach.
     Command(Command),
     /// The first frame, instead of Load: report the devices that can compute, and end.
@@ -37,6 +38,27 @@ pub(crate) enum ToChild {
     Document { length: usize, most: usize },
     /// A part of the files that follow a job, or of a document.
     Piece(Bytes),
+    /// Whether other models of the device have jobs. Then it computes only when it has the turn.
+    Shares(bool),
+    /// It may run one computation.
+    Turn,
+    /// The disk has this state of a conversation, under this number.
+    OnDisk(u64, Saved),
+    /// A part of the state with this number. An empty one ends it, even if parts are missing.
+    State(u64, Bytes),
+    /// The last frame: end all jobs, and send at most so many bytes of states.
+    Export(u64),
+}
+
+/// What is known of a conversation's state without reading it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Saved {
+    pub(crate) tenant: Digest,
+    pub(crate) tokens: Vec<i32>,
+    pub(crate) bytes: u64,
+    /// The type of its cache, and the layers that GPUs have computed. It is of use only to a
+    /// process with the same.
+    pub(crate) layout: (CacheType, u32),
 }
 
 /// The frames of a file.
@@ -54,7 +76,8 @@ pub(crate) struct Setup {
     pub(crate) gpus: Vec<String>,
     /// The folder in which a GPU's driver keeps what it has compiled.
     pub(crate) cache: Option<String>,
-    pub(crate) models: Vec<ModelSetup>,
+    /// All files that it may read.
+    pub(crate) files: Vec<String>,
     /// Whether the user has turned the sandbox off.
     pub(crate) is_unconfined: bool,
 }
@@ -65,7 +88,7 @@ pub(crate) struct ModelSetup {
     pub(crate) id: ModelId,
     /// All files of the model. llama.cpp is told the first.
     pub(crate) parts: Vec<String>,
-    pub(crate) room: Room,
+    pub(crate) rooms: Rooms,
     pub(crate) template: Option<String>,
     pub(crate) run: Run,
     /// Bytes that stay free on each GPU.
@@ -77,8 +100,12 @@ pub(crate) struct ModelSetup {
     pub(crate) hears: bool,
     /// The file with which it sees.
     pub(crate) projector: Option<String>,
-    /// Whether its first request loads it, and not the start of the process.
-    pub(crate) waits: bool,
+    /// The numbers in one head's key, and in its value.
+    pub(crate) head_lengths: (u32, u32),
+    pub(crate) speculation: Speculation,
+    /// The earlier recurrent states that it keeps if it guesses.
+    pub(crate) snapshots: u32,
+    pub(crate) draft: Option<DraftSetup>,
     /// The layers that are computed here, if the model is split.
     pub(crate) stage: Option<StageSetup>,
 }
@@ -96,19 +123,38 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     /// Whether the model reads a text in one computation, and draws no tokens.
-    #[cfg(feature = "llama")]
     pub(crate) fn pools(self) -> bool {
         self != Self::Generate
     }
 }
 
-impl Setup {
-    /// All files that the child reads.
-    #[cfg(feature = "llama")]
-    pub(crate) fn files(&self) -> impl Iterator<Item = &String> {
-        let models = self.models.iter();
-        models.flat_map(|model| model.parts.iter().chain(&model.projector))
+impl ModelSetup {
+    /// All files that its process reads.
+    pub(crate) fn files(&self) -> Vec<String> {
+        let draft = self.draft.iter().flat_map(|draft| &draft.path);
+        let all = self.parts.iter().chain(&self.projector).chain(draft);
+        all.cloned().collect()
     }
+}
+
+/// What guesses tokens for a model.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DraftSetup {
+    /// Its file; nothing for layers of the model's own.
+    pub(crate) path: Option<String>,
+    pub(crate) kind: DraftKind,
+    /// The memory that it takes.
+    pub(crate) bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum DraftKind {
+    /// A whole model with the same vocabulary.
+    Model,
+    /// Layers that continue from the model's hidden state (MTP).
+    Head,
+    /// The same, but they read the model's cache and have none of their own.
+    SharingHead,
 }
 
 /// A stage of a split model.
@@ -121,10 +167,11 @@ pub(crate) struct StageSetup {
 }
 
 /// Where a model is, and how much of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Placed {
-    /// The maximum number of tokens of a request with its answer.
-    pub(crate) context: u32,
+    pub(crate) room: Room,
+    /// Whether its draft model or its MTP head is loaded.
+    pub(crate) drafts: bool,
     /// The number of layers that are wholly on the GPUs.
     pub(crate) layers: u32,
     /// The number of layers of the model.
@@ -135,15 +182,14 @@ pub(crate) struct Placed {
     pub(crate) sees: bool,
 }
 
-/// A message from the child. `model` is the index of a model in its [`Setup`].
+/// A message from the child.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum FromChild {
-    /// It loads a model. So much of it is in memory.
-    Loading { model: u16, permille: u16 },
-    /// It serves a model from this place, or cannot load it for this reason. Identical results
+    /// It loads its model. So much of it is in memory.
+    Loading { permille: u16 },
+    /// It serves its model from this place, or cannot load it for this reason. Identical results
     /// depend on the build: versions and processor features.
     Loaded {
-        model: u16,
         placed: Result<Placed, Label<REASON_BYTES_MAX>>,
         build: Label<BUILD_BYTES_MAX>,
     },
@@ -163,6 +209,20 @@ pub(crate) enum FromChild {
     Reply(Reply),
     /// The text of a document and what it lacks, or why there is none.
     Document(Result<(String, Vec<String>), String>),
+    /// It has something to compute, and waits for its turn.
+    WantsTurn,
+    /// It has used its turn.
+    TurnOver,
+    /// It needs the state with this number from the disk.
+    Fetch(u64),
+    /// After Export: a state begins.
+    Saved(Saved),
+    /// A part of that state.
+    State(Bytes),
+    /// There are no more states.
+    Exported,
+    /// So many tokens were guessed since it started, and so many of those were right.
+    Guessed { all: u64, right: u64 },
 }
 
 /// A frame with its length before it.
@@ -218,10 +278,10 @@ const MALFORMED: &str = "a frame of the engine's process is malformed";
 /// The number of bytes of the length before each frame.
 const LENGTH_BYTES: usize = 4;
 /// A job with the longest prompt (960 KiB) and the longest resume log (131,072 ids of up to five
-/// bytes), or the templates of many models, with room for the rest.
+/// bytes), or a model's template, with room for the rest.
 pub(crate) const FRAME_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A part of a file: small beside the limit of a frame, and large beside its cost.
-const PIECE_BYTES: usize = 256 * 1024;
+pub(crate) const PIECE_BYTES: usize = 256 * 1024;
 /// llama.cpp takes 16 GPUs.
 pub(crate) const DEVICES_MAX: usize = 32;
 /// One each for files, system calls and limits, and room for as many again.

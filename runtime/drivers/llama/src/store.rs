@@ -12,7 +12,7 @@ mod tests;
 pub use engines::Engines;
 
 use crate::models::home_files;
-use crate::plan::{Capacity, Helpers, LlamaSettings};
+use crate::plan::{Capacity, Helpers, LlamaSettings, Tuning};
 use host::{Driver, Port};
 use kernel::{Failure, StepInput};
 use messages::ports::model_store::{Command, Event, Operation, Outcome, Purpose, Rejection};
@@ -44,6 +44,8 @@ pub struct EnginesConfig {
     pub command: Vec<String>,
     /// The user's settings.
     pub settings: LlamaSettings,
+    /// More of them.
+    pub tuning: Tuning,
     /// The machine before any model is loaded.
     pub machine: Capacity,
     /// With whom models are split.

@@ -3,7 +3,7 @@
 use super::FetcherConfig;
 use crate::choice::{Precision, choose};
 use crate::client::{Hub, HubError};
-use crate::listing::{Variant, by_quant, projector, variants};
+use crate::listing::{Variant, by_quant, draft, projector, variants};
 use crate::part::bytes_at;
 use crate::{LocalModel, LocalModels, Owner, gigabytes};
 use driver_llama::plan::Capacity;
@@ -53,16 +53,24 @@ pub(super) fn resolve(
             (best, too_coarse(best, &found))
         }
     };
+    let head = draft(&files, chosen).filter(|file| is_usable_head(hub, repo, file));
     let plan = Plan {
         title: format!("{repo}:{}", chosen.quant),
         warning,
         repo: Some(model.repo.clone()),
         folder,
-        files: chosen.files.iter().chain(sight).cloned().collect(),
+        files: (chosen.files.iter().chain(sight).chain(head).cloned()).collect(),
         weights: chosen.files.len(),
     };
     let note = hub.is_token_rejected().then(|| TOKEN_REJECTED.to_owned());
     Ok(Resolved::Hub(Box::new(plan), note))
+}
+
+/// Whether an engine can use an MTP file. Others would take gigabytes for nothing.
+fn is_usable_head(hub: &Hub, repo: &str, file: &RemoteFile) -> bool {
+    let beginning = hub.beginning(repo, file).ok().map(BufReader::new);
+    let header = beginning.and_then(|it| gguf::read_header(it, file.bytes).ok());
+    header.is_some_and(|header| header.has_mtp_head())
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]

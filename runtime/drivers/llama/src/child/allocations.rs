@@ -4,7 +4,7 @@
 use super::llama::backend;
 use super::native;
 use crate::gguf::forge::{Forge, Value};
-use crate::gguf::{Cache, Sequences, read_header};
+use crate::gguf::{Cache, CacheType, Sequences, read_header};
 use crate::models::tests::Home;
 use llama_cpp_sys_2 as sys;
 use std::cell::RefCell;
@@ -60,8 +60,11 @@ fn counted(forge: &Forge) -> Cache {
     read_header(&file[..], file.len() as u64).unwrap().cache
 }
 
+/// The cells of a context, its sequences, the type of its cache, and its snapshots.
+type Context = (u32, Sequences, CacheType, u32);
+
 /// The MiB of all caches and states of each context, as llama.cpp's log states them.
-fn allocated(mut forge: Forge, contexts: &[(u32, Sequences)]) -> Vec<f64> {
+fn allocated(mut forge: Forge, contexts: &[Context]) -> Vec<f64> {
     let home = Home::new("allocations");
     let path = home.0.join("keys.gguf");
     forge.tensors.clear();
@@ -84,7 +87,7 @@ fn allocated(mut forge: Forge, contexts: &[(u32, Sequences)]) -> Vec<f64> {
         let model =
             sys::llama_model_init_from_user(keys, Some(leave_as_is), ptr::null_mut(), params);
         assert!(!model.is_null(), "{:?}", forge.pairs[0]);
-        let one = |(cells, sequences): &(u32, Sequences)| {
+        let one = |(cells, sequences, kind, snapshots): &Context| {
             let params = sys::llama_context_params {
                 n_ctx: *cells,
                 n_batch: 512,
@@ -92,6 +95,9 @@ fn allocated(mut forge: Forge, contexts: &[(u32, Sequences)]) -> Vec<f64> {
                 n_seq_max: sequences.count,
                 kv_unified: sequences.is_unified,
                 swa_full: false,
+                type_k: native::type_of(*kind),
+                type_v: native::type_of(*kind),
+                n_rs_seq: *snapshots,
                 ..sys::llama_context_default_params()
             };
             LOG.take();
@@ -175,16 +181,33 @@ fn caches_are_counted_as_llama_cpp_allocates_them() {
         count: 2,
         is_unified: false,
     };
-    let contexts = [
-        (1_024, Sequences::unified(4)),
-        (8_192, Sequences::unified(3)),
-        (4_096, exact),
-    ];
     for (architecture, more) in models() {
         let forge = keys(architecture, &more);
         let cache = counted(&forge);
-        for ((cells, sequences), real) in contexts.iter().zip(allocated(forge, &contexts)) {
-            let ours = cache.bytes((*cells).into(), *sequences) as f64 / f64::from(1 << 20);
+        let small = |kind| {
+            if cache.quantizes {
+                kind
+            } else {
+                CacheType::F16
+            }
+        };
+        let contexts = [
+            (1_024, Sequences::unified(4), CacheType::F16, 0),
+            (
+                8_192,
+                Sequences::unified(3),
+                small(CacheType::Q8_0),
+                3 * u32::from(cache.rolls_back),
+            ),
+            (4_096, exact, small(CacheType::Q4_0), 0),
+        ];
+        for ((cells, sequences, kind, snapshots), real) in
+            contexts.iter().zip(allocated(forge, &contexts))
+        {
+            let ours = cache
+                .with(*kind, *snapshots)
+                .bytes((*cells).into(), *sequences);
+            let ours = ours as f64 / f64::from(1 << 20);
             // The log has two decimals, for up to two buffers.
             assert!(
                 real > 0.0 && (ours - real).abs() <= 0.011,
@@ -202,6 +225,8 @@ fn qwen_3_5_has_a_cache_in_every_fourth_layer() {
     let expected = Cache {
         bytes_per_token: 32 << 10,
         state_bytes: 52_690_944,
+        rolls_back: true,
+        quantizes: true,
         ..Cache::default()
     };
     assert_eq!(counted(&keys("qwen35", of_4b)), expected);

@@ -1,6 +1,7 @@
 //! How much of a model, and of its context, fits into the memory of its GPUs: llama.cpp determines
 //! it as its own server does.
 
+use crate::config::Room;
 use crate::protocol::ModelSetup;
 use llama_cpp_2::context::params::LlamaContextParams;
 use llama_cpp_2::model::params::LlamaModelParams;
@@ -16,11 +17,12 @@ use {
 #[cfg(feature = "gpu")]
 pub(super) fn fit(
     setup: &ModelSetup,
+    (room, spare): (Room, u64),
     params: impl Fn() -> Result<LlamaModelParams, String>,
     mut context: LlamaContextParams,
 ) -> Result<(LlamaModelParams, LlamaContextParams), String> {
     let path = CString::new(&*setup.parts[0]).map_err(|error| error.to_string())?;
-    let spare = usize::try_from(setup.spare).unwrap_or(usize::MAX);
+    let spare = usize::try_from(spare).unwrap_or(usize::MAX);
     let fitted = |context: &mut LlamaContextParams, least: u32| {
         let mut params = params()?;
         let mut spares = vec![spare; llama_cpp_2::max_devices()];
@@ -42,12 +44,12 @@ pub(super) fn fit(
     }
     if setup.run.keeps_context {
         // Requests share the cells of one, where there is no room for more.
-        let mut context = context.with_n_ctx(NonZeroU32::new(setup.room.context));
+        let mut context = context.with_n_ctx(NonZeroU32::new(room.context));
         let params = fitted(&mut context, 0)?.ok_or("the GPU's memory is full")?;
         return Ok((params, context));
     }
     let mut context = context.with_n_ctx(None);
-    let least = setup.room.context.min(CONTEXT_LEAST);
+    let least = room.context.min(CONTEXT_LEAST);
     let params = fitted(&mut context, least)?.ok_or("the GPU's memory is full")?;
     // Without a number the context is that of the model's training, which may be more than is
     // wanted.
@@ -60,10 +62,11 @@ pub(super) fn fit(
 #[cfg(not(feature = "gpu"))]
 pub(super) fn fit(
     setup: &ModelSetup,
+    (_, spare): (Room, u64),
     _params: impl Fn() -> Result<LlamaModelParams, String>,
     _context: LlamaContextParams,
 ) -> Result<(LlamaModelParams, LlamaContextParams), String> {
-    let (path, spare) = (&setup.parts[0], setup.spare);
+    let path = &setup.parts[0];
     Err(format!(
         "{path}: no GPU that keeps {spare} bytes free can be used by this program"
     ))

@@ -28,15 +28,14 @@ pub(super) struct Helper {
 
 /// Loads the stage, and replies to calls as long as there are any.
 pub(super) fn run(
-    setup: &Setup,
+    (setup, model): (&Setup, &ModelSetup),
     stage: (&View, Table),
     heartbeat: &Arc<Heartbeat>,
     calls: impl Iterator<Item = Call>,
 ) -> Result<(), String> {
-    heartbeat.begin_model(0);
-    let mut helper =
-        heartbeat.during(|| Helper::load(&setup.models[0], setup, stage, heartbeat))?;
-    heartbeat.loaded(0, Ok(helper.llama.placed), &native::build(&setup.gpus));
+    heartbeat.begin_loading();
+    let mut helper = heartbeat.during(|| Helper::load(model, setup, stage, heartbeat))?;
+    heartbeat.loaded(Ok(helper.llama.placed), &native::build(&setup.gpus));
     for call in calls {
         let (rows, last) = heartbeat.during(|| helper.call(&call))?;
         for piece in rows.chunks(PIECE_BYTES) {

@@ -4,9 +4,9 @@ use super::calls::Calls;
 use super::form::Held;
 use super::llama::narrow;
 use super::no_calls::NoCalls;
-use super::plan::GuessRate;
 use super::reader::Reader;
 use super::sight::{Pictures, Shown};
+use super::speculation::TextKind;
 use super::transcript::Turn;
 use crate::sampling::{Biases, Draw};
 use messages::ports::engine::Drawn;
@@ -33,8 +33,6 @@ pub(super) struct Asked {
 }
 
 pub(super) struct Running {
-    /// The index of its model among the loaded ones; nothing if that hears a recording.
-    pub(super) model: Option<usize>,
     /// Its sequence, once its prompt is being read.
     pub(super) slot: Option<usize>,
     /// Prompt, resumed and drawn tokens, in order.
@@ -84,7 +82,9 @@ pub(super) struct Running {
     /// A computation reads its prompt no further than this number of tokens: there another prompt
     /// differs, which waits to copy what is read.
     pub(super) lends_at: usize,
-    pub(super) guess_rate: GuessRate,
+    pub(super) text_kind: TextKind,
+    /// The number of the state that is read from the disk for it.
+    pub(super) awaits: Option<u64>,
     /// Results that no step has taken yet.
     pub(super) drawn: VecDeque<Drawn>,
     /// The result of every step after those.
@@ -92,15 +92,14 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Creates a job of the model with this index, whose prompt has these tokens.
-    pub(super) fn new(job: &Job, asked: Asked, model: Option<usize>, order: u64) -> Self {
+    /// Creates a job whose prompt has these tokens.
+    pub(super) fn new(job: &Job, asked: Asked, order: u64) -> Self {
         let prompt = asked.tokens.len();
         let wanted = job.max_tokens.map(usize::try_from);
         let wanted = wanted.and_then(Result::ok).unwrap_or(usize::MAX);
         let end = prompt.saturating_add(wanted);
         let marks = asked.no_calls.as_ref().map(|it| it.marks.clone());
         Self {
-            model,
             slot: None,
             prompt,
             end,
@@ -131,7 +130,8 @@ impl Running {
             asked: false,
             waits: false,
             lends_at: usize::MAX,
-            guess_rate: GuessRate::new(),
+            text_kind: TextKind::new(job.sampling),
+            awaits: None,
             drawn: VecDeque::new(),
             over: None,
         }
@@ -279,7 +279,7 @@ pub(super) mod tests {
             tokens: vec![0; prompt],
             ..Asked::default()
         };
-        let mut running = Running::new(&job(ModelId([0; 32]), n), asked, Some(0), n);
+        let mut running = Running::new(&job(ModelId([0; 32]), n), asked, n);
         running.tokens.resize(prompt + resumed, 0);
         running
     }

@@ -11,11 +11,13 @@ use super::native;
 use super::partner::{self, Caller, Partner};
 use super::sight::Sight;
 use super::stage::{self, Tap};
-use crate::gguf::window_of;
+use crate::config::Room;
+use crate::config::rooms::Tried;
+use crate::gguf::{CacheType, window_of};
 use crate::protocol::{ModelSetup, Placed, Purpose, Setup, StageSetup};
 use crate::sampling::{Draw, sample};
 use llama_cpp_2::context::LlamaContext;
-use llama_cpp_2::context::params::{LlamaContextParams, LlamaPoolingType};
+use llama_cpp_2::context::params::{KvCacheType, LlamaContextParams, LlamaPoolingType};
 use llama_cpp_2::llama_backend::LlamaBackend;
 use llama_cpp_2::llama_batch::LlamaBatch;
 use llama_cpp_2::model::LlamaModel;
@@ -24,7 +26,7 @@ use llama_cpp_2::mtmd::{MtmdContext, MtmdEvalError, MtmdInputChunks};
 use llama_cpp_2::token::LlamaToken;
 use llama_cpp_2::token_type::LlamaTokenAttr;
 use llama_cpp_2::vocab::VocabType;
-use llama_cpp_2::{DecodeError, LlamaStateSeqFlags, SeqState};
+use llama_cpp_2::{DecodeError, LlamaStateSeqFlags};
 use split::{Mirror, Saved};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -56,6 +58,7 @@ pub(super) enum Fault {
 pub(super) struct Weights {
     model: &'static LlamaModel,
     context: LlamaContextParams,
+    room: Room,
     /// The number of layers that are wholly on GPUs.
     layers: u32,
     tap: Option<&'static Tap>,
@@ -69,14 +72,24 @@ pub(super) struct Weights {
 /// The state of a sequence, which can be restored.
 #[derive(Debug)]
 pub(super) struct State {
-    cells: SeqState,
+    cells: Vec<u8>,
     /// Its tokens, if a helper has the other part of it.
     tokens: Option<Saved>,
 }
 
 impl State {
     pub(super) fn bytes(&self) -> usize {
-        self.cells.byte_len()
+        self.cells.len()
+    }
+
+    pub(super) const fn of_bytes(cells: Vec<u8>) -> Self {
+        let tokens = None;
+        Self { cells, tokens }
+    }
+
+    /// Nothing if a helper has a part of it.
+    pub(super) fn into_bytes(self) -> Option<Vec<u8>> {
+        self.tokens.is_none().then_some(self.cells)
     }
 }
 
@@ -109,7 +122,10 @@ pub(super) struct PairTokens {
 /// destructor of llama.cpp runs in parallel to a computation.
 #[derive(Debug)]
 pub(super) struct Llama {
-    context: LlamaContext<'static>,
+    pub(super) model: &'static LlamaModel,
+    pub(super) context: LlamaContext<'static>,
+    /// What the context was made with.
+    pub(super) params: LlamaContextParams,
     batch: LlamaBatch<'static>,
     /// The maximum number of tokens that one computation reads.
     pub(super) batch_max: usize,
@@ -133,7 +149,7 @@ pub(super) struct Llama {
 }
 
 impl Weights {
-    /// Reads one of an engine's models from its file.
+    /// Reads a model from its file.
     pub(super) fn read(
         setup: &ModelSetup,
         all: &Setup,
@@ -143,7 +159,7 @@ impl Weights {
         if let Some(stage) = &setup.stage {
             return Self::read_stage(stage, setup, all, heartbeat);
         }
-        let (params, context) = params(setup, all)?;
+        let (params, context, room) = setup.rooms.choose(|room| attempt(setup, all, room))?;
         let layers = u32::try_from(params.n_gpu_layers()).unwrap_or(u32::MAX);
         // Some layers fit on the GPU only in part: a mixture's experts are left out first.
         let parted = narrow(params.tensor_buft_override_patterns().len());
@@ -177,6 +193,7 @@ impl Weights {
             },
             model,
             context,
+            room,
             tap: None,
             partner: None,
             sequences: (wide(setup.run.slots), setup.run.exact),
@@ -196,10 +213,12 @@ impl Weights {
             Some(_) => (model.n_layer().checked_sub(1), 0),
             None => (None, setup.run.slots + split::GUESSES_MAX),
         };
-        let (tap, context) = Tap::install(context_params(setup, all), layer, outputs);
+        let room = setup.rooms.planned();
+        let (tap, context) = Tap::install(context_params(setup, all, room), layer, outputs);
         Ok(Self {
             model,
             context,
+            room,
             layers: if all.gpus.is_empty() {
                 0
             } else {
@@ -229,11 +248,13 @@ impl Llama {
     pub(super) fn new(weights: Weights, setup: &ModelSetup) -> Result<Self, String> {
         let (model, batch) = (weights.model, weights.context.n_batch());
         let backend = backend()?;
-        let context = super::pages::sparsely(|| model.new_context(backend, weights.context));
+        let params = weights.context;
+        let context = super::pages::sparsely(|| model.new_context(backend, params.clone()));
         let context = context.map_err(|_| "the model's context does not fit the memory")?;
-        let cells = match setup.run.exact {
-            true => context.n_ctx() / setup.run.slots.max(1),
-            false => context.n_ctx(),
+        let room = Room {
+            context: longest(setup, weights.room, context.n_ctx()),
+            cells: context.n_ctx(),
+            ..weights.room
         };
         // A context of few tokens takes no larger batch.
         let batch_max = wide(batch.min(context.n_batch()));
@@ -245,11 +266,10 @@ impl Llama {
             batch: LlamaBatch::new(batch_max, 1),
             batch_max,
             placed: Placed {
-                context: setup.room.context.min(cells),
+                room,
                 layers: weights.layers,
                 layers_all: layers_of(model),
-                memory: None,
-                sees: false,
+                ..Placed::default()
             },
             exact: setup.run.exact,
             shares: !setup.run.exact && cuts,
@@ -258,6 +278,8 @@ impl Llama {
             suppressed: suppressed.collect(),
             tap: weights.tap,
             partner: weights.partner,
+            model,
+            params,
             context,
         })
     }
@@ -358,6 +380,13 @@ impl Llama {
     /// Keeps the first `keep` tokens of a sequence, or none if the model cannot keep a part.
     /// Returns the number of tokens kept.
     pub(super) fn keep(&mut self, slot: usize, keep: usize) -> usize {
+        // llama.cpp would take a recurrent state back to a snapshot, whichever batch that is from.
+        let is_cut = !self.cuts && keep < self.length(slot);
+        self.roll_back(slot, if is_cut { 0 } else { keep })
+    }
+
+    /// The same for guesses that the last batch has read. A recurrent model has snapshots for them.
+    pub(super) fn roll_back(&mut self, slot: usize, keep: usize) -> usize {
         let (sequence, from) = (Some(narrow(slot)), Some(narrow(keep)));
         let kept = if self.context.clear_kv_cache_seq(sequence, from, None) == Ok(true) {
             keep
@@ -402,8 +431,7 @@ impl Llama {
     }
 
     pub(super) fn save(&mut self, slot: usize) -> Option<State> {
-        let none = LlamaStateSeqFlags::empty();
-        let cells = self.context.state_seq_get(signed(slot), none).ok()?;
+        let cells = native::state_of(&self.context, signed(slot), LlamaStateSeqFlags::empty())?;
         let tokens = self
             .partner
             .as_mut()
@@ -416,10 +444,8 @@ impl Llama {
     pub(super) fn restore(&mut self, slot: usize, state: &State, keep: usize) -> usize {
         self.keep(slot, 0);
         // If the cells are full, a part of the state may be there.
-        let is_restored = self
-            .context
-            .state_seq_set(&state.cells, signed(slot))
-            .is_ok();
+        let whole = LlamaStateSeqFlags::empty();
+        let is_restored = native::set_state(&mut self.context, signed(slot), whole, &state.cells);
         // A recurrent state is lost if a computation fails, and the saved one is empty then.
         let length = self.length(slot);
         // llama.cpp saves only the tokens that the last one sees. Exact results need each token in
@@ -565,29 +591,61 @@ impl Vocabulary {
     }
 }
 
-/// The parameters of a model and of its context for llama.cpp.
-fn params(
+/// The parameters of a model and of its context for llama.cpp, if it can have this room.
+fn attempt(
     setup: &ModelSetup,
     all: &Setup,
-) -> Result<(LlamaModelParams, LlamaContextParams), String> {
+    room: Room,
+) -> Result<Tried<(LlamaModelParams, LlamaContextParams, Room)>, String> {
     let places = devices(all)?;
+    let attends = |at: &usize| native::attends_with(*at, room.cache_type, setup.head_lengths);
+    // Otherwise the processor would compute all attention, slowly. The user's own choice holds.
+    let is_chosen = setup
+        .rooms
+        .all
+        .iter()
+        .any(|it| it.cache_type == CacheType::F16);
+    if room.cache_type != CacheType::F16 && is_chosen && !places.iter().all(attends) {
+        return Err("a GPU does not take this type of cache".to_owned());
+    }
+    let draft = setup.draft.as_ref().filter(|_| room.speculates);
     let model = || {
         let params = LlamaModelParams::default().with_devices(&places);
-        params.map_err(|error| error.to_string())
+        let params = params.map_err(|error| error.to_string())?;
+        Ok(params.with_load_mtp(draft.is_some_and(|it| it.path.is_none())))
     };
-    let context = context_params(setup, all);
+    let context = context_params(setup, all, room);
     let layers = match all.gpus.is_empty() {
         true => Some(0),
         false => setup.run.gpu_layers,
     };
-    match layers {
-        Some(layers) => Ok((model()?.with_n_gpu_layers(layers), context)),
-        None => super::fit::fit(setup, model, context),
-    }
+    let spare = setup.spare.saturating_add(draft.map_or(0, |it| it.bytes));
+    let (params, context) = match layers {
+        Some(layers) => (model()?.with_n_gpu_layers(layers), context),
+        None => super::fit::fit(setup, (room, spare), model, context)?,
+    };
+    let is_all = params.n_gpu_layers() < 0 && params.tensor_buft_override_patterns().is_empty();
+    Ok(Tried {
+        context: longest(
+            setup,
+            room,
+            context.n_ctx().map_or(u32::MAX, NonZeroU32::get),
+        ),
+        is_whole: layers.is_some() || is_all,
+        result: (params, context, room),
+    })
+}
+
+/// The tokens that a request may have in a context of so many cells.
+fn longest(setup: &ModelSetup, room: Room, cells: u32) -> u32 {
+    room.context.min(match setup.run.exact {
+        true => cells / setup.run.slots.max(1),
+        false => cells,
+    })
 }
 
 /// The indexes of an engine's GPUs in llama.cpp's list.
-fn devices(all: &Setup) -> Result<Vec<usize>, String> {
+pub(super) fn devices(all: &Setup) -> Result<Vec<usize>, String> {
     // If a driver does not start, the list is shorter, and another device would have its index.
     let places = all.gpus.iter().map(|name| {
         native::place_of(name).ok_or_else(|| format!("the driver of {name} does not start"))
@@ -595,17 +653,17 @@ fn devices(all: &Setup) -> Result<Vec<usize>, String> {
     places.collect()
 }
 
-fn context_params(setup: &ModelSetup, all: &Setup) -> LlamaContextParams {
+fn context_params(setup: &ModelSetup, all: &Setup, room: Room) -> LlamaContextParams {
     let rounded = |tokens: u32| tokens.next_multiple_of(CELLS);
     let cells = match setup.run.exact {
         // Each sequence has cells of its own, so that its results never depend on where those of
         // others are.
-        true => rounded(setup.room.context).saturating_mul(setup.run.slots),
-        false => rounded(setup.room.cells.max(setup.room.context)),
+        true => rounded(room.context).saturating_mul(setup.run.slots),
+        false => rounded(room.cells.max(room.context)),
     };
     let batch = match setup.purpose.pools() {
         // Each token is computed together with all others of the text.
-        true => setup.room.context,
+        true => room.context,
         false => all.chunk.max(setup.run.slots),
     };
     let threads = i32::try_from(setup.run.threads).unwrap_or(i32::MAX);
@@ -613,7 +671,11 @@ fn context_params(setup: &ModelSetup, all: &Setup) -> LlamaContextParams {
         Purpose::Rerank => LlamaPoolingType::Rank,
         Purpose::Generate | Purpose::Embed => LlamaPoolingType::Unspecified,
     };
+    let cache_type = KvCacheType::from(native::type_of(room.cache_type));
     LlamaContextParams::default()
+        .with_type_k(cache_type)
+        .with_type_v(cache_type)
+        .with_n_rs_seq(setup.snapshots * u32::from(room.speculates))
         .with_pooling_type(pooling)
         .with_n_ctx(NonZeroU32::new(cells))
         .with_n_batch(batch)
@@ -693,7 +755,7 @@ pub(super) fn narrow(number: usize) -> u32 {
 }
 
 /// An index as llama.cpp takes it: all of them are small.
-fn signed(number: usize) -> i32 {
+pub(super) fn signed(number: usize) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
 

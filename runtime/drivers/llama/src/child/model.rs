@@ -5,19 +5,21 @@ use super::chat::Chat;
 use super::form::{Forms, Held};
 use super::heartbeat::now;
 use super::job::Running;
-use super::llama::{Fault, Llama, Place, State, Vocabulary, Weights, alone, narrow, pick, wide};
+use super::llama::{Fault, Llama, Place, Vocabulary, Weights, alone, narrow, pick, wide};
 use super::no_calls::NoCalls;
-use super::plan::{self, Pace, Parts, guess};
+use super::plan::{self, Pace, Parts};
 use super::prompt::Tokenizer;
 use super::reader::{self, Next};
-use super::state_cache::{StateCache, common};
+use super::speculation::{Guesses, Speculator};
+use super::state_cache::common;
+use super::states::States;
 use crate::protocol::{ModelSetup, Placed, Purpose, Setup};
 use crate::sampling::{Draw, scores};
 use data_encoding::BASE64;
 use messages::limits::TOKEN_BYTES_MAX;
 use messages::ports::engine::Drawn;
 use messages::{
-    Digest, EndReason, Form, Job, Label, ModelId, Output, Prompt, Refusal, Sampling, Text, TokenId,
+    Digest, EndReason, Form, Job, Label, Output, Prompt, Refusal, Sampling, Text, TokenId,
     TokenPiece,
 };
 use serde_json::json;
@@ -25,7 +27,6 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 pub(super) struct Model {
-    pub(super) id: ModelId,
     pub(super) tokenizer: Arc<Tokenizer>,
     vocabulary: Vocabulary,
     llama: Llama,
@@ -34,7 +35,9 @@ pub(super) struct Model {
     /// The number of sequences.
     slots: usize,
     /// The states of read prompts and ended jobs.
-    cache: StateCache<State>,
+    pub(super) states: States,
+    /// Nothing if it does not guess.
+    speculator: Option<Speculator>,
     pace: Pace,
     /// The number of prompt tokens that are read at once, if each job is computed alone.
     exact: Option<usize>,
@@ -56,7 +59,7 @@ impl Model {
         let sight = weights.sight.take();
         let mut llama = Llama::new(weights, setup)?;
         llama.placed.sees = sight.is_some();
-        let mut tokenizer = Tokenizer::new(vocabulary, setup, llama.placed.context, chat)?;
+        let mut tokenizer = Tokenizer::new(vocabulary, setup, llama.placed.room.context, chat)?;
         tokenizer.sight = sight;
         match setup.purpose {
             Purpose::Embed => drop(llama.embed(&vocabulary.tokenize_whole("hello"))?),
@@ -71,15 +74,17 @@ impl Model {
         }
         let chunk = usize::try_from(all.chunk).unwrap_or(1).max(1);
         let exact = setup.run.exact.then_some(chunk.min(EXACT_CHUNK));
-        let cache = StateCache::new(setup.state_cache, exact.unwrap_or(1), llama.cuts);
+        let layout = (llama.placed.room.cache_type, llama.placed.layers);
+        let states = States::new(setup.state_cache, exact.unwrap_or(1), llama.cuts, layout);
+        let speculator = Speculator::new(&mut llama, setup, all);
         Ok(Self {
-            id: setup.id,
             tokenizer: Arc::new(tokenizer),
             vocabulary,
             slots: wide(setup.run.slots),
             llama,
             chat: Arc::clone(chat),
-            cache,
+            states,
+            speculator,
             pace: Pace::unknown(),
             exact,
             forms: OnceCell::new(),
@@ -89,6 +94,11 @@ impl Model {
 
     pub(super) const fn placed(&self) -> Placed {
         self.llama.placed
+    }
+
+    /// How many tokens it has guessed, and how many of them were right.
+    pub(super) fn guessed(&self) -> Option<(u64, u64)> {
+        self.speculator.as_ref().map(Speculator::counts)
     }
 
     /// Refuses a job of a kind that the model is not made for.
@@ -137,21 +147,22 @@ impl Model {
             if parts.is_empty() {
                 return self.look(jobs, turn);
             }
-            let guesses = if may_guess {
-                self.guess(jobs, &parts)
-            } else {
-                vec![Vec::new(); parts.len()]
-            };
+            let guesses = self.guess(jobs, &parts, may_guess);
             let places = places(jobs, &parts, &guesses);
             let begin = now();
             match self.llama.decode(&places) {
                 Ok(()) => {
-                    self.pace.learn(places.len(), begin.elapsed());
+                    let decoded = begin.elapsed();
                     self.took(jobs, &parts, &guesses, turn);
+                    // A GPU has not finished before the logits are read.
+                    match self.speculator.as_mut().filter(|_| !guesses.is_empty()) {
+                        Some(speculator) => speculator.on_step(&guesses, begin.elapsed()),
+                        None => self.pace.learn(places.len(), decoded),
+                    }
                     return true;
                 }
                 // A guess must not evict anything.
-                Err(Fault::Full) if guesses.iter().any(|guess| !guess.is_empty()) => {
+                Err(Fault::Full) if guesses.iter().any(|it| !it.sent.is_empty()) => {
                     may_guess = false;
                 }
                 Err(Fault::Full) if self.make_room(jobs) => {}
@@ -236,7 +247,8 @@ impl Model {
     fn start(&mut self, jobs: &mut [&mut Running]) {
         jobs.iter_mut().for_each(|job| job.lends_at = usize::MAX);
         for at in 0..jobs.len() {
-            if jobs[at].slot.is_some() || jobs[at].pending() == 0 {
+            let awaits = jobs[at].awaits.is_some_and(|id| self.states.is_coming(id));
+            if jobs[at].slot.is_some() || jobs[at].pending() == 0 || awaits {
                 continue;
             }
             if let Some((same, other)) = self.read_by_another(jobs, at) {
@@ -261,7 +273,11 @@ impl Model {
                 .filter(|(count, from)| self.llama.lends(*from, me.pictures.position(*count)));
             let (lent, from) = lent.max().unwrap_or_default();
             // An ended job of the same conversation may have read more of it.
-            let kept = self.cache.find(me.tenant, prompt, lent);
+            if let Some(id) = self.states.fetch(me.tenant, prompt, lent) {
+                jobs[at].awaits = Some(id);
+                continue;
+            }
+            let kept = self.states.in_memory.find(me.tenant, prompt, lent);
             let job = &mut *jobs[at];
             job.read = 0;
             if let Some((state, length)) = kept {
@@ -298,35 +314,25 @@ impl Model {
         same.max()
     }
 
-    /// Guesses how the answer of each part continues, if few run: many keep the processor busy
-    /// anyway.
-    fn guess(&self, jobs: &mut [&mut Running], parts: &Parts) -> Vec<Vec<i32>> {
-        let few = parts.len() <= GUESS_WITH && self.llama.shares;
-        let read: usize = parts.iter().map(|(_, part)| part).sum();
-        let mut free = self.llama.batch_max.saturating_sub(read);
-        let guess = |(at, part): &(usize, usize)| {
-            let job = &mut *jobs[*at];
-            // A guess would be in the state of a prompt that is kept.
-            let is_answer = job.is_decoding() && job.read >= job.prompt;
-            if !few || *part != 1 || !is_answer {
-                return Vec::new();
-            }
-            // The last token of the answer is drawn, not guessed.
-            let room = job.end.saturating_sub(job.tokens.len() + 1);
-            let guess = guess(&job.tokens, job.guess_rate.next().min(room).min(free));
-            // Nobody writes a picture.
-            let guess = guess.split(|token| *token < 0).next().unwrap_or_default();
-            free -= guess.len();
-            guess.to_vec()
-        };
-        parts.iter().map(guess).collect()
+    /// Guesses how the answer of each part continues. There are no guesses beside a prompt, which
+    /// fills the batch anyway.
+    fn guess(&mut self, jobs: &[&mut Running], parts: &Parts, may_guess: bool) -> Vec<Guesses> {
+        let jobs: Vec<&Running> = parts.iter().map(|(at, _)| &*jobs[*at]).collect();
+        // A guess would be in the state of a prompt that is kept.
+        let are_answers = (jobs.iter()).all(|job| job.is_decoding() && job.read >= job.prompt);
+        let free = self.llama.batch_max.saturating_sub(parts.len());
+        match &mut self.speculator {
+            Some(speculator) if may_guess && are_answers => speculator.guess(&jobs, free),
+            Some(_) | None => Vec::new(),
+        }
     }
 
     /// Records what was read, and draws.
-    fn took(&mut self, jobs: &mut [&mut Running], parts: &Parts, guesses: &[Vec<i32>], turn: u64) {
+    fn took(&mut self, jobs: &mut [&mut Running], parts: &Parts, guesses: &[Guesses], turn: u64) {
         let mut row = 0;
-        for ((at, part), guess) in parts.iter().zip(guesses) {
-            let job = &mut *jobs[*at];
+        for (index, (at, part)) in parts.iter().enumerate() {
+            let (job, guesses) = (&mut *jobs[*at], guesses.get(index));
+            let (from, sent) = (job.read, guesses.map_or(&[][..], |it| &it.sent));
             job.read += part;
             job.served = turn;
             if self.checkpoint(job) == Some(job.read) {
@@ -336,9 +342,12 @@ impl Model {
                 if self.keeps_prompts() && job.read == job.prompt && !self.has_prompt(job) {
                     self.store(job, job.read);
                 }
-                self.answer(job, row + part - 1, guess);
+                self.answer(job, row + part - 1, sent);
             }
-            row += part + guess.len();
+            if let Some(speculator) = &mut self.speculator {
+                speculator.on_read(job, (from, row), guesses);
+            }
+            row += part + sent.len();
         }
     }
 
@@ -360,9 +369,8 @@ impl Model {
                 Some(_) | None => break,
             }
         }
-        job.guess_rate.learn(guess.len(), right);
         if let Some(slot) = job.slot.filter(|_| right < guess.len()) {
-            job.set_read(job.read, |positions| self.llama.keep(slot, positions));
+            job.set_read(job.read, |positions| self.llama.roll_back(slot, positions));
         }
     }
 
@@ -555,6 +563,7 @@ impl Model {
             biases.count(id);
         }
         job.tokens.push(id);
+        job.text_kind.add(&bytes);
         if !job.chat {
             return bytes;
         }
@@ -683,6 +692,9 @@ impl Model {
     /// part of it and that of its prompt is kept.
     pub(super) fn release(&mut self, job: &Running) {
         let Some(slot) = job.slot else { return };
+        if let Some(speculator) = &mut self.speculator {
+            speculator.release(job);
+        }
         // If results are exact, drawn tokens were read in other parts than those of a prompt.
         let keep = match self.exact {
             Some(_) => job.read.min(job.prompt.saturating_sub(1)),
@@ -696,7 +708,9 @@ impl Model {
 
     /// Whether the state behind its prompt is kept.
     fn has_prompt(&mut self, job: &Running) -> bool {
-        self.cache.has(job.tenant, &job.tokens[..job.prompt])
+        self.states
+            .in_memory
+            .has(job.tenant, &job.tokens[..job.prompt])
     }
 
     /// Whether a state is kept as soon as the prompt is read. Behind a sliding window, the next
@@ -726,17 +740,20 @@ impl Model {
         {
             let bytes = u64::try_from(state.bytes()).unwrap_or(u64::MAX);
             let tokens = job.tokens[..count].to_vec();
-            self.cache.put(job.tenant, tokens, state, bytes);
+            self.states.in_memory.put(job.tenant, tokens, state, bytes);
         }
     }
 }
 
 /// The batch of these parts. The last token of a part has logits if it is the job's last one, and
 /// so has each guess.
-fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Vec<i32>]) -> Vec<Place> {
+fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Guesses]) -> Vec<Place> {
     let mut places = Vec::new();
-    for ((at, part), guess) in parts.iter().zip(guesses) {
-        let job = &jobs[*at];
+    for (index, (at, part)) in parts.iter().enumerate() {
+        let (job, guess) = (
+            &jobs[*at],
+            guesses.get(index).map_or(&[][..], |it| &it.sent),
+        );
         let Some(slot) = job.slot else { continue };
         let last = (job.read + part).min(job.tokens.len());
         let tokens = job.tokens[job.read..last].iter().chain(guess);
@@ -754,7 +771,7 @@ fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Vec<i32>]) -> Vec<Pla
 /// Reads texts of several lengths. A GPU's driver compiles other programs for each length at its
 /// first use. That takes seconds, and no request should wait for it.
 fn warm_up(llama: &mut Llama, token: i32) -> Result<(), String> {
-    let most = llama.batch_max.min(wide(llama.placed.context));
+    let most = llama.batch_max.min(wide(llama.placed.room.context));
     for length in WARM_UP.map(|length| length.min(most)) {
         let read = llama.decode(&alone(&vec![token; length], false));
         llama.keep(0, 0);
@@ -813,9 +830,6 @@ const WARM_UP: [usize; 3] = [16, 64, 512];
 /// The number of prompt tokens that are read at once if results are exact: all providers must cut
 /// prompts alike.
 const EXACT_CHUNK: usize = 128;
-/// The maximum number of parallel answers with guesses: more are a full batch by themselves.
-const GUESS_WITH: usize = 4;
-const _: () = assert!(GUESS_WITH * plan::GUESS_MAX <= split::GUESSES_MAX as usize);
 /// The most tokens with which a template begins an answer: a role, and marks around thoughts.
 const BEGIN_OF_ANSWER: usize = 16;
 /// The minimum number of common tokens for which a job waits until another job has read them: fewer

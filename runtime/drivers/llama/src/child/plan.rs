@@ -1,9 +1,4 @@
 //! Plans which tokens of which jobs the next computation reads. Pure.
-//!
-//! Reading several tokens takes little more time than reading one. So an answer that repeats a part
-//! of its prompt, or of itself, is read ahead: what followed the same tokens before is guessed.
-//! Each token is still drawn as if it had come alone: a wrong guess costs time, but never changes
-//! the answer.
 
 use super::job::Running;
 use std::time::Duration;
@@ -81,49 +76,6 @@ impl Pace {
     }
 }
 
-/// The tokens that followed the most recent earlier occurrence of the last tokens, at most `count`.
-pub(super) fn guess(tokens: &[i32], count: usize) -> &[i32] {
-    let recent = &tokens[tokens.len().saturating_sub(LOOK_BACK)..];
-    let (Some((_, before)), Some(last)) = (recent.split_last(), recent.last_chunk::<SAME>()) else {
-        return &[];
-    };
-    let found = before.windows(SAME).rposition(|words| words == last);
-    let behind = found.map(|at| &recent[at + SAME..]);
-    behind.map_or(&[], |behind| &behind[..behind.len().min(count)])
-}
-
-/// The success of one answer's guesses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct GuessRate {
-    /// The number of tokens that are guessed at once.
-    count: usize,
-    /// The number of tokens to draw before the next guess.
-    pause: usize,
-}
-
-impl GuessRate {
-    pub(super) const fn new() -> Self {
-        Self { count: 2, pause: 0 }
-    }
-
-    /// The number of tokens to guess now.
-    pub(super) const fn next(&mut self) -> usize {
-        if self.pause > 0 {
-            self.pause -= 1;
-            return 0;
-        }
-        self.count
-    }
-
-    /// Records how many tokens were guessed, and how many of them were right.
-    pub(super) fn learn(&mut self, guessed: usize, right: usize) {
-        if guessed > 0 {
-            self.count = if right == guessed { right * 2 } else { right }.clamp(1, GUESS_MAX);
-            self.pause = if right == 0 { PAUSE } else { 0 };
-        }
-    }
-}
-
 /// The pace of a ten-year-old processor with a small model; it is corrected after the first
 /// computation.
 const UNKNOWN_MICROS: f64 = 5_000.0;
@@ -137,16 +89,6 @@ const HOLD_ALONE: Duration = Duration::from_secs(2);
 /// The minimum that a slow model reads at once: the pace is measured from this number on. With 32,
 /// answers came five times slower while a prompt was read on a busy processor.
 const PROMPT_MIN: usize = LEARN_FROM;
-/// The number of tokens that must match: two follow each other too often by chance.
-const SAME: usize = 3;
-/// The number of tokens that are searched, some dozen pages: a longer search would slow down each
-/// token.
-const LOOK_BACK: usize = 16_384;
-/// More tokens at once are read as slowly as a prompt.
-pub(super) const GUESS_MAX: usize = 8;
-/// The pause after a wrong guess: text that repeats nothing costs at most one guess in this many
-/// tokens.
-const PAUSE: usize = 16;
 
 #[cfg(test)]
 mod tests {
@@ -216,31 +158,5 @@ mod tests {
             pace.learn(16, Duration::from_secs(8));
         }
         assert_eq!(pace.prompt_tokens(true), 8, "more holds up answers");
-    }
-
-    #[test]
-    fn what_stood_behind_the_same_words_is_guessed() {
-        assert_eq!(guess(&[1, 2, 3, 4, 5, 9, 1, 2, 3], 2), [4, 5]);
-        let latest = guess(&[1, 2, 3, 4, 8, 1, 2, 3, 5, 1, 2, 3], 1);
-        assert_eq!(latest, [5]);
-        assert_eq!(guess(&[7, 7, 7, 7], 5), [7], "a text that repeats itself");
-        assert_eq!(guess(&[1, 2, 3, 4, 2, 3], 5), [0; 0], "two are not enough");
-        assert_eq!(guess(&[1, 2], 5), [0; 0]);
-        assert_eq!(guess(&[], 5), [0; 0]);
-    }
-
-    #[test]
-    fn right_guesses_are_followed_by_more_and_wrong_ones_cost_little() {
-        let mut guess_rate = GuessRate::new();
-        for expected in [2, 4, 8, 8] {
-            assert_eq!(guess_rate.next(), expected);
-            guess_rate.learn(expected, expected);
-        }
-        guess_rate.learn(8, 3);
-        assert_eq!(guess_rate.next(), 3);
-        guess_rate.learn(3, 0);
-        let guesses: Vec<usize> = (0..=PAUSE).map(|_| guess_rate.next()).collect();
-        assert_eq!(guesses[..PAUSE], [0; PAUSE]);
-        assert_eq!(guesses[PAUSE], 1);
     }
 }

@@ -1,18 +1,17 @@
-//! The engine's loop: first all waiting commands, then one computation of one model.
+//! The engine's loop: first all waiting commands, then one computation.
 
 use super::chat::{Chat, Question};
 use super::heartbeat::Heartbeat;
 use super::job::{Asked, Running};
-use super::llama::{Weights, narrow};
+use super::llama::narrow;
 use super::model::{Model, NO_SPEECH, digest, failed, unsupported};
-use super::native;
 use super::prompt::Tokenizer;
 use super::speech::{Heard, Listener};
-use crate::protocol::{FromChild, Placed, Setup, ToChild};
+use crate::protocol::{FromChild, PIECE_BYTES, ToChild};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
-use messages::{Form, Job, JobId, MediaKind, ModelId, Output, Prompt, Refusal};
+use messages::{Form, Job, JobId, MediaKind, Output, Prompt, Refusal};
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc::{Receiver, Sender, SyncSender, TryRecvError};
 use std::sync::{Arc, Weak};
 
@@ -24,18 +23,8 @@ pub(super) mod tests;
 pub(super) enum Input {
     /// A frame from the parent.
     Frame(ToChild),
-    /// A model was read, or cannot be.
-    Read {
-        /// The index of the model.
-        model: u16,
-        weights: Result<Weights, String>,
-        /// Dropped once the model has its context, or cannot get one.
-        made: Sender<()>,
-    },
     /// The chat of a job was rendered.
-    Rendered(Arc<Job>, Result<Asked, Refusal>),
-    /// The model for speech with this index is loaded, or cannot be.
-    Listens(u16, Result<Listener, String>),
+    Rendered(Arc<Job>, Box<Result<Asked, Refusal>>),
     /// A job with a recording has made progress.
     Heard(Arc<Job>, Heard),
 }
@@ -43,162 +32,124 @@ pub(super) enum Input {
 /// A chat that is to be rendered if its job still exists then.
 pub(super) type Unrendered = (Weak<Job>, Arc<Tokenizer>);
 
-/// All that the process serves.
+/// What the process serves.
+pub(super) enum Served {
+    Model(Box<Model>),
+    /// A model for speech, which has a thread of its own.
+    Speech(Listener),
+}
+
+/// Where the process stands in the queue for its device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Turn {
+    Unasked,
+    Asked,
+    Granted,
+}
+
 pub(super) struct Engine {
-    setup: Arc<Setup>,
-    /// The build, on which results depend besides the models.
-    build: String,
-    /// The loaded models, in the order in which they were read.
-    models: Vec<Model>,
-    /// The loaded models for speech.
-    listeners: BTreeMap<ModelId, Listener>,
-    /// The jobs that they hear.
+    served: Served,
+    /// The jobs that a model for speech hears.
     recordings: BTreeMap<JobId, Arc<Job>>,
     chat: Arc<Chat>,
     /// Renders chats in parallel to the computations.
     templates: Sender<Unrendered>,
-    /// Has models read, by their indexes in the setup.
-    reads: Sender<u16>,
-    /// The models that are being read.
-    reading: BTreeSet<u16>,
-    /// The jobs of models that are read for them, with the indexes of those in the setup.
-    held: BTreeMap<JobId, (Box<Job>, u16)>,
-    /// The jobs whose chats are not rendered yet, with the indexes of their models.
-    waiting: BTreeMap<JobId, (Arc<Job>, usize)>,
+    /// The jobs whose chats are not rendered yet.
+    waiting: BTreeMap<JobId, Arc<Job>>,
     jobs: BTreeMap<JobId, Running>,
     /// Steps that are not answered, the oldest first.
     steps: VecDeque<Vec<JobId>>,
     /// Whether there is nothing to compute until the next command.
     idle: bool,
-    /// The number of computations so far, which also selects the next model.
-    turn: u64,
+    /// Whether other models of the device have jobs.
+    shares: bool,
+    turn: Turn,
+    computations: u64,
     begun: u64,
     heartbeat: Arc<Heartbeat>,
 }
 
 impl Engine {
-    /// An engine that has its models read, except for those that wait for a request.
     pub(super) fn new(
-        setup: Arc<Setup>,
+        served: Served,
         heartbeat: &Arc<Heartbeat>,
-        chat: Chat,
-        (templates, reads): (Sender<Unrendered>, Sender<u16>),
+        chat: Arc<Chat>,
+        templates: Sender<Unrendered>,
     ) -> Self {
-        let at_once = (0..).zip(&setup.models).filter(|(_, model)| !model.waits);
-        let reading: BTreeSet<u16> = at_once.map(|(index, _)| index).collect();
-        for index in &reading {
-            // The thread that reads them lives as long as this one.
-            let _ = reads.send(*index);
-        }
         Self {
-            reads,
-            reading,
-            held: BTreeMap::new(),
-            build: native::build(&setup.gpus),
-            setup,
-            models: Vec::new(),
-            listeners: BTreeMap::new(),
+            served,
             recordings: BTreeMap::new(),
-            chat: Arc::new(chat),
+            chat,
             templates,
             waiting: BTreeMap::new(),
             jobs: BTreeMap::new(),
             steps: VecDeque::new(),
             idle: true,
-            turn: 0,
+            shares: false,
+            turn: Turn::Unasked,
+            computations: 0,
             begun: 0,
             heartbeat: Arc::clone(heartbeat),
-        }
-    }
-
-    /// Serves a model that was read. A model that cannot be served is reported, and does not affect
-    /// the others.
-    pub(super) fn add(&mut self, index: u16, weights: Result<Weights, String>) {
-        let setup = &self.setup.models[usize::from(index)];
-        let make = |weights| Model::new(weights, setup, &self.setup, &self.chat);
-        let made = self.heartbeat.during(|| weights.and_then(make));
-        let placed = made.map(|model| {
-            let placed = model.placed();
-            self.models.push(model);
-            placed
-        });
-        self.on_loaded(index, placed);
-    }
-
-    fn add_listener(&mut self, index: u16, listener: Result<Listener, String>) {
-        let setup = &self.setup.models[usize::from(index)];
-        let placed = listener.map(|listener| {
-            self.listeners.insert(setup.id, listener);
-            Placed {
-                context: setup.room.context,
-                // It is on one GPU as a whole, or on none.
-                layers: u32::from(!self.setup.gpus.is_empty()),
-                layers_all: 1,
-                memory: None,
-                sees: false,
-            }
-        });
-        self.on_loaded(index, placed);
-    }
-
-    /// Reports a model, and begins the jobs that have waited for it.
-    fn on_loaded(&mut self, index: u16, mut placed: Result<Placed, String>) {
-        if let Some(placed) = placed.as_mut().ok().filter(|it| it.layers > 0) {
-            placed.memory = native::memory_of(&self.setup.gpus);
-        }
-        self.reading.remove(&index);
-        let why = placed.as_ref().err().map(failed);
-        self.heartbeat.loaded(index, placed, &self.build);
-        let its = self.held.extract_if(.., |_, (_, model)| *model == index);
-        let its: Vec<Box<Job>> = its.map(|(_, (job, _))| job).collect();
-        for job in its {
-            let id = job.id;
-            let begun = match &why {
-                Some(why) => Err(why.clone()),
-                None => self.begin(job),
-            };
-            if let Err(why) = begun {
-                self.send(Event::Rejected { job: id, why });
-            }
         }
     }
 
     /// Serves until the command channel is closed and all begun jobs are computed.
     pub(super) fn run(&mut self, inputs: &Receiver<Input>) {
         loop {
-            let next = if self.idle {
+            let is_queued = self.shares && self.turn == Turn::Asked;
+            let next = if is_queued {
+                (self.heartbeat.waiting(|| inputs.recv())).map_err(|_| TryRecvError::Disconnected)
+            } else if self.idle {
                 inputs.recv().map_err(|_| TryRecvError::Disconnected)
             } else {
                 inputs.try_recv()
             };
             match next {
-                Ok(Input::Frame(ToChild::Command(command))) => {
+                Ok(Input::Frame(frame)) => {
                     self.idle = false;
-                    self.on_command(command);
-                }
-                Ok(Input::Frame(_)) => {
-                    super::sandbox::log("a frame that is no command is ignored");
-                }
-                Ok(Input::Read {
-                    model,
-                    weights,
-                    made,
-                }) => {
-                    self.add(model, weights);
-                    self.idle = false;
-                    drop(made);
+                    self.on_frame(frame);
                 }
                 Ok(Input::Rendered(job, asked)) => {
                     self.idle = false;
-                    self.on_rendered(&job, asked);
+                    self.on_rendered(&job, *asked);
                 }
-                Ok(Input::Listens(model, listener)) => self.add_listener(model, listener),
                 Ok(Input::Heard(job, heard)) => self.on_heard(&job, heard),
-                Err(TryRecvError::Disconnected) if self.idle => return,
-                Err(TryRecvError::Empty | TryRecvError::Disconnected) => self.compute(),
+                Err(TryRecvError::Disconnected) if self.idle || is_queued => return,
+                Err(TryRecvError::Empty | TryRecvError::Disconnected) => self.take_turn(),
             }
             self.answer();
         }
+    }
+
+    fn on_frame(&mut self, frame: ToChild) {
+        match (frame, &mut self.served) {
+            (ToChild::Command(command), _) => self.on_command(command),
+            (ToChild::Shares(shares), _) => self.shares = shares,
+            (ToChild::Turn, _) => self.turn = Turn::Granted,
+            (ToChild::OnDisk(id, saved), Served::Model(model)) => model.states.on_disk(id, saved),
+            (ToChild::State(id, part), Served::Model(model)) => {
+                model.states.on_part(id, &part);
+                self.heartbeat.beat();
+            }
+            (ToChild::Export(room), _) => self.export(room),
+            _ => super::sandbox::log("a frame that is no command is ignored"),
+        }
+    }
+
+    /// Ends all jobs, and hands the states of conversations to the parent.
+    fn export(&mut self, room: u64) {
+        for id in Vec::from_iter(self.jobs.keys().copied()) {
+            self.end(id);
+        }
+        if let Served::Model(model) = &mut self.served {
+            for (saved, state) in model.states.export(room) {
+                self.heartbeat.send(&FromChild::Saved(saved));
+                for part in state.chunks(PIECE_BYTES) {
+                    (self.heartbeat).send(&FromChild::State(state.slice_ref(part)));
+                }
+            }
+        }
+        self.heartbeat.send(&FromChild::Exported);
     }
 
     fn on_command(&mut self, command: Command) {
@@ -218,17 +169,15 @@ impl Engine {
 
     fn begin(&mut self, job: Box<Job>) -> Result<(), Refusal> {
         self.end(job.id);
-        if let Some(listener) = self.listeners.get(&job.model) {
-            let job: Arc<Job> = Arc::from(job);
-            // Its thread lives as long as this one.
-            let _ = listener.send(Arc::downgrade(&job));
-            self.recordings.insert(job.id, job);
-            return Ok(());
-        }
-        let mut models = self.models.iter().enumerate();
-        let found = models.find(|(_, model)| model.id == job.model);
-        let Some((index, model)) = found else {
-            return self.hold(job);
+        let model = match &self.served {
+            Served::Model(model) => model,
+            Served::Speech(listener) => {
+                let job: Arc<Job> = Arc::from(job);
+                // Its thread lives as long as this one.
+                let _ = listener.send(Arc::downgrade(&job));
+                self.recordings.insert(job.id, job);
+                return Ok(());
+            }
         };
         model.takes(&job)?;
         if job.options.media.kind() == Some(MediaKind::Sound) {
@@ -237,35 +186,23 @@ impl Engine {
         if !matches!(job.prompt, Prompt::Chat(_)) {
             let ask = |question: &Question<'_>| self.chat.ask(question);
             let asked = model.tokenizer.prompt(&job, &ask)?;
-            return self.start(&job, index, asked);
+            return self.start(&job, asked);
         }
         let job: Arc<Job> = Arc::from(job);
         let unrendered = (Arc::downgrade(&job), Arc::clone(&model.tokenizer));
-        self.waiting.insert(job.id, (job, index));
+        self.waiting.insert(job.id, job);
         // The thread that renders chats lives as long as this one.
         let _ = self.templates.send(unrendered);
-        Ok(())
-    }
-
-    /// Keeps a job until its model is read.
-    fn hold(&mut self, job: Box<Job>) -> Result<(), Refusal> {
-        let mut models = (0..).zip(&self.setup.models);
-        let found = models.find(|(_, model)| model.id == job.model);
-        let (index, _) = found.ok_or(Refusal::NoModel)?;
-        if self.reading.insert(index) {
-            let _ = self.reads.send(index);
-        }
-        self.held.insert(job.id, (job, index));
         Ok(())
     }
 
     fn on_rendered(&mut self, job: &Arc<Job>, asked: Result<Asked, Refusal>) {
         // The job may have ended, or have begun again.
         if let Entry::Occupied(waiting) = self.waiting.entry(job.id)
-            && Arc::ptr_eq(&waiting.get().0, job)
+            && Arc::ptr_eq(waiting.get(), job)
         {
-            let (_, model) = waiting.remove();
-            if let Err(why) = asked.and_then(|asked| self.start(job, model, asked)) {
+            waiting.remove();
+            if let Err(why) = asked.and_then(|asked| self.start(job, asked)) {
                 self.send(Event::Rejected { job: job.id, why });
             }
         }
@@ -284,7 +221,7 @@ impl Engine {
             }
             Heard::Began(prompt_tokens) => {
                 self.begun += 1;
-                let running = Running::new(job, Asked::default(), None, self.begun);
+                let running = Running::new(job, Asked::default(), self.begun);
                 self.jobs.insert(job.id, running);
                 let file = job.options.media.files.first();
                 self.send(Event::Began {
@@ -303,8 +240,10 @@ impl Engine {
         }
     }
 
-    fn start(&mut self, job: &Job, index: usize, asked: Asked) -> Result<(), Refusal> {
-        let model = &self.models[index];
+    fn start(&mut self, job: &Job, asked: Asked) -> Result<(), Refusal> {
+        let Served::Model(model) = &self.served else {
+            return Err(Refusal::NoModel);
+        };
         let output = job.options.output;
         let digest = digest(&asked.tokens);
         let mut form = job.options.form.clone();
@@ -312,7 +251,7 @@ impl Engine {
             *several &= !asked.calls_singly;
         }
         self.begun += 1;
-        let mut running = Running::new(job, asked, Some(index), self.begun);
+        let mut running = Running::new(job, asked, self.begun);
         let prompt_tokens = narrow(running.prompt);
         // A vector takes no room after the prompt, and counting tokens takes no room at all.
         let answer = u32::from(!model.tokenizer.purpose.pools());
@@ -351,30 +290,45 @@ impl Engine {
         Ok(())
     }
 
-    /// Runs one computation of the next model that needs one.
+    /// Computes once, or asks for the device first: two processes that compute at once take longer
+    /// than one after the other, because their threads wait for each other.
+    fn take_turn(&mut self) {
+        let has_work = matches!(self.served, Served::Model(_))
+            && self.jobs.values().any(|job| job.pending() > 0);
+        if self.shares && has_work && self.turn == Turn::Unasked {
+            self.turn = Turn::Asked;
+            return self.heartbeat.send(&FromChild::WantsTurn);
+        }
+        self.compute();
+        if self.turn == Turn::Granted {
+            self.turn = Turn::Unasked;
+            self.heartbeat.send(&FromChild::TurnOver);
+        }
+    }
+
+    /// Runs one computation, if any job needs one.
     fn compute(&mut self) {
-        let count = u64::try_from(self.models.len()).unwrap_or(1);
-        let answers = self.jobs.values().any(Running::is_answering);
-        for _ in 0..count {
-            self.turn += 1;
-            let at = usize::try_from(self.turn % count).unwrap_or(0);
-            let model = &mut self.models[at];
-            let mine = self.jobs.values_mut().filter(|job| job.model == Some(at));
-            let mut mine: Vec<&mut Running> = mine.collect();
-            let turn = self.turn;
-            let heartbeat = Arc::clone(&self.heartbeat);
-            let computed = heartbeat.during(|| model.compute(&mut mine, turn, answers));
-            for (id, job) in &mut self.jobs {
-                if let Some(tokens) = job.reused.take() {
-                    let reused = Event::Reused { job: *id, tokens };
-                    self.heartbeat.send(&FromChild::Event(reused));
-                }
-            }
-            if computed {
-                return self.heartbeat.beat();
+        self.idle = true;
+        let Served::Model(model) = &mut self.served else {
+            return;
+        };
+        let answers = self.shares || self.jobs.values().any(Running::is_answering);
+        let mut jobs: Vec<&mut Running> = self.jobs.values_mut().collect();
+        self.computations += 1;
+        let turn = self.computations;
+        self.idle = !(self.heartbeat).during(|| model.compute(&mut jobs, turn, answers));
+        for id in model.states.take_wanted() {
+            self.heartbeat.send(&FromChild::Fetch(id));
+        }
+        for (id, job) in &mut self.jobs {
+            if let Some(tokens) = job.reused.take() {
+                let reused = Event::Reused { job: *id, tokens };
+                self.heartbeat.send(&FromChild::Event(reused));
             }
         }
-        self.idle = true;
+        if !self.idle {
+            self.heartbeat.beat();
+        }
     }
 
     /// Answers a step as soon as there is a result: for one of its jobs, or the first one of a job
@@ -408,16 +362,16 @@ impl Engine {
     /// Forgets a job. The tokens that it has read stay cached for the same tenant.
     fn end(&mut self, id: JobId) {
         self.waiting.remove(&id);
-        self.held.remove(&id);
         self.recordings.remove(&id);
-        let Some(job) = self.jobs.remove(&id) else {
+        let (Some(job), Served::Model(model)) = (self.jobs.remove(&id), &mut self.served) else {
             return;
         };
-        if let Some(model) = job.model {
-            self.models[model].release(&job);
+        model.release(&job);
+        if let Some((all, right)) = model.guessed() {
+            self.heartbeat.send(&FromChild::Guessed { all, right });
         }
         // Now there is room for the jobs that lost their cells.
-        for other in self.jobs.values_mut().filter(|it| it.model == job.model) {
+        for other in self.jobs.values_mut() {
             other.waits = false;
         }
     }
@@ -439,7 +393,7 @@ pub(super) fn render_all(
         if let Some(job) = job.upgrade() {
             // Large pictures take seconds.
             let asked = heartbeat.during(|| tokenizer.prompt(&job, &ask));
-            if inputs.send(Input::Rendered(job, asked)).is_err() {
+            if inputs.send(Input::Rendered(job, Box::new(asked))).is_err() {
                 return;
             }
         }

@@ -1,5 +1,5 @@
 //! Turns recordings into text, on a thread of the model's own: a window may take a processor half a
-//! minute, and no answer of another model waits for it. Recordings take turns, a window each.
+//! minute, and commands are taken meanwhile. Recordings take turns, a window each.
 //!
 //! Each token of the answer is the line of one [`Segment`]. Its id says where that ends, and in
 //! which language, so another provider goes on from the last id alone.

@@ -100,6 +100,16 @@ impl<S> StateCache<S> {
         self.kept[at..].rotate_left(1);
         self.kept.last().map(|kept| (&kept.state, length))
     }
+
+    /// Takes out the state that was found or stored last, with its tenant and its tokens.
+    pub(super) fn pop(&mut self) -> Option<(Digest, Vec<i32>, S)> {
+        let kept = self.kept.pop()?;
+        Some((kept.tenant, kept.tokens, kept.state))
+    }
+
+    pub(super) const fn room(&self) -> u64 {
+        self.room
+    }
 }
 
 /// Earlier states of a conversation that are kept: a question, and some calls of tools after it.

@@ -1,6 +1,6 @@
 //! Which models of an engine have room in memory together. The others take turns with them.
 
-use super::{LlamaConfig, own_cells, sum};
+use super::{LlamaConfig, Rooms, own_cells, running, sum};
 use crate::models::ModelFile;
 use messages::ModelId;
 
@@ -78,7 +78,7 @@ impl LlamaConfig {
 
     /// Whether each model has room for a usual conversation. Small models stay beside a large one
     /// that has less: an embedding model would otherwise cost a chat its model at each search.
-    fn holds_all(&self) -> bool {
+    pub(crate) fn holds_all(&self) -> bool {
         let Some(free) = self.memory_free else {
             return true;
         };
@@ -95,6 +95,47 @@ impl LlamaConfig {
         let needs = needs.map(|model| model.bytes().saturating_add(self.usual_cache(model)));
         let largest = needs.clone().max().unwrap_or_default();
         !is_over_limit && sum(needs) - largest <= largest / SMALL_PART
+    }
+
+    /// Whether a model has room beside others that have taken these bytes already.
+    pub(crate) fn has_room(&self, model: &ModelFile, taken: &[u64]) -> bool {
+        let need = model.bytes().saturating_add(self.usual_cache(model));
+        let is_small = taken.iter().any(|bytes| need <= bytes / SMALL_PART);
+        let is_strict = self.gpus.is_empty() && self.is_limited();
+        need <= self.left(taken) || is_small && !is_strict
+    }
+
+    /// The rooms of the model at this index beside others that have taken these bytes, and the
+    /// bytes for the states of its ended requests.
+    pub(crate) fn budget(&self, at: usize, taken: &[u64]) -> (Rooms, u64) {
+        let (model, mut states) = (&self.models[at], self.state_caches()[at]);
+        let mut share = self.shares()[at];
+        if !taken.is_empty() {
+            let left = self.left(taken).saturating_sub(model.bytes());
+            share = share.min(left.max(self.usual_cache(model)));
+        }
+        if self.uses_main_memory() {
+            states = states.min(share - running(share));
+        }
+        (self.rooms_of(model, share), states)
+    }
+
+    /// The bytes that the model at this index keeps free on each GPU. Running models may have taken
+    /// more than this plan gives them, and then those that only rest go without.
+    pub(crate) fn spare(&self, at: usize, taken: &[u64]) -> u64 {
+        let (model, planned) = (&self.models[at], self.spares()[at]);
+        if taken.is_empty() {
+            return planned;
+        }
+        let count = u64::try_from(self.gpus.len()).unwrap_or(1).max(1);
+        let reserve = sum(self.gpus.iter().map(|gpu| gpu.free)) - self.gpu_room();
+        let need = model.bytes().saturating_add(self.usual_cache(model));
+        planned.min(reserve.saturating_add(self.left(taken).saturating_sub(need)) / count)
+    }
+
+    fn left(&self, taken: &[u64]) -> u64 {
+        let all = self.memory_free.map_or(u64::MAX, |free| self.memory(free));
+        all.saturating_sub(sum(taken.iter().copied()))
     }
 
     /// Bytes that a model takes beside its weights, for a usual conversation or for the context

@@ -1,23 +1,25 @@
-//! Jobs that wait for another process, because the running one has no room for their models. Pure.
+//! Jobs whose models have no child yet, and jobs that let those go first. Pure.
 
 use messages::{Job, JobId, Micros, ModelId, Mono};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The jobs that the driver holds back from its child.
+/// The jobs that the driver holds back from its children.
 #[derive(Debug, Default)]
 pub(super) struct Held {
-    /// The models of the running child; none while no child runs.
-    open: Vec<ModelId>,
+    /// The models that have children.
+    open: BTreeSet<ModelId>,
+    /// Those of them that are to make room.
+    leaving: Vec<ModelId>,
     /// Each job with the time of its arrival, the oldest first.
     jobs: VecDeque<(Mono, Box<Job>)>,
-    /// When a job last waited in vain for the running child.
-    in_vain: Option<Mono>,
+    /// When a job last waited in vain for each model.
+    in_vain: BTreeMap<ModelId, Mono>,
 }
 
 impl Held {
-    /// Returns a job that the child may begin now, and keeps any other.
+    /// Returns a job that its child may begin now, and keeps any other.
     pub(super) fn admit(&mut self, now: Mono, job: Box<Job>) -> Option<Box<Job>> {
-        if self.open.contains(&job.model) && !self.is_draining(now) {
+        if self.takes(now, job.model) {
             return Some(job);
         }
         self.jobs.push_back((now, job));
@@ -25,48 +27,39 @@ impl Held {
     }
 
     /// Whether a job for this model is refused at once, because another one has just waited in
-    /// vain. Its node asks again at once, and would hold up the child's jobs all over.
+    /// vain. Its node asks again at once, and would hold up the running models all over.
     pub(super) fn refuses(&self, now: Mono, model: ModelId) -> bool {
-        !self.open.contains(&model) && self.in_vain.is_some_and(|at| now.since(at) < PAUSE)
+        let is_recent = |at: &Mono| now.since(*at) < PAUSE;
+        !self.open.contains(&model) && self.in_vain.get(&model).is_some_and(is_recent)
     }
 
-    /// Whether a child takes commands.
-    pub(super) const fn is_open(&self) -> bool {
-        !self.open.is_empty()
+    pub(super) fn remove(&mut self, job: JobId) {
+        self.jobs.retain(|(_, held)| held.id != job);
     }
 
-    /// Forgets a job. Returns whether it was held.
-    pub(super) fn remove(&mut self, job: JobId) -> bool {
-        !self.take(|_, held| held.id == job).is_empty()
+    /// A child begins. Returns its jobs.
+    pub(super) fn open(&mut self, model: ModelId) -> Vec<Job> {
+        self.open.insert(model);
+        self.take(|_, job| job.model == model)
     }
 
-    /// A child with these models begins. Returns its jobs.
-    pub(super) fn open(&mut self, models: Vec<ModelId>) -> Vec<Job> {
-        let jobs = self.take(|_, job| models.contains(&job.model));
-        self.open = models;
-        jobs
+    /// A child takes no more jobs, and its memory will be free.
+    pub(super) fn close(&mut self, model: ModelId) {
+        self.open.remove(&model);
+        self.in_vain.clear();
     }
 
-    /// The child takes no more jobs.
-    pub(super) fn close(&mut self) {
-        self.open.clear();
-        self.in_vain = None;
-    }
-
-    /// Returns the child's jobs, once they need not let another model go first any more.
-    pub(super) fn release(&mut self, now: Mono) -> Vec<Job> {
-        if self.is_draining(now) {
-            return Vec::new();
-        }
-        self.open(self.open.clone())
+    /// Returns the jobs that need not let another model go first any more.
+    pub(super) fn release(&mut self, now: Mono, leaving: Vec<ModelId>) -> Vec<Job> {
+        self.leaving = leaving;
+        let open = Vec::from_iter(self.open.iter().copied().filter(|it| self.takes(now, *it)));
+        self.take(|_, job| open.contains(&job.model))
     }
 
     /// Returns the jobs that have waited too long.
     pub(super) fn expire(&mut self, now: Mono) -> Vec<Job> {
         let late = self.take(|since, _| now.since(since) >= WAIT_MAX);
-        if !late.is_empty() {
-            self.in_vain = Some(now);
-        }
+        self.in_vain.extend(late.iter().map(|job| (job.model, now)));
         late
     }
 
@@ -75,31 +68,23 @@ impl Held {
         self.take(|_, job| !is_offered(job.model))
     }
 
-    /// The models that jobs wait for, that of the oldest job first.
-    pub(super) fn models(&self) -> Vec<ModelId> {
-        self.jobs.iter().map(|(_, job)| job.model).collect()
-    }
-
-    /// Whether a job waits for a model that the child lacks.
-    pub(super) fn needs_another_child(&self) -> bool {
-        self.oldest_outside().is_some()
+    /// The models without a child that jobs wait for, that of the oldest job first.
+    pub(super) fn missing(&self) -> Vec<ModelId> {
+        let all = self.jobs.iter().map(|(_, job)| job.model);
+        all.filter(|it| !self.open.contains(it)).collect()
     }
 
     pub(super) fn len(&self) -> usize {
         self.jobs.len()
     }
 
-    /// Whether new jobs of the child wait too. A model that always has a request would otherwise
-    /// never make room.
-    fn is_draining(&self, now: Mono) -> bool {
-        let oldest = self.oldest_outside();
-        oldest.is_some_and(|since| now.since(since) >= GRACE)
-    }
-
-    fn oldest_outside(&self) -> Option<Mono> {
+    /// Whether a model's child gets new jobs. One that always has a request would otherwise never
+    /// make room.
+    fn takes(&self, now: Mono, model: ModelId) -> bool {
         let mut jobs = self.jobs.iter();
         let oldest = jobs.find(|(_, job)| !self.open.contains(&job.model));
-        oldest.map(|(since, _)| *since)
+        let is_draining = oldest.is_some_and(|(since, _)| now.since(*since) >= GRACE);
+        self.open.contains(&model) && !(is_draining && self.leaving.contains(&model))
     }
 
     fn take(&mut self, is_meant: impl Fn(Mono, &Job) -> bool) -> Vec<Job> {
@@ -121,32 +106,24 @@ const PAUSE: Micros = Micros::from_secs(60);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use messages::{NodeId, RequestId};
+    use crate::driver::jobs::tests::job;
 
     const A: ModelId = ModelId([1; 32]);
     const B: ModelId = ModelId([2; 32]);
+    const C: ModelId = ModelId([3; 32]);
     const START: Mono = Mono(1);
-
-    fn job(number: u64, model: ModelId) -> Box<Job> {
-        let job = kernel::scripted::job(JobId {
-            origin: NodeId([0; 32]),
-            request: RequestId { boot: 1, n: number },
-            attempt: 1,
-        });
-        Box::new(Job { model, ..job })
-    }
 
     fn numbers(jobs: &[Job]) -> Vec<u64> {
         jobs.iter().map(|job| job.id.request.n).collect()
     }
 
-    /// A child with model A, and job 1 that waits for B.
+    /// Children with the models A and C. Job 1 waits for B, which A is to make room for.
     fn waiting() -> Held {
         let mut held = Held::default();
-        held.open(vec![A]);
-        assert!(!held.needs_another_child());
+        held.open(A);
+        held.open(C);
         assert_eq!(held.admit(START, job(1, B)), None);
-        assert!(held.needs_another_child());
+        assert_eq!(held.release(START, vec![A]), []);
         held
     }
 
@@ -157,10 +134,12 @@ mod tests {
         let late = START + GRACE;
         assert_eq!(held.admit(late, job(3, A)), None);
         assert_eq!(held.admit(late, job(4, B)), None);
-        assert_eq!(held.release(late), []);
-        assert_eq!(held.models(), [B, A, B]);
-        assert_eq!(numbers(&held.open(vec![B])), [1, 4]);
-        assert_eq!(held.models(), [A]);
+        assert!(held.admit(late, job(5, C)).is_some(), "it stays");
+        assert_eq!(held.release(late, vec![A]), []);
+        held.close(A);
+        assert_eq!(held.missing(), [B, A, B]);
+        assert_eq!(numbers(&held.open(B)), [1, 4]);
+        assert_eq!(held.missing(), [A]);
     }
 
     #[test]
@@ -168,8 +147,8 @@ mod tests {
         let late = START + GRACE;
         let mut held = waiting();
         held.admit(late, job(2, A));
-        assert!(held.remove(job(1, B).id) && !held.remove(job(1, B).id));
-        assert_eq!(numbers(&held.release(late)), [2]);
+        held.remove(job(1, B).id);
+        assert_eq!(numbers(&held.release(late, Vec::new())), [2]);
         assert_eq!(held.len(), 0);
     }
 
@@ -188,9 +167,9 @@ mod tests {
     #[test]
     fn a_child_that_ends_gets_no_job() {
         let mut held = Held::default();
-        held.open(vec![A]);
-        held.close();
+        held.open(A);
+        held.close(A);
         assert_eq!(held.admit(START, job(1, A)), None);
-        assert!(held.needs_another_child());
+        assert_eq!(held.missing(), [A]);
     }
 }

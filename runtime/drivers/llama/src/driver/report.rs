@@ -1,16 +1,17 @@
-//! What became of the models of a child, as it is reported to other nodes and to users.
+//! What became of the models of an engine, as it is reported to other nodes and to users.
 
 use super::Shared;
 use super::models::Models;
 use crate::config::{CONTEXT_MAX, LlamaConfig};
-use crate::gguf::Sequences;
+use crate::gguf::CacheType;
 use crate::models::ModelFile;
+use crate::plan::{CacheChoice, Speculation};
 use crate::protocol::Placed;
 use host::Locked;
 use messages::limits::{ENGINE_MODELS_MAX, REASON_BYTES_MAX};
 use messages::observer::{Fact, FactKey, Input, ModelFact, ModelState};
 use messages::ports::engine::Event;
-use messages::{Compute, Digest, Label, List, Message, ModelAdvert, ModelDetails};
+use messages::{Compute, Digest, Label, List, Message, Micros, ModelAdvert, ModelDetails};
 use std::time::Duration;
 
 /// The state of each model of an engine, as the node's status shows it.
@@ -19,9 +20,7 @@ pub(super) type Reported = List<ModelFact, ENGINE_MODELS_MAX>;
 impl Shared {
     /// Reports the current state to the node's status if it has changed.
     pub(super) fn report(&self, models: &Models) {
-        let (config, placed) = (self.config(), models.placed.keys().copied());
-        (config.keep_loaded).set_in_memory(self.device, placed.collect());
-        let facts = List::truncated(models.facts(&config));
+        let facts = List::truncated(models.facts(&self.config()));
         let mut reported = self.reported.locked();
         if *reported != facts {
             *reported = facts;
@@ -81,7 +80,7 @@ impl Models {
         events
     }
 
-    /// The note that users see about a child that serves: restrictions come first.
+    /// The note that users see about an engine that serves: restrictions come first.
     fn note(&self, config: &LlamaConfig) -> String {
         let places = config.models.iter().filter_map(|model| {
             let (is_whole, text) =
@@ -97,13 +96,14 @@ impl Models {
 
     /// The records of the models that are in memory, and of those that a request loads.
     fn adverts(&self, config: &LlamaConfig) -> Vec<ModelAdvert> {
-        let (build, child) = &self.child;
         let compute = |model: &ModelFile, placed: &Placed| {
+            let process = self.processes.get(&model.id());
+            let (build, child) = process.map(|it| it.identity.clone()).unwrap_or_default();
             let run = config.run(model);
             let exact = u32::from(run.exact);
             let settings = [run.threads, config.chunk, placed.layers, exact];
             // Inexact results equal those of no other child.
-            let unique = if run.exact {
+            let mut unique: Vec<u8> = if run.exact {
                 self.helper
                     .iter()
                     .flat_map(|(_, digest)| digest.0)
@@ -111,13 +111,16 @@ impl Models {
             } else {
                 child.map(u64::to_le_bytes).concat()
             };
+            // Released nodes know only 16 bits, and compare their digests with this one.
+            let cache_type = Some(placed.room.cache_type).filter(|it| *it != CacheType::F16);
+            unique.extend(cache_type.map_or("", CacheType::name).bytes());
             let projector = model.projector.iter().filter(|_| placed.sees);
             let weights = projector.fold(model.digest.0.to_vec(), |all, it| {
                 [&all, &it.digest.0[..]].concat()
             });
             let parts: [&[u8]; 5] = [
                 &weights,
-                &placed.context.to_le_bytes(),
+                &placed.room.context.to_le_bytes(),
                 build.as_bytes(),
                 &settings.map(u32::to_le_bytes).concat(),
                 &unique,
@@ -127,17 +130,17 @@ impl Models {
                 resumable: true,
             }
         };
-        let idle_secs = config.keep_loaded.longest(self.placed.keys().copied());
-        let idle_secs = idle_secs.map(|time| u32::try_from(time.0 / 1_000_000).unwrap_or(u32::MAX));
         let names = config.models.iter().filter_map(|model| {
             let id = model.id();
             Some(match self.placed.get(&id) {
                 Some(placed) => {
                     let mut all =
-                        model.adverts(placed.context, compute(model, placed), placed.sees);
+                        model.adverts(placed.room.context, compute(model, placed), placed.sees);
                     for advert in &mut all {
                         add_memory(&mut advert.details, config, model, *placed);
-                        advert.details.idle_secs = idle_secs;
+                        let secs =
+                            |time: Micros| u32::try_from(time.0 / 1_000_000).unwrap_or(u32::MAX);
+                        advert.details.idle_secs = config.keep_loaded.time_of(id).map(secs);
                     }
                     all
                 }
@@ -183,6 +186,8 @@ impl Models {
         let loading = |text: String| (ModelState::Loading, text);
         if let Some(checked) = &config.checked {
             loading(format!("{} % of the files are checked", checked.percent()))
+        } else if self.processes.get(&id).is_some_and(|it| it.is_closing) {
+            (ModelState::Loaded, "it is leaving the memory".to_owned())
         } else if let Some(unfit) = self.unfit.get(&id) {
             unfit.clone()
         } else if let Some(placed) = self.placed.get(&id) {
@@ -216,7 +221,7 @@ impl Models {
                 Some(advice) => format!("{text}; {advice}"),
                 None => text.to_owned(),
             }),
-            unloads_at: self.unloads_at.filter(|_| state == ModelState::Loaded),
+            unloads_at: None,
         };
         let unserved = config.unserved.iter();
         let unserved = unserved.map(|of| fact(&of.name, ModelState::Failed, &of.why));
@@ -231,7 +236,11 @@ impl Models {
             if !model.also.is_empty() {
                 text = format!("{text}; also called {}", model.also.join(", "));
             }
-            fact(&model.name, state, &text)
+            let process = self.processes.get(&model.id());
+            ModelFact {
+                unloads_at: process.and_then(|it| it.unloads_at),
+                ..fact(&model.name, state, &text)
+            }
         });
         let mut all: Vec<ModelFact> = unserved.chain(models).collect();
         all.sort_by_key(|fact| !matches!(fact.state, ModelState::Failed | ModelState::Unloaded));
@@ -241,16 +250,7 @@ impl Models {
 
 /// Adds what a loaded model takes with its whole context.
 fn add_memory(details: &mut ModelDetails, config: &LlamaConfig, model: &ModelFile, placed: Placed) {
-    let run = config.run(model);
-    let sequences = Sequences {
-        count: run.slots,
-        is_unified: !run.exact,
-    };
-    let cache = model.header.cache.bytes(placed.context.into(), sequences);
-    details.memory_bytes = model.bytes().saturating_add(cache);
-    let on_gpus = u128::from(details.memory_bytes) * u128::from(placed.layers);
-    let on_gpus = on_gpus / u128::from(placed.layers_all.max(1));
-    details.gpu_bytes = u64::try_from(on_gpus).unwrap_or(u64::MAX);
+    (details.memory_bytes, details.gpu_bytes) = config.bytes_of(model, placed, placed.room.context);
 }
 
 /// Where a model runs, how long a request may be, and why not longer. Also returns whether there is
@@ -261,7 +261,7 @@ pub(super) fn place(
     placed: Placed,
     helper: Option<&str>,
 ) -> (bool, String) {
-    let (context, layers, all) = (placed.context, placed.layers, placed.layers_all);
+    let (context, layers, all) = (placed.room.context, placed.layers, placed.layers_all);
     let gpus: Vec<&str> = config.gpus.iter().map(|gpu| &*gpu.name).collect();
     let gpus = gpus.join(", ");
     let full = match config.run(model).gpu_layers {
@@ -305,10 +305,36 @@ pub(super) fn place(
         (false, true) => ", sees no pictures: its mmproj file does not load",
         (false, false) => "",
     };
+    let tuning = tuning(config, model, placed);
     (
         is_whole,
-        format!("{at}, context {context}{why}{sight}{memory}"),
+        format!("{at}, context {context}{why}{tuning}{sight}{memory}"),
     )
+}
+
+/// What a loaded model's cache and its speculative decoding are like, if they are not as usual.
+fn tuning(config: &LlamaConfig, model: &ModelFile, placed: Placed) -> String {
+    let (kind, name) = (placed.room.cache_type, placed.room.cache_type.name());
+    let cache = match model.cache_choice {
+        CacheChoice::Auto if kind == CacheType::F16 => String::new(),
+        CacheChoice::Auto => format!(", cache {name} for a longer context"),
+        CacheChoice::Fixed(wanted) if wanted == kind => format!(", cache {name}"),
+        CacheChoice::Fixed(wanted) => format!(", cache {name}, as it cannot use {}", wanted.name()),
+    };
+    let file = model.draft.as_ref().and_then(|it| it.path.file_stem());
+    let drafter = file.map_or_else(|| "its MTP head".into(), |name| name.to_string_lossy());
+    let speculation = match config.speculation(model) {
+        Speculation::Off => String::new(),
+        _ if placed.drafts => format!(", drafts with {drafter}"),
+        _ if !placed.room.speculates => ", no room for speculative decoding".to_owned(),
+        _ if config.draft_bytes(model) > 0 => format!(", cannot draft with {drafter}: see the log"),
+        Speculation::Auto | Speculation::Always => String::new(),
+    };
+    cache + &speculation
+}
+
+pub(super) fn gigabytes(bytes: u64) -> String {
+    format!("{:.1} GB", bytes as f64 / 1e9)
 }
 
 /// How full the memory of the GPUs is, with this model and all else that is there.
@@ -359,19 +385,37 @@ mod tests {
     }
 
     #[test]
+    fn the_status_names_the_cache_and_the_drafter() {
+        let mut config = config(&["one"], &[]);
+        let mut placed = Placed::default();
+        let said = |config: &LlamaConfig, placed| tuning(config, &config.models[0], placed);
+        placed.room.speculates = true;
+        assert_eq!(said(&config, placed), "");
+        placed.room.cache_type = CacheType::Q8_0;
+        assert_eq!(said(&config, placed), ", cache q8_0 for a longer context");
+        placed.room.cache_type = CacheType::F16;
+        config.models[0].header.cache.head_bytes_per_token = 1;
+        assert_eq!(
+            said(&config, placed),
+            ", cannot draft with its MTP head: see the log"
+        );
+        placed.room.speculates = false;
+        assert_eq!(said(&config, placed), ", no room for speculative decoding");
+        placed.drafts = true;
+        config.models[0].cache_choice = CacheChoice::Fixed(CacheType::Q4_0);
+        let expected = ", cache f16, as it cannot use q4_0, drafts with its MTP head";
+        assert_eq!(said(&config, placed), expected);
+    }
+
+    #[test]
     fn each_model_has_its_own_word() {
         let mut config = config(&["one", "two", "three", "four", "four"], &[]);
         config.unserved = vec![Unserved {
             name: "gone".to_owned(),
             why: "it is no file".to_owned(),
         }];
-        let placed = Placed {
-            sees: false,
-            context: 2_048,
-            layers: 0,
-            layers_all: 3,
-            memory: None,
-        };
+        let mut placed = Placed::default();
+        placed.room.context = 2_048;
         let ids: Vec<_> = config.models.iter().map(ModelFile::id).collect();
         let mut models = Models::default();
         models.on_not_placed(ids[1], "it is odd".to_owned());

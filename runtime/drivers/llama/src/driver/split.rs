@@ -1,89 +1,105 @@
 //! A child that computes the last layers of a split model, for as long as it has a helper.
 
-use super::Shared;
-use super::models::Models;
+use super::jobs::Inbox;
 use super::partner::Partner;
-use super::session::Ended;
+use super::session::{Failed, Launch};
+use super::{Phase, Shared};
 use crate::config::Split;
-use crate::protocol::{ModelSetup, Setup, ToChild};
+use crate::protocol::{ModelSetup, ToChild};
 use crate::split::owner::Splittable;
 use host::Locked;
+use messages::ModelId;
 use messages::splitter::{Computed, Update};
 use messages::wire::stage::Reply;
-use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 
 impl Shared {
-    /// Finds a helper, and serves with one child until that is lost or outdated, or nobody helps.
+    /// Serves with one helper after another, until the child fails or is not wanted any more.
     pub(super) async fn serve_split(
         &self,
         split: &Split,
-        mut setup: Setup,
-        commands: &mut Receiver<ToChild>,
-        models: &Mutex<Models>,
-    ) -> Result<Ended, String> {
-        let id = setup.models[0].id;
-        let prepared = tokio::select! {
-            prepared = self.prepare_split(split, &setup, models) => prepared,
-            ended = self.until_outdated(models) => return Ok(ended),
-            never = self.keep_moving() => match never {},
-        };
-        let mut partner = match prepared {
-            Ok((partner, model)) => {
-                setup.models = vec![model];
-                partner
-            }
-            Err(why) => {
+        whole: Launch,
+        inbox: Inbox,
+    ) -> Result<(), Failed> {
+        let Inbox {
+            mut commands,
+            mut unwanted,
+        } = inbox;
+        loop {
+            let prepared = tokio::select! {
+                prepared = self.prepare_split(split, &whole) => prepared,
+                _ = &mut unwanted => return Ok(()),
+                never = self.keep_moving() => match never {},
+            };
+            let (partner, model) = prepared.map_err(|why| {
                 tracing::warn!(engine = %self.port.address(), %why, "a model is not split");
-                self.lose(&why);
-                models.locked().on_unservable(id, why);
-                while commands.try_recv().is_ok() {}
-                return Ok(Ended::MadeRoom);
+                Failed::Unservable(why)
+            })?;
+            let mut launch = Launch {
+                model,
+                ..whole.clone()
+            };
+            launch.setup.files = launch.model.files();
+            if !self
+                .serve_helped(&launch, partner, (&mut commands, &mut unwanted))
+                .await?
+            {
+                return Ok(());
             }
-        };
-        if !self.state.locked().held.is_open() {
-            // It has waited for a helper, and the jobs of that time were refused.
+        }
+    }
+
+    /// Serves with one child. Returns whether it has ended because nobody helps.
+    async fn serve_helped(
+        &self,
+        launch: &Launch,
+        mut partner: Partner<'_>,
+        (commands, unwanted): (&mut Receiver<ToChild>, &mut oneshot::Receiver<()>),
+    ) -> Result<bool, Failed> {
+        let id = launch.model.id;
+        if self.phase() == Phase::Refused {
+            // It has waited for a helper. What was sent to an earlier child means nothing now.
+            self.with_jobs(|jobs, now| jobs.reset(now, id));
             while commands.try_recv().is_ok() {}
-            self.announce(&models.locked());
-            self.open(vec![id]);
+            self.announce_coming(&self.models.locked());
         }
         // Updates are taken while the child starts and ends, too.
         let (sender, reason) = oneshot::channel();
         let helped = async {
-            let _ = sender.send(self.while_helped(&mut partner, models).await);
+            let _ = sender.send(self.while_helped(id, &mut partner).await);
             std::future::pending().await
         };
-        let alone = async {
-            let why = reason.await.unwrap_or_default();
-            self.wait_for_helper(&why, &mut models.locked());
-            models.locked().on_cut();
-            Ended::MadeRoom
+        let mut is_alone = false;
+        let ends = async {
+            tokio::select! {
+                _ = unwanted => {}
+                why = reason => {
+                    self.wait_for_helper(id, &why.unwrap_or_default());
+                    is_alone = true;
+                }
+            }
         };
-        let ended = tokio::select! {
-            ended = self.serve(setup, commands, models, alone) => ended,
+        tokio::select! {
+            ended = self.serve_until(launch, commands, ends) => ended?,
             never = helped => never,
-        };
-        // A reply for that child is meaningless to the next one.
-        while commands.try_recv().is_ok() {}
-        ended
+        }
+        Ok(is_alone)
     }
 
     /// Waits until there is a plan. Returns the owner's stage, or why the model is never split.
     async fn prepare_split(
         &self,
         split: &Split,
-        setup: &Setup,
-        models: &Mutex<Models>,
+        whole: &Launch,
     ) -> Result<(Partner<'_>, ModelSetup), String> {
-        let (whole, config) = (&setup.models[0], self.config());
-        let file = config.model(whole.id).ok_or("its file is gone")?;
+        let config = self.config();
         loop {
-            let model = Splittable::read(file, &config, split).await?;
-            match self.plan_split(&model, whole, models).await {
+            let model = Splittable::read(&whole.file, &config, split).await?;
+            match self.plan_split(&model, &whole.model).await {
                 Ok(prepared) => return Ok(prepared),
-                Err(why) => self.wait_for_helper(&why, &mut models.locked()),
+                Err(why) => self.wait_for_helper(whole.model.id, &why),
             }
             tokio::time::sleep(RETRY_AFTER).await;
         }
@@ -93,32 +109,31 @@ impl Shared {
         &self,
         model: &Splittable,
         whole: &ModelSetup,
-        models: &Mutex<Models>,
     ) -> Result<(Partner<'_>, ModelSetup), String> {
         let mut partner = self.begin_split(model.model.clone());
         let planned = loop {
             match partner.next().await {
                 Update::Planned(planned) => break planned,
-                Update::Waits(why) => self.wait_for_helper(&why, &mut models.locked()),
+                Update::Waits(why) => self.wait_for_helper(whole.id, &why),
                 Update::Alone(why) => return Err(why),
                 Update::Helped { .. } | Update::Lost(_) | Update::Reply(_) => {}
             }
         };
         tracing::info!(target: "node::models", "{}: {}", model.model.name, planned.text);
         {
-            let mut models = models.locked();
+            let mut models = self.models.locked();
             (models.split, models.helper) = (Some(planned.text.clone()), None);
             self.report(&models);
         }
         let stage = tokio::select! {
             stage = model.setup(&planned, whole.clone()) => stage?,
-            why = self.while_helped(&mut partner, models) => return Err(why),
+            why = self.while_helped(whole.id, &mut partner) => return Err(why),
         };
         Ok((partner, stage))
     }
 
     /// Passes replies on. Returns why nobody is left.
-    async fn while_helped(&self, partner: &mut Partner<'_>, models: &Mutex<Models>) -> String {
+    async fn while_helped(&self, id: ModelId, partner: &mut Partner<'_>) -> String {
         let model = self.split_name();
         let mut logged = String::new();
         loop {
@@ -126,13 +141,13 @@ impl Shared {
                 Update::Reply(Computed { rows, end }) => {
                     let parts = rows.chunks(ROWS_BYTES).map(|it| rows.slice_ref(it));
                     for part in parts.map(Reply::Rows).chain([end]) {
-                        self.send_frame(ToChild::Reply(part));
+                        self.with_jobs(|jobs, _| jobs.send(id, ToChild::Reply(part)));
                     }
                 }
                 Update::Helped { name, digest } => {
                     tracing::info!(target: "node::models", "{model}: {name} helps");
                     logged.clear();
-                    let mut models = models.locked();
+                    let mut models = self.models.locked();
                     models.helper = Some((name, digest));
                     self.announce(&models);
                     self.report(&models);
@@ -148,13 +163,15 @@ impl Shared {
     }
 
     /// Refuses all jobs, and says why.
-    fn wait_for_helper(&self, why: &str, models: &mut Models) {
-        let sentence = format!("{} is not served: {why}", self.split_name());
-        self.lose(&sentence);
-        self.refuse(&sentence);
-        models.split = Some(why.to_owned());
-        models.placed.clear();
-        self.report(models);
+    fn wait_for_helper(&self, id: ModelId, why: &str) {
+        let mut models = self.models.locked();
+        self.refuse(&format!("{} is not served: {why}", self.split_name()));
+        self.with_jobs(|jobs, now| jobs.reset(now, id));
+        (models.split, models.loading) = (Some(why.to_owned()), None);
+        if models.placed.remove(&id).is_some() {
+            models.known.insert(id);
+        }
+        self.report(&models);
     }
 
     fn split_name(&self) -> String {
@@ -169,7 +186,7 @@ impl Shared {
     /// Tells the jobs that wait for a model that it comes.
     async fn keep_moving(&self) -> std::convert::Infallible {
         loop {
-            self.moves();
+            self.with_jobs(|jobs, _| jobs.moves());
             tokio::time::sleep(MOVES_EVERY).await;
         }
     }

@@ -3,6 +3,7 @@
 //! test compares them with its allocations.
 
 use super::facts::Facts;
+use serde::{Deserialize, Serialize};
 
 /// What a model's context costs. The sizes in a hostile file may be anything, so all sums saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,6 +16,44 @@ pub struct Cache {
     pub window_bytes_per_token: u64,
     /// Bytes of the recurrent state of one sequence, however long it is.
     pub state_bytes: u64,
+    /// Whether llama.cpp can take the last tokens back out of that state.
+    pub rolls_back: bool,
+    /// Whether keys and values fill whole blocks of a quantised type.
+    pub quantizes: bool,
+    /// Bytes for each token in the layers that predict further tokens (MTP), if they can be used.
+    pub head_bytes_per_token: u64,
+}
+
+/// How keys and values are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CacheType {
+    /// 16 bits.
+    #[default]
+    F16,
+    /// 8 bits: about half the memory.
+    Q8_0,
+    /// 4 bits: about a quarter of the memory. Answers can get noticeably worse.
+    Q4_0,
+}
+
+impl CacheType {
+    /// Its name in llama.cpp.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::F16 => "f16",
+            Self::Q8_0 => "q8_0",
+            Self::Q4_0 => "q4_0",
+        }
+    }
+
+    const fn block_bytes(self) -> u64 {
+        match self {
+            Self::F16 => BLOCK * F16_BYTES,
+            Self::Q8_0 => BLOCK + F16_BYTES,
+            Self::Q4_0 => BLOCK / 2 + F16_BYTES,
+        }
+    }
 }
 
 /// The sequences that a context is created for.
@@ -36,6 +75,23 @@ impl Sequences {
 }
 
 impl Cache {
+    /// The same with keys and values of this type, and with so many earlier recurrent states.
+    #[must_use]
+    pub fn with(self, kind: CacheType, snapshots: u32) -> Self {
+        let scaled = |bytes: u64| match kind {
+            CacheType::F16 => bytes,
+            CacheType::Q8_0 | CacheType::Q4_0 => {
+                bytes.div_ceil(CacheType::F16.block_bytes()) * kind.block_bytes()
+            }
+        };
+        Self {
+            bytes_per_token: scaled(self.bytes_per_token),
+            window_bytes_per_token: scaled(self.window_bytes_per_token),
+            state_bytes: (self.state_bytes).saturating_mul(u64::from(snapshots) + 1),
+            ..self
+        }
+    }
+
     /// The bytes of a context with room for `cells` tokens of all sequences together.
     #[must_use]
     pub fn bytes(&self, cells: u64, sequences: Sequences) -> u64 {
@@ -83,7 +139,7 @@ impl Cache {
             architecture,
         };
         let all = model.number("block_count").unwrap_or(0);
-        // Layers that predict further tokens (MTP) are not loaded.
+        // Layers that predict further tokens (MTP) have a context of their own.
         let drafting = model.number("nextn_predict_layers").filter(|it| *it < all);
         let layers = (all - drafting.unwrap_or(0)).min(LAYERS_MAX);
         let window = window_of(
@@ -92,6 +148,11 @@ impl Cache {
             model.number("attention.sliding_window"),
         );
         let (mut cache, state) = (Self::default(), model.state_bytes());
+        cache.rolls_back = ROLL_BACK.contains(&architecture);
+        cache.quantizes = model.quantizes();
+        if drafting == Some(1) && HEADS.contains(&architecture) {
+            cache.head_bytes_per_token = model.token_bytes(layers, false);
+        }
         for layer in 0..layers {
             let (attends, recurs) = model.kind_of(layer);
             let add = |sum: &mut u64, bytes: u64| *sum = sum.saturating_add(bytes);
@@ -202,16 +263,25 @@ impl Model<'_> {
         })
     }
 
-    /// The bytes of one token's keys and values in a layer.
-    fn token_bytes(&self, layer: u32, slides: bool) -> u64 {
+    /// The numbers in one head's key or value.
+    fn head_length(&self, key: &str, slides: bool) -> u64 {
         let heads = self.at("attention.head_count", 0).filter(|it| *it > 0);
         let heads = heads.or_else(|| self.number("attention.head_count"));
         let share = self.size("embedding_length");
         let share = share.checked_div(heads.unwrap_or(0).into()).unwrap_or(0);
-        let length = |key: &str| {
-            let own = self.number(&format!("{key}_swa")).filter(|_| slides);
-            own.or_else(|| self.number(key)).map_or(share, u64::from)
-        };
+        let own = self.number(&format!("{key}_swa")).filter(|_| slides);
+        own.or_else(|| self.number(key)).map_or(share, u64::from)
+    }
+
+    fn quantizes(&self) -> bool {
+        let keys = ["attention.key_length", "attention.value_length"].into_iter();
+        let mut lengths = keys.flat_map(|key| [true, false].map(|it| self.head_length(key, it)));
+        lengths.all(|length| length > 0 && length.is_multiple_of(BLOCK))
+    }
+
+    /// The bytes of one token's keys and values in a layer.
+    fn token_bytes(&self, layer: u32, slides: bool) -> u64 {
+        let length = |key: &str| self.head_length(key, slides);
         // Latent attention (MLA) derives the values from the keys.
         let value = match self.size("attention.key_length_mla") {
             0 => length("attention.value_length"),
@@ -276,6 +346,12 @@ pub(super) const LAYERS_MAX: u32 = 512;
 const BATCH: u64 = crate::config::CHUNK_MAX as u64;
 /// llama.cpp rounds the cells of a cache up to a multiple of this.
 const CELLS_PADDING: u64 = 256;
+/// The recurrent architectures whose rollback is tested here. llama.cpp has it for a few more.
+const ROLL_BACK: [&str; 3] = ["qwen35", "qwen35moe", "lfm2"];
+/// The same for layers that predict further tokens.
+const HEADS: [&str; 2] = ["qwen35", "qwen35moe"];
+/// Numbers that a quantised type stores together.
+const BLOCK: u64 = 32;
 const F16_BYTES: u64 = 2;
 const F32_BYTES: u64 = 4;
 
@@ -295,6 +371,7 @@ mod tests {
                 window: some(4_096),
                 window_bytes_per_token: some(1 << 17).into(),
                 state_bytes: some(1 << 26).into(),
+                ..Cache::default()
             };
             let sequences = Sequences {
                 count: some(32) + 1,

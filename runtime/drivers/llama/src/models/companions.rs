@@ -14,8 +14,19 @@ pub fn is_companion(path: &Path) -> bool {
 #[must_use]
 pub fn is_draft(path: &Path) -> bool {
     let name = lower_name(path);
-    DRAFTS.iter().any(|prefix| name.starts_with(prefix))
-        || path.parent().is_some_and(|it| lower_name(it) == "mtp")
+    DRAFTS.iter().any(|prefix| name.starts_with(prefix)) || is_in_mtp_folder(path)
+}
+
+/// Whether a file is the kind of draft model that engines use by themselves: one for multi-token
+/// prediction.
+#[must_use]
+pub fn is_mtp_file(path: &Path) -> bool {
+    let name = lower_name(path);
+    name.ends_with(".gguf") && (name.starts_with("mtp-") || is_in_mtp_folder(path))
+}
+
+fn is_in_mtp_folder(path: &Path) -> bool {
+    path.parent().is_some_and(|it| lower_name(it) == "mtp")
 }
 
 fn lower_name(path: &Path) -> String {

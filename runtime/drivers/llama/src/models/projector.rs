@@ -64,7 +64,7 @@ fn candidates<'a>(paths: &'a [PathBuf], model: &Path) -> impl Iterator<Item = (u
     named.into_iter()
 }
 
-fn words(path: &Path) -> Option<Vec<String>> {
+pub(super) fn words(path: &Path) -> Option<Vec<String>> {
     let name = path.file_name()?.to_str()?.to_ascii_lowercase();
     let words = name.split(|c: char| !c.is_alphanumeric());
     Some(words.map(str::to_owned).collect())

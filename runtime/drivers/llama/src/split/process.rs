@@ -2,10 +2,11 @@
 
 use super::files::Source;
 use super::{Computer, blocking};
-use crate::config::{Room, Run};
+use crate::config::{Room, Rooms, Run};
 use crate::gguf::{self, Table};
 use crate::log::Log;
 use crate::pipes::{reading, writing};
+use crate::plan::Speculation;
 use crate::process::{self, Starting};
 use crate::protocol::{FromChild, ModelSetup, Setup, StageSetup, ToChild, encode, read_frame};
 use messages::wire::stage::{Call, Reply, Sample, Stage, Token};
@@ -40,7 +41,12 @@ pub(super) fn setup_of(
     // A helper takes tokens, and a picture has none.
     model.projector = None;
     let (context, cells, view) = (stage.context, stage.context, source.view);
-    model.room = Room { context, cells };
+    model.rooms = Rooms::only(Room {
+        context,
+        cells,
+        speculates: model.speculation != Speculation::Off,
+        ..Room::default()
+    });
     (model.run.slots, model.run.exact) = (stage.slots, stage.exact);
     model.stage = Some(StageSetup { view, table });
     model
@@ -59,10 +65,7 @@ impl StageProcess {
         let model = ModelSetup {
             id: ModelId([0; 32]),
             parts: Vec::new(),
-            room: Room {
-                context: 0,
-                cells: 0,
-            },
+            rooms: Rooms::default(),
             template: None,
             run: Run {
                 threads: computer.threads,
@@ -77,10 +80,14 @@ impl StageProcess {
             purpose: crate::protocol::Purpose::Generate,
             hears: false,
             projector: None,
-            waits: false,
+            speculation: Speculation::Off,
+            head_lengths: (0, 0),
+            snapshots: 0,
+            draft: None,
             stage: None,
         };
         let cache = (!computer.gpus.is_empty()).then(|| computer.home.join(platform::home::CACHE));
+        let model = setup_of(source, Some(table), stage, model);
         let setup = Setup {
             // The weights may be another member's.
             is_unconfined: false,
@@ -93,13 +100,15 @@ impl StageProcess {
             cache: cache
                 .as_ref()
                 .map(|path| path.to_string_lossy().into_owned()),
-            models: vec![setup_of(source, Some(table), stage, model)],
+            files: model.files(),
         };
         let environment = process::environment(&computer.environment, cache.as_deref());
         let command = computer.command.clone();
         let starting = process::start("stage".to_owned(), command, environment, guard)?;
         let mut process = Self::attach(starting).await?;
-        process.send(&ToChild::Load(Box::new(setup))).await?;
+        process
+            .send(&ToChild::Load(Box::new((setup, model))))
+            .await?;
         loop {
             if let FromChild::Loaded { build, .. } = process.next().await? {
                 let settings = [computer.threads, stage.layers]

@@ -3,9 +3,9 @@
 use super::files::Files;
 use super::{EnginesConfig, SaveLines};
 use crate::plan::{
-    Capacity, Found, LlamaSettings, computer, engines, helpers_of, least, split_engine,
+    Capacity, Found, LlamaSettings, Tuner, computer, engines, helpers_of, least, split_engine,
 };
-use crate::{Checked, Computer, KeepLoaded, LlamaConfig, ModelFile, Split, Unloaded};
+use crate::{Checked, Computer, DiskCache, KeepLoaded, LlamaConfig, ModelFile, Split, Unloaded};
 use host::Locked;
 use messages::library::{Entry, Inventory};
 use messages::ports::model_store::{Outcome, Purpose, Rejection};
@@ -23,6 +23,8 @@ pub struct Engines {
     home: PathBuf,
     command: Vec<String>,
     settings: LlamaSettings,
+    tuner: Tuner,
+    disk_cache: DiskCache,
     /// The machine before any model was loaded.
     machine: Capacity,
     /// The helpers of the models that are split, by the models' names.
@@ -111,6 +113,11 @@ impl Engines {
         let found = Found::of(&inventory, &files);
         let mut all = Self {
             splits: helpers_of(&config.helpers, &found)?,
+            disk_cache: DiskCache::new(
+                config.home.join(platform::home::CACHE),
+                config.tuning.disk_cache,
+            ),
+            tuner: Tuner::new(config.tuning, &found, &config.home),
             home: config.home,
             command: config.command,
             settings: config.settings,
@@ -152,6 +159,7 @@ impl Engines {
         let is_unchecked = planned.inventory.files().any(|file| !file.is_checked);
         found.checked = is_unchecked.then(|| self.checked.clone());
         found.advice.clone_from(&planned.advice);
+        self.tuner.apply(&mut found);
         found
     }
 
@@ -182,6 +190,7 @@ impl Engines {
             engine.is_confined = self.is_confined;
             engine.unloaded = self.unloaded.clone();
             engine.keep_loaded = self.keep_loaded.clone();
+            engine.disk_cache = self.disk_cache.clone();
         }
         Ok(planned)
     }
@@ -303,8 +312,7 @@ impl Engines {
 
     pub(super) fn keep_loaded(&self, model: ModelId, time: Micros) -> Outcome {
         self.keep_loaded.set(model, time);
-        let held_by = self.keep_loaded.holders(model);
-        Outcome::Kept { held_by }
+        Outcome::Kept
     }
 
     pub(crate) fn home(&self) -> &Path {

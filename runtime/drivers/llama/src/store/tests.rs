@@ -2,8 +2,8 @@ use super::*;
 use crate::models::tests::Home;
 use crate::{Checked, ModelFile};
 use host::Locked;
+use messages::DeviceId;
 use messages::library::{Entry, Inventory, ModelInfo};
-use messages::{DeviceId, Micros};
 use std::path::Path;
 use std::sync::Mutex;
 
@@ -22,6 +22,7 @@ impl SaveLines for Lines {
 fn start(home: &Home, named: &[&Path], settings: LlamaSettings) -> (Arc<Engines>, Arc<Lines>) {
     let lines = Arc::new(Lines(Mutex::new(Some(Vec::new()))));
     let engines = Engines::start(EnginesConfig {
+        tuning: crate::plan::Tuning::default(),
         home: home.0.clone(),
         command: Vec::new(),
         settings,
@@ -152,22 +153,6 @@ fn a_copy_takes_over_from_a_file_that_is_unloaded() {
         assert_eq!(
             models(&engines)[0].path.ends_with("copy.gguf"),
             !is_unloaded
-        );
-    }
-}
-
-#[test]
-fn a_model_is_held_by_those_of_its_process_that_stay_longer() {
-    let home = Home::new("store-held");
-    let (engines, _) = start(&home, &[], LlamaSettings::default());
-    let [one, two, three] = [1, 2, 3].map(|id| messages::ModelId([id; 32]));
-    let times = engines.config_of(DeviceId(0)).unwrap().keep_loaded;
-    times.set_in_memory(DeviceId(0), vec![one, two]);
-    times.set_in_memory(DeviceId(1), vec![three]);
-    for (model, held_by) in [(one, vec![two]), (two, Vec::new())] {
-        assert_eq!(
-            engines.keep_loaded(model, Micros(0)),
-            Outcome::Kept { held_by }
         );
     }
 }

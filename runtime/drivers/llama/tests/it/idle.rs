@@ -1,12 +1,12 @@
 //! Models that are not in memory, and their next request.
 
-use crate::child::{child, gone};
+use crate::child::{child, children, gone, kill};
 use crate::forge::Forge;
 use crate::home::{config, put};
 use crate::world::{Home, Seen, World, says};
-use driver_llama::KeepLoaded;
-use messages::ports::engine::{Command, Event};
-use messages::{Micros, ModelAdvert};
+use driver_llama::{DiskCache, KeepLoaded};
+use messages::ports::engine::{Command, Drawn, Event};
+use messages::{Digest, Micros, ModelAdvert, Refusal};
 use std::fs;
 
 /// The models that the engine offers next.
@@ -18,21 +18,13 @@ async fn offered(world: &mut World) -> Vec<ModelAdvert> {
     models.into_vec()
 }
 
-/// The offer after the models' time in memory was set. One that only announces this time, while
-/// they are still loaded, may come before it.
-async fn offered_after_keep(world: &mut World) -> Vec<ModelAdvert> {
-    loop {
-        let models = offered(world).await;
-        let is_leaving =
-            |it: &ModelAdvert| it.compute.is_loaded() && it.details.idle_secs == Some(0);
-        if !models.iter().all(is_leaving) {
-            return models;
-        }
-    }
+/// Waits for an offer in which exactly these models are in memory.
+async fn until_loaded(world: &mut World, names: &[&str]) {
+    while loaded(&offered(world).await) != names {}
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idle_engine_gives_its_memory_back_and_a_request_loads_its_model_alone() {
+async fn each_idle_model_gives_its_memory_back_and_a_request_loads_its_model_alone() {
     let (home, mut config) = config("tiny", |_| {});
     let other = put(&home, "other", |forge| *forge = Forge::tiny(5));
     config.models.push(other);
@@ -42,14 +34,16 @@ async fn an_idle_engine_gives_its_memory_back_and_a_request_loads_its_model_alon
     let loaded = world.attach_all(2).await;
     assert!(loaded.iter().all(|model| model.compute.is_loaded()));
     let answer = world.ask(says("hello"), 8).await;
-    let process = child(&world).unwrap();
-    // Another model stays for longer, and the process with it.
-    keep.set(loaded[1].model, Micros::from_millis(600));
+    let [first, second] = children(&world)[..] else {
+        panic!("not one process for each model")
+    };
+    keep.set(loaded[0].model, Micros(0));
+    until_loaded(&mut world, &["other"]).await;
+    gone(first).await;
+    assert_eq!(children(&world), [second]);
     keep.set_usual(Some(Micros(0)));
-    let resting = offered_after_keep(&mut world).await;
-    assert_eq!(resting.len(), 2);
-    assert!(!resting.iter().any(|model| model.compute.is_loaded()));
-    gone(process).await;
+    until_loaded(&mut world, &[]).await;
+    gone(second).await;
     keep.set_usual(None);
     // A worker asks for this after it has given a job up.
     world.tell(Command::Step(Vec::new()));
@@ -75,13 +69,13 @@ async fn a_request_whose_model_does_not_load_costs_no_later_one() {
     // A wish for what is there already wakes nobody later.
     unloaded.set(world.advert.model, false);
     keep.set_usual(Some(Micros(0)));
-    assert!(!offered_after_keep(&mut world).await[0].compute.is_loaded());
+    until_loaded(&mut world, &[]).await;
     let (content, modified) = (fs::read(&file).unwrap(), fs::metadata(&file).unwrap());
     fs::write(&file, "no model").unwrap();
     let job = world.job(says("hello"));
     let refused = world.begin(&job).await;
     assert!(matches!(refused, Event::Rejected { .. }), "{refused:?}");
-    assert!(!offered(&mut world).await[0].compute.is_loaded());
+    assert!(!world.attach().await.compute.is_loaded());
     fs::write(&file, content).unwrap();
     let written = fs::File::options().write(true).open(&file).unwrap();
     written.set_modified(modified.modified().unwrap()).unwrap();
@@ -156,4 +150,72 @@ async fn after_a_crash_a_model_is_not_announced_as_new_so_requests_wait_for_it()
     let none = Home(config.models[0].path.with_extension("none"));
     let next = World::attached(none, config).await;
     assert!(next.coming.is_empty(), "{:?}", next.coming);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_goes_on_while_another_model_answers_dies_is_unloaded_and_is_loaded() {
+    let (home, mut config) = config("tiny", |_| {});
+    config
+        .models
+        .push(put(&home, "other", |forge| *forge = Forge::tiny(5)));
+    let wishes = config.unloaded.clone();
+    let mut world = World::start(home, config).await;
+    let other = world.attach_all(2).await[1].model;
+    let whole = world.ask(says("hello"), 40).await;
+    let (running, mut beside) = (world.job(says("hello")), world.job(says("hello")));
+    beside.model = other;
+    world.begun(&running).await;
+    world.begun(&beside).await;
+    let mut ids = Vec::new();
+    for _ in 0..10 {
+        let [Drawn::Token(piece), Drawn::Token(_)] =
+            &world.step(&[running.id, beside.id]).await[..]
+        else {
+            panic!("no tokens")
+        };
+        ids.push(piece.id);
+    }
+    let processes = children(&world);
+    kill(processes[1]);
+    until_loaded(&mut world, &["tiny"]).await;
+    let lost = world.step(&[beside.id]).await.remove(0);
+    assert!(matches!(&lost, Drawn::Failed(Refusal::EngineFailed(why)) if why.contains("signal 9")));
+    for (is_unloaded, names) in [(false, &["tiny", "other"][..]), (true, &["tiny"])] {
+        wishes.set(other, is_unloaded);
+        until_loaded(&mut world, names).await;
+    }
+    ids.extend(world.finish(running.id, 30).await.ids);
+    assert_eq!((ids, child(&world)), (whole.ids, Some(processes[0])));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_conversation_is_not_read_again_after_its_model_was_unloaded_but_only_by_its_tenant() {
+    let kinds: [fn(&mut Forge); 2] = [|_| {}, Forge::recur];
+    for (kind, is_kept) in [(kinds[0], true), (kinds[1], true), (kinds[0], false)] {
+        let (home, mut config) = config("tiny", |config| config.all.exact = false);
+        config.models = vec![put(&home, "kept", kind)];
+        config.disk_cache = DiskCache::new(home.0.join("cache"), (!is_kept).then_some(0));
+        let keep = config.keep_loaded.clone();
+        let mut world = World::attached(home, config).await;
+        let job = world.job(says(&"a long question ".repeat(10)));
+        let fresh = world.answer(&job, 8).await;
+        // What a process has not needed stays on the disk for the next one.
+        for tenant in [Digest([7; 32]), job.tenant, job.tenant] {
+            keep.set(job.model, Micros(0));
+            until_loaded(&mut world, &[]).await;
+            let again = messages::Job {
+                tenant,
+                ..job.clone()
+            };
+            world.tell(Command::Begin(Box::new(again)));
+            while !matches!(world.event().await, Event::Began { .. }) {}
+            assert_eq!(world.finish(job.id, 8).await.ids, fresh.ids);
+            let reused = std::mem::take(&mut world.reused);
+            assert_eq!(
+                reused + 16 >= fresh.prompt_tokens,
+                is_kept && tenant == job.tenant,
+                "{reused}"
+            );
+        }
+    }
 }

@@ -78,7 +78,7 @@ fn confine(setup: &Setup) -> Result<Confinement, String> {
 }
 
 fn confine_files(setup: &Setup) -> Result<RulesetStatus, RulesetError> {
-    let readable = setup.files().map(|file| &**file).chain(MACHINE);
+    let readable = setup.files.iter().map(|file| &**file).chain(MACHINE);
     let gpu = !setup.gpus.is_empty();
     let libraries = if gpu { GPU_READABLE } else { &[] };
     let devices = if gpu { GPU_WRITABLE } else { &[] };
@@ -227,7 +227,7 @@ mod tests {
 
     fn setup(path: &Path) -> Setup {
         Setup {
-            models: vec![model(path)],
+            files: model(path).files(),
             ..Setup::default()
         }
     }

@@ -113,7 +113,7 @@ impl Both {
         };
         let mut whole = model(&path);
         (whole.run.slots, whole.run.exact, whole.state_cache) = (3, exact, 1 << 20);
-        (whole.room.context, whole.room.cells) = (512, 512);
+        (whole.rooms.all[0].context, whole.rooms.all[0].cells) = (512, 512);
         let staged = |view: View, table| ModelSetup {
             stage: Some(StageSetup { view, table }),
             ..whole.clone()

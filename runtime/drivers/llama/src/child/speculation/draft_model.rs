@@ -1,0 +1,182 @@
+//! A small model that guesses for a large one. It reads each text itself, and only when asked to.
+
+use super::{DRAFT_BATCH, Drafter};
+use crate::child::job::Running;
+use crate::child::llama::{backend, narrow, signed};
+use crate::child::state_cache::common;
+use crate::child::{native, pages};
+use crate::config::rooms::GUESSED_ANSWERS;
+use llama_cpp_2::LlamaStateSeqFlags;
+use llama_cpp_2::context::LlamaContext;
+use llama_cpp_2::context::params::LlamaContextParams;
+use llama_cpp_2::llama_batch::LlamaBatch;
+use llama_cpp_2::model::LlamaModel;
+use llama_cpp_2::token::LlamaToken;
+use messages::Digest;
+
+pub(super) struct DraftModel {
+    context: LlamaContext<'static>,
+    batch: LlamaBatch<'static>,
+    sequences: [Sequence; GUESSED_ANSWERS as usize],
+    /// The number of its tokens.
+    tokens: i32,
+    is_recurrent: bool,
+    /// While a recurrent one guesses: the length of its text, and its state behind that. Its
+    /// snapshots cannot undo guesses that were read one by one.
+    checkpoint: Option<(usize, Vec<u8>)>,
+}
+
+#[derive(Debug, Default)]
+struct Sequence {
+    /// The `order` of its job. After that has ended, it waits for the conversation to go on.
+    owner: Option<u64>,
+    tenant: Digest,
+    /// What it has read.
+    tokens: Vec<i32>,
+    /// Whether its job's text has found no room.
+    is_given_up: bool,
+}
+
+impl DraftModel {
+    pub(super) fn new(
+        model: &'static LlamaModel,
+        params: LlamaContextParams,
+    ) -> Result<Self, String> {
+        let (backend, params) = (backend()?, params.with_n_seq_max(GUESSED_ANSWERS));
+        let context = pages::sparsely(|| model.new_context(backend, params.with_swa_full(true)));
+        let mut draft = Self {
+            context: context.map_err(|_| "its context does not fit the memory")?,
+            batch: LlamaBatch::new(DRAFT_BATCH, 1),
+            sequences: Default::default(),
+            tokens: model.n_vocab(),
+            is_recurrent: model.is_recurrent() || model.is_hybrid(),
+            checkpoint: None,
+        };
+        draft.read(0, &[0]).ok_or("it does not compute")?;
+        draft.cut(0, 0);
+        Ok(draft)
+    }
+
+    /// A job's text without its pictures, and without what only the large model knows.
+    fn text(&self, job: &Running) -> Vec<i32> {
+        let known = job.tokens.iter().filter(|it| (0..self.tokens).contains(it));
+        known.copied().collect()
+    }
+
+    fn owned_by(&self, job: &Running) -> Option<usize> {
+        (self.sequences.iter()).position(|it| it.owner == Some(job.order))
+    }
+
+    /// The job's sequence, or the free one that has most of its text. Also returns how many tokens
+    /// of the text can stay in it. The last one is always read again, for its logits.
+    fn find(&self, job: &Running, text: &[i32]) -> Option<(usize, usize)> {
+        let usable = |at: usize| {
+            let own = &self.sequences[at];
+            let same = common(&own.tokens, &text[..text.len().saturating_sub(1)]);
+            let is_usable =
+                own.tenant == job.tenant && (!self.is_recurrent || same == own.tokens.len());
+            (at, if is_usable { same } else { 0 })
+        };
+        if let Some(at) = self.owned_by(job) {
+            return (!self.sequences[at].is_given_up).then(|| usable(at));
+        }
+        let free = (0..self.sequences.len()).filter(|at| self.sequences[*at].owner.is_none());
+        free.map(usable).max_by_key(|(_, same)| *same)
+    }
+
+    /// Gives the job its sequence, and returns that with the tokens that it lacks.
+    fn claim(&mut self, job: &Running) -> Option<(usize, Vec<i32>)> {
+        let mut text = self.text(job);
+        let (at, same) = self.find(job, &text)?;
+        (self.sequences[at].owner, self.sequences[at].tenant) = (Some(job.order), job.tenant);
+        // Each computation looks at all cells in use.
+        for other in 0..self.sequences.len() {
+            if self.sequences[other].owner.is_none() {
+                self.cut(other, 0);
+            }
+        }
+        self.cut(at, same);
+        Some((at, text.split_off(self.sequences[at].tokens.len())))
+    }
+
+    fn cut(&mut self, at: usize, length: usize) {
+        let (tokens, sequence) = (&mut self.sequences[at].tokens, Some(narrow(at)));
+        if length >= tokens.len() {
+            return;
+        }
+        tokens.truncate(length);
+        if (self.context).clear_kv_cache_seq(sequence, Some(narrow(length)), None) != Ok(true) {
+            // Removing a whole sequence always succeeds.
+            let _ = self.context.clear_kv_cache_seq(sequence, None, None);
+            tokens.clear();
+        }
+    }
+
+    /// Reads tokens into a sequence. Returns the row of the last one's logits.
+    fn read(&mut self, at: usize, tokens: &[i32]) -> Option<i32> {
+        let last = tokens.len().checked_sub(1)?;
+        self.batch.clear();
+        for (row, token) in tokens.iter().enumerate() {
+            let position = signed(self.sequences[at].tokens.len() + row);
+            (self
+                .batch
+                .add(LlamaToken(*token), position, &[signed(at)], row == last))
+            .ok()?;
+        }
+        self.sequences[at].tokens.extend(tokens);
+        if self.context.decode(&mut self.batch).is_err() {
+            self.cut(at, 0);
+            (self.sequences[at].is_given_up, self.checkpoint) = (true, None);
+            return None;
+        }
+        Some(signed(last))
+    }
+}
+
+impl Drafter for DraftModel {
+    fn lag(&mut self, job: &Running) -> Option<usize> {
+        if job.tokens.len() >= self.context.n_ctx() as usize {
+            return None;
+        }
+        let text = self.text(job);
+        self.find(job, &text).map(|(_, same)| text.len() - same)
+    }
+
+    fn catch_up(&mut self, job: &Running) -> usize {
+        let Some((at, unread)) = self.claim(job) else {
+            return 0;
+        };
+        let count = unread.len().saturating_sub(1).min(DRAFT_BATCH);
+        let read = self.read(at, &unread[..count]);
+        self.context.synchronize();
+        read.map_or(0, |_| count)
+    }
+
+    fn logits(&mut self, job: &Running, guesses: &[i32]) -> Option<&[f32]> {
+        let (at, unread) = match guesses.last() {
+            None => self.claim(job)?,
+            Some(guess) => (self.owned_by(job)?, vec![*guess]),
+        };
+        if self.is_recurrent && guesses.len() == 1 {
+            let state =
+                native::state_of(&self.context, signed(at), LlamaStateSeqFlags::PARTIAL_ONLY);
+            self.checkpoint = Some((self.sequences[at].tokens.len(), state?));
+        }
+        let row = self.read(at, &unread)?;
+        Some(self.context.get_logits_ith(row))
+    }
+
+    fn finish(&mut self, job: &Running) {
+        if let Some(((length, state), at)) = self.checkpoint.take().zip(self.owned_by(job)) {
+            let flags = LlamaStateSeqFlags::PARTIAL_ONLY;
+            let is_set = native::set_state(&mut self.context, signed(at), flags, &state);
+            self.cut(at, if is_set { length } else { 0 });
+        }
+    }
+
+    fn release(&mut self, job: &Running) {
+        if let Some(at) = self.owned_by(job) {
+            (self.sequences[at].owner, self.sequences[at].is_given_up) = (None, false);
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Layers for multi-token prediction (MTP). From the model's hidden state at one token, and the
+//! next token, they guess the token after that, and a hidden state to go on from.
+//!
+//! llama.cpp's own driver (`common/speculative.h`) computes them for every token that the model
+//! reads, and always guesses a fixed number. Here the hidden states wait until a guess is wanted,
+//! so a head that loses costs nothing.
+#![expect(unsafe_code, reason = "the C API of llama.cpp")]
+
+use super::{DRAFT_BATCH, Drafter};
+use crate::child::job::Running;
+use crate::child::llama::{Llama, backend, narrow, signed, wide};
+use crate::child::pages;
+use crate::config::rooms::GUESSED_ANSWERS;
+use llama_cpp_2::context::LlamaContext;
+use llama_cpp_2::context::params::{LlamaContextParams, LlamaContextType};
+use llama_cpp_2::model::LlamaModel;
+use llama_cpp_sys_2 as sys;
+use std::collections::{BTreeMap, VecDeque};
+use std::ptr::{self, NonNull};
+
+/// The hidden states that wait for one job: 20 MiB with a wide model. They sum up what came before
+/// them, so the head does without the earlier ones.
+const BACKLOG_MAX: usize = 1_024;
+
+unsafe extern "C" {
+    fn mesh_keep_hidden(context: *mut sys::llama_context);
+    fn mesh_hidden(context: *mut sys::llama_context, row: i32) -> *const f32;
+}
+
+type Pointer = NonNull<sys::llama_context>;
+
+pub(super) struct Head {
+    context: LlamaContext<'static>,
+    /// The head's context and the model's, which live as long as the process.
+    own: Pointer,
+    model: Pointer,
+    /// The numbers in a hidden state.
+    width: usize,
+    /// Whether it reads the model's cache. Then it has nothing to catch up on.
+    shares_cache: bool,
+    /// By the slots of the jobs, which are the head's sequences too.
+    backlogs: BTreeMap<usize, Backlog>,
+    /// The hidden state behind the last guess.
+    hidden: Vec<f32>,
+}
+
+/// The model's hidden states that the head has not read.
+#[derive(Debug, Default)]
+struct Backlog {
+    /// The index of the token of the first one.
+    first: usize,
+    states: VecDeque<Vec<f32>>,
+}
+
+/// The pointer in a context. The bindings keep it private, and show it only in `Debug`.
+fn pointer(context: &LlamaContext<'_>) -> Result<Pointer, &'static str> {
+    let shown = format!("{context:?}");
+    let digits = shown
+        .split_once("context: 0x")
+        .map(|(_, it)| it.trim_end_matches([' ', '}']));
+    let address = digits.and_then(|digits| usize::from_str_radix(digits, 16).ok());
+    let pointer = address.and_then(|it| NonNull::new(ptr::with_exposed_provenance_mut(it)));
+    pointer.ok_or("the bindings of llama.cpp do not show a context")
+}
+
+impl Head {
+    pub(super) fn new(
+        head: &'static LlamaModel,
+        params: LlamaContextParams,
+        model: &Llama,
+        shares_cache: bool,
+    ) -> Result<Self, String> {
+        if head.n_embd_out() != model.model.n_embd_out() {
+            return Err("it was made for a model of another size".to_owned());
+        }
+        let (backend, params) = (backend()?, params.with_context_type(LlamaContextType::Mtp));
+        let make = || head.new_context_with_ctx_other(backend, params, &model.context);
+        let context = pages::sparsely(make).map_err(|_| "llama.cpp makes no context for it")?;
+        let width = usize::try_from(head.n_embd_out()).unwrap_or(0);
+        let mut head = Self {
+            own: pointer(&context)?,
+            model: pointer(&model.context)?,
+            context,
+            width,
+            shares_cache,
+            backlogs: BTreeMap::new(),
+            hidden: Vec::new(),
+        };
+        // SAFETY: both contexts are alive, and this thread alone uses them.
+        unsafe {
+            mesh_keep_hidden(head.own.as_ptr());
+            mesh_keep_hidden(head.model.as_ptr());
+        }
+        let is_computed = head.read(0, 0, &[0], &vec![0.0; width]).is_some();
+        head.forget_from(0, 0);
+        is_computed
+            .then_some(head)
+            .ok_or_else(|| "it does not compute".to_owned())
+    }
+
+    /// The hidden state in a row of a context's last batch.
+    fn hidden_of(&self, context: Pointer, row: usize) -> Option<Vec<f32>> {
+        // SAFETY: the context is alive. It returns null, or a row of its model's width, which is
+        // copied before the context is used again.
+        unsafe {
+            let state = NonNull::new(mesh_hidden(context.as_ptr(), signed(row)).cast_mut())?;
+            Some(std::slice::from_raw_parts(state.as_ptr(), self.width).to_vec())
+        }
+    }
+
+    /// Reads tokens from a position on, each with the hidden state of the one before it. Returns
+    /// the row of the last one's logits.
+    fn read(
+        &mut self,
+        slot: usize,
+        position: usize,
+        tokens: &[i32],
+        states: &[f32],
+    ) -> Option<usize> {
+        let last = tokens.len().checked_sub(1)?;
+        if tokens.len() > DRAFT_BATCH || states.len() != tokens.len() * self.width {
+            return None;
+        }
+        let mut sequence = signed(slot);
+        let mut positions: Vec<i32> = (position..).take(tokens.len()).map(signed).collect();
+        let mut counts = vec![1; tokens.len()];
+        let mut sequences = vec![&raw mut sequence; tokens.len()];
+        let batch = sys::llama_batch {
+            n_tokens: signed(tokens.len()),
+            token: tokens.as_ptr().cast_mut(),
+            embd: states.as_ptr().cast_mut(),
+            pos: positions.as_mut_ptr(),
+            n_seq_id: counts.as_mut_ptr(),
+            seq_id: sequences.as_mut_ptr(),
+            // Only the last token has logits.
+            logits: ptr::null_mut(),
+        };
+        // SAFETY: each array has an entry for each token and outlives the call, which only reads.
+        if unsafe { sys::llama_decode(self.own.as_ptr(), batch) } != 0 {
+            // Its cells are full, most likely. It goes on from the next hidden states.
+            Vec::from_iter(self.backlogs.keys().copied())
+                .into_iter()
+                .for_each(|it| self.forget_from(it, 0));
+            return None;
+        }
+        Some(last)
+    }
+
+    fn forget_from(&mut self, slot: usize, position: usize) {
+        if !self.shares_cache {
+            let (sequence, from) = (Some(narrow(slot)), Some(narrow(position)));
+            // It has no recurrent layers, so any part can be removed.
+            let _ = self.context.clear_kv_cache_seq(sequence, from, None);
+        }
+    }
+
+    /// Reads the oldest states of a job's backlog.
+    fn read_backlog(&mut self, job: &Running, count: usize) -> Option<usize> {
+        let slot = job.slot?;
+        let backlog = self.backlogs.get_mut(&slot)?;
+        let from = backlog.first + 1;
+        let tokens = job.tokens.get(from..from + count)?;
+        let states: Vec<f32> = backlog.states.drain(..count).flatten().collect();
+        backlog.first += count;
+        self.read(slot, job.pictures.position(from), tokens, &states)
+    }
+}
+
+impl Drafter for Head {
+    fn lag(&mut self, job: &Running) -> Option<usize> {
+        let backlog = self.backlogs.get(&job.slot?)?;
+        let count = backlog.states.len();
+        (count > 0 && backlog.first + count == job.read).then_some(count)
+    }
+
+    fn catch_up(&mut self, job: &Running) -> usize {
+        let count = self.lag(job).map_or(0, |lag| (lag - 1).min(DRAFT_BATCH));
+        self.read_backlog(job, count);
+        self.context.synchronize();
+        count
+    }
+
+    fn logits(&mut self, job: &Running, guesses: &[i32]) -> Option<&[f32]> {
+        let row = match guesses.last() {
+            None => {
+                let lag = self.lag(job)?;
+                self.read_backlog(job, lag)?
+            }
+            Some(guess) => {
+                let ahead = if self.shares_cache { 0 } else { guesses.len() };
+                let position = job.pictures.position(job.read) + ahead;
+                let hidden = std::mem::take(&mut self.hidden);
+                self.read(job.slot?, position, &[*guess], &hidden)?
+            }
+        };
+        self.hidden = self.hidden_of(self.own, row)?;
+        // SAFETY: the row has logits, one for each token of the head's vocabulary. They stay until
+        // the next computation, which needs `self` again.
+        unsafe {
+            let logits = NonNull::new(sys::llama_get_logits_ith(self.own.as_ptr(), signed(row)))?;
+            let vocabulary = sys::llama_model_get_vocab(sys::llama_get_model(self.own.as_ptr()));
+            let count = usize::try_from(sys::llama_vocab_n_tokens(vocabulary)).ok()?;
+            Some(std::slice::from_raw_parts(logits.as_ptr(), count))
+        }
+    }
+
+    fn finish(&mut self, job: &Running) {
+        if let Some(slot) = job.slot {
+            self.forget_from(slot, job.pictures.position(job.read) + 1);
+        }
+    }
+
+    fn on_read(&mut self, job: &Running, from: usize, row: usize) {
+        let Some(slot) = job.slot else { return };
+        let known = self.backlogs.remove(&slot);
+        if known.is_none() && self.backlogs.len() >= wide(GUESSED_ANSWERS) {
+            return;
+        }
+        let rows = row..row + job.read.saturating_sub(from);
+        let states = rows.map_while(|row| self.hidden_of(self.model, row));
+        let known = known.filter(|it| it.first + it.states.len() == from);
+        let has_gap = known.is_none();
+        let mut backlog = known.unwrap_or_else(|| Backlog {
+            first: from,
+            ..Backlog::default()
+        });
+        backlog.states.extend(states);
+        let most = if self.shares_cache { 1 } else { BACKLOG_MAX };
+        let dropped = backlog.states.len().saturating_sub(most);
+        backlog.states.drain(..dropped);
+        backlog.first += dropped;
+        // llama.cpp takes no gap in a sequence.
+        if has_gap || dropped > 0 {
+            self.forget_from(slot, 0);
+        }
+        self.backlogs.insert(slot, backlog);
+    }
+
+    fn release(&mut self, job: &Running) {
+        if let Some(slot) = job.slot {
+            self.backlogs.remove(&slot);
+            self.forget_from(slot, 0);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Guesses that an answer goes on as the same tokens did before, in its prompt or in itself. Pure.
+
+use super::policy::{Guess, Source};
+
+/// One token that occurs again says next to nothing about the next one.
+const MATCH_MIN: usize = 2;
+/// A longer match is no surer.
+const MATCH_MAX: usize = 24;
+/// Some dozen pages: a longer search would slow down each token.
+const LOOK_BACK: usize = 16_384;
+
+/// Up to `most` tokens that followed the longest earlier occurrence of the last tokens. Of equally
+/// long ones it takes the latest.
+pub(super) fn guess(tokens: &[i32], most: usize) -> Vec<Guess> {
+    let recent = &tokens[tokens.len().saturating_sub(LOOK_BACK)..];
+    let mut best = (0, 0);
+    for end in (1..recent.len()).rev() {
+        let pairs = recent[..end].iter().rev().zip(recent.iter().rev());
+        let length = pairs.take(MATCH_MAX).take_while(|(a, b)| a == b).count();
+        if length > best.0 {
+            best = (length, end);
+        }
+        if length == MATCH_MAX {
+            break;
+        }
+    }
+    let (length, end) = best;
+    if length < MATCH_MIN {
+        return Vec::new();
+    }
+    // A text that has reached its own beginning again repeats. Nobody writes a picture.
+    let following = recent[end..].iter().cycle().take_while(|it| **it >= 0);
+    let guess = |(token, matched): (&i32, usize)| Guess {
+        token: *token,
+        source: Source::Lookup(matched),
+    };
+    following.zip(length..).take(most).map(guess).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tokens(text: &[i32], most: usize) -> Vec<i32> {
+        guess(text, most).iter().map(|it| it.token).collect()
+    }
+
+    #[test]
+    fn what_stood_behind_the_longest_match_is_guessed() {
+        assert_eq!(tokens(&[1, 2, 3, 4, 5, 9, 1, 2, 3], 2), [4, 5]);
+        assert_eq!(tokens(&[1, 2, 4, 1, 2, 5, 8, 1, 2], 1), [5], "the latest");
+        assert_eq!(tokens(&[8, 1, 2, 4, 1, 2, 5, 8, 1, 2], 1), [4]);
+        assert_eq!(tokens(&[6, 7, 6, 7], 5), [6, 7, 6, 7, 6]);
+        assert_eq!(tokens(&[1, 2, 3, -4, 5, 1, 2], 5), [3], "a picture follows");
+        assert_eq!(tokens(&[1, 2, 3, 4, 3], 5), [0; 0], "one is not enough");
+        assert_eq!(tokens(&[], 5), [0; 0]);
+        let sources = guess(&[1, 2, 3, 4, 1, 2], 2)
+            .into_iter()
+            .map(|it| it.source);
+        assert!(sources.eq([2, 3].map(Source::Lookup)));
+    }
+}

@@ -1,0 +1,257 @@
+//! How a model spends its memory: on context, on the precision of its cache, and on speculative
+//! decoding.
+
+use super::{CELLS_PER_REQUEST, CONTEXT_LEAST, CONTEXT_USUAL, LlamaConfig, SHARED_MAX, own_cells};
+use crate::gguf::{Cache, CacheType, Sequences};
+use crate::models::ModelFile;
+use crate::plan::{CacheChoice, Speculation};
+use crate::protocol::{Placed, Purpose};
+use serde::{Deserialize, Serialize};
+
+#[cfg(test)]
+mod tests;
+
+/// A context that agents and long documents fit into. Below it, length is worth more than the last
+/// eight bits of each key.
+pub(crate) const CONTEXT_LONG: u32 = 32_768;
+/// The tokens that a recurrent model can take back, and so guess at once. Each costs a copy of
+/// every request's state, and processors compute four rows at a time.
+pub(crate) const SNAPSHOTS: u32 = 3;
+/// The tokens that a draft model or an MTP head has room for. Reading a longer prompt again costs a
+/// draft model more than it gains, and a head needs only the end of it.
+pub(crate) const DRAFT_CELLS: u32 = 16_384;
+/// Answers that are guessed for at once: more fill a batch by themselves.
+pub(crate) const GUESSED_ANSWERS: u32 = 4;
+/// The memory in which a draft model computes, with a large vocabulary.
+const DRAFT_COMPUTING: u64 = 128 << 20;
+
+/// One way to spend a model's memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Room {
+    /// The tokens of one request, its answer included.
+    pub(crate) context: u32,
+    /// The tokens of all requests together.
+    pub(crate) cells: u32,
+    pub(crate) cache_type: CacheType,
+    pub(crate) speculates: bool,
+}
+
+/// The ways that a model may take. On a GPU, only the engine's process learns which of them fit.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Rooms {
+    /// Those with the more precise cache come first, and of those the one that speculates.
+    pub(crate) all: Vec<Room>,
+    /// A less precise cache is taken for a context below this.
+    pub(crate) long: u32,
+    /// Speculative decoding must leave this much context.
+    pub(crate) least: u32,
+}
+
+/// What has come of trying a [`Room`].
+#[derive(Debug)]
+pub(crate) struct Tried<T> {
+    pub(crate) context: u32,
+    /// Whether all of the model fits.
+    pub(crate) is_whole: bool,
+    pub(crate) result: T,
+}
+
+impl Rooms {
+    /// No choice but this one.
+    pub(crate) fn only(room: Room) -> Self {
+        Self {
+            all: vec![room],
+            ..Self::default()
+        }
+    }
+
+    /// Tries as few rooms as it takes to find the best one, and fails with the last error if none
+    /// works. The cache's type is chosen first: speculative decoding is no reason for fewer bits.
+    pub(crate) fn choose<T>(
+        &self,
+        mut attempt: impl FnMut(Room) -> Result<Tried<T>, String>,
+    ) -> Result<T, String> {
+        let mut best = Err("the model has no room".to_owned());
+        let is_enough = |it: &Tried<T>, context: u32| it.is_whole && it.context >= context;
+        for rooms in self
+            .all
+            .chunk_by(|one, next| one.cache_type == next.cache_type)
+        {
+            let mut context = 0;
+            let mut guessing = None;
+            for room in rooms {
+                match attempt(*room) {
+                    Ok(it) if is_enough(&it, self.long.max(self.least)) && guessing.is_none() => {
+                        return Ok(it.result);
+                    }
+                    Ok(it) if room.speculates && is_enough(&it, self.least) => guessing = Some(it),
+                    Ok(it) => (context, best) = (it.context, Ok(it.result)),
+                    Err(why) => best = best.or(Err(why)),
+                }
+            }
+            if let Some(it) = guessing {
+                (context, best) = (context.max(it.context), Ok(it.result));
+            }
+            if context >= self.long && best.is_ok() {
+                break;
+            }
+        }
+        best
+    }
+
+    /// The best room, if each fits as it is planned.
+    pub(crate) fn planned(&self) -> Room {
+        let planned = |room: Room| {
+            Ok(Tried {
+                context: room.context,
+                is_whole: true,
+                result: room,
+            })
+        };
+        self.choose(planned).unwrap_or_default()
+    }
+}
+
+impl LlamaConfig {
+    /// The room that each model is expected to take.
+    pub(crate) fn rooms(&self) -> Vec<Room> {
+        let models = self.models.iter().zip(self.shares());
+        let planned = |(model, share)| self.rooms_of(model, share).planned();
+        models.map(planned).collect()
+    }
+
+    /// The rooms of a model that has so many bytes beside its weights. A model that is fitted to
+    /// its GPUs may fill their own memory, but not the main memory.
+    pub(crate) fn rooms_of(&self, model: &ModelFile, share: u64) -> Rooms {
+        let (run, longest) = (self.run(model), self.longest(model));
+        let may_fill = self.is_fitted(model) && (!self.uses_main_memory() || run.keeps_context);
+        let share = if may_fill { u64::MAX } else { share };
+        let is_free = self.draft_bytes(model) == 0 && self.snapshots(model) == 0;
+        let ways: &[bool] = match self.speculation(model) {
+            Speculation::Off => &[false],
+            Speculation::Auto if !is_free => &[true, false],
+            Speculation::Auto | Speculation::Always => &[true],
+        };
+        let mut all = Vec::new();
+        for kind in self.cache_types(model) {
+            for speculates in ways {
+                let (room, fits) = self.room(model, share, kind, *speculates);
+                all.extend((fits || ways.last() == Some(speculates)).then_some(room));
+            }
+        }
+        Rooms {
+            all,
+            long: longest.min(CONTEXT_LONG),
+            least: longest.min(if run.keeps_context {
+                longest
+            } else {
+                CONTEXT_USUAL
+            }),
+        }
+    }
+
+    /// A room, and whether it fits into these bytes: no context is shorter than a useful one.
+    fn room(
+        &self,
+        model: &ModelFile,
+        bytes: u64,
+        cache_type: CacheType,
+        speculates: bool,
+    ) -> (Room, bool) {
+        let (run, longest) = (self.run(model), self.longest(model));
+        let mut room = Room {
+            context: longest,
+            cells: 0,
+            cache_type,
+            speculates,
+        };
+        if model.header.hears() {
+            return (room, true);
+        }
+        let cache = self.layout(model, room);
+        let bytes = bytes.saturating_sub(self.draft_bytes(model) * u64::from(speculates));
+        let affordable = self.affordable(model, &cache, bytes);
+        room.context = longest.min((affordable / own_cells(run)).max(CONTEXT_LEAST));
+        let mut shared = run.slots.saturating_mul(CELLS_PER_REQUEST);
+        if self.uses_main_memory() && !self.is_limited() && self.own(model).memory.is_none() {
+            shared = shared.min(self.affordable(model, &cache, SHARED_MAX));
+        }
+        room.cells = shared.min(affordable).max(room.context);
+        (room, room.cells <= affordable)
+    }
+
+    /// The types that a model's cache may have, the most precise one first.
+    pub(super) fn cache_types(&self, model: &ModelFile) -> Vec<CacheType> {
+        let writes = model.purpose() == Purpose::Generate && self.split.is_none();
+        match model.cache_choice {
+            _ if !writes || !model.header.cache.quantizes => vec![CacheType::F16],
+            CacheChoice::Fixed(kind) => vec![kind],
+            CacheChoice::Auto if self.run(model).exact => vec![CacheType::F16],
+            CacheChoice::Auto => vec![CacheType::F16, CacheType::Q8_0],
+        }
+    }
+
+    /// The costs of a model's context if memory does not force anything on it.
+    pub(super) fn usual_layout(&self, model: &ModelFile) -> Cache {
+        let is_forced = self.speculation(model) == Speculation::Always;
+        let snapshots = self.snapshots(model) * u32::from(is_forced);
+        (model.header.cache).with(self.cache_types(model)[0], snapshots)
+    }
+
+    pub(super) fn forced_draft_bytes(&self, model: &ModelFile) -> u64 {
+        self.draft_bytes(model) * u64::from(self.speculation(model) == Speculation::Always)
+    }
+
+    fn layout(&self, model: &ModelFile, room: Room) -> Cache {
+        let snapshots = self.snapshots(model) * u32::from(room.speculates);
+        model.header.cache.with(room.cache_type, snapshots)
+    }
+
+    /// When a model guesses. It never does where that would change results, or cannot be undone.
+    pub(crate) fn speculation(&self, model: &ModelFile) -> Speculation {
+        let writes = model.purpose() == Purpose::Generate && !model.header.hears();
+        let can_undo = model.header.cache.state_bytes == 0 || self.snapshots(model) > 0;
+        match writes && can_undo && !self.run(model).exact {
+            true => model.speculation,
+            false => Speculation::Off,
+        }
+    }
+
+    /// The earlier recurrent states that a model keeps if it guesses.
+    pub(crate) fn snapshots(&self, model: &ModelFile) -> u32 {
+        SNAPSHOTS * u32::from(model.header.cache.rolls_back && self.split.is_none())
+    }
+
+    /// The memory of a model's draft model or MTP head; 0 if it has none.
+    pub(crate) fn draft_bytes(&self, model: &ModelFile) -> u64 {
+        let cells = u64::from(self.longest(model).min(DRAFT_CELLS));
+        let head = |cache: &Cache| cache.head_bytes_per_token.saturating_mul(cells);
+        let bytes = match &model.draft {
+            _ if self.split.is_some() => return 0,
+            None if model.header.cache.head_bytes_per_token == 0 => return 0,
+            None => head(&model.header.cache),
+            Some(draft) if draft.is_head() => draft.bytes.saturating_add(head(&draft.header.cache)),
+            Some(draft) => {
+                // It keeps whole texts behind a sliding window too, so that it can go back in them.
+                let cache = Cache {
+                    window: DRAFT_CELLS,
+                    ..draft.header.cache
+                };
+                let cache = cache.bytes(cells, Sequences::unified(GUESSED_ANSWERS));
+                draft.bytes.saturating_add(cache)
+            }
+        };
+        bytes.saturating_add(DRAFT_COMPUTING)
+    }
+
+    /// The bytes of a loaded model with so many tokens in its cache, and those of them on GPUs.
+    pub(crate) fn bytes_of(&self, model: &ModelFile, placed: Placed, cells: u32) -> (u64, u64) {
+        let cache = self.layout(model, placed.room);
+        let cache = cache.bytes(cells.into(), self.sequences(model));
+        let draft = self.draft_bytes(model) * u64::from(placed.drafts);
+        let all = model.bytes().saturating_add(cache).saturating_add(draft);
+        let on_gpus = u128::from(all) * u128::from(placed.layers);
+        let on_gpus = on_gpus / u128::from(placed.layers_all.max(1));
+        (all, u64::try_from(on_gpus).unwrap_or(u64::MAX))
+    }
+}

@@ -1,0 +1,193 @@
+//! Two children under one worker. `tests/it` has the same with real processes.
+
+use super::*;
+use messages::ports::engine::{Drawn, Stepped};
+use messages::{Digest, EndReason, NodeId, RequestId};
+
+const A: ModelId = ModelId([1; 32]);
+const B: ModelId = ModelId([2; 32]);
+const NOW: Mono = Mono(1);
+const END: Drawn = Drawn::End(EndReason::Stop);
+
+pub(in crate::driver) fn job(number: u64, model: ModelId) -> Box<Job> {
+    let job = kernel::scripted::job(id(number));
+    Box::new(Job { model, ..job })
+}
+
+fn id(n: u64) -> JobId {
+    JobId {
+        origin: NodeId([0; 32]),
+        request: RequestId { boot: 1, n },
+        attempt: 1,
+    }
+}
+
+fn stepped<const N: usize>(parts: [(u64, Drawn); N]) -> Event {
+    let part = |(job, drawn)| Stepped {
+        job: id(job),
+        drawn,
+    };
+    Event::Stepped(parts.map(part).into())
+}
+
+fn step(job: u64) -> ToChild {
+    ToChild::Command(Command::Step(vec![id(job)]))
+}
+
+fn began(job: u64) -> Event {
+    Event::Began {
+        job: id(job),
+        prompt: Digest::default(),
+        prompt_tokens: 1,
+    }
+}
+
+struct Device(Jobs, [Inbox; 2]);
+
+impl Device {
+    /// Job 1 runs at A, and the worker waits for its next token.
+    fn new() -> Self {
+        let mut jobs = Jobs::default();
+        let inboxes = [A, B].map(|model| jobs.open(NOW, model));
+        jobs.children
+            .values_mut()
+            .for_each(|it| it.is_loaded = true);
+        let mut device = Self(jobs, inboxes);
+        device.0.begin(NOW, job(1, A));
+        assert_eq!(device.hears(A, began(1)), [began(1)]);
+        device.frames();
+        assert_eq!(device.asks(&[1]), []);
+        assert_eq!(device.frames(), [vec![step(1)], vec![]]);
+        device
+    }
+
+    /// The same with job 2 at B.
+    fn with_two() -> Self {
+        let mut device = Self::new();
+        device.0.begin(NOW, job(2, B));
+        assert_eq!(
+            device.frames().map(|it| it.last().cloned()),
+            [const { Some(ToChild::Shares(true)) }; 2]
+        );
+        assert_eq!(
+            device.hears(B, began(2)),
+            [began(2), stepped([(1, Drawn::Later)])]
+        );
+        assert_eq!(device.asks(&[1, 2]), []);
+        assert_eq!(
+            device.frames(),
+            [vec![], vec![step(2)]],
+            "A owes its step still"
+        );
+        device
+    }
+
+    fn hears(&mut self, model: ModelId, event: Event) -> Vec<Event> {
+        self.0.on_event(NOW, model, event).unwrap();
+        self.0.flush(NOW)
+    }
+
+    fn asks(&mut self, jobs: &[u64]) -> Vec<Event> {
+        self.0.step(jobs.iter().copied().map(id).collect());
+        self.0.flush(NOW)
+    }
+
+    fn frames(&mut self) -> [Vec<ToChild>; 2] {
+        assert_eq!(self.0.flush(NOW), []);
+        (self.1.each_mut()).map(|it| std::iter::from_fn(|| it.commands.try_recv().ok()).collect())
+    }
+}
+
+#[test]
+fn no_answer_waits_for_a_slower_model_and_no_result_is_lost() {
+    let mut device = Device::with_two();
+    assert_eq!(
+        device.hears(B, stepped([(2, END)])),
+        [stepped([(1, Drawn::Later), (2, END)])]
+    );
+    assert_eq!(device.hears(A, stepped([(1, END)])), []);
+    // The client of job 1 takes nothing for a while.
+    assert_eq!(device.asks(&[2]), [stepped([(2, Drawn::Later)])]);
+    assert_eq!(
+        device.asks(&[1, 2]),
+        [stepped([(1, END), (2, Drawn::Later)])]
+    );
+}
+
+#[test]
+fn a_lost_child_fails_its_own_jobs_alone() {
+    let mut device = Device::with_two();
+    device.0.begin(NOW, job(3, B));
+    device.0.close(B, "it died");
+    let why = Refusal::EngineFailed(Label::truncated("it died"));
+    let failed = stepped([(1, Drawn::Later), (2, Drawn::Failed(why.clone()))]);
+    assert_eq!(
+        device.hears(B, began(3)),
+        [Event::Rejected { job: id(3), why }, failed]
+    );
+    assert_eq!(device.frames()[0], [ToChild::Shares(false)]);
+    assert_eq!(device.asks(&[1]), []);
+    assert_eq!(device.hears(A, stepped([(1, END)])), [stepped([(1, END)])]);
+    assert_eq!(device.0.len(), 1);
+}
+
+#[test]
+fn a_late_result_is_not_taken_for_a_job_that_has_begun_again() {
+    let mut device = Device::new();
+    device.0.begin(NOW, job(1, A));
+    assert_eq!(
+        device.hears(A, stepped([(1, END)])),
+        [stepped([(1, Drawn::Later)])]
+    );
+}
+
+#[test]
+fn a_child_says_nothing_about_another_ones_jobs() {
+    let mut device = Device::with_two();
+    let (job, why) = (id(1), Refusal::NoModel);
+    assert_eq!(device.hears(B, Event::Rejected { job, why }), []);
+    assert_eq!(device.hears(B, Event::Reused { job, tokens: 1 }), []);
+    assert!(device.0.has_jobs(A));
+    assert_eq!(
+        device.0.on_event(NOW, B, stepped([(1, END)])),
+        Err(OUT_OF_TURN)
+    );
+}
+
+#[test]
+fn children_compute_in_turns_and_none_waits_long_for_one_that_hangs() {
+    let mut device = Device::with_two();
+    let mut turn = |changes: &[(ModelId, bool)], millis| {
+        changes
+            .iter()
+            .for_each(|(model, asks)| device.0.on_turn(*model, *asks));
+        device.0.flush(NOW + Micros::from_millis(millis));
+        device.frames().map(|it| it == [ToChild::Turn])
+    };
+    assert_eq!(turn(&[(A, true), (B, true)], 0), [true, false]);
+    assert_eq!(turn(&[(A, false), (A, true)], 0), [false, true]);
+    assert_eq!(turn(&[], 399), [false, false]);
+    assert_eq!(turn(&[], 400), [true, false]);
+}
+
+#[test]
+fn a_child_is_not_left_waiting_for_a_long_prompt_while_another_of_its_jobs_has_tokens() {
+    let mut device = Device::new();
+    device.0.begin(NOW, job(2, A));
+    device.hears(A, stepped([(1, Drawn::Later)]));
+    device.asks(&[1, 2]);
+    device.frames();
+    let answer = stepped([(1, END), (2, Drawn::Later)]);
+    assert_eq!(device.hears(A, answer.clone()), [answer]);
+    assert_eq!(device.frames(), [vec![], vec![]]);
+}
+
+#[test]
+fn a_child_that_asks_for_turns_and_reads_nothing_ends_alone() {
+    let mut device = Device::with_two();
+    for asks in [true, false].repeat(COMMANDS_MAX + 1) {
+        device.0.on_turn(B, asks);
+        device.0.flush(NOW);
+    }
+    assert!(device.0.has_jobs(A) && device.0.child(B).is_none());
+}
