@@ -180,7 +180,7 @@ windows: package ## The package for Windows in one network with Linux, by Wine; 
 
 natlab: ## Which home routers let two nodes meet, in network namespaces; needs root and nftables
 	cargo build --locked $(LEAN) --bins
-	python3 tools/natlab/natlab.py "$(TARGET)/debug" --write docs/RELAY.md
+	python3 tools/natlab/natlab.py "$(TARGET)/debug" --write docs/BENCHMARKS.md
 
 acme: ## A relay that gets its certificate from an ACME server; needs root and Debian's pebble
 	cargo build --locked -p mesh-relay
@@ -224,12 +224,20 @@ looking: ## What a console costs a node, in instructions; needs valgrind
 	cargo build --locked --release -p mesh-node --no-default-features
 	python3 tools/bench/looking.py "$(TARGET)/release/mesh-node"
 
-# The server comes from a Python package, unless LLAMA_SERVER names a program.
+# The server comes from a Python package, unless LLAMA_SERVER names a program. LARGE names a file of
+# SmolLM2-1.7B-Instruct in Q4_K_M; without it, the publisher's is downloaded.
+LARGE ?= $(TARGET)/speed/smollm2-1.7b-instruct-q4_k_m.gguf
+SPEED = "$(TARGET)/speed/bin/python" tools/bench/speed.py --node "$(TARGET)/release/mesh-node"
+
 speed:
 	cargo build --locked --release -p mesh-node
 	cargo bench --locked -q -p system-tests --bench mesh -- copy
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	python3 -m venv "$(TARGET)/speed"
 	"$(TARGET)/speed/bin/python" -m pip install --quiet xllamacpp==2026.10.11549
-	"$(TARGET)/speed/bin/python" tools/bench/serving.py "$(MESH_MODELS)/smol.gguf" \
-	  --node "$(TARGET)/release/mesh-node"
+	$(SPEED) "$(MESH_MODELS)/smol.gguf" one several prompts
+	[ -f "$(LARGE)" ] || { curl -fL -o "$(LARGE).part" \
+	  https://huggingface.co/HuggingFaceTB/SmolLM2-1.7B-Instruct-GGUF/resolve/main/smollm2-1.7b-instruct-q4_k_m.gguf \
+	  && mv "$(LARGE).part" "$(LARGE)"; }
+	$(SPEED) "$(LARGE)" --draft "$(MESH_MODELS)/smol.gguf" --parallel 4 8 -- \
+	  one several edit drafts unload pause

@@ -1,14 +1,12 @@
 #!/usr/bin/env python3
-"""Compares a mesh-node, through one hop of the mesh, with llama.cpp's own server.
+"""Compares the resident memory of a mesh-node with that of llama.cpp's own server, on Linux.
 
-    tools/bench/serving.py MODEL.gguf [--node target/release/mesh-node] [--memory] [--json FILE]
+    tools/bench/serving.py MODEL.gguf [--node target/release/mesh-node] [--json FILE]
 
-Both load the same file with the same number of threads and answer the same questions, one after the
-other in the same run. llama-server is the program that LLAMA_SERVER names, or that of the Python
-package xllamacpp. Prints tokens per second of all requests together, and the time to the first
-token, with the ratio of the two: above 1.00 the node is better. With --memory it prints the resident
-memory instead, on Linux: of the server with its defaults, and of the node with its engine. It then
-adds the time of a conversation's second turn.
+Both load the same file with the same number of threads and answer the same questions. llama-server
+is the program that LLAMA_SERVER names, or that of the Python package xllamacpp. Prints the memory of
+the server with its defaults, and of the node with its engine, and the time of a conversation's
+second turn, with the ratio of the two: above 1.00 the node is better. speed.py measures speed.
 """
 
 import argparse
@@ -168,27 +166,20 @@ def main():
     parser.add_argument("model")
     parser.add_argument("--node", default="target/release/mesh-node")
     parser.add_argument("--threads", type=int, default=len(os.sched_getaffinity(0)))
-    parser.add_argument("--parallel", type=int, nargs="*", default=[1, 8, 32])
-    parser.add_argument("--memory", action="store_true")
-    parser.add_argument("--words", type=int, default=150, help="of each request of --memory")
+    parser.add_argument("--words", type=int, default=150, help="of each request")
     parser.add_argument("--json")
     given = parser.parse_args()
     model = str(Path(given.model).resolve())
     children = []
     with tempfile.TemporaryDirectory() as folder:
         try:
-            # For speed it takes 32 requests at once, as the node does.
-            room = (4, 0) if given.memory else (32, 32768)
-            llama_server(model, given.threads, 19401, children, *room)
+            llama_server(model, given.threads, 19401, children, 4, 0)
             nodes(given.node, model, given.threads, folder, (19402, 19403), children)
             targets = (
                 Target("llama-server", 19401, Path(model).stem),
                 Target("mesh-node", 19403, Path(model).stem),
             )
-            if given.memory:
-                rows = compare_memory(targets, [child.pid for child in children[:2]], given.words)
-            else:
-                rows = compare(given, *targets)
+            rows = compare_memory(targets, [child.pid for child in children[:2]], given.words)
         finally:
             for child in children:
                 child.kill()
@@ -237,39 +228,6 @@ def second_turn(target, length):
         before = [{"role": "user", "content": question}, {"role": "assistant", "content": "Yes."}]
         times.append(target.ask("Why?", 1, before)[1])
     return sorted(times)[1]
-
-
-def compare(given, theirs, ours):
-    rows, seed = [], 0
-
-    def texts(count, length, shared=""):
-        nonlocal seed
-        seed += count
-        ask = "Tell me a long story with these words: "
-        return [shared + words(length, seed - at) + ". " + ask for at in range(count)]
-
-    for target in (theirs, ours):
-        target.ask("Hello", 2)
-    for parallel in given.parallel:
-        questions = texts(parallel, 12)
-        a, b = (target.together(questions, ANSWER)[0] for target in (theirs, ours))
-        rows.append((f"tokens/s, {parallel} at once", a, b, b / a))
-    for length in (30, 1500):
-        # A neighbour on the machine slows one of them down now and then.
-        rounds = [texts(1, length) for _ in range(3)]
-        times = [[target.together(one, 1)[1] for target in (theirs, ours)] for one in rounds]
-        a, b = (sorted(of)[1] for of in zip(*times))
-        rows.append((f"first token after {length} words, s", a, b, a / b))
-    for count in (1, 8):
-        shared = words(700, 10**6 + count)
-        for target in (theirs, ours):
-            if count == 1:
-                target.ask(shared + " What is this?", 1)
-        questions = texts(count, 30, shared + " ")
-        a, b = (target.together(questions, 1)[1] for target in (theirs, ours))
-        known = "known" if count == 1 else "new"
-        rows.append((f"first token, {count} with a {known} shared beginning, s", a, b, a / b))
-    return rows
 
 
 if __name__ == "__main__":

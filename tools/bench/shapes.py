@@ -4,9 +4,11 @@
     tools/bench/shapes.py OUT      # takes the packages gguf and numpy
 
     hybrid    the recurrent and attention layers of Qwen 3.5 4B, and its template, which drops reasoning
+    mtp       that hybrid with eight layers of the published width, and a head for several tokens
     window    the attention layers of Gemma 3 4B, five of six with a window of 1,024 tokens
 
-Their layers are narrow, so two cores compute them quickly. They are for serving.py.
+The layers of the first and the last are narrow, so two cores compute them quickly. They are for
+serving.py, and mtp is for speed.py.
 """
 
 import sys
@@ -68,8 +70,12 @@ def attention(query_factor):
     }
 
 
-def hybrid(path, models):
-    writer = begin(path, "qwen35", 32, models)
+def hybrid(path, models, layers=32, heads=0):
+    writer = begin(path, "qwen35", layers + heads, models)
+    for layer in range(layers, layers + heads):
+        writer.add_nextn_predict_layers(heads)
+        norms = {f"nextn.{part}norm.weight": (WIDTH,) for part in "eh"}
+        add(writer, f"blk.{layer}.", attention(2) | norms | {"nextn.eh_proj.weight": (WIDTH, 2 * WIDTH)})
     state, groups, heads = 128, 16, 32
     inner, mixed = state * heads, state * (2 * groups + heads)
     writer.add_rope_dimension_count(64)
@@ -90,7 +96,7 @@ def hybrid(path, models):
         "ssm_norm.weight": (state,),
         "ssm_out.weight": (WIDTH, inner),
     }
-    for layer in range(32):
+    for layer in range(layers):
         add(writer, f"blk.{layer}.", attention(2) if layer % 4 == 3 else recurrent)
     make.finish(writer)
 
@@ -110,3 +116,5 @@ if __name__ == "__main__":
     out = sys.argv[1]
     hybrid(f"{out}/hybrid.gguf", make.source(out))
     window(f"{out}/window.gguf", make.source(out))
+    WIDTH = 2560
+    hybrid(f"{out}/mtp.gguf", make.source(out), 8, 1)
