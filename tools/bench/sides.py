@@ -61,7 +61,7 @@ class Side:
         text: str,
         tokens: int,
         model: str = "",
-        is_enough: Callable[[], bool] = lambda: False,
+        is_enough: Callable[[Answer], bool] = lambda _: False,
         **more: float,
     ) -> Answer:
         body = {
@@ -86,7 +86,7 @@ class Side:
                 if usage := event.get("usage"):
                     answer.tokens = usage["completion_tokens"]
                     answer.prompt = usage["prompt_tokens"]
-                if is_enough():
+                if is_enough(answer):
                     break
         return answer
 
@@ -112,8 +112,6 @@ class Side:
             time.sleep(0.05)
 
     def reload(self, model: str) -> None:
-        # An answer begins meanwhile.
-        time.sleep(1.5)
         self.run("models", "unload", model)
         self.run("models", "load", model)
 

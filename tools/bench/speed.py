@@ -24,7 +24,8 @@ import statistics
 import tempfile
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -187,12 +188,7 @@ class Run:
         for answering, moving in itertools.permutations(models):
             pauses = []
             for turn in range(self.given.rounds):
-                with ThreadPoolExecutor() as pool:
-                    moved = pool.submit(node.reload, moving)
-                    answer = node.ask(prose(turn), 4000, answering, moved.done)
-                    if not moved.done():
-                        raise RuntimeError("the answer has ended before the other model was back")
-                    moved.result()
+                answer = answer_during(node, answering, prose(turn), partial(node.reload, moving))
                 pauses.append(max(b - a for a, b in itertools.pairwise(answer.times)))
             print(f"longest pause of {answering} while {moving} goes and comes, s")
             print(f"  {spread(pauses, 2)}", flush=True)
@@ -201,6 +197,23 @@ class Run:
 def at_once(side: Side, texts: list[str], tokens: int) -> list[Answer]:
     with ThreadPoolExecutor(len(texts)) as pool:
         return list(pool.map(lambda text: side.ask(text, tokens), texts))
+
+
+def answer_during(side: Side, model: str, text: str, action: Callable[[], None]) -> Answer:
+    """An answer that begins before the action and lasts until its end."""
+    with ThreadPoolExecutor(1) as pool:
+        started: list[Future[None]] = []
+
+        def is_enough(answer: Answer) -> bool:
+            if not started and len(answer.times) > 1:
+                started.append(pool.submit(action))
+            return bool(started) and started[0].done()
+
+        answer = side.ask(text, 4000, model, is_enough)
+        if not is_enough(answer):
+            raise RuntimeError("the answer ended before the other model was back")
+        started[0].result()
+        return answer
 
 
 def main() -> None:
