@@ -5,6 +5,8 @@
 //! driver's incarnations; asks that are open when one ends fail.
 
 mod driver;
+#[cfg(test)]
+mod tests;
 
 pub use driver::HandleDriver;
 

@@ -44,6 +44,8 @@ async fn a_node_with_two_models_serves_both() {
     let other = World::attached(none, alone).await;
     let mut texts = Vec::new();
     for (advert, mut alone) in adverts.into_iter().zip([tiny, other]) {
+        // The two copies of a file may be written in different seconds.
+        alone.advert.details.modified_secs = advert.details.modified_secs;
         assert_eq!(advert, alone.advert);
         both.advert = advert;
         let job = both.job(says(QUESTION));
