@@ -2,12 +2,17 @@
 //! their engines.
 
 use crate::ports::{split_store, stage_link};
-use crate::wire::stage::{Call, FromHelper, Reply, Sample, Stage};
+use crate::wire::stage::{Call, FromHelper, Picture, Reply, Sample, Span, Stage};
 use crate::{
     Class, Coalesce, DeviceId, Digest, Micros, ModelId, NetworkId, NetworkView, QueryId, Token,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+
+/// The computers that share a model with its owner. Each adds a round trip to every token.
+pub const HELPERS_MAX: usize = 7;
+/// Passes of one run that may wait for their replies: one for each stage, and as many in between.
+pub const PASSES_MAX: usize = 16;
 
 /// What a splitter is built from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,11 +24,11 @@ pub struct Seed {
 /// A message to the splitter.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From an engine: find a helper for this model. It replaces the device's earlier run.
+    /// From an engine: find helpers for this model. It replaces the device's earlier run.
     Begin(Run, Box<Model>),
-    /// From an engine: have the helper compute. The next call follows the [`Update::Reply`].
-    Call(Run, Call),
-    /// From an engine: the helper is not needed any more.
+    /// From an engine: have the helpers compute. Passes get their [`Update::Reply`] in order.
+    Pass(Run, Pass),
+    /// From an engine: the helpers are not needed any more.
     End(Run),
     /// From the transport: an event of the connection to a helper.
     Link(Token, stage_link::Event<FromHelper>),
@@ -44,7 +49,7 @@ impl Input {
         match self {
             Self::Network(view) => Class::Coalesce(Coalesce::Network(view.id)),
             Self::Begin(..)
-            | Self::Call(..)
+            | Self::Pass(..)
             | Self::End(_)
             | Self::Link(..)
             | Self::Store(_)
@@ -74,15 +79,17 @@ pub struct Model {
     pub with: Vec<String>,
     /// What its parts cost.
     pub costs: Costs,
-    /// What both computers measure their speed with.
+    /// What all computers measure their speed with.
     pub sample: Sample,
     /// How it is to be run.
     pub requirements: Requirements,
-    /// The bytes of a stage's file: with one layer, with two, and so on.
-    pub stage_bytes: Vec<u64>,
+    /// Whether helpers of version 1 cannot compute it.
+    pub needs_v2: bool,
+    /// Whether it has a projector for pictures.
+    pub has_projector: bool,
     /// The plan of an earlier splitter, if the engine has loaded its layers by one.
     pub plan: Option<Plan>,
-    /// Whether a helper has been ready under that plan, so that answers may be waiting.
+    /// Whether helpers have been ready under that plan, so that answers may be waiting.
     pub has_served: bool,
 }
 
@@ -93,16 +100,16 @@ pub enum Update {
     Waits(String),
     /// Load the owner's layers. It comes once in a run.
     Planned(Box<Planned>),
-    /// A helper has loaded its stage.
+    /// All helpers have loaded their stages.
     Helped {
-        /// What users call it.
-        name: String,
-        /// What its results depend on.
+        /// What users call each of them, with its layers, in their order.
+        helpers: Vec<(String, Span)>,
+        /// What their results depend on.
         digest: Digest,
     },
     /// A helper is lost or has refused. The text has its name and the reason.
     Lost(String),
-    /// The answer to a call.
+    /// The answer to the oldest pass.
     Reply(Computed),
     /// Nobody is left, for this reason. The run is over.
     Alone(String),
@@ -117,6 +124,35 @@ pub struct Planned {
     pub state_cache: u64,
     /// The plan in words.
     pub text: String,
+}
+
+/// A call with all that goes into it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pass {
+    /// The changes and the tokens.
+    pub call: Call,
+    /// What it reads in place of tokens.
+    pub picture: Option<Box<Picture>>,
+    /// The rows of a picture, or of the stage before. Empty for tokens at the first stage.
+    pub rows: Bytes,
+}
+
+impl Pass {
+    /// The number of rows that it computes.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        let picture = self.picture.as_ref();
+        picture.map_or(self.call.tokens.len(), |picture| picture.places.len())
+    }
+}
+
+impl From<Call> for Pass {
+    fn from(call: Call) -> Self {
+        Self {
+            call,
+            ..Self::default()
+        }
+    }
 }
 
 /// The whole reply to a call.
@@ -145,8 +181,10 @@ pub struct Costs {
     pub widest: u64,
     /// Tokens of the vocabulary.
     pub vocabulary: u64,
-    /// Bytes that a layer caches for each token.
-    pub cell: u64,
+    /// Bytes of its projector.
+    pub projector: u64,
+    /// No stage may have so many layers: llama.cpp would take it for another model.
+    pub excluded_sizes: Vec<u32>,
 }
 
 /// One layer of a model.
@@ -158,6 +196,10 @@ pub struct Layer {
     pub active: u64,
     /// The tokens that it sees, if it has a sliding window.
     pub window: Option<u32>,
+    /// Bytes that it caches for each token.
+    pub cell: u64,
+    /// Bytes of its recurrent state, for each sequence.
+    pub state: u64,
 }
 
 /// How the owner's user wants the model to be run.
@@ -171,17 +213,21 @@ pub struct Requirements {
     pub slots: u32,
     /// Whether each request is computed alone, in cells of its own.
     pub exact: bool,
+    /// The snapshots that its recurrent layers keep, if there is room for them.
+    pub snapshots: u32,
 }
 
-/// What goes where.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// What stays the same while helpers come and go.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The helper's part. The length of its file is filled in when a helper loads it.
+    /// The layers of all helpers together. The owner has those behind them.
     pub stage: Stage,
     /// Bytes of memory that the owner takes when the context is full.
     pub owner: u64,
-    /// The same for the helper.
-    pub helper: u64,
+    /// The number of helpers at the start.
+    pub helpers: u32,
+    /// Whether the model takes pictures, for which each helper needs version 2.
+    pub sees: bool,
     /// The time to expect for each token of a single answer.
     pub token: Micros,
 }

@@ -1,4 +1,4 @@
-//! Messages to the stage host, which computes the first layers of members' split models.
+//! Messages to the stage host, which computes stages of members' split models.
 
 use crate::ports::lending_store::Terms;
 use crate::ports::{stage_link, stage_runner};
@@ -24,6 +24,8 @@ pub enum Input {
         peer: NodeId,
         /// The networks that have admitted it.
         networks: Vec<NetworkId>,
+        /// Whether it has version 2 of the protocol.
+        is_v2: bool,
     },
     /// From the transport: an event of such a connection.
     Link(Token, stage_link::Event<ToHelper>),

@@ -74,6 +74,8 @@ pub(crate) struct SplitPlan {
     pub(crate) with: Vec<NodeIndex>,
     /// Otherwise the user has written their ids.
     pub(crate) by_name: bool,
+    /// Those of the model.
+    pub(crate) layers: u32,
 }
 
 impl SplitPlan {
@@ -274,7 +276,7 @@ impl MeshBuilder {
                     boot: None,
                     frozen: None,
                     engines,
-                    with: None,
+                    split: None,
                     clock: NodeClock::new(self.clocks.get(&index).copied().unwrap_or_default()),
                     past: BTreeMap::new(),
                     reasons: None,
@@ -285,7 +287,8 @@ impl MeshBuilder {
         let network = network_of(owner, "");
         let ids: Vec<NodeId> = nodes.iter().map(|node| node.me).collect();
         for (node, split) in &self.splits {
-            nodes[*node].with = Some(split.names(&ids));
+            let model = crate::drivers::stages::model(split.names(&ids), split.layers);
+            nodes[*node].split = Some(model);
         }
         let mut paths = Network::new(&self.net, ids.clone(), Entropy::from_seed(entropy.bytes()));
         paths.carries_frames = self.bare;

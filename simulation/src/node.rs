@@ -36,8 +36,8 @@ pub(crate) struct Node {
     /// The events that it has missed, while it is frozen.
     pub(crate) frozen: Option<Vec<Event>>,
     pub(crate) engines: Vec<Device>,
-    /// The helpers that its user has named, if the model of its first device is split.
-    pub(crate) with: Option<Vec<String>>,
+    /// The model of its first device, if that is split.
+    pub(crate) split: Option<messages::splitter::Model>,
     /// Its clocks. They run even while the node is frozen or down.
     pub(crate) clock: NodeClock,
     /// What clients of earlier boots have seen.

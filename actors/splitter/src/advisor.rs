@@ -7,10 +7,10 @@ use crate::step::Step;
 use messages::ports::split_store::{self, Oversized};
 use messages::ports::stage_link::{Command, Event};
 use messages::splitter::Requirements;
-use messages::wire::stage::{Ask, FromHelper, Offer, ToHelper};
+use messages::wire::stage::{Ask, FromHelper, Holdings, Offer, ToHelper};
 use messages::{Label, Micros, Mono, Names, NodeId, Token};
 use serde::{Deserialize, Serialize};
-use split::Planner;
+use split::{CANDIDATES_MAX, Helper, Planner};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A computer with GPUs asks their drivers for an offer.
@@ -19,8 +19,6 @@ const OFFER_WAIT: Micros = Micros::from_secs(10);
 const ASK_AGAIN: Micros = Micros::from_secs(300);
 /// The first wait after a refusal, which a node gives while it starts. It doubles.
 const RETRY: Micros = Micros::from_secs(2);
-/// More do not fit into a line of the status.
-const NAMES_MAX: usize = 3;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Advisor {
@@ -92,7 +90,10 @@ impl Advisor {
             self.finish(Some(Memory::Lent(*offer)), step);
         } else if let Event::Frame(FromHelper::NotLent(room)) = event {
             self.finish(Some(Memory::NotLent(*room)), step);
-        } else if !matches!(event, Event::Frame(FromHelper::Alive) | Event::Sent) {
+        } else if !matches!(
+            event,
+            Event::Frame(FromHelper::Alive | FromHelper::Holds(_)) | Event::Sent
+        ) {
             self.finish(None, step);
         }
     }
@@ -175,7 +176,7 @@ impl Advisor {
     }
 }
 
-fn advice(model: &Oversized, members: &BTreeMap<NodeId, Member>) -> String {
+fn advice<'a>(model: &Oversized, members: &'a BTreeMap<NodeId, Member>) -> String {
     let costs = match &model.costs {
         Ok(costs) => costs,
         Err(why) => return format!("it cannot be split: {why}"),
@@ -185,30 +186,39 @@ fn advice(model: &Oversized, members: &BTreeMap<NodeId, Member>) -> String {
         keeps_context: false,
         slots: 1,
         exact: false,
+        snapshots: 0,
     };
-    let has_room = |member: &&Member| {
-        let offer = member.memory.map(|memory| match memory {
-            Memory::Lent(offer) => offer,
-            Memory::NotLent(room) => Offer { room, ..model.own },
-        });
-        let plan = |offer| Planner(costs).plan(requirements, model.own, offer, Micros::ZERO);
-        offer.is_some_and(|offer| plan(offer).is_ok())
+    let helper = |member: &'a Member| {
+        let (offer, lends) = match member.memory? {
+            Memory::Lent(offer) => (offer, true),
+            Memory::NotLent(room) => (Offer { room, ..model.own }, false),
+        };
+        let helper = Helper {
+            offer: Offer { speed: 1, ..offer },
+            holdings: Some(Holdings::default()),
+            ..Helper::default()
+        };
+        Some((lends, member, helper))
     };
-    let lends = |member: &Member| matches!(member.memory, Some(Memory::Lent(_)));
-    let mut fitting = Vec::from_iter(members.values().filter(has_room));
-    fitting.sort_by_key(|member| !lends(member));
-    let Some(first) = fitting.first() else {
+    let mut all = Vec::from_iter(members.values().filter_map(helper));
+    all.sort_by_key(|(lends, _, helper)| (!lends, u64::MAX - helper.offer.room));
+    all.truncate(CANDIDATES_MAX);
+    let helpers = Vec::from_iter(all.iter().map(|(.., helper)| *helper));
+    let lending = all.iter().filter(|(lends, ..)| *lends).count();
+    let own = Offer {
+        speed: 1,
+        ..model.own
+    };
+    let plan = |count| Planner(costs).plan(requirements, own, &helpers[..count]);
+    let Ok((_, shares)) = plan(lending).or_else(|_| plan(all.len())) else {
         return "no connected computer has room for the rest".to_owned();
     };
-    let all = Vec::from_iter(fitting.iter().take(NAMES_MAX).map(|it| &*it.name)).join(" or ");
-    let quote = if first.name.contains(' ') { "\"" } else { "" };
-    let after = if lends(first) {
-        ""
-    } else {
-        ", after `lend-memory` there"
+    let names = Vec::from_iter(shares.iter().map(|it| &*all[it.helper].1.name));
+    let (shown, flag) = (names.join(" and "), names.join(","));
+    let quote = if flag.contains(' ') { "\"" } else { "" };
+    let after = match shares.iter().all(|it| it.helper < lending) {
+        true => "",
+        false => ", after `lend-memory` there",
     };
-    format!(
-        "it would fit with {all}: add --with {quote}{}{quote}{after}",
-        first.name
-    )
+    format!("it would fit with {shown}: add --with {quote}{flag}{quote}{after}")
 }

@@ -17,7 +17,6 @@ const READ_WAIT: Micros = Micros::from_secs(60);
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Connection {
     pub(crate) link: Token,
-    pub(crate) peer: NodeId,
     model: ModelId,
     /// Batches that the transport has not written yet.
     unsent: usize,
@@ -25,7 +24,7 @@ pub(crate) struct Connection {
     stage: Option<Stage>,
     /// The next byte of its file, while the helper fetches that.
     offset: Option<u64>,
-    /// When the read in progress is given up.
+    /// When the store's answer is given up: the length of the file, or a chunk of it.
     read_by: Option<Mono>,
 }
 
@@ -33,7 +32,6 @@ impl Connection {
     pub(crate) fn open(peer: NodeId, model: ModelId, step: &mut Step<'_>) -> Self {
         Self {
             link: step.connect(peer),
-            peer,
             model,
             unsent: 0,
             stage: None,
@@ -42,14 +40,34 @@ impl Connection {
         }
     }
 
-    pub(crate) fn send(&mut self, frame: ToHelper, step: &mut Step<'_>) {
-        if let ToHelper::Load(stage) = frame {
-            self.stage = Some(stage);
-        }
+    pub(crate) fn send(&mut self, frames: Vec<ToHelper>, step: &mut Step<'_>) {
         // Whatever waits is a sign of life too.
-        if frame != ToHelper::Alive || self.unsent == 0 {
+        if frames != [ToHelper::Alive] || self.unsent == 0 {
+            self.send_all(frames, step);
+        }
+    }
+
+    /// Has the helper load a stage, once the length of its file is known.
+    pub(crate) fn load(&mut self, stage: Stage, step: &mut Step<'_>) {
+        (self.stage, self.read_by) = (Some(stage), Some(step.now + READ_WAIT));
+        step.store(split_store::Command::Length {
+            token: self.link,
+            model: self.model,
+            span: stage.span,
+        });
+    }
+
+    pub(crate) fn on_length(
+        &mut self,
+        length: Result<u64, String>,
+        step: &mut Step<'_>,
+    ) -> Result<(), Loss> {
+        if let (Some(_), Some(stage)) = (self.read_by.take(), &mut self.stage) {
+            stage.bytes = length.map_err(Loss::Unreadable)?;
+            let frame = stage.frame();
             self.send_all(vec![frame], step);
         }
+        Ok(())
     }
 
     fn send_all(&mut self, frames: Vec<ToHelper>, step: &mut Step<'_>) {
@@ -76,10 +94,11 @@ impl Connection {
         chunk: Result<Bytes, String>,
         step: &mut Step<'_>,
     ) -> Result<(), Loss> {
-        let (Some(_), Some(offset)) = (self.read_by.take(), self.offset) else {
+        if self.read_by.take().is_none() {
             return Ok(());
-        };
+        }
         let chunk = chunk.map_err(Loss::Unreadable)?;
+        let offset = self.offset.ok_or(Loss::OutOfTurn)?;
         if chunk.is_empty() {
             return Err(Loss::Unreadable("the file has become shorter".to_owned()));
         }
@@ -104,7 +123,7 @@ impl Connection {
             step.store(split_store::Command::Read {
                 token: self.link,
                 model: self.model,
-                layers: stage.layers,
+                span: stage.span,
                 offset,
             });
         }

@@ -16,7 +16,8 @@ pub(crate) fn model(with: &str) -> Model {
     let layer = Layer {
         bytes: GIB,
         active: GIB,
-        window: None,
+        cell: 8_192,
+        ..Layer::default()
     };
     Model {
         id: ModelId([1; 32]),
@@ -26,7 +27,6 @@ pub(crate) fn model(with: &str) -> Model {
             layers: vec![layer; 40],
             period: 1,
             width: 2,
-            cell: 8_192,
             ..Costs::default()
         },
         sample: Sample {
@@ -39,8 +39,10 @@ pub(crate) fn model(with: &str) -> Model {
             keeps_context: false,
             slots: 4,
             exact: false,
+            snapshots: 0,
         },
-        stage_bytes: (1..40).map(|layers| layers << 20).collect(),
+        needs_v2: false,
+        has_projector: false,
         plan: None,
         has_served: false,
     }

@@ -1,17 +1,17 @@
 //! Splitter: who helps with this node's split models.
 //!
 //! # Role
-//! For each split model it measures both computers, plans the cut, has a helper load its stage, and
-//! replaces a helper that is lost. It passes the engine's calls on, and checks the replies. It is
-//! the only writer of what the names in `with` stand for. For a model that is too large and is not
-//! split, it finds out who would have room.
+//! For each split model it measures the computers, plans the stages, has helpers load them, and
+//! replaces a helper that is lost. It takes the engine's passes through the stages, and checks the
+//! replies. It is the only writer of what the names in `with` stand for. For a model that is too
+//! large and is not split, it finds out who would have room.
 //!
 //! # Inputs
-//! `splitter::Input`: runs and calls from engines, events of connections from the transport, its
+//! `splitter::Input`: runs and passes from engines, events of connections from the transport, its
 //! store's events, networks from the observer, the pause from the lender. `Down` of each of them.
 //!
 //! # Output
-//! To an engine: why it waits, one plan, each change of the helper, one reply to each call, and
+//! To an engine: why it waits, one plan, each change of the helpers, one reply to each pass, and
 //! `Alone` when nobody is left. To the transport: frames. To its store: measurements, reads of
 //! stages, the names, and advice.
 //!
@@ -24,16 +24,17 @@
 //!
 //! # Invariants
 //! Only a named computer or a member of that computer's open network is sent tokens, and only until
-//! the observer reports otherwise. A model has one connection at most. Two chunks of a stage are in
-//! memory at most. Without a split or an oversized model it follows no network and has no deadline.
+//! the observer reports otherwise. A model has ten connections at most, and each has two chunks of
+//! a stage in memory at most. Without a split or an oversized model it follows no network and has
+//! no deadline.
 //!
 //! # Failure
 //! None of its own. Without the transport each helper is lost, and is asked again. Without the
 //! observer or the lender it keeps what they have told it last.
 //!
 //! # After restart
-//! Its connections are closed. Each engine begins again with its plan and its waiting call, so its
-//! answers go on once a helper has loaded the stage.
+//! Its connections are closed. Each engine begins again with its plan and its waiting passes, so
+//! its answers go on once helpers have loaded the stages.
 
 mod advisor;
 mod candidates;
@@ -124,9 +125,9 @@ impl State {
                 (self.splits).insert(run.device, Split::new(step.now, run, model));
                 self.is_outdated = true;
             }
-            Input::Call(run, call) => {
+            Input::Pass(run, pass) => {
                 if let Some(split) = self.split_of(run) {
-                    split.on_call(call, step);
+                    split.on_pass(pass, step);
                 }
             }
             Input::End(run) if self.split_of(run).is_some() => self.end(run.device, step),
@@ -169,7 +170,7 @@ impl State {
             matches!(event, Event::Closed(_)),
         );
         if let Some(split) = self.splits.values_mut().find(|it| it.has_link(link)) {
-            split.on_link(event, step);
+            split.on_link(link, event, step);
         } else if self.advisor.link() == Some(link) {
             self.advisor.on_link(&event, step);
         } else if !is_last {
@@ -195,11 +196,10 @@ impl State {
                     self.is_outdated = true;
                 }
             }
-            split_store::Event::Read(link, chunk) => {
-                if let Some(split) = splits.find(|it| it.has_link(link)) {
-                    split.on_read(chunk, step);
-                }
+            split_store::Event::Length(link, of) => {
+                splits.for_each(|it| it.on_length(link, &of, step))
             }
+            split_store::Event::Read(link, of) => splits.for_each(|it| it.on_read(link, &of, step)),
             split_store::Event::Oversized(models) => self.advisor.set_models(models),
         }
     }
@@ -232,10 +232,10 @@ impl State {
             return self.end(device, step);
         }
         if who == Address::Transport {
-            let closed = || Event::Closed(RECONNECTS.to_owned());
-            self.advisor.on_link(&closed(), step);
+            let closed = Event::Closed(RECONNECTS.to_owned());
+            self.advisor.on_link(&closed, step);
             for split in self.splits.values_mut() {
-                split.on_link(closed(), step);
+                split.on_links_lost(RECONNECTS, step);
             }
         } else if who == Address::SplitStore {
             self.on_store_lost(step);

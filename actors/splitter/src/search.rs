@@ -1,18 +1,17 @@
-//! The choice of a helper for one model, and the watch over it.
+//! The helpers of one model: who is asked, who gets which layers, and when one is given up.
 //!
-//! There is one helper at a time, in these phases:
+//! While layers lack a helper, it asks up to ten computers at once what they offer (`peer`), and
+//! chooses among them (`choice`). Once all stages are loaded it lets the others go, and the
+//! engine's passes go through the stages (`pipeline`).
 //!
-//! ```text
-//! Asking ─Offer─▶ Measuring ─Echo─▶ Loading ─Loaded─▶ Ready
-//!    └──────── once there is a plan ────▲
-//! ```
-//!
-//! In each phase a helper is lost if it refuses, sends a frame out of turn, or is silent for four
-//! seconds. The waiting call goes to the next helper as it is. That one has read nothing and
-//! replies `Behind`, so the engine replays the sequences. The engine gets the rows of a call only
-//! when they are complete, so it never notices which helper has computed them.
+//! After a loss the waiting passes begin again at the first stage. The helpers have then read
+//! nothing and reply `Behind`, so the engine replays its sequences. It gets the rows of a pass only
+//! when they are complete, so it never notices which helpers have computed them.
 
+mod choice;
 mod loss;
+mod peer;
+mod pipeline;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -22,12 +21,14 @@ pub(crate) use loss::Loss;
 
 use crate::candidates::Candidate;
 use kernel::sometimes;
-use loss::{FETCH_AFTER, RETRY_LATER};
-use messages::splitter::{Computed, Model, Plan, Planned};
-use messages::wire::stage::{Ask, Call, FromHelper, Offer, PIECE_BYTES, Reply, Stage, ToHelper};
+use loss::{RETRY_AT_ONCE, RETRY_LATER};
+use messages::splitter::{Computed, Model, Pass, Planned};
+use messages::wire::stage::{Ask, FromHelper, Offer, Span, Stage, ToHelper};
 use messages::{Digest, Label, Micros, Mono, NodeId};
+use peer::{News, Peer, SILENCE_MAX};
+use pipeline::Pipeline;
 use serde::{Deserialize, Serialize};
-use split::{ALIVE_EVERY, Planner, Shortage, size, state_cache};
+use split::CANDIDATES_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,33 +41,38 @@ pub(crate) enum Input {
     Unresolved(Option<String>),
     /// The owner has so many bytes of memory now. It counts until there is a plan.
     Room(u64),
-    /// The helper has sent a frame.
-    Frame(FromHelper),
-    /// The helper is lost for a reason that no frame shows.
-    Lost(Loss),
+    /// A computer has sent a frame.
+    Frame(NodeId, FromHelper),
+    /// A computer is lost for a reason that no frame shows.
+    Lost(NodeId, Loss),
     /// The owner's engine waits for the reply to this.
-    Call(Call),
+    Pass(Pass),
     /// The time that [`Search::due`] has named is there.
     Tick,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Connects to a computer, which is the helper from now on.
+    /// Connects to a computer.
     Open(NodeId),
-    /// Sends the helper a frame.
-    Send(ToHelper),
-    /// Has the helper load this stage.
-    Load(Stage),
-    /// Sends the helper the stage's file from this byte on.
-    SendFile(u64),
-    /// Ends the connection to the helper, for this reason. No frame of it follows.
-    Close(String),
+    /// Sends it frames.
+    Send(NodeId, Vec<ToHelper>),
+    /// Has it load this stage.
+    Load(NodeId, Stage),
+    /// Sends it the stage's file from this byte on.
+    SendFile(NodeId, u64),
+    /// Ends its connection. No frame of it follows.
+    Close(NodeId),
+    /// A computer does not help. The text has its name and the reason.
+    Lost(String),
     /// Loads the owner's layers. It comes once.
     Planned(Planned),
-    /// A helper has loaded its stage.
-    Helped { name: String, digest: Digest },
-    /// Gives the engine the reply to its call.
+    /// All helpers have loaded their stages.
+    Helped {
+        helpers: Vec<(String, Span)>,
+        digest: Digest,
+    },
+    /// Gives the engine the reply to its oldest pass.
     Reply(Computed),
     /// There is no plan yet, for this reason.
     Waits(String),
@@ -74,7 +80,7 @@ pub(crate) enum Effect {
     Alone(String),
 }
 
-/// Finds a helper for one model, and another one when that is lost.
+/// Finds helpers for one model, and others when one is lost.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Search {
     model: Model,
@@ -83,11 +89,21 @@ pub(crate) struct Search {
     candidates: Vec<Candidate>,
     /// Why each of the candidates did not help when it was asked last.
     failures: BTreeMap<NodeId, Failure>,
-    helper: Option<Helper>,
-    /// The call that the engine waits for.
-    call: Option<Call>,
-    /// Since when no helper has been of use.
+    /// The computers that it is connected to: helpers, and those that it may choose.
+    peers: BTreeMap<NodeId, Peer>,
+    pipeline: Pipeline,
+    /// Since when the helpers have been of no use.
     alone_since: Option<Mono>,
+    /// When a helper was last lost that had not just been given its stage.
+    gap_since: Mono,
+    /// The candidates whose file of the model's name has turned out to be another one.
+    lacking: BTreeSet<NodeId>,
+    /// No helper fetches a stage before this time: a lost one may be back in a moment.
+    fetch_at: Mono,
+    /// Since when there is something new to choose from.
+    news_since: Option<Mono>,
+    /// Why the last offers were not enough.
+    shortage: Option<(NodeId, String)>,
     /// The reason that was given last for having no plan.
     waits: Option<String>,
     /// The time of the last step.
@@ -98,44 +114,30 @@ pub(crate) struct Search {
 struct Failure {
     name: String,
     loss: Loss,
+    /// Whether it has the file of a stage, which makes it worth asking often.
+    has_helped: bool,
     at: Mono,
     /// When it may be asked again.
     until: Mono,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-struct Helper {
-    who: Candidate,
-    phase: Phase,
-    heard: Mono,
-    told: Mono,
-    /// When it was sent the question that it has not answered.
-    asked: Mono,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-enum Phase {
-    Asking,
-    /// With the times of the echoes so far.
-    Measuring(Offer, Vec<Micros>),
-    /// Whether it has asked for the file.
-    Loading(bool),
-    /// With the rows of the call so far.
-    Ready(Vec<u8>),
-}
-
 impl Search {
     /// A search by an owner that has this much itself.
-    pub(crate) const fn new(now: Mono, model: Model, own: Offer) -> Self {
+    pub(crate) fn new(now: Mono, model: Model, own: Offer) -> Self {
         Self {
+            pipeline: Pipeline::new(model.costs.width, model.requirements.slots),
             model,
             own,
             unresolved: None,
             candidates: Vec::new(),
             failures: BTreeMap::new(),
-            helper: None,
-            call: None,
+            peers: BTreeMap::new(),
             alone_since: Some(now),
+            gap_since: now,
+            lacking: BTreeSet::new(),
+            fetch_at: now,
+            news_since: None,
+            shortage: None,
             waits: None,
             now,
         }
@@ -145,24 +147,27 @@ impl Search {
         &self.model
     }
 
-    pub(crate) fn is_helped(&self) -> bool {
-        let is_ready = |helper: &Helper| matches!(helper.phase, Phase::Ready(_));
-        self.helper.as_ref().is_some_and(is_ready)
+    pub(crate) const fn is_helped(&self) -> bool {
+        self.pipeline.is_running()
     }
 
     pub(crate) fn handle(&mut self, now: Mono, input: Input) -> Vec<Effect> {
         self.now = now;
         let mut out = Vec::new();
-        let outcome = self.on_input(input, &mut out);
-        if let Err(loss) = outcome {
-            self.lose(loss, &mut out);
-        }
+        self.on_input(input, &mut out);
         if self.model.has_served && self.alone() >= PAUSE_MAX {
-            let name = self.helper_name();
-            let why = format!("it needs a helper: {name} is still getting its part");
-            out.push(Effect::Alone(why));
-        } else if self.helper.is_none() {
-            self.find(&mut out);
+            out.push(Effect::Alone(self.why_late()));
+            return out;
+        }
+        if !self.is_settled() {
+            self.survey(&mut out);
+            self.choose(&mut out);
+            // The choice may have made room.
+            self.survey(&mut out);
+        }
+        self.run(&mut out);
+        if !self.is_covered() {
+            self.report(&mut out);
         }
         out
     }
@@ -171,290 +176,292 @@ impl Search {
     pub(crate) fn due(&self) -> Option<Mono> {
         let after = |wait| self.alone_since.map(|since| since + wait);
         let give_up = after(PAUSE_MAX).filter(|_| self.model.has_served);
-        if let Some(helper) = &self.helper {
-            let limit = self.answer_limit(helper).map(|most| helper.asked + most);
-            let always = [helper.heard + SILENCE_MAX, helper.told + ALIVE_EVERY];
-            return always.into_iter().chain(limit).chain(give_up).min();
+        let mut waits = Vec::new();
+        if !self.is_settled() {
+            waits.extend([SILENCE_MAX, NAMED_FIRST].map(after));
+            waits.extend([
+                Some(self.gap_since + ALONE_MAX),
+                Some(self.fetch_at),
+                self.choose_at(),
+            ]);
+            // The reason of a computer that has left is shown until the second of these times.
+            let retries = (self.failures.values()).flat_map(|it| [it.until, it.at + RETRY_LATER]);
+            waits.extend(retries.map(Some));
         }
-        let waits = [SILENCE_MAX, NAMED_FIRST, ALONE_MAX].map(after);
-        // The reason of a computer that has left is shown until the second of these times.
-        let retries = (self.failures.values()).flat_map(|it| [it.until, it.at + RETRY_LATER]);
-        let all = waits.into_iter().flatten().chain(retries).chain(give_up);
-        all.filter(|at| *at > self.now).min()
+        let waits = waits.into_iter().flatten().filter(|at| *at > self.now);
+        let peers = self.peers.values().map(Peer::due);
+        peers.chain(waits).chain(give_up).min()
     }
 
-    fn on_input(&mut self, input: Input, out: &mut Vec<Effect>) -> Result<(), Loss> {
+    fn on_input(&mut self, input: Input, out: &mut Vec<Effect>) {
         match input {
             Input::Candidates(candidates) => self.set_candidates(candidates),
             Input::Allowed(allowed) => {
-                let is_out = (self.helper.iter()).any(|it| !allowed.contains(&it.who.node));
-                if is_out {
-                    return Err(Loss::NotAllowed);
+                for node in self.nodes(|peer| !allowed.contains(&peer.who.node)) {
+                    self.lose(node, Loss::NotAllowed, out);
                 }
             }
             Input::Unresolved(why) => self.unresolved = why,
-            Input::Room(room) => self.own.room = room,
-            Input::Frame(frame) => return self.on_frame(frame, out),
-            Input::Lost(loss) => return Err(loss),
-            Input::Call(call) => {
-                self.call = Some(call);
-                self.send_call(out);
+            Input::Room(room) => {
+                self.own.room = room;
+                self.note_news();
             }
-            Input::Tick => return self.watch(out),
+            Input::Frame(node, frame) => {
+                if let Err(loss) = self.on_frame(node, frame, out) {
+                    self.lose(node, loss, out);
+                }
+            }
+            Input::Lost(node, loss) => self.lose(node, loss, out),
+            Input::Pass(pass) => self.pipeline.add(pass),
+            Input::Tick => self.watch(out),
         }
-        Ok(())
     }
 
     /// The reasons of computers that have left are of use for a while. One that has come back is
     /// worth asking at once.
     fn set_candidates(&mut self, candidates: Vec<Candidate>) {
         let has = |all: &[Candidate], node: NodeId| all.iter().any(|it| it.node == node);
-        let (before, now) = (
-            std::mem::replace(&mut self.candidates, candidates),
-            self.now,
-        );
+        let before = std::mem::replace(&mut self.candidates, candidates);
         self.failures.retain(|node, failure| {
             if has(&self.candidates, *node) {
-                has(&before, *node) || failure.loss == Loss::Deferred
+                has(&before, *node)
             } else {
-                now.since(failure.at) < RETRY_LATER
+                self.now.since(failure.at) < RETRY_LATER
             }
         });
-        if let Some(helper) = &mut self.helper
-            && let Some(who) = (self.candidates.iter()).find(|it| it.node == helper.who.node)
-        {
-            helper.who.clone_from(who);
+        self.lacking.retain(|node| has(&self.candidates, *node));
+        for who in &self.candidates {
+            if let Some(peer) = self.peers.get_mut(&who.node) {
+                peer.who.clone_from(who);
+            }
         }
     }
 
-    /// For how long no helper has been of use.
+    fn on_frame(
+        &mut self,
+        node: NodeId,
+        frame: FromHelper,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Loss> {
+        let Some(peer) = self.peers.get_mut(&node) else {
+            return Ok(());
+        };
+        match peer.on_frame(self.now, frame, &self.model, out)? {
+            News::None => {}
+            News::Offer => {
+                self.failures.remove(&node);
+                self.note_news();
+            }
+            News::Fetch => {
+                self.lacking.insert(node);
+                // Another computer may have the file.
+                self.note_news();
+            }
+            News::Reply(reply) => {
+                if self.pipeline.on_reply(node, reply)? {
+                    peer.on_answered();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn watch(&mut self, out: &mut Vec<Effect>) {
+        for node in self.nodes(|_| true) {
+            match (self.peers.get_mut(&node)).map(|peer| peer.watch(self.now, out)) {
+                Some(Ok(true)) => self.note_news(),
+                Some(Err(loss)) => self.lose(node, loss, out),
+                Some(Ok(false)) | None => {}
+            }
+        }
+    }
+
+    fn nodes(&self, such: impl Fn(&Peer) -> bool) -> Vec<NodeId> {
+        let peers = self.peers.iter().filter(|(_, peer)| such(peer));
+        peers.map(|(node, _)| *node).collect()
+    }
+
+    /// The peers that have a stage, in the order of their layers.
+    fn helpers(&self) -> Vec<(&Peer, Span)> {
+        let helpers = self.peers.values();
+        let mut helpers = Vec::from_iter(helpers.filter_map(|it| Some((it, it.stage?.span))));
+        helpers.sort_by_key(|(_, span)| *span);
+        helpers
+    }
+
+    /// Whether each layer has a helper.
+    fn is_covered(&self) -> bool {
+        let stages = self.peers.values().filter_map(|peer| peer.stage);
+        let layers: u32 = stages.map(|stage| stage.span.layers).sum();
+        (self.model.plan).is_some_and(|plan| plan.stage.span.layers == layers)
+    }
+
+    /// Whether no other computer could be of use.
+    fn is_settled(&self) -> bool {
+        self.is_covered() && !self.peers.values().any(|it| self.is_replaceable(it))
+    }
+
+    /// Whether a helper keeps answers waiting, so that another one may be faster.
+    fn is_replaceable(&self, helper: &Peer) -> bool {
+        helper.is_suspect || self.model.has_served && helper.is_fetching()
+    }
+
+    fn note_news(&mut self) {
+        self.news_since.get_or_insert(self.now);
+    }
+
+    /// For how long the helpers have been of no use.
     fn alone(&self) -> Micros {
         self.now.since(self.alone_since.unwrap_or(self.now))
     }
 
-    fn helper_name(&self) -> &str {
-        self.helper.as_ref().map_or("", |helper| &helper.who.name)
+    /// Whether answers have waited long enough for a helper that has failed.
+    fn is_out_of_time(&self) -> bool {
+        let is_late = self.now.since(self.gap_since) >= ALONE_MAX;
+        self.model.plan.is_some() && !self.is_covered() && is_late
     }
 
-    /// How long the helper may take for what it was asked last.
-    const fn answer_limit(&self, helper: &Helper) -> Option<Micros> {
-        match helper.phase {
-            Phase::Loading(_) => Some(LOAD_MAX),
-            Phase::Ready(_) if self.call.is_none() => None,
-            Phase::Asking | Phase::Measuring(..) | Phase::Ready(_) => Some(ANSWER_MAX),
-        }
-    }
-
-    fn watch(&mut self, out: &mut Vec<Effect>) -> Result<(), Loss> {
-        let (now, most) = (self.now, self.helper.as_ref());
-        let most = most.and_then(|helper| self.answer_limit(helper));
-        let Some(helper) = &mut self.helper else {
-            return Ok(());
+    /// Asks further candidates: those that have not failed, then those that did so longest ago.
+    fn survey(&mut self, out: &mut Vec<Effect>) {
+        let is_anyones_turn = self.model.plan.is_some() || self.alone() >= NAMED_FIRST;
+        let is_rested = |it: &Failure| {
+            it.loss == Loss::Outdated || it.until <= self.now && !self.is_out_of_time()
         };
-        if now.since(helper.told) >= STALLED {
-            helper.heard = now;
+        let failure = |who: &Candidate| self.failures.get(&who.node);
+        let candidates = self.candidates.iter().filter(|who| {
+            let is_free = !self.peers.contains_key(&who.node);
+            is_free && (who.is_named || is_anyones_turn) && failure(who).is_none_or(is_rested)
+        });
+        let mut candidates = Vec::from_iter(candidates.cloned());
+        candidates.sort_by_key(|who| (!who.is_named, failure(who).map(|it| it.at)));
+        candidates.truncate(CANDIDATES_MAX.saturating_sub(self.peers.len()));
+        for who in candidates {
+            self.open(who, None, out);
         }
-        if now.since(helper.heard) >= SILENCE_MAX {
-            sometimes!(true, "splitter: a helper falls silent");
-            return Err(Loss::Silent);
-        }
-        if most.is_some_and(|most| now.since(helper.asked) >= most) {
-            return Err(Loss::Slow);
-        }
-        if now.since(helper.told) >= ALIVE_EVERY {
-            helper.told = now;
-            out.push(Effect::Send(ToHelper::Alive));
-        }
-        Ok(())
     }
 
-    fn on_frame(&mut self, frame: FromHelper, out: &mut Vec<Effect>) -> Result<(), Loss> {
-        // The lost helper may be back in a moment, and another one may have the file.
-        let is_early = self.model.has_served && self.alone() < FETCH_AFTER;
-        let Some(helper) = &mut self.helper else {
-            return Ok(());
-        };
-        helper.heard = self.now;
-        match (frame, &mut helper.phase) {
-            (FromHelper::Alive, _) => Ok(()),
-            (FromHelper::Refused(why), _) => Err(Loss::Refused(why.to_string())),
-            (FromHelper::NotLent(_), _) => Err(Loss::NotLent),
-            (FromHelper::Offer(offer), Phase::Asking) => match self.model.plan {
-                Some(plan) => self.load(plan, offer, out),
-                None => self.measure(offer, Vec::new(), out),
-            },
-            (FromHelper::Echo(_), Phase::Measuring(offer, trips)) => {
-                trips.push(self.now.since(helper.asked));
-                let (offer, trips) = (*offer, std::mem::take(trips));
-                self.measure(offer, trips, out)
+    /// Asks a computer for its offer. With a stage, it loads that once it has answered.
+    fn open(&mut self, who: Candidate, stage: Option<Stage>, out: &mut Vec<Effect>) {
+        let ask = ToHelper::Ask(Ask {
+            model: self.model.id,
+            name: Label::truncated(&self.model.name),
+            sample: (self.model.plan.is_none()).then_some(self.model.sample),
+        });
+        out.extend([Effect::Open(who.node), Effect::Send(who.node, vec![ask])]);
+        self.peers.insert(who.node, Peer::new(self.now, who, stage));
+    }
+
+    /// Ends a connection. If it was a helper's, the passes wait for the next chain.
+    fn close(&mut self, node: NodeId, out: &mut Vec<Effect>) -> Option<Peer> {
+        let peer = self.peers.remove(&node)?;
+        out.push(Effect::Close(node));
+        if peer.stage.is_some() {
+            self.pipeline.stop(node);
+            // One that fails each time it has loaded must not keep answers waiting.
+            if self.alone_since.is_none() || self.now.since(peer.assigned) >= ALONE_MAX {
+                self.gap_since = self.now;
             }
-            (FromHelper::Fetch(_), _) if !helper.who.may_fetch => Err(Loss::NotShared),
-            (FromHelper::Fetch(_), _) if is_early => Err(Loss::Deferred),
-            (FromHelper::Fetch(from), Phase::Loading(fetches @ false)) => {
-                *fetches = true;
-                out.push(Effect::SendFile(from));
-                Ok(())
+            if self.alone_since.is_none() {
+                // What others said while the chain was whole may have changed.
+                self.failures.clear();
+                self.alone_since = Some(self.now);
+                self.fetch_at = peer.heard + FETCH_AFTER;
             }
-            (FromHelper::Loaded(digest), Phase::Loading(_)) => {
-                sometimes!(
-                    self.call.is_some(),
-                    "splitter: a helper takes an answer over"
-                );
-                helper.phase = Phase::Ready(Vec::new());
-                let name = helper.who.name.clone();
-                out.push(Effect::Helped { name, digest });
-                // With a call, it is of use once it has replied.
-                self.alone_since = self.alone_since.filter(|_| self.call.is_some());
-                self.model.has_served |= self.alone_since.is_none();
-                self.send_call(out);
-                Ok(())
-            }
-            (FromHelper::Reply(reply), Phase::Ready(rows)) => {
-                let call = self.call.as_ref().ok_or(Loss::OutOfTurn)?;
-                if let Some(end) = gather(rows, reply, call, self.model.costs.width)? {
-                    (self.call, self.alone_since, self.model.has_served) = (None, None, true);
-                    let rows = std::mem::take(rows).into();
-                    out.push(Effect::Reply(Computed { rows, end }));
-                }
-                Ok(())
-            }
-            _ => Err(Loss::OutOfTurn),
         }
+        Some(peer)
     }
 
-    /// Has a row sent over the path a few times, and then plans with the fastest time.
-    fn measure(
-        &mut self,
-        offer: Offer,
-        trips: Vec<Micros>,
-        out: &mut Vec<Effect>,
-    ) -> Result<(), Loss> {
-        let costs = &self.model.costs;
-        if trips.len() < ECHOES {
-            let row = costs.width.saturating_mul(4).min(PIECE_BYTES as u32);
-            let echo = Effect::Send(ToHelper::Echo(row));
-            self.ask(Phase::Measuring(offer, trips), echo, out);
-            return Ok(());
-        }
-        let trip = trips.into_iter().min().unwrap_or_default();
-        let plan = Planner(costs).plan(self.model.requirements, self.own, offer, trip);
-        let plan = plan.map_err(|shortage| match shortage {
-            Shortage::Helper(needed) => Loss::HelperTooSmall {
-                room: offer.room,
-                needed,
-            },
-            Shortage::Owner(needed) => Loss::OwnerTooSmall {
-                room: self.own.room,
-                needed,
-            },
-        })?;
-        self.model.plan = Some(plan);
-        out.push(Effect::Planned(Planned {
-            plan,
-            state_cache: state_cache(self.own, plan.owner),
-            text: self.describe(plan, offer, trip),
-        }));
-        self.load(plan, offer, out)
-    }
-
-    fn describe(&self, plan: Plan, offer: Offer, trip: Micros) -> String {
-        let (name, all) = (self.helper_name(), self.model.costs.layers.len());
-        let (cut, context) = (plan.stage.layers, plan.stage.context);
-        let [theirs, lent, own, room] =
-            [plan.helper, offer.room, plan.owner, self.own.room].map(size);
-        let tenths = 10_000_000 / plan.token.0.max(1);
-        format!(
-            "layers 1 to {cut} on {name} ({theirs} of {lent}), {} to {all} here ({own} of {room}), \
-             context {context}; expect {}.{} tokens/s, with {:.1} ms of each on the way",
-            cut + 1,
-            tenths / 10,
-            tenths % 10,
-            trip.0 as f64 / 1e3,
-        )
-    }
-
-    fn load(&mut self, plan: Plan, offer: Offer, out: &mut Vec<Effect>) -> Result<(), Loss> {
-        let needed = Planner(&self.model.costs).helper(plan.stage, offer.is_gpu);
-        if needed > offer.room {
-            let room = offer.room;
-            return Err(Loss::HelperTooSmall { room, needed });
-        }
-        let lengths = &self.model.stage_bytes;
-        let bytes = lengths.get((plan.stage.layers as usize).wrapping_sub(1));
-        let stage = Stage {
-            bytes: bytes.copied().unwrap_or(0),
-            ..plan.stage
-        };
-        self.ask(Phase::Loading(false), Effect::Load(stage), out);
-        Ok(())
-    }
-
-    fn send_call(&mut self, out: &mut Vec<Effect>) {
-        if let Some(call) = self.call.as_ref().filter(|_| self.is_helped()) {
-            let call = Effect::Send(ToHelper::Call(call.clone()));
-            self.ask(Phase::Ready(Vec::new()), call, out);
-        }
-    }
-
-    fn ask(&mut self, phase: Phase, question: Effect, out: &mut Vec<Effect>) {
-        if let Some(helper) = &mut self.helper {
-            (helper.phase, helper.asked, helper.told) = (phase, self.now, self.now);
-            out.push(question);
-        }
-    }
-
-    fn lose(&mut self, loss: Loss, out: &mut Vec<Effect>) {
-        let Some(Helper { who, phase, .. }) = self.helper.take() else {
+    fn lose(&mut self, node: NodeId, loss: Loss, out: &mut Vec<Effect>) {
+        let was_of_use = self.alone_since.is_none();
+        let Some(peer) = self.close(node, out) else {
             return;
         };
-        out.push(Effect::Close(format!("{}: {loss}", who.name)));
-        if self.alone_since.is_none() {
-            // What others said while this one helped may have changed.
-            self.failures.clear();
-            self.alone_since = Some(self.now);
-        }
-        let is_wanted = who.is_named || loss == Loss::Deferred || matches!(phase, Phase::Ready(_));
-        let failure = Failure {
-            name: who.name,
-            at: self.now,
-            until: self.now + if is_wanted { loss.rest() } else { RETRY_LATER },
-            loss,
+        let has_helped = self.failures.get(&node).is_some_and(|it| it.has_helped);
+        let has_helped = has_helped || peer.digest().is_some();
+        let rest = match loss.rest() {
+            rest if peer.stage.is_some() && was_of_use && rest < RETRY_LATER => RETRY_AT_ONCE,
+            rest if peer.who.is_named || has_helped || loss == Loss::Outdated => rest,
+            _ => RETRY_LATER,
         };
-        self.failures.insert(who.node, failure);
+        if peer.stage.is_some() {
+            self.note_news();
+        }
+        let name = peer.who.name;
+        if !loss.is_harmless() {
+            out.push(Effect::Lost(format!("{name}: {loss}")));
+        }
+        let failure = Failure {
+            name,
+            loss,
+            has_helped,
+            at: self.now,
+            until: self.now + rest,
+        };
+        self.failures.insert(node, failure);
     }
 
-    /// Asks the next candidate: one that has not failed, or the one that did so longest ago.
-    fn find(&mut self, out: &mut Vec<Effect>) {
-        let (now, alone, has_plan) = (self.now, self.alone(), self.model.plan.is_some());
-        let is_over = has_plan && alone >= ALONE_MAX;
-        let failure = |who: &Candidate| self.failures.get(&who.node);
-        let is_rested = |it: &Failure| match is_over {
-            true => it.loss == Loss::Deferred,
-            false => it.until <= now,
+    /// Sends the files and the passes whose time has come.
+    fn run(&mut self, out: &mut Vec<Effect>) {
+        if self.now >= self.fetch_at {
+            self.peers.values_mut().for_each(|it| it.send_file(out));
+        }
+        if !self.is_helped() && self.is_covered() {
+            self.start(out);
+        }
+        if self.is_helped() && self.is_settled() {
+            self.news_since = None;
+            for spare in self.nodes(|peer| peer.stage.is_none()) {
+                self.close(spare, out);
+            }
+        }
+        for (node, frames) in self.pipeline.take_calls() {
+            if let Some(peer) = self.peers.get_mut(&node) {
+                peer.ask(self.now, frames, out);
+            }
+        }
+        while let Some(reply) = self.pipeline.take_reply() {
+            (self.alone_since, self.model.has_served) = (None, true);
+            out.push(Effect::Reply(reply));
+        }
+    }
+
+    /// Starts the pipeline if all helpers have loaded their stages.
+    fn start(&mut self, out: &mut Vec<Effect>) {
+        let all = self.helpers();
+        let digests = all.iter().map(|(peer, _)| peer.digest());
+        let Some(digests) = digests.collect::<Option<Vec<_>>>() else {
+            return;
         };
-        let candidates = self.candidates.iter().filter(|who| {
-            let has_turn = who.is_named || has_plan || alone >= NAMED_FIRST;
-            has_turn && failure(who).is_none_or(is_rested)
-        });
-        let next = candidates.min_by_key(|who| (failure(who).map(|it| it.at), !who.is_named));
-        if let Some(who) = next.cloned() {
-            let ask = Ask {
-                model: self.model.id,
-                name: Label::truncated(&self.model.name),
-                sample: (!has_plan).then_some(self.model.sample),
-            };
-            out.extend([Effect::Open(who.node), Effect::Send(ToHelper::Ask(ask))]);
-            self.helper = Some(Helper {
-                who,
-                phase: Phase::Asking,
-                heard: now,
-                told: now,
-                asked: now,
-            });
-        } else if is_over {
+        let digest = match digests[..] {
+            // Released owners compare theirs with it.
+            [only] => only,
+            _ => Digest::of(
+                "mesh-node stages v1",
+                &Vec::from_iter(digests.iter().map(|it| &it.0[..])),
+            ),
+        };
+        let helpers = all.iter().map(|(it, span)| (it.who.name.clone(), *span));
+        let helpers = helpers.collect();
+        out.push(Effect::Helped { helpers, digest });
+        let order = all.iter().map(|(peer, _)| peer.who.node).collect();
+        self.pipeline.start(order);
+        let is_awaited = self.pipeline.is_awaited();
+        sometimes!(is_awaited, "splitter: a helper takes an answer over");
+        // With a pass, they are of use once they have replied.
+        self.alone_since = self.alone_since.filter(|_| is_awaited);
+        self.model.has_served |= self.alone_since.is_none();
+    }
+
+    /// Says why layers lack a helper, once nobody is left who could change that.
+    fn report(&mut self, out: &mut Vec<Effect>) {
+        if self.news_since.is_some() || self.peers.values().any(Peer::is_pending) {
+            return;
+        }
+        let has_reason = !self.failures.is_empty() || self.shortage.is_some();
+        if self.is_out_of_time() {
             sometimes!(true, "splitter: no helper is left");
             out.push(Effect::Alone(self.why_alone()));
-        } else if !has_plan && (alone >= SILENCE_MAX || !self.failures.is_empty()) {
+        } else if self.model.plan.is_none() && (self.alone() >= SILENCE_MAX || has_reason) {
             let why = self.why_alone();
             if self.waits.as_ref() != Some(&why) {
                 self.waits = Some(why.clone());
@@ -467,52 +474,35 @@ impl Search {
     fn why_alone(&self) -> String {
         let candidate = |node: &NodeId| self.candidates.iter().find(|it| it.node == *node);
         let is_shown = |(node, failure): &(&NodeId, &Failure)| match candidate(node) {
+            _ if failure.loss.is_harmless() => false,
             Some(who) => who.is_named || failure.loss != Loss::NotLent,
             None => failure.loss != Loss::NotLent && self.now.since(failure.at) < RETRY_LATER,
         };
         let shown = self.failures.iter().filter(is_shown);
-        let mut reasons = Vec::from_iter(shown.map(|(_, it)| format!("{}: {}", it.name, it.loss)));
+        let shown = shown.map(|(node, it)| (*node, format!("{}: {}", it.name, it.loss)));
+        let shortage = self.shortage.clone();
+        let shortage = shortage.filter(|(node, _)| self.peers.contains_key(node));
+        let mut reasons = Vec::from_iter(BTreeMap::from_iter(shown.chain(shortage)).into_values());
         if reasons.is_empty() {
             let absent = || format!("{} is not connected", self.model.with.join(" or "));
             reasons.push(self.unresolved.clone().unwrap_or_else(absent));
         }
         format!("it needs a helper: {}", reasons.join("; "))
     }
-}
 
-/// Adds a part of a reply to its rows. Returns the last part, once the rows are complete and fit to
-/// be computed with.
-fn gather(rows: &mut Vec<u8>, part: Reply, call: &Call, width: u32) -> Result<Option<Reply>, Loss> {
-    let tokens = if call.is_replay { 0 } else { call.tokens.len() };
-    let expected = tokens.saturating_mul(width as usize).saturating_mul(4);
-    match part {
-        Reply::Rows(bytes) if rows.len() + bytes.len() <= expected => {
-            rows.extend_from_slice(&bytes);
-            Ok(None)
+    fn why_late(&self) -> String {
+        let mut helpers = self.helpers().into_iter();
+        match helpers.find(|(peer, _)| peer.digest().is_none()) {
+            Some((peer, _)) => format!(
+                "it needs a helper: {} is still getting its part",
+                peer.who.name
+            ),
+            None if self.is_covered() => "its helpers take too long".to_owned(),
+            None => self.why_alone(),
         }
-        Reply::Done if rows.len() == expected => {
-            let (numbers, _) = rows.as_chunks();
-            if !numbers.iter().all(|it| f32::from_le_bytes(*it).is_finite()) {
-                return Err(Loss::NotFinite);
-            }
-            Ok(Some(part))
-        }
-        Reply::Behind(_) | Reply::Full if rows.is_empty() => Ok(Some(part)),
-        Reply::Rows(_) | Reply::Done | Reply::Behind(_) | Reply::Full => Err(Loss::WrongRows),
     }
 }
 
-/// A helper that sends nothing for this long is lost: longer than a wireless network stalls, and
-/// shorter than people wait for the next word.
-const SILENCE_MAX: Micros = Micros::from_secs(4);
-/// A sign of life that is this late means that this computer has stood still. The helper's frames
-/// may be waiting behind the tick.
-const STALLED: Micros = Micros::from_secs(2);
-/// How long a living helper may take for an answer: it reads a file of 100 GB for its digest, or an
-/// old processor reads a batch.
-const ANSWER_MAX: Micros = Micros::from_secs(900);
-/// How long it may take to get and load its stage: 40 GB at 10 Mbit/s. It goes on where it was cut.
-const LOAD_MAX: Micros = Micros::from_secs(9 * 3_600);
 /// How long answers wait for a lost helper to come back, once all others have been asked.
 const ALONE_MAX: Micros = Micros::from_secs(10);
 /// How long they wait for a helper that gets ready: it reads 20 GB from a disk or a cable. After
@@ -520,5 +510,6 @@ const ALONE_MAX: Micros = Micros::from_secs(10);
 const PAUSE_MAX: Micros = Micros::from_secs(300);
 /// How long the named computers have to connect before others are asked.
 const NAMED_FIRST: Micros = Micros::from_secs(10);
-/// The first packets of a connection are slower than later ones.
-const ECHOES: usize = 6;
+/// How long after a lost helper's last frame another one begins to fetch its stage. A helper whose
+/// engine has crashed is back by then.
+const FETCH_AFTER: Micros = peer::SUSPECT_AFTER;

@@ -1,17 +1,18 @@
 //! One split model: it measures this computer, and turns the decisions of its search into messages.
 
-use crate::candidates::{Candidate, Lookup};
+use crate::candidates::Lookup;
 use crate::connection::Connection;
 use crate::search::{Effect, Input, Loss, Search};
 use crate::step::Step;
 use bytes::Bytes;
 use messages::ports::stage_link::Event;
 use messages::ports::{engine, split_store};
-use messages::splitter::{Model, Run, Update};
-use messages::wire::stage::{Call, FromHelper, Offer, ToHelper};
-use messages::{Message, Micros, Mono, Token};
+use messages::splitter::{Model, Pass, Run, Update};
+use messages::wire::stage::{FromHelper, Offer};
+use messages::{Message, Micros, ModelId, Mono, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use split::size;
+use std::collections::BTreeMap;
 
 /// How often the free memory is measured until there is a plan. With GPUs that starts a process.
 const MEASURE_EVERY: Micros = Micros::from_secs(10);
@@ -22,7 +23,7 @@ const MEASURE_WAIT: Micros = Micros::from_secs(600);
 pub(crate) struct Split {
     pub(crate) run: Run,
     phase: Phase,
-    connection: Option<Connection>,
+    connections: BTreeMap<NodeId, Connection>,
     /// The measurement in progress.
     measurement: Option<Token>,
     /// When the next one begins; `None` once there is a plan.
@@ -47,7 +48,7 @@ impl Split {
                 Some(_) => Phase::Measuring(model),
                 None => Phase::Searching(Search::new(now, *model, Offer::default()).into()),
             },
-            connection: None,
+            connections: BTreeMap::new(),
             measurement: None,
             measure_at,
         }
@@ -75,55 +76,86 @@ impl Split {
     }
 
     pub(crate) fn has_link(&self, link: Token) -> bool {
-        self.connection.as_ref().is_some_and(|it| it.link == link)
+        self.connections.values().any(|it| it.link == link)
+    }
+
+    fn peers(&self, such: impl Fn(&Connection) -> bool) -> Vec<NodeId> {
+        let connections = self.connections.iter().filter(|(_, it)| such(it));
+        connections.map(|(peer, _)| *peer).collect()
+    }
+
+    /// Has these connections act, and loses the helpers of those that fail.
+    fn on_each(
+        &mut self,
+        such: impl Fn(&Connection) -> bool,
+        step: &mut Step<'_>,
+        act: impl Fn(&mut Connection, &mut Step<'_>) -> Result<(), Loss>,
+    ) {
+        for peer in self.peers(such) {
+            if let Some(Err(loss)) = self.connections.get_mut(&peer).map(|it| act(it, step)) {
+                self.feed(Input::Lost(peer, loss), step);
+            }
+        }
     }
 
     pub(crate) fn measures(&self, token: Token) -> bool {
         self.measurement == Some(token)
     }
 
-    /// Ends the connection, which frees the helper's memory.
+    /// Ends the connections, which frees the helpers' memory.
     pub(crate) fn release(&mut self, step: &mut Step<'_>) {
-        if let Some(connection) = self.connection.take() {
+        for connection in std::mem::take(&mut self.connections).into_values() {
             step.close(connection.link);
         }
     }
 
-    pub(crate) fn on_call(&mut self, call: Call, step: &mut Step<'_>) {
-        self.feed(Input::Call(call), step);
+    pub(crate) fn on_pass(&mut self, pass: Pass, step: &mut Step<'_>) {
+        self.feed(Input::Pass(pass), step);
     }
 
     pub(crate) fn on_lookup(&mut self, lookup: Lookup, why: Option<String>, step: &mut Step<'_>) {
-        let peer = self.connection.as_ref().map(|it| it.peer);
-        let is_helper = |it: &&Candidate| Some(it.node) == peer;
-        let may_fetch = lookup
-            .candidates
-            .iter()
-            .find(is_helper)
-            .is_none_or(|it| it.may_fetch);
+        let mut fetching = self.peers(Connection::is_sending_file);
+        fetching
+            .retain(|peer| (lookup.candidates.iter()).any(|it| it.node == *peer && !it.may_fetch));
         self.feed(Input::Unresolved(why), step);
         self.feed(Input::Candidates(lookup.candidates), step);
         self.feed(Input::Allowed(lookup.allowed), step);
-        let is_sending = |it: &Connection| Some(it.peer) == peer && it.is_sending_file();
-        if !may_fetch && self.connection.as_ref().is_some_and(is_sending) {
-            self.feed(Input::Lost(Loss::NotShared), step);
+        for peer in fetching {
+            self.feed(Input::Lost(peer, Loss::NotShared), step);
         }
     }
 
-    pub(crate) fn on_link(&mut self, event: Event<FromHelper>, step: &mut Step<'_>) {
-        match (event, &mut self.connection) {
-            (_, None) => {}
-            (Event::Frame(frame), Some(_)) => self.feed(Input::Frame(frame), step),
-            (Event::Sent, Some(connection)) => connection.on_sent(step),
-            (Event::Closed(why), Some(_)) => self.feed(Input::Lost(Loss::Closed(why)), step),
+    pub(crate) fn on_link(&mut self, link: Token, event: Event<FromHelper>, step: &mut Step<'_>) {
+        let Some((&peer, connection)) = self.connections.iter_mut().find(|it| it.1.link == link)
+        else {
+            return;
+        };
+        match event {
+            Event::Frame(frame) => self.feed(Input::Frame(peer, frame), step),
+            Event::Sent => connection.on_sent(step),
+            Event::Closed(why) => self.feed(Input::Lost(peer, Loss::Closed(why)), step),
         }
     }
 
-    pub(crate) fn on_read(&mut self, chunk: Result<Bytes, String>, step: &mut Step<'_>) {
-        let read = self.connection.as_mut().map(|it| it.on_read(chunk, step));
-        if let Some(Err(loss)) = read {
-            self.feed(Input::Lost(loss), step);
-        }
+    /// The transport has lost all connections.
+    pub(crate) fn on_links_lost(&mut self, why: &str, step: &mut Step<'_>) {
+        self.on_each(|_| true, step, |_, _| Err(Loss::Closed(why.to_owned())));
+    }
+
+    pub(crate) fn on_length(&mut self, link: Token, of: &Result<u64, String>, step: &mut Step<'_>) {
+        let act = |it: &mut Connection, step: &mut Step<'_>| it.on_length(of.clone(), step);
+        self.on_each(|it| it.link == link, step, act);
+    }
+
+    pub(crate) fn on_read(&mut self, link: Token, of: &Result<Bytes, String>, step: &mut Step<'_>) {
+        let act = |it: &mut Connection, step: &mut Step<'_>| it.on_read(of.clone(), step);
+        self.on_each(|it| it.link == link, step, act);
+    }
+
+    /// Loses the helpers for which the store owes an answer by this time.
+    fn fail_reads(&mut self, by: Mono, why: &str, step: &mut Step<'_>) {
+        let is_owed = |it: &Connection| it.read_by().is_some_and(|at| at <= by);
+        self.on_each(is_owed, step, |_, _| Err(Loss::Unreadable(why.to_owned())));
     }
 
     pub(crate) fn on_measured(&mut self, measured: Result<Offer, String>, step: &mut Step<'_>) {
@@ -150,18 +182,16 @@ impl Split {
         if self.measurement.take().is_some() {
             self.measure_at = self.measure_at.map(|_| step.now + Micros::from_secs(1));
         }
-        self.on_read(
-            Err("the driver for its files has restarted".to_owned()),
-            step,
-        );
+        let why = "the driver for its files has restarted";
+        self.fail_reads(Mono(u64::MAX), why, step);
     }
 
     pub(crate) fn due(&self) -> Option<Mono> {
         let Phase::Searching(search) = &self.phase else {
             return self.measure_at;
         };
-        let read_by = self.connection.as_ref().and_then(Connection::read_by);
-        [search.due(), read_by, self.measure_at]
+        let read_by = self.connections.values().filter_map(Connection::read_by);
+        [search.due(), read_by.min(), self.measure_at]
             .into_iter()
             .flatten()
             .min()
@@ -180,9 +210,7 @@ impl Split {
             });
             (self.measurement, self.measure_at) = (Some(token), Some(now + MEASURE_WAIT));
         }
-        if is_due(self.connection.as_ref().and_then(Connection::read_by)) {
-            self.on_read(Err("the disk does not answer".to_owned()), step);
-        }
+        self.fail_reads(now, "the disk does not answer", step);
         if matches!(&self.phase, Phase::Searching(search) if is_due(search.due())) {
             self.feed(Input::Tick, step);
         }
@@ -194,30 +222,43 @@ impl Split {
         };
         let model = search.model().id;
         for effect in search.handle(step.now, input) {
-            match (effect, &mut self.connection) {
-                (Effect::Open(peer), place) => *place = Some(Connection::open(peer, model, step)),
-                (Effect::Send(frame), Some(it)) => it.send(frame, step),
-                (Effect::Load(stage), Some(it)) => it.send(ToHelper::Load(stage), step),
-                (Effect::SendFile(from), Some(it)) => it.send_file(from, step),
-                (Effect::Send(_) | Effect::Load(_) | Effect::SendFile(_), None) => {}
-                (Effect::Close(why), _) => {
-                    self.release(step);
-                    self.tell(Update::Lost(why), step);
-                }
-                (Effect::Planned(planned), _) => {
-                    self.measure_at = None;
-                    self.tell(Update::Planned(planned.into()), step);
-                }
-                (Effect::Helped { name, digest }, _) => {
-                    self.tell(Update::Helped { name, digest }, step);
-                }
-                (Effect::Reply(reply), _) => self.tell(Update::Reply(reply), step),
-                (Effect::Waits(why), _) => self.tell(Update::Waits(why), step),
-                (Effect::Alone(why), _) => {
-                    self.release(step);
-                    self.phase = Phase::Over;
-                    self.tell(Update::Alone(why), step);
-                }
+            self.carry_out(effect, model, step);
+        }
+    }
+
+    fn carry_out(&mut self, effect: Effect, model: ModelId, step: &mut Step<'_>) {
+        let links = &mut self.connections;
+        match effect {
+            Effect::Open(peer) => {
+                links.insert(peer, Connection::open(peer, model, step));
+            }
+            Effect::Send(peer, frames) => {
+                links.entry(peer).and_modify(|it| it.send(frames, step));
+            }
+            Effect::Load(peer, stage) => {
+                links.entry(peer).and_modify(|it| it.load(stage, step));
+            }
+            Effect::SendFile(peer, from) => {
+                links.entry(peer).and_modify(|it| it.send_file(from, step));
+            }
+            Effect::Close(peer) => links
+                .remove(&peer)
+                .iter()
+                .for_each(|it| step.close(it.link)),
+            Effect::Lost(why) => self.tell(Update::Lost(why), step),
+            Effect::Planned(planned) => {
+                self.measure_at = None;
+                self.tell(Update::Planned(planned.into()), step);
+            }
+            Effect::Helped { helpers, digest } => {
+                self.tell(Update::Helped { helpers, digest }, step)
+            }
+            Effect::Reply(reply) => self.tell(Update::Reply(reply), step),
+            Effect::Waits(why) => self.tell(Update::Waits(why), step),
+            Effect::Alone(why) => {
+                self.release(step);
+                self.phase = Phase::Over;
+                self.tell(Update::Alone(why), step);
             }
         }
     }

@@ -6,7 +6,7 @@ use crate::fixtures::{CLUB, FAMILY, member, model, network, offer};
 use kernel::{Bench, Effect, Harness};
 use messages::ports::split_store::{CHUNK_BYTES, Command as Store, Event as Stored, Oversized};
 use messages::ports::stage_link::Command;
-use messages::wire::stage::{Stage, ToHelper};
+use messages::wire::stage::{Span, Stage, ToHelper};
 use messages::{Micros, NodeId, Wall};
 
 const BEN: NodeId = NodeId([3; 32]);
@@ -82,17 +82,14 @@ impl Rig {
     fn resume(&mut self, with: &str) {
         let mut model = model(with);
         let stage = Stage {
-            layers: 20,
+            span: Span::between(0, 20),
             context: 2_048,
             slots: 1,
-            exact: false,
-            bytes: 0,
+            ..Stage::default()
         };
         model.plan = Some(messages::splitter::Plan {
             stage,
-            owner: 0,
-            helper: 0,
-            token: Micros::ZERO,
+            ..Default::default()
         });
         self.tell(Input::Begin(RUN, model.into()));
     }
@@ -102,11 +99,16 @@ impl Rig {
         let mut rig = Self::new(&[FAMILY]);
         rig.resume(&BEN.to_string());
         rig.meet(FAMILY, &[member(3, "ben", "pc")]);
-        for frame in [FromHelper::Offer(offer(32)), FromHelper::Fetch(0)] {
-            rig.link(Event::Sent);
-            rig.link(Event::Frame(frame));
-        }
+        rig.fetch();
         rig
+    }
+
+    fn fetch(&mut self) {
+        self.link(Event::Sent);
+        self.link(Event::Frame(FromHelper::Offer(offer(32))));
+        self.store(Stored::Length(self.connection().unwrap().0, Ok(20 << 20)));
+        self.link(Event::Sent);
+        self.link(Event::Frame(FromHelper::Fetch(0)));
     }
 
     fn is_closed(&self) -> bool {
@@ -179,9 +181,7 @@ fn a_pause_ends_the_transfer_of_a_stage_to_a_helper_that_is_not_named() {
     let mut family = [member(3, "ben", "pc"), member(4, "dora", "mac")];
     family[0].is_here = false;
     rig.meet(FAMILY, &family);
-    for frame in [FromHelper::Offer(offer(32)), FromHelper::Fetch(0)] {
-        rig.link(Event::Frame(frame));
-    }
+    rig.fetch();
     assert!(!rig.is_closed());
     rig.tell(Input::Held(true));
     assert!(rig.is_closed());

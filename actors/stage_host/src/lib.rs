@@ -27,7 +27,8 @@
 //! # Invariants
 //! No stage loads beyond the user's limit, and memory counts until its process has ended. A pause,
 //! a lower limit or a closed network ends the loans in the step that learns of it. A loan holds
-//! sixteen frames at most. Without a loan or a stored stage it follows no network.
+//! sixteen frames and the rows of one call at most. Without a loan or a stored stage it follows no
+//! network.
 //!
 //! # Failure
 //! None of its own. Without its runner or the transport all loans end. Until the lender and the
@@ -105,8 +106,9 @@ impl StageHost {
                 link,
                 peer,
                 networks,
+                is_v2,
             } => {
-                let mut loan = Loan::new(now, link, peer, networks);
+                let mut loan = Loan::new(now, link, peer, networks, is_v2);
                 if self.loans.len() < LOANS_MAX {
                     self.loans.insert(link, loan);
                 } else {

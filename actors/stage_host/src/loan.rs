@@ -5,9 +5,10 @@ use bytes::Bytes;
 use kernel::{Outbox, sometimes};
 use messages::ports::stage_link::{Command, End, Link, UNSENT_MAX};
 use messages::ports::stage_runner::{self, Operation, Outcome};
-use messages::splitter::{Computed, Costs};
+use messages::splitter::{Computed, Costs, Pass};
 use messages::wire::stage::{
-    Ask, CONTEXT_MAX, FromHelper, Offer, PIECE_BYTES, Reply, SLOTS_MAX, Sample, Stage, ToHelper,
+    Ask, CONTEXT_MAX, FromHelper, Holdings, Offer, PIECE_BYTES, Picture, Reply, SLOTS_MAX,
+    SNAPSHOTS_MAX, Sample, Span, Stage, TOKENS_MAX, ToHelper,
 };
 use messages::{Label, Message, Micros, ModelId, Mono, NetworkId, NodeId, Token};
 use serde::{Deserialize, Serialize};
@@ -20,8 +21,8 @@ const OWNER_SILENCE: Micros = Micros::from_secs(15);
 const FREE_WAIT: Micros = Micros::from_secs(8);
 /// The embeddings of the largest vocabulary, at 16 bits a number.
 const TABLE_MAX: u64 = 4 << 30;
-/// The tensors of a stage outside its layers: a norm, and two tables of 32 rows.
-const HEAD_MAX: u64 = 8 << 20;
+/// The tensors of a stage outside its layers: a norm, and two tables of 256 rows at most.
+const HEAD_MAX: u64 = 33 << 20;
 static ZEROS: [u8; PIECE_BYTES] = [0; PIECE_BYTES];
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,6 +34,10 @@ pub(crate) struct Loan {
     ask: Option<Ask>,
     pub(crate) phase: Phase,
     offer: Offer,
+    /// `None` if the owner has version 1 of the protocol.
+    holdings: Option<Holdings>,
+    /// What has arrived of the next call's input.
+    input: Input,
     /// They count until the runner reports that they are free.
     pub(crate) bytes: u64,
     heard: Mono,
@@ -41,6 +46,14 @@ pub(crate) struct Loan {
     unsent: usize,
     /// Pieces that the runner has not written yet. Their frames are not confirmed until then.
     unwritten: usize,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Input {
+    rows: Vec<u8>,
+    picture: Option<Box<Picture>>,
+    /// Bytes of the rows of the largest call.
+    most: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +89,13 @@ pub(crate) struct Budget {
 }
 
 impl Loan {
-    pub(crate) fn new(now: Mono, link: Token, owner: NodeId, networks: Vec<NetworkId>) -> Self {
+    pub(crate) fn new(
+        now: Mono,
+        link: Token,
+        owner: NodeId,
+        networks: Vec<NetworkId>,
+        is_v2: bool,
+    ) -> Self {
         Self {
             link,
             owner,
@@ -84,6 +103,8 @@ impl Loan {
             ask: None,
             phase: Phase::Connected,
             offer: Offer::default(),
+            holdings: is_v2.then(Holdings::default),
+            input: Input::default(),
             bytes: 0,
             heard: now,
             told: now,
@@ -125,7 +146,9 @@ impl Loan {
 
     pub(crate) fn make_offer(&mut self, now: Mono, speed: u64, out: &mut Outbox) {
         (self.offer.speed, self.phase) = (speed, Phase::Offered);
-        self.send(now, vec![FromHelper::Offer(self.offer)], out);
+        let holds = self.holdings.map(FromHelper::Holds).into_iter();
+        let frames = holds.chain([FromHelper::Offer(self.offer)]);
+        self.send(now, frames.collect(), out);
     }
 
     pub(crate) const fn on_sent(&mut self) {
@@ -149,17 +172,8 @@ impl Loan {
                 let bytes = Bytes::from_static(&ZEROS[..PIECE_BYTES.min(bytes as usize)]);
                 self.send(now, vec![FromHelper::Echo(bytes)], out);
             }
-            (ToHelper::Load(stage), Phase::Offered) => {
-                // The embeddings take no memory, and never more than the layers.
-                let most = self.offer.room.saturating_mul(2).saturating_add(TABLE_MAX);
-                let is_sized = (1..=SLOTS_MAX).contains(&(stage.slots as usize))
-                    && (1..=CONTEXT_MAX).contains(&stage.context)
-                    && (1..=most).contains(&stage.bytes);
-                if !is_sized {
-                    return Err(Refusal::TooLarge);
-                }
-                self.work(Phase::Finding(stage), Operation::Find(stage), out);
-            }
+            (ToHelper::LoadV1(stage), Phase::Offered) => self.find(stage.into(), out)?,
+            (ToHelper::Load(stage), Phase::Offered) => self.find(stage, out)?,
             (ToHelper::Piece(piece), Phase::Fetching(stage, received))
                 if (1..=stage.bytes - received).contains(&(piece.len() as u64)) =>
             {
@@ -171,11 +185,36 @@ impl Loan {
             // Each reply may have tens of megabytes, which no limit counts.
             (ToHelper::Call(_), _) if self.unsent > 1 => return Err(Refusal::NotReading),
             (ToHelper::Call(call), Phase::Ready) => {
-                self.work(Phase::Computing, Operation::Call(call), out);
+                let pass = Pass {
+                    call,
+                    picture: self.input.picture.take(),
+                    rows: std::mem::take(&mut self.input.rows).into(),
+                };
+                self.work(Phase::Computing, Operation::Call(pass), out);
             }
+            (ToHelper::Rows(rows), Phase::Ready)
+                if self.input.rows.len() + rows.len() <= self.input.most =>
+            {
+                self.input.rows.extend_from_slice(&rows);
+            }
+            (ToHelper::Picture(picture), Phase::Ready) => self.input.picture = Some(picture),
             _ => return Err(Refusal::OutOfTurn),
         }
         self.confirm(out);
+        Ok(())
+    }
+
+    fn find(&mut self, stage: Stage, out: &mut Outbox) -> Result<(), Refusal> {
+        // The embeddings take no memory, and never more than the layers.
+        let most = self.offer.room.saturating_mul(2).saturating_add(TABLE_MAX);
+        let is_sized = (1..=SLOTS_MAX).contains(&(stage.slots as usize))
+            && (1..=CONTEXT_MAX).contains(&stage.context)
+            && stage.snapshots <= SNAPSHOTS_MAX
+            && (1..=most).contains(&stage.bytes);
+        if !is_sized {
+            return Err(Refusal::TooLarge);
+        }
+        self.work(Phase::Finding(stage), Operation::Find(stage), out);
         Ok(())
     }
 
@@ -188,7 +227,8 @@ impl Loan {
     ) -> Result<(), Refusal> {
         match (outcome, self.phase) {
             (Outcome::Failed(why), _) => return Err(Refusal::Failed(why)),
-            (Outcome::Inspected(free), Phase::Inspecting) => {
+            (Outcome::Inspected(free, holdings), Phase::Inspecting) => {
+                self.holdings = self.holdings.and(Some(holdings));
                 self.on_inspected(now, free, budget, out);
             }
             (Outcome::Measured(speed), Phase::Measuring(_)) => self.make_offer(now, speed, out),
@@ -253,8 +293,10 @@ impl Loan {
         budget: Budget,
         out: &mut Outbox,
     ) -> Result<(), Refusal> {
-        let needed = Planner(costs).helper(stage, self.offer.is_gpu);
-        let is_stage = costs.layers.len() == stage.layers as usize
+        // Its file numbers the layers from 0.
+        let span = Span::between(0, stage.span.layers);
+        let needed = Planner(costs).helper(Stage { span, ..stage }, self.offer.is_gpu);
+        let is_stage = costs.layers.len() == span.layers as usize
             && costs.head.saturating_add(costs.table) <= HEAD_MAX;
         if !is_stage || needed > self.offer.room {
             return Err(Refusal::TooLarge);
@@ -267,6 +309,7 @@ impl Loan {
             return Err(Refusal::LentToAnother);
         }
         self.bytes = bytes;
+        self.input.most = TOKENS_MAX * 4 * costs.width as usize;
         self.work(Phase::Loading, Operation::Load { state_cache, bytes }, out);
         Ok(())
     }

@@ -5,7 +5,7 @@ use kernel::{Bench, Effect, Harness};
 use messages::ports::stage_link::{Command, Event as OnLink};
 use messages::ports::stage_runner::{Command as Runner, Operation};
 use messages::splitter::{Costs, Layer};
-use messages::wire::stage::{Ask, Call, FromHelper, Offer, Stage};
+use messages::wire::stage::{Ask, Call, FromHelper, Holdings, Offer, Span, Stage};
 use messages::{
     Basis, Digest, Label, List, MemberFact, MembersFact, Micros, ModelId, Name, NodeId, Rank,
     Sharing, Standing, Wall,
@@ -14,8 +14,11 @@ use messages::{
 const GIB: u64 = 1 << 30;
 const FAMILY: NetworkId = NetworkId([1; 32]);
 const ANNA: NodeId = NodeId([1; 32]);
+/// The connection of an owner that has version 1.
+const RELEASED: u64 = 99;
 const STAGE: Stage = Stage {
-    layers: 4,
+    span: Span::between(8, 12),
+    snapshots: 0,
     context: 2_048,
     slots: 1,
     exact: false,
@@ -88,6 +91,7 @@ fn costs(layers: usize) -> Costs {
     };
     Costs {
         layers: vec![layer; layers],
+        width: 1,
         ..Costs::default()
     }
 }
@@ -119,6 +123,7 @@ impl Rig {
             link: Token(link),
             peer: ANNA,
             networks: vec![FAMILY],
+            is_v2: link != RELEASED,
         });
         let ask = Ask {
             model: ModelId([model; 32]),
@@ -134,10 +139,13 @@ impl Rig {
         let room = 64 * GIB;
         self.outcome(
             link,
-            Outcome::Inspected(Offer {
-                room,
-                ..Offer::default()
-            }),
+            Outcome::Inspected(
+                Offer {
+                    room,
+                    ..Offer::default()
+                },
+                Holdings::default(),
+            ),
         );
     }
 
@@ -386,4 +394,43 @@ fn stages_outlast_a_pause_and_go_when_the_user_lends_no_memory() {
     assert!(!rig.tell(terms(true, 6)).contains(&remove));
     assert!(!rig.tell(Input::Terms(Terms::NOTHING)).contains(&remove));
     assert!(rig.tell(terms(false, 0)).contains(&remove));
+}
+
+#[test]
+fn a_released_owner_gets_no_frame_of_version_2() {
+    let mut rig = Rig::new(&[]);
+    rig.offer(RELEASED, 1);
+    rig.offer(1, 2);
+    let holds = |link| {
+        rig.sent.iter().any(|message| {
+            let Message::Transport(transport::Command::Stage(command)) = message else {
+                return false;
+            };
+            matches!(command, Command::ToOwner(to, frames)
+                if to.0 == link && matches!(frames[0], FromHelper::Holds(_)))
+        })
+    };
+    assert!(holds(1) && !holds(RELEASED));
+    assert!(matches!(rig.last(RELEASED), Some(FromHelper::Offer(_))));
+}
+
+#[test]
+fn the_rows_before_a_call_go_with_it_and_are_bounded() {
+    let mut rig = Rig::new(&[]);
+    rig.offer(1, 1);
+    rig.load(1, costs(4));
+    let rows = |length| ToHelper::Rows(vec![7; length].into());
+    rig.frame(1, rows(2_000));
+    rig.frame(1, rows(48));
+    rig.tell(Input::Link(Token(1), OnLink::Sent));
+    let told = rig.frame(1, ToHelper::Call(Call::default()));
+    assert!(
+        matches!(&told[0], Message::StageRunner(Runner::Work(_, Operation::Call(pass)))
+        if pass.rows == vec![7; 2_048])
+    );
+    let mut rig = Rig::new(&[]);
+    rig.offer(1, 1);
+    rig.load(1, costs(4));
+    rig.frame(1, rows(2_049));
+    rig.assert_refused(1, &Refusal::OutOfTurn);
 }

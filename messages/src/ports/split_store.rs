@@ -2,7 +2,7 @@
 //! that helpers fetch.
 
 use crate::splitter::Costs;
-use crate::wire::stage::{Offer, Sample};
+use crate::wire::stage::{Offer, Sample, Span};
 use crate::{ModelId, NetworkId, NodeId, Token};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,15 @@ pub enum Command {
         /// What the speed is measured with.
         sample: Option<Sample>,
     },
+    /// Find the length of a stage's file.
+    Length {
+        /// Names the answer.
+        token: Token,
+        /// The model.
+        model: ModelId,
+        /// The layers of the stage.
+        span: Span,
+    },
     /// Read up to [`CHUNK_BYTES`] of a stage's file.
     Read {
         /// Names the answer.
@@ -34,7 +43,7 @@ pub enum Command {
         /// The model.
         model: ModelId,
         /// The layers of the stage.
-        layers: u32,
+        span: Span,
         /// The first byte.
         offset: u64,
     },
@@ -56,6 +65,8 @@ pub enum Event {
     Saved(Token, bool),
     /// The answer to `Measure`. The speed is 0 if even the sample does not fit.
     Measured(Token, Result<Offer, String>),
+    /// The answer to `Length`.
+    Length(Token, Result<u64, String>),
     /// The answer to `Read`.
     Read(Token, Result<Bytes, String>),
     /// The models that are not split, and that this computer had no room for at its start.

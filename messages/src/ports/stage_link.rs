@@ -1,4 +1,4 @@
-//! The transport's connections between the owner of a split model and its helper.
+//! The transport's connections between the owner of a split model and its helpers.
 //!
 //! Both directions have flow control. The transport delivers [`WINDOW`] frames of a connection, and
 //! one more for each `Read`. It confirms each batch of frames that it has written with `Sent`.

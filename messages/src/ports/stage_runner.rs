@@ -1,7 +1,7 @@
 //! The stage host's driver: the folder `stages`, and one engine process for each loan.
 
-use crate::splitter::{Computed, Costs};
-use crate::wire::stage::{Ask, Call, Offer, Sample, Stage};
+use crate::splitter::{Computed, Costs, Pass};
+use crate::wire::stage::{Ask, Holdings, Offer, Sample, Stage};
 use crate::{Digest, NodeId, Token};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -43,14 +43,14 @@ pub enum Operation {
         bytes: u64,
     },
     /// Compute.
-    Call(Call),
+    Call(Pass),
 }
 
 /// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The free memory, and the stage that was fetched before. The speed is not measured.
-    Inspected(Offer),
+    /// The free memory, and what need not be fetched. The speed is not measured.
+    Inspected(Offer, Holdings),
     /// Bytes of weights a second.
     Measured(u64),
     /// Whether the stage is on this computer.

@@ -1,16 +1,21 @@
-//! What the owner of a split model and its helper tell each other, on a connection of their own. It
+//! What the owner of a split model and a helper tell each other, on a connection of their own. It
 //! has one stream, and each frame is a length of four bytes and a postcard value.
 //!
-//! The helper computes the model's first layers: it gets token ids, and returns one row of numbers
-//! for each, the hidden state.
+//! A helper computes a range of the model's layers, its stage. It returns one row of numbers for
+//! each token, the hidden state. The first stage gets token ids; later ones also get the rows of
+//! the stage before them.
+//!
+//! Version 1 has only first stages and no pictures. Version 2 adds variants, and changes none.
 
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::{Digest, Label, List, ModelId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The ALPN of connections for stages.
-pub const STAGE_ALPN: &[u8] = b"mesh-node/stage/1";
+/// The ALPN of version 1.
+pub const STAGE_ALPN_V1: &[u8] = b"mesh-node/stage/1";
+/// The ALPN of version 2. An owner offers both, and a helper takes the newer one that it knows.
+pub const STAGE_ALPN: &[u8] = b"mesh-node/stage/2";
 /// Bytes of rows or of a file in one frame. Each frame is a sign of life, and a path of 200 kbit/s
 /// carries one before the other end is given up.
 pub const PIECE_BYTES: usize = 64 << 10;
@@ -22,6 +27,8 @@ pub const TOKENS_MAX: usize = 512;
 pub const SLOTS_MAX: usize = 256;
 /// Tokens of one sequence: the limit of a request.
 pub const CONTEXT_MAX: u32 = 131_072;
+/// Snapshots of a recurrent layer. Each is a copy of its states, and more guesses are rarely right.
+pub const SNAPSHOTS_MAX: u32 = 8;
 /// Changes before one call: each sequence may end, be saved, and begin again.
 pub const CHANGES_MAX: usize = 8 * SLOTS_MAX;
 
@@ -45,12 +52,18 @@ pub enum ToHelper {
     Alive,
     /// Asks for so many bytes, to measure the path.
     Echo(u32),
-    /// Has the helper load its stage.
-    Load(Stage),
+    /// Has a helper of version 1 load its stage.
+    LoadV1(StageV1),
     /// The next bytes of the stage's file.
     Piece(Bytes),
     /// Has the helper compute. The next call follows the whole reply.
     Call(Call),
+    /// Version 2: has the helper load its stage.
+    Load(Stage),
+    /// Version 2: the next bytes of the rows that go into the next call.
+    Rows(Bytes),
+    /// Version 2: the next call has no tokens, and reads its rows as this part of a picture.
+    Picture(Box<Picture>),
 }
 
 /// A frame from the helper.
@@ -72,6 +85,8 @@ pub enum FromHelper {
     Reply(Reply),
     /// The last frame, in answer to Ask: it has so many bytes of memory, and its user lends none.
     NotLent(u64),
+    /// Version 2: it comes before Offer, and tells the owner that the helper has that version.
+    Holds(Holdings),
 }
 
 /// The model for which an owner looks for a helper.
@@ -105,23 +120,126 @@ pub struct Offer {
     pub is_gpu: bool,
     /// Bytes of weights that it computes in a second, for one token; 0 without a sample.
     pub speed: u64,
-    /// The number of layers of a stage whose file it has fetched before.
+    /// The number of layers of a first stage whose file it has fetched before.
     pub fetched: Option<u32>,
 }
 
-/// The first layers of a model, and the room for their caches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stage {
-    /// The number of layers.
+/// What a helper need not fetch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holdings {
+    /// Whether it seems to have the model's own files.
+    pub has_model: bool,
+    /// The stage whose file it has fetched last.
+    pub fetched: Option<Span>,
+}
+
+/// A range of layers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Span {
+    /// The index of the first one.
+    pub first: u32,
+    /// Their number.
     pub layers: u32,
+}
+
+impl Span {
+    /// The layers from one index up to another, which is not among them.
+    #[must_use]
+    pub const fn between(first: u32, end: u32) -> Self {
+        let layers = end.saturating_sub(first);
+        Self { first, layers }
+    }
+
+    /// The index behind its last layer.
+    #[must_use]
+    pub const fn end(self) -> u32 {
+        self.first.saturating_add(self.layers)
+    }
+
+    /// Whether it has all layers of another one.
+    #[must_use]
+    pub const fn contains(self, other: Self) -> bool {
+        self.first <= other.first && other.end() <= self.end()
+    }
+}
+
+/// As users count: `1 to 12`.
+impl std::fmt::Display for Span {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} to {}", self.first.saturating_add(1), self.end())
+    }
+}
+
+/// Some layers of a model, and the room for their caches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stage {
+    /// The layers.
+    pub span: Span,
     /// Tokens of one sequence.
     pub context: u32,
     /// The number of sequences.
     pub slots: u32,
     /// Whether each sequence has cells of its own. Otherwise all share those of one.
     pub exact: bool,
+    /// Earlier states that a recurrent layer keeps, so that wrong guesses can be taken back.
+    pub snapshots: u32,
     /// Bytes of its file.
     pub bytes: u64,
+}
+
+/// A [`Stage`] that begins with the first layer, and has no snapshots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageV1 {
+    layers: u32,
+    context: u32,
+    slots: u32,
+    exact: bool,
+    bytes: u64,
+}
+
+impl From<StageV1> for Stage {
+    fn from(old: StageV1) -> Self {
+        Self {
+            span: Span::between(0, old.layers),
+            context: old.context,
+            slots: old.slots,
+            exact: old.exact,
+            snapshots: 0,
+            bytes: old.bytes,
+        }
+    }
+}
+
+impl Stage {
+    /// The frame that loads it: that of version 1, if that can say it.
+    #[must_use]
+    pub const fn frame(self) -> ToHelper {
+        if self.span.first > 0 || self.snapshots > 0 {
+            return ToHelper::Load(self);
+        }
+        ToHelper::LoadV1(StageV1 {
+            layers: self.span.layers,
+            context: self.context,
+            slots: self.slots,
+            exact: self.exact,
+            bytes: self.bytes,
+        })
+    }
+}
+
+/// A batch of a picture's rows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Picture {
+    /// Its sequence.
+    pub slot: u16,
+    /// The length that the sequence has before it.
+    pub position: u32,
+    /// The length that it has afterwards. In some models several rows share a position.
+    pub end: u32,
+    /// Whether a row sees only those before it.
+    pub is_causal: bool,
+    /// The position of each row. Models with M-RoPE use all four numbers, and others the first.
+    pub places: List<[u32; 4], TOKENS_MAX>,
 }
 
 /// One computation of the helper.
@@ -220,5 +338,20 @@ mod tests {
         });
         let rows = FromHelper::Reply(Reply::Rows(vec![0; PIECE_BYTES].into()));
         assert!(encode(&call).len().max(encode(&rows).len()) <= FRAME_BYTES_MAX);
+    }
+
+    #[test]
+    fn a_first_stage_is_loaded_with_the_bytes_of_version_1() {
+        let stage = Stage {
+            span: Span::between(0, 7),
+            context: 99,
+            slots: 4,
+            exact: true,
+            snapshots: 0,
+            bytes: 100,
+        };
+        assert_eq!(encode(&stage.frame()), [3, 7, 99, 4, 1, 100]);
+        assert!(matches!(stage.frame(), ToHelper::LoadV1(old) if Stage::from(old) == stage));
+        assert_eq!(encode(&FromHelper::NotLent(5)), [7, 5]);
     }
 }

@@ -1,14 +1,16 @@
-//! What the two computers of a split model both know. Pure.
+//! What the computers of a split model know. Pure.
 //!
-//! The **owner** serves the model: it computes the last layers and draws the tokens. A **helper**
-//! computes the first layers, its **stage**. The owner knows all that a helper has read, so a
-//! helper holds nothing that cannot be computed again.
+//! The **owner** serves the model: it computes the last layers and draws the tokens. Each
+//! **helper** computes a range of the layers before them, its **stage**. The owner knows all that
+//! the helpers have read, so a helper holds nothing that cannot be computed again.
 //!
 //! | part        | where it runs      | what it decides                                     |
 //! |-------------|--------------------|-----------------------------------------------------|
-//! | [`Planner`] | both nodes         | the cut, the memory of each side, the speed         |
-//! | [`Mirror`]  | the owner's engine | what a helper must read again before it can go on   |
+//! | [`Planner`] | all nodes          | the helpers, their layers, their memory, the speed  |
+//! | [`Mirror`]  | the owner's engine | what the helpers read ahead, and what they reread   |
 
+mod cuts;
+mod memory;
 mod mirror;
 mod plan;
 #[cfg(test)]
@@ -16,8 +18,9 @@ mod tests;
 
 use messages::Micros;
 
-pub use mirror::{Mirror, Saved, Unread};
-pub use plan::{CONTEXT_LEAST, GUESSES_MAX, Planner, Shortage, size, state_cache};
+pub use memory::{GUESSES_MAX, size, state_cache};
+pub use mirror::{Chain, Mirror, PIECE_TOKENS, Saved, Unread};
+pub use plan::{CANDIDATES_MAX, CONTEXT_LEAST, Helper, Planner, Share, Shortage};
 
 /// Each end of a connection sends a frame at least this often.
 pub const ALIVE_EVERY: Micros = Micros::from_millis(500);

@@ -1,138 +1,254 @@
-//! Where a model is cut: the memory that each side takes, and the speed to expect.
+//! Which computers share a model, and with what context.
 
+use crate::cuts::{self, ABOUT, Division, Seat};
+use crate::memory::{Sizes, sum};
 use messages::Micros;
-use messages::splitter::{Costs, Layer, Plan, Requirements};
-use messages::wire::stage::{Offer, Stage, TOKENS_MAX};
-use std::ops::Range;
+use messages::splitter::{Costs, HELPERS_MAX, Plan, Requirements};
+use messages::wire::stage::{Holdings, Offer, Span, Stage};
 
 /// The arithmetic of a model with these costs.
 #[derive(Clone, Copy, Debug)]
 pub struct Planner<'a>(pub &'a Costs);
 
-/// Why two computers cannot hold a model.
+/// A computer that offers memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Helper {
+    /// What it has.
+    pub offer: Offer,
+    /// The time that a row takes from it, with the way there.
+    pub trip: Micros,
+    /// What it need not fetch; `None` if it has version 1 of the protocol.
+    pub holdings: Option<Holdings>,
+}
+
+/// The part of one helper.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Share {
+    /// Its index among the helpers that were given.
+    pub helper: usize,
+    /// What it loads. The length of the file is not filled in.
+    pub stage: Stage,
+    /// Bytes of memory that this takes when the context is full.
+    pub bytes: u64,
+}
+
+/// Why the computers cannot hold a model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
     /// The owner has no room even for the fewest layers, which take so many bytes.
     Owner(u64),
-    /// The helper needs at least so many bytes, for what the owner has no room for.
-    Helper(u64),
+    /// The helpers need at least so many bytes, for what the owner has no room for.
+    Helpers(u64),
+}
+
+impl Helper {
+    fn fetched(&self) -> Option<Span> {
+        let first = self.offer.fetched.map(|layers| Span::between(0, layers));
+        self.holdings.map_or(first, |holdings| holdings.fetched)
+    }
+
+    fn has_model(&self) -> bool {
+        self.holdings.is_some_and(|holdings| holdings.has_model)
+    }
+
+    /// Whether it has the file of a stage with these layers.
+    #[must_use]
+    pub fn holds(&self, span: Span) -> bool {
+        self.has_model() || self.fetched() == Some(span)
+    }
 }
 
 impl Planner<'_> {
     /// Bytes that a helper takes for a stage when its context is full.
     #[must_use]
     pub fn helper(&self, stage: Stage, is_gpu: bool) -> u64 {
-        let own = if is_gpu { GPU_DRIVER } else { PROCESS };
-        sum([self.range(0..stage.layers, stage), own])
+        let sizes = Sizes::new(self.0, stage);
+        sum([sizes.layers(stage.span), sizes.helper(is_gpu)])
     }
 
-    /// Bytes that the owner takes beside that stage.
-    #[must_use]
-    pub fn owner(&self, stage: Stage, is_gpu: bool) -> u64 {
-        let rows = u64::from(stage.slots) + u64::from(GUESSES_MAX);
-        let logits = product([self.0.vocabulary, rows, NUMBER]);
-        let own = if is_gpu {
-            sum([GPU_DRIVER, logits])
-        } else {
-            let vocabulary = product([self.0.vocabulary, TOKEN]);
-            sum([PROCESS, self.0.table, vocabulary, logits])
-        };
-        let layers = self.range(stage.layers..self.count(), stage);
-        sum([layers, self.0.head, own])
-    }
-
-    /// The plan with the longest context that fits. Of its cuts it takes one whose file the helper
-    /// has, or else the one that leaves both the most room, among those that are about as fast as
-    /// any. `trip` is the time that a row takes from the helper, with the way there.
+    /// The plan with the fewest helpers. It takes the fastest of them that hold a useful context,
+    /// and then the longest context that they hold. Earlier helpers win a tie.
     ///
     /// # Errors
-    /// Which of the two lacks memory.
+    /// Who lacks memory.
     pub fn plan(
         &self,
         wanted: Requirements,
         owner: Offer,
-        helper: Offer,
-        trip: Micros,
-    ) -> Result<Plan, Shortage> {
-        let plan_of = |stage: Stage| {
-            let active = |layers: &[Layer]| sum(layers.iter().map(|layer| layer.active));
-            let (first, last) = self.0.layers.split_at(stage.layers as usize);
-            let first = time(active(first), helper.speed);
-            let last = time(sum([active(last), self.0.head]), owner.speed);
-            Plan {
-                stage,
-                owner: self.owner(stage, owner.is_gpu),
-                helper: self.helper(stage, helper.is_gpu),
-                token: Micros(sum([first, last, trip.0])),
-            }
+        helpers: &[Helper],
+    ) -> Result<(Plan, Vec<Share>), Shortage> {
+        let all = Vec::from_iter(settings(wanted).map(|stage| Sizes::new(self.0, stage)));
+        let task = |sizes| Task {
+            sizes,
+            range: Span::between(0, self.count()),
+            owner: Some(owner),
+            helpers,
+            may_fetch: true,
         };
-        let mut shortage = Shortage::Owner(u64::MAX);
-        for context in contexts(wanted) {
-            let mut plans: Vec<Plan> = self.stages(wanted, context).map(plan_of).collect();
-            let least = plans.iter().map(|plan| plan.owner).min();
-            plans.retain(|plan| plan.owner <= owner.room);
-            shortage = match plans.iter().map(|plan| plan.helper).min() {
-                Some(bytes) => Shortage::Helper(bytes),
-                None => Shortage::Owner(least.unwrap_or(u64::MAX)),
-            };
-            plans.retain(|plan| plan.helper <= helper.room);
-            let fastest = plans.iter().map(|plan| plan.token.0).min().unwrap_or(0);
-            let best = plans.into_iter().min_by_key(|plan| {
-                let fullest = share(plan.owner, owner.room).max(share(plan.helper, helper.room));
-                let is_slow = plan.token.0 - fastest > fastest / ABOUT;
-                (helper.fetched != Some(plan.stage.layers), is_slow, fullest)
-            });
-            if let Some(best) = best {
-                return Ok(best);
-            }
-        }
-        Err(shortage)
+        let is_floor = |it: &&Sizes<'_>| {
+            it.stage.snapshots == 0 && (wanted.keeps_context || it.stage.context <= CONTEXT_USEFUL)
+        };
+        let team = (1..=HELPERS_MAX).find_map(|count| {
+            let mut floors = all.iter().filter(is_floor);
+            floors.find_map(|sizes| task(sizes).best_team(count))
+        });
+        let planned = team.and_then(|team| {
+            let mut tasks = all.iter().map(task);
+            tasks.find_map(|task| Some((task.sizes, task.divide(&team)?)))
+        });
+        let Some((sizes, (shares, token))) = planned else {
+            return Err(self.shortage(all.last(), owner, helpers));
+        };
+        let cut = shares.last().map_or(0, |last| last.stage.span.end());
+        let own = sizes.layers(Span::between(cut, self.count()));
+        let plan = Plan {
+            stage: Stage {
+                span: Span::between(0, cut),
+                ..sizes.stage
+            },
+            owner: sum([own, sizes.owner(owner.is_gpu)]),
+            helpers: u32::try_from(shares.len()).unwrap_or(u32::MAX),
+            sees: false,
+            token,
+        };
+        Ok((plan, shares))
+    }
+
+    /// Divides the layers of a stage among the fewest helpers that hold them, `most` at most.
+    #[must_use]
+    pub fn cover(
+        &self,
+        stage: Stage,
+        helpers: &[Helper],
+        most: usize,
+        may_fetch: bool,
+    ) -> Option<Vec<Share>> {
+        let task = Task {
+            sizes: &Sizes::new(self.0, stage),
+            range: stage.span,
+            owner: None,
+            helpers,
+            may_fetch,
+        };
+        let team = (1..=most).find_map(|count| task.best_team(count))?;
+        task.divide(&team).map(|(shares, _)| shares)
     }
 
     fn count(&self) -> u32 {
         u32::try_from(self.0.layers.len()).unwrap_or(u32::MAX)
     }
 
-    /// Each stage that leaves the owner a layer.
-    fn stages(&self, wanted: Requirements, context: u32) -> impl Iterator<Item = Stage> {
-        let period = self.0.period.max(1);
-        let cuts = (period..self.count()).step_by(period as usize);
-        cuts.map(move |layers| Stage {
-            layers,
-            context,
-            slots: wanted.slots,
-            exact: wanted.exact,
-            bytes: 0,
-        })
-    }
-
-    /// Bytes of some layers: their weights, their caches, and the room in which they compute.
-    fn range(&self, layers: Range<u32>, stage: Stage) -> u64 {
-        let (slots, batch) = (u64::from(stage.slots), TOKENS_MAX as u64);
-        let (sharing, caches) = if stage.exact { (1, slots) } else { (slots, 1) };
-        let cells = u64::from(stage.context).next_multiple_of(CELLS);
-        let layers = self
-            .0
-            .layers
-            .iter()
-            .take(layers.end as usize)
-            .skip(layers.start as usize);
-        let one = |layer: &Layer| {
-            let seen = layer.window.map(|it| u64::from(it) * sharing + batch);
-            let seen = seen.map_or(cells, |seen| seen.next_multiple_of(CELLS).min(cells));
-            sum([layer.bytes, product([seen, caches, self.0.cell])])
+    fn shortage(&self, least: Option<&Sizes<'_>>, owner: Offer, helpers: &[Helper]) -> Shortage {
+        let (period, mut own) = (self.0.period.max(1), u64::MAX);
+        let Some(sizes) = least else {
+            return Shortage::Owner(own);
         };
-        let rows = product([ROWS, u64::from(self.0.width)]);
-        let numbers = sum([product([WIDEST, self.0.widest]), rows, cells]);
-        sum([
-            sum(layers.map(one)),
-            product([numbers, batch.min(cells), NUMBER]),
-        ])
+        for cut in (period..self.count()).step_by(period as usize) {
+            let layers = sizes.layers(Span::between(cut, self.count()));
+            own = sum([layers, sizes.owner(owner.is_gpu)]);
+            if own <= owner.room {
+                let overheads = helpers.iter().map(|it| sizes.helper(it.offer.is_gpu));
+                let layers = sizes.layers(Span::between(0, cut));
+                return Shortage::Helpers(sum(overheads.chain([layers])));
+            }
+        }
+        Shortage::Owner(own)
     }
 }
 
-/// The contexts to try, the longest first.
-fn contexts(wanted: Requirements) -> impl Iterator<Item = u32> {
+/// Layers that are to be divided. A team is a list of indexes of helpers.
+struct Task<'a> {
+    sizes: &'a Sizes<'a>,
+    range: Span,
+    /// The owner, if it takes the last of them.
+    owner: Option<Offer>,
+    helpers: &'a [Helper],
+    may_fetch: bool,
+}
+
+impl Task<'_> {
+    /// The fastest team of this size. One that must fetch has to be clearly faster.
+    fn best_team(&self, size: usize) -> Option<Vec<usize>> {
+        let count = self.helpers.len().min(CANDIDATES_MAX);
+        let sets = (0..1_u32 << count).filter(|set| set.count_ones() as usize == size);
+        let teams = sets.map(|set| Vec::from_iter((0..count).filter(|at| (set >> at) & 1 == 1)));
+        let timed = teams.filter_map(|team| {
+            let (seats, Division { spans, time }) = self.arrange(&team)?;
+            let shares = seats.iter().zip(spans);
+            let shares = shares.filter_map(|(seat, span)| Some((seat.helper?, span)));
+            let fetching = shares.filter(|(at, span)| !self.helpers[*at].holds(*span));
+            let penalties = fetching.map(|_| (time / ABOUT).max(1));
+            Some((sum(penalties.chain([time])), team))
+        });
+        timed.min().map(|(_, team)| team)
+    }
+
+    /// The shares of a team in their order, and the time of a token.
+    fn divide(&self, team: &[usize]) -> Option<(Vec<Share>, Micros)> {
+        let (seats, fastest) = self.arrange(team)?;
+        let division = cuts::balanced(self.sizes, self.range, &seats, fastest);
+        let share = |(seat, span): (&Seat, Span)| {
+            Some(Share {
+                helper: seat.helper?,
+                stage: Stage {
+                    span,
+                    ..self.sizes.stage
+                },
+                bytes: sum([self.sizes.layers(span), seat.overhead]),
+            })
+        };
+        let shares = seats.iter().zip(division.spans).filter_map(share);
+        Some((shares.collect(), Micros(division.time)))
+    }
+
+    /// Puts a team in order. Helpers keep the stages that they have fetched, if that is possible.
+    fn arrange(&self, team: &[usize]) -> Option<(Vec<Seat>, Division)> {
+        let mut seats = Vec::from_iter(team.iter().map(|at| self.seat(*at)));
+        seats.sort_by_key(|seat| (!seat.is_v1, seat.pinned));
+        let (pinned, free): (Vec<Seat>, Vec<Seat>) =
+            seats.iter().partition(|seat| seat.pinned.is_some());
+        let fetches = |seat: &Seat| seat.helper.is_some_and(|at| !self.helpers[at].has_model());
+        if !self.may_fetch && free.iter().any(fetches) {
+            return None;
+        }
+        let gaps = (0..=pinned.len()).rev().filter(|_| !pinned.is_empty());
+        let keeping = gaps.map(|at| [&pinned[..at], &free, &pinned[at..]].concat());
+        seats.iter_mut().for_each(|seat| seat.pinned = None);
+        let anew = (self.may_fetch || pinned.is_empty()).then_some(seats);
+        keeping.chain(anew).find_map(|mut seats| {
+            seats.extend(self.owner.map(|offer| self.owners_seat(offer)));
+            let division = cuts::fastest(self.sizes, self.range, &seats)?;
+            Some((seats, division))
+        })
+    }
+
+    fn seat(&self, at: usize) -> Seat {
+        let helper = &self.helpers[at];
+        let is_of_use = |span: &Span| self.range.contains(*span) && !helper.has_model();
+        Seat {
+            helper: Some(at),
+            offer: helper.offer,
+            overhead: self.sizes.helper(helper.offer.is_gpu),
+            delay: helper.trip.0,
+            is_v1: helper.holdings.is_none(),
+            pinned: helper.fetched().filter(is_of_use),
+        }
+    }
+
+    fn owners_seat(&self, offer: Offer) -> Seat {
+        Seat {
+            helper: None,
+            offer,
+            overhead: self.sizes.owner(offer.is_gpu),
+            delay: cuts::time(self.sizes.costs.head, offer.speed),
+            is_v1: false,
+            pinned: None,
+        }
+    }
+}
+
+/// The caches to try, the largest first. Snapshots never cost a part of the context.
+fn settings(wanted: Requirements) -> impl Iterator<Item = Stage> {
     let longest = if wanted.keeps_context {
         wanted.context
     } else {
@@ -142,74 +258,26 @@ fn contexts(wanted: Requirements) -> impl Iterator<Item = u32> {
         let may_shrink = !wanted.keeps_context && *context > CONTEXT_LEAST;
         may_shrink.then(|| (context / 2).max(CONTEXT_LEAST))
     };
-    std::iter::successors(Some(longest), shorter)
+    std::iter::successors(Some(longest), shorter).flat_map(move |context| {
+        let snapshots = Some(wanted.snapshots).filter(|it| *it > 0);
+        snapshots
+            .into_iter()
+            .chain([0])
+            .map(move |snapshots| Stage {
+                context,
+                slots: wanted.slots,
+                exact: wanted.exact,
+                snapshots,
+                ..Stage::default()
+            })
+    })
 }
 
-/// Bytes that a computer has for the states of ended requests, beside a stage that takes so many.
-#[must_use]
-pub fn state_cache(computer: Offer, taken: u64) -> u64 {
-    if computer.is_gpu {
-        return STATE_CACHE_MAX;
-    }
-    let half_of_rest = computer.room.saturating_sub(taken) / 2;
-    half_of_rest.min(taken).min(STATE_CACHE_MAX)
-}
-
-/// Bytes as users read them, rounded up by 1 % at most from 100 MiB: `1.53 GiB`, `17.4 GiB`.
-#[must_use]
-pub fn size(bytes: u64) -> String {
-    let hundredths = (u128::from(bytes) * 100).div_ceil(1 << 30);
-    if bytes < 1 << 30 {
-        format!("{} MiB", bytes.div_ceil(1 << 20))
-    } else if hundredths < 1_000 && !hundredths.is_multiple_of(10) {
-        format!("{}.{:02} GiB", hundredths / 100, hundredths % 100)
-    } else {
-        let tenths = hundredths.div_ceil(10);
-        format!("{}.{} GiB", tenths / 10, tenths % 10)
-    }
-}
-
-/// Microseconds for so many bytes of weights.
-fn time(bytes: u64, speed: u64) -> u64 {
-    let micros = u128::from(bytes) * 1_000_000 / u128::from(speed.max(1));
-    u64::try_from(micros).unwrap_or(u64::MAX)
-}
-
-/// In millionths.
-fn share(part: u64, all: u64) -> u128 {
-    u128::from(part) * 1_000_000 / u128::from(all.max(1))
-}
-
-/// The numbers of a header may be anything.
-fn sum(numbers: impl IntoIterator<Item = u64>) -> u64 {
-    numbers.into_iter().fold(0, u64::saturating_add)
-}
-
-fn product(numbers: impl IntoIterator<Item = u64>) -> u64 {
-    numbers.into_iter().fold(1, u64::saturating_mul)
-}
-
-/// Bytes of a number of a row.
-const NUMBER: u64 = 4;
-/// llama.cpp rounds the cells of a cache up to this.
-const CELLS: u64 = 256;
-/// Copies of the widest place that a computation holds at once: two factors and their product.
-const WIDEST: u64 = 3;
-/// Copies of the rows: within a layer, and on their way in and out.
-const ROWS: u64 = 8;
-/// The guessed tokens of a batch. Each has logits, as each request has.
-pub const GUESSES_MAX: u32 = 32;
-/// Bytes for each token of a vocabulary, in the tables of llama.cpp and of the engine.
-const TOKEN: u64 = 400;
-/// The program of an engine, its threads and its small tables.
-const PROCESS: u64 = 32 << 20;
-/// What the driver of a GPU takes for each process, by llama.cpp's own reserve for it.
-const GPU_DRIVER: u64 = 512 << 20;
-/// Plans are about as fast if they differ by this part: so much do two measurements.
-const ABOUT: u64 = 10;
-/// The context that nobody chose. A longer one would take memory that the helper's user may need.
+/// The helpers that a plan chooses from. It tries every team, and these make a thousand.
+pub const CANDIDATES_MAX: usize = 10;
+/// The context that nobody chose. A longer one would take memory that a helper's user may need.
 const CONTEXT_MOST: u32 = 32_768;
+/// Faster helpers are not worth a context that is shorter than this.
+const CONTEXT_USEFUL: u32 = 8_192;
 /// A shorter context is of no use for chats.
 pub const CONTEXT_LEAST: u32 = 2_048;
-/// Some conversations of a large model. With GPUs they are in main memory.
-const STATE_CACHE_MAX: u64 = 1 << 30;

@@ -1,9 +1,9 @@
 //! Which cut is chosen. The tests of the mirror are with the splitter, whose helpers they need.
 
-use crate::{Planner, Shortage, size};
+use crate::{Helper, Planner, Share, Shortage, size};
 use messages::Micros;
 use messages::splitter::{Costs, Layer, Requirements};
-use messages::wire::stage::Offer;
+use messages::wire::stage::{Holdings, Offer, Span, Stage};
 
 const GIB: u64 = 1 << 30;
 const WANTED: Requirements = Requirements {
@@ -11,6 +11,7 @@ const WANTED: Requirements = Requirements {
     keeps_context: false,
     slots: 4,
     exact: false,
+    snapshots: 0,
 };
 
 /// Forty layers of a gibibyte, with rows of two numbers.
@@ -18,13 +19,13 @@ fn costs() -> Costs {
     let layer = Layer {
         bytes: GIB,
         active: GIB,
-        window: None,
+        cell: 8_192,
+        ..Layer::default()
     };
     Costs {
         layers: vec![layer; 40],
         period: 1,
         width: 2,
-        cell: 8_192,
         ..Costs::default()
     }
 }
@@ -46,9 +47,36 @@ fn cut(
     owner: Offer,
     helper: Offer,
 ) -> Result<(u32, u32), Shortage> {
-    let plan = Planner(costs).plan(wanted, owner, helper, Micros::ZERO)?;
-    assert!(plan.owner <= owner.room && plan.helper <= helper.room);
-    Ok((plan.stage.layers, plan.stage.context))
+    let released = Helper {
+        offer: helper,
+        ..Helper::default()
+    };
+    let (plan, shares) = Planner(costs).plan(wanted, owner, &[released])?;
+    assert!(plan.owner <= owner.room && shares[0].bytes <= helper.room);
+    Ok((plan.stage.span.layers, plan.stage.context))
+}
+
+fn helper(gibibytes: u64) -> Helper {
+    Helper {
+        offer: offer(gibibytes),
+        trip: Micros(500),
+        holdings: Some(Holdings::default()),
+    }
+}
+
+/// Each helper with its first layer and its end.
+fn spans(shares: &[Share]) -> Vec<(usize, u32, u32)> {
+    let of = |it: &Share| (it.helper, it.stage.span.first, it.stage.span.end());
+    shares.iter().map(of).collect()
+}
+
+fn team(owner: u64, helpers: &[Helper]) -> Vec<(usize, u32, u32)> {
+    spans(
+        &Planner(&costs())
+            .plan(WANTED, offer(owner), helpers)
+            .unwrap()
+            .1,
+    )
 }
 
 #[test]
@@ -71,7 +99,7 @@ fn the_longest_context_that_fits_is_taken_unless_the_user_has_chosen_one() {
 #[test]
 fn a_refusal_says_who_lacks_memory_and_what_would_be_enough() {
     let between = |owner, helper| cut(&costs(), WANTED, offer(owner), helper);
-    let Err(Shortage::Helper(bytes)) = between(24, offer(8)) else {
+    let Err(Shortage::Helpers(bytes)) = between(24, offer(8)) else {
         panic!("the helper is too small");
     };
     assert_eq!(size(bytes), "17.4 GiB");
@@ -92,8 +120,12 @@ fn the_faster_computer_gets_more_and_a_file_is_not_fetched_twice() {
     let fetched = Some(17);
     let has = Offer { fetched, ..fast };
     assert_eq!(cut(&costs(), WANTED, offer(40), has), Ok((17, 32_768)));
-    let plan = Planner(&costs()).plan(WANTED, offer(32), offer(32), Micros(30_000));
-    assert_eq!(plan.unwrap().token, Micros(430_000));
+    let far = Helper {
+        trip: Micros(30_000),
+        ..helper(32)
+    };
+    let plan = Planner(&costs()).plan(WANTED, offer(32), &[far]);
+    assert_eq!(plan.unwrap().0.token, Micros(430_000));
 }
 
 #[test]
@@ -115,10 +147,107 @@ fn the_numbers_of_a_header_may_be_anything() {
     let costs = Costs {
         widest: u64::MAX,
         vocabulary: u64::MAX,
-        cell: u64::MAX,
+        layers: vec![
+            Layer {
+                cell: u64::MAX,
+                state: u64::MAX,
+                ..Layer::default()
+            };
+            40
+        ],
         width: u32::MAX,
         ..costs()
     };
     let refused = cut(&costs, WANTED, offer(99), offer(99));
     assert_eq!(refused, Err(Shortage::Owner(u64::MAX)));
+}
+
+#[test]
+fn the_fewest_computers_are_taken_and_of_those_the_fastest() {
+    let mut helpers = [16, 16, 16, 16].map(helper);
+    assert_eq!(team(16, &helpers).len(), 2);
+    helpers[2].offer.speed *= 2;
+    helpers[0].trip = Micros(200_000);
+    let chosen = Vec::from_iter(team(16, &helpers).iter().map(|it| it.0));
+    assert_eq!(chosen, [1, 2]);
+    helpers[0].offer.room = 40 * GIB;
+    assert_eq!(team(16, &helpers).len(), 1, "however far away it is");
+    let seven = team(6, &[helper(6); 9]);
+    assert_eq!(
+        seven,
+        Vec::from_iter((0..7).map(|at| (at as usize, at * 5, at * 5 + 5)))
+    );
+    let too_many = Planner(&costs()).plan(WANTED, offer(5), &[helper(5); 10]);
+    assert!(matches!(too_many, Err(Shortage::Helpers(_))));
+}
+
+#[test]
+fn a_released_helper_gets_only_the_first_stage() {
+    let released = Helper {
+        holdings: None,
+        ..helper(16)
+    };
+    let shares = team(16, &[helper(16), released]);
+    assert_eq!((shares[0].0, shares[0].1, shares[1].0), (1, 0, 0));
+    assert!(
+        Planner(&costs())
+            .plan(WANTED, offer(16), &[released; 2])
+            .is_err()
+    );
+}
+
+#[test]
+fn helpers_keep_the_stages_that_they_have_and_a_new_one_fills_the_gap() {
+    let holding = |first, end| Helper {
+        holdings: Some(Holdings {
+            has_model: false,
+            fetched: Some(Span::between(first, end)),
+        }),
+        ..helper(12)
+    };
+    let stage = Stage {
+        span: Span::between(0, 30),
+        context: 2_048,
+        slots: 1,
+        ..Stage::default()
+    };
+    let cover = |helpers: &[Helper], may_fetch| {
+        Planner(&costs())
+            .cover(stage, helpers, 7, may_fetch)
+            .map(|it| spans(&it))
+    };
+    let (first, last) = (holding(0, 11), holding(19, 30));
+    let expected = Some(vec![(2, 0, 11), (1, 11, 19), (0, 19, 30)]);
+    assert_eq!(cover(&[last, helper(12), first], true), expected);
+    assert_eq!(cover(&[last, helper(12), first], false), None);
+    assert_eq!(
+        cover(&[last, holding(11, 19), first, helper(40)], false),
+        expected
+    );
+}
+
+#[test]
+fn snapshots_are_kept_where_they_cost_no_context_and_excluded_sizes_are_avoided() {
+    let mut costs = costs();
+    costs.layers.iter_mut().for_each(|it| it.state = GIB / 32);
+    let wanted = Requirements {
+        snapshots: 3,
+        ..WANTED
+    };
+    let plan = |costs: &Costs, room| {
+        let (plan, _) = Planner(costs)
+            .plan(wanted, offer(room), &[helper(room)])
+            .unwrap();
+        (
+            plan.stage.span.layers,
+            plan.stage.context,
+            plan.stage.snapshots,
+        )
+    };
+    assert_eq!(
+        [plan(&costs, 36), plan(&costs, 32)],
+        [(20, 32_768, 3), (20, 32_768, 0)]
+    );
+    costs.excluded_sizes = vec![20, 21];
+    assert!([18, 22].contains(&plan(&costs, 40).0));
 }

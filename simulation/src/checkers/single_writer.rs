@@ -210,7 +210,7 @@ fn steward_hears(who: Address, input: &messages::steward::Input) -> bool {
 fn splitter_hears(who: Address, input: &messages::splitter::Input) -> bool {
     use messages::splitter::Input;
     who == match input {
-        Input::Begin(run, _) | Input::Call(run, _) | Input::End(run) => Address::Engine(run.device),
+        Input::Begin(run, _) | Input::Pass(run, _) | Input::End(run) => Address::Engine(run.device),
         Input::Link(..) => Address::Transport,
         Input::Store(_) => Address::SplitStore,
         Input::Network(_) => Address::Observer,

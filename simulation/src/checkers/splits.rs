@@ -18,6 +18,8 @@ use std::collections::BTreeMap;
 pub(super) struct Splits {
     /// The call that each engine waits for, with its run.
     calls: BTreeMap<NodeIndex, (Token, Call)>,
+    /// The layers that its helpers compute.
+    layers: BTreeMap<NodeIndex, u32>,
     helpers: BTreeMap<NodeIndex, Helper>,
 }
 
@@ -39,13 +41,23 @@ impl Checker for Splits {
             helper.limit = helper.limit.max(terms.memory.unwrap_or(0));
         }
         for (_, message) in seen.told() {
-            if let Message::Splitter(Input::Call(run, call)) = message {
-                self.calls.insert(at.node, (run.token, call.clone()));
+            if let Message::Splitter(Input::Pass(run, pass)) = message {
+                self.calls.insert(at.node, (run.token, pass.call.clone()));
+            } else if let Message::Engine(_, engine::Command::Split(_, Update::Planned(it))) =
+                message
+            {
+                self.layers.insert(at.node, it.plan.stage.span.end());
             } else if let Message::Engine(_, engine::Command::Split(run, Update::Reply(reply))) =
                 message
                 && let Some((_, call)) = self.calls.get(&at.node).filter(|it| it.0 == *run)
                 && reply.end == Reply::Done
-                && reply.rows != rows_of(call)
+                && !call.is_replay
+                && Some(&reply.rows)
+                    != self
+                        .layers
+                        .get(&at.node)
+                        .map(|it| rows_of(call, *it))
+                        .as_ref()
             {
                 found.report(
                     at.node,

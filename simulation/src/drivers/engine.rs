@@ -144,9 +144,9 @@ impl Engine {
         }
     }
 
-    /// Its model is split with one of these helpers.
-    pub(crate) fn split_with(&mut self, with: Vec<String>) {
-        self.split = Some(split::Split::new(super::stages::model(with)));
+    /// Its model is split.
+    pub(crate) fn split(&mut self, model: messages::splitter::Model) {
+        self.split = Some(split::Split::new(model));
     }
 
     pub(crate) fn command(&mut self, now: Time, command: Command, out: &mut DriverOut) {

@@ -186,6 +186,7 @@ impl StageLinks {
                 link,
                 peer,
                 networks,
+                is_v2: true,
             };
             out.tell(Address::Transport, Message::StageHost(accepted));
         }

@@ -1,8 +1,8 @@
 //! The drivers of the splitter and of the stage host.
 //!
-//! The split model has eight layers of a gibibyte, and each computer has six gibibytes free. A
-//! stage's file has a hundred bytes a layer, and each byte says where it belongs. A token's row is
-//! its position.
+//! Each layer of a split model has a gibibyte, and each computer has six gibibytes free. A stage's
+//! file has a hundred bytes a layer, and each byte says where it belongs. A token's row says its
+//! position, and how many layers it has passed.
 
 use super::DriverOut;
 use super::store::{Disk, DiskFault};
@@ -11,13 +11,12 @@ use bytes::Bytes;
 use kernel::scripted;
 use messages::ports::split_store::{self, Resolutions};
 use messages::ports::stage_runner::{Command, Event, Operation, Outcome};
-use messages::splitter::{Computed, Costs, Layer, Model, Requirements};
-use messages::wire::stage::{Call, Change, Offer, Reply, Sample, Stage};
+use messages::splitter::{Computed, Costs, Layer, Model, Pass, Requirements};
+use messages::wire::stage::{Call, Change, Holdings, Offer, Reply, Sample, Span, Stage};
 use messages::{Address, Digest, List, Message, NodeId, Token, splitter, stage_host};
 use std::collections::{BTreeMap, BTreeSet};
 
 const GIB: u64 = 1 << 30;
-const LAYERS: u32 = 8;
 const LAYER_FILE_BYTES: u64 = 100;
 const CHUNK_BYTES: u64 = 20;
 const COMPUTER: Offer = Offer {
@@ -35,12 +34,12 @@ const CALL_US: Time = 1_000;
 const FREE_US: Time = 300_000;
 
 /// The split model, with the helpers that its user has named.
-pub(crate) fn model(with: Vec<String>) -> Model {
+pub(crate) fn model(with: Vec<String>, layers: u32) -> Model {
     Model {
         id: scripted::advert().model,
         name: "scripted".to_owned(),
         with,
-        costs: costs(LAYERS),
+        costs: costs(layers),
         sample: Sample {
             kind: 0,
             width: 1,
@@ -51,10 +50,10 @@ pub(crate) fn model(with: Vec<String>) -> Model {
             keeps_context: true,
             slots: 1,
             exact: false,
+            snapshots: 0,
         },
-        stage_bytes: (1..u64::from(LAYERS))
-            .map(|it| it * LAYER_FILE_BYTES)
-            .collect(),
+        needs_v2: false,
+        has_projector: false,
         plan: None,
         has_served: false,
     }
@@ -64,7 +63,7 @@ fn costs(layers: u32) -> Costs {
     let layer = Layer {
         bytes: GIB,
         active: GIB,
-        window: None,
+        ..Layer::default()
     };
     Costs {
         layers: vec![layer; layers as usize],
@@ -74,12 +73,14 @@ fn costs(layers: u32) -> Costs {
     }
 }
 
-/// The rows that a call must bring.
-pub(crate) fn rows_of(call: &Call) -> Bytes {
-    let tokens = call.tokens.iter().filter(|_| !call.is_replay);
-    tokens
-        .flat_map(|it| (it.position as f32).to_le_bytes())
-        .collect()
+/// The rows of a call's tokens behind so many layers.
+pub(crate) fn rows_of(call: &Call, layers: u32) -> Bytes {
+    let rows = call.tokens.iter().map(|it| it.position * 1_000 + layers);
+    rows.flat_map(|row| (row as f32).to_le_bytes()).collect()
+}
+
+fn length_of(span: Span) -> u64 {
+    u64::from(span.layers) * LAYER_FILE_BYTES
 }
 
 const fn byte_at(offset: u64) -> u8 {
@@ -91,7 +92,9 @@ const fn byte_at(offset: u64) -> u8 {
 pub(crate) struct Files {
     names: Resolutions,
     /// The bytes of each stage, by its owner and its layers.
-    pub(crate) stages: BTreeMap<(NodeId, u32), Vec<u8>>,
+    pub(crate) stages: BTreeMap<(NodeId, Span), Vec<u8>>,
+    /// The one that was written last.
+    newest: Option<(NodeId, Span)>,
 }
 
 impl Files {
@@ -112,13 +115,14 @@ pub(crate) fn split_store(disk: &mut Disk, command: split_store::Command, out: &
             (0, Event::Saved(token, has_room))
         }
         Command::Measure { token, .. } => (MEASURE_US, Event::Measured(token, Ok(COMPUTER))),
+        Command::Length { token, span, .. } => (0, Event::Length(token, Ok(length_of(span)))),
         Command::Read {
             token,
-            layers,
+            span,
             offset,
             ..
         } => {
-            let end = (u64::from(layers) * LAYER_FILE_BYTES).min(offset + CHUNK_BYTES);
+            let end = length_of(span).min(offset + CHUNK_BYTES);
             (
                 READ_US,
                 Event::Read(token, Ok((offset..end).map(byte_at).collect())),
@@ -218,18 +222,23 @@ impl StageRunner {
             );
         }
         let (loan, files) = (self.loans.get_mut(&token)?, &mut disk.splits.stages);
-        let key = |loan: &Loan| loan.stage.map(|stage| (loan.owner, stage.layers));
+        let newest = &mut disk.splits.newest;
+        let key = |loan: &Loan| loan.stage.map(|stage| (loan.owner, stage.span));
         let failed = |why: &str| Outcome::Failed(why.to_owned());
         Some(match operation {
             Operation::Inspect(..) => {
-                let fetched = files.keys().find(|it| it.0 == loan.owner).map(|it| it.1);
+                let own = newest.filter(|it| it.0 == loan.owner && files.contains_key(it));
+                let (has_model, fetched) = (false, own.map(|it| it.1));
+                let holdings = Holdings { has_model, fetched };
                 (
                     0,
-                    Outcome::Inspected(Offer {
-                        speed: 0,
-                        fetched,
-                        ..COMPUTER
-                    }),
+                    Outcome::Inspected(
+                        Offer {
+                            speed: 0,
+                            ..COMPUTER
+                        },
+                        holdings,
+                    ),
                 )
             }
             Operation::Measure(..) => (MEASURE_US, Outcome::Measured(COMPUTER.speed)),
@@ -241,16 +250,16 @@ impl StageRunner {
             Operation::Open | Operation::Append(_) if disk.fault == DiskFault::Full => {
                 (0, failed("its disk is full"))
             }
-            Operation::Open => (
-                0,
-                Outcome::Opened(files.entry(key(loan)?).or_default().len() as u64),
-            ),
+            Operation::Open => {
+                let file = files.entry(*newest.insert(key(loan)?)).or_default();
+                (0, Outcome::Opened(file.len() as u64))
+            }
             Operation::Append(piece) => {
                 files.entry(key(loan)?).or_default().extend(piece);
                 (0, Outcome::Written)
             }
             Operation::Check => match files.get(&key(loan)?) {
-                Some(_) => (0, Outcome::Checked(costs(loan.stage?.layers))),
+                Some(_) => (0, Outcome::Checked(costs(loan.stage?.span.layers))),
                 None => (0, failed("its file is gone")),
             },
             Operation::Load { bytes, .. } => {
@@ -269,8 +278,10 @@ impl StageRunner {
 }
 
 impl Loan {
-    /// A damaged file gives rows that look fine.
-    fn compute(&mut self, call: &Call, is_sound: bool) -> Computed {
+    /// A damaged file or a wrong input gives rows that look fine.
+    fn compute(&mut self, pass: &Pass, is_sound: bool) -> Computed {
+        let (call, span) = (&pass.call, self.stage.unwrap_or_default().span);
+        let is_sound = is_sound && (span.first == 0 || pass.rows == rows_of(call, span.first));
         for change in &call.changes {
             if let Change::Keep { count, .. } = change {
                 self.length = self.length.min(*count);
@@ -285,8 +296,9 @@ impl Loan {
             return Computed { rows, end };
         }
         self.length = call.tokens.last().map_or(self.length, |it| it.position + 1);
-        let rows = rows_of(call)
+        let rows = rows_of(call, span.end())
             .into_iter()
+            .filter(|_| !call.is_replay)
             .map(|byte| byte ^ u8::from(!is_sound));
         Computed {
             rows: rows.collect(),

@@ -34,7 +34,7 @@ impl Mesh {
 
     /// A node serves its model whole from now on.
     pub(crate) fn unsplit(&mut self, node: NodeIndex) {
-        if self.world.nodes[node].with.take().is_some() {
+        if self.world.nodes[node].split.take().is_some() {
             self.kill_actor(node, Address::Engine(DeviceId(0)));
         }
     }

@@ -111,7 +111,7 @@ pub(crate) struct MeshPart {
     /// The nodes that serve the model `second`, on a device of its own.
     #[serde(default)]
     pub(crate) second: Vec<usize>,
-    /// The nodes among `engines` whose model is split. It has eight layers of a gibibyte, and each
+    /// The nodes among `engines` whose model is split. Each of its layers has a gibibyte, and each
     /// node has six gibibytes free.
     #[serde(default)]
     pub(crate) split: Vec<SplitPart>,
@@ -202,6 +202,8 @@ pub(crate) struct SplitPart {
     /// Whether the user has written their names. By default the user has written their ids.
     #[serde(default)]
     pub(crate) by_name: bool,
+    /// The number of the model's layers: 2 to 512, and 8 by default.
+    pub(crate) layers: Option<u32>,
 }
 
 /// The line between a node and the network, which all connections of the node share.

@@ -227,9 +227,15 @@ impl Plan {
         builder.networks.clone_from(&part.networks);
         for split in &part.split {
             let (with, by_name) = (split.with.clone(), split.by_name);
-            builder
-                .splits
-                .insert(split.node, SplitPlan { with, by_name });
+            let layers = split.layers.unwrap_or(8).clamp(2, 512);
+            builder.splits.insert(
+                split.node,
+                SplitPlan {
+                    with,
+                    by_name,
+                    layers,
+                },
+            );
         }
         builder.steward = part.steward;
         builder.shuffled = part.shuffled;

@@ -225,15 +225,17 @@ impl<'a> Recovery<'a> {
             let can_help = |helper: &&NodeIndex| {
                 is_in(&owner) && is_in(helper) && self.core.must_meet(owner, **helper)
             };
-            if let Some(&helper) = split
-                .with
-                .iter()
-                .find(can_help)
-                .filter(|_| !self.core.is_bounded)
+            // Each computer holds five layers.
+            let needed = split.layers.div_ceil(5) as usize - 1;
+            let named = split.with.iter().find(can_help);
+            let others = all.iter().filter(|it| **it != owner && Some(*it) != named);
+            let helpers = named.into_iter().chain(others.filter(can_help));
+            let helpers = Vec::from_iter(helpers.copied().take(needed.max(1)));
+            if let Some(helper) = named.filter(|_| !self.core.is_bounded && helpers.len() >= needed)
             {
                 let end = self.mesh.time() + SPLIT.0;
                 while !self.mesh.is_helped(owner) && self.mesh.time() < end {
-                    self.mesh.lend_memory(helper, 6);
+                    helpers.iter().for_each(|it| self.mesh.lend_memory(*it, 6));
                     self.mesh.run_for(TOLD);
                 }
                 if !self.mesh.is_helped(owner) {

@@ -22,6 +22,8 @@ impl Plan {
             node,
             with: vec![helper],
             by_name: false,
+            // The larger model takes two helpers.
+            layers: (self.nodes > 3 && of(draw, 400)).then_some(12),
         })
     }
 }
@@ -45,14 +47,15 @@ impl Helpers {
         Self { draw, split }
     }
 
-    /// Strikes the computer that helps now, or the owner's actors.
+    /// Strikes a computer that helps now, or the owner's actors.
     pub(super) fn strike(&mut self, stage: &mut Stage<'_>) {
         let (draw, run) = (&mut self.draw, &stage.run);
         let Some(split) = self.split.as_ref().filter(|_| of(draw, 300)) else {
             return;
         };
-        let helper = (0..stage.plan.nodes).find(|at| run.mesh.lent(*at) > 0);
-        let helper = helper.unwrap_or(split.with[0]);
+        let helpers = Vec::from_iter((0..stage.plan.nodes).filter(|at| run.mesh.lent(*at) > 0));
+        let helper = helpers.get(index(draw, helpers.len().max(1)));
+        let helper = helper.copied().unwrap_or(split.with[0]);
         let (victim, actors) = match of(draw, 500) {
             true => (split.node, AT_OWNER),
             false => (helper, AT_HELPER),

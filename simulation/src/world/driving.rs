@@ -192,8 +192,8 @@ impl World {
                 let device = device.copied().unwrap_or_default();
                 let loaded = self.time + self.plan.costs.of_load();
                 let mut engine = Engine::new(id, device, loaded, incarnation.n);
-                if let Some(with) = place.with.clone().filter(|_| id.0 == 0) {
-                    engine.split_with(with);
+                if let Some(model) = place.split.clone().filter(|_| id.0 == 0) {
+                    engine.split(model);
                 }
                 drivers.engines.insert(id, engine);
             }

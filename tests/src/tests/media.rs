@@ -233,3 +233,24 @@ fn a_node_without_a_model_turns_documents_into_text() {
         400
     );
 }
+
+#[test]
+fn a_split_model_sees() {
+    let helper = Node::serve(&Folder::new(), &[]);
+    crate::out(&helper, &["lend-memory", "4GiB"]);
+    let model = file("media/quick/smolvlm.gguf");
+    let owner = provider(
+        &helper,
+        &model,
+        &["--with", &helper.id, "--context", "2048"],
+    );
+    wait_until_loaded(&helper, [&owner]);
+    assert!(crate::out(&owner, &["status"]).contains(" layers on "));
+    let question = showing(&sample("stop.png"), "What word is written here?");
+    let answer = post(&owner.api, CHAT, &chat(&[question], 12, false)).json();
+    let text = answer["choices"][0]["message"]["content"].as_str();
+    assert!(
+        text.is_some_and(|it| it.to_lowercase().contains("stop")),
+        "{answer}"
+    );
+}

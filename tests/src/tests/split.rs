@@ -1,4 +1,4 @@
-//! The built-in model over two nodes: a helper computes its first layers.
+//! The built-in model over several nodes: helpers compute its first layers.
 
 use super::builtin::{COUNT, chat, children, counted};
 use crate::{
@@ -305,5 +305,55 @@ fn a_model_that_does_not_fit_says_who_has_room_and_one_that_is_not_tested_says_s
         "it would fit with ben: add --with ben, after `lend-memory` there",
     );
     let dora = member("dora", &client, &["--model", &embed, "--with", "ben"]);
-    says(&dora, "is not tested in two parts; these are: llama, ");
+    says(&dora, "cannot be split yet");
+}
+
+/// The mebibytes that the status names behind this text.
+#[cfg(feature = "real")]
+fn mebibytes_after(node: &Node, text: &str) -> u64 {
+    says(node, text);
+    let status = out(node, &["status"]);
+    let number = status.split_once(text).unwrap().1.split(' ').next();
+    number.unwrap().parse().unwrap()
+}
+
+#[cfg(feature = "real")]
+#[test]
+fn three_computers_hold_what_no_two_can_and_a_fourth_takes_over_from_one() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let mut helpers = ["ben", "carla"].map(|name| member(name, &client, &[]));
+    let smol = super::real::file("smol.gguf").display().to_string();
+    let flags = [
+        "--model",
+        &smol,
+        "--context",
+        "512",
+        "--parallel",
+        "1",
+        "--exact",
+    ];
+    let split = ["--with", "ben,carla", "--memory", "150MiB"];
+    out(&helpers[0], &["lend-memory", "1MiB"]);
+    let anna = member("anna", &client, &[&flags[..], &split].concat());
+    // About 50 MiB go into each process, whatever its layers are.
+    let room = format!("{}MiB", mebibytes_after(&anna, "its part takes ") / 2 + 32);
+    let dora = member("dora", &client, &[]);
+    for helper in helpers.iter().chain([&dora]) {
+        out(helper, &["lend-memory", &room]);
+    }
+    says(&anna, "layers on ben");
+    says(&anna, "layers on carla");
+    client.wait_for_model("smol", true);
+    let question = "Write a long story about the sea. ".repeat(20);
+    let mut body: Value = serde_json::from_str(&chat(&question, true)).unwrap();
+    (body["model"], body["max_tokens"], body["temperature"]) = (json!("smol"), json!(48), json!(0));
+    let ask = || stream(&client.api, CHAT, &body.to_string());
+    let mut expected = ask();
+    expected.read_all();
+    let mut answer = ask();
+    assert!(answer.read_deltas(2));
+    helpers[1].kill();
+    answer.read_all();
+    assert_eq!((answer.errors, answer.text), (Vec::new(), expected.text));
+    says(&anna, "layers on dora");
 }

@@ -17,8 +17,12 @@ pub(crate) enum Loss {
     NotLent,
     NotAllowed,
     NotShared,
-    /// It would have to fetch its stage, and a helper that has one may still turn up.
-    Deferred,
+    /// It lacks version 2 of the protocol.
+    TooOld,
+    /// It has done nothing wrong, but its offer is old or another one is better.
+    Outdated,
+    /// Seven others have more memory, and a further candidate needs its place.
+    Smallest,
     Silent,
     Slow,
     OutOfTurn,
@@ -28,25 +32,26 @@ pub(crate) enum Loss {
         room: u64,
         needed: u64,
     },
-    OwnerTooSmall {
-        room: u64,
-        needed: u64,
-    },
 }
 
 /// When a named computer is asked again: its user may be typing the command that allows it.
 const RETRY_SOON: Micros = Micros::from_secs(2);
 /// When any other is, and one that lacks memory.
 pub(super) const RETRY_LATER: Micros = Micros::from_secs(20);
-/// How long answers wait for a helper that has its stage, before one fetches it.
-pub(super) const FETCH_AFTER: Micros = Micros::from_secs(4);
+/// When a helper is that answers wait for: a part of it may have restarted.
+pub(super) const RETRY_AT_ONCE: Micros = Micros::from_millis(300);
 
 impl Loss {
+    /// Whether it is no news for the user.
+    pub(super) const fn is_harmless(&self) -> bool {
+        matches!(self, Self::Outdated | Self::Smallest)
+    }
+
     /// How long a helper that is wanted is left alone after this.
     pub(super) const fn rest(&self) -> Micros {
         match self {
-            Self::Deferred => FETCH_AFTER,
-            Self::Slow | Self::HelperTooSmall { .. } | Self::OwnerTooSmall { .. } => RETRY_LATER,
+            Self::Outdated => Micros::ZERO,
+            Self::Slow | Self::HelperTooSmall { .. } | Self::TooOld | Self::Smallest => RETRY_LATER,
             Self::Closed(_)
             | Self::Refused(_)
             | Self::Unreadable(_)
@@ -69,7 +74,8 @@ impl fmt::Display for Loss {
             Self::NotLent => "it lends no memory: `mesh-node lend-memory SIZE` there allows it",
             Self::NotAllowed => "it was removed from the network, or the network was closed",
             Self::NotShared => "it lacks the file, and share-files is off here",
-            Self::Deferred => "it would have to fetch its part",
+            Self::TooOld => "it needs a newer version of mesh-node to help with this model",
+            Self::Outdated | Self::Smallest => "it is not needed",
             Self::Silent => "it stopped responding",
             Self::Slow => "it takes too long",
             Self::OutOfTurn => "it sent an unexpected frame",
@@ -78,13 +84,6 @@ impl fmt::Display for Loss {
             Self::HelperTooSmall { room, needed } => {
                 let (room, needed) = (size(*room), size(*needed));
                 return write!(f, "it has {room} to lend, and its part takes {needed}");
-            }
-            Self::OwnerTooSmall { room, needed } => {
-                let (room, needed) = (size(*room), size(*needed));
-                return write!(
-                    f,
-                    "this computer has {room} itself, and its part takes {needed}"
-                );
             }
         })
     }

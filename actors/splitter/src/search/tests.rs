@@ -1,13 +1,14 @@
 //! What happens to an answer when helpers fail.
 
-use super::world::{Caches, Health, SLOTS, World};
-use super::{Effect, Input, Loss};
+use super::world::{Health, SLOTS, World};
+use super::{Effect, Input};
 use crate::fixtures::offer;
-use Health::{Frozen, Idle, Killed, NotLending, Older, Replies, Well};
+use Health::{Frozen, Idle, Killed, Mistaken, NotLending, Older, Released, Replies, Well};
 use bytes::Bytes;
-use messages::wire::stage::{CHANGES_MAX, Reply, Token};
+use messages::splitter::{Computed, Pass};
+use messages::wire::stage::{CHANGES_MAX, Change, Reply, Token};
 use messages::{List, Micros};
-use split::{Mirror, Unread};
+use split::{Chain, Mirror, Unread};
 
 const TOKENS: usize = 20;
 
@@ -21,46 +22,48 @@ fn batch(slot: u16, from: usize, ids: &[u32]) -> Vec<Token> {
     ids.iter().enumerate().map(token).collect()
 }
 
-fn ready(helpers: &[Health]) -> World {
-    let mut world = World::new(helpers, true);
-    world.meet();
-    world
+fn last_digest(rows: &[u8]) -> u32 {
+    f32::from_le_bytes(rows[rows.len() - 8..][..4].try_into().unwrap()) as u32
 }
 
-/// An answer to a prompt of seven batches. `fault` comes before each call, with its number.
-fn answer(world: &mut World, mut fault: impl FnMut(&mut World, usize)) -> Result<Vec<u32>, String> {
-    let mut mirror = Mirror::new(SLOTS, true);
-    let mut tokens: Vec<u32> = (0..700).collect();
-    let (mut read, mut calls, mut alone) = (0, 0, String::new());
+/// An answer to a prompt of seven batches, of which so many are sent ahead.
+fn answer_ahead(world: &mut World, ahead: usize) -> Result<Vec<u32>, String> {
+    let mut mirror = Mirror::new(SLOTS, true, true);
+    let (mut tokens, mut read) = (Vec::from_iter(0..700), 0);
     while tokens.len() < 700 + TOKENS {
-        let next = &tokens[read..tokens.len().min(read + 100)];
-        let rows = mirror.read(&batch(0, read, next), |call| {
-            fault(world, calls);
-            calls += 1;
-            world.call(call).unwrap_or_else(|why| {
-                alone = why;
-                (Bytes::new(), Reply::Full)
-            })
-        });
-        let rows = rows.map_err(|_| alone.clone())?;
-        read += next.len();
+        let pieces = (read..).step_by(100).zip(tokens[read..].chunks(100));
+        let pieces = Vec::from_iter(pieces.map(|(from, ids)| batch(0, from, ids)));
+        for piece in pieces.iter().take(1 + ahead) {
+            mirror.send_ahead(piece, world);
+        }
+        let rows = mirror.read(&pieces[0], world);
+        let rows = rows.map_err(|_| world.alone.clone().unwrap())?;
+        read += pieces[0].len();
         if read == tokens.len() {
-            let last = rows[rows.len() - 8..][..4].try_into().unwrap();
-            tokens.push(f32::from_le_bytes(last) as u32 % 1_000);
+            tokens.push(last_digest(&rows) % 1_000);
         }
     }
     Ok(tokens)
 }
 
-fn unbroken() -> Vec<u32> {
-    answer(&mut ready(&[Well]), |_, _| {}).unwrap()
+/// `fault` comes before each reply, with its number.
+fn answer(
+    world: &mut World,
+    fault: impl FnMut(&mut World, usize) + 'static,
+) -> Result<Vec<u32>, String> {
+    world.fault = Some(Box::new(fault));
+    answer_ahead(world, 3)
 }
 
-/// The first helper gets this health before the call of this number.
-fn strike(health: Health, at: usize) -> impl FnMut(&mut World, usize) {
-    move |world, call| {
-        if call == at {
-            world.helpers[0].0 = health;
+fn unbroken() -> Vec<u32> {
+    answer_ahead(&mut World::of_two(&[Well]), 0).unwrap()
+}
+
+/// A computer gets this health before the reply of this number.
+fn strike(victim: usize, health: Health, at: usize) -> impl FnMut(&mut World, usize) {
+    move |world, reply| {
+        if reply == at {
+            world.computers[victim].health = health;
         }
     }
 }
@@ -74,6 +77,22 @@ fn waits(world: &mut World) -> String {
     })
 }
 
+/// Computers with so many gibibytes, of which so many are named, beside an owner with six.
+fn household(rooms: &[u64], named: u8) -> World {
+    let mut world = World::new(&vec![Well; rooms.len()], offer(6), |model| {
+        (model.requirements.context, model.requirements.slots) = (2_048, 4);
+    });
+    for (computer, room) in world.computers.iter_mut().zip(rooms) {
+        (computer.offer, computer.holdings.has_model) = (offer(*room), false);
+    }
+    world.named = named;
+    world.meet();
+    world
+}
+
+/// They hold exactly the 35 layers that the owner cannot.
+const SEVEN: [u64; 7] = [9, 4, 6, 5, 8, 3, 7];
+
 #[test]
 fn the_answer_is_the_same_whenever_and_however_its_helper_fails() {
     let expected = unbroken();
@@ -86,20 +105,77 @@ fn the_answer_is_the_same_whenever_and_however_its_helper_fails() {
         Replies(&[]),
         Replies(&[0; 808]),
     ] {
-        for at in 1..TOKENS + 6 {
-            let mut world = ready(&[Well, NotLending, Well]);
-            let answer = answer(&mut world, strike(health, at));
+        for at in 1..TOKENS + 5 {
+            let mut world = World::of_two(&[Well, NotLending, Well]);
+            let answer = answer(&mut world, strike(0, health, at));
             assert_eq!(answer.as_ref(), Ok(&expected), "{health:?} at {at}");
-            assert_eq!(world.connected, Some(2));
+            assert_eq!(world.connected(), [2]);
         }
     }
 }
 
 #[test]
-fn a_frozen_helper_costs_seconds_and_a_killed_one_less() {
-    for (health, seconds) in [(Killed, 0), (Frozen, 4)] {
-        let mut world = ready(&[Well, Well]);
-        answer(&mut world, strike(health, 9)).unwrap();
+fn any_of_seven_uneven_helpers_may_be_lost_at_any_token() {
+    let expected = unbroken();
+    for (victim, at) in (0..7).flat_map(|victim| (1..TOKENS + 5).map(move |at| (victim, at))) {
+        let health = [Killed, Frozen][at % 2];
+        let mut world = household(&[&SEVEN[..], &[9]].concat(), 7);
+        let text = answer(&mut world, strike(victim, health, at));
+        assert_eq!(text.as_ref(), Ok(&expected), "{victim} at {at}");
+        assert!(world.now.0 < 2_500_000, "{:?}", world.now);
+        let why = answer(&mut household(&SEVEN, 7), strike(victim, health, at)).unwrap_err();
+        assert!(
+            why.contains(&format!("pc{victim}: ")) && why.contains(" GiB"),
+            "{why}"
+        );
+    }
+}
+
+#[test]
+fn several_replace_one_and_the_rest_share_what_a_spare_cannot_hold() {
+    for (rooms, helpers) in [
+        (&[20, 20, 11, 11][..], &[1, 2, 3][..]),
+        (&[30, 30, 12], &[1, 2]),
+    ] {
+        let mut world = household(rooms, 2);
+        assert_eq!(answer(&mut world, strike(0, Killed, 3)), Ok(unbroken()));
+        assert_eq!(world.connected(), helpers);
+    }
+}
+
+#[test]
+fn the_stages_read_the_pieces_of_a_prompt_at_the_same_time() {
+    let steps = |ahead| {
+        let mut world = household(&[14, 14, 14], 3);
+        world.compute = Micros::from_secs(1);
+        assert_eq!(answer_ahead(&mut world, ahead), Ok(unbroken()));
+        world.now.0 / 1_000_000 - 3 * (TOKENS as u64 - 1)
+    };
+    assert_eq!([steps(0), steps(3)], [7 * 3, 7 + 2]);
+}
+
+#[test]
+fn a_released_helper_has_the_first_stage_unless_the_model_needs_more_of_it() {
+    let mut world = household(&[20, 20], 2);
+    world.cut(1, "it restarts");
+    world.computers[1].health = Released;
+    assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
+    let mut world = World::new(&[Released], offer(32), |model| model.needs_v2 = true);
+    world.meet();
+    assert!(waits(&mut world).contains("pc0: it needs a newer version of mesh-node"));
+    for (health, sees) in [(Well, true), (Released, false)] {
+        let mut world = World::new(&[health], offer(32), |model| model.has_projector = true);
+        world.meet();
+        let planned = |it: &Effect| matches!(it, Effect::Planned(it) if it.plan.sees == sees);
+        world.until(|effect| planned(effect).then_some(()));
+    }
+}
+
+#[test]
+fn a_frozen_helper_costs_two_seconds_and_a_killed_one_less() {
+    for (health, seconds) in [(Killed, 0), (Frozen, 2)] {
+        let mut world = World::of_two(&[Well, Well]);
+        answer(&mut world, strike(0, health, 9)).unwrap();
         assert_eq!(world.now.0 / 1_000_000, seconds);
     }
 }
@@ -107,21 +183,21 @@ fn a_frozen_helper_costs_seconds_and_a_killed_one_less() {
 #[test]
 fn the_second_helper_may_die_while_it_reads_the_text_again() {
     for at in 10..14 {
-        let mut world = ready(&[Well, Well, Well]);
-        let answer = answer(&mut world, |world, call| {
-            if call == 9 || call == at {
-                world.helpers[usize::from(call == at)].0 = Killed;
+        let mut world = World::of_two(&[Well, Well, Well]);
+        let answer = answer(&mut world, move |world, reply| {
+            if reply == 9 || reply == at {
+                world.computers[usize::from(reply == at)].health = Killed;
             }
         });
         assert_eq!(answer, Ok(unbroken()));
     }
 }
 
-/// The connection to the helper breaks before these calls, and the helper stays well.
-fn hiccups(at: &[usize]) -> impl FnMut(&mut World, usize) {
-    move |world, call| {
-        if at.contains(&call) {
-            world.tell(Input::Lost(Loss::Closed("a stall".to_owned())));
+/// The connection to a helper breaks before these replies, and the helper stays well.
+fn hiccups(at: &'static [usize]) -> impl FnMut(&mut World, usize) {
+    move |world, reply| {
+        if at.contains(&reply) {
+            world.cut(world.connected()[0], "a stall");
         }
     }
 }
@@ -129,30 +205,34 @@ fn hiccups(at: &[usize]) -> impl FnMut(&mut World, usize) {
 #[test]
 fn a_helper_that_comes_back_goes_on_whether_it_is_named_or_not() {
     for helpers in [&[Well][..], &[Killed, Well]] {
-        assert_eq!(
-            answer(&mut ready(helpers), hiccups(&[9, 20])),
-            Ok(unbroken())
-        );
+        let answer = answer(&mut World::of_two(helpers), hiccups(&[9, 20]));
+        assert_eq!(answer, Ok(unbroken()));
     }
 }
 
 #[test]
 fn a_stage_is_fetched_in_the_middle_of_an_answer_only_if_nobody_has_it() {
     let lacking = |seconds| {
-        let mut world = ready(&[Well, Well]);
-        world.lacking = (vec![1], Micros::from_secs(seconds));
+        let mut world = World::of_two(&[Well, Well]);
+        world.until(|effect| matches!(effect, Effect::Helped { .. }).then_some(()));
+        world.computers[1].holdings.has_model = false;
+        world.fetch = Micros::from_secs(seconds);
         world
     };
     let mut world = lacking(200);
     assert_eq!(answer(&mut world, hiccups(&[9])), Ok(unbroken()));
-    assert_eq!((world.connected, world.now.0 / 1_000_000), (Some(0), 2));
-    assert_eq!(answer(&mut lacking(200), strike(Frozen, 9)), Ok(unbroken()));
-    let why = answer(&mut lacking(999), strike(Killed, 9)).unwrap_err();
+    assert_eq!((world.connected(), world.now.0 / 1_000_000), (vec![0], 0));
+    assert_eq!(world.computers[1].holdings.fetched, None);
+    assert_eq!(
+        answer(&mut lacking(200), strike(0, Frozen, 9)),
+        Ok(unbroken())
+    );
+    let why = answer(&mut lacking(999), strike(0, Killed, 9)).unwrap_err();
     assert_eq!(why, "it needs a helper: pc1 is still getting its part");
     let mut world = lacking(1);
     world.shares = false;
     world.meet();
-    let why = answer(&mut world, strike(Killed, 9)).unwrap_err();
+    let why = answer(&mut world, strike(0, Killed, 9)).unwrap_err();
     assert!(
         why.ends_with("pc1: it lacks the file, and share-files is off here"),
         "{why}"
@@ -160,8 +240,54 @@ fn a_stage_is_fetched_in_the_middle_of_an_answer_only_if_nobody_has_it() {
 }
 
 #[test]
+fn a_helper_that_is_back_takes_over_from_one_that_still_fetches() {
+    let mut world = World::of_two(&[Well, Well]);
+    world.computers[1].holdings.has_model = false;
+    let mut mirror = Mirror::new(SLOTS, true, true);
+    mirror.read(&batch(0, 0, &[1]), &mut world).unwrap();
+    (world.computers[0].health, world.fetch) = (Frozen, Micros::from_secs(999));
+    mirror.send_ahead(&batch(0, 1, &[2]), &mut world);
+    world.run_for(Micros::from_secs(30));
+    assert!(world.computers[1].holdings.fetched.is_some());
+    world.computers[0].health = Well;
+    world.cut(0, "its question was lost");
+    mirror.read(&batch(0, 1, &[2]), &mut world).unwrap();
+    assert!(world.connected() == [0] && world.now.0 < 37_000_000);
+}
+
+#[test]
+fn a_replacement_whose_connection_breaks_after_a_long_fetch_is_asked_again() {
+    let (mut world, mut mirror) = (World::of_two(&[Well, Well]), Mirror::new(SLOTS, true, true));
+    mirror.read(&batch(0, 0, &[1]), &mut world).unwrap();
+    (world.computers[0].health, world.fetch) = (Killed, Micros::from_secs(60));
+    world.computers[1].holdings.has_model = false;
+    mirror.send_ahead(&batch(0, 1, &[2]), &mut world);
+    world.run_for(Micros::from_secs(30));
+    world.cut(1, "a stall");
+    assert!(mirror.read(&batch(0, 1, &[2]), &mut world).is_ok());
+}
+
+#[test]
+fn two_spares_whose_files_are_wrong_do_not_keep_replacing_each_other() {
+    let mut world = World::of_two(&[Well, Mistaken, Mistaken]);
+    world.until(|effect| matches!(effect, Effect::Helped { .. }).then_some(()));
+    (world.computers.iter_mut()).for_each(|it| it.holdings.has_model = false);
+    world.fetch = Micros::from_secs(20);
+    assert_eq!(answer(&mut world, strike(0, Killed, 9)), Ok(unbroken()));
+    assert!(world.now.0 < 25_000_000, "{:?}", world.now);
+}
+
+#[test]
+fn ten_small_computers_do_not_hide_a_large_one() {
+    let mut world = World::of_two(&[Well; 15]);
+    (world.computers[1..14].iter_mut()).for_each(|it| it.offer = offer(1));
+    assert_eq!(answer(&mut world, strike(0, Killed, 9)), Ok(unbroken()));
+    assert_eq!(world.connected(), [14]);
+}
+
+#[test]
 fn the_plan_follows_the_memory_that_the_owner_has_by_then() {
-    let mut world = ready(&[Well]);
+    let mut world = World::of_two(&[Well]);
     world.tell(Input::Room(1));
     assert!(waits(&mut world).contains("this computer has 1 MiB itself"));
     world.tell(Input::Room(offer(32).room));
@@ -170,9 +296,9 @@ fn the_plan_follows_the_memory_that_the_owner_has_by_then() {
 
 #[test]
 fn with_nobody_left_there_is_one_reason_after_ten_seconds() {
-    let mut world = ready(&[Well, Well, Older, NotLending]);
-    world.helpers[1].1 = offer(8);
-    let why = answer(&mut world, strike(Killed, 9)).unwrap_err();
+    let mut world = World::of_two(&[Well, Well, Older, NotLending]);
+    world.computers[1].offer = offer(8);
+    let why = answer(&mut world, strike(0, Killed, 9)).unwrap_err();
     let expected = "it needs a helper: pc0: gone; pc1: it has 8.0 GiB to lend, and its part takes \
                     30.1 GiB; pc2: update it";
     assert_eq!(why, expected);
@@ -181,17 +307,16 @@ fn with_nobody_left_there_is_one_reason_after_ten_seconds() {
 
 #[test]
 fn a_helper_that_loads_and_fails_each_call_is_given_up() {
-    let mut world = ready(&[Replies(&[])]);
-    let why = answer(&mut world, |_, _| {}).unwrap_err();
+    let why = answer(&mut World::of_two(&[Replies(&[])]), |_, _| {}).unwrap_err();
     assert!(why.ends_with("pc0: it returned the wrong number of rows"));
 }
 
 #[test]
 fn a_slow_path_loses_no_helper_and_counts_in_the_plan() {
-    let mut world = ready(&[Well, Well]);
+    let mut world = World::of_two(&[Well, Well]);
     world.delay = Micros::from_secs(3);
     assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
-    assert_eq!(world.connected, Some(0));
+    assert!(world.connected().contains(&0));
     let [Effect::Planned(planned), Effect::Helped { .. }] = &world.seen[..] else {
         panic!("{:?}", world.seen);
     };
@@ -202,48 +327,51 @@ fn a_slow_path_loses_no_helper_and_counts_in_the_plan() {
 
 #[test]
 fn the_owner_says_what_it_waits_for_and_goes_on_when_that_comes() {
-    let mut world = ready(&[Killed]);
+    let mut world = World::of_two(&[Killed]);
     assert_eq!(waits(&mut world), "it needs a helper: pc0 is not connected");
-    world.helpers[0].0 = Older;
+    world.computers[0].health = Older;
     world.meet();
     assert_eq!(waits(&mut world), "it needs a helper: pc0: update it");
-    world.helpers[0].0 = NotLending;
+    world.computers[0].health = NotLending;
     assert!(waits(&mut world).contains("`mesh-node lend-memory SIZE` there"));
-    world.helpers[0] = (Well, offer(4));
+    (world.computers[0].health, world.computers[0].offer) = (Well, offer(4));
     // Ten layers, each with four exact caches of the shortest context.
     let expected = "it needs a helper: pc0: it has 4.0 GiB to lend, and its part takes 10.7 GiB";
     assert_eq!(waits(&mut world), expected);
-    world.helpers[0].1 = offer(32);
+    world.computers[0].offer = offer(32);
     assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
 }
 
 #[test]
 fn others_stand_by_until_the_named_helper_has_had_time_to_connect() {
-    let mut world = ready(&[Killed, Well]);
+    let mut world = World::of_two(&[Killed, Well]);
     world.until(|effect| matches!(effect, Effect::Planned(..)).then_some(()));
     assert_eq!(world.now.0 / 1_000_000, 10);
 }
 
-/// Random work on all sequences, with a helper that forgets at random, beside one that does not.
+/// Random work on all sequences, some of it sent ahead, with three helpers that forget at random.
 #[test]
-fn a_helper_that_forgets_computes_the_rows_of_one_that_does_not() {
+fn helpers_that_forget_compute_the_rows_of_ones_that_do_not() {
     for seed in 0..200_u64 {
         let mut state = seed;
         let mut below = |end: usize| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695);
+            state = (state.wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1_442_695);
             usize::try_from(state >> 33).unwrap() % end
         };
-        let mut mirror = Mirror::new(SLOTS, false);
-        let (mut helper, mut saved) = (Caches::default(), Vec::new());
+        let mut world = World::new(&[Well; 3], offer(13), |it| it.requirements.exact = false);
+        world.named = 3;
+        world.meet();
+        let (mut mirror, mut saved) = (Mirror::new(SLOTS, false, seed % 2 == 0), Vec::new());
         let mut texts: [Vec<u32>; SLOTS] = Default::default();
         for _ in 0..100 {
             let (at, other) = (below(SLOTS), below(SLOTS));
             let [slot, from] = [at, other].map(|it| u16::try_from(it).unwrap());
             let count = below(texts[other].len() + 1);
             let narrow = |count: usize| u32::try_from(count).unwrap();
-            match below(9) {
+            // Mostly those that were sent ahead.
+            let (length, shift) = (texts[at].len(), below(8) / 7);
+            let ids = Vec::from_iter((0..=below(40)).map(|it| narrow(length + it + shift)));
+            match below(12) {
                 0 => {
                     texts[other].truncate(count);
                     mirror.keep(from, narrow(count));
@@ -258,17 +386,17 @@ fn a_helper_that_forgets_computes_the_rows_of_one_that_does_not() {
                     texts[at] = text[..below(text.len() + 1)].to_vec();
                     mirror.restore(slot, state, narrow(texts[at].len()));
                 }
-                4 if below(2) == 0 => helper.saved.clear(),
-                4 => helper = Caches::default(),
+                4 => (world.computers[below(3)].connection.iter_mut())
+                    .for_each(|it| it.caches.saved.clear()),
+                5 if below(2) == 0 && mirror.ahead(slot) > 0 => world.cut(below(3), "a stall"),
+                6..=8 => drop(mirror.send_ahead(&batch(slot, length, &ids), &mut world)),
                 _ => {
-                    let ids: Vec<u32> = (0..=below(40)).map(|_| narrow(below(999))).collect();
-                    let tokens = batch(slot, texts[at].len(), &ids);
-                    let rows = mirror.read(&tokens, |call| helper.call(&call)).unwrap();
+                    let rows = mirror.read(&batch(slot, length, &ids), &mut world).unwrap();
+                    assert_eq!(rows.len(), ids.len() * 8);
                     texts[at].extend(ids);
-                    let digest = texts[at]
-                        .iter()
-                        .fold(1, |it, id| (it * 31 + id * 2) % 1_000_003);
-                    assert_eq!(rows[rows.len() - 8..][..4], (digest as f32).to_le_bytes());
+                    let digest =
+                        (texts[at].iter()).fold(1, |it, id| (it * 31 + id * 2) % 1_000_003);
+                    assert_eq!(last_digest(&rows), digest, "{seed}");
                 }
             }
         }
@@ -277,16 +405,80 @@ fn a_helper_that_forgets_computes_the_rows_of_one_that_does_not() {
 
 #[test]
 fn neither_changes_nor_replays_are_without_end() {
-    let (mut mirror, mut helper) = (Mirror::new(SLOTS, false), Caches::default());
-    let mut read = |mirror: &mut Mirror, slot, from| {
-        mirror.read(&batch(slot, from, &[5]), |call| helper.call(&call))
-    };
-    read(&mut mirror, 0, 0).unwrap();
+    struct Forgetful;
+    impl Chain for Forgetful {
+        fn send(&mut self, _: Pass) {}
+        fn receive(&mut self) -> Computed {
+            let (rows, end) = (Bytes::new(), Reply::Behind(List::new()));
+            Computed { rows, end }
+        }
+    }
+    let (mut mirror, mut world) = (Mirror::new(SLOTS, false, true), World::of_two(&[Well]));
+    let mut read = |mirror: &mut Mirror, slot| mirror.read(&batch(slot, 0, &[5]), &mut world);
+    read(&mut mirror, 0).unwrap();
     for _ in 0..CHANGES_MAX {
         mirror.save(0);
     }
     mirror.keep(0, 0);
-    assert_eq!(read(&mut mirror, 0, 0), read(&mut mirror, 1, 0));
-    let behind = |_| (Bytes::new(), Reply::Behind(List::new()));
-    assert_eq!(mirror.read(&batch(0, 1, &[5]), behind), Err(Unread::Behind));
+    assert_eq!(read(&mut mirror, 0), read(&mut mirror, 1));
+    assert_eq!(
+        mirror.read(&batch(0, 1, &[5]), &mut Forgetful),
+        Err(Unread::Behind)
+    );
+}
+
+#[test]
+fn a_state_that_a_later_helper_has_forgotten_costs_other_sequences_nothing() {
+    let mut world = World::new(&[Well; 3], offer(13), |it| it.requirements.exact = false);
+    world.named = 3;
+    world.meet();
+    let mut mirror = Mirror::new(SLOTS, false, false);
+    mirror.read(&batch(0, 0, &[1; 100]), &mut world).unwrap();
+    mirror.read(&batch(1, 0, &[2; 5]), &mut world).unwrap();
+    let saved = mirror.save(1);
+    mirror.read(&batch(0, 100, &[1]), &mut world).unwrap();
+    let mut caches = Vec::from_iter(world.computers.iter_mut().flat_map(|it| &mut it.connection));
+    caches.sort_by_key(|it| it.caches.span);
+    caches[2].caches.saved.clear();
+    mirror.restore(2, &saved, 5);
+    let both = [batch(0, 101, &[1]), batch(2, 5, &[3])].concat();
+    assert_eq!(mirror.read(&both, &mut world).unwrap().len(), 16);
+    let helpers = world.computers.iter().flat_map(|it| &it.connection);
+    assert!(helpers.map(|it| it.caches.read).max() < Some(120));
+}
+
+#[test]
+fn a_sequence_that_a_helper_may_have_overrun_is_not_copied_there() {
+    struct Recorder(Vec<Change>, Reply);
+    impl Chain for Recorder {
+        fn send(&mut self, pass: Pass) {
+            self.0.extend(pass.call.changes.iter());
+        }
+        fn receive(&mut self) -> Computed {
+            let (rows, end) = (vec![0; 8].into(), self.1.clone());
+            Computed { rows, end }
+        }
+    }
+    let (mut mirror, mut chain) = (
+        Mirror::new(SLOTS, false, false),
+        Recorder(vec![], Reply::Done),
+    );
+    for (at, end) in [Reply::Done, Reply::Full].into_iter().enumerate() {
+        chain.1 = end;
+        assert_eq!(
+            mirror.read(&batch(0, at, &[5]), &mut chain).is_ok(),
+            at == 0
+        );
+    }
+    chain.1 = Reply::Done;
+    for (slot, at) in [(1, 1), (2, 2)] {
+        mirror.copy(0, slot, 1);
+        mirror.read(&batch(0, at, &[5]), &mut chain).unwrap();
+    }
+    let (from, slot, count) = (0, 2, 1);
+    let expected = [
+        Change::Keep { slot: 1, count: 0 },
+        Change::Copy { from, slot, count },
+    ];
+    assert_eq!(chain.0, expected);
 }

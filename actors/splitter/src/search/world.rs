@@ -1,13 +1,15 @@
-//! An owner and its helpers in virtual time. A helper's row is a digest of all tokens of its
-//! sequence and of the batches that it has read them in, so any lost, repeated or stale token
-//! changes all later rows.
+//! An owner and its helpers in virtual time. A row has two numbers. The first is a digest of all
+//! tokens of its sequence and of the batches that they were read in, so any lost, repeated or stale
+//! token changes all later rows. The second counts the layers that it has passed.
 
 use super::{Effect, Input, Loss, Search};
 use crate::candidates::Candidate;
 use crate::fixtures::{model, offer};
 use bytes::Bytes;
-use messages::wire::stage::{Call, Change, FromHelper, Offer, Reply, ToHelper};
+use messages::splitter::{Computed, Model, Pass};
+use messages::wire::stage::{Change, FromHelper, Holdings, Offer, Reply, Span, ToHelper};
 use messages::{Digest, List, Micros, Mono, NodeId};
+use split::Chain;
 use std::collections::{BTreeMap, VecDeque};
 
 pub(super) const SLOTS: usize = 4;
@@ -16,6 +18,8 @@ const TICK: Micros = Micros::from_millis(250);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Health {
     Well,
+    /// It has version 1 of the protocol.
+    Released,
     /// Its connection ends.
     Killed,
     /// It sends nothing.
@@ -23,6 +27,8 @@ pub(super) enum Health {
     /// It does not know the protocol.
     Older,
     NotLending,
+    /// It says that it has the model, but its file is another one.
+    Mistaken,
     /// It is alive, and never replies to a call.
     Idle,
     /// It replies so to each call.
@@ -34,100 +40,164 @@ pub(super) enum Health {
 pub(super) struct Caches {
     slots: [Vec<u32>; SLOTS],
     pub(super) saved: BTreeMap<u64, Vec<u32>>,
+    /// The tokens that it has read.
+    pub(super) read: usize,
     /// Whether batches count.
-    pub(super) exact: bool,
+    exact: bool,
+    pub(super) span: Span,
 }
 
 impl Caches {
-    pub(super) fn call(&mut self, call: &Call) -> (Bytes, Reply) {
-        for change in &call.changes {
-            let of = |slot: u16| self.slots[usize::from(slot)].clone();
-            let (slot, mut tokens, count) = match *change {
-                Change::Keep { slot, count } => (slot, of(slot), count),
-                Change::Copy { from, slot, count } => (slot, of(from), count),
-                Change::Restore { slot, key, count } => (
-                    slot,
-                    self.saved.get(&key).cloned().unwrap_or_default(),
-                    count,
-                ),
-                Change::Save { slot, key } => {
-                    self.saved.insert(key, of(slot));
-                    continue;
-                }
-            };
-            tokens.truncate(count as usize);
-            self.slots[usize::from(slot)] = tokens;
-        }
+    fn change(&mut self, change: Change) {
+        let of = |slot: u16| self.slots[usize::from(slot)].clone();
+        let (slot, mut tokens, count) = match change {
+            Change::Keep { slot, count } => (slot, of(slot), count),
+            Change::Copy { from, slot, count } => (slot, of(from), count),
+            Change::Restore { slot, key, count } => (
+                slot,
+                self.saved.get(&key).cloned().unwrap_or_default(),
+                count,
+            ),
+            Change::Save { slot, key } => return drop(self.saved.insert(key, of(slot))),
+        };
+        tokens.truncate(count as usize);
+        self.slots[usize::from(slot)] = tokens;
+    }
+
+    fn call(&mut self, pass: &Pass) -> Computed {
+        pass.call.changes.iter().for_each(|it| self.change(*it));
+        let input = pass.rows.as_chunks().0.iter();
+        let mut input = input.map(|number| f32::from_le_bytes(*number));
         let (mut slots, mut rows) = (self.slots.clone(), Vec::new());
-        for token in &call.tokens {
+        for token in &pass.call.tokens {
             let slot = &mut slots[usize::from(token.slot)];
             if slot.len() != token.position as usize {
                 let lengths = self.slots.iter().map(|it| u32::try_from(it.len()).unwrap());
-                return (Bytes::new(), Reply::Behind(List::truncated(lengths)));
+                let (rows, end) = (Bytes::new(), Reply::Behind(List::truncated(lengths)));
+                return Computed { rows, end };
             }
             let batch = u32::from(self.exact && token.ends_batch);
             let digest = (slot.last().unwrap_or(&1) * 31 + token.id * 2 + batch) % 1_000_003;
             slot.push(digest);
-            rows.extend([digest as f32, 0.0].map(f32::to_le_bytes).concat());
+            if self.span.first > 0 {
+                let expected = [digest, self.span.first].map(|it| Some(it as f32));
+                assert_eq!([input.next(), input.next()], expected, "the stages differ");
+            }
+            rows.extend(
+                [digest, self.span.end()]
+                    .map(|it| (it as f32).to_le_bytes())
+                    .concat(),
+            );
         }
         self.slots = slots;
-        rows.truncate(if call.is_replay { 0 } else { rows.len() });
-        (rows.into(), Reply::Done)
+        self.read += pass.count();
+        rows.truncate(if pass.call.is_replay { 0 } else { rows.len() });
+        let (rows, end) = (rows.into(), Reply::Done);
+        Computed { rows, end }
     }
 }
 
 #[derive(Debug)]
+pub(super) struct Computer {
+    pub(super) health: Health,
+    pub(super) offer: Offer,
+    pub(super) holdings: Holdings,
+    pub(super) connection: Option<Connection>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Connection {
+    pub(super) caches: Caches,
+    input: Vec<u8>,
+    frames: VecDeque<(Mono, FromHelper)>,
+}
+
+type Fault = Box<dyn FnMut(&mut World, usize)>;
+
 pub(super) struct World {
     pub(super) now: Mono,
     search: Search,
-    /// Each helper's state and offer. The user has named the first one.
-    pub(super) helpers: Vec<(Health, Offer)>,
+    pub(super) computers: Vec<Computer>,
+    /// So many of the first are named by the user.
+    pub(super) named: u8,
     /// The time that each frame of a helper takes, one after the other.
     pub(super) delay: Micros,
-    /// The helpers that lack the file, and how long it takes to send it.
-    pub(super) lacking: (Vec<usize>, Micros),
+    /// The time in which a helper computes a call.
+    pub(super) compute: Micros,
+    /// The time that a stage's file takes.
+    pub(super) fetch: Micros,
     /// Whether helpers that are not named may fetch it.
     pub(super) shares: bool,
-    pub(super) caches: Caches,
-    pub(super) connected: Option<usize>,
-    frames: VecDeque<(Mono, FromHelper)>,
+    /// It comes before each reply, with its number.
+    pub(super) fault: Option<Fault>,
+    replies: usize,
     /// The effects that are not for a helper.
     pub(super) seen: Vec<Effect>,
+    /// Why nobody is left.
+    pub(super) alone: Option<String>,
 }
 
 impl World {
-    pub(super) fn new(helpers: &[Health], exact: bool) -> Self {
+    /// The model is changed by `edit`. The first helper lacks it, and the others have it.
+    pub(super) fn new(helpers: &[Health], own: Offer, edit: impl Fn(&mut Model)) -> Self {
         let mut model = model("pc0");
-        model.requirements.exact = exact;
+        model.requirements.exact = true;
+        edit(&mut model);
+        let computer = |(at, health): (usize, &Health)| Computer {
+            health: *health,
+            offer: own,
+            holdings: Holdings {
+                has_model: at > 0,
+                fetched: None,
+            },
+            connection: None,
+        };
         Self {
             now: Mono(0),
-            search: Search::new(Mono(0), model, offer(32)),
-            helpers: helpers.iter().map(|it| (*it, offer(32))).collect(),
-            delay: Micros(500),
-            lacking: (vec![0], Micros::ZERO),
+            search: Search::new(Mono(0), model, own),
+            computers: helpers.iter().enumerate().map(computer).collect(),
+            named: 1,
+            delay: Micros(50),
+            compute: Micros::ZERO,
+            fetch: Micros::ZERO,
             shares: true,
-            caches: Caches {
-                exact,
-                ..Caches::default()
-            },
-            connected: None,
-            frames: VecDeque::new(),
+            fault: None,
+            replies: 0,
             seen: Vec::new(),
+            alone: None,
         }
+    }
+
+    /// One helper is enough.
+    pub(super) fn of_two(helpers: &[Health]) -> Self {
+        let mut world = Self::new(helpers, offer(32), |_| {});
+        world.meet();
+        world
     }
 
     /// The helpers that are not killed connect to the owner.
     pub(super) fn meet(&mut self) {
-        let alive = (0..)
-            .zip(&self.helpers)
-            .filter(|(_, it)| it.0 != Health::Killed);
+        let alive = (0..).zip(&self.computers);
+        let alive = alive.filter(|(_, it)| it.health != Health::Killed);
         let candidates = alive.map(|(at, _)| Candidate {
             node: NodeId([at; 32]),
             name: format!("pc{at}"),
-            is_named: at == 0,
-            may_fetch: at == 0 || self.shares,
+            is_named: at < self.named,
+            may_fetch: at < self.named || self.shares,
         });
         self.tell(Input::Candidates(candidates.collect()));
+    }
+
+    pub(super) fn connected(&self) -> Vec<usize> {
+        let all = 0..self.computers.len();
+        all.filter(|at| self.computers[*at].connection.is_some())
+            .collect()
+    }
+
+    /// The connection to a computer breaks.
+    pub(super) fn cut(&mut self, at: usize, why: &str) {
+        let node = NodeId([u8::try_from(at).unwrap(); 32]);
+        self.tell(Input::Lost(node, Loss::Closed(why.to_owned())));
     }
 
     /// Runs until there is such an effect, for an hour at most, and takes it.
@@ -142,74 +212,100 @@ impl World {
         }
     }
 
-    /// The engine's call: its reply, or why nobody is left.
-    pub(super) fn call(&mut self, call: Call) -> Result<(Bytes, Reply), String> {
-        self.tell(Input::Call(call));
-        self.until(|effect| {
-            if let Effect::Reply(reply) = effect {
-                return Some(Ok((reply.rows.clone(), reply.end.clone())));
-            }
-            let Effect::Alone(why) = effect else {
-                return None;
-            };
-            Some(Err(why.clone()))
-        })
+    pub(super) fn run_for(&mut self, time: Micros) {
+        let end = self.now + time;
+        while self.now < end {
+            self.step();
+        }
     }
 
     fn step(&mut self) {
-        let tick = Mono((self.now.0 + 1).next_multiple_of(TICK.0));
-        let health = self.connected.map(|at| self.helpers[at].0);
-        match health {
-            Some(Health::Killed) => return self.tell(Input::Lost(Loss::Closed("gone".to_owned()))),
-            Some(Health::Older) => {
-                return self.tell(Input::Lost(Loss::Closed("update it".to_owned())));
+        for at in self.connected() {
+            match self.computers[at].health {
+                Health::Killed => return self.cut(at, "gone"),
+                Health::Older => return self.cut(at, "update it"),
+                Health::Frozen => self.link(at).frames.clear(),
+                Health::Well
+                | Health::Released
+                | Health::NotLending
+                | Health::Mistaken
+                | Health::Idle
+                | Health::Replies(_) => {}
             }
-            Some(Health::Frozen) => self.frames.clear(),
-            _ => {}
         }
-        if let Some((at, frame)) = self.frames.pop_front_if(|(at, _)| *at < tick) {
-            self.now = self.now.max(at);
-            return self.tell(Input::Frame(frame));
+        let tick = Mono((self.now.0 + 1).next_multiple_of(TICK.0));
+        let next = self
+            .search
+            .due()
+            .map_or(tick, |due| due.clamp(self.now, tick));
+        let first = |at: usize| {
+            Some((
+                self.computers[at].connection.as_ref()?.frames.front()?.0,
+                at,
+            ))
+        };
+        let first = (0..self.computers.len()).filter_map(first).min();
+        if let Some((time, at)) = first.filter(|(time, _)| *time <= next) {
+            self.now = self.now.max(time);
+            let (_, frame) = self.link(at).frames.pop_front().unwrap();
+            return self.tell(Input::Frame(NodeId([u8::try_from(at).unwrap(); 32]), frame));
         }
-        self.now = tick;
-        if self.frames.is_empty() && health.is_some() {
-            self.send(FromHelper::Alive);
+        self.now = next;
+        for at in self.connected() {
+            if next == tick && self.link(at).frames.is_empty() {
+                self.say(at, FromHelper::Alive, Micros::ZERO);
+            }
         }
         if self.search.due().is_some_and(|due| due <= self.now) {
             self.tell(Input::Tick);
         }
     }
 
-    fn send(&mut self, frame: FromHelper) {
-        let free = self.frames.back().map_or(self.now, |(at, _)| *at);
-        self.frames.push_back((free + self.delay, frame));
+    fn link(&mut self, at: usize) -> &mut Connection {
+        self.computers[at].connection.as_mut().unwrap()
+    }
+
+    fn say(&mut self, at: usize, frame: FromHelper, after: Micros) {
+        let (now, delay, frames) = (self.now, self.delay, &mut self.link(at).frames);
+        let free = frames.back().map_or(now, |(time, _)| *time);
+        frames.push_back((free + after + delay, frame));
     }
 
     pub(super) fn tell(&mut self, input: Input) {
+        if self.alone.is_some() {
+            return;
+        }
+        let at = |node: NodeId| usize::from(node.0[0]);
         for effect in self.search.handle(self.now, input) {
             match effect {
                 Effect::Open(node) => {
-                    assert_eq!(self.connected.replace(node.0[0].into()), None);
-                    self.caches = Caches {
-                        exact: self.caches.exact,
-                        ..Caches::default()
+                    let connection = &mut self.computers[at(node)].connection;
+                    assert!(connection.replace(Connection::default()).is_none());
+                }
+                Effect::Close(node) => self.computers[at(node)].connection = None,
+                Effect::Send(node, frames) => {
+                    (frames.into_iter()).for_each(|frame| self.on_frame(at(node), frame));
+                }
+                Effect::Load(node, stage) => {
+                    let caches = &mut self.link(at(node)).caches;
+                    (caches.span, caches.exact) = (stage.span, stage.exact);
+                    let Holdings { has_model, fetched } = self.computers[at(node)].holdings;
+                    let frame = match has_model || fetched == Some(stage.span) {
+                        true => FromHelper::Loaded(Digest([0; 32])),
+                        false => FromHelper::Fetch(7),
                     };
+                    self.say(at(node), frame, Micros::ZERO);
                 }
-                Effect::Close(_) => (self.connected, self.frames) = (None, VecDeque::new()),
-                Effect::Send(frame) => self.on_frame(&frame),
-                Effect::Load(_) if self.lacking.0.contains(&self.connected.unwrap()) => {
-                    self.send(FromHelper::Fetch(7));
-                }
-                Effect::Load(_) => self.send(FromHelper::Loaded(Digest([0; 32]))),
-                Effect::SendFile(from) => {
+                Effect::SendFile(node, from) => {
                     assert_eq!(from, 7);
-                    self.lacking.0.retain(|it| Some(*it) != self.connected);
-                    for second in 1..self.lacking.1.0 / 1_000_000 {
-                        let at = self.now + Micros::from_secs(second);
-                        self.frames.push_back((at, FromHelper::Alive));
+                    let span = self.link(at(node)).caches.span;
+                    self.computers[at(node)].holdings.fetched = Some(span);
+                    for _ in 0..self.fetch.0 / 1_000_000 {
+                        self.say(at(node), FromHelper::Alive, Micros::from_secs(1));
                     }
-                    self.send(FromHelper::Loaded(Digest([0; 32])));
+                    self.say(at(node), FromHelper::Loaded(Digest([0; 32])), Micros::ZERO);
                 }
+                Effect::Lost(_) => {}
                 Effect::Planned(..)
                 | Effect::Helped { .. }
                 | Effect::Reply(..)
@@ -219,19 +315,82 @@ impl World {
         }
     }
 
-    fn on_frame(&mut self, frame: &ToHelper) {
-        let (health, offer) = self.helpers[self.connected.unwrap()];
-        let (rows, last) = match (frame, health) {
-            (ToHelper::Ask(_), Health::NotLending) => return self.send(FromHelper::NotLent(1)),
-            (ToHelper::Ask(_), _) => return self.send(FromHelper::Offer(offer)),
-            (ToHelper::Echo(_), _) => return self.send(FromHelper::Echo(Bytes::new())),
-            (ToHelper::Call(_), Health::Replies(rows)) => (Bytes::from(rows), Reply::Done),
-            (ToHelper::Call(call), _) if health != Health::Idle => self.caches.call(call),
-            _ => return,
-        };
-        for row in rows.chunks(8) {
-            self.send(FromHelper::Reply(Reply::Rows(rows.slice_ref(row))));
+    fn on_frame(&mut self, at: usize, frame: ToHelper) {
+        let Computer {
+            health,
+            offer,
+            mut holdings,
+            ..
+        } = self.computers[at];
+        let is_old = matches!(
+            frame,
+            ToHelper::Ask(_) | ToHelper::Alive | ToHelper::Echo(_) | ToHelper::Call(_)
+        );
+        assert!(is_old || health != Health::Released);
+        let (mut after, mut frames) = (Micros::ZERO, Vec::new());
+        match (frame, health) {
+            (ToHelper::Ask(_), Health::NotLending) => frames.push(FromHelper::NotLent(1)),
+            (ToHelper::Ask(_), Health::Released) => frames.push(FromHelper::Offer(offer)),
+            (ToHelper::Ask(_), _) => {
+                holdings.has_model |= health == Health::Mistaken;
+                frames = vec![FromHelper::Holds(holdings), FromHelper::Offer(offer)]
+            }
+            (ToHelper::Echo(_), _) => frames.push(FromHelper::Echo(Bytes::new())),
+            (ToHelper::Rows(rows), _) => self.link(at).input.extend(rows),
+            (ToHelper::Call(_), Health::Replies(rows)) => {
+                frames = [Reply::Rows(rows.into()), Reply::Done]
+                    .map(FromHelper::Reply)
+                    .into();
+            }
+            (ToHelper::Call(call), _) if health != Health::Idle => {
+                let link = self.link(at);
+                let rows = std::mem::take(&mut link.input).into();
+                let Computed { rows, end } = link.caches.call(&Pass {
+                    rows,
+                    ..call.into()
+                });
+                let parts = rows.chunks(400).map(|it| Reply::Rows(rows.slice_ref(it)));
+                frames = parts.chain([end]).map(FromHelper::Reply).collect();
+                after = self.compute;
+            }
+            _ => {}
         }
-        self.send(FromHelper::Reply(last));
+        for frame in frames {
+            self.say(at, frame, std::mem::take(&mut after));
+        }
+    }
+}
+
+impl Chain for World {
+    fn send(&mut self, pass: Pass) {
+        self.tell(Input::Pass(pass));
+    }
+
+    /// `Full` once nobody is left.
+    fn receive(&mut self) -> Computed {
+        if let Some(mut fault) = self.fault.take() {
+            fault(self, self.replies);
+            self.fault = Some(fault);
+        }
+        self.replies += 1;
+        let reply = self.alone.clone().map_or_else(
+            || {
+                self.until(|effect| {
+                    if let Effect::Alone(why) = effect {
+                        return Some(Err(why.clone()));
+                    }
+                    let Effect::Reply(reply) = effect else {
+                        return None;
+                    };
+                    Some(Ok(reply.clone()))
+                })
+            },
+            Err,
+        );
+        reply.unwrap_or_else(|why| {
+            self.alone = Some(why);
+            let (rows, end) = (Bytes::new(), Reply::Full);
+            Computed { rows, end }
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! Connections between the owner of a split model and its helper. Each has one stream, and ends
+//! Connections between the owner of a split model and its helpers. Each has one stream, and ends
 //! with the last session of the two nodes.
 
 use crate::admin::{NOT_CONNECTED, why_not};
@@ -10,7 +10,7 @@ use iroh::endpoint::{
     ConnectOptions, Connection, QuicTransportConfig, RecvStream, SendStream, VarInt,
 };
 use messages::ports::stage_link::{self, Command, End, Event, Link, UNSENT_MAX};
-use messages::wire::stage::{FRAME_BYTES_MAX, STAGE_ALPN, encode};
+use messages::wire::stage::{FRAME_BYTES_MAX, STAGE_ALPN, STAGE_ALPN_V1, encode};
 use messages::{Message, NodeId, Token, read_whole, splitter, stage_host};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,6 +19,9 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
+
+/// The versions that a helper takes, the preferred one first.
+pub(crate) const STAGE_ALPNS: [&[u8]; 2] = [STAGE_ALPN, STAGE_ALPN_V1];
 
 /// The connections of this node for stages.
 #[derive(Debug, Default)]
@@ -159,10 +162,13 @@ impl Shared {
             .stream_receive_window(WINDOW)
             .datagram_receive_buffer_size(None)
             .build();
-        let options = ConnectOptions::new().with_transport_config(config);
+        // Version 1 comes first: a released helper chooses its windows by the first ALPN.
+        let options = ConnectOptions::new()
+            .with_transport_config(config)
+            .with_additional_alpns(vec![STAGE_ALPN.to_vec()]);
         let endpoint = self.endpoint.wait().await;
         // A connected peer has a known path: nobody is looked for.
-        let connecting = endpoint.connect_with_opts(id, STAGE_ALPN, options).await;
+        let connecting = endpoint.connect_with_opts(id, STAGE_ALPN_V1, options).await;
         let conn = connecting.map_err(|_| UNREACHED)?.await;
         let conn = conn.map_err(|error| why_not(&error.into()))?;
         let (send, receive) = conn.open_bi().await.map_err(|_| UNREACHED)?;
@@ -190,6 +196,7 @@ impl Shared {
                 link,
                 peer,
                 networks,
+                is_v2: conn.alpn() == STAGE_ALPN,
             }));
         self.carry_stage(&conn, send, receive, carried).await;
     }

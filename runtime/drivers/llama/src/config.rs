@@ -22,7 +22,7 @@ pub(crate) mod together;
 pub(crate) use rooms::{Room, Rooms};
 pub use together::{COMPUTING, CONTEXT_USUAL};
 
-/// How an engine serves its one model with a helper.
+/// How an engine serves its one model with helpers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Split {
     /// The computers that its user has named.
@@ -389,11 +389,6 @@ impl LlamaConfig {
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.models.is_empty() && self.unserved.is_empty()
-    }
-
-    /// Whether a model is to take pictures. A split one has no way for them.
-    pub(crate) const fn sees(&self, model: &ModelFile) -> bool {
-        model.projector.is_some() && self.split.is_none()
     }
 
     /// How a model is run.

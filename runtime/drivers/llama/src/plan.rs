@@ -294,7 +294,7 @@ pub(crate) fn engines(
     Ok(engines)
 }
 
-/// The engine of a split model, which it takes out of `found`. It waits for its helper at each
+/// The engine of a split model, which it takes out of `found`. It waits for its helpers at each
 /// token, so it has no other model.
 pub(crate) fn split_engine(
     found: &mut Found,

@@ -11,7 +11,8 @@ use crate::process::Device;
 use bytes::Bytes;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::{Command, Event};
-use messages::wire::stage::{Call, Reply};
+use messages::splitter::Pass;
+use messages::wire::stage::Reply;
 use messages::{Digest, Label, List, ModelId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -29,8 +30,8 @@ pub(crate) enum ToChild {
     List,
     /// The first frame, instead of Load: drop all privileges, report what holds, and end.
     Confine,
-    /// A call of the owner, to a helper's process.
-    Call(Call),
+    /// A pass of the owner, to a helper's process. So many bytes of its rows follow in pieces.
+    Pass(Pass, usize),
     /// A part of the helper's reply, to the owner's process.
     Reply(Reply),
     /// The first frame, instead of Load: turn a file of `length` bytes into a text of at most
@@ -164,6 +165,8 @@ pub(crate) struct StageSetup {
     pub(crate) view: View,
     /// The embeddings of a helper; nothing at the owner.
     pub(crate) table: Option<Table>,
+    /// The number of helpers before the owner's stage.
+    pub(crate) helpers: u32,
 }
 
 /// Where a model is, and how much of it.
@@ -203,8 +206,10 @@ pub(crate) enum FromChild {
         holds: List<Label<REASON_BYTES_MAX>, RULES_MAX>,
         lacks: List<Label<REASON_BYTES_MAX>, RULES_MAX>,
     },
-    /// The owner's process needs its helper.
-    Call(Call),
+    /// The owner's process needs its helpers.
+    Pass(Pass),
+    /// The next bytes of the rows of its next pass.
+    Rows(Bytes),
     /// A part of the reply of a helper's process.
     Reply(Reply),
     /// The text of a document and what it lacks, or why there is none.

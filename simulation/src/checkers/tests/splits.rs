@@ -9,8 +9,15 @@ use messages::{Message, Token, stage_host};
 /// Node 0 splits its model with node 1, and node 2 stands by.
 fn split() -> Mesh {
     let mut builder = Mesh::seed(1).nodes(3).engines(&[0]).checked();
-    let (with, by_name) = (vec![1], false);
-    builder.splits.insert(0, SplitPlan { with, by_name });
+    let (with, by_name, layers) = (vec![1], false, 8);
+    builder.splits.insert(
+        0,
+        SplitPlan {
+            with,
+            by_name,
+            layers,
+        },
+    );
     let mut mesh = builder.build();
     mesh.run_for(millis(100));
     (1..3).for_each(|node| mesh.lend_memory(node, 6));
@@ -67,7 +74,7 @@ fn a_stage_that_is_computed_during_a_pause_is_caught() {
         mesh.run_for(secs(8));
         intercept(&mut mesh, move |_, _, message| {
             if let (Message::StageRunner(Command::End(Token(loan))), true) = (&*message, planted) {
-                let call = Operation::Call(messages::wire::stage::Call::default());
+                let call = Operation::Call(messages::splitter::Pass::default());
                 *message = Message::StageRunner(Command::Work(Token(*loan), call));
             }
             true

@@ -1,4 +1,4 @@
-//! The engine of a split model: each step waits for the helper's row.
+//! The engine of a split model: each step waits for the helpers' row.
 //!
 //! All jobs share one sequence, which gets a token for each step.
 
@@ -47,11 +47,13 @@ impl Split {
 
     /// The call for the next step, or for the tokens that a helper with so many lacks.
     fn next_call(&mut self, helper_has: u32) -> Call {
-        let mut changes = List::new();
         if helper_has >= SEQUENCE_MAX {
-            changes = List::truncated([Change::Keep { slot: 0, count: 0 }]);
             self.length = 0;
         }
+        // Stages before one that is behind have read more than it.
+        let helper_has = helper_has.min(self.length);
+        let (slot, count) = (0, helper_has);
+        let changes = List::truncated([Change::Keep { slot, count }]);
         let is_replay = helper_has < self.length;
         let positions = if is_replay {
             helper_has..self.length
@@ -99,7 +101,7 @@ impl Engine {
             Message::Splitter(Input::Begin(run, split.model.clone().into())),
         );
         if let Some(call) = split.call.clone() {
-            out.tell(me, Message::Splitter(Input::Call(run, call)));
+            out.tell(me, Message::Splitter(Input::Pass(run, call.into())));
         }
     }
 
@@ -124,7 +126,7 @@ impl Engine {
         };
         let call = split.next_call(helper_has);
         split.call = Some(call.clone());
-        let call = Message::Splitter(Input::Call(Run { device, token }, call));
+        let call = Message::Splitter(Input::Pass(Run { device, token }, call.into()));
         out.tell(Address::Engine(device), call);
         if !std::mem::replace(&mut split.is_beating, true) {
             self.later(CHUNK_US, Work::Beat, out);
@@ -218,7 +220,7 @@ impl Engine {
             return;
         }
         let is_vital =
-            |it: &Message| matches!(it, Message::Splitter(Input::Begin(..) | Input::Call(..)));
+            |it: &Message| matches!(it, Message::Splitter(Input::Begin(..) | Input::Pass(..)));
         match signal {
             Signal::Down { why, .. } if why.is_crash() => self.begin_run(out),
             Signal::Down { .. } => self.give_up("the splitter is not running", out),

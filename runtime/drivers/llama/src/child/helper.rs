@@ -1,16 +1,18 @@
-//! The first layers of another node's model. Each call comes from that node, so all of it is
-//! checked before llama.cpp sees any.
+//! A stage of another node's model. Each call comes from that node, so all of it is checked before
+//! llama.cpp sees any.
 
 use super::heartbeat::Heartbeat;
 use super::llama::{Fault, Llama, Place, State, Weights, narrow, wide};
 use super::native;
-use super::stage::{Embeddings, Tap};
+use super::speculation::RECURRENT_ANSWERS;
+use super::stage::{Embeddings, Tap, pictures};
 use crate::gguf::{Table, View};
 use crate::protocol::{FromChild, ModelSetup, Setup};
 use bytes::Bytes;
 use messages::List;
-use messages::wire::stage::{Call, Change, PIECE_BYTES, Reply, Token};
-use std::collections::VecDeque;
+use messages::splitter::Pass;
+use messages::wire::stage::{CONTEXT_MAX, Change, PIECE_BYTES, Picture, Reply, Token};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -24,6 +26,10 @@ pub(super) struct Helper {
     saved: VecDeque<(u64, State)>,
     /// Bytes for all of them.
     room: usize,
+    /// The lengths of sequences that end with a picture, whose rows may have lower positions.
+    behind_picture: BTreeMap<usize, u32>,
+    /// The sequences that have snapshots from the last batch, each with its first position there.
+    snapshots: BTreeMap<usize, u32>,
 }
 
 /// Loads the stage, and replies to calls as long as there are any.
@@ -31,7 +37,7 @@ pub(super) fn run(
     (setup, model): (&Setup, &ModelSetup),
     stage: (&View, Table),
     heartbeat: &Arc<Heartbeat>,
-    calls: impl Iterator<Item = Call>,
+    calls: impl Iterator<Item = Pass>,
 ) -> Result<(), String> {
     heartbeat.begin_loading();
     let mut helper = heartbeat.during(|| Helper::load(model, setup, stage, heartbeat))?;
@@ -63,45 +69,78 @@ impl Helper {
             exact: setup.run.exact,
             saved: VecDeque::new(),
             room: usize::try_from(setup.state_cache).unwrap_or(usize::MAX),
+            behind_picture: BTreeMap::new(),
+            snapshots: BTreeMap::new(),
         })
     }
 
     /// Returns the rows, and the reply that ends them.
-    pub(super) fn call(&mut self, call: &Call) -> Result<(Bytes, Reply), String> {
-        for change in &call.changes {
+    pub(super) fn call(&mut self, pass: &Pass) -> Result<(Bytes, Reply), String> {
+        let row_bytes = self.llama.model.n_embd().unsigned_abs() as usize * 4;
+        let (numbers, _) = pass.rows.as_chunks();
+        let is_sound = pass.rows.len() == pass.count() * row_bytes
+            && numbers.iter().all(|it| f32::from_le_bytes(*it).is_finite());
+        if !pass.rows.is_empty() && !is_sound {
+            return Err("the owner has sent rows that do not fit its tokens".to_owned());
+        }
+        for change in &pass.call.changes {
             self.change(*change)?;
         }
-        let lengths = (0..self.slots).map(|slot| narrow(self.llama.length(slot)));
-        let lengths = List::truncated(lengths);
-        let mut next = lengths.to_vec();
-        for token in &call.tokens {
-            let next = &mut next[self.slot(token.slot)?];
-            if token.position != *next {
-                return Ok((Bytes::new(), Reply::Behind(lengths)));
+        if let Some(lengths) = self.lengths_if_behind(pass)? {
+            return Ok((Bytes::new(), Reply::Behind(List::truncated(lengths))));
+        }
+        let rows = match &pass.picture {
+            Some(picture) => self.look(picture, &pass.rows),
+            None => self.read(&pass.call.tokens, pass.rows.clone(), row_bytes),
+        };
+        match rows {
+            Ok(_) if pass.call.is_replay => Ok((Bytes::new(), Reply::Done)),
+            Ok(rows) => Ok((rows, Reply::Done)),
+            Err(Fault::Full) => Ok((Bytes::new(), Reply::Full)),
+            Err(Fault::Failed(why)) => Err(why),
+        }
+    }
+
+    /// The lengths of all sequences, unless the pass continues each of its own.
+    fn lengths_if_behind(&self, pass: &Pass) -> Result<Option<Vec<u32>>, &'static str> {
+        let length = |slot| {
+            let behind_picture = self.behind_picture.get(&slot).copied();
+            behind_picture.unwrap_or_else(|| narrow(self.llama.length(slot)))
+        };
+        let lengths = Vec::from_iter((0..self.slots).map(length));
+        let mut next = lengths.clone();
+        let picture = pass.picture.iter().map(|it| (it.slot, it.position));
+        let tokens = pass.call.tokens.iter().map(|it| (it.slot, it.position));
+        for (slot, position) in picture.chain(tokens) {
+            let next = &mut next[self.slot(slot)?];
+            if position != *next {
+                return Ok(Some(lengths));
             }
             *next += 1;
         }
-        let exact = self.exact;
-        let goes_on =
-            |one: &Token, next: &Token| !one.ends_batch && (!exact || one.slot == next.slot);
-        let batch_max = self.llama.batch_max;
-        let batches = call.tokens.chunk_by(goes_on);
-        let mut rows = Vec::new();
-        for batch in batches.flat_map(|batch| batch.chunks(batch_max)) {
-            let Some(more) = self.read(batch)? else {
-                return Ok((Bytes::new(), Reply::Full));
-            };
-            if !call.is_replay {
-                rows.extend_from_slice(&more);
-            }
-        }
-        Ok((rows.into(), Reply::Done))
+        Ok(None)
     }
 
-    /// The rows of a batch; nothing if the cells are full.
-    fn read(&mut self, batch: &[Token]) -> Result<Option<Bytes>, String> {
-        self.tap
-            .feed(self.embeddings.rows(batch.iter().map(|token| token.id))?);
+    /// Reads tokens, from the rows of the stage before if there are any.
+    fn read(&mut self, tokens: &[Token], mut input: Bytes, each: usize) -> Result<Bytes, Fault> {
+        let (exact, batch_max, has_input) = (self.exact, self.llama.batch_max, !input.is_empty());
+        let goes_on =
+            |one: &Token, next: &Token| !one.ends_batch && (!exact || one.slot == next.slot);
+        let mut rows = Vec::new();
+        for batch in tokens.chunk_by(goes_on).flat_map(|it| it.chunks(batch_max)) {
+            let input = match has_input {
+                true => input.split_to(batch.len() * each),
+                false => (self.embeddings.rows(batch.iter().map(|token| token.id)))
+                    .map_err(Fault::Failed)?,
+            };
+            rows.extend_from_slice(&self.read_batch(batch, input)?);
+        }
+        Ok(rows.into())
+    }
+
+    fn read_batch(&mut self, batch: &[Token], input: Bytes) -> Result<Bytes, Fault> {
+        let parts = Vec::from_iter(batch.chunk_by(|one, next| one.slot == next.slot));
+        self.tap.feed(input, parts.iter().map(|part| part.len()));
         let places = batch.iter().map(|token| Place {
             token: 0,
             slot: token.slot.into(),
@@ -109,17 +148,41 @@ impl Helper {
             // The last layer computes only the rows that logits are wanted of.
             wanted: true,
         });
-        match self.llama.decode(&places.collect::<Vec<_>>()) {
-            Ok(()) => Ok(Some(self.tap.rows())),
-            Err(Fault::Full) => Ok(None),
-            Err(Fault::Failed(why)) => Err(why),
+        self.snapshots.clear();
+        self.llama.decode(&Vec::from_iter(places))?;
+        for part in &parts {
+            self.behind_picture.remove(&part[0].slot.into());
+            if parts.len() <= RECURRENT_ANSWERS {
+                self.snapshots.insert(part[0].slot.into(), part[0].position);
+            }
         }
+        Ok(self.tap.rows())
+    }
+
+    fn look(&mut self, picture: &Picture, rows: &[u8]) -> Result<Bytes, Fault> {
+        let numbers = picture.places.iter().flatten();
+        if numbers.chain([&picture.end]).any(|it| *it > CONTEXT_MAX) {
+            return Err(Fault::Failed("a picture is beyond the context".to_owned()));
+        }
+        self.snapshots.clear();
+        pictures::decode(&mut self.llama, picture, rows, true)?;
+        self.behind_picture.insert(picture.slot.into(), picture.end);
+        Ok(self.tap.rows())
     }
 
     fn change(&mut self, change: Change) -> Result<(), &'static str> {
+        if let Change::Copy { slot, .. } | Change::Restore { slot, .. } = change {
+            self.behind_picture.remove(&slot.into());
+            self.snapshots.remove(&slot.into());
+        }
         match change {
             Change::Keep { slot, count } => {
-                self.llama.keep(self.slot(slot)?, position(count));
+                let slot = self.slot(slot)?;
+                (self.behind_picture).retain(|of, end| *of != slot || *end <= count);
+                match self.snapshots.remove(&slot) {
+                    Some(first) if first < count => self.llama.roll_back(slot, position(count)),
+                    Some(_) | None => self.llama.keep(slot, position(count)),
+                };
             }
             // llama.cpp aborts at a copy of some cells that are a sequence's own.
             Change::Copy { .. } if self.exact => return Err("exact sequences share nothing"),

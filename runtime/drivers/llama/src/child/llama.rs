@@ -8,9 +8,9 @@
 
 use super::heartbeat::Heartbeat;
 use super::native;
-use super::partner::{self, Caller, Partner};
+use super::partner::{self, Helpers, Partner};
 use super::sight::Sight;
-use super::stage::{self, Tap};
+use super::stage::{self, Tap, pictures};
 use crate::config::Room;
 use crate::config::rooms::Tried;
 use crate::gguf::{CacheType, window_of};
@@ -79,7 +79,7 @@ pub(super) struct State {
 
 impl State {
     pub(super) fn bytes(&self) -> usize {
-        self.cells.len()
+        self.cells.len() + self.tokens.as_ref().map_or(0, Saved::bytes)
     }
 
     pub(super) const fn of_bytes(cells: Vec<u8>) -> Self {
@@ -145,7 +145,7 @@ pub(super) struct Llama {
     /// The way of rows into a stage of a split model, and out of it.
     pub(super) tap: Option<&'static Tap>,
     /// Computes the layers before those of the owner's stage.
-    partner: Option<Partner>,
+    pub(super) partner: Option<Partner>,
 }
 
 impl Weights {
@@ -174,19 +174,8 @@ impl Weights {
         if model.n_vocab() <= 0 {
             return Err("the model has no vocabulary".to_owned());
         }
-        // A projector that does not fit costs the model its sight, and nothing else.
-        let sight = setup.projector.as_ref().and_then(|path| {
-            let sight = Sight::read(
-                path,
-                model,
-                &all.gpus,
-                (setup.run.threads, context.n_batch()),
-            );
-            let log = |why: &String| super::sandbox::log(&format!("{path} is not used: {why}"));
-            sight.inspect_err(log).ok()
-        });
         Ok(Self {
-            sight,
+            sight: sight_of(model, setup, all, &context),
             layers: match all.gpus.is_empty() {
                 true => 0,
                 false => layers.min(layers_of(model)).saturating_sub(parted),
@@ -214,8 +203,10 @@ impl Weights {
             None => (None, setup.run.slots + split::GUESSES_MAX),
         };
         let room = setup.rooms.planned();
-        let (tap, context) = Tap::install(context_params(setup, all, room), layer, outputs);
+        let context = context_params(setup, all, room);
+        let (tap, context) = Tap::install(context, layer, outputs, model.is_hybrid());
         Ok(Self {
+            sight: sight_of(model, setup, all, &context),
             model,
             context,
             room,
@@ -225,17 +216,20 @@ impl Weights {
                 layers_of(model)
             },
             tap: Some(tap),
-            sight: None,
             partner: None,
             sequences: (wide(setup.run.slots), setup.run.exact),
         })
     }
 
-    /// The same behind a helper, if there is one.
-    pub(super) fn helped_by(self, call: Option<Caller>) -> Self {
+    /// The same behind so many helpers.
+    pub(super) fn helped_by(self, chain: Helpers, count: u32) -> Self {
         let (slots, exact) = self.sequences;
-        let mirror = Mirror::new(slots, exact);
-        let partner = call.map(|call| Partner { mirror, call });
+        let rewinds = !self.model.is_hybrid() && window(self.model).is_none();
+        let partner = Some(Partner {
+            mirror: Mirror::new(slots, exact, rewinds),
+            chain,
+            count: wide(count),
+        });
         Self { partner, ..self }
     }
 
@@ -286,15 +280,19 @@ impl Llama {
 
     /// Reads tokens into their sequences' caches.
     pub(super) fn decode(&mut self, places: &[Place]) -> Result<(), Fault> {
+        let parts = || places.chunk_by(|one, next| one.slot == next.slot);
+        let is_interleaved = self.tap.is_some_and(|tap| tap.is_interleaved);
         self.batch.clear();
-        for place in places {
-            let (position, slot) = (signed(place.position), signed(place.slot));
-            self.batch
-                .add(LlamaToken(place.token), position, &[slot], place.wanted)
-                .map_err(|_| Fault::Failed("too many tokens for a batch".to_owned()))?;
+        for (index, part) in (0..).zip(parts()) {
+            for place in part {
+                let (position, slot) = (signed(place.position), signed(place.slot));
+                let token = LlamaToken(if is_interleaved { index } else { place.token });
+                (self.batch.add(token, position, &[slot], place.wanted))
+                    .map_err(|_| Fault::Failed("too many tokens for a batch".to_owned()))?;
+            }
         }
         if let Some((partner, tap)) = self.partner.as_mut().zip(self.tap) {
-            tap.feed(partner.read(places)?);
+            tap.feed(partner.read(places)?, parts().map(<[Place]>::len));
         }
         let mut decoded = self.context.decode(&mut self.batch);
         if decoded.is_ok() && self.tap.is_some_and(|tap| !tap.was_fed()) {
@@ -303,7 +301,7 @@ impl Llama {
         }
         if let Err(error) = decoded {
             // Some of the tokens may be in the caches: all are removed again.
-            for part in places.chunk_by(|one, next| one.slot == next.slot) {
+            for part in parts() {
                 self.keep(part[0].slot, part[0].position);
             }
             return Err(match error {
@@ -325,6 +323,9 @@ impl Llama {
         slot: usize,
         position: usize,
     ) -> Result<(), Fault> {
+        if self.partner.is_some() {
+            return pictures::look(self, (picture, projector), slot, position);
+        }
         let (position, slot, batch) = (signed(position), signed(slot), signed(self.batch_max));
         match picture.eval_chunks(projector, &mut self.context, position, slot, batch, false) {
             Ok(_) => Ok(()),
@@ -589,6 +590,24 @@ impl Vocabulary {
     fn name(self, token: i32) -> String {
         String::from_utf8(self.piece(token, true)).unwrap_or_default()
     }
+}
+
+/// A projector that does not fit costs the model its sight, and nothing else.
+fn sight_of(
+    model: &LlamaModel,
+    setup: &ModelSetup,
+    all: &Setup,
+    context: &LlamaContextParams,
+) -> Option<Sight> {
+    let path = setup.projector.as_ref()?;
+    let sight = Sight::read(
+        path,
+        model,
+        &all.gpus,
+        (setup.run.threads, context.n_batch()),
+    );
+    let log = |why: &String| super::sandbox::log(&format!("{path} is not used: {why}"));
+    sight.inspect_err(log).ok()
 }
 
 /// The parameters of a model and of its context for llama.cpp, if it can have this room.

@@ -7,6 +7,7 @@ use super::heartbeat::now;
 use super::job::Running;
 use super::llama::{Fault, Llama, Place, Vocabulary, Weights, alone, narrow, pick, wide};
 use super::no_calls::NoCalls;
+use super::overlap::{self, Pieces};
 use super::plan::{self, Pace, Parts};
 use super::prompt::Tokenizer;
 use super::reader::{self, Next};
@@ -143,10 +144,11 @@ impl Model {
         }
         let mut may_guess = true;
         loop {
-            let parts = self.plan(jobs, answers);
+            let mut parts = self.plan(jobs, answers);
             if parts.is_empty() {
                 return self.look(jobs, turn);
             }
+            may_guess &= !self.send_ahead(jobs, &mut parts, answers);
             let guesses = self.guess(jobs, &parts, may_guess);
             let places = places(jobs, &parts, &guesses);
             let begin = now();
@@ -233,12 +235,41 @@ impl Model {
         let ready = ready.filter(|(_, job)| job.slot.is_some() && job.picture().is_none());
         match self.exact {
             Some(chunk) => plan::alone(ready, chunk),
-            None => plan::together(
-                ready,
-                self.pace.prompt_tokens(answers),
-                self.llama.batch_max,
-            ),
+            None => plan::together(ready, self.piece(answers), self.llama.batch_max),
         }
+    }
+
+    /// The number of prompt tokens that a computation reads.
+    fn piece(&self, answers: bool) -> usize {
+        let most = self.llama.partner.as_ref().map(|_| split::PIECE_TOKENS);
+        (self.pace.prompt_tokens(answers)).min(most.unwrap_or(usize::MAX))
+    }
+
+    /// Has the helpers of a split model begin with these parts and with what follows them. Parts
+    /// that have their turn later are taken out. Returns whether it is too late for guesses.
+    fn send_ahead(&mut self, jobs: &[&mut Running], parts: &mut Parts, answers: bool) -> bool {
+        let pieces = (self.exact).map_or_else(|| Pieces::Even(self.piece(answers)), Pieces::Exact);
+        let Some(partner) = &mut self.llama.partner else {
+            return false;
+        };
+        // Tokens that find no room would have to be taken back.
+        let holding = jobs.iter().filter(|job| job.slot.is_some());
+        let cells: usize = holding.map(|job| job.tokens.len()).sum();
+        if cells <= wide(self.llama.placed.room.cells) {
+            let groups = overlap::take_groups(jobs, parts, partner.count);
+            // A running answer would wait behind the pieces of a prompt.
+            let reads_alone = !answers && parts.iter().any(|(_, part)| *part > 1);
+            if reads_alone || !groups.is_empty() {
+                for group in [&*parts].into_iter().chain(&groups) {
+                    partner.send_ahead(&places(jobs, group, &[]));
+                }
+            }
+            if reads_alone {
+                overlap::send_prompts(partner, jobs, parts, pieces);
+            }
+        }
+        let mut slots = jobs.iter().filter_map(|job| job.slot);
+        slots.any(|slot| partner.ahead(slot) > 0)
     }
 
     /// Assigns a sequence to each job that has none. If another job is reading the same beginning,

@@ -1,21 +1,23 @@
-//! The helper of a split model, as the owner's engine sees it: it returns rows for tokens.
+//! The helpers of a split model, as the owner's engine sees them: they return rows for tokens.
 
 use super::heartbeat::Heartbeat;
 use super::llama::{Fault, Place, narrow};
 use super::sandbox;
-use crate::protocol::FromChild;
+use crate::protocol::{FromChild, PIECE_BYTES};
 use bytes::Bytes;
-use messages::wire::stage::{Call, Reply, Token};
-use split::{Mirror, Unread};
+use messages::splitter::{Computed, Pass};
+use messages::wire::stage::{Reply, Token};
+use split::{Chain, Mirror, Unread};
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
-/// Returns the rows of a call, and the reply that ends them.
-pub(super) type Caller = Box<dyn FnMut(Call) -> (Bytes, Reply) + Send>;
+pub(super) type Helpers = Box<dyn Chain + Send>;
 
 pub(super) struct Partner {
     pub(super) mirror: Mirror,
-    pub(super) call: Caller,
+    pub(super) chain: Helpers,
+    /// The number of helpers in the plan.
+    pub(super) count: usize,
 }
 
 impl std::fmt::Debug for Partner {
@@ -27,37 +29,72 @@ impl std::fmt::Debug for Partner {
 impl Partner {
     /// The rows of a batch.
     pub(super) fn read(&mut self, places: &[Place]) -> Result<Bytes, Fault> {
-        let token = |(at, place): (usize, &Place)| Token {
-            id: place.token.unsigned_abs(),
-            slot: slot(place.slot),
-            position: narrow(place.position),
-            ends_batch: at + 1 == places.len(),
-        };
-        let batch: Vec<Token> = places.iter().enumerate().map(token).collect();
-        let rows = self.mirror.read(&batch, &mut self.call);
-        rows.map_err(|why| match why {
-            Unread::Full => Fault::Full,
-            Unread::Behind => Fault::Failed("no helper keeps what it has read".to_owned()),
-        })
+        (self.mirror.read(&tokens(places), &mut *self.chain)).map_err(fault)
+    }
+
+    /// The rows of each batch of a picture.
+    pub(super) fn read_picture(&mut self, slot: u16, of: Vec<Pass>) -> Result<Vec<Bytes>, Fault> {
+        (self.mirror.read_picture(slot, of, &mut *self.chain)).map_err(fault)
+    }
+
+    /// Has the helpers begin with a batch that is read later. Returns whether they had room.
+    pub(super) fn send_ahead(&mut self, places: &[Place]) -> bool {
+        self.mirror.send_ahead(&tokens(places), &mut *self.chain)
+    }
+
+    /// The tokens of a sequence that were sent ahead.
+    pub(super) fn ahead(&self, sequence: usize) -> usize {
+        self.mirror.ahead(slot(sequence))
     }
 }
 
-/// Calls the helper through the parent. The wait has no limit here: the parent watches the helper,
-/// finds another one, and ends this process if nobody is left.
-pub(super) fn through_parent(heartbeat: Arc<Heartbeat>, replies: Receiver<Reply>) -> Caller {
-    Box::new(move |call| {
-        heartbeat.send(&FromChild::Call(call));
+fn tokens(places: &[Place]) -> Vec<Token> {
+    let token = |(at, place): (usize, &Place)| Token {
+        id: place.token.unsigned_abs(),
+        slot: slot(place.slot),
+        position: narrow(place.position),
+        ends_batch: at + 1 == places.len(),
+    };
+    places.iter().enumerate().map(token).collect()
+}
+
+fn fault(why: Unread) -> Fault {
+    match why {
+        Unread::Full => Fault::Full,
+        Unread::Behind => Fault::Failed("no helper keeps what it has read".to_owned()),
+    }
+}
+
+/// Reaches the helpers through the parent.
+pub(super) struct ThroughParent {
+    pub(super) heartbeat: Arc<Heartbeat>,
+    pub(super) replies: Receiver<Reply>,
+}
+
+impl Chain for ThroughParent {
+    fn send(&mut self, mut pass: Pass) {
+        let rows = std::mem::take(&mut pass.rows);
+        for piece in rows.chunks(PIECE_BYTES) {
+            self.heartbeat.send(&FromChild::Rows(rows.slice_ref(piece)));
+        }
+        self.heartbeat.send(&FromChild::Pass(pass));
+    }
+
+    /// The wait has no limit here: the parent watches the helpers, finds others, and ends this
+    /// process if nobody is left.
+    fn receive(&mut self) -> Computed {
         let mut rows = Vec::new();
-        heartbeat.waiting(|| {
-            for reply in &replies {
-                let Reply::Rows(more) = reply else {
-                    return (rows.into(), reply);
+        self.heartbeat.waiting(|| {
+            for end in &self.replies {
+                let Reply::Rows(more) = end else {
+                    let rows = rows.into();
+                    return Computed { rows, end };
                 };
                 rows.extend_from_slice(&more);
             }
             sandbox::end()
         })
-    })
+    }
 }
 
 /// The number of a sequence as a helper takes it: there are few.

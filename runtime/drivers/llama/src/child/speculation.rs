@@ -35,7 +35,7 @@ const DRAFT_BATCH: usize = 64;
 /// llama.cpp cuts a batch whose sequences differ in length. A part with several sequences moves
 /// recurrent states between cells, and leaves their snapshots behind: an answer of an earlier part
 /// would be rolled back to another one's state. With two answers, no such part follows another.
-const RECURRENT_ANSWERS: usize = 2;
+pub(super) const RECURRENT_ANSWERS: usize = 2;
 const _: () = assert!(GUESSES_MAX <= split::GUESSES_MAX as usize);
 
 /// A network that is much cheaper than its model, and tries to predict it.

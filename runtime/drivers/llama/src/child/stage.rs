@@ -1,28 +1,26 @@
 //! What a stage of a split model needs of llama.cpp beyond its safe bindings: a model from a view,
-//! and the rows that go into its first layer and come out of its last.
-//!
-//! llama.cpp calls back before and after each node of its graph. A [`Tap`] replaces the embeddings
-//! that it has looked up, and reads the result of the last layer. Both stages compute ordinary
-//! batches of tokens, so nothing depends on how an architecture treats batches of embeddings.
+//! the rows that go into its first layer and come out of its last (`tap`), and the rows of a
+//! picture (`pictures`).
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
 use super::heartbeat::Heartbeat;
 use super::native;
 use crate::gguf::{Reader, Table, View};
 use bytes::Bytes;
-use host::Locked;
-use llama_cpp_2::context::params::LlamaContextParams;
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_sys_2 as sys;
-use std::ffi::{CStr, CString, c_void};
+use std::ffi::{CString, c_void};
 use std::io::{Read, Seek, SeekFrom};
 use std::ptr::{self, NonNull};
-use std::sync::Mutex;
 
+pub(super) mod pictures;
 #[cfg(unix)]
 mod stream;
+mod tap;
 #[cfg(test)]
 mod tests;
+
+pub(super) use tap::Tap;
 
 /// Reads a stage into memory: onto these devices, or for the processor if there are none.
 pub(super) fn load(
@@ -72,90 +70,6 @@ unsafe extern "C" fn on_progress(part: f32, heartbeat: *mut c_void) -> bool {
     // SAFETY: `load` has given this pointer, and has not returned.
     let heartbeat = unsafe { &*heartbeat.cast::<Heartbeat>() };
     heartbeat.loading((part.clamp(0.0, 1.0) * 1_000.0) as u16);
-    true
-}
-
-/// The way of rows into a context, and out of it.
-#[derive(Debug)]
-pub(super) struct Tap {
-    /// The name of the last layer's result, if that is wanted.
-    last: Option<String>,
-    /// The rows for the next computation, until it takes them.
-    input: Mutex<Option<Bytes>>,
-    output: Mutex<Vec<u8>>,
-}
-
-impl Tap {
-    /// A tap for the context that is made with the returned parameters. It reads the result of this
-    /// layer, if any, and a batch has logits for at most so many tokens, or for all with 0.
-    pub(super) fn install(
-        params: LlamaContextParams,
-        layer: Option<u32>,
-        outputs: u32,
-    ) -> (&'static Self, LlamaContextParams) {
-        let tap: &'static Self = Box::leak(Box::new(Self {
-            last: layer.map(|layer| format!("l_out-{layer}")),
-            input: Mutex::default(),
-            output: Mutex::default(),
-        }));
-        // SAFETY: the wrapper has this one field, and the compiler checks that it has its size.
-        let mut raw: sys::llama_context_params = unsafe { std::mem::transmute(params) };
-        raw.cb_eval = Some(on_node);
-        raw.cb_eval_user_data = ptr::from_ref(tap).cast_mut().cast();
-        raw.n_outputs_max = outputs;
-        // SAFETY: as above. The tap lives as long as the process, and may be used by all threads.
-        (tap, unsafe {
-            std::mem::transmute::<sys::llama_context_params, LlamaContextParams>(raw)
-        })
-    }
-
-    /// Has the next computation begin with these rows.
-    pub(super) fn feed(&self, rows: Bytes) {
-        *self.input.locked() = Some(rows);
-        self.output.locked().clear();
-    }
-
-    /// Whether the computation has taken the rows. It does not if llama.cpp has cut its batch.
-    pub(super) fn was_fed(&self) -> bool {
-        self.input.locked().take().is_none()
-    }
-
-    /// The rows that the last computation has ended with.
-    pub(super) fn rows(&self) -> Bytes {
-        std::mem::take(&mut *self.output.locked()).into()
-    }
-}
-
-/// With `asks`, returns whether it wants to see a node once that is computed. Otherwise it is shown
-/// the node, and returns whether the computation goes on.
-unsafe extern "C" fn on_node(node: *mut sys::ggml_tensor, asks: bool, tap: *mut c_void) -> bool {
-    // SAFETY: `install` has given this pointer, and a node has a name as long as it lives.
-    let (tap, name) = unsafe {
-        (
-            &*tap.cast::<Tap>(),
-            CStr::from_ptr(sys::ggml_get_name(node)),
-        )
-    };
-    // Gemma gives the same node another name.
-    let is_first = name == c"embd" || name == c"inp_scaled";
-    if asks {
-        return is_first
-            || tap
-                .last
-                .as_ref()
-                .is_some_and(|it| it.as_bytes() == name.to_bytes());
-    }
-    // SAFETY: the node is computed, and each copy has exactly its bytes.
-    unsafe {
-        let bytes = sys::ggml_nbytes(node);
-        if !is_first {
-            let mut rows = tap.output.locked();
-            rows.resize(bytes, 0);
-            sys::ggml_backend_tensor_get(node, rows.as_mut_ptr().cast(), 0, bytes);
-        } else if let Some(rows) = tap.input.locked().take_if(|rows| rows.len() == bytes) {
-            sys::ggml_backend_tensor_set(node, rows.as_ptr().cast(), 0, bytes);
-        }
-    }
     true
 }
 

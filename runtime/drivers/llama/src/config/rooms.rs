@@ -126,7 +126,7 @@ impl LlamaConfig {
         let (run, longest) = (self.run(model), self.longest(model));
         let may_fill = self.is_fitted(model) && (!self.uses_main_memory() || run.keeps_context);
         let share = if may_fill { u64::MAX } else { share };
-        let is_free = self.draft_bytes(model) == 0 && self.snapshots(model) == 0;
+        let is_free = self.draft_bytes(model) == 0 && Self::snapshots(model) == 0;
         let ways: &[bool] = match self.speculation(model) {
             Speculation::Off => &[false],
             Speculation::Auto if !is_free => &[true, false],
@@ -194,7 +194,7 @@ impl LlamaConfig {
     /// The costs of a model's context if memory does not force anything on it.
     pub(super) fn usual_layout(&self, model: &ModelFile) -> Cache {
         let is_forced = self.speculation(model) == Speculation::Always;
-        let snapshots = self.snapshots(model) * u32::from(is_forced);
+        let snapshots = Self::snapshots(model) * u32::from(is_forced);
         (model.header.cache).with(self.cache_types(model)[0], snapshots)
     }
 
@@ -203,14 +203,14 @@ impl LlamaConfig {
     }
 
     fn layout(&self, model: &ModelFile, room: Room) -> Cache {
-        let snapshots = self.snapshots(model) * u32::from(room.speculates);
+        let snapshots = Self::snapshots(model) * u32::from(room.speculates);
         model.header.cache.with(room.cache_type, snapshots)
     }
 
     /// When a model guesses. It never does where that would change results, or cannot be undone.
     pub(crate) fn speculation(&self, model: &ModelFile) -> Speculation {
         let writes = model.purpose() == Purpose::Generate && !model.header.hears();
-        let can_undo = model.header.cache.state_bytes == 0 || self.snapshots(model) > 0;
+        let can_undo = model.header.cache.state_bytes == 0 || Self::snapshots(model) > 0;
         match writes && can_undo && !self.run(model).exact {
             true => model.speculation,
             false => Speculation::Off,
@@ -218,8 +218,8 @@ impl LlamaConfig {
     }
 
     /// The earlier recurrent states that a model keeps if it guesses.
-    pub(crate) fn snapshots(&self, model: &ModelFile) -> u32 {
-        SNAPSHOTS * u32::from(model.header.cache.rolls_back && self.split.is_none())
+    pub(crate) fn snapshots(model: &ModelFile) -> u32 {
+        SNAPSHOTS * u32::from(model.header.cache.rolls_back)
     }
 
     /// The memory of a model's draft model or MTP head; 0 if it has none.

@@ -4,6 +4,7 @@ use crate::config::{LlamaConfig, Unfit, Wishes};
 use crate::models::ModelFile;
 use crate::protocol::Placed;
 use messages::observer::ModelState;
+use messages::wire::stage::Span;
 use messages::{Digest, ModelId, Wall};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,8 +31,8 @@ pub(super) struct Models {
     pub(super) known: BTreeSet<ModelId>,
     /// What goes where, or why a helper is waited for, if the engine's model is split.
     pub(super) split: Option<String>,
-    /// The name of its helper, and what that one's results depend on.
-    pub(super) helper: Option<(String, Digest)>,
+    /// The names and the layers of its helpers, and what their results depend on.
+    pub(super) helper: Option<(Vec<(String, Span)>, Digest)>,
     /// The models whose processes have failed with a draft model or an MTP head, until their user
     /// loads them again.
     pub(super) undrafted: BTreeSet<ModelId>,
@@ -315,8 +316,8 @@ impl Models {
     }
 
     /// Whether a model that is not in memory is expected to see: its projector may not load.
-    pub(super) fn may_see(&self, config: &LlamaConfig, model: &ModelFile) -> bool {
-        config.sees(model) && !self.blind.contains(&model.id())
+    pub(super) fn may_see(&self, model: &ModelFile) -> bool {
+        model.projector.is_some() && !self.blind.contains(&model.id())
     }
 
     /// A child cannot load its model. If an earlier child could, and this one tried for a request,
@@ -336,9 +337,9 @@ impl Models {
         self.leave_out(id, ModelState::Failed, why);
     }
 
-    /// The name of the helper, if the engine's model is split.
-    pub(super) fn helper(&self) -> Option<&str> {
-        self.helper.as_ref().map(|(name, _)| &**name)
+    /// The helpers, if the engine's model is split.
+    pub(super) fn helper(&self) -> &[(String, Span)] {
+        self.helper.as_ref().map_or(&[], |(helpers, _)| helpers)
     }
 
     /// A child takes no more jobs. Its model is offered meanwhile, and is loaded again if it

@@ -1,14 +1,15 @@
 //! The engine's side of its conversation with the splitter.
 //!
-//! The engine keeps its model, the plan and the waiting call. A splitter that has restarted is sent
-//! them again, so the child never notices.
+//! The engine keeps its model, the plan and the waiting passes. A splitter that has restarted is
+//! sent them again, so the child never notices.
 
 use super::{OUT_OF_TURN, Shared};
 use host::Locked;
 use kernel::{Effect, Exit};
-use messages::splitter::{Input, Model, Run, Update};
-use messages::wire::stage::Call;
+use messages::splitter::{Input, Model, PASSES_MAX, Pass, Run, Update};
+use messages::wire::stage::TOKENS_MAX;
 use messages::{Address, Message, Token};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 
@@ -24,7 +25,9 @@ static RUNS: AtomicU64 = AtomicU64::new(0);
 pub(super) struct Current {
     run: Run,
     model: Model,
-    call: Option<Call>,
+    passes: VecDeque<Pass>,
+    /// The rows of the next pass.
+    rows: Vec<u8>,
     updates: mpsc::Sender<Update>,
 }
 
@@ -59,7 +62,8 @@ impl Shared {
         self.tell_splitter(split.insert(Current {
             run: self.next_run(),
             model,
-            call: None,
+            passes: VecDeque::new(),
+            rows: Vec::new(),
             updates: sender,
         }));
         Partner {
@@ -77,8 +81,8 @@ impl Shared {
 
     fn tell_splitter(&self, current: &Current) {
         let begin = Input::Begin(current.run, Box::new(current.model.clone()));
-        let call = current.call.clone().map(|it| Input::Call(current.run, it));
-        let inputs = [begin].into_iter().chain(call).map(Message::Splitter);
+        let passes = (current.passes.iter()).map(|it| Input::Pass(current.run, it.clone()));
+        let inputs = [begin].into_iter().chain(passes).map(Message::Splitter);
         let watch = Effect::Watch(Address::Splitter);
         self.port.post(
             [watch]
@@ -88,14 +92,24 @@ impl Shared {
         );
     }
 
-    /// Passes a call on to the helper. A child makes one at a time, and only that of a split model.
-    pub(super) fn on_call(&self, call: Call) -> Result<(), &'static str> {
+    /// Hands a pass to the splitter. Only the child of a split model makes any.
+    pub(super) fn on_pass(&self, mut pass: Pass) -> Result<(), &'static str> {
         let mut split = self.split.locked();
-        let current = split.as_mut().filter(|it| it.call.is_none());
+        let current = split.as_mut().filter(|it| it.passes.len() < PASSES_MAX);
         let current = current.ok_or(OUT_OF_TURN)?;
-        current.call = Some(call.clone());
-        self.port
-            .tell(Message::Splitter(Input::Call(current.run, call)));
+        pass.rows = std::mem::take(&mut current.rows).into();
+        current.passes.push_back(pass.clone());
+        (self.port).tell(Message::Splitter(Input::Pass(current.run, pass)));
+        Ok(())
+    }
+
+    pub(super) fn on_rows(&self, rows: &[u8]) -> Result<(), &'static str> {
+        let mut split = self.split.locked();
+        let most = |it: &Current| TOKENS_MAX * 4 * it.model.costs.width as usize;
+        let current = split
+            .as_mut()
+            .filter(|it| it.rows.len() + rows.len() <= most(it));
+        current.ok_or(OUT_OF_TURN)?.rows.extend_from_slice(rows);
         Ok(())
     }
 
@@ -109,7 +123,7 @@ impl Shared {
         match &update {
             Update::Planned(planned) => current.model.plan = Some(planned.plan),
             Update::Helped { .. } => current.model.has_served = true,
-            Update::Reply(_) => current.call = None,
+            Update::Reply(_) => drop(current.passes.pop_front()),
             Update::Waits(_) | Update::Lost(_) | Update::Alone(_) => {}
         }
         if let Err(mpsc::error::TrySendError::Full(_)) = current.updates.try_send(update) {
@@ -125,7 +139,7 @@ impl Shared {
             return;
         };
         if why.is_some_and(Exit::is_crash) {
-            // A late reply to the earlier run must not answer the repeated call.
+            // A late reply to the earlier run must not answer a repeated pass.
             current.run = self.next_run();
             self.tell_splitter(current);
         } else {
@@ -139,6 +153,6 @@ impl Shared {
 pub(super) const fn is_vital(message: &Message) -> bool {
     matches!(
         message,
-        Message::Splitter(Input::Begin(..) | Input::Call(..))
+        Message::Splitter(Input::Begin(..) | Input::Pass(..))
     )
 }

@@ -11,6 +11,7 @@ use host::Locked;
 use messages::limits::{ENGINE_MODELS_MAX, REASON_BYTES_MAX};
 use messages::observer::{Fact, FactKey, Input, ModelFact, ModelState};
 use messages::ports::engine::Event;
+use messages::wire::stage::Span;
 use messages::{Compute, Digest, Label, List, Message, Micros, ModelAdvert, ModelDetails};
 use std::time::Duration;
 
@@ -147,7 +148,7 @@ impl Models {
                 None => model.adverts(
                     *self.resting.get(&id)?,
                     Compute::NOT_LOADED,
-                    self.may_see(config, model),
+                    self.may_see(model),
                 ),
             })
         });
@@ -174,7 +175,7 @@ impl Models {
             model.adverts(
                 config.longest(model),
                 Compute::coming(percent),
-                config.sees(model),
+                model.projector.is_some(),
             )
         });
         adverts.collect()
@@ -259,7 +260,7 @@ pub(super) fn place(
     config: &LlamaConfig,
     model: &ModelFile,
     placed: Placed,
-    helper: Option<&str>,
+    helpers: &[(String, Span)],
 ) -> (bool, String) {
     let (context, layers, all) = (placed.room.context, placed.layers, placed.layers_all);
     let gpus: Vec<&str> = config.gpus.iter().map(|gpu| &*gpu.name).collect();
@@ -276,13 +277,10 @@ pub(super) fn place(
         some if some < all => format!("{some} of {all} layers on {gpus}{full}"),
         _ => format!("on {gpus}"),
     };
-    let at = match helper {
-        Some(helper) => {
-            let theirs = (model.header.shape.block_count + 1).saturating_sub(all);
-            let here = all.saturating_sub(1);
-            format!("{theirs} layers on {helper}, {here} here {at}")
-        }
-        None => at,
+    let theirs = (helpers.iter()).map(|(name, span)| format!("{} layers on {name}, ", span.layers));
+    let at = match String::from_iter(theirs) {
+        theirs if theirs.is_empty() => at,
+        theirs => format!("{theirs}{} here {at}", all.saturating_sub(1)),
     };
     let longest = config.longest(model);
     let most = model.header.context_length;
@@ -300,8 +298,11 @@ pub(super) fn place(
     if model.header.hears() {
         return (true, format!("{at}, hears speech{memory}"));
     }
-    let sight = match (placed.sees, config.sees(model)) {
+    let sight = match (placed.sees, model.projector.is_some()) {
         (true, _) => ", sees pictures",
+        (false, true) if !helpers.is_empty() => {
+            ", sees no pictures: a helper needs an update, or its mmproj file does not load"
+        }
         (false, true) => ", sees no pictures: its mmproj file does not load",
         (false, false) => "",
     };

@@ -1,4 +1,4 @@
-//! A child that computes the last layers of a split model, for as long as it has a helper.
+//! A child that computes the last layers of a split model, for as long as it has helpers.
 
 use super::jobs::Inbox;
 use super::partner::Partner;
@@ -144,11 +144,14 @@ impl Shared {
                         self.with_jobs(|jobs, _| jobs.send(id, ToChild::Reply(part)));
                     }
                 }
-                Update::Helped { name, digest } => {
-                    tracing::info!(target: "node::models", "{model}: {name} helps");
+                Update::Helped { helpers, digest } => {
+                    for (name, span) in &helpers {
+                        let line = format!("{model}: {name} helps with layers {span}");
+                        tracing::info!(target: "node::models", "{line}");
+                    }
                     logged.clear();
                     let mut models = self.models.locked();
-                    models.helper = Some((name, digest));
+                    models.helper = Some((helpers, digest));
                     self.announce(&models);
                     self.report(&models);
                 }

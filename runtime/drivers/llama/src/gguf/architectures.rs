@@ -1,4 +1,4 @@
-//! The architectures that can be split. A test computes each of them in two stages and as a whole,
+//! The architectures that can be split. A test computes each of them in stages and as a whole,
 //! and demands identical logits.
 
 /// What a cut must know of an architecture.
@@ -14,6 +14,10 @@ pub(crate) struct Architecture {
     pub(super) scales: bool,
     /// From so many layers on, llama.cpp computes in another way, which a stage would lose.
     pub(super) special: Option<u32>,
+    /// Whether it has recurrent layers. llama.cpp reorders the batches of such a model.
+    pub(super) is_hybrid: bool,
+    /// Whether helpers of version 1 refuse it.
+    pub(super) needs_v2: bool,
 }
 
 const fn plain(name: &'static str) -> Architecture {
@@ -23,6 +27,8 @@ const fn plain(name: &'static str) -> Architecture {
         slides: false,
         scales: false,
         special: None,
+        is_hybrid: false,
+        needs_v2: false,
     }
 }
 
@@ -34,7 +40,28 @@ const fn sliding(name: &'static str, period: u32) -> Architecture {
     }
 }
 
-pub(crate) const ARCHITECTURES: [Architecture; 18] = [
+/// Three recurrent layers, and one with attention.
+const fn hybrid(name: &'static str) -> Architecture {
+    Architecture {
+        period: 4,
+        is_hybrid: true,
+        needs_v2: true,
+        ..plain(name)
+    }
+}
+
+pub(crate) const ARCHITECTURES: [Architecture; 22] = [
+    hybrid("qwen35"),
+    hybrid("qwen35moe"),
+    Architecture {
+        scales: true,
+        needs_v2: true,
+        ..sliding("gemma4", 6)
+    },
+    Architecture {
+        needs_v2: true,
+        ..plain("deepseek2")
+    },
     plain("llama"),
     plain("mistral3"),
     plain("qwen2"),
@@ -69,9 +96,8 @@ pub(crate) const ARCHITECTURES: [Architecture; 18] = [
 /// The architecture of this name, for a model with so many layers.
 pub(super) fn find(name: &str, layers: u32) -> Result<Architecture, String> {
     let Some(found) = ARCHITECTURES.iter().find(|known| known.name == name) else {
-        let all = ARCHITECTURES.map(|known| known.name).join(", ");
         return Err(format!(
-            "its architecture {name} is not tested in two parts; these are: {all}"
+            "models of the architecture {name} cannot be split yet"
         ));
     };
     if found.special.is_some_and(|special| layers >= special) {
@@ -80,4 +106,21 @@ pub(super) fn find(name: &str, layers: u32) -> Result<Architecture, String> {
         ));
     }
     Ok(*found)
+}
+
+/// llama.cpp takes a `deepseek2` for a variant without compressed queries if it has so many layers.
+pub(super) fn lite_sizes(vocabulary: u64) -> Vec<u32> {
+    let kanana = (vocabulary == 128_256).then_some(48);
+    [26, 27].into_iter().chain(kanana).collect()
+}
+
+/// The gating function that llama.cpp gives a `deepseek2` whose file names none.
+pub(super) const fn usual_gating(layers: u32, vocabulary: u64) -> u32 {
+    const SOFTMAX: u32 = 1;
+    const SIGMOID: u32 = 2;
+    match (layers, vocabulary) {
+        // GLM 4.7 Flash.
+        (47 | 48, 154_880) => SIGMOID,
+        _ => SOFTMAX,
+    }
 }

@@ -175,6 +175,20 @@ impl Cache {
     }
 }
 
+/// The bytes that a layer caches for each token, and those of its state for each sequence.
+pub(super) fn of_layer(facts: &Facts, architecture: &str, layer: u32) -> (u64, u64) {
+    let model = Model {
+        facts,
+        architecture,
+    };
+    let (attends, recurs) = model.kind_of(layer);
+    let cell = model.token_bytes(layer, model.slides(layer));
+    (
+        cell * u64::from(attends),
+        model.state_bytes() * u64::from(recurs),
+    )
+}
+
 /// The keys of one architecture.
 struct Model<'a> {
     facts: &'a Facts,

@@ -39,6 +39,8 @@ impl Tensor {
 pub(crate) struct Layout {
     pub(super) header: Header,
     pub(super) architecture: Architecture,
+    /// Those that compute the next token. Layers for further tokens (MTP) are in no stage.
+    pub(super) layers: u32,
     pub(super) pairs: Vec<Pair>,
     /// The values with an element for each layer: the type of an element, and their bytes.
     pub(super) by_layer: BTreeMap<String, (u32, Vec<u8>)>,
@@ -76,8 +78,10 @@ impl Layout {
         }
         let Parsed { facts, pairs, .. } = first.ok_or("it has no file")?;
         let header = facts.header(tensors.len()).map_err(text)?;
-        let layers = header.shape.block_count;
+        let heads = facts.number(&format!("{}.{MTP_LAYERS}", header.architecture));
+        let layers = header.shape.block_count.saturating_sub(heads.unwrap_or(0));
         let mut layout = Self {
+            layers,
             architecture: architectures::find(&header.architecture, layers)?,
             header,
             pairs,
@@ -96,12 +100,10 @@ impl Layout {
         let is_table = |it: &Tensor| it.shape.len() == 2 && it.shape[0] == u64::from(self.width());
         if self.header.embeds() != Ok(false) {
             Err("only models that write text can be split")
-        } else if UNSPLIT
-            .iter()
-            .any(|key| self.number(key).is_some_and(|it| it > 0))
-        {
-            Err("it has layers of a kind that is not tested in two parts")
+        } else if let Some((_, why)) = UNSPLIT.iter().find(|it| self.number(it.0) > Some(0)) {
+            Err(why)
         } else if !(1..=LAYERS_MAX).contains(&shape.block_count)
+            || self.layers == 0
             || !(1..=WIDTH_MAX).contains(&self.width())
             || self.tensors.iter().any(is_beyond)
             || !self.tensor(EMBEDDINGS).is_some_and(is_table)
@@ -141,7 +143,7 @@ impl Layout {
         format!("{}.{end}", self.architecture.name)
     }
 
-    fn number(&self, end: &str) -> Option<u32> {
+    pub(super) fn number(&self, end: &str) -> Option<u32> {
         self.facts.number(&self.key(end))
     }
 
@@ -151,6 +153,20 @@ impl Layout {
 
     pub(super) const fn width(&self) -> u32 {
         self.header.shape.embedding_length
+    }
+
+    pub(super) fn vocabulary(&self) -> u64 {
+        self.tensor(EMBEDDINGS).map_or(0, |table| table.shape[1])
+    }
+
+    /// Whether it is a `deepseek2` with compressed queries.
+    pub(super) fn compresses_queries(&self) -> bool {
+        self.tensor("blk.0.attn_q_a.weight").is_some()
+    }
+
+    /// Whether helpers of version 1 cannot read it.
+    pub(crate) const fn needs_v2(&self) -> bool {
+        self.architecture.needs_v2 || self.layers < self.header.shape.block_count
     }
 
     /// The number of layers after which their kinds repeat, and the window of each.
@@ -164,7 +180,11 @@ impl Layout {
             let windows = flags.map(|flag| window.filter(|_| flag[0] != 0));
             return (period, windows.collect());
         }
-        let period = self.number(PATTERN).filter(|_| slides).unwrap_or(period);
+        let stated = match self.architecture.is_hybrid {
+            true => self.number("full_attention_interval"),
+            false => self.number(PATTERN).filter(|_| slides),
+        };
+        let period = stated.unwrap_or(period);
         let slides = |at: u32| period == 0 || at % period < period - 1;
         let windows = (0..layers).map(|at| window.filter(|_| slides(at)));
         (period.max(1), windows.collect())
@@ -172,18 +192,25 @@ impl Layout {
 
     pub(crate) fn costs(&self) -> Costs {
         let (period, windows) = self.windows();
-        let layers = windows.into_iter().map(|window| Layer {
-            window,
-            ..Layer::default()
+        let layers = (0..self.layers).zip(windows).map(|(at, window)| {
+            let (cell, state) = super::cache::of_layer(&self.facts, self.architecture.name, at);
+            Layer {
+                window,
+                cell,
+                state,
+                ..Layer::default()
+            }
         });
-        let shape = self.header.shape;
         let mut costs = Costs {
             layers: layers.collect(),
             period,
             width: self.width(),
-            cell: shape.layer_bytes_per_token(),
+            vocabulary: self.vocabulary(),
             ..Costs::default()
         };
+        if self.compresses_queries() {
+            costs.excluded_sizes = architectures::lite_sizes(costs.vocabulary);
+        }
         let used = u64::from(self.number("expert_used_count").unwrap_or(1));
         for tensor in &self.tensors {
             let bytes = tensor.data.len();
@@ -197,14 +224,17 @@ impl Layout {
                 continue;
             };
             let experts = tensor.shape.get(2).copied().unwrap_or(1);
-            let layer = &mut costs.layers[at as usize];
+            let Some(layer) = costs.layers.get_mut(at as usize) else {
+                continue;
+            };
+            // Latent attention has a matrix for each head, and uses all of them.
+            let experts = if name.contains("_exps") { experts } else { 1 };
             layer.bytes += bytes;
             layer.active += bytes / experts * used.min(experts);
             if name.starts_with("ffn_down") && name.ends_with(".weight") {
                 costs.widest = costs.widest.max(tensor.shape[0] * used.min(experts));
             }
         }
-        costs.vocabulary = self.tensor(EMBEDDINGS).map_or(0, |table| table.shape[1]);
         costs
     }
 
@@ -229,7 +259,7 @@ impl Layout {
         sample
     }
 
-    /// The embeddings of a helper's stage, whose file has this length.
+    /// The embeddings of a helper's stage, whose file has this length. Only a first stage has rows.
     pub(crate) fn table(&self, length: u64) -> Option<Table> {
         let (kind, rows) = (
             self.facts.number(TABLE_KIND)?,
@@ -258,8 +288,22 @@ pub(super) const OUTPUT: &str = "output.weight";
 pub(super) const TABLE_KIND: &str = "mesh.table.type";
 pub(super) const TABLE_ROWS: &str = "mesh.table.rows";
 const PATTERN: &str = "attention.sliding_window_pattern";
-/// Keys for layers that predict further tokens, or that take parts of an image.
-const UNSPLIT: [&str; 2] = ["nextn_predict_layers", "n_deepstack_layers"];
+pub(super) const MTP_LAYERS: &str = "nextn_predict_layers";
+/// Keys of models in which more than one row passes between layers, each with its reason.
+const UNSPLIT: [(&str, &str); 3] = [
+    (
+        "n_deepstack_layers",
+        "its pictures enter several layers, and llama.cpp needs those in one place",
+    ),
+    (
+        "embedding_length_per_layer_input",
+        "each layer has embeddings of its own, and llama.cpp needs those in one place",
+    ),
+    (
+        "attention.shared_kv_layers",
+        "its layers share their caches, so llama.cpp needs them in one place",
+    ),
+];
 /// The bytes before the elements of an array: its type, theirs, and their number.
 const ARRAY_HEAD: usize = 16;
 /// llama.cpp's own limit.

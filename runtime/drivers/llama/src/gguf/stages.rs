@@ -2,48 +2,66 @@
 //! model's files. llama.cpp takes it for a smaller model.
 
 use super::layout::{
-    EMBEDDINGS, Layout, OUTPUT, SAMPLE_LAYERS_MAX, TABLE_KIND, TABLE_ROWS, Tensor, WIDTH_MAX,
+    EMBEDDINGS, Layout, MTP_LAYERS, OUTPUT, SAMPLE_LAYERS_MAX, TABLE_KIND, TABLE_ROWS, Tensor,
+    WIDTH_MAX,
 };
 use super::view::{Piece, View};
-use super::{Sample, block_of};
+use super::{Sample, architectures, block_of};
+use messages::wire::stage::{SLOTS_MAX, Span};
 use std::ops::Range;
 
 /// Keys, each with the type and the bytes of its value.
 type Pairs = Vec<(String, Piece)>;
 
 impl Layout {
-    /// The helper's stage: the first layers, without a vocabulary, and the embeddings behind them.
-    pub(crate) fn first(&self, cut: u32) -> View {
-        let (mut pairs, mut tensors) = self.range(0..cut);
+    /// A helper's stage: some layers without a vocabulary. The first stage has the embeddings behind
+    /// them.
+    pub(crate) fn stage(&self, span: Span) -> Result<View, String> {
+        let table = self.tensor(EMBEDDINGS);
+        let table = table.filter(|_| span.layers > 0 && span.end() < self.layers);
+        let table = table.ok_or("the model has fewer layers than its part")?;
+        let (mut pairs, mut tensors) = self.range(span.first..span.end());
         pairs.retain(|(key, _)| !key.starts_with("tokenizer.") && *key != self.key("vocab_size"));
         tensors.retain(|tensor| tensor.name != "output.bias");
+        // A hybrid's token ids say which sequence of the batch they are of.
+        let tokens = match self.architecture.is_hybrid {
+            true => SLOTS_MAX as u32,
+            false => UNUSED_TOKENS,
+        };
         for tensor in &mut tensors {
             if [EMBEDDINGS, OUTPUT].contains(&&*tensor.name) {
-                *tensor = zeros(&tensor.name, &[self.width(), UNUSED_TOKENS], F32);
+                *tensor = zeros(&tensor.name, &[self.width(), tokens], F32);
             }
         }
-        let Some(table) = self.tensor(EMBEDDINGS) else {
-            return View::default();
-        };
-        let rows = u32::try_from(table.shape[1]).unwrap_or(u32::MAX);
-        pairs.extend(no_vocabulary(self.architecture.name, (table.kind, rows)));
+        let is_first = span.first == 0;
+        let rows = u32::try_from(table.shape[1]).unwrap_or(u32::MAX) * u32::from(is_first);
+        pairs.extend(no_vocabulary(
+            self.architecture.name,
+            tokens,
+            (table.kind, rows),
+        ));
         let mut view = write(pairs, tensors);
-        view.push(table.data.clone());
-        view
+        if is_first {
+            view.push(table.data.clone());
+        }
+        Ok(view)
     }
 
     /// The owner's stage: the other layers, and all else.
     pub(crate) fn last(&self, cut: u32) -> View {
-        let (pairs, tensors) = self.range(cut..self.header.shape.block_count);
+        let (pairs, tensors) = self.range(cut..self.layers);
         write(pairs, tensors)
     }
 
     /// The model with these layers alone, numbered from 0.
     fn range(&self, layers: Range<u32>) -> (Pairs, Vec<Tensor>) {
         let count = layers.end - layers.start;
-        // They describe the files, or a stage.
+        let (stated, heads) = (self.stated(layers.start), self.key(MTP_LAYERS));
         let is_dropped = |key: &str| {
-            key.starts_with("split.") || key.starts_with("mesh.") || key == "general.alignment"
+            let is_of_files = key.starts_with("split.") || key == "general.alignment";
+            let is_of_heads = key == heads && self.layers < self.header.shape.block_count;
+            let is_stated = key.starts_with("mesh.") || stated.iter().any(|it| it.0 == key);
+            is_of_files || is_of_heads || is_stated
         };
         let pairs = self.pairs.iter().filter(|pair| !is_dropped(&pair.key));
         let pairs = pairs.map(|pair| {
@@ -70,7 +88,27 @@ impl Layout {
                 }),
                 None => Some(tensor.clone()),
             });
-        (pairs.collect(), tensors.collect())
+        (pairs.chain(stated.clone()).collect(), tensors.collect())
+    }
+
+    /// What llama.cpp derives from the numbers of a `deepseek2`'s layers, which a stage changes.
+    fn stated(&self, first: u32) -> Pairs {
+        if self.architecture.name != "deepseek2" {
+            return Vec::new();
+        }
+        let [dense, gating, rank] = [
+            "leading_dense_block_count",
+            "expert_gating_func",
+            "attention.q_lora_rank",
+        ];
+        let of = |key| self.number(key).unwrap_or(0);
+        let usual = architectures::usual_gating(self.layers, self.vocabulary());
+        let values = [
+            (dense, of(dense).saturating_sub(first)),
+            (gating, if of(gating) > 0 { of(gating) } else { usual }),
+            (rank, of(rank) * u32::from(self.compresses_queries())),
+        ];
+        (values.map(|(key, value)| (self.key(key), number(value)))).into()
     }
 }
 
@@ -101,7 +139,11 @@ pub(crate) fn sample(
         ("general.architecture".to_owned(), text("llama")),
         ("llama.attention.layer_norm_rms_epsilon".to_owned(), epsilon),
     ];
-    pairs.extend(numbers.into_iter().chain(no_vocabulary("llama", (F32, 1))));
+    pairs.extend(
+        numbers
+            .into_iter()
+            .chain(no_vocabulary("llama", UNUSED_TOKENS, (F32, 1))),
+    );
     let mut tensors = vec![
         zeros(EMBEDDINGS, &[width, UNUSED_TOKENS], F32),
         zeros("output_norm.weight", &[width], F32),
@@ -126,10 +168,10 @@ pub(crate) fn sample(
 }
 
 /// The keys of a stage whose embeddings are of this type and number.
-fn no_vocabulary(architecture: &str, (kind, rows): (u32, u32)) -> Pairs {
+fn no_vocabulary(architecture: &str, tokens: u32, (kind, rows): (u32, u32)) -> Pairs {
     vec![
         ("tokenizer.ggml.model".to_owned(), text("none")),
-        (format!("{architecture}.vocab_size"), number(UNUSED_TOKENS)),
+        (format!("{architecture}.vocab_size"), number(tokens)),
         (TABLE_KIND.to_owned(), number(kind)),
         (TABLE_ROWS.to_owned(), number(rows)),
     ]

@@ -1,4 +1,4 @@
-//! Which models are split over two computers.
+//! Which models are split over several computers.
 
 use super::{Found, Helpers};
 use crate::gguf::Sequences;

@@ -2,6 +2,7 @@
 //! Windows, whose C library reads only real files, all others.
 
 use crate::gguf::{Layout, Table, View};
+use messages::wire::stage::Span;
 use messages::{ModelId, NodeId};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -119,16 +120,25 @@ pub(super) fn fetched_from(owner: NodeId, model: ModelId) -> String {
     format!("{owner}-{}-", &model.to_string()[..32])
 }
 
-/// The number of layers of a stage whose name begins so, if there is one or a part of one.
-pub(super) fn layers_of(home: &Path, beginning: &str) -> Option<u32> {
-    let layers = |path: &PathBuf| {
-        path.file_stem()?
-            .to_str()?
-            .strip_prefix(beginning)?
-            .parse()
-            .ok()
+/// How the name of a stage ends. That of a first stage is the same in all releases.
+pub(super) fn ending(Span { first, layers }: Span) -> String {
+    match first {
+        0 => layers.to_string(),
+        _ => format!("{layers}-from-{first}"),
+    }
+}
+
+/// The layers of the newest stage whose name begins so, if there is one or a part of one.
+pub(super) fn span_of(home: &Path, beginning: &str) -> Option<Span> {
+    let span = |path: &PathBuf| {
+        let ending = path.file_stem()?.to_str()?.strip_prefix(beginning)?;
+        let (layers, first) = ending.split_once("-from-").unwrap_or((ending, "0"));
+        Some(Span {
+            first: first.parse().ok()?,
+            layers: layers.parse().ok()?,
+        })
     };
-    newest_first(&home.join(FOLDER)).iter().find_map(layers)
+    newest_first(&home.join(FOLDER)).iter().find_map(span)
 }
 
 pub(super) fn path(home: &Path, name: &str) -> PathBuf {
@@ -229,22 +239,27 @@ mod tests {
             let paths: Vec<PathBuf> = paths.collect();
             (paths.iter().zip(parts)).for_each(|(path, it)| fs::write(path, it.bytes()).unwrap());
             let mut opened: Vec<File> = paths.iter().map(|it| File::open(it).unwrap()).collect();
-            let view = Layout::read(&mut opened).unwrap().first(1);
+            let view = Layout::read(&mut opened)
+                .unwrap()
+                .stage(Span::between(0, 1))
+                .unwrap();
             Source { view, files: paths }
         };
         let one = layout_of("one", vec![Forge::tiny(1)]);
         let three = layout_of("three", Forge::tiny(1).split(3));
-        let bytes = |source: &Source, name| {
+        let bytes = |source: &Source, name: &str| {
             let written = source.written(&home.0, name).unwrap();
             assert_eq!(written.check().unwrap().1, source.check().unwrap().1);
             fs::read(&written.files[0]).unwrap()
         };
         assert_eq!(bytes(&one, "a-1"), bytes(&three, "b-1"));
         assert_eq!(
-            [layers_of(&home.0, "a-"), layers_of(&home.0, "c-")],
-            [Some(1), None]
+            [span_of(&home.0, "a-"), span_of(&home.0, "c-")],
+            [Some(Span::between(0, 1)), None]
         );
-        bytes(&one, "c-1");
+        let middle = Span::between(4, 12);
+        bytes(&one, &format!("c-{}", ending(middle)));
+        assert_eq!(span_of(&home.0, "c-"), Some(middle));
         bytes(&one, "d-1");
         assert_eq!(newest_first(&home.0.join(FOLDER)).len(), FILES_MAX);
         fs::remove_file(&one.files[0]).unwrap();
@@ -252,6 +267,6 @@ mod tests {
         let why = prepare(&path(&home.0, "huge"), u64::MAX).unwrap_err();
         assert!(why.starts_with("its disk has "), "{why}");
         remove_stages(&home.0);
-        assert_eq!(layers_of(&home.0, "d-"), None);
+        assert_eq!(span_of(&home.0, "d-"), None);
     }
 }

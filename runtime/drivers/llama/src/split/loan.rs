@@ -8,8 +8,8 @@ use crate::gguf::Table;
 use crate::models::{ModelFile, in_home, resolve};
 use messages::NodeId;
 use messages::ports::stage_runner::{Operation, Outcome};
-use messages::splitter::Computed;
-use messages::wire::stage::{Ask, Call, Offer, Reply, Stage};
+use messages::splitter::{Computed, Pass};
+use messages::wire::stage::{Ask, Holdings, Offer, Reply, Stage};
 use split::size;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ struct Asker {
 impl Asker {
     fn file_name(&self, stage: Stage) -> String {
         let beginning = files::fetched_from(self.owner, self.ask.model);
-        format!("{beginning}{}", stage.layers)
+        beginning + &files::ending(stage.span)
     }
 }
 
@@ -87,7 +87,7 @@ impl Loan {
 
     async fn perform(&mut self, operation: Operation) -> Result<Outcome, String> {
         Ok(match operation {
-            Operation::Inspect(owner, ask) => Outcome::Inspected(self.inspect(owner, *ask).await?),
+            Operation::Inspect(owner, ask) => self.inspect(owner, *ask).await?,
             Operation::Measure(sample, room) => {
                 self.computer.room = room;
                 Outcome::Measured(speed(&self.computer, sample, self.count()).await?)
@@ -139,19 +139,27 @@ impl Loan {
         [self.processes.count(), self.stages.processes.count()]
     }
 
-    async fn inspect(&mut self, owner: NodeId, ask: Ask) -> Result<Offer, String> {
+    async fn inspect(&mut self, owner: NodeId, ask: Ask) -> Result<Outcome, String> {
         let engines = self.stages.engines.clone();
         let engines = engines.ok_or("it has no engine for models")?;
-        let (home, beginning) = (
-            self.stages.home.clone(),
-            files::fetched_from(owner, ask.model),
-        );
+        let (home, asked) = (self.stages.home.clone(), ask.clone());
         self.asker = Some(Asker { owner, ask });
-        self.computer = blocking(move || engines.computer_now("")).await?;
-        Ok(Offer {
-            fetched: blocking(move || files::layers_of(&home, &beginning)).await,
-            ..self.computer.offer()
+        let (computer, holdings) = blocking(move || {
+            let holdings = Holdings {
+                // Its name must do: the digest of a large file takes minutes.
+                has_model: engines.file(asked.model).is_some()
+                    || !in_home(&asked.name, &home).is_empty(),
+                fetched: files::span_of(&home, &files::fetched_from(owner, asked.model)),
+            };
+            (engines.computer_now(""), holdings)
         })
+        .await;
+        self.computer = computer?;
+        let offer = Offer {
+            fetched: (holdings.fetched.filter(|it| it.first == 0)).map(|it| it.layers),
+            ..self.computer.offer()
+        };
+        Ok(Outcome::Inspected(offer, holdings))
     }
 
     async fn load(&mut self, state_cache: u64, bytes: u64) -> Result<Outcome, String> {
@@ -163,16 +171,16 @@ impl Loan {
         // The model's name comes from a member. The log has names in place of ids.
         let Asker { owner, ask } = self.asker()?;
         let (owner, model) = (owner.short(), ask.name.escape_debug());
-        let (bytes, layers) = (size(bytes), stage.layers);
-        let line = format!("{owner} borrows {bytes}: {layers} layers of {model}");
+        let (bytes, layers) = (size(bytes), stage.span);
+        let line = format!("{owner} borrows {bytes}: layers {layers} of {model}");
         tracing::info!(target: "node::models", "{line}");
         Ok(Outcome::Loaded(digest))
     }
 
-    async fn compute(&mut self, call: Call) -> Result<Computed, String> {
+    async fn compute(&mut self, call: Pass) -> Result<Computed, String> {
         let process = self.process.as_mut().ok_or(OUT_OF_ORDER)?;
         let _awake = platform::sleep::stay_awake();
-        let most = call.tokens.len().saturating_mul(self.row_bytes);
+        let most = call.count().saturating_mul(self.row_bytes);
         process.call(call).await?;
         let mut rows = Vec::new();
         loop {
@@ -200,11 +208,7 @@ fn find(stages: &Stages, asker: &Asker, stage: Stage) -> Result<Option<Source>, 
     let Some(model) = own_model(stages, &asker.ask) else {
         return Ok(None);
     };
-    let layout = model.layout()?;
-    if stage.layers as usize >= layout.costs().layers.len() {
-        return Err("the model has fewer layers than its part".to_owned());
-    }
-    let (view, files) = (layout.first(stage.layers), model.parts);
+    let (view, files) = (model.layout()?.stage(stage.span)?, model.parts);
     Source { view, files }
         .readable(&stages.home, &name)
         .map(Some)

@@ -6,8 +6,9 @@ use super::process::setup_of;
 use crate::config::{LlamaConfig, Split};
 use crate::gguf::Layout;
 use crate::models::ModelFile;
+use crate::plan::Speculation;
 use crate::protocol::ModelSetup;
-use messages::splitter::{Model, Planned, Requirements};
+use messages::splitter::{Costs, Model, Planned, Requirements};
 use std::path::PathBuf;
 
 /// A model that can be split.
@@ -32,20 +33,24 @@ impl Splittable {
             keeps_context: run.keeps_context,
             slots: run.slots,
             exact: run.exact,
+            snapshots: match config.speculation(file) {
+                Speculation::Off => 0,
+                Speculation::Auto | Speculation::Always => LlamaConfig::snapshots(file),
+            },
         };
         let (file, Split { with, home }) = (file.clone(), split.clone());
         blocking(move || {
             let layout = file.layout()?;
-            let costs = layout.costs();
+            let costs = costs_of(&file, &layout);
             if costs.layers.len() <= costs.period as usize {
                 return Err("it has too few layers to be split".to_owned());
             }
-            let cuts = (1..).take(costs.layers.len() - 1);
             let model = Model {
                 id: file.id(),
+                has_projector: file.projector.is_some(),
                 name: file.name,
                 with,
-                stage_bytes: cuts.map(|cut| layout.first(cut).len()).collect(),
+                needs_v2: layout.needs_v2(),
                 costs,
                 sample: layout.sample(),
                 requirements,
@@ -69,13 +74,23 @@ impl Splittable {
         whole: ModelSetup,
     ) -> Result<ModelSetup, String> {
         let (stage, home) = (planned.plan.stage, self.home.clone());
-        let (view, files) = (self.layout.last(stage.layers), self.files.clone());
-        let name = format!("own-{}-{}", self.model.id, stage.layers);
+        let (view, files) = (self.layout.last(stage.span.end()), self.files.clone());
+        let name = format!("own-{}-{}", self.model.id, stage.span.end());
         let source = blocking(move || Source { view, files }.readable(&home, &name)).await?;
         let own = ModelSetup {
             state_cache: planned.state_cache,
+            projector: whole.projector.filter(|_| planned.plan.sees),
             ..whole
         };
-        Ok(setup_of(source, None, stage, own))
+        Ok(setup_of(source, (None, planned.plan.helpers), stage, own))
+    }
+}
+
+/// What the parts of a model cost, with its projector.
+pub(super) fn costs_of(file: &ModelFile, layout: &Layout) -> Costs {
+    Costs {
+        // It computes in half as much again.
+        projector: file.projector_bytes() / 2 * 3,
+        ..layout.costs()
     }
 }

@@ -8,8 +8,11 @@ use crate::log::Log;
 use crate::pipes::{reading, writing};
 use crate::plan::Speculation;
 use crate::process::{self, Starting};
-use crate::protocol::{FromChild, ModelSetup, Setup, StageSetup, ToChild, encode, read_frame};
-use messages::wire::stage::{Call, Reply, Sample, Stage, Token};
+use crate::protocol::{
+    FromChild, ModelSetup, Setup, StageSetup, ToChild, encode, pieces, read_frame,
+};
+use messages::splitter::Pass;
+use messages::wire::stage::{Call, Reply, Sample, Span, Stage, Token};
 use messages::{Digest, List, ModelId};
 use std::time::Duration;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -25,10 +28,11 @@ pub(super) struct StageProcess {
     _reader: JoinSet<()>,
 }
 
-/// The setup of a process for a stage.
+/// The setup of a process for a stage: a helper's, with its table, or the owner's, with the number
+/// of its helpers.
 pub(super) fn setup_of(
     source: Source,
-    table: Option<Table>,
+    (table, helpers): (Option<Table>, u32),
     stage: Stage,
     mut model: ModelSetup,
 ) -> ModelSetup {
@@ -38,17 +42,20 @@ pub(super) fn setup_of(
         .iter()
         .map(|path| path.to_string_lossy().into_owned());
     model.parts = files.collect();
-    // A helper takes tokens, and a picture has none.
-    model.projector = None;
+    model.snapshots = stage.snapshots;
     let (context, cells, view) = (stage.context, stage.context, source.view);
     model.rooms = Rooms::only(Room {
         context,
         cells,
-        speculates: model.speculation != Speculation::Off,
+        speculates: model.speculation != Speculation::Off || stage.snapshots > 0,
         ..Room::default()
     });
     (model.run.slots, model.run.exact) = (stage.slots, stage.exact);
-    model.stage = Some(StageSetup { view, table });
+    model.stage = Some(StageSetup {
+        view,
+        table,
+        helpers,
+    });
     model
 }
 
@@ -87,7 +94,7 @@ impl StageProcess {
             stage: None,
         };
         let cache = (!computer.gpus.is_empty()).then(|| computer.home.join(platform::home::CACHE));
-        let model = setup_of(source, Some(table), stage, model);
+        let model = setup_of(source, (Some(table), 0), stage, model);
         let setup = Setup {
             // The weights may be another member's.
             is_unconfined: false,
@@ -111,7 +118,7 @@ impl StageProcess {
             .await?;
         loop {
             if let FromChild::Loaded { build, .. } = process.next().await? {
-                let settings = [computer.threads, stage.layers]
+                let settings = [computer.threads, stage.span.layers]
                     .map(u32::to_le_bytes)
                     .concat();
                 let digest = Digest::of("mesh-node stage v1", &[build.as_bytes(), &settings]);
@@ -177,8 +184,13 @@ impl StageProcess {
         }
     }
 
-    pub(super) async fn call(&mut self, call: Call) -> Result<(), String> {
-        self.send(&ToChild::Call(call)).await
+    pub(super) async fn call(&mut self, mut pass: Pass) -> Result<(), String> {
+        let rows = std::mem::take(&mut pass.rows);
+        self.send(&ToChild::Pass(pass, rows.len())).await?;
+        for piece in pieces(&rows) {
+            self.send(&piece).await?;
+        }
+        Ok(())
     }
 
     /// The next part of the reply to a call.
@@ -219,7 +231,8 @@ pub(super) async fn speed(
         Ok::<_, String>((source.readable(&home, &name)?, table))
     });
     let stage = Stage {
-        layers: sample.layers,
+        span: Span::between(0, sample.layers),
+        snapshots: 0,
         context: 256,
         slots: 1,
         exact: false,
@@ -236,10 +249,10 @@ pub(super) async fn speed(
             ends_batch,
         }]);
         process
-            .call(Call {
+            .call(Pass::from(Call {
                 tokens,
                 ..Call::default()
-            })
+            }))
             .await?;
         while let Reply::Rows(_) = process.reply().await? {}
         times.push(begin.elapsed());

@@ -2,6 +2,7 @@
 
 use super::blocking;
 use super::files::Source;
+use super::owner::costs_of;
 use super::process::speed;
 use crate::Engines;
 use crate::plan::least;
@@ -9,18 +10,20 @@ use bytes::Bytes;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput};
 use messages::ports::split_store::{CHUNK_BYTES, Command, Event, Oversized, Resolutions};
-use messages::wire::stage::{Offer, Sample};
+use messages::wire::stage::{Offer, Sample, Span};
 use messages::{Message, ModelId, splitter};
 use split::size;
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// Each split model has a measurement and a read in progress. Any others hang.
+/// Each split model has a measurement in progress, and a read for each helper. Any others hang.
 const TASKS_MAX: usize = 64;
+/// The stages of two models.
+const STAGES_MAX: usize = 2 * splitter::HELPERS_MAX;
 
 /// Replaces a file durably.
 pub type ReplaceFile = fn(&Path, &[u8]) -> io::Result<()>;
@@ -41,8 +44,8 @@ struct Shared {
     engines: Arc<Engines>,
     replace: ReplaceFile,
     port: Port,
-    /// The stage of each model that was read last, and its layers. A header takes long to parse.
-    stages: Mutex<BTreeMap<ModelId, (u32, Source)>>,
+    /// The stages that were used last. A header takes long to parse.
+    stages: Mutex<VecDeque<(ModelId, Span, Source)>>,
 }
 
 impl SplitStore {
@@ -90,7 +93,7 @@ impl Driver for SplitStore {
             Command::Load | Command::Save(..) | Command::Advise { .. } => {
                 self.ordered.try_send(command).is_ok()
             }
-            Command::Measure { .. } | Command::Read { .. } => {
+            Command::Measure { .. } | Command::Length { .. } | Command::Read { .. } => {
                 self.tasks.spawn(port.supervise(shared.run(command)));
                 self.tasks.len() <= TASKS_MAX
             }
@@ -117,14 +120,18 @@ impl Shared {
                 model,
                 sample,
             } => Event::Measured(token, this.measure(model, sample).await),
+            Command::Length { token, model, span } => {
+                let length = move || this.stage(model, span).map(|stage| stage.view.len());
+                Event::Length(token, blocking(length).await)
+            }
             Command::Read {
                 token,
                 model,
-                layers,
+                span,
                 offset,
             } => Event::Read(
                 token,
-                blocking(move || this.read(model, layers, offset)).await,
+                blocking(move || this.read(model, span, offset)).await,
             ),
             Command::Advise { model, advice } => {
                 return blocking(move || this.advise(&model, advice)).await;
@@ -155,19 +162,23 @@ impl Shared {
         Ok(offer)
     }
 
-    fn read(&self, model: ModelId, layers: u32, offset: u64) -> Result<Bytes, String> {
+    fn stage(&self, model: ModelId, span: Span) -> Result<Source, String> {
         let file = self.engines.file(model).ok_or("the model is not served")?;
         file.unchanged()?;
-        let known = self.stages.locked().get(&model).cloned();
-        let stage = match known.filter(|(cut, stage)| *cut == layers && stage.files == file.parts) {
-            Some((_, stage)) => stage,
-            None => {
-                let (view, files) = (file.layout()?.first(layers), file.parts);
-                let stage = Source { view, files };
-                self.stages.locked().insert(model, (layers, stage.clone()));
-                stage
-            }
-        };
+        let is_it =
+            |it: &&(_, _, Source)| (it.0, it.1) == (model, span) && it.2.files == file.parts;
+        if let Some((.., stage)) = self.stages.locked().iter().find(is_it) {
+            return Ok(stage.clone());
+        }
+        let (view, files) = (file.layout()?.stage(span)?, file.parts);
+        let (stage, mut stages) = (Source { view, files }, self.stages.locked());
+        stages.truncate(STAGES_MAX - 1);
+        stages.push_front((model, span, stage.clone()));
+        Ok(stage)
+    }
+
+    fn read(&self, model: ModelId, span: Span, offset: u64) -> Result<Bytes, String> {
+        let stage = self.stage(model, span)?;
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         let read = stage.view.open(&stage.files).and_then(|mut reader| {
             reader.seek(SeekFrom::Start(offset))?;
@@ -202,7 +213,7 @@ impl Shared {
         let all = self.engines.too_large().into_iter();
         all.map(|(model, here)| Oversized {
             id: model.id(),
-            costs: model.layout().map(|layout| layout.costs()),
+            costs: model.layout().map(|layout| costs_of(&model, &layout)),
             context: model.header.context_length,
             name: model.name,
             own: here.offer(),

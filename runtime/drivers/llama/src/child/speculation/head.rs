@@ -9,6 +9,7 @@
 use super::{DRAFT_BATCH, Drafter};
 use crate::child::job::Running;
 use crate::child::llama::{Llama, backend, narrow, signed, wide};
+use crate::child::native::pointer;
 use crate::child::pages;
 use crate::config::rooms::GUESSED_ANSWERS;
 use llama_cpp_2::context::LlamaContext;
@@ -50,17 +51,6 @@ struct Backlog {
     /// The index of the token of the first one.
     first: usize,
     states: VecDeque<Vec<f32>>,
-}
-
-/// The pointer in a context. The bindings keep it private, and show it only in `Debug`.
-fn pointer(context: &LlamaContext<'_>) -> Result<Pointer, &'static str> {
-    let shown = format!("{context:?}");
-    let digits = shown
-        .split_once("context: 0x")
-        .map(|(_, it)| it.trim_end_matches([' ', '}']));
-    let address = digits.and_then(|digits| usize::from_str_radix(digits, 16).ok());
-    let pointer = address.and_then(|it| NonNull::new(ptr::with_exposed_provenance_mut(it)));
-    pointer.ok_or("the bindings of llama.cpp do not show a context")
 }
 
 impl Head {

@@ -1,107 +1,82 @@
-//! Two stages beside the whole model, with random weights of each architecture that is allowed.
+//! Three stages beside the whole model, with random weights of each architecture that is allowed.
 
+use super::pictures::{self, Target};
 use crate::child::heartbeat::Heartbeat;
 use crate::child::helper::Helper;
-use crate::child::llama::{Llama, Place, Weights, backend};
-use crate::child::partner::Caller;
+use crate::child::llama::{Llama, Place, Weights};
 use crate::child::serve::tests::model;
-use crate::gguf::forge::Random;
 use crate::gguf::{ARCHITECTURES, Layout, View};
 use crate::models::tests::Home;
 use crate::protocol::{ModelSetup, Setup, StageSetup};
 use host::Locked;
-use llama_cpp_sys_2 as sys;
 use messages::List;
-use messages::wire::stage::{Call, Change, Reply, Token};
-use std::ffi::{CStr, CString, c_void};
+use messages::splitter::{Computed, Pass};
+use messages::wire::stage::{Call, Change, Reply, Span, Token};
+use split::Chain;
+use std::collections::VecDeque;
 use std::fs::File;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-unsafe extern "C" fn fill(tensor: *mut sys::ggml_tensor, random: *mut c_void) {
-    // SAFETY: `generate` has given the generator, and its tensors hold numbers of 32 bits.
-    unsafe {
-        let random = &mut *random.cast::<Random>();
-        let name = CStr::from_ptr(sys::ggml_get_name(tensor)).to_string_lossy();
-        let is_factor = name.contains("norm") && name.contains("weight") || name.contains("rope_f");
-        let is_factor = is_factor || name.contains("scale");
-        let numbers = (0..sys::ggml_nelements(tensor))
-            .map(|_| (random.below(2_001) as f32 - 1e3) / 5e3 + f32::from(is_factor));
-        let numbers: Vec<f32> = numbers.collect();
-        sys::ggml_backend_tensor_set(tensor, numbers.as_ptr().cast(), 0, numbers.len() * 4);
+mod made_up;
+
+/// Two helpers that compute at once, one after the other.
+#[derive(Default)]
+struct Stages {
+    helpers: Vec<Helper>,
+    replies: VecDeque<Computed>,
+    /// The tokens that they were sent again.
+    replayed: usize,
+}
+
+struct Shared(Arc<Mutex<Stages>>);
+
+impl Chain for Shared {
+    fn send(&mut self, mut pass: Pass) {
+        let (stages, is_replay) = (&mut *self.0.locked(), pass.call.is_replay);
+        stages.replayed += pass.count() * usize::from(is_replay);
+        let mut end = Reply::Done;
+        for (helper, is_last) in stages.helpers.iter_mut().zip([false, true]) {
+            pass.call.is_replay = is_replay && is_last;
+            let (rows, reply) = helper.call(&pass).unwrap();
+            pass.rows = rows;
+            if reply != Reply::Done {
+                (pass.call.tokens, pass.picture, end) = (List::new(), None, reply);
+            }
+        }
+        stages.replies.push_back(Computed {
+            rows: pass.rows,
+            end,
+        });
+    }
+
+    fn receive(&mut self) -> Computed {
+        self.0.locked().replies.pop_front().unwrap()
     }
 }
 
-/// Has llama.cpp write a model of twelve layers.
-fn generate(architecture: &str, path: &Path) {
-    let mut numbers = vec![
-        ("vocab_size", 64),
-        ("context_length", 512),
-        ("embedding_length", 64),
-        ("block_count", 12),
-        ("feed_forward_length", 96),
-        ("attention.head_count", 4),
-        ("attention.head_count_kv", 2),
-        ("attention.key_length", 16),
-        ("attention.value_length", 16),
-        ("rope.dimension_count", 16),
-    ];
-    if architecture.contains("moe") || ["gpt-oss", "minimax-m2"].contains(&architecture) {
-        numbers.extend([
-            ("expert_count", 4),
-            ("expert_used_count", 2),
-            ("expert_gating_func", 1),
-            ("expert_feed_forward_length", 96),
-            ("expert_shared_feed_forward_length", 96),
-        ]);
-    }
-    if ["gpt-oss", "cohere2", "olmo2", "gemma3"].contains(&architecture) {
-        numbers.push(("attention.sliding_window", 16));
-    }
-    let fractions = [
-        ("attention.layer_norm_rms_epsilon", 1e-5),
-        ("attention.layer_norm_epsilon", 1e-5),
-        ("logit_scale", 1.0),
-    ];
-    let text = |text: &str| CString::new(text).unwrap();
-    let key = |end: &str| text(&format!("{architecture}.{end}"));
-    let mut random = Random(3);
-    backend().unwrap();
-    // SAFETY: each text outlives its call, and llama.cpp copies it.
-    unsafe {
-        let keys = sys::gguf_init_empty();
-        let name = text(architecture);
-        sys::gguf_set_val_str(keys, c"general.architecture".as_ptr(), name.as_ptr());
-        sys::gguf_set_val_str(keys, c"tokenizer.ggml.model".as_ptr(), c"none".as_ptr());
-        for (end, value) in numbers {
-            sys::gguf_set_val_u32(keys, key(end).as_ptr(), value);
-        }
-        for (end, value) in fractions {
-            sys::gguf_set_val_f32(keys, key(end).as_ptr(), value);
-        }
-        let (random, params) = ((&raw mut random).cast(), sys::llama_model_default_params());
-        let model = sys::llama_model_init_from_user(keys, Some(fill), random, params);
-        assert!(!model.is_null(), "{architecture}");
-        sys::llama_model_save_to_file(model, text(path.to_str().unwrap()).as_ptr());
-    }
-}
-
-/// A model as a whole and in two stages.
+/// A model as a whole and in three stages.
 struct Both {
     whole: Llama,
     owner: Llama,
-    helper: Arc<Mutex<Helper>>,
-    new_helper: Box<dyn Fn() -> Helper>,
-    /// The tokens that the helper was sent again.
-    replayed: Arc<Mutex<usize>>,
+    stages: Arc<Mutex<Stages>>,
+    new_helper: Box<dyn Fn(usize) -> Helper>,
     _home: Home,
 }
 
+/// The logits of a split model differ by less than this part of their range, if a helper has read
+/// its tokens in other batches than the whole model.
+const TOLERANCE: f32 = 0.01;
+const TODAYS: [&str; 4] = ["qwen35", "qwen35moe", "gemma4", "deepseek2"];
+
 impl Both {
     fn of(architecture: &str, exact: bool) -> Self {
+        Self::with(architecture, exact, &[])
+    }
+
+    fn with(architecture: &str, exact: bool, keys: &[(&str, u32)]) -> Self {
         let home = Home::new(&format!("stage-{architecture}-{exact}"));
         let path = home.0.join("model.gguf");
-        generate(architecture, &path);
+        made_up::generate(architecture, keys, &path);
         let layout = Layout::read(&mut [File::open(&path).unwrap()]).unwrap();
         let cut = layout.costs().period.max(4);
         let (output, input) = std::io::pipe().unwrap();
@@ -113,39 +88,54 @@ impl Both {
         };
         let mut whole = model(&path);
         (whole.run.slots, whole.run.exact, whole.state_cache) = (3, exact, 1 << 20);
-        (whole.rooms.all[0].context, whole.rooms.all[0].cells) = (512, 512);
+        let room = &mut whole.rooms.all[0];
+        (room.context, room.cells, room.speculates) = (512, 512, !exact);
+        whole.snapshots = 3 * u32::from(architecture.starts_with("qwen35"));
         let staged = |view: View, table| ModelSetup {
-            stage: Some(StageSetup { view, table }),
+            stage: Some(StageSetup {
+                view,
+                table,
+                helpers: 2,
+            }),
             ..whole.clone()
         };
-        let first = layout.first(cut);
-        let stage = Layout::read(&mut [first.open(&[&path]).unwrap()]).unwrap();
-        let table = stage.table(first.len()).unwrap();
-        let setup = staged(first.clone(), Some(table));
-        let (beat, settings) = (Arc::clone(&heartbeat), all.clone());
-        let new_helper = move || Helper::load(&setup, &settings, (&first, table), &beat).unwrap();
-        let helper = Arc::new(Mutex::new(new_helper()));
-        let replayed = Arc::new(Mutex::new(0));
-        let (called, count) = (Arc::clone(&helper), Arc::clone(&replayed));
-        let caller: Caller = Box::new(move |call| {
-            *count.locked() += call.tokens.len() * usize::from(call.is_replay);
-            called.locked().call(&call).unwrap()
+        let parts = [0, cut].map(|first| {
+            let view = layout.stage(Span { first, layers: cut }).unwrap();
+            let stage = Layout::read(&mut [view.open(&[&path]).unwrap()]).unwrap();
+            let table = stage.table(view.len()).unwrap();
+            let own = &layout.costs().layers[first as usize..][..cut as usize];
+            assert_eq!(stage.costs().layers, own, "{architecture}");
+            (staged(view.clone(), Some(table)), view, table)
         });
-        let last = staged(layout.last(cut), None);
+        let (beat, settings) = (Arc::clone(&heartbeat), all.clone());
+        let new_helper = move |at: usize| {
+            let (setup, view, table) = &parts[at];
+            Helper::load(setup, &settings, (view, *table), &beat).unwrap()
+        };
+        let stages = Arc::new(Mutex::new(Stages::default()));
+        stages.locked().helpers = vec![new_helper(0), new_helper(1)];
+        let last = staged(layout.last(2 * cut), None);
         let weights = Weights::read(&last, &all, &heartbeat).unwrap();
+        let weights = weights.helped_by(Box::new(Shared(Arc::clone(&stages))), 2);
         Self {
-            owner: Llama::new(weights.helped_by(Some(caller)), &last).unwrap(),
+            owner: Llama::new(weights, &last).unwrap(),
             whole: Llama::new(Weights::read(&whole, &all, &heartbeat).unwrap(), &whole).unwrap(),
-            helper,
+            stages,
             new_helper: Box::new(new_helper),
-            replayed,
             _home: home,
         }
     }
 
-    /// Reads so many more tokens in each of these sequences. Returns whether both have computed the
-    /// same logits.
-    fn agree_on(&mut self, parts: &[(usize, usize)]) -> bool {
+    fn replace(&self, helper: usize) {
+        self.stages.locked().helpers[helper] = (self.new_helper)(helper);
+    }
+
+    fn replayed(&self) -> usize {
+        self.stages.locked().replayed
+    }
+
+    /// So many more tokens in each of these sequences.
+    fn places(&self, parts: &[(usize, usize)]) -> Vec<Place> {
         let mut places = Vec::new();
         for (slot, count) in parts.iter().copied() {
             let from = self.whole.length(slot);
@@ -156,14 +146,34 @@ impl Both {
                 wanted: position + 1 == from + count,
             }));
         }
-        self.whole.decode(&places).unwrap();
-        self.owner.decode(&places).unwrap();
-        let mut rows = (0..places.len()).filter(|row| places[*row].wanted);
-        rows.all(|row| {
-            let logits = self.whole.logits(row);
-            assert!(logits[0].is_normal() && logits[0] != logits[1]);
-            logits == self.owner.logits(row)
-        })
+        places
+    }
+
+    /// The largest difference between the logits of both, as a part of their range.
+    fn difference(&mut self, places: &[Place]) -> f32 {
+        self.whole.decode(places).unwrap();
+        self.owner.decode(places).unwrap();
+        let rows = (0..places.len()).filter(|row| places[*row].wanted);
+        let differences = rows.map(|row| {
+            let (whole, split) = (self.whole.logits(row), self.owner.logits(row));
+            assert!(whole[0].is_normal() && whole[0] != whole[1] && split[0].is_normal());
+            let most = whole
+                .iter()
+                .zip(split)
+                .map(|(one, other)| (one - other).abs());
+            let [low, high] = [f32::min, f32::max].map(|of| whole.iter().copied().fold(0.0, of));
+            most.fold(0.0, f32::max) / (high - low)
+        });
+        differences.fold(0.0, f32::max)
+    }
+
+    /// Reads more tokens. Returns whether both have computed the same logits.
+    fn agree_on(&mut self, parts: &[(usize, usize)]) -> bool {
+        self.difference(&self.places(parts)) == 0.0
+    }
+
+    fn nearly_agree_on(&mut self, parts: &[(usize, usize)]) -> bool {
+        self.difference(&self.places(parts)) < TOLERANCE
     }
 
     fn each(&mut self, change: impl Fn(&mut Llama) -> usize) {
@@ -172,18 +182,156 @@ impl Both {
 }
 
 #[test]
-fn two_stages_compute_the_logits_of_the_whole_model_in_each_architecture() {
+fn three_stages_compute_the_logits_of_the_whole_model_in_each_architecture() {
     for architecture in ARCHITECTURES.map(|it| it.name) {
         let mut both = Both::of(architecture, false);
         assert!(both.agree_on(&[(0, 40), (1, 23)]), "{architecture}");
         for _ in 0..4 {
             assert!(both.agree_on(&[(0, 1), (1, 1), (2, 3)]), "{architecture}");
         }
+        assert!(both.agree_on(&[(2, 9), (0, 1), (1, 30)]), "{architecture}");
     }
 }
 
 #[test]
-fn the_helper_follows_cuts_copies_and_saved_states_without_reading_again() {
+fn todays_models_keep_a_cached_beginning_and_outlast_a_helper() {
+    for architecture in TODAYS {
+        let mut both = Both::of(architecture, false);
+        assert!(both.agree_on(&[(0, 40), (1, 9)]), "{architecture}");
+        both.each(|llama| {
+            let state = llama.save(0).unwrap();
+            llama.keep(0, 0);
+            llama.restore(2, &state, 40)
+        });
+        assert!(both.agree_on(&[(2, 4)]), "{architecture}");
+        assert!(both.agree_on(&[(2, 1), (1, 1)]), "{architecture}");
+        assert_eq!(
+            (both.whole.length(2), both.replayed()),
+            (45, 0),
+            "{architecture}"
+        );
+        for helper in [1, 0] {
+            both.replace(helper);
+            assert!(both.nearly_agree_on(&[(1, 1), (2, 1)]), "{architecture}");
+            assert!(both.nearly_agree_on(&[(0, 3), (2, 1)]), "{architecture}");
+        }
+        assert_eq!(both.replayed(), 10 + 45 + 11 + 47 + 3, "{architecture}");
+    }
+}
+
+#[test]
+fn wrong_guesses_are_taken_back_in_every_stage() {
+    for architecture in TODAYS {
+        let mut both = Both::of(architecture, false);
+        assert!(both.agree_on(&[(0, 20), (1, 20)]));
+        for wrong in [1, 3, 2] {
+            assert!(both.agree_on(&[(0, 4), (1, 2)]), "{architecture}");
+            both.each(|llama| llama.roll_back(0, llama.length(0) - wrong));
+        }
+        assert!(both.agree_on(&[(0, 1), (1, 1)]), "{architecture}");
+        assert_eq!(
+            (both.whole.length(0), both.replayed()),
+            (27, 0),
+            "{architecture}"
+        );
+    }
+}
+
+#[test]
+fn the_owner_takes_rows_that_were_computed_ahead_in_batches_of_its_own() {
+    for architecture in TODAYS {
+        let mut both = Both::of(architecture, false);
+        for piece in both.places(&[(0, 90)]).chunks(30) {
+            assert!(both.owner.partner.as_mut().unwrap().send_ahead(piece));
+        }
+        assert!(both.nearly_agree_on(&[(0, 45), (1, 2)]), "{architecture}");
+        assert!(
+            both.nearly_agree_on(&[(0, 20)]) && both.replayed() == 0,
+            "{architecture}"
+        );
+        // Another token than the one that was sent.
+        let mut other = both.places(&[(0, 1)]);
+        other[0].token ^= 1;
+        assert!(both.difference(&other) < TOLERANCE, "{architecture}");
+    }
+}
+
+#[test]
+fn a_picture_passes_all_stages_and_is_read_again_by_a_new_helper() {
+    // Qwen's rows share positions, and each of Gemma's sees all others.
+    for (architecture, batch, end) in [("qwen35", 10, 11), ("gemma4", 24, 29), ("llama", 10, 29)] {
+        let mut both = Both::of(architecture, true);
+        assert!(both.agree_on(&[(1, 5)]));
+        let place = |at: u32| match architecture {
+            "qwen35" => [5, 5 + at / 6, 5 + at % 6, 0],
+            _ => [5 + at; 4],
+        };
+        let rows = (0..24 * 64).flat_map(|at: u16| (f32::from(at % 37) / 9.0 - 2.0).to_le_bytes());
+        let target = Target {
+            slot: 1,
+            position: 5,
+            row_bytes: 256,
+            batch,
+        };
+        let (rows, places) = (Vec::from_iter(rows), Vec::from_iter((0..24).map(place)));
+        let batches = pictures::batches(&rows, &places, (end, architecture != "gemma4"), target);
+        for llama in [&mut both.whole, &mut both.owner] {
+            pictures::read(llama, 1, &batches).unwrap();
+        }
+        let (token, slot, position, wanted) = (7, 1, end as usize, true);
+        let behind = [Place {
+            token,
+            slot,
+            position,
+            wanted,
+        }];
+        assert!(
+            both.difference(&behind) == 0.0 && both.replayed() == 0,
+            "{architecture}"
+        );
+        both.replace(1);
+        assert!(both.agree_on(&[(1, 1)]), "{architecture}");
+        assert_eq!(both.replayed(), 5 + 24 + 1);
+    }
+}
+
+#[test]
+fn layers_for_mtp_are_left_out_and_a_lite_deepseek_stays_one() {
+    let cases: [(&str, &[_], usize); 3] = [
+        (
+            "qwen35",
+            &[("block_count", 17), ("nextn_predict_layers", 1)],
+            16,
+        ),
+        ("deepseek2", &[("nextn_predict_layers", 1)], 17),
+        ("deepseek2", &[("block_count", 27)], 27),
+    ];
+    for (architecture, keys, layers) in cases {
+        let mut both = Both::with(architecture, false, keys);
+        assert!(both.agree_on(&[(0, 9), (1, 3)]), "{keys:?}");
+        assert_eq!(both.owner.model.n_layer() as usize, layers - 8);
+    }
+}
+
+#[test]
+fn a_gemma_whose_layers_depend_on_each_other_is_refused_with_the_reason() {
+    let (home, cases) = (
+        Home::new("stage-refused"),
+        [
+            ("attention.shared_kv_layers", "share their caches"),
+            ("embedding_length_per_layer_input", "embeddings of its own"),
+        ],
+    );
+    for (key, reason) in cases {
+        let path = home.0.join(key);
+        made_up::generate("gemma4", &[(key, 6)], &path);
+        let why = Layout::read(&mut [File::open(&path).unwrap()]).unwrap_err();
+        assert!(why.contains(reason), "{why}");
+    }
+}
+
+#[test]
+fn the_helpers_follow_cuts_copies_and_saved_states_without_reading_again() {
     let mut both = Both::of("llama", false);
     assert!(both.agree_on(&[(0, 40)]));
     both.each(|llama| llama.keep(0, 35));
@@ -195,19 +343,19 @@ fn the_helper_follows_cuts_copies_and_saved_states_without_reading_again() {
         llama.restore(2, &state, 22)
     });
     assert!(both.agree_on(&[(1, 4), (2, 1)]));
-    assert_eq!((both.whole.length(2), *both.replayed.locked()), (23, 0));
+    assert_eq!((both.whole.length(2), both.replayed()), (23, 0));
 }
 
 #[test]
 fn a_new_helper_at_every_token_changes_no_logit_in_exact_mode() {
-    for architecture in ["smollm3", "gpt-oss"] {
+    for architecture in ["smollm3", "gpt-oss", "qwen35"] {
         let mut both = Both::of(architecture, true);
         assert!(both.agree_on(&[(1, 128)]) && both.agree_on(&[(1, 9)]));
-        for _ in 0..10 {
-            *both.helper.locked() = (both.new_helper)();
+        for token in 0..10 {
+            both.replace(token % 2);
             assert!(both.agree_on(&[(1, 1)]), "{architecture}");
         }
-        assert_eq!(*both.replayed.locked(), (137..147).sum::<usize>());
+        assert_eq!(both.replayed(), (137..147).sum::<usize>());
     }
 }
 
@@ -226,7 +374,9 @@ fn what_an_owner_sends_is_checked_before_llama_cpp_sees_it() {
             }]),
             is_replay: false,
         };
-        both.helper.locked().call(&call).map(|(_, reply)| reply)
+        both.stages.locked().helpers[0]
+            .call(&call.into())
+            .map(|(_, reply)| reply)
     };
     let behind = Ok(Reply::Behind(List::truncated([0; 3])));
     assert_eq!(call(None, (1, 0, u32::MAX)), behind);
@@ -243,4 +393,34 @@ fn what_an_owner_sends_is_checked_before_llama_cpp_sees_it() {
         call(Some(Change::Restore { slot, key, count }), (1, 0, 1)),
         behind
     );
+}
+
+#[test]
+fn rows_that_do_not_fit_their_tokens_are_refused() {
+    let both = Both::of("qwen3", false);
+    let (id, slot, position, ends_batch) = (1, 0, 0, true);
+    let call = Call {
+        tokens: List::truncated([Token {
+            id,
+            slot,
+            position,
+            ends_batch,
+        }]),
+        ..Call::default()
+    };
+    for (rows, is_taken) in [
+        (vec![], false),
+        (vec![0; 255], false),
+        (vec![0xFF; 256], false),
+        (vec![0; 256], true),
+    ] {
+        let pass = Pass {
+            rows: rows.into(),
+            ..call.clone().into()
+        };
+        assert_eq!(
+            both.stages.locked().helpers[1].call(&pass).is_ok(),
+            is_taken
+        );
+    }
 }

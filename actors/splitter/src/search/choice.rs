@@ -1,0 +1,264 @@
+//! Chooses among the offers: the first plan, and who takes the layers of a lost helper.
+
+use super::peer::Peer;
+use super::{Effect, Loss, Search};
+use kernel::sometimes;
+use messages::splitter::{HELPERS_MAX, Plan, Planned};
+use messages::wire::stage::{Span, Stage};
+use messages::{Micros, Mono, NodeId};
+use split::{Helper, Planner, Share, Shortage, size, state_cache};
+
+/// How long the first plan waits for further offers: a computer measures its speed for it.
+const PLAN_WAIT: Micros = Micros::from_secs(15);
+/// The same while answers are waiting.
+const REPAIR_WAIT: Micros = Micros::from_millis(400);
+/// The speed that all replacements count with, because there is no time to measure.
+const ANY_SPEED: u64 = 10 << 30;
+
+/// The stage that each of these computers is to compute.
+type Layout = Vec<(NodeId, Stage)>;
+
+/// Computers with their terms, the preferred ones first.
+#[derive(Default)]
+struct Offers {
+    nodes: Vec<NodeId>,
+    terms: Vec<Helper>,
+}
+
+impl Offers {
+    fn layout(&self, shares: &[Share]) -> Layout {
+        let of = |share: &Share| (self.nodes[share.helper], share.stage);
+        shares.iter().map(of).collect()
+    }
+}
+
+impl Search {
+    /// When it chooses although some offers are missing.
+    pub(super) fn choose_at(&self) -> Option<Mono> {
+        let wait = self.model.plan.map_or(PLAN_WAIT, |_| REPAIR_WAIT);
+        self.news_since.map(|since| since + wait)
+    }
+
+    /// Gives the layers that lack a helper to those who have made offers.
+    pub(super) fn choose(&mut self, out: &mut Vec<Effect>) {
+        let Some(at) = self.choose_at() else { return };
+        let is_complete = at <= self.now || !self.peers.values().any(Peer::is_pending);
+        let is_final = match self.model.plan {
+            Some(plan) => self.repair(plan.stage, is_complete, out),
+            None if is_complete => {
+                self.plan(out);
+                true
+            }
+            None => false,
+        };
+        self.news_since.take_if(|_| is_final);
+        if is_final && !self.is_covered() {
+            self.make_room(out);
+        }
+    }
+
+    /// Lets the spares go that no chain could use, if other candidates have not been asked.
+    fn make_room(&mut self, out: &mut Vec<Effect>) {
+        let is_known = |node| self.peers.contains_key(node) || self.failures.contains_key(node);
+        if self.candidates.iter().all(|it| is_known(&it.node)) {
+            return;
+        }
+        let offers = self.offers(|peer| !peer.is_pending());
+        let rooms = offers.terms.iter().map(|it| it.offer.room);
+        let mut by_room = Vec::from_iter(rooms.zip(offers.nodes));
+        by_room.sort_by_key(|(room, _)| u64::MAX - room);
+        for (_, node) in by_room.into_iter().skip(HELPERS_MAX) {
+            if self.peers.get(&node).is_some_and(Peer::is_spare) {
+                self.lose(node, Loss::Smallest, out);
+            }
+        }
+    }
+
+    fn offers(&self, such: impl Fn(&Peer) -> bool) -> Offers {
+        let rank = |peer: &&Peer| {
+            let mut candidates = self.candidates.iter();
+            let rank = candidates.position(|it| it.node == peer.who.node);
+            (peer.stage.is_none(), rank.unwrap_or(usize::MAX))
+        };
+        let mut peers = Vec::from_iter(self.peers.values().filter(|peer| such(peer)));
+        peers.sort_by_key(rank);
+        let mut offers = Offers::default();
+        for peer in peers {
+            let mut terms = peer.terms();
+            if self.lacking.contains(&peer.who.node) {
+                (terms.holdings.iter_mut()).for_each(|it| it.has_model = false);
+            }
+            if self.model.plan.is_some() {
+                (terms.offer.speed, terms.trip) = (ANY_SPEED, Micros::ZERO);
+            }
+            offers.nodes.push(peer.who.node);
+            offers.terms.push(terms);
+        }
+        offers
+    }
+
+    /// Plans with the named computers, or else with all.
+    fn plan(&mut self, out: &mut Vec<Effect>) {
+        let planner = Planner(&self.model.costs);
+        let plan = |it: &Offers| planner.plan(self.model.requirements, self.own, &it.terms);
+        let mut offers = self.offers(|peer| peer.is_spare() && peer.who.is_named);
+        let mut planned = plan(&offers);
+        if planned.is_err() {
+            offers = self.offers(Peer::is_spare);
+            planned = plan(&offers);
+        }
+        let (mut plan, shares) = match planned {
+            Ok(planned) => planned,
+            Err(shortage) => return self.note_shortage(&offers, shortage),
+        };
+        let is_v2 = |share: &Share| offers.terms[share.helper].holdings.is_some();
+        plan.sees = self.model.has_projector && shares.iter().all(is_v2);
+        out.push(Effect::Planned(Planned {
+            plan,
+            state_cache: state_cache(self.own, plan.owner),
+            text: self.describe(plan, &offers, &shares),
+        }));
+        self.model.plan = Some(plan);
+        self.adopt(offers.layout(&shares), out);
+    }
+
+    /// Replaces the helpers that are lost or keep answers waiting. Returns false if it should try
+    /// again later without any news.
+    fn repair(&mut self, all: Stage, is_complete: bool, out: &mut Vec<Effect>) -> bool {
+        let quick = self.fill_gaps(all, |peer| !self.is_replaceable(peer), false);
+        let layout = match quick {
+            Some(layout) => Some(layout),
+            None if !is_complete => return false,
+            None => self.fill_gaps(all, |peer| !peer.is_suspect, true),
+        };
+        // Helpers that are well give up their stages only for one that is surely gone.
+        let layout = match layout {
+            Some(layout) => Some(layout),
+            None if self.is_covered() => return true,
+            None if self.now < self.fetch_at => return false,
+            None => self.divide_anew(all),
+        };
+        if let Some(layout) = layout {
+            self.adopt(layout, out);
+        }
+        true
+    }
+
+    /// The stages of the helpers that stay, and spares for the layers between them.
+    fn fill_gaps(
+        &self,
+        all: Stage,
+        stays: impl Fn(&Peer) -> bool,
+        may_fetch: bool,
+    ) -> Option<Layout> {
+        let stage = |span| Stage { span, ..all };
+        let staying = self.helpers().into_iter().filter(|(peer, _)| stays(peer));
+        let mut layout = Vec::from_iter(staying.map(|(it, span)| (it.who.node, stage(span))));
+        let ends = layout.iter().map(|(_, it)| it.span.end());
+        let starts = layout.iter().map(|(_, it)| it.span.first);
+        let gaps = ([0].into_iter().chain(ends)).zip(starts.chain([all.span.end()]));
+        let gaps = gaps.map(|(first, end)| Span::between(first, end));
+        for gap in Vec::from_iter(gaps.filter(|gap| gap.layers > 0)) {
+            let is_taken = |peer: &Peer| layout.iter().any(|(node, _)| *node == peer.who.node);
+            let spares = self.offers(|peer| peer.is_spare() && !is_taken(peer));
+            let most = HELPERS_MAX.saturating_sub(layout.len());
+            let planner = Planner(&self.model.costs);
+            let shares = planner.cover(stage(gap), &spares.terms, most, may_fetch)?;
+            sometimes!(shares.len() > 1, "splitter: several helpers share a gap");
+            layout.extend(spares.layout(&shares));
+        }
+        Some(layout)
+    }
+
+    /// All layers among the remaining helpers and the spares.
+    fn divide_anew(&mut self, all: Stage) -> Option<Layout> {
+        let offers = self.offers(|peer| !peer.is_pending() && !peer.is_suspect);
+        let planner = Planner(&self.model.costs);
+        let shares = planner.cover(all, &offers.terms, HELPERS_MAX, true);
+        sometimes!(shares.is_some(), "splitter: the layers are divided anew");
+        if shares.is_none() {
+            let is_gpu = offers.terms.iter().all(|it| it.offer.is_gpu);
+            self.note_shortage(&offers, Shortage::Helpers(planner.helper(all, is_gpu)));
+        }
+        shares.map(|shares| offers.layout(&shares))
+    }
+
+    fn adopt(&mut self, layout: Layout, out: &mut Vec<Effect>) {
+        self.shortage = None;
+        let is_in = |peer: &Peer| layout.iter().any(|(node, _)| *node == peer.who.node);
+        for node in self.nodes(|peer| peer.stage.is_some() && !is_in(peer)) {
+            let is_suspect = self.peers.get(&node).is_some_and(|peer| peer.is_suspect);
+            sometimes!(is_suspect, "splitter: a silent helper is replaced");
+            let loss = if is_suspect {
+                Loss::Silent
+            } else {
+                Loss::Outdated
+            };
+            self.lose(node, loss, out);
+        }
+        for (node, stage) in layout {
+            match self.peers.get_mut(&node) {
+                Some(peer) if peer.stage.is_none() => peer.load(self.now, stage, out),
+                Some(peer) if peer.stage != Some(stage) => {
+                    // A connection has one stage, and its memory is free when it ends.
+                    if let Some(peer) = self.close(node, out) {
+                        self.open(peer.who, Some(stage), out);
+                    }
+                }
+                Some(_) | None => {}
+            }
+        }
+    }
+
+    fn name_of(&self, node: NodeId) -> &str {
+        self.peers.get(&node).map_or("", |peer| &peer.who.name)
+    }
+
+    fn note_shortage(&mut self, offers: &Offers, shortage: Shortage) {
+        let names = Vec::from_iter(offers.nodes.iter().map(|node| self.name_of(*node)));
+        let rooms = offers.terms.iter().map(|it| it.offer.room);
+        let room = rooms.fold(0, u64::saturating_add);
+        let why = match shortage {
+            Shortage::Helpers(needed) if names.len() == 1 && needed > room => {
+                Loss::HelperTooSmall { room, needed }.to_string()
+            }
+            Shortage::Helpers(needed) if needed > room => format!(
+                "they have {} to lend, and their parts take {}",
+                size(room),
+                size(needed)
+            ),
+            Shortage::Helpers(_) => {
+                format!("its layers cannot be divided to fit into {}", size(room))
+            }
+            Shortage::Owner(needed) => format!(
+                "this computer has {} itself, and its part takes {}",
+                size(self.own.room),
+                size(needed)
+            ),
+        };
+        let text = format!("{}: {why}", names.join(", "));
+        self.shortage = offers.nodes.first().map(|node| (*node, text));
+    }
+
+    fn describe(&self, plan: Plan, offers: &Offers, shares: &[Share]) -> String {
+        let of = |share: &Share| {
+            let name = self.name_of(offers.nodes[share.helper]);
+            let [bytes, room] = [share.bytes, offers.terms[share.helper].offer.room].map(size);
+            format!("{} on {name} ({bytes} of {room})", share.stage.span)
+        };
+        let theirs = Vec::from_iter(shares.iter().map(of)).join(", ");
+        let (cut, all) = (plan.stage.span.end(), self.model.costs.layers.len());
+        let [own, room] = [plan.owner, self.own.room].map(size);
+        let tenths = 10_000_000 / plan.token.0.max(1);
+        let trips: u64 = shares.iter().map(|it| offers.terms[it.helper].trip.0).sum();
+        format!(
+            "layers {theirs}, {} to {all} here ({own} of {room}), context {}; \
+             expect {}.{} tokens/s, with {:.1} ms of each on the way",
+            cut + 1,
+            plan.stage.context,
+            tenths / 10,
+            tenths % 10,
+            trips as f64 / 1e3,
+        )
+    }
+}

@@ -1,0 +1,278 @@
+//! The conversation with one computer.
+//!
+//! ```text
+//! Asking ─Offer─▶ Measuring ─Echo─▶ Offered ─it gets a stage─▶ Loading ─Loaded─▶ Ready
+//!    └──────── once there is a plan ────▲
+//! ```
+//!
+//! In each phase it is lost if it refuses, sends a frame out of turn, or is silent.
+
+use super::loss::RETRY_LATER;
+use super::{Effect, Loss};
+use crate::candidates::Candidate;
+use kernel::sometimes;
+use messages::splitter::Model;
+use messages::wire::stage::{FromHelper, Holdings, Offer, PIECE_BYTES, Reply, Stage, ToHelper};
+use messages::{Digest, Micros, Mono};
+use serde::{Deserialize, Serialize};
+use split::{ALIVE_EVERY, Helper, Planner};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Peer {
+    pub(super) who: Candidate,
+    /// What it is to compute.
+    pub(super) stage: Option<Stage>,
+    /// Whether it is a helper that has been silent for so long that another one would be taken.
+    pub(super) is_suspect: bool,
+    pub(super) heard: Mono,
+    /// When it was given its stage.
+    pub(super) assigned: Mono,
+    phase: Phase,
+    offer: Offer,
+    holdings: Option<Holdings>,
+    /// The shortest time that a row has taken.
+    trip: Micros,
+    told: Mono,
+    /// When it was sent the question that it has not answered.
+    asked: Option<Mono>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    Asking,
+    /// With the number of echoes so far.
+    Measuring(u32),
+    /// Since this time.
+    Offered(Mono),
+    Loading(File),
+    Ready(Digest),
+}
+
+/// The file of a stage that is loading.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum File {
+    NotAskedFor,
+    /// From this byte on.
+    AskedFor(u64),
+    Sent,
+}
+
+/// What a frame means for the search.
+pub(super) enum News {
+    None,
+    Offer,
+    /// It lacks the file of its stage.
+    Fetch,
+    Reply(Reply),
+}
+
+impl Peer {
+    /// A computer that has just been sent `Ask`.
+    pub(super) fn new(now: Mono, who: Candidate, stage: Option<Stage>) -> Self {
+        Self {
+            who,
+            stage,
+            is_suspect: false,
+            heard: now,
+            assigned: now,
+            phase: Phase::Asking,
+            offer: Offer::default(),
+            holdings: None,
+            trip: Micros::ZERO,
+            told: now,
+            asked: Some(now),
+        }
+    }
+
+    /// Whether its offer has yet to come.
+    pub(super) const fn is_pending(&self) -> bool {
+        matches!(self.phase, Phase::Asking | Phase::Measuring(_))
+    }
+
+    /// Whether it has made an offer, and has no stage.
+    pub(super) const fn is_spare(&self) -> bool {
+        matches!(self.phase, Phase::Offered(_))
+    }
+
+    pub(super) const fn is_fetching(&self) -> bool {
+        matches!(self.phase, Phase::Loading(File::AskedFor(_) | File::Sent))
+    }
+
+    /// What its results depend on, once its stage is loaded.
+    pub(super) const fn digest(&self) -> Option<Digest> {
+        match self.phase {
+            Phase::Ready(digest) => Some(digest),
+            Phase::Asking | Phase::Measuring(_) | Phase::Offered(_) | Phase::Loading(_) => None,
+        }
+    }
+
+    /// What it has for a plan.
+    pub(super) fn terms(&self) -> Helper {
+        let (mut offer, mut holdings) = (self.offer, self.holdings);
+        if let Some(Stage { span, .. }) = self.stage.filter(|_| self.digest().is_some()) {
+            offer.fetched = Some(span.layers).filter(|_| span.first == 0);
+            holdings.iter_mut().for_each(|it| it.fetched = Some(span));
+        }
+        let trip = self.trip;
+        Helper {
+            offer,
+            trip,
+            holdings,
+        }
+    }
+
+    pub(super) fn due(&self) -> Mono {
+        let suspect = (self.may_be_suspected()).then_some(self.heard + SUSPECT_AFTER);
+        let limit = self.asked.map(|asked| asked + self.answer_limit());
+        let always = (self.heard + SILENCE_MAX).min(self.told + ALIVE_EVERY);
+        suspect.into_iter().chain(limit).fold(always, Mono::min)
+    }
+
+    const fn may_be_suspected(&self) -> bool {
+        self.digest().is_some() && !self.is_suspect
+    }
+
+    const fn answer_limit(&self) -> Micros {
+        match self.phase {
+            Phase::Loading(_) => LOAD_MAX,
+            Phase::Asking | Phase::Measuring(_) | Phase::Offered(_) | Phase::Ready(_) => ANSWER_MAX,
+        }
+    }
+
+    /// Gives it a sign of life. Returns whether it has just become suspect.
+    pub(super) fn watch(&mut self, now: Mono, out: &mut Vec<Effect>) -> Result<bool, Loss> {
+        if now.since(self.told) >= STALLED {
+            self.heard = now;
+        }
+        if now.since(self.heard) >= SILENCE_MAX {
+            sometimes!(true, "splitter: a helper falls silent");
+            return Err(Loss::Silent);
+        }
+        if (self.asked).is_some_and(|asked| now.since(asked) >= self.answer_limit()) {
+            return Err(Loss::Slow);
+        }
+        if matches!(self.phase, Phase::Offered(since) if now.since(since) >= RETRY_LATER) {
+            return Err(Loss::Outdated);
+        }
+        if now.since(self.told) >= ALIVE_EVERY {
+            self.told = now;
+            out.push(Effect::Send(self.who.node, vec![ToHelper::Alive]));
+        }
+        let is_new = self.may_be_suspected() && now.since(self.heard) >= SUSPECT_AFTER;
+        self.is_suspect |= is_new;
+        Ok(is_new)
+    }
+
+    pub(super) fn on_frame(
+        &mut self,
+        now: Mono,
+        frame: FromHelper,
+        model: &Model,
+        out: &mut Vec<Effect>,
+    ) -> Result<News, Loss> {
+        (self.heard, self.is_suspect) = (now, false);
+        match (frame, self.phase) {
+            (FromHelper::Alive, _) => {}
+            (FromHelper::Refused(why), _) => return Err(Loss::Refused(why.to_string())),
+            (FromHelper::NotLent(_), _) => return Err(Loss::NotLent),
+            (FromHelper::Holds(holdings), Phase::Asking) => self.holdings = Some(holdings),
+            (FromHelper::Offer(offer), Phase::Asking) => {
+                let needs_v2 = model.needs_v2 || model.plan.is_some_and(|plan| plan.sees);
+                if needs_v2 && self.holdings.is_none() {
+                    return Err(Loss::TooOld);
+                }
+                self.offer = offer;
+                return self.measure(now, 0, model, out);
+            }
+            (FromHelper::Echo(_), Phase::Measuring(echoes)) => {
+                let trip = now.since(self.asked.unwrap_or(now));
+                self.trip = if echoes == 0 {
+                    trip
+                } else {
+                    trip.min(self.trip)
+                };
+                return self.measure(now, echoes + 1, model, out);
+            }
+            (FromHelper::Fetch(_), _) if !self.who.may_fetch => return Err(Loss::NotShared),
+            (FromHelper::Fetch(from), Phase::Loading(File::NotAskedFor)) => {
+                self.phase = Phase::Loading(File::AskedFor(from));
+                return Ok(News::Fetch);
+            }
+            (FromHelper::Loaded(digest), Phase::Loading(_)) => {
+                (self.phase, self.asked) = (Phase::Ready(digest), None);
+            }
+            (FromHelper::Reply(reply), Phase::Ready(_)) => return Ok(News::Reply(reply)),
+            _ => return Err(Loss::OutOfTurn),
+        }
+        Ok(News::None)
+    }
+
+    /// Has a row sent over the path a few times, if a plan is to be made.
+    fn measure(
+        &mut self,
+        now: Mono,
+        echoes: u32,
+        model: &Model,
+        out: &mut Vec<Effect>,
+    ) -> Result<News, Loss> {
+        if echoes < ECHOES && model.plan.is_none() {
+            let row = model.costs.width.saturating_mul(4).min(PIECE_BYTES as u32);
+            self.phase = Phase::Measuring(echoes);
+            self.ask(now, vec![ToHelper::Echo(row)], out);
+            return Ok(News::None);
+        }
+        (self.phase, self.asked) = (Phase::Offered(now), None);
+        let Some(stage) = self.stage else {
+            return Ok(News::Offer);
+        };
+        let needed = Planner(&model.costs).helper(stage, self.offer.is_gpu);
+        if needed > self.offer.room {
+            let room = self.offer.room;
+            return Err(Loss::HelperTooSmall { room, needed });
+        }
+        if self.holdings.is_none() && stage.span.first > 0 {
+            return Err(Loss::TooOld);
+        }
+        self.load(now, stage, out);
+        Ok(News::None)
+    }
+
+    pub(super) fn load(&mut self, now: Mono, stage: Stage, out: &mut Vec<Effect>) {
+        (self.stage, self.phase) = (Some(stage), Phase::Loading(File::NotAskedFor));
+        (self.asked, self.assigned) = (Some(now), now);
+        out.push(Effect::Load(self.who.node, stage));
+    }
+
+    /// Sends the file that it has asked for, if any.
+    pub(super) fn send_file(&mut self, out: &mut Vec<Effect>) {
+        if let Phase::Loading(File::AskedFor(from)) = self.phase {
+            self.phase = Phase::Loading(File::Sent);
+            out.push(Effect::SendFile(self.who.node, from));
+        }
+    }
+
+    pub(super) fn ask(&mut self, now: Mono, frames: Vec<ToHelper>, out: &mut Vec<Effect>) {
+        (self.asked, self.told) = (Some(now), now);
+        out.push(Effect::Send(self.who.node, frames));
+    }
+
+    pub(super) const fn on_answered(&mut self) {
+        self.asked = None;
+    }
+}
+
+/// A helper that misses four signs of life is replaced, if another computer can take its stage.
+pub(super) const SUSPECT_AFTER: Micros = Micros::from_secs(2);
+/// A computer that sends nothing for this long is lost in any case: longer than a wireless network
+/// stalls.
+pub(super) const SILENCE_MAX: Micros = Micros::from_secs(4);
+/// A sign of life that is this late means that this computer has stood still. The helper's frames
+/// may be waiting behind the tick.
+const STALLED: Micros = Micros::from_millis(1_500);
+/// How long a living helper may take for an answer: it reads a file of 100 GB for its digest, or an
+/// old processor reads a batch.
+const ANSWER_MAX: Micros = Micros::from_secs(900);
+/// How long it may take to get and load its stage: 40 GB at 10 Mbit/s. It goes on where it was cut.
+const LOAD_MAX: Micros = Micros::from_secs(9 * 3_600);
+/// The first packets of a connection are slower than later ones.
+const ECHOES: u32 = 6;
