@@ -139,6 +139,7 @@ browser: household ## All stories in Chromium, with nodes that are killed
 	$(call STORY,chat)
 	$(call STORY,inside)
 	$(call STORY,media)
+	$(call STORY,together)
 
 nostr: ## Communities and calls, with a client and a relay of Nostr from npm
 	cargo build --locked $(ALL) --bins

@@ -52,9 +52,27 @@ pub enum Command {
     },
     /// Lend memory for parts of members' models.
     LendMemory {
-        /// As in `20GiB`, or `off`. Without it the answer says what is lent.
+        /// As in `20GiB`, `on` or `off`. Without it the answer says what is lent.
         size: Option<String>,
     },
+    /// Read who runs models together with this computer, and who could.
+    Together {
+        /// Whether the members are asked for their memory.
+        #[serde(default)]
+        survey: bool,
+    },
+    /// Run a model together with other computers, which can then read its prompts.
+    RunTogether {
+        /// Its name, or the repository from which it is to be downloaded.
+        model: String,
+        /// Their names or ids. Without any, all that lend memory in one network.
+        #[serde(default)]
+        computers: Vec<String>,
+        /// That network, if the computers are in several.
+        network: Option<String>,
+    },
+    /// End that, and unload the model.
+    StopTogether,
     /// Read who has used how much.
     Usage {
         /// In so many days, today included.

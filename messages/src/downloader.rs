@@ -162,6 +162,16 @@ pub enum Failure {
     /// The fetcher has crashed again and again, or hangs.
     #[error("the download was interrupted: the same command goes on where it stopped")]
     Interrupted,
+    /// Even the smallest model of a repository is too large, but computers could run it together.
+    #[error("{why}")]
+    TooLarge {
+        /// For users.
+        why: String,
+        /// The repository.
+        repo: String,
+        /// The size of that model.
+        bytes: u64,
+    },
 }
 
 /// Which model of the members is wanted.

@@ -174,6 +174,12 @@ counter_id! {
 )]
 pub struct DeviceId(pub u16);
 
+impl DeviceId {
+    /// The device of the model that a [`Group`](crate::group::Group) runs. No worker can be added
+    /// later, so it exists from the start; it is left out of all reports while it has no model.
+    pub const GROUP: Self = Self(499);
+}
+
 /// One attempt at one request, as the worker knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct JobId {

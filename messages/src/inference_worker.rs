@@ -32,6 +32,8 @@ pub enum Input {
         job: Box<Job>,
         /// Whether the owner lets members run only one job at a time, and queue none.
         limited: bool,
+        /// The network through which a peer has sent it.
+        network: Option<NetworkId>,
     },
     /// From a sink: its buffer is full, or has room again.
     Sink {

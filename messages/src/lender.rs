@@ -12,7 +12,7 @@ pub enum Input {
     /// From the gateway or a stream: may this work begin? The answer is a [`Verdict`]. A denial may
     /// follow a grant until the first report.
     Admit(Box<Admit>),
-    /// From the gateway or a stream: what some work has used since its last report.
+    /// From the gateway, a stream or the stage host: what work has used since its last report.
     Report(Box<Report>),
     /// From the gateway or a stream: the work has ended without a last report.
     Close(Work),
@@ -74,6 +74,8 @@ pub enum Work {
     Job(StreamId),
     /// A client's request.
     Request(RequestId),
+    /// The stages of members' models. They are only reported: lending memory is their admission.
+    Stages,
 }
 
 /// Work that wants to begin.

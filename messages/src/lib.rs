@@ -42,6 +42,7 @@ pub mod command;
 pub mod downloader;
 pub mod exchange;
 pub mod gossip_store;
+pub mod group;
 pub mod inference_worker;
 pub mod lender;
 pub mod lending;
@@ -89,7 +90,7 @@ pub use pace::{Pace, Paces};
 pub use record::{
     Accepting, BadAccepting, BadPrefix, Capabilities, Kind, Lineage, ModelAdvert, ModelDetails,
     Prefix, Record, RecordClass, RecordError, RecordKey, SharedPrompt, Signature, SignedRecord,
-    Stamp, Title, ToolMode, ToolPermission,
+    SplitDetails, Stamp, Title, ToolMode, ToolPermission,
 };
 pub use relay::{
     Pass, Relay, RelayAccess, RelayError, SecondPort, Serves, pin_of, url_of as relay_url,

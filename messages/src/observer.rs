@@ -210,6 +210,8 @@ pub struct ModelFact {
 }
 
 impl ModelFact {
+    /// The words before the computers that have room for the rest of a model.
+    pub const CAN_RUN_TOGETHER: &str = "it can run together with";
     /// Part of the text about a model that would run elsewhere, or with a longer context, if there
     /// were more memory.
     pub const NO_MEMORY: &str = "for lack of memory";

@@ -8,7 +8,7 @@ mod lineage;
 mod shared;
 
 pub use capabilities::{Accepting, BadAccepting, Capabilities, ModelAdvert, Title};
-pub use details::ModelDetails;
+pub use details::{ModelDetails, SplitDetails};
 pub use key::{BadPrefix, Prefix, RecordKey};
 pub use lineage::Lineage;
 pub use shared::{SharedPrompt, ToolMode, ToolPermission};

@@ -4,7 +4,8 @@
 use crate::ports::{split_store, stage_link};
 use crate::wire::stage::{Call, FromHelper, Picture, Reply, Sample, Span, Stage};
 use crate::{
-    Class, Coalesce, DeviceId, Digest, Micros, ModelId, NetworkId, NetworkView, QueryId, Token,
+    Class, Coalesce, DeviceId, Digest, Micros, ModelId, NetworkId, NetworkView, NodeId, QueryId,
+    Token, group,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,8 @@ pub enum Input {
     Held(bool),
     /// From the control socket: whom does each name in `with` stand for?
     Helpers(QueryId),
+    /// From the control socket: about the group.
+    Group(QueryId, Box<group::Request>),
 }
 
 impl Input {
@@ -54,7 +57,8 @@ impl Input {
             | Self::Link(..)
             | Self::Store(_)
             | Self::Held(_)
-            | Self::Helpers(_) => Class::Control,
+            | Self::Helpers(_)
+            | Self::Group(..) => Class::Control,
         }
     }
 }
@@ -75,7 +79,9 @@ pub struct Model {
     pub id: ModelId,
     /// Its name.
     pub name: String,
-    /// The helpers that its user has named.
+    /// The repository from which it was downloaded.
+    pub repo: Option<String>,
+    /// The helpers that its user has named. Without any it is the group's model.
     pub with: Vec<String>,
     /// What its parts cost.
     pub costs: Costs,
@@ -96,14 +102,16 @@ pub struct Model {
 /// What the splitter tells an engine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Update {
+    /// The helpers come from this network, so no other one may use the model. It precedes the plan.
+    Network(NetworkId),
     /// There is no plan yet, for this reason.
     Waits(String),
     /// Load the owner's layers. It comes once in a run.
     Planned(Box<Planned>),
     /// All helpers have loaded their stages.
     Helped {
-        /// What users call each of them, with its layers, in their order.
-        helpers: Vec<(String, Span)>,
+        /// In the order of their layers.
+        helpers: Vec<Helper>,
         /// What their results depend on.
         digest: Digest,
     },
@@ -113,6 +121,17 @@ pub enum Update {
     Reply(Computed),
     /// Nobody is left, for this reason. The run is over.
     Alone(String),
+}
+
+/// A computer that has loaded its stage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Helper {
+    /// Its id.
+    pub node: NodeId,
+    /// What users call it.
+    pub name: String,
+    /// Its layers.
+    pub span: Span,
 }
 
 /// A plan, as its engine needs it.
@@ -224,6 +243,8 @@ pub struct Plan {
     pub stage: Stage,
     /// Bytes of memory that the owner takes when the context is full.
     pub owner: u64,
+    /// The network of the helpers.
+    pub network: Option<NetworkId>,
     /// The number of helpers at the start.
     pub helpers: u32,
     /// Whether the model takes pictures, for which each helper needs version 2.

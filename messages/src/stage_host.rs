@@ -3,7 +3,7 @@
 use crate::ports::lending_store::Terms;
 use crate::ports::{stage_link, stage_runner};
 use crate::wire::stage::ToHelper;
-use crate::{Class, Coalesce, NetworkId, NetworkView, NodeId, Token};
+use crate::{Class, Coalesce, NetworkId, NetworkView, NodeId, QueryId, Token};
 use serde::{Deserialize, Serialize};
 
 /// What a stage host is built from.
@@ -35,6 +35,8 @@ pub enum Input {
     Network(Box<NetworkView>),
     /// From the lender: what this node's user lends now.
     Terms(Terms),
+    /// From the control socket: what does it compute for others?
+    Loans(QueryId),
 }
 
 impl Input {
@@ -43,9 +45,11 @@ impl Input {
     pub const fn class(&self) -> Class {
         match self {
             Self::Network(view) => Class::Coalesce(Coalesce::Network(view.id)),
-            Self::Accepted { .. } | Self::Link(..) | Self::Runner(_) | Self::Terms(_) => {
-                Class::Control
-            }
+            Self::Accepted { .. }
+            | Self::Link(..)
+            | Self::Runner(_)
+            | Self::Terms(_)
+            | Self::Loans(_) => Class::Control,
         }
     }
 }

@@ -53,6 +53,8 @@ mod stop;
 mod survival;
 #[cfg(feature = "real")]
 mod tasks;
+#[cfg(feature = "llama")]
+mod together;
 mod traces;
 mod upstreams;
 

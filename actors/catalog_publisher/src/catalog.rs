@@ -126,7 +126,10 @@ impl Catalog {
 
     /// How busy the devices are together.
     pub(crate) fn load(&self) -> Load {
-        self.loads.values().fold(Load::default(), |sum, load| Load {
+        let models = self.devices.get(&DeviceId::GROUP).and_then(Option::as_ref);
+        let has_group = models.is_some_and(|models| !models.is_empty());
+        let loads = (self.loads.iter()).filter(|(id, _)| has_group || **id != DeviceId::GROUP);
+        loads.fold(Load::default(), |sum, (_, load)| Load {
             active: sum.active.saturating_add(load.active),
             queued: sum.queued.saturating_add(load.queued),
             slots: sum.slots.saturating_add(load.slots),

@@ -10,7 +10,8 @@ use messages::ports::engine::Command;
 use messages::request_proxy::Flow;
 use messages::wire::latest::{Beacon, JobReply, Load, Refused, Waits};
 use messages::{
-    Address, EndReason, Job, JobId, Label, Message, ModelId, NodeId, Now, Refusal, router,
+    Address, EndReason, Job, JobId, Label, Message, ModelId, NetworkId, NodeId, Now, Refusal,
+    router,
 };
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ impl InferenceWorker {
     pub(crate) fn on_job(
         &mut self,
         now: Now,
-        (sink, limited): (Sink, bool),
+        (sink, limited, network): (Sink, bool, Option<NetworkId>),
         job: Box<Job>,
         out: &mut Outbox,
     ) {
@@ -33,6 +34,10 @@ impl InferenceWorker {
             self.remove_job(held, out);
         }
         let (id, model) = (job.id, job.model);
+        if network.is_some_and(|network| !self.engine.is_open_to(network)) {
+            // Its session has not heard yet that the model is not for it.
+            return self.turn_away(sink, (id, model), NotTaken::NoModel, out);
+        }
         if let Err(why) = self.may_take(model) {
             return self.turn_away(sink, (id, model), why, out);
         }

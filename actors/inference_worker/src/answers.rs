@@ -74,15 +74,33 @@ impl InferenceWorker {
                     }
                 }
             }
-            Event::Beacon { steps } => self.engine.beacon(now.mono, steps),
-            Event::Loading { models } => {
-                if self.engine.models().is_none() {
-                    self.engine.enter(Phase::Loading);
-                }
-                self.engine.coming = models;
-                self.report.urgent = true;
+            Event::Network(network) => self.on_network(network, out),
+            Event::Waiting(model) => {
+                (self.engine.waiting, self.report.urgent) = (Some(model), true)
             }
+            Event::Beacon { steps } => self.engine.beacon(now.mono, steps),
+            Event::Loading { models } => self.on_loading(models),
         }
+    }
+
+    fn on_network(&mut self, network: messages::NetworkId, out: &mut Outbox) {
+        if self
+            .engine
+            .network
+            .replace(network)
+            .is_some_and(|old| old != network)
+        {
+            self.refuse_all(&Label::truncated("it has moved to another network"), out);
+        }
+        self.report.urgent = true;
+    }
+
+    fn on_loading(&mut self, models: Models) {
+        if self.engine.models().is_none() {
+            self.engine.enter(Phase::Loading);
+        }
+        self.engine.coming = models;
+        self.report.urgent = true;
     }
 
     fn on_ready(&mut self, now: Now, models: Models, out: &mut Outbox) {

@@ -2,7 +2,7 @@
 
 use messages::limits::{MODELS_MAX, REASON_BYTES_MAX};
 use messages::ports::engine::Stepped;
-use messages::{JobId, Label, List, Micros, ModelAdvert, ModelId, Mono};
+use messages::{JobId, Label, List, Micros, ModelAdvert, ModelId, Mono, NetworkId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -30,6 +30,10 @@ pub(crate) struct Engine {
     pub(crate) phase: Phase,
     /// Models that it reads, or will.
     pub(crate) coming: Models,
+    /// A split model that has lost its helpers.
+    pub(crate) waiting: Option<Box<ModelAdvert>>,
+    /// The only network that may use its models. It holds across the engine's restarts.
+    pub(crate) network: Option<NetworkId>,
     /// The note that users see about an engine that serves.
     pub(crate) note: Option<Label<REASON_BYTES_MAX>>,
     /// The jobs of the step that it owes, and whether each one's result is still wanted.
@@ -56,6 +60,10 @@ impl Engine {
             Phase::Ready(models) => Some(models),
             Phase::Loading | Phase::Failed(_) => None,
         }
+    }
+
+    pub(crate) fn is_open_to(&self, network: NetworkId) -> bool {
+        self.network.is_none_or(|only| only == network)
     }
 
     /// What it publishes about one model.
@@ -102,6 +110,7 @@ impl Engine {
             self.step = None;
             self.has_abandoned_prompt = false;
         }
+        self.waiting.take_if(|_| !matches!(phase, Phase::Failed(_)));
         self.note = None;
         self.coming = Models::new();
         self.phase = phase;

@@ -37,6 +37,8 @@
 //! | ready             | local             |
 //! | note              | local             |
 //! | loading           | local             |
+//! | network           | local             |
+//! | waiting           | local             |
 //! | router down       | local             |
 //! | router absent     | later local       |
 //! | observer down     | fact              |
@@ -113,7 +115,8 @@
 //! One step is outstanding at most. A sink carries one job, and its tokens never have a gap: a
 //! reply that came back ends the job. There is no job while the engine is not ready. After a prompt
 //! was given up, the engine owes a sign of life: a step of no job asks for it if no other command
-//! does.
+//! does. An engine that names a network gets no job from another one, which is not told of its
+//! models either.
 //!
 //! # Failure
 //! The worker has no failure of its own. A broken sink costs its job; a broken engine costs all
@@ -142,7 +145,7 @@ use messages::inference_worker::{Input, Seed, Sink};
 use messages::observer::DeviceFact;
 use messages::ports::engine::Command;
 use messages::wire::latest::Load;
-use messages::{Address, JobId, Label, Message, Now};
+use messages::{Address, JobId, Label, Message, NetworkId, Now};
 use pace::Measured;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -215,8 +218,16 @@ impl InferenceWorker {
 
     /// What members are told. A request for a model that is still being loaded is told when to ask
     /// again, and not that nobody knows the model.
-    fn offered(&self) -> Models {
-        let coming = self.engine.coming.iter().filter(|_| !self.draining);
+    fn offered(&self, network: NetworkId) -> Models {
+        if !self.engine.is_open_to(network) {
+            return Models::new();
+        }
+        let coming = self
+            .engine
+            .coming
+            .iter()
+            .chain(self.engine.waiting.as_deref());
+        let coming = coming.filter(|_| !self.draining);
         let served = self.served();
         Models::truncated(served.iter().chain(coming).cloned())
     }
@@ -247,7 +258,12 @@ impl Machine for InferenceWorker {
 
     fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
         match input {
-            Input::Job { sink, job, limited } => self.on_job(now, (sink, limited), job, out),
+            Input::Job {
+                sink,
+                job,
+                limited,
+                network,
+            } => self.on_job(now, (sink, limited, network), job, out),
             Input::Sink { sink, flow } => self.on_flow(now, sink, flow),
             Input::Read { sink, tokens } => self.on_read(sink, tokens),
             Input::Cancel { sink, attempt } => self.on_cancel(sink, attempt, out),

@@ -189,7 +189,7 @@ impl InferenceWorker {
     pub(crate) fn tell_publisher(&self, network: NetworkId, models: bool, out: &mut Outbox) {
         let device = self.seed.device;
         if models {
-            let models = self.offered();
+            let models = self.offered(network);
             let models = catalog_publisher::Input::Models { device, models };
             out.tell(Message::Publisher(network, models));
             self.tell_paces(network, out);

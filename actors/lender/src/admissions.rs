@@ -231,6 +231,7 @@ fn tell(work: Work, verdict: Verdict, out: &mut Outbox) {
     out.tell(match work {
         Work::Job(stream) => Message::Stream(stream, stream::Command::Verdict(verdict)),
         Work::Request(request) => Message::Gateway(gateway::Command::Verdict { request, verdict }),
+        Work::Stages => return,
     });
 }
 

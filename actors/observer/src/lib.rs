@@ -115,7 +115,11 @@ impl Observer {
     }
 
     fn snapshot(&self, now: Now) -> Snapshot {
-        let facts = self.facts.iter().map(|(key, fact)| (*key, fact.clone()));
+        let spare = [FactKey::Engine, FactKey::Device].map(|key| key(messages::DeviceId::GROUP));
+        let has_group =
+            matches!(self.facts.get(&spare[0]), Some(Fact::Engine(it)) if !it.is_empty());
+        let facts = (self.facts.iter()).filter(|(key, _)| has_group || !spare.contains(key));
+        let facts = facts.map(|(key, fact)| (*key, fact.clone()));
         let children = self.children.iter();
         Snapshot {
             wall: now.wall,

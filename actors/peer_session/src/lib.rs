@@ -349,7 +349,13 @@ impl PeerSession {
             Ok(device) => {
                 job.options.peer_reads_usage = gate.level >= JobLevel::Tasks;
                 let (sink, limited) = (Sink::Stream(stream), self.streams.is_limited());
-                let job = inference_worker::Input::Job { sink, job, limited };
+                let network = Some(self.seed.network);
+                let job = inference_worker::Input::Job {
+                    sink,
+                    job,
+                    limited,
+                    network,
+                };
                 out.tell(Message::Worker(device, job));
                 // `Serve` comes after the job: a stream that knows its worker waits for replies
                 // without end, and this session may die between any two effects.

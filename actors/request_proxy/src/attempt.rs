@@ -77,6 +77,7 @@ impl Attempt {
                 out.watch(Address::Worker(device));
                 let input = inference_worker::Input::Job {
                     limited: false,
+                    network: None,
                     sink: Sink::Proxy(request),
                     job,
                 };

@@ -1,28 +1,40 @@
-//! Tells the user with whom a model would fit that is too large for this computer.
+//! Finds out who lends memory, and with whom a model would fit that is too large for this computer.
 //!
 //! It asks each connected member what it has, one at a time. An offer does not depend on the model,
 //! so one question serves all models.
 
 use crate::step::Step;
+use messages::group::{Group, NODES_MAX, Overview, Pool};
+use messages::observer::ModelFact;
 use messages::ports::split_store::{self, Oversized};
 use messages::ports::stage_link::{Command, Event};
 use messages::splitter::Requirements;
 use messages::wire::stage::{Ask, FromHelper, Holdings, Offer, ToHelper};
-use messages::{Label, Micros, Mono, Names, NodeId, Token};
+use messages::{Label, Micros, ModelId, Mono, Names, NetworkId, NetworkView, NodeId, Token};
 use serde::{Deserialize, Serialize};
-use split::{CANDIDATES_MAX, Helper, Planner};
-use std::collections::{BTreeMap, BTreeSet};
+use split::{Helper, Planner};
+use std::collections::BTreeMap;
 
 /// A computer with GPUs asks their drivers for an offer.
 const OFFER_WAIT: Micros = Micros::from_secs(10);
 /// When a member is asked again, because its free memory changes.
 const ASK_AGAIN: Micros = Micros::from_secs(300);
+/// The same while the user looks: somebody may be turning the lending on.
+const ASK_SOON: Micros = Micros::from_secs(5);
+/// How long a survey goes on after the user has last asked for it.
+const SURVEY: Micros = Micros::from_secs(30);
 /// The first wait after a refusal, which a node gives while it starts. It doubles.
 const RETRY: Micros = Micros::from_secs(2);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Advisor {
+    /// Bytes that this computer has for a model.
+    pub(crate) room: u64,
     models: Vec<Oversized>,
+    /// When the user's survey has begun, and when it ends.
+    survey: Option<(Mono, Mono)>,
+    /// The connected members of each network. Communities come last.
+    networks: Vec<(NetworkId, Vec<NodeId>)>,
     /// `None` until the networks have reported.
     members: Option<BTreeMap<NodeId, Member>>,
     question: Option<Question>,
@@ -37,8 +49,10 @@ struct Member {
     memory: Option<Memory>,
     /// Questions in a row that brought no offer.
     failures: u32,
-    /// `None` until it was asked once.
-    ask_at: Option<Mono>,
+    /// Whether it has version 2 of the protocol.
+    is_v2: bool,
+    /// When it last answered or failed to, and how long it is left alone after that.
+    asked: Option<(Mono, Micros)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,11 +67,67 @@ struct Question {
     link: Token,
     peer: NodeId,
     until: Mono,
+    is_v2: bool,
+}
+
+impl Member {
+    const fn lends(&self) -> bool {
+        matches!(self.memory, Some(Memory::Lent(_)))
+    }
+
+    const fn room(&self) -> u64 {
+        match self.memory {
+            Some(Memory::Lent(Offer { room, .. }) | Memory::NotLent(room)) => room,
+            None => 0,
+        }
+    }
 }
 
 impl Advisor {
     pub(crate) const fn is_needed(&self) -> bool {
-        !self.models.is_empty()
+        !self.models.is_empty() || self.survey.is_some()
+    }
+
+    pub(crate) fn survey(&mut self, now: Mono) {
+        self.survey = Some((self.survey.map_or(now, |(began, _)| began), now + SURVEY));
+    }
+
+    pub(crate) fn overview(&self, group: Option<Group>) -> Overview {
+        let began = self.survey.map_or(Mono(0), |(began, _)| began);
+        let is_fresh = |it: &Member| it.asked.is_some_and(|(at, _)| at + ASK_SOON >= began);
+        let pool = |(network, nodes): &(NetworkId, Vec<NodeId>)| {
+            let all = self.largest(nodes, Member::lends);
+            let fits = |model: &&Oversized| helpers_for(model, &all).is_some();
+            Pool {
+                network: *network,
+                lenders: all.iter().map(|(node, it)| (*node, it.room())).collect(),
+                models: self
+                    .models
+                    .iter()
+                    .filter(fits)
+                    .map(|it| it.name.clone())
+                    .collect(),
+            }
+        };
+        let pools = self.networks.iter().map(pool);
+        Overview {
+            room: self.room,
+            is_complete: (self.members.as_ref()).is_some_and(|all| all.values().all(is_fresh)),
+            group,
+            pools: pools.filter(|pool| !pool.lenders.is_empty()).collect(),
+            loans: Vec::new(),
+        }
+    }
+
+    /// As many such members as a group has: those who lend first, and then those with most memory.
+    fn largest(&self, nodes: &[NodeId], such: impl Fn(&Member) -> bool) -> Vec<(NodeId, &Member)> {
+        let all = nodes
+            .iter()
+            .filter_map(|it| Some((*it, self.members.as_ref()?.get(it)?)));
+        let mut all = Vec::from_iter(all.filter(|(_, it)| it.room() > 0 && such(it)));
+        all.sort_by_key(|(_, it)| (!it.lends(), u64::MAX - it.room()));
+        all.truncate(NODES_MAX);
+        all
     }
 
     pub(crate) fn set_models(&mut self, models: Vec<Oversized>) {
@@ -72,13 +142,26 @@ impl Advisor {
         self.is_outdated = true;
     }
 
-    pub(crate) fn set_members(&mut self, connected: &BTreeSet<NodeId>, names: &Names) {
-        let members = self.members.get_or_insert_default();
-        members.retain(|node, _| connected.contains(node));
-        for node in connected {
-            members.entry(*node).or_default().name = names.node(*node);
+    pub(crate) fn set_members(&mut self, networks: &[NetworkView], names: &Names) {
+        let mut views = Vec::from_iter(networks);
+        views.sort_by_key(|view| view.standing.is_labelled);
+        let connected = |view: &NetworkView| {
+            let members = view.others().iter().filter(|it| it.is_here);
+            (view.id, members.map(|it| it.node).collect())
+        };
+        self.networks = views.into_iter().map(connected).collect();
+        let (mut known, mut members) = (self.members.take().unwrap_or_default(), BTreeMap::new());
+        for node in self.networks.iter().flat_map(|(_, nodes)| nodes) {
+            let before = || known.remove(node).unwrap_or_default();
+            members.entry(*node).or_insert_with(before).name = names.node(*node);
         }
-        self.is_outdated = true;
+        (self.members, self.is_outdated) = (Some(members), true);
+    }
+
+    /// The networks are not followed any more.
+    pub(crate) fn forget_members(&mut self, step: &mut Step<'_>) {
+        self.finish(None, step);
+        (self.members, self.networks) = (None, Vec::new());
     }
 
     pub(crate) fn link(&self) -> Option<Token> {
@@ -90,10 +173,9 @@ impl Advisor {
             self.finish(Some(Memory::Lent(*offer)), step);
         } else if let Event::Frame(FromHelper::NotLent(room)) = event {
             self.finish(Some(Memory::NotLent(*room)), step);
-        } else if !matches!(
-            event,
-            Event::Frame(FromHelper::Alive | FromHelper::Holds(_)) | Event::Sent
-        ) {
+        } else if let Event::Frame(FromHelper::Holds(_)) = event {
+            self.question.iter_mut().for_each(|it| it.is_v2 = true);
+        } else if !matches!(event, Event::Frame(FromHelper::Alive) | Event::Sent) {
             self.finish(None, step);
         }
     }
@@ -111,9 +193,9 @@ impl Advisor {
                     member.failures.saturating_add(1),
                 ),
             };
-            member.failures = failures;
-            self.is_outdated |= member.memory != memory || member.ask_at.is_none();
-            (member.memory, member.ask_at) = (memory, Some(step.now + wait));
+            self.is_outdated |= member.memory != memory || member.asked.is_none();
+            (member.failures, member.is_v2) = (failures, question.is_v2);
+            (member.memory, member.asked) = (memory, Some((step.now, wait)));
         }
     }
 
@@ -124,13 +206,22 @@ impl Advisor {
 
     /// The member whose turn is next, and when.
     fn next(&self) -> Option<(Mono, NodeId)> {
-        let members = self.splittable().and(self.members.as_ref())?.iter();
-        (members.map(|(node, it)| (it.ask_at.unwrap_or_default(), *node))).min()
+        let most = match self.survey {
+            Some(_) => ASK_SOON,
+            None => self.splittable().map(|_| ASK_AGAIN)?,
+        };
+        let at = |it: &Member| it.asked.map_or(Mono(0), |(at, wait)| at + wait.min(most));
+        (self.members.as_ref()?.iter())
+            .map(|(node, it)| (at(it), *node))
+            .min()
     }
 
     pub(crate) fn due(&self) -> Option<Mono> {
         let until = self.question.as_ref().map(|it| it.until);
-        until.or_else(|| self.next().map(|(at, _)| at))
+        let next = until.or_else(|| self.next().map(|(at, _)| at));
+        next.into_iter()
+            .chain(self.survey.map(|(_, end)| end))
+            .min()
     }
 
     /// Runs what is due.
@@ -142,18 +233,24 @@ impl Advisor {
         {
             self.finish(None, step);
         }
+        self.survey.take_if(|(_, end)| *end <= step.now);
         if self.question.is_none()
-            && let Some(((at, peer), model)) = self.next().zip(self.splittable())
-            && at <= step.now
+            && let Some((_, peer)) = self.next().filter(|(at, _)| *at <= step.now)
         {
             let ask = ToHelper::Ask(Ask {
-                model: model.id,
-                name: Label::truncated(&model.name),
+                // A helper ends the loan of a model when its owner asks about it again.
+                model: ModelId([0; 32]),
+                name: Label::truncated(self.splittable().map_or("", |model| &model.name)),
                 sample: None,
             });
             let (link, until) = (step.connect(peer), step.now + OFFER_WAIT);
             step.out.tell(Command::ToHelper(link, vec![ask]).into());
-            self.question = Some(Question { link, peer, until });
+            self.question = Some(Question {
+                link,
+                peer,
+                until,
+                is_v2: false,
+            });
         }
         self.advise(step);
     }
@@ -163,24 +260,43 @@ impl Advisor {
         let Some(members) = self.members.as_ref().filter(|_| self.is_outdated) else {
             return;
         };
-        if self.splittable().is_some() && members.values().any(|it| it.ask_at.is_none()) {
+        if self.splittable().is_some() && members.values().any(|it| it.asked.is_none()) {
             return;
         }
         self.is_outdated = false;
         for oversized in &self.models {
-            let (model, advice) = (oversized.name.clone(), advice(oversized, members));
+            let (model, advice) = (oversized.name.clone(), self.advice(oversized));
             if self.given.insert(model.clone(), advice.clone()).as_ref() != Some(&advice) {
                 step.store(split_store::Command::Advise { model, advice });
             }
         }
     }
+
+    fn advice(&self, model: &Oversized) -> String {
+        if let Err(why) = &model.costs {
+            return format!("it cannot be split: {why}");
+        }
+        let with = |such: fn(&Member) -> bool| {
+            let mut networks = self.networks.iter();
+            networks.find_map(|(_, nodes)| helpers_for(model, &self.largest(nodes, such)))
+        };
+        let list = |all: &[&Member]| Vec::from_iter(all.iter().map(|it| &*it.name)).join(" and ");
+        if let Some(helpers) = with(Member::lends) {
+            format!("{} {}", ModelFact::CAN_RUN_TOGETHER, list(&helpers))
+        } else if let Some(mut helpers) = with(|_| true) {
+            helpers.retain(|it| !it.lends());
+            format!(
+                "it could run together with others once {} lends memory",
+                list(&helpers)
+            )
+        } else {
+            "no connected computer has room for the rest".to_owned()
+        }
+    }
 }
 
-fn advice<'a>(model: &Oversized, members: &'a BTreeMap<NodeId, Member>) -> String {
-    let costs = match &model.costs {
-        Ok(costs) => costs,
-        Err(why) => return format!("it cannot be split: {why}"),
-    };
+/// Those of these members that a plan would take.
+fn helpers_for<'a>(model: &Oversized, all: &[(NodeId, &'a Member)]) -> Option<Vec<&'a Member>> {
     let requirements = Requirements {
         context: model.context,
         keeps_context: false,
@@ -188,37 +304,28 @@ fn advice<'a>(model: &Oversized, members: &'a BTreeMap<NodeId, Member>) -> Strin
         exact: false,
         snapshots: 0,
     };
-    let helper = |member: &'a Member| {
-        let (offer, lends) = match member.memory? {
-            Memory::Lent(offer) => (offer, true),
-            Memory::NotLent(room) => (Offer { room, ..model.own }, false),
-        };
-        let helper = Helper {
-            offer: Offer { speed: 1, ..offer },
-            holdings: Some(Holdings::default()),
-            ..Helper::default()
-        };
-        Some((lends, member, helper))
-    };
-    let mut all = Vec::from_iter(members.values().filter_map(helper));
-    all.sort_by_key(|(lends, _, helper)| (!lends, u64::MAX - helper.offer.room));
-    all.truncate(CANDIDATES_MAX);
-    let helpers = Vec::from_iter(all.iter().map(|(.., helper)| *helper));
-    let lending = all.iter().filter(|(lends, ..)| *lends).count();
+    // Only a computer that lends memory shows its version.
+    let is_v2 = |member: &Member| member.is_v2 || !member.lends();
+    let able = all.iter().map(|(_, member)| *member);
+    let able = Vec::from_iter(able.filter(|it| is_v2(it) || !model.needs_v2));
     let own = Offer {
         speed: 1,
         ..model.own
     };
-    let plan = |count| Planner(costs).plan(requirements, own, &helpers[..count]);
-    let Ok((_, shares)) = plan(lending).or_else(|_| plan(all.len())) else {
-        return "no connected computer has room for the rest".to_owned();
+    let helper = |member: &&Member| Helper {
+        offer: match member.memory {
+            Some(Memory::Lent(offer)) => Offer { speed: 1, ..offer },
+            Some(Memory::NotLent(_)) | None => Offer {
+                room: member.room(),
+                ..own
+            },
+        },
+        holdings: is_v2(member).then(Holdings::default),
+        ..Helper::default()
     };
-    let names = Vec::from_iter(shares.iter().map(|it| &*all[it.helper].1.name));
-    let (shown, flag) = (names.join(" and "), names.join(","));
-    let quote = if flag.contains(' ') { "\"" } else { "" };
-    let after = match shares.iter().all(|it| it.helper < lending) {
-        true => "",
-        false => ", after `lend-memory` there",
-    };
-    format!("it would fit with {shown}: add --with {quote}{flag}{quote}{after}")
+    let helpers = Vec::from_iter(able.iter().map(helper));
+    let (_, shares) = Planner(model.costs.as_ref().ok()?)
+        .plan(requirements, own, &helpers)
+        .ok()?;
+    Some(shares.iter().map(|share| able[share.helper]).collect())
 }

@@ -1,7 +1,8 @@
 //! Which members may help with a model.
 
+use messages::group::Group;
 use messages::ports::split_store::Pin;
-use messages::{Names, NetworkView, NodeId};
+use messages::{Names, NetworkId, NetworkView, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -17,17 +18,43 @@ pub(crate) struct Candidate {
     pub(crate) may_fetch: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Lookup {
+    /// The network that they are all in.
+    pub(crate) network: Option<NetworkId>,
     /// The connected computers that the names mean, then those that may stand by for them.
     pub(crate) candidates: Vec<Candidate>,
     /// All computers that may help, absent ones too.
     pub(crate) allowed: BTreeSet<NodeId>,
 }
 
-/// The computers that the user has named, in that order, and then the other members of their
-/// networks. A helper sees the tokens of all requests, so no other network stands by, and no closed
-/// one. A node whose user lends nothing at the moment shares no files.
+/// The members of a group, and the reason to give while none of them is connected.
+pub(crate) fn of_group(
+    group: Option<&Group>,
+    networks: &[NetworkView],
+    names: &Names,
+) -> (Lookup, String) {
+    let Some(Group { network, nodes, .. }) = group.cloned() else {
+        return (
+            Lookup::default(),
+            "its user has stopped running it together".to_owned(),
+        );
+    };
+    let all = Vec::from_iter(nodes.iter().map(|node| names.node(*node)));
+    let pins = [Pin { network, nodes }];
+    let mut lookup = lookup(&pins, networks, names, true);
+    lookup.candidates.retain(|it| it.is_named);
+    lookup.allowed.retain(|node| pins[0].nodes.contains(node));
+    let why = match lookup.allowed.is_empty() {
+        true => "its computers are no longer in its network".to_owned(),
+        false => format!("{} is not connected", all.join(" or ")),
+    };
+    (lookup, why)
+}
+
+/// The computers that the user has named in the network of the first one, in that order, and then
+/// its other members. A helper sees the tokens of all requests, so no closed network stands by. A
+/// node whose user lends nothing at the moment shares no files.
 pub(crate) fn lookup(
     pins: &[Pin],
     networks: &[NetworkView],
@@ -36,8 +63,8 @@ pub(crate) fn lookup(
 ) -> Lookup {
     let mut allowed = BTreeSet::new();
     let mut ranked = Vec::new();
-    let is_pinned = |network: &&NetworkView| pins.iter().any(|pin| pin.network == network.id);
-    for network in networks.iter().filter(is_pinned) {
+    let only = pins.first().map(|pin| pin.network);
+    if let Some(network) = networks.iter().find(|network| Some(network.id) == only) {
         let keeps_files = is_held || !network.sharing.shares_files;
         for member in network.others() {
             let is_named =
@@ -50,8 +77,6 @@ pub(crate) fn lookup(
         }
     }
     ranked.sort_unstable();
-    let mut seen = BTreeSet::new();
-    ranked.retain(|(.., node)| seen.insert(*node));
     let candidate = |(rank, keeps_files, node): (usize, bool, NodeId)| Candidate {
         node,
         name: names.node(node),
@@ -59,6 +84,7 @@ pub(crate) fn lookup(
         may_fetch: rank < usize::MAX || !keeps_files,
     };
     Lookup {
+        network: only,
         candidates: ranked.into_iter().map(candidate).collect(),
         allowed,
     }
@@ -68,10 +94,9 @@ pub(crate) fn lookup(
 mod tests {
     use super::*;
     use crate::fixtures::{CLUB, FAMILY, member, networks};
-    use messages::NetworkId;
 
     #[test]
-    fn those_who_are_named_come_first_and_only_their_networks_stand_by() {
+    fn those_who_are_named_come_first_and_only_the_network_of_the_first_stands_by() {
         let mut family = [(2, "carla"), (3, "ben"), (4, "dora")].map(|(id, it)| member(id, it, ""));
         family[2].is_here = false;
         // Ben is in both networks.
@@ -90,10 +115,7 @@ mod tests {
         };
         assert_eq!(asked(&[(FAMILY, 3)]), [(3, true), (2, false)]);
         assert_eq!(asked(&[(FAMILY, 4)]), [(2, false), (3, false)]);
-        assert_eq!(
-            asked(&[(CLUB, 5), (FAMILY, 2)]),
-            [(5, true), (2, true), (3, false)]
-        );
+        assert_eq!(asked(&[(FAMILY, 2), (CLUB, 5)]), [(2, true), (3, false)]);
         assert_eq!(asked(&[(CLUB, 5)]), [(5, true)], "the club is closed");
         assert_eq!(asked(&[]), []);
     }

@@ -22,6 +22,7 @@ pub(crate) fn model(with: &str) -> Model {
     Model {
         id: ModelId([1; 32]),
         name: "big".to_owned(),
+        repo: None,
         with: vec![with.to_owned()],
         costs: Costs {
             layers: vec![layer; 40],

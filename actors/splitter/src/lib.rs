@@ -3,17 +3,19 @@
 //! # Role
 //! For each split model it measures the computers, plans the stages, has helpers load them, and
 //! replaces a helper that is lost. It takes the engine's passes through the stages, and checks the
-//! replies. It is the only writer of what the names in `with` stand for. For a model that is too
-//! large and is not split, it finds out who would have room.
+//! replies. It is the only writer of what the names in `with` stand for, and of the group that the
+//! user has agreed to. For a model that is too large, and for a user who asks, it finds out who
+//! has room.
 //!
 //! # Inputs
 //! `splitter::Input`: runs and passes from engines, events of connections from the transport, its
 //! store's events, networks from the observer, the pause from the lender. `Down` of each of them.
+//! Requests from the control socket.
 //!
 //! # Output
 //! To an engine: why it waits, one plan, each change of the helpers, one reply to each pass, and
 //! `Alone` when nobody is left. To the transport: frames. To its store: measurements, reads of
-//! stages, the names, and advice.
+//! stages, the names, the group, and advice.
 //!
 //! | input         | in phase          | next phase |
 //! |---------------|-------------------|------------|
@@ -23,10 +25,11 @@
 //! | end           | searching, helped | idle       |
 //!
 //! # Invariants
-//! Only a named computer or a member of that computer's open network is sent tokens, and only until
-//! the observer reports otherwise. A model has ten connections at most, and each has two chunks of
-//! a stage in memory at most. Without a split or an oversized model it follows no network and has
-//! no deadline.
+//! The helpers of a run are all in one network. A group's model is sent only to the group, and any
+//! other one only to named computers and the members of their open network; both only until the
+//! observer reports otherwise. A model has ten connections at most, and each has two chunks of a
+//! stage in memory at most. Without a split, an oversized model or a survey it follows no network
+//! and has no deadline.
 //!
 //! # Failure
 //! None of its own. Without the transport each helper is lost, and is asked again. Without the
@@ -39,6 +42,7 @@
 mod advisor;
 mod candidates;
 mod connection;
+mod consent;
 #[cfg(test)]
 mod fixtures;
 mod name_file;
@@ -50,6 +54,7 @@ mod step;
 mod tests;
 
 use advisor::Advisor;
+use consent::Consent;
 use kernel::{
     Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched, sometimes,
 };
@@ -58,8 +63,8 @@ use messages::ports::{control, engine, split_store, transport};
 use messages::splitter::{Input, Run, Seed, Update};
 use messages::wire::stage::FromHelper;
 use messages::{
-    Address, DeviceId, Follower, Message, Mono, Names, NetworkId, NetworkView, Now, Token, lender,
-    observer,
+    Address, DeviceId, Follower, Message, Mono, Names, NetworkId, NetworkView, Now, QueryId, Token,
+    group, lender, observer,
 };
 use name_file::NameFile;
 use serde::{Deserialize, Serialize};
@@ -80,6 +85,7 @@ struct State {
     /// Runs whose engines have missed an update. They are told that the run is over.
     broken: BTreeMap<DeviceId, Token>,
     names: NameFile,
+    consent: Consent,
     advisor: Advisor,
     /// The networks that must have reported before any member is looked up.
     expected: BTreeSet<NetworkId>,
@@ -148,10 +154,23 @@ impl State {
             }
             Input::Held(is_held) => (self.is_held, self.is_outdated) = (is_held, true),
             Input::Helpers(query) => {
-                let answer = Box::new(control::Answer::Helpers(self.names.sentences()));
-                (step.out).tell(Message::Control(control::Command::Answer { query, answer }));
+                step.answer(query, control::Answer::Helpers(self.names.sentences()));
             }
+            Input::Group(query, request) => self.on_request(query, *request, step),
         }
+    }
+
+    fn on_request(&mut self, query: QueryId, request: group::Request, step: &mut Step<'_>) {
+        match request {
+            group::Request::Agree(group) => {
+                self.is_outdated = true;
+                return self.consent.agree(query, group, step);
+            }
+            group::Request::Survey => self.advisor.survey(step.now),
+            group::Request::Show => {}
+        }
+        let overview = self.advisor.overview(self.consent.group().cloned());
+        step.answer(query, control::Answer::Group(overview.into()));
     }
 
     fn split_of(&mut self, run: Run) -> Option<&mut Split> {
@@ -189,7 +208,14 @@ impl State {
                 self.names.on_loaded(stored);
                 self.is_outdated = true;
             }
-            split_store::Event::Saved(token, is_durable) => self.names.on_saved(token, is_durable),
+            split_store::Event::Group(group, room) => {
+                self.consent.on_loaded(group);
+                (self.advisor.room, self.is_outdated) = (room, true);
+            }
+            split_store::Event::Saved(token, is_durable) => {
+                self.names.on_saved(token, is_durable);
+                self.consent.on_saved(token, is_durable, step);
+            }
             split_store::Event::Measured(token, measured) => {
                 if let Some(split) = splits.find(|it| it.measures(token)) {
                     split.on_measured(measured, step);
@@ -289,6 +315,7 @@ impl State {
         self.splits.retain(|_, split| !split.is_over());
         self.advisor.advance(step);
         self.names.advance(step);
+        self.consent.advance(step);
         self.follow(!self.splits.is_empty() || self.advisor.is_needed(), step);
     }
 
@@ -299,6 +326,7 @@ impl State {
             self.resync(Address::Observer, step);
         } else if !is_needed && self.networks.take().is_some() {
             self.names.restart_pending();
+            self.advisor.forget_members(step);
             let unfollow = observer::Input::Unfollow(Follower::Splitter);
             step.out.tell(Message::Observer(unfollow));
         }
@@ -318,16 +346,17 @@ impl State {
             return;
         };
         let labels = Names::of(networks.iter().map(|it| (it.id, &it.members)));
-        let members = networks.iter().flat_map(NetworkView::others);
-        let connected = members.filter(|it| it.is_here).map(|it| it.node).collect();
-        self.advisor.set_members(&connected, &labels);
-        let Some(names) = self.names.get_mut() else {
-            return;
-        };
+        self.advisor.set_members(networks, &labels);
         for split in self.splits.values_mut() {
-            let pins = names.resolve(step.now, split.named(), networks, &labels);
-            let lookup = candidates::lookup(&pins, networks, &labels, self.is_held);
-            split.on_lookup(lookup, names.why_unresolved(split.named()), step);
+            if split.named().is_empty() {
+                let group = split.model().and_then(|it| self.consent.group_for(it));
+                let (lookup, why) = candidates::of_group(group, networks, &labels);
+                split.on_lookup(lookup, Some(why), step);
+            } else if let Some(names) = self.names.get_mut() {
+                let pins = names.resolve(step.now, split.named(), networks, &labels);
+                let lookup = candidates::lookup(&pins, networks, &labels, self.is_held);
+                split.on_lookup(lookup, names.why_unresolved(split.named()), step);
+            }
         }
     }
 }
@@ -362,6 +391,7 @@ impl Machine for Splitter {
             Deadline::at(splits, "a helper or a measurement is due"),
             Deadline::at(state.name_due(), "a name has settled"),
             Deadline::at(state.names.due(), "save the names"),
+            Deadline::at(state.consent.due(), "save the group"),
             Deadline::at(state.advisor.due(), "ask a member for its memory"),
             state.watched.deadline(),
         ])

@@ -57,14 +57,19 @@ impl HelperNames {
         networks: &[NetworkView],
         names: &Names,
     ) -> Vec<Pin> {
-        let mut pins = Vec::new();
+        let mut pins: Vec<Pin> = Vec::new();
         for written in named {
             let text = fold(written);
             let resolution = self.resolution(now, &text, networks, names);
-            let sentence = match &self.resolutions {
+            let mut sentence = match &self.resolutions {
                 Ok(_) => describe(written.trim(), resolution.as_ref(), networks, names),
                 Err(why) => why.clone(),
             };
+            if let (Some(Resolution::Pinned(pin)), Some(first)) = (&resolution, pins.first())
+                && pin.network != first.network
+            {
+                sentence.push_str(", and is not used: all helpers must be in one network");
+            }
             let is_pinned = matches!(resolution, Some(Resolution::Pinned(_)));
             let shown = Shown {
                 is_pinned,

@@ -22,7 +22,7 @@ pub(crate) use loss::Loss;
 use crate::candidates::Candidate;
 use kernel::sometimes;
 use loss::{RETRY_AT_ONCE, RETRY_LATER};
-use messages::splitter::{Computed, Model, Pass, Planned};
+use messages::splitter::{Computed, Helper, Model, Pass, Planned};
 use messages::wire::stage::{Ask, FromHelper, Offer, Span, Stage, ToHelper};
 use messages::{Digest, Label, Micros, Mono, NodeId};
 use peer::{News, Peer, SILENCE_MAX};
@@ -69,7 +69,7 @@ pub(crate) enum Effect {
     Planned(Planned),
     /// All helpers have loaded their stages.
     Helped {
-        helpers: Vec<(String, Span)>,
+        helpers: Vec<Helper>,
         digest: Digest,
     },
     /// Gives the engine the reply to its oldest pass.
@@ -440,7 +440,11 @@ impl Search {
                 &Vec::from_iter(digests.iter().map(|it| &it.0[..])),
             ),
         };
-        let helpers = all.iter().map(|(it, span)| (it.who.name.clone(), *span));
+        let helpers = all.iter().map(|(it, span)| Helper {
+            node: it.who.node,
+            name: it.who.name.clone(),
+            span: *span,
+        });
         let helpers = helpers.collect();
         out.push(Effect::Helped { helpers, digest });
         let order = all.iter().map(|(peer, _)| peer.who.node).collect();

@@ -9,7 +9,7 @@ use messages::ports::stage_link::Event;
 use messages::ports::{engine, split_store};
 use messages::splitter::{Model, Pass, Run, Update};
 use messages::wire::stage::{FromHelper, Offer};
-use messages::{Message, Micros, ModelId, Mono, NodeId, Token};
+use messages::{Message, Micros, ModelId, Mono, NetworkId, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use split::size;
 use std::collections::BTreeMap;
@@ -23,6 +23,8 @@ const MEASURE_WAIT: Micros = Micros::from_secs(600);
 pub(crate) struct Split {
     pub(crate) run: Run,
     phase: Phase,
+    /// The network of its helpers, which its engine has been told.
+    network: Option<NetworkId>,
     connections: BTreeMap<NodeId, Connection>,
     /// The measurement in progress.
     measurement: Option<Token>,
@@ -44,6 +46,7 @@ impl Split {
         let measure_at = model.plan.is_none().then_some(now);
         Self {
             run,
+            network: model.plan.and_then(|plan| plan.network),
             phase: match measure_at {
                 Some(_) => Phase::Measuring(model),
                 None => Phase::Searching(Search::new(now, *model, Offer::default()).into()),
@@ -54,7 +57,7 @@ impl Split {
         }
     }
 
-    fn model(&self) -> Option<&Model> {
+    pub(crate) fn model(&self) -> Option<&Model> {
         match &self.phase {
             Phase::Measuring(model) => Some(model),
             Phase::Searching(search) => Some(search.model()),
@@ -114,6 +117,14 @@ impl Split {
     }
 
     pub(crate) fn on_lookup(&mut self, lookup: Lookup, why: Option<String>, step: &mut Step<'_>) {
+        if let Some(network) = lookup.network.filter(|it| Some(*it) != self.network) {
+            let has_plan = self.model().is_some_and(|model| model.plan.is_some());
+            if self.network.replace(network).is_some() && has_plan {
+                // New helpers would be sent the texts of the earlier network.
+                return self.give_up("it moves to another network".to_owned(), step);
+            }
+            self.tell(Update::Network(network), step);
+        }
         let mut fetching = self.peers(Connection::is_sending_file);
         fetching
             .retain(|peer| (lookup.candidates.iter()).any(|it| it.node == *peer && !it.may_fetch));
@@ -246,8 +257,8 @@ impl Split {
                 .iter()
                 .for_each(|it| step.close(it.link)),
             Effect::Lost(why) => self.tell(Update::Lost(why), step),
-            Effect::Planned(planned) => {
-                self.measure_at = None;
+            Effect::Planned(mut planned) => {
+                (self.measure_at, planned.plan.network) = (None, self.network);
                 self.tell(Update::Planned(planned.into()), step);
             }
             Effect::Helped { helpers, digest } => {
@@ -255,12 +266,14 @@ impl Split {
             }
             Effect::Reply(reply) => self.tell(Update::Reply(reply), step),
             Effect::Waits(why) => self.tell(Update::Waits(why), step),
-            Effect::Alone(why) => {
-                self.release(step);
-                self.phase = Phase::Over;
-                self.tell(Update::Alone(why), step);
-            }
+            Effect::Alone(why) => self.give_up(why, step),
         }
+    }
+
+    fn give_up(&mut self, why: String, step: &mut Step<'_>) {
+        self.release(step);
+        self.phase = Phase::Over;
+        self.tell(Update::Alone(why), step);
     }
 
     fn tell(&self, update: Update, step: &mut Step<'_>) {

@@ -1,9 +1,10 @@
 //! What the parts of the splitter share during one step.
 
 use kernel::Outbox;
+use messages::ports::control;
 use messages::ports::split_store;
 use messages::ports::stage_link::{Command, End, Link};
-use messages::{Message, Mono, NodeId, Token};
+use messages::{Message, Mono, NodeId, QueryId, Token};
 
 pub(crate) struct Step<'a> {
     pub(crate) now: Mono,
@@ -16,6 +17,11 @@ impl Step<'_> {
     pub(crate) const fn mint(&mut self) -> Token {
         *self.minted += 1;
         Token(*self.minted)
+    }
+
+    pub(crate) fn answer(&mut self, query: QueryId, answer: control::Answer) {
+        let answer = Box::new(answer);
+        (self.out).tell(Message::Control(control::Command::Answer { query, answer }));
     }
 
     pub(crate) fn store(&mut self, command: split_store::Command) {

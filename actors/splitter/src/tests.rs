@@ -7,7 +7,7 @@ use kernel::{Bench, Effect, Harness};
 use messages::ports::split_store::{CHUNK_BYTES, Command as Store, Event as Stored, Oversized};
 use messages::ports::stage_link::Command;
 use messages::wire::stage::{Span, Stage, ToHelper};
-use messages::{Micros, NodeId, Wall};
+use messages::{Micros, NodeId, QueryId, Wall};
 
 const BEN: NodeId = NodeId([3; 32]);
 const RUN: Run = Run {
@@ -208,7 +208,7 @@ fn the_advice_names_who_has_room_and_a_member_that_has_refused_is_asked_again() 
     let mut rig = Rig::new(&[FAMILY]);
     let big = model("");
     rig.store(Stored::Oversized(vec![Oversized {
-        id: big.id,
+        needs_v2: false,
         name: big.name,
         costs: Ok(big.costs),
         context: 4_096,
@@ -235,7 +235,7 @@ fn the_advice_names_who_has_room_and_a_member_that_has_refused_is_asked_again() 
     rig.wait(Micros::from_secs(2));
     assert_eq!(rig.count(asks), 2);
     let offered = rig.link(Event::Frame(FromHelper::NotLent(offer(24).room)));
-    let expected = "it would fit with ben/pc: add --with ben/pc, after `lend-memory` there";
+    let expected = "it could run together with others once ben/pc lends memory";
     assert_eq!(advice(offered).unwrap(), expected);
     assert_eq!(rig.wait(Micros::from_secs(200)), []);
 }
@@ -308,4 +308,138 @@ fn the_page_has_each_change_of_phase() {
         act(&mut rig);
         rig.bench.actor.view().phase
     });
+}
+
+fn group_of(model: &str, network: NetworkId, nodes: &[u8]) -> group::Group {
+    group::Group {
+        model: model.to_owned(),
+        network,
+        nodes: nodes.iter().map(|id| NodeId([*id; 32])).collect(),
+        holds: 0,
+    }
+}
+
+fn answer_in(told: Vec<Message>) -> Option<control::Answer> {
+    told.into_iter().find_map(|message| {
+        let Message::Control(control::Command::Answer { answer, .. }) = message else {
+            return None;
+        };
+        Some(*answer)
+    })
+}
+
+impl Rig {
+    fn request(&mut self, request: group::Request) -> Vec<Message> {
+        self.tell(Input::Group(QueryId(1), request.into()))
+    }
+
+    fn overview(&mut self) -> group::Overview {
+        let Some(control::Answer::Group(it)) = answer_in(self.request(group::Request::Survey))
+        else {
+            panic!("no overview");
+        };
+        *it
+    }
+
+    /// The group's engine goes on with a plan for the family.
+    fn of_group(nodes: &[u8]) -> Self {
+        let mut rig = Self::new(&[FAMILY, CLUB]);
+        rig.store(Stored::Group(Some(group_of("big", FAMILY, nodes)), 0));
+        let mut model = model("");
+        let mut plan = messages::splitter::Plan::default();
+        (plan.network, plan.stage.span) = (Some(FAMILY), Span::between(0, 20));
+        (model.with, model.plan) = (Vec::new(), Some(plan));
+        rig.tell(Input::Begin(RUN, model.into()));
+        rig.meet(CLUB, &[member(3, "ben", ""), member(5, "eve", "")]);
+        rig.meet(FAMILY, &[member(3, "ben", ""), member(4, "dora", "")]);
+        rig
+    }
+
+    fn connections(&self) -> usize {
+        self.count(|it| {
+            matches!(
+                it,
+                Message::Transport(transport::Command::Stage(Command::Connect(..)))
+            )
+        })
+    }
+}
+
+#[test]
+fn nobody_outside_a_group_is_asked_and_who_is_taken_out_of_it_is_dropped() {
+    let mut rig = Rig::of_group(&[3, 5]);
+    assert_eq!((rig.connections(), rig.connection().unwrap().1), (1, BEN));
+    // The engine has not let go of its model yet.
+    rig.request(group::Request::Agree(Some(group_of(
+        "other",
+        FAMILY,
+        &[3, 4],
+    ))));
+    assert!(rig.is_closed());
+    rig.wait(Micros::from_secs(9));
+    assert_eq!(rig.connections(), 1);
+}
+
+#[test]
+fn a_run_ends_when_its_group_moves_to_another_network() {
+    let mut rig = Rig::of_group(&[3]);
+    let told = rig.request(group::Request::Agree(Some(group_of("big", CLUB, &[3, 5]))));
+    assert!(told.contains(&to_engine(
+        RUN,
+        Update::Alone("it moves to another network".into())
+    )));
+    assert!(rig.is_closed() && rig.connections() == 1);
+}
+
+#[test]
+fn a_group_is_answered_after_its_write_which_is_repeated_on_a_full_disk() {
+    let (mut rig, group) = (Rig::new(&[FAMILY]), group_of("big", FAMILY, &[3]));
+    let mut told = rig.request(group::Request::Agree(Some(group.clone())));
+    for (is_durable, expected) in [(false, Some(control::Answer::Unsaved)), (true, None)] {
+        let [Message::SplitStore(Store::SaveGroup(token, Some(saved)))] = &told[..] else {
+            panic!("{told:?}");
+        };
+        assert_eq!(*saved, group);
+        rig.store(Stored::Group(None, 0));
+        assert_eq!(
+            answer_in(rig.store(Stored::Saved(*token, is_durable))),
+            expected
+        );
+        told = rig.wait(Micros::from_secs(5));
+    }
+    assert_eq!(rig.bench.actor.deadline(), None);
+    let nobody = group::Request::Agree(Some(group_of("big", FAMILY, &[])));
+    assert!(matches!(
+        answer_in(rig.request(nobody)),
+        Some(control::Answer::Refused(_))
+    ));
+    assert_eq!(rig.overview().group, Some(group));
+}
+
+#[test]
+fn a_survey_lists_only_lenders_by_their_networks_and_ends_by_itself() {
+    let mut rig = Rig::new(&[FAMILY, CLUB]);
+    assert!(!rig.overview().is_complete);
+    rig.meet(FAMILY, &[member(3, "ben", ""), member(4, "dora", "")]);
+    rig.meet(CLUB, &[member(5, "eve", "")]);
+    let [ben, eve] = [8, 4].map(|room| FromHelper::Offer(offer(room)));
+    for frame in [ben, FromHelper::NotLent(1 << 40), eve] {
+        assert!(!rig.overview().is_complete);
+        rig.link(Event::Frame(frame));
+    }
+    let overview = rig.overview();
+    let pools = Vec::from_iter(
+        overview
+            .pools
+            .into_iter()
+            .map(|it| (it.network, it.lenders)),
+    );
+    let eve = NodeId([5; 32]);
+    assert_eq!(
+        pools,
+        [(FAMILY, vec![(BEN, 8 << 30)]), (CLUB, vec![(eve, 4 << 30)])]
+    );
+    assert!(overview.is_complete);
+    rig.wait(Micros::from_secs(30));
+    assert_eq!(rig.bench.actor.deadline(), None);
 }

@@ -7,11 +7,12 @@
 //!
 //! # Inputs
 //! `stage_host::Input`: connections and their events from the transport, its runner's events,
-//! networks from the observer, terms from the lender. `Down` of each of them.
+//! networks from the observer, terms from the lender. `Down` of each of them. Queries.
 //!
 //! # Output
-//! To the transport: frames, a sign of life twice a second, and a reason before each close. To its
-//! runner: the operations of each loan, in this order.
+//! To the transport: frames, a sign of life twice a second, and a reason before each close. To the
+//! lender: the tokens of each owner, once a second. To its runner: the operations of each loan, in
+//! this order.
 //!
 //! ```text
 //! Inspect ▶ Measure ▶ Find ▶ Open, Append… ▶ Check ▶ Load ▶ Call… ▶ End
@@ -49,14 +50,15 @@ use kernel::{
     Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched, sometimes,
 };
 use loan::{Budget, Loan, Phase};
+use messages::lending::{Account, Used};
 use messages::ports::lending_store::Terms;
 use messages::ports::stage_link::{self, End, Link};
 use messages::ports::stage_runner::{self, Event, Outcome};
-use messages::ports::transport;
+use messages::ports::{control, transport};
 use messages::stage_host::{Input, Seed};
 use messages::wire::stage::{Sample, ToHelper};
 use messages::{
-    Address, Follower, Message, Mono, NetworkId, NetworkView, Now, Token, lender, observer,
+    Address, Follower, Message, Micros, Mono, NetworkId, NetworkView, Now, Token, lender, observer,
 };
 use refusal::Refusal;
 use serde::{Deserialize, Serialize};
@@ -64,6 +66,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The transport has 32 connections, and as many loans may wait for their memory to be freed.
 const LOANS_MAX: usize = 64;
+/// A report for each token would cost the lender more than the token costs here.
+const REPORT_EVERY: Micros = Micros::from_secs(1);
 
 /// The loans of a node.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -81,6 +85,8 @@ pub struct StageHost {
     is_ready: bool,
     /// The last measurement.
     speed: Option<Speed>,
+    /// When the lender was last told of the work.
+    reported: Mono,
     watched: Watched,
 }
 
@@ -124,6 +130,11 @@ impl StageHost {
                     networks.push(*view);
                     self.review_files(now, out);
                 }
+            }
+            Input::Loans(query) => {
+                let loans = self.loans.values().filter_map(Loan::shown).collect();
+                let answer = Box::new(control::Answer::Loans(loans));
+                out.tell(Message::Control(control::Command::Answer { query, answer }));
             }
             Input::Terms(terms) => {
                 self.terms = Some(terms);
@@ -289,6 +300,31 @@ impl StageHost {
         }
     }
 
+    /// Counts the work for the owners' persons. The signs of life wake this actor often enough.
+    fn report(&mut self, now: Mono, out: &mut Outbox) {
+        let is_due = now.since(self.reported) >= REPORT_EVERY;
+        for loan in self.loans.values_mut().filter(|it| is_due || !it.is_open()) {
+            let Some(model) = loan.model().filter(|_| loan.used != Used::default()) else {
+                continue;
+            };
+            let views = self.networks.iter().flatten();
+            let views = views.filter(|it| loan.networks.contains(&it.id));
+            let owner = views
+                .flat_map(NetworkView::others)
+                .find(|it| it.node == loan.owner);
+            let report = lender::Report {
+                work: lender::Work::Stages,
+                account: Account::Person(owner.map(|it| it.person.folded()).unwrap_or_default()),
+                model,
+                node: loan.owner,
+                used: std::mem::take(&mut loan.used),
+                is_last: false,
+            };
+            out.tell(Message::Lender(lender::Input::Report(report.into())));
+            self.reported = now;
+        }
+    }
+
     /// Watches an actor, and asks it again for what it may have forgotten.
     fn resync(&mut self, who: Address, out: &mut Outbox) {
         out.watch(who);
@@ -332,7 +368,8 @@ impl StageHost {
             if let Some(loan) = link.and_then(|link| self.loans.get_mut(&link)) {
                 loan.end(None, out);
             }
-        } else if self.watched.on_returned(now, message.to(), why)
+        } else if message.to() != Address::Control
+            && self.watched.on_returned(now, message.to(), why)
             && message.to() == Address::StageRunner
         {
             self.lose_runner(out);
@@ -357,6 +394,7 @@ impl StageHost {
             }
         }
         self.measure(now, out);
+        self.report(now, out);
         self.loans.retain(|_, loan| loan.phase != Phase::Over);
         if self.terms.is_some_and(|terms| terms.memory.is_none()) {
             self.files.remove_all(now);

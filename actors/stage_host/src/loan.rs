@@ -3,6 +3,8 @@
 use crate::refusal::Refusal;
 use bytes::Bytes;
 use kernel::{Outbox, sometimes};
+use messages::group;
+use messages::lending::Used;
 use messages::ports::stage_link::{Command, End, Link, UNSENT_MAX};
 use messages::ports::stage_runner::{self, Operation, Outcome};
 use messages::splitter::{Computed, Costs, Pass};
@@ -40,6 +42,10 @@ pub(crate) struct Loan {
     input: Input,
     /// They count until the runner reports that they are free.
     pub(crate) bytes: u64,
+    /// The layers that they hold.
+    span: Span,
+    /// The work that the lender has not been told of.
+    pub(crate) used: Used,
     heard: Mono,
     told: Mono,
     /// Batches that the transport has not written yet.
@@ -106,6 +112,8 @@ impl Loan {
             holdings: is_v2.then(Holdings::default),
             input: Input::default(),
             bytes: 0,
+            span: Span::default(),
+            used: Used::default(),
             heard: now,
             told: now,
             unsent: 0,
@@ -115,6 +123,31 @@ impl Loan {
 
     pub(crate) fn model(&self) -> Option<ModelId> {
         self.ask.as_ref().map(|ask| ask.model)
+    }
+
+    /// What users are shown of it, while it holds memory.
+    pub(crate) fn shown(&self) -> Option<group::Loan> {
+        let ask = self
+            .ask
+            .as_ref()
+            .filter(|_| self.is_open() && self.bytes > 0)?;
+        Some(group::Loan {
+            owner: self.owner,
+            model: ask.name.to_string(),
+            span: self.span,
+            bytes: self.bytes,
+        })
+    }
+
+    /// A helper sees no requests. A token that comes alone in its sequence counts as written.
+    fn count(&mut self, pass: &Pass) {
+        let parts = pass.call.tokens.chunk_by(|one, next| one.slot == next.slot);
+        let written = parts.filter(|part| part.len() == 1).count();
+        self.used.add(Used {
+            requests: 0,
+            prompt_tokens: pass.count().saturating_sub(written) as u64,
+            answer_tokens: written as u64,
+        });
     }
 
     pub(crate) const fn is_open(&self) -> bool {
@@ -190,6 +223,7 @@ impl Loan {
                     picture: self.input.picture.take(),
                     rows: std::mem::take(&mut self.input.rows).into(),
                 };
+                self.count(&pass);
                 self.work(Phase::Computing, Operation::Call(pass), out);
             }
             (ToHelper::Rows(rows), Phase::Ready)
@@ -308,7 +342,7 @@ impl Loan {
             sometimes!(true, "stage host: two owners want the same memory");
             return Err(Refusal::LentToAnother);
         }
-        self.bytes = bytes;
+        (self.bytes, self.span) = (bytes, stage.span);
         self.input.most = TOKENS_MAX * 4 * costs.width as usize;
         self.work(Phase::Loading, Operation::Load { state_cache, bytes }, out);
         Ok(())

@@ -147,13 +147,30 @@ pub(crate) enum Command {
     #[command(after_help = "Example: mesh-node resume")]
     Resume,
     /// Show or set how much memory members may borrow, for a model that is too large for their
-    /// computer alone (`serve --with`).
+    /// computer alone.
     #[command(after_help = "Examples:\n  mesh-node lend-memory 20GiB\n  mesh-node lend-memory off")]
     LendMemory {
-        /// For all members together, as in 20GiB: of the GPUs, if there are any. `off` lends none,
-        /// and deletes the parts of models that were fetched.
-        #[arg(value_name = "SIZE|off", num_args = 0..=2)]
+        /// For all members together, as in 20GiB: of the GPUs, if there are any. `on` lends all
+        /// that is free. `off` lends none, and deletes the parts of models that were fetched.
+        #[arg(value_name = "SIZE|on|off", num_args = 0..=2)]
         size: Vec<String>,
+    },
+    /// Run a large model together with computers that lend memory. They can read its prompts.
+    #[command(after_help = "Examples:\n  mesh-node together\n  \
+                            mesh-node together big --with ben,carla\n  mesh-node together --stop")]
+    Together {
+        /// A model on this disk, or a repository to download it from. Without one, this shows who
+        /// takes part and who could.
+        model: Option<String>,
+        /// The only computers that may help [default: all that lend memory in one network].
+        #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "model")]
+        with: Vec<String>,
+        /// The network of those computers, by its name or id.
+        #[arg(long, value_name = "NETWORK", requires = "model")]
+        network: Option<String>,
+        /// Stop running the model together, and unload it.
+        #[arg(long, conflicts_with = "model")]
+        stop: bool,
     },
     /// Show or set how much this computer gives a person in a day.
     #[command(

@@ -27,6 +27,7 @@ mod service;
 mod session;
 mod status;
 mod ticket;
+mod together;
 mod usage;
 
 use crate::cli::{Cli, Command, Config as ConfigCommand, Identity, NetworkCommand, State};
@@ -84,6 +85,14 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Pause => rules::pause(&home?, true)?,
         Command::Resume => rules::pause(&home?, false)?,
         Command::LendMemory { size } => rules::lend_memory(&home?, &size)?,
+        Command::Together { stop: true, .. } => together::stop(&home?)?,
+        Command::Together { model: None, .. } => together::show(&home?)?,
+        Command::Together {
+            model: Some(model),
+            with,
+            network,
+            ..
+        } => together::run(&home?, &model, &with, network.as_deref())?,
         Command::Limit(arguments) => rules::limit(&home?, &arguments)?,
         Command::Keys(command) => rules::keys(&home?, &command)?,
         Command::Usage { days, by } => usage::show(&home?, days, &by)?,

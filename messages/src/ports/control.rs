@@ -83,6 +83,10 @@ pub enum Answer {
     Helpers(Vec<String>),
     /// From the steward.
     Steward(Box<steward::Answer>),
+    /// From the splitter, without the loans.
+    Group(Box<crate::group::Overview>),
+    /// From the stage host.
+    Loans(Vec<crate::group::Loan>),
 }
 
 /// One issued ticket.

@@ -2,7 +2,7 @@
 
 use crate::bounded::{Label, List};
 use crate::limits::{MODELS_MAX, REASON_BYTES_MAX};
-use crate::{Digest, EndReason, Job, JobId, ModelAdvert, Refusal, TokenPiece, Usage};
+use crate::{Digest, EndReason, Job, JobId, ModelAdvert, NetworkId, Refusal, TokenPiece, Usage};
 use serde::{Deserialize, Serialize};
 
 /// A command to an engine.
@@ -84,6 +84,11 @@ pub enum Event {
         /// As they will be offered, as far as that is known.
         models: List<ModelAdvert, MODELS_MAX>,
     },
+    /// From now on only this network may use its models, because members of it help to compute them.
+    Network(NetworkId),
+    /// Before Failed: a model that waits for helpers, with the reason in its details. The next
+    /// Ready or Loading replaces it.
+    Waiting(Box<ModelAdvert>),
 }
 
 /// One job's part of a step.

@@ -218,6 +218,8 @@ pub enum Request {
     ExportState(u64),
     /// Give members new tickets, and then revoke old ones. The node completes this after a crash.
     ChangeMembers(Box<steward::Change>),
+    /// About running a model together.
+    Group(Box<crate::group::Request>),
 }
 
 /// A secret key, which nothing prints.
@@ -316,6 +318,7 @@ impl Request {
             | Self::Library(_)
             | Self::ExportState(_)
             | Self::ChangeMembers(_)
+            | Self::Group(_)
             | Self::KeepLoaded { .. }
             | Self::Fetch { .. }
             | Self::SharesFiles { .. } => return (None, None),
@@ -440,6 +443,8 @@ pub enum Response {
     Library(library::Answer),
     /// The steward's answer.
     MembersChanged(steward::Answer),
+    /// What the node knows of split models.
+    Group(Box<crate::group::Overview>),
 }
 
 /// A message with its version and length.

@@ -1,6 +1,7 @@
-//! The splitter's driver: the file `helpers.json`, measurements of this computer, and the stages
-//! that helpers fetch.
+//! The splitter's driver: the files `helpers.json` and `group.json`, measurements of this computer,
+//! and the stages that helpers fetch.
 
+use crate::group::Group;
 use crate::splitter::Costs;
 use crate::wire::stage::{Offer, Sample, Span};
 use crate::{ModelId, NetworkId, NodeId, Token};
@@ -14,10 +15,12 @@ pub const CHUNK_BYTES: usize = 1 << 20;
 /// A command of the splitter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Answer with `Loaded`, and report `Oversized` now and at each change.
+    /// Answer with `Loaded` and `Group`, and report `Oversized` now and at each change.
     Load,
     /// Write the names. Loads and saves run in order.
     Save(Token, Resolutions),
+    /// Have the engines follow this group, and write it. It is answered with `Saved`.
+    SaveGroup(Token, Option<Group>),
     /// Measure the memory that this computer has for a model, and its speed if there is a sample.
     Measure {
         /// Names the answer.
@@ -61,6 +64,8 @@ pub enum Command {
 pub enum Event {
     /// The stored names.
     Loaded(Result<Resolutions, String>),
+    /// The group that the engines follow, and the bytes that this computer has for a model.
+    Group(Option<Group>, u64),
     /// Whether a save is durable.
     Saved(Token, bool),
     /// The answer to `Measure`. The speed is 0 if even the sample does not fit.
@@ -76,10 +81,10 @@ pub enum Event {
 /// A model that is too large for this computer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Oversized {
-    /// Its id.
-    pub id: ModelId,
     /// Its name.
     pub name: String,
+    /// Whether helpers of version 1 cannot compute it.
+    pub needs_v2: bool,
     /// What its parts cost, or why it cannot be split.
     pub costs: Result<Costs, String>,
     /// The longest context that it was trained for.

@@ -1,7 +1,7 @@
 //! What a member publishes about itself, in its own record.
 
 use super::fields::{Field, decode_fields, encode_fields, field, value};
-use super::{Lineage, ModelDetails, RecordError};
+use super::{Lineage, ModelDetails, RecordError, SplitDetails};
 use crate::bounded::{Label, List};
 use crate::limits::{
     ADDRS_MAX, CAPABILITIES_BYTES_MAX, FEATURES_MAX, HARDWARE_MAX, MODELS_MAX, NAME_BYTES_MAX,
@@ -218,6 +218,9 @@ impl Capabilities {
         let details: Vec<&ModelDetails> = details.collect();
         let has_details = details.iter().any(|it| it.are_known());
         fields.extend(has_details.then(|| field(21, &details)));
+        let splits = self.llms.iter().map(|of| (of.model, &of.details.split));
+        let splits = Vec::from_iter(splits.filter(|(_, it)| **it != SplitDetails::default()));
+        fields.extend((!splits.is_empty()).then(|| field(22, &splits)));
         encode_fields(&fields, CAPABILITIES_BYTES_MAX)
     }
 
@@ -252,6 +255,7 @@ impl Capabilities {
                 19 => read.title = value(body),
                 20 => models.sees = value(body),
                 21 => models.details = value(body),
+                22 => models.splits = value(body),
                 _ => {}
             }
         }
@@ -274,6 +278,7 @@ struct ModelFields {
     percents: List<u8, MODELS_MAX>,
     sees: List<bool, MODELS_MAX>,
     details: List<ModelDetails, MODELS_MAX>,
+    splits: List<(ModelId, SplitDetails), MODELS_MAX>,
 }
 
 impl ModelFields {
@@ -286,6 +291,7 @@ impl ModelFields {
             percents,
             sees,
             details,
+            splits,
         } = self;
         if lineage.len() != llms.len() {
             // It belongs to other models.
@@ -318,6 +324,10 @@ impl ModelFields {
         }
         if details.len() == all.len() {
             (all.iter_mut().zip(details)).for_each(|(model, details)| *model.details = details);
+        }
+        for (id, split) in splits {
+            let its = all.iter_mut().filter(|model| model.model == id);
+            its.for_each(|model| model.details.split.clone_from(&split));
         }
         all
     }

@@ -1,7 +1,9 @@
 //! What clients list about a model. No decision of a node depends on it.
 
-use crate::bounded::Label;
-use crate::limits::LINEAGE_BYTES_MAX;
+use crate::NodeId;
+use crate::bounded::{Label, List};
+use crate::limits::{LINEAGE_BYTES_MAX, REASON_BYTES_MAX};
+use crate::splitter::HELPERS_MAX;
 use serde::{Deserialize, Serialize};
 
 /// Facts about a model at one provider. A zero or an empty text is unknown.
@@ -31,6 +33,18 @@ pub struct ModelDetails {
     pub unloads_secs: u64,
     /// Whether that server has to load it first. Such a model is advertised as loaded all the same.
     pub is_on_disk: bool,
+    /// Records have it in a field of its own.
+    #[serde(skip)]
+    pub split: SplitDetails,
+}
+
+/// Who computes a split model besides its provider.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SplitDetails {
+    /// Its helpers, in the order of their layers.
+    pub helpers: List<NodeId, HELPERS_MAX>,
+    /// Why it cannot be served at the moment.
+    pub waits: Label<REASON_BYTES_MAX>,
 }
 
 impl ModelDetails {

@@ -46,6 +46,10 @@ pub enum Error {
     InvalidName(String),
     #[error("write a number with its unit, as in 20GiB or 500MiB, or off")]
     InvalidSize,
+    #[error("{}", no_lender(.0))]
+    NoLender(Vec<String>),
+    #[error("{text} fits several computers: {}. Name them one by one", fitting.join(", "))]
+    AmbiguousLender { text: String, fitting: Vec<String> },
 
     #[error(
         "the running node does not report that network: `mesh-node status` lists its networks. \
@@ -170,6 +174,18 @@ fn any_of(names: &[String]) -> String {
     }
 }
 
+fn no_lender(named: &[String]) -> String {
+    let who = match named {
+        [] => "No connected computer lends memory".to_owned(),
+        [one] => format!("{one} is not connected, or lends no memory"),
+        _ => format!(
+            "No network has {} all connected and lending memory",
+            named.join(", ")
+        ),
+    };
+    format!("{who}. Turn on \"Lend memory\" on the page of each computer that should help.")
+}
+
 impl Error {
     pub(crate) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
@@ -208,6 +224,7 @@ impl Error {
             Self::NoNetworkId { why, .. } | Self::NoTicketKey(why) => why.code(),
             Self::InvalidName(_) => "invalid_name",
             Self::InvalidSize => "invalid_size",
+            Self::NoLender(_) => "no_lender",
             Self::SeveralNetworks(_)
             | Self::AmbiguousNetwork { .. }
             | Self::UnknownNetwork {
@@ -219,6 +236,7 @@ impl Error {
                 ..
             }
             | Self::AmbiguousTicket
+            | Self::AmbiguousLender { .. }
             | Self::AmbiguousGuest { .. }
             | Self::Library(Library::Ambiguous { .. }) => "ambiguous_name",
             Self::NoNetwork | Self::UnknownNetwork { .. } | Self::Steward(Steward::NoNetwork) => {

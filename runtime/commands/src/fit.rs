@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::models::ModelRow;
 use crate::outcome::Outcome;
 use driver_llama::gguf::{Header, read_header};
-use driver_llama::plan::{Capacity, LlamaSettings, memory_limit};
+use driver_llama::plan::{Capacity, LlamaSettings, can_split, memory_limit};
 use hub::LocalModel;
 use serde::Serialize;
 use std::io::BufReader;
@@ -42,6 +42,8 @@ pub struct ModelFit {
     pub context: u32,
     /// Whether the GPUs hold it.
     pub on_gpu: bool,
+    /// Whether several computers can run it together.
+    pub can_split: bool,
 }
 
 /// A model to download.
@@ -72,11 +74,13 @@ impl Client {
             ),
         };
         let fit = |model: &LocalModel| {
-            let fit = capacity.fit(&header_of(model)?, model.bytes, &settings);
+            let header = header_of(model)?;
+            let fit = capacity.fit(&header, model.bytes, &settings);
             Some(ModelFit {
                 model: model.into(),
                 context: fit.context,
                 on_gpu: fit.is_on_gpu,
+                can_split: can_split(&header),
             })
         };
         let best = for_memory(memory_limit(), capacity.gpus());

@@ -26,6 +26,7 @@ mod remove;
 mod renewal;
 mod rules;
 mod tickets;
+mod together;
 mod usage;
 
 pub use chat_link::ChatLinks;
@@ -42,6 +43,7 @@ pub use outcome::{Done, Outcome, UNSAVED};
 pub use remove::{Guest, Obstacle, Rejoin, Removal};
 pub use rules::{LentMemory, Limits, Paused, bytes_of};
 pub use tickets::{TicketInfo, Tickets};
+pub use together::{Agreed, Helping, Lender, Pool, Together};
 pub use usage::{Column, Usage, UsageSum};
 
 use serde_json::Value;
@@ -64,6 +66,15 @@ impl Client {
             Command::Limit(limit) => self.set_limit(limit)?.json(),
             Command::Unlimit { person } => self.unset_limit(person)?.json(),
             Command::LendMemory { size } => self.lend_memory(size.as_deref())?.json(),
+            Command::Together { survey } => self.together(*survey)?.json(),
+            Command::RunTogether {
+                model,
+                computers,
+                network,
+            } => self
+                .run_together(model, computers, network.as_deref())?
+                .json(),
+            Command::StopTogether => self.stop_together()?.json(),
             Command::Usage { days } => self.usage(u64::from(*days), &Column::ALL)?.json(),
             Command::Fit => self.fit()?.json(),
             Command::Load { model, loaded } => self.load(model, *loaded)?.json(),

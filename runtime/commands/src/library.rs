@@ -10,7 +10,7 @@ use std::path::Path;
 
 impl Client {
     /// The library's answer. Nothing if no node runs, or one of an earlier release, which has none.
-    fn ask_library(&self, request: library::Request) -> Result<Option<Answer>, Error> {
+    pub(crate) fn ask_library(&self, request: library::Request) -> Result<Option<Answer>, Error> {
         match self.ask_if_running(&Request::Library(request)) {
             Ok(Some(Response::Library(answer))) => Ok(Some(answer)),
             Ok(None) | Err(Error::Refused(_)) => Ok(None),

@@ -189,6 +189,11 @@ impl Client {
             let (owner, path) = (model.owner.name(), model.path.clone());
             return Err(Error::NotDownloaded { name, owner, path });
         }
+        // Another file of this name would inherit the consent.
+        if (self.together(false)).is_ok_and(|it| it.value.group.is_some_and(|it| it.model == name))
+        {
+            self.stop_together()?;
+        }
         // A node that has it in memory lets it go first.
         let has_library = self.release(&name, &model.path)?;
         for file in model.files() {

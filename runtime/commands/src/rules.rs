@@ -137,7 +137,8 @@ impl Client {
         Ok(Outcome::done().unsaved(edited.is_unsaved))
     }
 
-    /// Lends memory, as in `20GiB`, or none with `off`. Without a size it says what is lent.
+    /// Lends memory: as in `20GiB`, all that is free with `on`, or none with `off`. Without a size
+    /// it says what is lent.
     pub fn lend_memory(&self, size: Option<&str>) -> Result<Outcome<LentMemory>, Error> {
         let memory = match size.map(str::trim) {
             None => {
@@ -145,6 +146,11 @@ impl Client {
                 return Ok(Outcome::new(LentMemory { memory }));
             }
             Some(off) if off.eq_ignore_ascii_case("off") || off == "0" => None,
+            Some(on) if on.eq_ignore_ascii_case("on") => {
+                // A loan never takes more than is free.
+                let gpus = self.computer.iter().flat_map(|it| it.capacity.gpus());
+                Some(driver_llama::plan::memory_limit().max(gpus.map(|it| it.total).sum()))
+            }
             Some(size) => {
                 let bytes = bytes_of(size).filter(|bytes| *bytes >= 1 << 20);
                 Some(bytes.ok_or(Error::InvalidSize)?)

@@ -36,6 +36,8 @@ entries! {
     ADMINS = "admins", Data;
     /// Whom the names of helpers stand for.
     HELPERS = "helpers.json", Data;
+    /// The computers with which its user has agreed to run a model.
+    GROUP = "group.json", Data;
     /// A file of usage for each day.
     USAGE = "usage", Data;
     /// Chats and their pictures.

@@ -107,6 +107,7 @@ impl Planner<'_> {
                 ..sizes.stage
             },
             owner: sum([own, sizes.owner(owner.is_gpu)]),
+            network: None,
             helpers: u32::try_from(shares.len()).unwrap_or(u32::MAX),
             sees: false,
             token,

@@ -215,7 +215,7 @@ fn splitter_hears(who: Address, input: &messages::splitter::Input) -> bool {
         Input::Store(_) => Address::SplitStore,
         Input::Network(_) => Address::Observer,
         Input::Held(_) => Address::Lender,
-        Input::Helpers(_) => Address::Control,
+        Input::Helpers(_) | Input::Group(..) => Address::Control,
     }
 }
 
@@ -226,6 +226,7 @@ fn stage_host_hears(who: Address, input: &messages::stage_host::Input) -> bool {
         Input::Runner(_) => Address::StageRunner,
         Input::Network(_) => Address::Observer,
         Input::Terms(_) => Address::Lender,
+        Input::Loans(_) => Address::Control,
     }
 }
 
@@ -257,6 +258,7 @@ fn lender_hears(who: Address, input: &lender::Input) -> bool {
     let entrance = |work| match work {
         Work::Job(stream) => Address::Stream(stream),
         Work::Request(_) => Address::Gateway,
+        Work::Stages => Address::StageHost,
     };
     who == match input {
         Input::Admit(admit) => entrance(admit.work),

@@ -53,6 +53,7 @@ pub(crate) fn model(with: Vec<String>, layers: u32) -> Model {
             snapshots: 0,
         },
         needs_v2: false,
+        repo: None,
         has_projector: false,
         plan: None,
         has_served: false,
@@ -114,6 +115,7 @@ pub(crate) fn split_store(disk: &mut Disk, command: split_store::Command, out: &
             }
             (0, Event::Saved(token, has_room))
         }
+        Command::SaveGroup(token, _) => (0, Event::Saved(token, disk.fault != DiskFault::Full)),
         Command::Measure { token, .. } => (MEASURE_US, Event::Measured(token, Ok(COMPUTER))),
         Command::Length { token, span, .. } => (0, Event::Length(token, Ok(length_of(span)))),
         Command::Read {

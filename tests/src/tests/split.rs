@@ -16,7 +16,7 @@ pub(super) const BUILTIN: &str = concat!(
 );
 
 /// A computer of this name in the network of `host`.
-fn member(name: &str, host: &Node, more: &[&str]) -> Node {
+pub(super) fn member(name: &str, host: &Node, more: &[&str]) -> Node {
     let home = Folder::new();
     out(&home, &["config", "set", "name", name]);
     // Other tests need the cores too.
@@ -24,7 +24,7 @@ fn member(name: &str, host: &Node, more: &[&str]) -> Node {
     Node::serve(&home, &[&usual[..], more].concat())
 }
 
-fn helper(name: &str, host: &Node) -> Node {
+pub(super) fn helper(name: &str, host: &Node) -> Node {
     let node = member(name, host, &[]);
     out(&node, &["lend-memory", "1GiB"]);
     node
@@ -36,11 +36,11 @@ fn owner(host: &Node, more: &[&str]) -> Node {
 }
 
 #[track_caller]
-fn says(node: &Node, text: &str) {
+pub(super) fn says(node: &Node, text: &str) {
     until(text, || out(node, &["status"]).contains(text));
 }
 
-fn counting(client: &Node) -> Stream {
+pub(super) fn counting(client: &Node) -> Stream {
     client.wait_for_model("builtin", true);
     let mut answer = stream(&client.api, CHAT, &chat(COUNT, true));
     assert!(answer.read_deltas(2), "{:?}", answer.errors);
@@ -48,12 +48,12 @@ fn counting(client: &Node) -> Stream {
 }
 
 #[track_caller]
-fn is_whole(mut answer: Stream) {
+pub(super) fn is_whole(mut answer: Stream) {
     answer.read_all();
     assert_eq!((answer.errors, answer.text), (Vec::new(), counted()));
 }
 
-fn stages(node: &Node) -> usize {
+pub(super) fn stages(node: &Node) -> usize {
     fs::read_dir(node.home.path().join("stages")).map_or(0, Iterator::count)
 }
 
@@ -299,11 +299,15 @@ fn a_model_that_does_not_fit_says_who_has_room_and_one_that_is_not_tested_says_s
         ["smol.gguf", "embed.gguf"].map(|it| super::real::file(it).display().to_string());
     let anna = member("anna", &client, &["--model", &smol, "--memory", "135MiB"]);
     says(&anna, "no connected computer has room for the rest");
-    let _ben = member("ben", &client, &[]);
+    let ben = member("ben", &client, &[]);
     says(
         &anna,
-        "it would fit with ben: add --with ben, after `lend-memory` there",
+        "it could run together with others once ben lends memory",
     );
+    out(&ben, &["lend-memory", "on"]);
+    assert!(out(&anna, &["together"]).contains("lent       ben "));
+    says(&anna, "it can run together with ben");
+    says(&anna, "`mesh-node together smol` starts that");
     let dora = member("dora", &client, &["--model", &embed, "--with", "ben"]);
     says(&dora, "cannot be split yet");
 }

@@ -215,6 +215,7 @@ fn a_worker_without_slots_in_its_seed_has_one() {
 fn where_the_owner_limits_it_members_have_one_job_at_a_time_and_none_waits() {
     let limited = |bench: &mut Bench, origin, n, to| {
         bench.tell(Input::Job {
+            network: None,
             sink: stream(to),
             job: Box::new(job(id(origin, n, 1))),
             limited: true,
@@ -261,4 +262,42 @@ fn a_request_of_this_node_is_sent_no_more_tokens_than_its_mailbox_holds() {
     assert_eq!(sent, 256);
     bench.tell(Input::Read { sink, tokens: 128 });
     assert!(is_stepped(&bench));
+}
+
+#[test]
+fn a_split_model_takes_no_job_of_another_network_and_drops_its_jobs_when_it_moves() {
+    use messages::NetworkId;
+    use messages::ports::engine::Event;
+    let [family, club] = [1, 2].map(|it| NetworkId([it; 32]));
+    let mut bench = Bench::ready(4, 4, 4);
+    bench.engine(Event::Network(family));
+    for (n, network, is_taken) in [
+        (1, Some(club), false),
+        (2, Some(family), true),
+        (3, None, true),
+    ] {
+        let lines = bench.tell(Input::Job {
+            sink: stream(n),
+            job: Box::new(resumed(id('a', n, 1), 0)),
+            limited: false,
+            network,
+        });
+        assert_eq!(
+            lines.iter().any(|it| it.contains("begin")),
+            is_taken,
+            "{lines:?}"
+        );
+    }
+    assert!(
+        bench
+            .engine(Event::Network(family))
+            .iter()
+            .all(|it| !it.contains("end"))
+    );
+    let moved = bench.engine(Event::Network(club));
+    assert_eq!(
+        moved.iter().filter(|it| it.contains("end")).count(),
+        2,
+        "{moved:?}"
+    );
 }

@@ -106,6 +106,7 @@ impl Bench {
     /// The same with options of its own.
     pub(crate) fn ask(&mut self, job: Job, sink: Sink) -> Vec<String> {
         self.tell(Input::Job {
+            network: None,
             sink,
             job: Box::new(job),
             limited: false,

@@ -32,6 +32,8 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     ],
     Input::Engine(Event::Beacon { .. }) => ["engine beacon"],
     Input::Engine(Event::Loading { .. }) => ["loading"],
+    Input::Engine(Event::Network(_)) => ["network"],
+    Input::Engine(Event::Waiting(_)) => ["waiting"],
 });
 kernel::page_rows!(pub(super) rows_of_signal, SIGNALLED, Signal {
     Signal::Started(_) => ["started"],
@@ -142,6 +144,7 @@ fn subject_job(sink: Sink) -> Input {
     };
     job.options.peer_reads_usage = true;
     Input::Job {
+        network: None,
         sink,
         job: Box::new(job),
         limited: false,
@@ -210,6 +213,13 @@ fn give(bench: &mut Bench, input: &str, sink: Sink) -> Vec<String> {
         "drew the end" => bench.engine(drawn(job, Drawn::End(EndReason::Stop))),
         "could not draw" => bench.engine(drawn(job, Drawn::Failed(unsupported()))),
         "loading" => bench.engine(loading()),
+        "network" => bench.engine(Event::Network(messages::NetworkId([9; 32]))),
+        "waiting" => {
+            let Event::Loading { models } = loading() else {
+                unreachable!()
+            };
+            bench.engine(Event::Waiting(models[0].clone().into()))
+        }
         "engine beacon" => bench.engine(Event::Beacon { steps: 5 }),
         "400 ms" => {
             bench.later(400);

@@ -301,6 +301,7 @@ fn job_rows() -> Vec<Row> {
     let unanswered = always(&[ProxyNotOpened(NotOpened::Unanswered)]);
     let serves = Input::Serves(Vec::new(), Accepting::Available);
     let job = inference_worker::Input::Job {
+        network: None,
         sink: inference_worker::Sink::Stream(StreamId(1)),
         job: job(PEER, 1),
         limited: false,

@@ -72,7 +72,7 @@ impl fmt::Display for Loss {
             Self::Closed(why) | Self::Refused(why) => why,
             Self::Unreadable(why) => return write!(f, "its part cannot be read here: {why}"),
             Self::NotLent => "it lends no memory: `mesh-node lend-memory SIZE` there allows it",
-            Self::NotAllowed => "it was removed from the network, or the network was closed",
+            Self::NotAllowed => "it was removed from the network, or may not help any more",
             Self::NotShared => "it lacks the file, and share-files is off here",
             Self::TooOld => "it needs a newer version of mesh-node to help with this model",
             Self::Outdated | Self::Smallest => "it is not needed",

@@ -67,6 +67,13 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<Downloaded> {
     let (members, mut shown) = (Arc::new(ThroughNode(home.to_owned())), Shown::new(form));
     let model = hub::pull(config, named, members, &mut |status| shown.tell(status));
     shown.end();
+    if let Err(Failure::TooLarge { repo, bytes, .. }) = &model
+        && form == Form::Text
+        && super::together::offer(home, (repo, repo), *bytes)?
+    {
+        // The group is for this repository now, so the offer is not made again.
+        return pull(home, named, form);
+    }
     if let Err(Failure::Unknown(_)) = model {
         return Err(unknown(named, form));
     }

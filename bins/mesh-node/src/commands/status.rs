@@ -38,6 +38,14 @@ pub(super) fn show(home: &Path) -> Result<Output> {
         &Client::new(home).rules().unwrap_or_default(),
         &mut value,
     ));
+    if let Ok(together) = Client::new(home).together(false) {
+        let shown = super::together::lines(&together.value);
+        if !shown.is_empty() {
+            value["together"] = json!(together.value.group);
+            value["helping"] = json!(together.value.helping);
+        }
+        lines.extend(shown);
+    }
     let list = |key: &str| value[key].as_array().into_iter().flatten();
     lines.extend(snapshot.networks().flat_map(|it| of_network(it, &called)));
     let peers = list("peers").zip(snapshot.peers());
@@ -52,6 +60,11 @@ pub(super) fn show(home: &Path) -> Result<Output> {
     lines.extend(list("models").map(|model| format!("model      {}", names(model))));
     let devices = snapshot.devices();
     lines.extend(devices.flat_map(|(id, fact)| of_device(id, fact, snapshot.files(id))));
+    let files = snapshot.devices().flat_map(|(id, _)| snapshot.files(id));
+    let offers = files.filter(|file| file.text.contains(ModelFact::CAN_RUN_TOGETHER));
+    lines.extend(
+        offers.map(|it| format!("hint       `mesh-node together {}` starts that", &*it.name)),
+    );
     let actors = list("actors").filter(|actor| actor["state"] != "running");
     lines.extend(actors.map(|actor| {
         let (address, state) = (text(&actor["address"]), text(&actor["state"]));

@@ -1,11 +1,11 @@
-//! The requests that the lender answers.
+//! The requests about lending and borrowing.
 
 use crate::driver::Handler;
 use messages::lender::{Input, RulesInForce, Status};
 use messages::lending::Change;
 use messages::ports::control::Answer;
 use messages::ports::management::Response;
-use messages::{Address, Message, splitter};
+use messages::{Address, Message, group, splitter, stage_host};
 
 impl Handler {
     pub(crate) async fn save_usage(&self) -> Result<Response, String> {
@@ -29,6 +29,21 @@ impl Handler {
             Ok(Answer::Helpers(sentences)) => sentences,
             Ok(_) | Err(_) => Vec::new(),
         }
+    }
+
+    pub(crate) async fn group(&self, request: Box<group::Request>) -> Result<Response, String> {
+        if self.port.directory().depth(Address::Splitter).is_none() {
+            return Err(messages::library::Error::NoEngine.to_string());
+        }
+        let question = |query| Message::Splitter(splitter::Input::Group(query, request));
+        let mut response = self.ask(question).await?;
+        let question = |query| Message::StageHost(stage_host::Input::Loans(query));
+        if let Response::Group(overview) = &mut response
+            && let Answer::Loans(loans) = self.query(question).await?
+        {
+            overview.loans = loans;
+        }
+        Ok(response)
     }
 
     /// `changes` is JSON, so that a node can name a rule that it does not know.

@@ -31,6 +31,7 @@ const HEAD_WAIT: Duration = Duration::from_secs(15);
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 const SERVED_BY: HeaderName = HeaderName::from_static("x-mesh-served-by");
+const HELPED_BY: HeaderName = HeaderName::from_static("x-mesh-helped-by");
 
 /// The most requests that are started at once for one client request: its other texts wait.
 pub(crate) const AT_ONCE: usize = 16;
@@ -189,11 +190,22 @@ async fn whole(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Resp
     ))
 }
 
-/// Names the node that serves a request, so that users see where its answer came from.
+/// Names the nodes that serve a request, so that users see where its answer came from.
 fn served_by(mut response: Response, provider: Option<Provider>) -> Response {
-    let node = provider.map(|(node, _)| HeaderValue::from_str(&node.to_string()));
-    if let Some(Ok(node)) = node {
-        response.headers_mut().insert(SERVED_BY, node);
+    let Some((node, model)) = provider else {
+        return response;
+    };
+    let helpers = Vec::from_iter(model.details.split.helpers.iter().map(ToString::to_string));
+    for (name, text) in [
+        (SERVED_BY, node.to_string()),
+        (HELPED_BY, helpers.join(", ")),
+    ] {
+        if let Some(value) = HeaderValue::from_str(&text)
+            .ok()
+            .filter(|it| !it.is_empty())
+        {
+            response.headers_mut().insert(name, value);
+        }
     }
     response
 }
@@ -286,7 +298,10 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
     if matches!(failure, Failure::Busy { .. } | Failure::UnknownModel)
         && let Some(percent) = call.gate.front.models().percent_read(model)
     {
-        return Err(ApiError::loading(model, &format!("{percent} % are read")));
+        return Err(match call.gate.front.models().why_waiting(model) {
+            Some(why) => ApiError::waiting(model, why),
+            None => ApiError::loading(model, &format!("{percent} % are read")),
+        });
     }
     // A model whose file is being checked has no id yet, so the router does not know it.
     if error.status == 404

@@ -76,7 +76,13 @@ fn status_json(status: &Status) -> Value {
             json!({ "asked": asked, "state": "running", "progress": progress })
         }
         Some(Ok(model)) => json!({ "asked": asked, "state": "done", "model": model.name }),
-        Some(Err(why)) => json!({ "asked": asked, "state": "failed", "why": why.to_string() }),
+        Some(Err(why)) => {
+            let mut json = json!({ "asked": asked, "state": "failed", "why": why.to_string() });
+            if let messages::downloader::Failure::TooLarge { repo, bytes, .. } = why {
+                json["too_large"] = json!({ "repository": repo, "bytes": bytes });
+            }
+            json
+        }
     }
 }
 

@@ -211,6 +211,15 @@ impl ApiError {
             .again_in(LOADING_MS)
     }
 
+    /// A split model lacks a helper.
+    pub(crate) fn waiting(model: &str, why: &str) -> Self {
+        let why = without_places(why);
+        Self::overloaded(&format!(
+            "the model `{model}` cannot run at the moment: {why}"
+        ))
+        .because("no_helper")
+    }
+
     /// The last provider of a model is gone.
     pub(crate) fn left(model: &str, secs: u64) -> Self {
         Self::overloaded(&format!(

@@ -66,6 +66,13 @@ impl Models {
         meant.filter_map(|it| it.compute.percent_read()).max()
     }
 
+    /// Why a split model is not served, if no provider is reading it either.
+    pub(crate) fn why_waiting(&self, model: &str) -> Option<&str> {
+        let meant = (self.coming.iter()).filter(|it| is_spelling_of(model, &it.name));
+        let why = meant.map(|it| &*it.details.split.waits).min();
+        why.filter(|why| !why.is_empty())
+    }
+
     /// The time at which the last provider of a model left, where that is not long ago.
     pub(crate) fn left_at(&self, model: &str, now: Wall) -> Option<Wall> {
         let known = Self {

@@ -32,6 +32,7 @@ const VIEWS: &[File] = files![
     "invitations.js",
     "people.js",
     "models.js",
+    "together.js",
     "usage.js",
     "inside.js",
     "node.js"

@@ -25,8 +25,10 @@ pub use together::{COMPUTING, CONTEXT_USUAL};
 /// How an engine serves its one model with helpers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Split {
-    /// The computers that its user has named.
+    /// The computers that its user has named. Without any, those of the group help.
     pub with: Vec<String>,
+    /// The repository from which the model was downloaded.
+    pub repo: Option<String>,
     /// The node's folder.
     pub home: std::path::PathBuf,
 }

@@ -27,7 +27,9 @@ use host::{Driver, Locked, Port};
 use jobs::Jobs;
 use kernel::{Failure, Signal, StepInput, View};
 use messages::ports::engine::{Command, Event};
-use messages::{Address, DeviceId, Label, List, Message, ModelAdvert, Mono, inference_worker};
+use messages::{
+    Address, DeviceId, Label, List, Message, ModelAdvert, Mono, NetworkId, inference_worker,
+};
 use models::Models;
 use report::Reported;
 use std::future::Future;
@@ -182,6 +184,8 @@ struct Offer {
     phase: Phase,
     /// Whether a worker has attached: it is sent each change.
     attached: bool,
+    /// The only network that may use its model, if that is split.
+    network: Option<NetworkId>,
     /// The answer to Attach; empty until it is known.
     answer: Vec<Event>,
 }
@@ -249,6 +253,9 @@ impl Shared {
         self.with_jobs(Jobs::end_all);
         let mut offer = self.offer.locked();
         offer.attached = true;
+        if let Some(network) = offer.network {
+            self.tell(Event::Network(network));
+        }
         (offer.answer.iter()).for_each(|event| self.tell(event.clone()));
     }
 
@@ -271,12 +278,29 @@ impl Shared {
         }
     }
 
+    fn restrict_to(&self, network: NetworkId) {
+        let mut offer = self.offer.locked();
+        if offer.network.replace(network) != Some(network) && offer.attached {
+            self.tell(Event::Network(network));
+        }
+    }
+
     /// Reports that no model is served.
     fn refuse(&self, why: &str) {
+        self.refuse_for_now(why, None);
+    }
+
+    /// The same, and tells the members of the helpers' network why this model waits.
+    fn refuse_for_now(&self, why: &str, waiting: Option<ModelAdvert>) {
+        let waiting = waiting.filter(|_| self.offer.locked().network.is_some());
+        let waiting = waiting.map(|model| Event::Waiting(model.into()));
         let failed = Event::Failed {
             why: Label::truncated(why),
         };
-        if self.answer(Phase::Refused, vec![failed]) {
+        if self.answer(
+            Phase::Refused,
+            waiting.into_iter().chain([failed]).collect(),
+        ) {
             tracing::warn!(engine = %self.port.address(), why, "the engine cannot serve");
         }
     }

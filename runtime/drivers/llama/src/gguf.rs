@@ -19,7 +19,6 @@ pub(crate) mod forge;
 #[cfg(test)]
 mod tests;
 
-#[cfg(all(test, feature = "llama"))]
 pub(crate) use architectures::ARCHITECTURES;
 #[cfg(feature = "llama")]
 pub(crate) use cache::window_of;

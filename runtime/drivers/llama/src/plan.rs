@@ -18,7 +18,7 @@ pub use fit::{Fit, fit_of, fits_of};
 pub(crate) use found::Found;
 pub use settings::{Helpers, LlamaSettings};
 pub(crate) use splits::helpers_of;
-pub use splits::least;
+pub use splits::{can_split, least};
 pub(crate) use tuning::Tuner;
 pub use tuning::{CacheChoice, ModelTuning, Speculation, Tuning};
 

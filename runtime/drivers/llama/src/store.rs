@@ -9,7 +9,7 @@ pub(crate) mod files;
 #[cfg(test)]
 mod tests;
 
-pub use engines::Engines;
+pub use engines::{Engines, read_group};
 
 use crate::models::home_files;
 use crate::plan::{Capacity, Helpers, LlamaSettings, Tuning};

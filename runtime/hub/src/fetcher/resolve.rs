@@ -6,8 +6,8 @@ use crate::client::{Hub, HubError};
 use crate::listing::{Variant, by_quant, draft, projector, variants};
 use crate::part::bytes_at;
 use crate::{LocalModel, LocalModels, Owner, gigabytes};
-use driver_llama::plan::Capacity;
-use driver_llama::{CONTEXT_USUAL, gguf, is_draft, locate};
+use driver_llama::plan::{Capacity, LlamaSettings, can_split};
+use driver_llama::{CONTEXT_USUAL, gguf, is_draft, locate, read_group};
 use messages::downloader::{Downloaded, Failure};
 use messages::library;
 use messages::model_name::{HubName, Pick, Quantization, Unresolved};
@@ -150,7 +150,7 @@ fn by_name<'a>(all: &'a [Variant], model: &HubName) -> Result<Option<&'a Variant
     })
 }
 
-/// The variant that suits this computer.
+/// The variant that suits this computer, or the group that its user has agreed to for it.
 fn best<'a>(
     config: &FetcherConfig,
     hub: &Hub,
@@ -172,15 +172,39 @@ fn best<'a>(
     let computer = Capacity::of_this_machine(&config.engine_command, &config.llama);
     let computer = computer.map_err(Failure::NoChoice)?;
     let listing = (found, projector.map_or(0, |file| file.bytes));
-    choose(listing, &header, (&computer, &config.llama)).ok_or_else(|| {
+    let group = read_group(&config.home).filter(|it| it.is_for_repo(repo) && can_split(&header));
+    let together = group.and_then(|group| {
+        let fits = Vec::from_iter(
+            found
+                .iter()
+                .filter(|it| it.bytes() + listing.1 <= group.holds)
+                .cloned(),
+        );
+        // The group's size has left room for the caches already.
+        let all = (
+            &Capacity::new(u64::MAX / 4, Vec::new()),
+            &LlamaSettings::default(),
+        );
+        let chosen = choose((&fits, 0), &header, all)?;
+        found
+            .iter()
+            .find(|it| it.quant == chosen.quant && it.bytes() == chosen.bytes())
+    });
+    let chosen = together.or_else(|| choose(listing, &header, (&computer, &config.llama)));
+    chosen.ok_or_else(|| {
         let usual = header.context_length.min(CONTEXT_USUAL);
-        Failure::NoChoice(format!(
+        let why = format!(
             "this computer has too little free memory for {repo}: its smallest model takes {} and \
              room for {usual} tokens. Close other programs, or choose a smaller model; with \
              {repo}:{} you get that one all the same",
             gigabytes(smallest.bytes()),
             smallest.quant
-        ))
+        );
+        let (repo, bytes) = (repo.to_owned(), smallest.bytes() + listing.1);
+        match can_split(&header) {
+            true => Failure::TooLarge { why, repo, bytes },
+            false => Failure::NoChoice(why),
+        }
     })
 }
 

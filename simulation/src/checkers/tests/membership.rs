@@ -34,7 +34,12 @@ fn a_peer_that_is_served_before_its_admission_is_caught() {
             && node == 0
         {
             let (sink, job, limited) = (Sink::Stream(*stream), job.clone(), false);
-            let job = Worker::Job { sink, job, limited };
+            let job = Worker::Job {
+                sink,
+                job,
+                limited,
+                network: None,
+            };
             effects.push(Effect::Tell(Message::Worker(DeviceId(0), job)));
         }
         effects

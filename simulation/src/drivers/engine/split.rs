@@ -154,6 +154,7 @@ impl Engine {
         };
         match update {
             Update::Lost(_) => {}
+            Update::Network(network) => self.event(Event::Network(network), out),
             Update::Waits(why) => self.event(
                 Event::Failed {
                     why: Label::truncated(&why),

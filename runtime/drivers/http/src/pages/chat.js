@@ -145,12 +145,15 @@ async function stream(of, turns, written, signal) {
   const body = { model: model.value, messages, stream: true };
   const response = await call(`${base}v1/chat/completions`, { body, signal });
   const nodes = [await nameOf(response.headers.get("x-mesh-served-by") ?? "")];
+  const helpers = response.headers.get("x-mesh-helped-by")?.split(", ") ?? [];
+  const team = [nodes[0], ...(await Promise.all(helpers.map((id) => nameOf(id))))];
+  nodes[0] = new Intl.ListFormat("en").format(team);
   signal.throwIfAborted();
   const [growing, thinking] = [new Growing(), thoughts("")];
   // A screen reader reads it once it is whole.
   const attributes = { "aria-label": "Answer", "aria-busy": true };
   talk.append(make("article", attributes, [thinking, growing.element]));
-  say(`${nodes[0]} answers…`);
+  say(`${nodes[0]} ${helpers.length ? "answer" : "answers"}…`);
   let end = null;
   for await (const some of events(response)) {
     let [more, thought] = ["", ""];

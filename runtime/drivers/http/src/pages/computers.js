@@ -3,6 +3,7 @@
 import { actions, button, dialog, field, head, make, moment, note, table } from "./dom.js";
 import { invite, join, logPhoneIn, remove } from "./invitations.js";
 import * as known from "./node.js";
+import * as together from "./together.js";
 
 const { mayInvite, meIn, networks, node, rules, speed, task, titleOf } = known;
 const seen = known.slow(5_000, async () => (await known.read("seen")).seen);
@@ -10,7 +11,8 @@ const seen = known.slow(5_000, async () => (await known.read("seen")).seen);
 const absent = () =>
   node.status.networks.flatMap(({ computers }) => computers.filter((it) => !it.connected));
 
-export const load = () => Promise.all([rules.load(), seen.load(absent().length)]);
+export const load = () =>
+  Promise.all([rules.load(), seen.load(absent().length), together.load(false)]);
 
 // How a computer is, in words and as the class of a colour.
 function stateOf(computer, peer) {
@@ -120,7 +122,7 @@ export function show() {
   const phone = !localStorage.getItem("phone") && button("Use on your phone", logPhoneIn);
   return [
     head("h1", "Computers", phone, button("Join a network", join), adding),
-    make("div", {}, [nextStep()]),
+    make("div", {}, [nextStep(), together.lendSwitch(), together.summary()]),
     ...networks().map(section),
   ];
 }

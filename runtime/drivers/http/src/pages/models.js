@@ -3,6 +3,7 @@
 import { ask } from "./api.js";
 import * as dom from "./dom.js";
 import { nameOf, node, question, read, slow, task } from "./node.js";
+import * as together from "./together.js";
 
 const { actions, button, head, make, note, sentence, size, table } = dom;
 
@@ -11,7 +12,7 @@ let downloads = [];
 const fit = slow(60_000, () => question("fit"));
 
 export async function load() {
-  ({ downloads } = await read("downloads"));
+  [{ downloads }] = await Promise.all([read("downloads"), together.load(true)]);
   const loading = fit.load(downloads.filter(({ state }) => state === "done").length);
   // The rest of the view does not wait for a slow disk.
   await Promise.race([loading, new Promise((resolve) => setTimeout(resolve, 300))]);
@@ -25,7 +26,7 @@ function getByName() {
   dom.dialog("Get a model", [name], { action: "Get", submit: ({ model }) => get(model) });
 }
 
-function download({ asked, state, progress, model, why }) {
+function download({ asked, state, progress, model, why, too_large: large }) {
   const { done, bytes, seconds_left: left, warning } = progress ?? {};
   const rest = left < 90 ? `${Math.round(left)} s` : `${Math.round(left / 60)} min`;
   const texts = {
@@ -42,6 +43,7 @@ function download({ asked, state, progress, model, why }) {
     warning && make("span", { text: warning, role: "status" }),
     actions(
       state === "done" && make("a", { href: "#/chat", text: "Chat" }),
+      large && together.offer(large.repository, large.bytes, () => get(asked)),
       hasFailed && button("Try again", () => get(asked)),
       button(runs ? "Stop" : "Dismiss", () => get(asked, true), { of: asked }),
     ),
@@ -61,6 +63,7 @@ function ownRow(name, kept, { state = "unloaded", text } = {}) {
   const cost = `Its file of ${size(kept?.bytes)} is deleted from this computer.`;
   const deleting = () =>
     dom.askFirst(`Delete ${name}?`, cost, "Delete", () => task("delete", { model: name }));
+  const isTooLarge = kept?.can_split && !kept.context && state !== "loaded";
   return [
     name,
     make("span", { text: name }, [kept && make("small", { text: size(kept.bytes) })]),
@@ -68,6 +71,7 @@ function ownRow(name, kept, { state = "unloaded", text } = {}) {
     // The node's own words say with whom a model that is too large would run.
     make("span", { text: kept && state === "unloaded" ? fitInWords(kept) : "" }, [make("small", { text })]),
     actions(
+      together.offer(name, isTooLarge ? kept.bytes : Infinity),
       button(loaded ? "Load" : "Unload", () => task("load", { model: name, loaded }), { of: name }),
       kept?.from === "mesh-node" && button("Delete", deleting, { of: name }),
     ),
@@ -101,7 +105,10 @@ function advised({ name, repository, memory_gb, gpu_gb, fits, best }) {
     name,
     memory_gb ? `${memory_gb} GB of memory, or a GPU with ${gpu_gb} GB` : "Any computer",
     make("span", { text: verdict, class: best ? "good" : fits ? "" : "quiet" }),
-    actions(button("Get", () => get(repository), { of: name, class: best && "main" })),
+    actions(
+      !fits && together.offer(repository, gpu_gb * 1e9, () => get(repository)),
+      button("Get", () => get(repository), { of: name, class: best && "main" }),
+    ),
   ];
 }
 
@@ -116,6 +123,7 @@ export function show() {
   return [
     head("h1", "Models", button("Get a model by name", getByName)),
     make("div", {}, downloads.map(download)),
+    together.summary(),
     section("On this computer", ["Model", "State", "Fit", ""], own, "None yet."),
     section("On other computers", ["Model", "Where", ""], elsewhere(own), "None that is awake."),
     section("To get", ["Model", "Needs", "Here", ""], good, fit.fault ?? "Looking…"),

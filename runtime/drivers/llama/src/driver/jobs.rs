@@ -211,6 +211,8 @@ impl Jobs {
             Event::Ready { .. }
             | Event::Note { .. }
             | Event::Failed { .. }
+            | Event::Network(_)
+            | Event::Waiting(_)
             | Event::Loading { .. } => return Err(OUT_OF_TURN),
         };
         if let Event::Stepped(parts) = event {

@@ -4,7 +4,7 @@ use crate::config::{LlamaConfig, Unfit, Wishes};
 use crate::models::ModelFile;
 use crate::protocol::Placed;
 use messages::observer::ModelState;
-use messages::wire::stage::Span;
+use messages::splitter::Helper;
 use messages::{Digest, ModelId, Wall};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,8 +31,8 @@ pub(super) struct Models {
     pub(super) known: BTreeSet<ModelId>,
     /// What goes where, or why a helper is waited for, if the engine's model is split.
     pub(super) split: Option<String>,
-    /// The names and the layers of its helpers, and what their results depend on.
-    pub(super) helper: Option<(Vec<(String, Span)>, Digest)>,
+    /// Its helpers, and what their results depend on.
+    pub(super) helper: Option<(Vec<Helper>, Digest)>,
     /// The models whose processes have failed with a draft model or an MTP head, until their user
     /// loads them again.
     pub(super) undrafted: BTreeSet<ModelId>,
@@ -111,6 +111,7 @@ impl Models {
         for model in &old.models {
             if !is_same(model, new) {
                 self.forget(model.id());
+                self.split = None;
             }
             if let Some(process) = self.processes.get_mut(&model.id()) {
                 process.is_outdated |= !is_same(model, new) || old.gpus != new.gpus;
@@ -338,7 +339,7 @@ impl Models {
     }
 
     /// The helpers, if the engine's model is split.
-    pub(super) fn helper(&self) -> &[(String, Span)] {
+    pub(super) fn helper(&self) -> &[Helper] {
         self.helper.as_ref().map_or(&[], |(helpers, _)| helpers)
     }
 

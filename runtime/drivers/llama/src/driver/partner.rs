@@ -121,6 +121,7 @@ impl Shared {
             return (self.port).tell(Message::Splitter(Input::End(Run { device, token })));
         };
         match &update {
+            Update::Network(network) => return self.restrict_to(*network),
             Update::Planned(planned) => current.model.plan = Some(planned.plan),
             Update::Helped { .. } => current.model.has_served = true,
             Update::Reply(_) => drop(current.passes.pop_front()),

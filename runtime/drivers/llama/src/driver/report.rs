@@ -11,7 +11,7 @@ use host::Locked;
 use messages::limits::{ENGINE_MODELS_MAX, REASON_BYTES_MAX};
 use messages::observer::{Fact, FactKey, Input, ModelFact, ModelState};
 use messages::ports::engine::Event;
-use messages::wire::stage::Span;
+use messages::splitter::Helper;
 use messages::{Compute, Digest, Label, List, Message, Micros, ModelAdvert, ModelDetails};
 use std::time::Duration;
 
@@ -139,6 +139,8 @@ impl Models {
                         model.adverts(placed.room.context, compute(model, placed), placed.sees);
                     for advert in &mut all {
                         add_memory(&mut advert.details, config, model, *placed);
+                        let helpers = self.helper().iter().map(|it| it.node);
+                        advert.details.split.helpers = List::truncated(helpers);
                         let secs =
                             |time: Micros| u32::try_from(time.0 / 1_000_000).unwrap_or(u32::MAX);
                         advert.details.idle_secs = config.keep_loaded.time_of(id).map(secs);
@@ -260,7 +262,7 @@ pub(super) fn place(
     config: &LlamaConfig,
     model: &ModelFile,
     placed: Placed,
-    helpers: &[(String, Span)],
+    helpers: &[Helper],
 ) -> (bool, String) {
     let (context, layers, all) = (placed.room.context, placed.layers, placed.layers_all);
     let gpus: Vec<&str> = config.gpus.iter().map(|gpu| &*gpu.name).collect();
@@ -277,7 +279,7 @@ pub(super) fn place(
         some if some < all => format!("{some} of {all} layers on {gpus}{full}"),
         _ => format!("on {gpus}"),
     };
-    let theirs = (helpers.iter()).map(|(name, span)| format!("{} layers on {name}, ", span.layers));
+    let theirs = (helpers.iter()).map(|it| format!("{} layers on {}, ", it.span.layers, it.name));
     let at = match String::from_iter(theirs) {
         theirs if theirs.is_empty() => at,
         theirs => format!("{theirs}{} here {at}", all.saturating_sub(1)),

@@ -8,9 +8,9 @@ use crate::config::Split;
 use crate::protocol::{ModelSetup, ToChild};
 use crate::split::owner::Splittable;
 use host::Locked;
-use messages::ModelId;
-use messages::splitter::{Computed, Update};
+use messages::splitter::{Computed, Helper, Update};
 use messages::wire::stage::Reply;
+use messages::{Compute, Label, ModelId};
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
@@ -116,7 +116,8 @@ impl Shared {
                 Update::Planned(planned) => break planned,
                 Update::Waits(why) => self.wait_for_helper(whole.id, &why),
                 Update::Alone(why) => return Err(why),
-                Update::Helped { .. } | Update::Lost(_) | Update::Reply(_) => {}
+                Update::Network(_) | Update::Helped { .. } | Update::Lost(_) | Update::Reply(_) => {
+                }
             }
         };
         tracing::info!(target: "node::models", "{}: {}", model.model.name, planned.text);
@@ -145,7 +146,7 @@ impl Shared {
                     }
                 }
                 Update::Helped { helpers, digest } => {
-                    for (name, span) in &helpers {
+                    for Helper { name, span, .. } in &helpers {
                         let line = format!("{model}: {name} helps with layers {span}");
                         tracing::info!(target: "node::models", "{line}");
                     }
@@ -160,7 +161,7 @@ impl Shared {
                     logged = why;
                 }
                 Update::Alone(why) => return why,
-                Update::Lost(_) | Update::Planned(_) | Update::Waits(_) => {}
+                Update::Network(_) | Update::Lost(_) | Update::Planned(_) | Update::Waits(_) => {}
             }
         }
     }
@@ -168,7 +169,16 @@ impl Shared {
     /// Refuses all jobs, and says why.
     fn wait_for_helper(&self, id: ModelId, why: &str) {
         let mut models = self.models.locked();
-        self.refuse(&format!("{} is not served: {why}", self.split_name()));
+        let config = self.config();
+        let Some(model) = config.model(id) else {
+            // Its user has withdrawn it.
+            return self.with_jobs(|jobs, _| jobs.close(id, why));
+        };
+        let sees = model.projector.is_some();
+        let mut adverts = model.adverts(config.longest(model), Compute::coming(0), sees);
+        adverts[0].details.split.waits = Label::truncated(why);
+        let sentence = format!("{} is not served: {why}", model.name);
+        self.refuse_for_now(&sentence, adverts.into_iter().next());
         self.with_jobs(|jobs, now| jobs.reset(now, id));
         (models.split, models.loading) = (Some(why.to_owned()), None);
         if models.placed.remove(&id).is_some() {

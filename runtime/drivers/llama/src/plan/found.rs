@@ -79,6 +79,10 @@ impl Found {
         self.on_demand.contains(&id)
     }
 
+    pub(crate) fn retain(&mut self, such: impl Fn(&ModelFile) -> bool) {
+        self.models.retain(such);
+    }
+
     pub(crate) fn all(&self) -> impl Iterator<Item = &ModelFile> {
         self.models.iter()
     }

@@ -1,7 +1,7 @@
 //! Which models are split over several computers.
 
 use super::{Found, Helpers};
-use crate::gguf::Sequences;
+use crate::gguf::{ARCHITECTURES, Header, Sequences};
 use crate::{ModelFile, means};
 use std::collections::BTreeMap;
 
@@ -23,7 +23,9 @@ pub(crate) fn helpers_of(
     if !helpers.largest.is_empty() {
         match found.served().max_by_key(|model| model.bytes()) {
             Some(model) => drop(splits.insert(model.name.clone(), helpers.largest.clone())),
-            None => tracing::warn!("with has no effect: name the model to split with --model"),
+            None => tracing::warn!(
+                "with has no effect: name the model with --model, or use `mesh-node together MODEL`"
+            ),
         }
     }
     Ok(splits)
@@ -35,4 +37,21 @@ pub fn least(model: &ModelFile) -> u64 {
     let context = model.header.context_length.min(split::CONTEXT_LEAST);
     let caches = (model.header.cache).bytes(context.into(), Sequences::unified(1));
     model.bytes().saturating_add(caches)
+}
+
+/// Whether models with this header can be split, as far as their architecture tells.
+#[must_use]
+pub fn can_split(header: &Header) -> bool {
+    let is_known = ARCHITECTURES
+        .iter()
+        .any(|it| it.name == header.architecture);
+    is_known && header.embeds() == Ok(false)
+}
+
+impl ModelFile {
+    /// Whether it is too large for so many bytes, and could be split.
+    #[must_use]
+    pub fn needs_split(&self, room: u64) -> bool {
+        least(self) > room && can_split(&self.header)
+    }
 }

@@ -38,7 +38,7 @@ impl Splittable {
                 Speculation::Auto | Speculation::Always => LlamaConfig::snapshots(file),
             },
         };
-        let (file, Split { with, home }) = (file.clone(), split.clone());
+        let (file, Split { with, repo, home }) = (file.clone(), split.clone());
         blocking(move || {
             let layout = file.layout()?;
             let costs = costs_of(&file, &layout);
@@ -49,6 +49,7 @@ impl Splittable {
                 id: file.id(),
                 has_projector: file.projector.is_some(),
                 name: file.name,
+                repo,
                 with,
                 needs_v2: layout.needs_v2(),
                 costs,

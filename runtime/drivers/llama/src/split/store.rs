@@ -4,11 +4,13 @@ use super::blocking;
 use super::files::Source;
 use super::owner::costs_of;
 use super::process::speed;
-use crate::Engines;
+use crate::gguf::Layout;
 use crate::plan::least;
+use crate::{Computer, Engines, ModelFile};
 use bytes::Bytes;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput};
+use messages::group::Group;
 use messages::ports::split_store::{CHUNK_BYTES, Command, Event, Oversized, Resolutions};
 use messages::wire::stage::{Offer, Sample, Span};
 use messages::{Message, ModelId, splitter};
@@ -90,7 +92,7 @@ impl Driver for SplitStore {
             (self.watcher).spawn(port.supervise(Arc::clone(&shared).watch_models()));
         }
         let has_room = match command {
-            Command::Load | Command::Save(..) | Command::Advise { .. } => {
+            Command::Load | Command::Save(..) | Command::SaveGroup(..) | Command::Advise { .. } => {
                 self.ordered.try_send(command).is_ok()
             }
             Command::Measure { .. } | Command::Length { .. } | Command::Read { .. } => {
@@ -111,7 +113,14 @@ impl Shared {
     async fn run(self: Arc<Self>, command: Command) {
         let this = Arc::clone(&self);
         self.tell(match command {
-            Command::Load => Event::Loaded(blocking(move || this.load()).await),
+            Command::Load => {
+                self.tell(Event::Group(self.engines.group(), self.engines.room()));
+                Event::Loaded(blocking(move || this.load()).await)
+            }
+            Command::SaveGroup(token, group) => Event::Saved(
+                token,
+                blocking(move || this.save_group(group)).await.is_ok(),
+            ),
             Command::Save(token, names) => {
                 Event::Saved(token, blocking(move || this.save(&names)).await.is_ok())
             }
@@ -151,6 +160,12 @@ impl Shared {
     fn save(&self, names: &Resolutions) -> io::Result<()> {
         let path = self.engines.home().join(platform::home::HELPERS);
         (self.replace)(&path, &serde_json::to_vec(names)?)
+    }
+
+    fn save_group(&self, group: Option<Group>) -> io::Result<()> {
+        let bytes = serde_json::to_vec(&group)?;
+        self.engines.set_group(group);
+        (self.replace)(&self.engines.home().join(platform::home::GROUP), &bytes)
     }
 
     async fn measure(self: Arc<Self>, model: String, of: Option<Sample>) -> Result<Offer, String> {
@@ -211,13 +226,16 @@ impl Shared {
 
     fn oversized(&self) -> Vec<Oversized> {
         let all = self.engines.too_large().into_iter();
-        all.map(|(model, here)| Oversized {
-            id: model.id(),
-            costs: model.layout().map(|layout| costs_of(&model, &layout)),
-            context: model.header.context_length,
-            name: model.name,
-            own: here.offer(),
-        })
-        .collect()
+        let oversized = |(model, here): (ModelFile, Computer)| {
+            let layout = model.layout();
+            Oversized {
+                needs_v2: layout.as_ref().is_ok_and(Layout::needs_v2),
+                costs: layout.map(|layout| costs_of(&model, &layout)),
+                context: model.header.context_length,
+                name: model.name,
+                own: here.offer(),
+            }
+        };
+        all.map(oversized).collect()
     }
 }

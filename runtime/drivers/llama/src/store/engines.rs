@@ -1,12 +1,15 @@
 //! The inventory that is in force, and the engines' configurations that follow from it.
 
+mod splits;
+
+pub use splits::read_group;
+
 use super::files::Files;
 use super::{EnginesConfig, SaveLines};
-use crate::plan::{
-    Capacity, Found, LlamaSettings, Tuner, computer, engines, helpers_of, least, split_engine,
-};
-use crate::{Checked, Computer, DiskCache, KeepLoaded, LlamaConfig, ModelFile, Split, Unloaded};
+use crate::plan::{Capacity, Found, LlamaSettings, Tuner, engines, helpers_of};
+use crate::{Checked, DiskCache, KeepLoaded, LlamaConfig, ModelFile, Unloaded};
 use host::Locked;
+use messages::group::Group;
 use messages::library::{Entry, Inventory};
 use messages::ports::model_store::{Outcome, Purpose, Rejection};
 use messages::{DeviceId, Micros, ModelId};
@@ -29,9 +32,6 @@ pub struct Engines {
     machine: Capacity,
     /// The helpers of the models that are split, by the models' names.
     splits: BTreeMap<String, Vec<String>>,
-    /// Bytes that the models which are served whole leave for split ones, if there are both: they
-    /// load at the same time, so the free memory does not show them.
-    room_for_splits: Option<u64>,
     /// Marked at each change of the inventory.
     changes: watch::Sender<()>,
     is_confined: bool,
@@ -85,6 +85,7 @@ struct Planned {
     files: BTreeMap<String, ModelFile>,
     /// What the status says besides about the models of these names.
     advice: BTreeMap<String, String>,
+    group: Option<Group>,
     engines: Vec<LlamaConfig>,
 }
 
@@ -111,7 +112,7 @@ impl Engines {
         let first = reader.first_inventory(&config.references, &config.served);
         let (inventory, files) = (first.inventory, first.files);
         let found = Found::of(&inventory, &files);
-        let mut all = Self {
+        let all = Self {
             splits: helpers_of(&config.helpers, &found)?,
             disk_cache: DiskCache::new(
                 config.home.join(platform::home::CACHE),
@@ -122,7 +123,6 @@ impl Engines {
             command: config.command,
             settings: config.settings,
             machine: config.machine,
-            room_for_splits: None,
             changes: watch::Sender::new(()),
             is_confined: config.is_confined,
             unloaded: Unloaded::default(),
@@ -146,11 +146,11 @@ impl Engines {
         let mut planned = Planned {
             inventory,
             files,
+            group: read_group(&all.home),
             ..Planned::default()
         };
-        planned.engines = all.engines_for(&all.found(&planned), count + all.splits.len())?;
+        planned.engines = all.engines_for(&planned, count + all.splits.len() + 1)?;
         *all.planned.locked() = planned;
-        all.room_for_splits = all.room_for_splits()?;
         Ok(Arc::new(all))
     }
 
@@ -164,21 +164,13 @@ impl Engines {
     }
 
     /// The engines for these models, at least `count`: those without a model wait for one.
-    fn engines_for(&self, found: &Found, count: usize) -> Result<Vec<LlamaConfig>, String> {
-        let machine = (&self.settings, &self.machine);
-        let (mut found, command, home) = (found.clone(), &self.command, &self.home);
-        let mut planned = Vec::new();
-        for (device, (name, with)) in (FIRST_SPLIT..).map(DeviceId).zip(&self.splits) {
-            let split = Split {
-                with: with.clone(),
-                home: home.clone(),
-            };
-            let split = (device, &**name, split);
-            planned.push(split_engine(&mut found, split, command, machine, home)?);
-        }
+    fn engines_for(&self, models: &Planned, count: usize) -> Result<Vec<LlamaConfig>, String> {
+        let (mut found, command, home) = (self.found(models), &self.command, &self.home);
+        let grouped = self.grouped(models, &found);
+        let mut planned = self.split_engines(models, &mut found)?;
         let mut settings = self.settings.clone();
-        let is_split = |key: &String| self.splits.keys().any(|name| crate::means(key, name));
-        settings.models.retain(|key, _| !is_split(key));
+        let split = || self.splits.keys().chain(&grouped);
+        (settings.models).retain(|key, _| !split().any(|name| crate::means(key, name)));
         let whole = engines(found, command, (&settings, &self.machine), home)?;
         let idle = (0..)
             .map(DeviceId)
@@ -261,10 +253,11 @@ impl Engines {
             files: files.ok_or(Rejection::Stale)?,
             inventory,
             advice: planned.advice.clone(),
+            group: planned.group.clone(),
             engines: Vec::new(),
         };
         let found = self.found(&next);
-        let engines = self.engines_for(&found, planned.engines.len());
+        let engines = self.engines_for(&next, planned.engines.len());
         let engines = engines.map_err(Rejection::Unservable)?;
         if let Purpose::Load(id) | Purpose::Offer(id) = purpose {
             let model = found.model(id).ok_or(Rejection::Stale)?;
@@ -321,52 +314,6 @@ impl Engines {
 
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
-    }
-
-    /// This computer as it is now, for a stage of the model of this name.
-    pub(crate) fn computer_now(&self, model: &str) -> Result<Computer, String> {
-        let machine = Capacity::of_this_machine(&self.command, &self.settings)?;
-        let mut now = computer(model, &self.command, (&self.settings, &machine), &self.home)?;
-        now.room = now.room.min(self.room_for_splits.unwrap_or(u64::MAX));
-        Ok(now)
-    }
-
-    fn room_for_splits(&self) -> Result<Option<u64>, String> {
-        let found = self.found(&self.planned.locked());
-        let whole = (found.served()).filter(|it| !self.splits.contains_key(&it.name));
-        let taken = whole.map(least).fold(0, u64::saturating_add);
-        if taken == 0 || self.splits.is_empty() {
-            return Ok(None);
-        }
-        let machine = (&self.settings, &self.machine);
-        let room = computer("", &self.command, machine, &self.home)?.room;
-        Ok(Some(room.saturating_sub(taken)))
-    }
-
-    /// The models that are not split, and that this computer had no room for at its start. Each
-    /// comes with that computer.
-    pub(crate) fn too_large(&self) -> Vec<(ModelFile, Computer)> {
-        let found = self.found(&self.planned.locked());
-        let machine = (&self.settings, &self.machine);
-        let whole = (found.all()).filter(|model| !self.splits.contains_key(&model.name));
-        let too_large = whole.filter_map(|model| {
-            let here = computer(&model.name, &self.command, machine, &self.home).ok()?;
-            (least(model) > here.room).then(|| (model.clone(), here))
-        });
-        too_large.filter(|_| found.checked.is_none()).collect()
-    }
-
-    /// Adds advice to a model's status. Returns whether it is new.
-    pub(crate) fn advise(&self, name: &str, advice: String) -> bool {
-        let mut planned = self.planned.locked();
-        if planned.advice.insert(name.to_owned(), advice.clone()) == Some(advice) {
-            return false;
-        }
-        // The same models were planned before.
-        if let Ok(engines) = self.engines_for(&self.found(&planned), planned.engines.len()) {
-            planned.hand_over(engines);
-        }
-        true
     }
 
     /// What each engine's worker is started with: its device and its requests at once.
@@ -445,6 +392,3 @@ fn check_served(
     }
     Ok(())
 }
-
-/// The device of the first split model: no computer has so many GPUs.
-const FIRST_SPLIT: u16 = 500;

@@ -1,0 +1,102 @@
+//! The group that the user has agreed to, and its file `group.json`.
+
+use crate::step::Step;
+use messages::group::{Group, NODES_MAX};
+use messages::ports::control::Answer;
+use messages::ports::split_store::Command;
+use messages::splitter::Model;
+use messages::{Label, Micros, Mono, QueryId, Token};
+use serde::{Deserialize, Serialize};
+
+/// On a full disk the group holds in memory, and the write is repeated.
+const RETRY: Micros = Micros::from_secs(5);
+/// A name on the hub has 193 bytes at most, and that of a file 255.
+const NAME_BYTES_MAX: usize = 255;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Consent {
+    group: Option<Group>,
+    /// The last write, until it is confirmed.
+    unsaved: Option<Write>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Write {
+    token: Token,
+    retry_at: Mono,
+    /// Who waits for it.
+    query: Option<QueryId>,
+}
+
+impl Consent {
+    pub(crate) const fn group(&self) -> Option<&Group> {
+        self.group.as_ref()
+    }
+
+    /// The group, if it was agreed for this model. An engine may still run that of an earlier one.
+    pub(crate) fn group_for(&self, model: &Model) -> Option<&Group> {
+        (self.group()).filter(|group| group.is_for(&model.name, model.repo.as_deref()))
+    }
+
+    /// A store that has restarted may have missed the last change.
+    pub(crate) fn on_loaded(&mut self, stored: Option<Group>) {
+        if self.unsaved.is_none() {
+            self.group = stored;
+        }
+    }
+
+    /// The change is in force at once, and is answered after its write.
+    pub(crate) fn agree(&mut self, query: QueryId, group: Option<Group>, step: &mut Step<'_>) {
+        let is_valid = |it: &Group| {
+            (1..=NODES_MAX).contains(&it.nodes.len())
+                && (1..=NAME_BYTES_MAX).contains(&it.model.len())
+        };
+        let why = if !group.as_ref().is_none_or(is_valid) {
+            format!("name a model, and between 1 and {NODES_MAX} computers")
+        } else if self.unsaved.is_some_and(|write| write.query.is_some()) {
+            "another change is being saved: try again in a moment".to_owned()
+        } else {
+            self.group = group;
+            return self.save(Some(query), step);
+        };
+        step.answer(query, Answer::Refused(Label::truncated(&why)));
+    }
+
+    fn save(&mut self, query: Option<QueryId>, step: &mut Step<'_>) {
+        let (token, retry_at) = (step.mint(), step.now + RETRY);
+        step.store(Command::SaveGroup(token, self.group.clone()));
+        self.unsaved = Some(Write {
+            token,
+            retry_at,
+            query,
+        });
+    }
+
+    pub(crate) fn on_saved(&mut self, token: Token, is_durable: bool, step: &mut Step<'_>) {
+        let Some(write) = self.unsaved.as_mut().filter(|write| write.token == token) else {
+            return;
+        };
+        if let Some(query) = write.query.take() {
+            step.answer(
+                query,
+                if is_durable {
+                    Answer::Done
+                } else {
+                    Answer::Unsaved
+                },
+            );
+        }
+        self.unsaved.take_if(|_| is_durable);
+    }
+
+    pub(crate) fn due(&self) -> Option<Mono> {
+        self.unsaved.map(|write| write.retry_at)
+    }
+
+    pub(crate) fn advance(&mut self, step: &mut Step<'_>) {
+        if let Some(write) = self.unsaved.filter(|write| write.retry_at <= step.now) {
+            self.on_saved(write.token, false, step);
+            self.save(None, step);
+        }
+    }
+}

@@ -1,0 +1,292 @@
+//! Running a model together with other computers.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::outcome::{Done, Outcome, as_text};
+use driver_control::{Request, Response};
+use messages::group::{self, Group, Overview};
+use messages::library::{self, Reply};
+use messages::splitter::HELPERS_MAX;
+use messages::{DeviceId, Name, Names, NetworkId, NodeId};
+use serde::Serialize;
+use std::time::Duration;
+
+/// What a stage's process takes besides its layers.
+const PROCESS_BYTES: u64 = 64 << 20;
+/// How often the node is asked whether all members have answered: for twelve seconds, which is
+/// longer than it waits for a silent one.
+const SURVEY_LOOKS: u32 = 120;
+const SURVEY_LOOK: Duration = Duration::from_millis(100);
+
+/// Who runs models together with this computer, and who could.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Together {
+    /// Bytes that this computer has for a model.
+    pub room: u64,
+    /// Whether each connected member has been asked lately.
+    pub complete: bool,
+    /// What its user has agreed to.
+    pub group: Option<Agreed>,
+    /// The networks in which somebody lends memory, the preferred one first.
+    pub pools: Vec<Pool>,
+    /// What it computes for others.
+    pub helping: Vec<Helping>,
+}
+
+/// A model with the computers that may compute it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Agreed {
+    /// Its name, or its repository until it is downloaded.
+    pub model: String,
+    /// Their names.
+    pub computers: Vec<String>,
+    /// The name of the only network that can use it.
+    pub network: String,
+}
+
+/// The computers that lend memory in one network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Pool {
+    /// The network.
+    #[serde(serialize_with = "as_text")]
+    pub network: NetworkId,
+    /// Its name.
+    pub name: String,
+    /// The largest first.
+    pub computers: Vec<Lender>,
+    /// About the largest file that they and this computer have room for.
+    pub holds: u64,
+    /// This computer's oversized models that a plan has found room for.
+    pub models: Vec<String>,
+}
+
+/// A computer that lends memory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Lender {
+    /// Its id.
+    #[serde(serialize_with = "as_text")]
+    pub node: NodeId,
+    /// Its name.
+    pub name: String,
+    /// The bytes that it offers.
+    pub room: u64,
+}
+
+/// A part of a member's model that this computer holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Helping {
+    /// The name of the member's computer.
+    pub owner: String,
+    /// What it calls the model.
+    pub model: String,
+    /// The layers, as in `1 to 20`.
+    pub layers: String,
+    /// The memory that they take.
+    pub bytes: u64,
+}
+
+impl Together {
+    fn of(overview: Overview, names: &Names, running: Option<String>) -> Self {
+        let pool = |pool: group::Pool| {
+            let lender = |(node, room)| Lender {
+                node,
+                name: names.node(node),
+                room,
+            };
+            let computers = Vec::from_iter(pool.lenders.into_iter().map(lender));
+            Pool {
+                network: pool.network,
+                name: names.network(pool.network),
+                holds: holds(overview.room, &computers),
+                computers,
+                models: pool.models,
+            }
+        };
+        let helping = |loan: group::Loan| Helping {
+            owner: names.node(loan.owner),
+            model: loan.model,
+            layers: loan.span.to_string(),
+            bytes: loan.bytes,
+        };
+        Self {
+            room: overview.room,
+            complete: overview.is_complete,
+            group: overview.group.map(|group| Agreed {
+                model: running.unwrap_or(group.model),
+                computers: group.nodes.iter().map(|node| names.node(*node)).collect(),
+                network: names.network(group.network),
+            }),
+            pools: overview.pools.into_iter().map(pool).collect(),
+            helping: overview.loans.into_iter().map(helping).collect(),
+        }
+    }
+
+    /// The first pool with room for the model of this name and size.
+    #[must_use]
+    pub fn pool_for(&self, model: &str, bytes: u64) -> Option<&Pool> {
+        let fits = |it: &&Pool| it.holds >= bytes || it.models.iter().any(|name| name == model);
+        self.pools.iter().find(fits)
+    }
+}
+
+/// An estimate without the model's header: a ninth of the memory stays for the caches.
+fn holds(own: u64, computers: &[Lender]) -> u64 {
+    let rooms = computers
+        .iter()
+        .take(HELPERS_MAX)
+        .map(|it| it.room)
+        .chain([own]);
+    let rooms = rooms.map(|room| room.saturating_sub(PROCESS_BYTES));
+    rooms.fold(0, u64::saturating_add) / 9 * 8
+}
+
+impl Lender {
+    /// By its id, its name, or that of its person or computer alone.
+    fn is_called(&self, text: &str) -> bool {
+        let is_it = |name: &str| Name::new(name).folded() == Name::new(text.trim()).folded();
+        text.parse() == Ok(self.node)
+            || self.name.eq_ignore_ascii_case(text.trim())
+            || !text.contains('/') && self.name.split('/').any(is_it)
+    }
+}
+
+impl Client {
+    /// The state at this moment. With `survey` the node asks its members for a while.
+    pub fn together(&self, survey: bool) -> Result<Outcome<Together>, Error> {
+        let request = if survey {
+            group::Request::Survey
+        } else {
+            group::Request::Show
+        };
+        let Response::Group(overview) = self.ask(&Request::Group(request.into()))? else {
+            return Err(Error::OtherAnswer);
+        };
+        let snapshot = self.snapshot()?.snapshot;
+        let running = snapshot
+            .files(DeviceId::GROUP)
+            .first()
+            .map(|it| it.name.to_string());
+        Ok(Outcome::new(Together::of(
+            *overview,
+            &snapshot.names(),
+            running,
+        )))
+    }
+
+    /// The same, once the connected members have said what they lend.
+    pub fn survey(&self) -> Result<Outcome<Together>, Error> {
+        for _ in 0..SURVEY_LOOKS {
+            let together = self.together(true)?;
+            if together.value.complete {
+                return Ok(together);
+            }
+            std::thread::sleep(SURVEY_LOOK);
+        }
+        self.together(true)
+    }
+
+    /// Agrees that these computers, or else all that lend memory in one network, compute a model
+    /// and read its prompts. It takes the place of an earlier group.
+    pub fn run_together(
+        &self,
+        model: &str,
+        computers: &[String],
+        network: Option<&str>,
+    ) -> Result<Outcome<Agreed>, Error> {
+        let (name, is_here) = self.name_for_group(model)?;
+        let now = self.survey()?.value;
+        let network = network.map(|text| self.network_id(text)).transpose()?;
+        let (pool, chosen) = choose(&now, &name, computers, network)?;
+        if now.group.as_ref().is_some_and(|it| it.model != name) {
+            self.unload_group(&now);
+        }
+        let group = Group {
+            model: name.clone(),
+            network: pool.network,
+            nodes: chosen.iter().map(|it| it.node).collect(),
+            holds: holds(now.room, &chosen),
+        };
+        let mut is_stored = self.agree(Some(group))?;
+        if is_here {
+            is_stored &= !self.load(model, true)?.is_unsaved;
+        }
+        let agreed = Agreed {
+            model: name,
+            computers: chosen.into_iter().map(|it| it.name).collect(),
+            network: pool.name.clone(),
+        };
+        Ok(Outcome::new(agreed).unsaved(!is_stored))
+    }
+
+    /// Withdraws the consent, and unloads the model.
+    pub fn stop_together(&self) -> Result<Outcome<Done>, Error> {
+        self.unload_group(&self.together(false)?.value);
+        Ok(Outcome::done().unsaved(!self.agree(None)?))
+    }
+
+    /// Without its group the model would be loaded whole.
+    fn unload_group(&self, now: &Together) {
+        if let Some(group) = &now.group {
+            // Its download may never have ended.
+            let _ = self.set_loaded(&group.model, false);
+        }
+    }
+
+    fn agree(&self, group: Option<Group>) -> Result<bool, Error> {
+        self.store(&Request::Group(group::Request::Agree(group).into()))
+    }
+
+    /// The model's own name, or else a repository's; and whether it is on this disk.
+    fn name_for_group(&self, model: &str) -> Result<(String, bool), Error> {
+        match self.ask_library(library::Request::Find(model.to_owned()))? {
+            Some(Ok(Reply::Found { name, .. })) => return Ok((name, true)),
+            Some(Err(error @ library::Error::Ambiguous { .. })) => return Err(error.into()),
+            Some(_) | None => {}
+        }
+        if let Some(file) = self.reference_for_node(model)? {
+            let file = driver_llama::resolve(&file, &self.home);
+            return Ok((file.map_err(library::Error::Unreadable)?.name, true));
+        }
+        let name = hub::HubName::parse(model, "");
+        Ok((
+            name.ok_or_else(|| Error::NoModel(model.to_owned()))?.repo,
+            false,
+        ))
+    }
+}
+
+/// The pool in which all these names stand for lenders, and those lenders.
+fn choose<'a>(
+    now: &'a Together,
+    model: &str,
+    computers: &[String],
+    network: Option<NetworkId>,
+) -> Result<(&'a Pool, Vec<Lender>), Error> {
+    let pools = now
+        .pools
+        .iter()
+        .filter(|it| network.is_none_or(|id| id == it.network));
+    let has = |pool: &Pool, text: &String| pool.computers.iter().any(|it| it.is_called(text));
+    let mut fitting = Vec::from_iter(pools.filter(|it| computers.iter().all(|text| has(it, text))));
+    fitting.sort_by_key(|pool| !pool.models.iter().any(|name| name == model));
+    let pool = fitting
+        .first()
+        .ok_or_else(|| Error::NoLender(computers.to_vec()))?;
+    // Whoever may invite can write any name, so one that fits two computers proves nothing.
+    for text in computers {
+        let meant = Vec::from_iter(pool.computers.iter().filter(|it| it.is_called(text)));
+        if meant.len() > 1 {
+            let fitting = meant.iter().map(|it| it.name.clone()).collect();
+            return Err(Error::AmbiguousLender {
+                text: text.clone(),
+                fitting,
+            });
+        }
+    }
+    let is_chosen =
+        |it: &&Lender| computers.is_empty() || computers.iter().any(|text| it.is_called(text));
+    Ok((
+        pool,
+        pool.computers.iter().filter(is_chosen).cloned().collect(),
+    ))
+}

@@ -1,0 +1,121 @@
+// Running a model together with other computers: the offer, the consent, and who carries what.
+
+import { actions, askFirst, button, dialog, field, make, note, size } from "./dom.js";
+import { question, slow, task } from "./node.js";
+
+/** @typedef {{ node: string, name: string, room: number }} Lender */
+/**
+ * @typedef {object} Pool The computers that lend memory in one network.
+ * @property {string} network
+ * @property {string} name
+ * @property {Lender[]} computers
+ * @property {number} holds The largest file that they have room for.
+ * @property {string[]} models
+ */
+/**
+ * @typedef {object} Together
+ * @property {number} room
+ * @property {{ model: string, computers: string[], network: string } | null} group
+ * @property {Pool[]} pools
+ * @property {{ owner: string, model: string, layers: string, bytes: number }[]} helping
+ */
+
+const state = slow(1_500, (/** @type {boolean} */ survey) => question("together", { survey }));
+const lent = slow(10_000, () => question("lend_memory"));
+
+/** @returns {Together | null} */
+const together = () => state.value;
+const list = new Intl.ListFormat("en");
+
+/**
+ * @param {boolean} survey Whether the other computers are asked for their memory.
+ * @returns {Promise<unknown>}
+ */
+export const load = (survey) => Promise.all([state.load(survey), lent.load(null)]);
+
+/**
+ * @param {string} model
+ * @returns {boolean}
+ */
+export const isAgreed = (model) => together()?.group?.model === model;
+
+/**
+ * @param {string} model
+ * @param {Pool} pool
+ * @param {(() => unknown) | undefined} next
+ * @returns {void}
+ */
+function askConsent(model, pool, next) {
+  const boxes = pool.computers.map(({ node, name, room }) =>
+    field(`${name}, which lends ${size(room)}`, node, { type: "checkbox", checked: true }),
+  );
+  const earlier = together()?.group?.model;
+  /** @type {(values: Record<string, string>) => Promise<void>} */
+  const submit = async (values) => {
+    const computers = Object.keys(values);
+    if (!computers.length) throw new Error("Choose at least one computer.");
+    await task("run_together", { model, computers, network: pool.network });
+    await next?.();
+  };
+  const texts = [
+    "These computers can read everything that anyone sends to this model, and its answers. " +
+      "It uses as few of them as it needs, and the others stand by.",
+    `Only the network ${pool.name} can use the model.`,
+    earlier && earlier !== model ? `This stops ${earlier}.` : "",
+  ];
+  const [first, ...rest] = texts.filter(Boolean).map((text) => note(text, ""));
+  const action = next ? "Get and run together" : "Run together";
+  dialog(`Run ${model} together?`, [first, ...boxes, ...rest], { action, submit });
+}
+
+/**
+ * The button for a model that is too large for this computer, if others have room for it.
+ * @param {string} model Its name, or its repository.
+ * @param {number} bytes Its size; Infinity if only the node's own plan counts.
+ * @param {() => unknown} [next] Downloads it.
+ * @returns {Element | undefined}
+ */
+export function offer(model, bytes, next) {
+  const pool = together()?.pools.find((it) => it.holds >= bytes || it.models.includes(model));
+  if (!pool || isAgreed(model)) return undefined;
+  const names = list.format(pool.computers.map(({ name }) => name));
+  const text = `Run it together with ${names}`;
+  return button(text, () => askConsent(model, pool, next), { class: "main offer" });
+}
+
+/**
+ * What this computer runs with others, and for them.
+ * @returns {Element}
+ */
+export function summary() {
+  const { group, helping = [] } = together() ?? {};
+  const lines = helping.map(({ owner, model, layers, bytes }) => {
+    const text = `This computer helps ${owner} run ${model}: layers ${layers}, ${size(bytes)}.`;
+    return make("p", { class: "hint", text });
+  });
+  if (group) {
+    const { model, computers, network } = group;
+    const cost = "The model is unloaded, and the other computers get their memory back.";
+    const stop = () => askFirst(`Stop ${model}?`, cost, "Stop", () => task("stop_together"));
+    const text = `${model} may use ${list.format(computers)}, in the network ${network}.`;
+    const parts = [make("span", { text }), actions(button("Stop running together", stop))];
+    lines.unshift(make("div", { class: "hint download" }, parts));
+  }
+  return make("div", {}, lines);
+}
+
+/** @returns {Element | undefined} */
+export function lendSwitch() {
+  /** @type {{ memory: number | null } | null} */
+  const known = lent.value;
+  if (!known || !together()) return undefined;
+  const { memory } = known;
+  const flip = () => task("lend_memory", { size: memory ? "off" : "on" });
+  const text = memory
+    ? `Others can borrow up to ${size(memory)} that this computer does not need.`
+    : "Lets other computers run a part of a large model here.";
+  return make("p", { class: "lend" }, [
+    button("Lend memory", flip, { role: "switch", "aria-checked": String(Boolean(memory)) }),
+    make("span", { class: "quiet", text }),
+  ]);
+}

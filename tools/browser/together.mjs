@@ -1,0 +1,79 @@
+// Four computers run a model that no two of them can hold. A fifth asks, and a helper is killed.
+//
+// together.mjs PROGRAM FOLDER: MESH_MODELS names the folder that `make real` fills.
+
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { inBrowser, look, press, run, serve } from "./nodes.mjs";
+
+const model = readFileSync(`${process.env.MESH_MODELS}/smol.gguf`);
+const lfs = { oid: createHash("sha256").update(model).digest("hex") };
+const files = [{ type: "file", path: "Smol-Q4_1.gguf", size: model.length, lfs }];
+const hub = createServer(({ url }, response) => {
+  if (url.startsWith("/api/")) response.end(JSON.stringify(files));
+  else response.writeHead(200, { "content-length": model.length }).end(model);
+}).unref();
+await once(hub.listen(0, "127.0.0.1"), "listening");
+process.env.HF_ENDPOINT = `http://127.0.0.1:${hub.address().port}`;
+
+const go = (page, name) => page.getByRole("navigation").getByRole("link", { name }).click();
+
+await inBrowser(async (open) => {
+  const nodes = { eve: await serve("eve") };
+  const usual = ["--join", run("eve", "ticket", "new").trim(), "--threads", "1"];
+  const small = ["--context", "512", "--parallel", "1"];
+  nodes.anna = await serve("anna", ...usual, ...small, "--memory", "100MiB");
+  const pages = {};
+  for (const name of ["ben", "carla", "dora"]) {
+    nodes[name] = await serve(name, ...usual, "--memory", "90MiB");
+    run(name, "config", "set", "name", name);
+    pages[name] = await open(nodes[name].management);
+    await pages[name].getByRole("switch", { name: "Lend memory" }).click();
+    await pages[name].getByRole("switch", { checked: true }).waitFor();
+  }
+  run("anna", "config", "set", "name", "anna");
+
+  const anna = await open(nodes.anna.management);
+  anna.setDefaultTimeout(90_000);
+  await go(anna, "Models");
+  await press(anna, "Get a model by name");
+  await anna.getByRole("dialog").getByLabel("Model").fill("org/Smol-GGUF");
+  await press(anna.getByRole("dialog"), "Get");
+  const offer = anna.getByRole("button", { name: /together with \w+, \w+, and \w+/ }).first();
+  await offer.waitFor();
+  await look(anna, "offer");
+  await offer.click();
+  await look(anna, "consent");
+  await press(anna.getByRole("dialog"), "Get and run together");
+  const carried = anna.getByText(/layers on \w+, \d+ layers on \w+, \d+ here/);
+  const [, first, second] = (await carried.innerText()).match(/on (\w+), .* layers on (\w+)/);
+  await look(anna, "together");
+  await pages[first].getByText(/helps anna run .*: layers 1 to/).waitFor();
+  await look(pages[first], "helping");
+
+  const eve = await open(nodes.eve.api.replace("/v1", "/chat"));
+  eve.setDefaultTimeout(90_000);
+  await eve.getByLabel("Model").locator("option").waitFor({ state: "attached" });
+  await eve.route("**/chat/completions", (route) => {
+    const postData = { ...route.request().postDataJSON(), temperature: 0, max_tokens: 200 };
+    return route.continue({ postData });
+  });
+  await eve.getByLabel("Your message", { exact: true }).fill("Write a long story about the sea.");
+  await press(eve, "Send");
+  await eve.getByRole("article", { name: "Answer" }).getByText(/\w+ \w+/).first().waitFor();
+  await pages[second].close();
+  nodes[second].child.kill("SIGKILL");
+  await eve.getByText(`by anna, ${first}, and ${second}`).waitFor();
+  assert.equal(await eve.getByRole("alert").filter({ hasText: /\w/ }).count(), 0);
+  await look(eve, "answer");
+  const spare = Object.keys(pages).find((name) => ![first, second].includes(name));
+  await anna.getByText(`layers on ${spare}`).waitFor();
+
+  await press(anna, "Stop running together");
+  await press(anna.getByRole("dialog"), "Stop");
+  await pages[first].getByText(/helps anna/).waitFor({ state: "detached" });
+});
+console.log("together: ok");
