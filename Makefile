@@ -4,7 +4,7 @@ SHELL := bash
 .NOTPARALLEL:
 .PHONY: help setup fmt check test programs lint rust-lint scripts unit docs once real gpu clients \
   openai package cuda try debian windows systems service install household \
-  natlab acme browser nostr deny quick sim fresh demo bench speed looking
+  natlab acme browser nostr deny quick sim fresh demo bench speed split-speed looking
 
 # A login shell may not have run since Rust was installed.
 export PATH := $(HOME)/.cargo/bin:$(PATH)
@@ -224,6 +224,13 @@ bench: ## What the mesh costs, and models beside llama.cpp's own server: ratios 
 looking: ## What a console costs a node, in instructions; needs valgrind
 	cargo build --locked --release -p mesh-node --no-default-features
 	python3 tools/bench/looking.py "$(TARGET)/release/mesh-node"
+
+# BEFORE names the program of the release 859949f6, whose stages take turns.
+split-speed: ## A model that is split over several nodes: speed, memory and pauses
+	cargo build --locked --release -p mesh-node
+	tools/models/fetch.sh "$(MESH_MODELS)"
+	python3 tools/bench/chain.py "$(MESH_MODELS)/smol.gguf" --node "$(TARGET)/release/mesh-node" \
+	  $(if $(BEFORE),--before "$(BEFORE)" prompt groups) stages memory pause
 
 # The server comes from a Python package, unless LLAMA_SERVER names a program. LARGE names a file of
 # SmolLM2-1.7B-Instruct in Q4_K_M; without it, the publisher's is downloaded.

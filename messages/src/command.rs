@@ -65,8 +65,7 @@ pub enum Command {
     RunTogether {
         /// Its name, or the repository from which it is to be downloaded.
         model: String,
-        /// Their names or ids. Without any, all that lend memory in one network.
-        #[serde(default)]
+        /// Their names or ids. They must lend memory in one network.
         computers: Vec<String>,
         /// That network, if the computers are in several.
         network: Option<String>,

@@ -72,7 +72,9 @@ class Run:
         each = -(-layers // count // period) * period + 0.6
         return first + (each - period) * layer, mebibytes(plan[4]) + (each - layers + cut) * layer
 
-    def chain(self, count: int, flags: list[str], rooms: tuple[float, float], tag: str = "") -> Side:
+    def chain(
+        self, count: int, flags: list[str], rooms: tuple[float, float], tag: str = ""
+    ) -> Side:
         self.network()
         names = [f"helper{at}{tag}" for at in range(1, count)]
         for name in names:

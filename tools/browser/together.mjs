@@ -66,10 +66,10 @@ await inBrowser(async (open) => {
   await eve.getByRole("article", { name: "Answer" }).getByText(/\w+ \w+/).first().waitFor();
   await pages[second].close();
   nodes[second].child.kill("SIGKILL");
-  await eve.getByText(`by anna, ${first}, and ${second}`).waitFor();
+  const spare = Object.keys(pages).find((name) => ![first, second].includes(name));
+  await eve.getByText(`by anna, with ${first}, ${second}, and ${spare}`).waitFor();
   assert.equal(await eve.getByRole("alert").filter({ hasText: /\w/ }).count(), 0);
   await look(eve, "answer");
-  const spare = Object.keys(pages).find((name) => ![first, second].includes(name));
   await anna.getByText(`layers on ${spare}`).waitFor();
 
   await press(anna, "Stop running together");

@@ -124,12 +124,17 @@ impl Catalog {
         Some((served, self.accepting()?))
     }
 
-    /// How busy the devices are together.
-    pub(crate) fn load(&self) -> Load {
+    /// The group's device has room for jobs only while it has a model.
+    fn loads(&self) -> impl Iterator<Item = &Load> {
         let models = self.devices.get(&DeviceId::GROUP).and_then(Option::as_ref);
         let has_group = models.is_some_and(|models| !models.is_empty());
-        let loads = (self.loads.iter()).filter(|(id, _)| has_group || **id != DeviceId::GROUP);
-        loads.fold(Load::default(), |sum, (_, load)| Load {
+        let loads = (self.loads.iter()).filter(move |(id, _)| has_group || **id != DeviceId::GROUP);
+        loads.map(|(_, load)| load)
+    }
+
+    /// How busy the devices are together.
+    pub(crate) fn load(&self) -> Load {
+        self.loads().fold(Load::default(), |sum, load| Load {
             active: sum.active.saturating_add(load.active),
             queued: sum.queued.saturating_add(load.queued),
             slots: sum.slots.saturating_add(load.slots),
@@ -190,7 +195,7 @@ impl Catalog {
         };
         let lent = Lent {
             name: all.name,
-            at_once: self.loads.values().map(at_once).sum(),
+            at_once: self.loads().map(at_once).sum(),
             ram_mb: self.machine.ram_mb,
             vram_mb: self.machine.vram_mb,
         };

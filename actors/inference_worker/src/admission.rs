@@ -71,6 +71,8 @@ impl InferenceWorker {
                 kernel::sometimes!(true, "worker: a job comes while the engine loads");
                 Err(NotTaken::Loading)
             }
+            // The origin then waits for it, and reads the reason in the advert.
+            Phase::Failed(_) if self.engine.is_coming(model) => Err(NotTaken::Loading),
             Phase::Failed(why) => {
                 kernel::sometimes!(true, "worker: a job comes while the engine is failed");
                 Err(NotTaken::EngineFailed(why.clone()))

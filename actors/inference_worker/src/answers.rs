@@ -75,9 +75,7 @@ impl InferenceWorker {
                 }
             }
             Event::Network(network) => self.on_network(network, out),
-            Event::Waiting(model) => {
-                (self.engine.waiting, self.report.urgent) = (Some(model), true)
-            }
+            Event::Waiting(model) => (self.engine.waiting, self.report.urgent) = (model, true),
             Event::Beacon { steps } => self.engine.beacon(now.mono, steps),
             Event::Loading { models } => self.on_loading(models),
         }

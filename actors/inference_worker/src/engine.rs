@@ -73,7 +73,7 @@ impl Engine {
 
     /// Whether it will serve a model that it does not serve yet.
     pub(crate) fn is_coming(&self, model: ModelId) -> bool {
-        let mut coming = self.coming.iter();
+        let mut coming = self.coming.iter().chain(self.waiting.as_deref());
         self.advert(model).is_none() && coming.any(|advert| advert.model == model)
     }
 

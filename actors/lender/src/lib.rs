@@ -6,9 +6,9 @@
 //! The owner's own requests are counted but never wait for it.
 //!
 //! # Inputs
-//! `lender::Input`: admissions and reports from the gateway and from streams, reports from the stage
-//! host, commands from the control socket, answers from its store and its idle probe. `Down` of the
-//! gateway, the transport, its store, and each stream that has a tab.
+//! `lender::Input`: admissions and reports from the gateway and from streams, reports from the
+//! stage host, commands from the control socket, answers from its store and its idle probe. `Down`
+//! of the gateway, the transport, its store, and each stream that has a tab.
 //!
 //! # Output
 //! A verdict for each admission, and a denial for admitted work that has not begun when the rules

@@ -10,7 +10,7 @@ use messages::ports::split_store::{self, Oversized};
 use messages::ports::stage_link::{Command, Event};
 use messages::splitter::Requirements;
 use messages::wire::stage::{Ask, FromHelper, Holdings, Offer, ToHelper};
-use messages::{Label, Micros, ModelId, Mono, Names, NetworkId, NetworkView, NodeId, Token};
+use messages::{Label, Micros, Mono, Names, NetworkId, NetworkView, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use split::{Helper, Planner};
 use std::collections::BTreeMap;
@@ -21,7 +21,8 @@ const OFFER_WAIT: Micros = Micros::from_secs(10);
 const ASK_AGAIN: Micros = Micros::from_secs(300);
 /// The same while the user looks: somebody may be turning the lending on.
 const ASK_SOON: Micros = Micros::from_secs(5);
-/// How long a survey goes on after the user has last asked for it.
+/// How long a survey goes on after the user has last asked for it. One that has lasted longer, as
+/// on a page that was left open, asks each member only this often.
 const SURVEY: Micros = Micros::from_secs(30);
 /// The first wait after a refusal, which a node gives while it starts. It doubles.
 const RETRY: Micros = Micros::from_secs(2);
@@ -94,7 +95,7 @@ impl Advisor {
 
     pub(crate) fn overview(&self, group: Option<Group>) -> Overview {
         let began = self.survey.map_or(Mono(0), |(began, _)| began);
-        let is_fresh = |it: &Member| it.asked.is_some_and(|(at, _)| at + ASK_SOON >= began);
+        let is_fresh = |it: &Member| it.asked.is_some_and(|(at, _)| at >= began);
         let pool = |(network, nodes): &(NetworkId, Vec<NodeId>)| {
             let all = self.largest(nodes, Member::lends);
             let fits = |model: &&Oversized| helpers_for(model, &all).is_some();
@@ -207,10 +208,14 @@ impl Advisor {
     /// The member whose turn is next, and when.
     fn next(&self) -> Option<(Mono, NodeId)> {
         let most = match self.survey {
-            Some(_) => ASK_SOON,
+            Some((began, end)) if end.since(began) < SURVEY + SURVEY => ASK_SOON,
+            Some(_) => SURVEY,
             None => self.splittable().map(|_| ASK_AGAIN)?,
         };
-        let at = |it: &Member| it.asked.map_or(Mono(0), |(at, wait)| at + wait.min(most));
+        // A new survey trusts no earlier answer: its user may just have turned the lending on.
+        let began = self.survey.map_or(Mono(0), |(began, _)| began);
+        let asked = |it: &Member| it.asked.filter(|(at, _)| *at >= began);
+        let at = |it: &Member| asked(it).map_or(Mono(0), |(at, wait)| at + wait.min(most));
         (self.members.as_ref()?.iter())
             .map(|(node, it)| (at(it), *node))
             .min()
@@ -239,7 +244,7 @@ impl Advisor {
         {
             let ask = ToHelper::Ask(Ask {
                 // A helper ends the loan of a model when its owner asks about it again.
-                model: ModelId([0; 32]),
+                model: Ask::NO_MODEL,
                 name: Label::truncated(self.splittable().map_or("", |model| &model.name)),
                 sample: None,
             });

@@ -45,6 +45,21 @@ impl Consent {
         }
     }
 
+    /// A consent for a repository is for the first model that comes from it, and for no later one.
+    pub(crate) fn on_begin(&mut self, model: &Model, step: &mut Step<'_>) {
+        let is_first =
+            |it: &&mut Group| model.repo.as_ref().is_some_and(|repo| it.is_for_repo(repo));
+        if let Some(group) = self
+            .group
+            .as_mut()
+            .filter(is_first)
+            .filter(|_| model.with.is_empty())
+        {
+            group.model.clone_from(&model.name);
+            self.save(self.unsaved.and_then(|write| write.query), step);
+        }
+    }
+
     /// The change is in force at once, and is answered after its write.
     pub(crate) fn agree(&mut self, query: QueryId, group: Option<Group>, step: &mut Step<'_>) {
         let is_valid = |it: &Group| {

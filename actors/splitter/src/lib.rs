@@ -127,6 +127,7 @@ impl State {
                 sometimes!(model.plan.is_some(), "splitter: a plan outlasts a restart");
                 self.end(run.device, step);
                 self.broken.remove(&run.device);
+                self.consent.on_begin(&model, step);
                 step.out.watch(Address::Engine(run.device));
                 (self.splits).insert(run.device, Split::new(step.now, run, model));
                 self.is_outdated = true;

@@ -114,7 +114,7 @@ pub(crate) struct Search {
 struct Failure {
     name: String,
     loss: Loss,
-    /// Whether it has the file of a stage, which makes it worth asking often.
+    /// Whether it has a stage's file or some of it, which makes it worth asking often.
     has_helped: bool,
     at: Mono,
     /// When it may be asked again.
@@ -377,7 +377,7 @@ impl Search {
             return;
         };
         let has_helped = self.failures.get(&node).is_some_and(|it| it.has_helped);
-        let has_helped = has_helped || peer.digest().is_some();
+        let has_helped = has_helped || peer.digest().is_some() || peer.is_fetching();
         let rest = match loss.rest() {
             rest if peer.stage.is_some() && was_of_use && rest < RETRY_LATER => RETRY_AT_ONCE,
             rest if peer.who.is_named || has_helped || loss == Loss::Outdated => rest,

@@ -381,6 +381,15 @@ fn nobody_outside_a_group_is_asked_and_who_is_taken_out_of_it_is_dropped() {
 }
 
 #[test]
+fn a_consent_for_a_repository_ends_with_its_first_model() {
+    let (mut rig, mut model) = (Rig::new(&[FAMILY]), model(""));
+    rig.store(Stored::Group(Some(group_of("Org/Big", FAMILY, &[3])), 0));
+    (model.with, model.repo) = (Vec::new(), Some("org/big".to_owned()));
+    rig.tell(Input::Begin(RUN, model.into()));
+    assert_eq!(rig.overview().group, Some(group_of("big", FAMILY, &[3])));
+}
+
+#[test]
 fn a_run_ends_when_its_group_moves_to_another_network() {
     let mut rig = Rig::of_group(&[3]);
     let told = rig.request(group::Request::Agree(Some(group_of("big", CLUB, &[3, 5]))));
@@ -442,4 +451,5 @@ fn a_survey_lists_only_lenders_by_their_networks_and_ends_by_itself() {
     assert!(overview.is_complete);
     rig.wait(Micros::from_secs(30));
     assert_eq!(rig.bench.actor.deadline(), None);
+    assert!(!rig.overview().is_complete, "a new survey asks again");
 }

@@ -56,7 +56,7 @@ use messages::ports::stage_link::{self, End, Link};
 use messages::ports::stage_runner::{self, Event, Outcome};
 use messages::ports::{control, transport};
 use messages::stage_host::{Input, Seed};
-use messages::wire::stage::{Sample, ToHelper};
+use messages::wire::stage::{Ask, Sample, ToHelper};
 use messages::{
     Address, Follower, Message, Micros, Mono, NetworkId, NetworkView, Now, Token, lender, observer,
 };
@@ -200,9 +200,18 @@ impl StageHost {
     }
 
     fn on_outcome(&mut self, now: Mono, link: Token, outcome: Outcome, out: &mut Outbox) {
+        // An owner that asks about no model wants to know what it could have in place of its loans.
+        let survey = self
+            .loans
+            .get(&link)
+            .filter(|it| it.model() == Some(Ask::NO_MODEL));
+        let survey = survey
+            .filter(|it| it.phase == Phase::Inspecting)
+            .map(|it| it.owner);
+        let others = self.loans.values().filter(|it| Some(it.owner) != survey);
         let budget = Budget {
             limit: self.terms.and_then(|terms| terms.memory),
-            lent: self.lent(),
+            lent: others.map(|loan| loan.bytes).sum(),
         };
         let Some(loan) = self.loans.get_mut(&link).filter(|it| it.is_open()) else {
             return;
@@ -300,21 +309,16 @@ impl StageHost {
         }
     }
 
-    /// Counts the work for the owners' persons. The signs of life wake this actor often enough.
+    /// Tells the lender of the work. The signs of life wake this actor often enough.
     fn report(&mut self, now: Mono, out: &mut Outbox) {
         let is_due = now.since(self.reported) >= REPORT_EVERY;
         for loan in self.loans.values_mut().filter(|it| is_due || !it.is_open()) {
             let Some(model) = loan.model().filter(|_| loan.used != Used::default()) else {
                 continue;
             };
-            let views = self.networks.iter().flatten();
-            let views = views.filter(|it| loan.networks.contains(&it.id));
-            let owner = views
-                .flat_map(NetworkView::others)
-                .find(|it| it.node == loan.owner);
             let report = lender::Report {
                 work: lender::Work::Stages,
-                account: Account::Person(owner.map(|it| it.person.folded()).unwrap_or_default()),
+                account: Account::Helping,
                 model,
                 node: loan.owner,
                 used: std::mem::take(&mut loan.used),

@@ -434,3 +434,40 @@ fn the_rows_before_a_call_go_with_it_and_are_bounded() {
     rig.frame(1, rows(2_049));
     rig.assert_refused(1, &Refusal::OutOfTurn);
 }
+
+#[test]
+fn a_loan_is_shown_and_counted_and_its_owner_may_plan_with_its_memory() {
+    let mut rig = Rig::new(&[]);
+    rig.offer(1, 1);
+    rig.load(1, costs(4));
+    rig.outcome(1, Outcome::Loaded(Digest([0; 32])));
+    let shown = rig.bench.actor.loans[&Token(1)].shown().unwrap();
+    assert_eq!((shown.owner, shown.span), (ANNA, STAGE.span));
+    rig.offer(2, 0);
+    assert!(matches!(rig.last(2), Some(FromHelper::Offer(it)) if it.room == 6 * GIB));
+    let token = |slot| messages::wire::stage::Token {
+        id: 1,
+        slot,
+        position: 0,
+        ends_batch: false,
+    };
+    let tokens = List::truncated([0, 0, 0, 1].map(token));
+    for _ in 0..8 {
+        rig.tell(Input::Link(Token(1), OnLink::Sent));
+    }
+    rig.frame(
+        1,
+        ToHelper::Call(Call {
+            tokens,
+            ..Call::default()
+        }),
+    );
+    let told = rig.tell(Input::Link(Token(1), OnLink::Closed(String::new())));
+    let Some(Message::Lender(lender::Input::Report(report))) = told.last() else {
+        panic!("{told:?}");
+    };
+    assert_eq!(
+        (report.used.prompt_tokens, report.used.answer_tokens),
+        (3, 1)
+    );
+}

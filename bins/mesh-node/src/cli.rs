@@ -162,7 +162,7 @@ pub(crate) enum Command {
         /// A model on this disk, or a repository to download it from. Without one, this shows who
         /// takes part and who could.
         model: Option<String>,
-        /// The only computers that may help [default: all that lend memory in one network].
+        /// The only computers that may help. Without it, the command asks.
         #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "model")]
         with: Vec<String>,
         /// The network of those computers, by its name or id.

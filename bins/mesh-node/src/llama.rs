@@ -73,8 +73,9 @@ pub(crate) struct Llama {
     /// A small model of the same family that guesses tokens for the largest one: a path or a name.
     #[arg(long, value_name = "MODEL")]
     pub(crate) draft: Option<String>,
-    /// Split the largest model over this computer and those of members, who allow it with `lend-memory`:
-    /// a person or a computer, as `members` shows them. Repeat it for more computers.
+    /// Split the largest model over this computer and those of members, who allow it with
+    /// `lend-memory`: a person or a computer, as `members` shows them. Repeat it for more
+    /// computers.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) with: Vec<String>,
     /// Free a model's memory after so long without a request, as in 10min; the next request loads

@@ -73,7 +73,7 @@ impl Rules {
             Account::Person(_) => of_person(&account.name()),
             Account::Guests => of_person(&Name::new(Account::GUESTS)),
             Account::Key(name) => self.keys.get(name).map(|key| key.limit).unwrap_or_default(),
-            Account::Owner => Limit::default(),
+            Account::Owner | Account::Helping => Limit::default(),
         }
     }
 

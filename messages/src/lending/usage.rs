@@ -16,6 +16,8 @@ pub enum Account {
     Key(Name),
     /// A member, by the name in its ticket, in lower case. All without a name are one person.
     Person(Name),
+    /// Members' split models. A helper does not know who asks them, so no limit counts this.
+    Helping,
 }
 
 impl Account {
@@ -31,6 +33,7 @@ impl Account {
     pub fn name(&self) -> Name {
         match self {
             Self::Owner => Name::new("you"),
+            Self::Helping => Name::new("split models"),
             Self::Guests => Name::new(Self::GUESTS_IN_FULL),
             Self::Person(name) if name.is_empty() => Name::new(Self::UNNAMED),
             Self::Key(name) | Self::Person(name) => name.clone(),

@@ -84,11 +84,12 @@ pub enum Event {
         /// As they will be offered, as far as that is known.
         models: List<ModelAdvert, MODELS_MAX>,
     },
-    /// From now on only this network may use its models, because members of it help to compute them.
+    /// From now on only this network may use its models, because members of it help to compute
+    /// them.
     Network(NetworkId),
-    /// Before Failed: a model that waits for helpers, with the reason in its details. The next
-    /// Ready or Loading replaces it.
-    Waiting(Box<ModelAdvert>),
+    /// Before Failed: the model that waits for helpers, with the reason in its details, or that
+    /// none does any more. The next Ready or Loading replaces it too.
+    Waiting(Option<Box<ModelAdvert>>),
 }
 
 /// One job's part of a step.

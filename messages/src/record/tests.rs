@@ -373,6 +373,10 @@ fn details_reach_members_with_their_own_model_and_leave_a_status_as_it_was_relea
     let model = |n, compute, file_bytes| ModelAdvert {
         compute,
         details: Box::new(ModelDetails {
+            split: SplitDetails {
+                helpers: List::truncated([crate::NodeId([7; 32])]),
+                waits: Label::truncated("it needs a helper"),
+            },
             file_bytes,
             ..ModelDetails::default()
         }),

@@ -100,6 +100,11 @@ pub struct Ask {
     pub sample: Option<Sample>,
 }
 
+impl Ask {
+    /// The model of a question that is only about the memory.
+    pub const NO_MODEL: ModelId = ModelId([0; 32]);
+}
+
 /// Made-up layers that are computed like those of a model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {

@@ -48,6 +48,10 @@ pub enum Error {
     InvalidSize,
     #[error("{}", no_lender(.0))]
     NoLender(Vec<String>),
+    #[error("{0} is already split by the setting `with`. Remove that, and start the node again")]
+    SplitByFlag(String),
+    #[error("Two different models are called {0}. Delete or rename one of them first.")]
+    SharedName(String),
     #[error("{text} fits several computers: {}. Name them one by one", fitting.join(", "))]
     AmbiguousLender { text: String, fitting: Vec<String> },
 
@@ -213,7 +217,9 @@ impl Error {
             | Self::Steward(Steward::Timeout)
             | Self::Library(Library::Pending(_)) => "timeout",
             Self::Socket(ClientError::Protocol(_)) | Self::OtherAnswer => "protocol_error",
-            Self::Refused(_) | Self::Steward(Steward::Refused(_)) => "refused",
+            Self::Refused(_) | Self::SplitByFlag(_) | Self::Steward(Steward::Refused(_)) => {
+                "refused"
+            }
             Self::Home(_)
             | Self::File { .. }
             | Self::Storage(_)
@@ -236,6 +242,7 @@ impl Error {
                 ..
             }
             | Self::AmbiguousTicket
+            | Self::SharedName(_)
             | Self::AmbiguousLender { .. }
             | Self::AmbiguousGuest { .. }
             | Self::Library(Library::Ambiguous { .. }) => "ambiguous_name",

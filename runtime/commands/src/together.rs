@@ -185,8 +185,8 @@ impl Client {
         self.together(true)
     }
 
-    /// Agrees that these computers, or else all that lend memory in one network, compute a model
-    /// and read its prompts. It takes the place of an earlier group.
+    /// Agrees that these computers compute a model, and so read its prompts. This takes the place
+    /// of an earlier group.
     pub fn run_together(
         &self,
         model: &str,
@@ -194,6 +194,9 @@ impl Client {
         network: Option<&str>,
     ) -> Result<Outcome<Agreed>, Error> {
         let (name, is_here) = self.name_for_group(model)?;
+        if self.is_split_by_flag(&name)? {
+            return Err(Error::SplitByFlag(name));
+        }
         let now = self.survey()?.value;
         let network = network.map(|text| self.network_id(text)).transpose()?;
         let (pool, chosen) = choose(&now, &name, computers, network)?;
@@ -218,6 +221,14 @@ impl Client {
         Ok(Outcome::new(agreed).unsaved(!is_stored))
     }
 
+    /// Whether `with` names the helpers of this model.
+    pub fn is_split_by_flag(&self, name: &str) -> Result<bool, Error> {
+        let snapshot = self.snapshot()?.snapshot;
+        let splits = snapshot.devices().filter(|(id, _)| *id > DeviceId::GROUP);
+        let mut files = splits.flat_map(|(id, _)| snapshot.files(id));
+        Ok(files.any(|file| *file.name == *name))
+    }
+
     /// Withdraws the consent, and unloads the model.
     pub fn stop_together(&self) -> Result<Outcome<Done>, Error> {
         self.unload_group(&self.together(false)?.value);
@@ -236,22 +247,31 @@ impl Client {
         self.store(&Request::Group(group::Request::Agree(group).into()))
     }
 
-    /// The model's own name, or else a repository's; and whether it is on this disk.
+    /// The name under which the engines know a model, or else a repository's; and whether it is on
+    /// this disk.
     fn name_for_group(&self, model: &str) -> Result<(String, bool), Error> {
-        match self.ask_library(library::Request::Find(model.to_owned()))? {
-            Some(Ok(Reply::Found { name, .. })) => return Ok((name, true)),
+        let (name, id) = match self.ask_library(library::Request::Find(model.to_owned()))? {
+            Some(Ok(Reply::Found { name, id })) => (name, id),
             Some(Err(error @ library::Error::Ambiguous { .. })) => return Err(error.into()),
-            Some(_) | None => {}
+            Some(_) | None => {
+                let Some(file) = self.reference_for_node(model)? else {
+                    let repo = hub::HubName::parse(model, "").map(|it| (it.repo, false));
+                    return repo.ok_or_else(|| Error::NoModel(model.to_owned()));
+                };
+                let file = driver_llama::resolve(&file, &self.home);
+                let file = file.map_err(library::Error::Unreadable)?;
+                (file.name.clone(), file.id())
+            }
+        };
+        let known = self.known_models().unwrap_or_default();
+        let name = known
+            .iter()
+            .find(|it| it.id == id)
+            .map_or(name, |it| it.name.clone());
+        match known.iter().any(|it| it.name == name && it.id != id) {
+            true => Err(Error::SharedName(name)),
+            false => Ok((name, true)),
         }
-        if let Some(file) = self.reference_for_node(model)? {
-            let file = driver_llama::resolve(&file, &self.home);
-            return Ok((file.map_err(library::Error::Unreadable)?.name, true));
-        }
-        let name = hub::HubName::parse(model, "");
-        Ok((
-            name.ok_or_else(|| Error::NoModel(model.to_owned()))?.repo,
-            false,
-        ))
     }
 }
 
@@ -269,9 +289,8 @@ fn choose<'a>(
     let has = |pool: &Pool, text: &String| pool.computers.iter().any(|it| it.is_called(text));
     let mut fitting = Vec::from_iter(pools.filter(|it| computers.iter().all(|text| has(it, text))));
     fitting.sort_by_key(|pool| !pool.models.iter().any(|name| name == model));
-    let pool = fitting
-        .first()
-        .ok_or_else(|| Error::NoLender(computers.to_vec()))?;
+    let pool = fitting.first().filter(|_| !computers.is_empty());
+    let pool = pool.ok_or_else(|| Error::NoLender(computers.to_vec()))?;
     // Whoever may invite can write any name, so one that fits two computers proves nothing.
     for text in computers {
         let meant = Vec::from_iter(pool.computers.iter().filter(|it| it.is_called(text)));
@@ -283,8 +302,7 @@ fn choose<'a>(
             });
         }
     }
-    let is_chosen =
-        |it: &&Lender| computers.is_empty() || computers.iter().any(|text| it.is_called(text));
+    let is_chosen = |it: &&Lender| computers.iter().any(|text| it.is_called(text));
     Ok((
         pool,
         pool.computers.iter().filter(is_chosen).cloned().collect(),

@@ -140,7 +140,11 @@ impl Lending {
         match account {
             Account::Person(_) | Account::Guests if self.is_held() => Err(Denial::Paused),
             Account::Key(_) if self.is_revoked(account) => Err(Denial::KeyRevoked),
-            Account::Person(_) | Account::Guests | Account::Key(_) | Account::Owner => Ok(()),
+            Account::Person(_)
+            | Account::Guests
+            | Account::Key(_)
+            | Account::Owner
+            | Account::Helping => Ok(()),
         }
     }
 

@@ -263,8 +263,9 @@ impl Mirror {
         }
     }
 
-    /// Has the helpers read a restored or copied sequence before the others of its batch. If a later
-    /// helper lacks it, the earlier ones have read the whole pass, and cannot go back in the others.
+    /// Has the helpers read a restored or copied sequence before the others of its batch. If a
+    /// later helper lacks it, the earlier ones have read the whole pass, and cannot go back in the
+    /// others.
     fn read_unconfirmed(&mut self, batch: &[Token], chain: &mut dyn Chain) -> Result<(), Unread> {
         for part in batch.chunk_by(|one, next| one.slot == next.slot) {
             let (slot, rewinds) = (part[0].slot, self.rewinds);

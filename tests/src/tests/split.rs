@@ -65,6 +65,11 @@ fn an_answer_goes_on_with_a_third_computer_when_its_helper_is_killed_or_frozen()
     says(&anna, "layers on ben");
     assert!(anna.home.log().contains("tokens/s, with "), "the plan");
     assert_eq!(stages(&ben), 1);
+    refused_with(
+        &anna,
+        &["together", "builtin", "--with", "ben"],
+        "already split",
+    );
     let carla = helper("carla", &client);
     anna.wait_for_peers(3);
 
@@ -342,11 +347,12 @@ fn three_computers_hold_what_no_two_can_and_a_fourth_takes_over_from_one() {
     // About 50 MiB go into each process, whatever its layers are.
     let room = format!("{}MiB", mebibytes_after(&anna, "its part takes ") / 2 + 32);
     let dora = member("dora", &client, &[]);
-    for helper in helpers.iter().chain([&dora]) {
+    for helper in &helpers {
         out(helper, &["lend-memory", &room]);
     }
     says(&anna, "layers on ben");
     says(&anna, "layers on carla");
+    out(&dora, &["lend-memory", &room]);
     client.wait_for_model("smol", true);
     let question = "Write a long story about the sea. ".repeat(20);
     let mut body: Value = serde_json::from_str(&chat(&question, true)).unwrap();

@@ -4,6 +4,22 @@ use super::builtin::{COUNT, chat, children};
 use super::split::{counting, helper, is_whole, member, says, stages};
 use crate::{CHAT, Folder, Node, json_of, out, post, refused_with, ticket, until};
 
+/// Starts three computers that lend memory. Nothing runs on them until `owner` names them.
+fn helpers_of(owner: &Node, host: &Node) -> [Node; 3] {
+    let together = ["together", "builtin"];
+    refused_with(owner, &together, "No connected computer lends memory");
+    let status = json_of(owner, &["status"]);
+    assert_eq!(status["devices"].as_array().unwrap().len(), 1);
+    let helpers = ["ben", "carla", "dora"].map(|name| helper(name, host));
+    until("all lend", || {
+        json_of(owner, &["together"])["pools"][0]["computers"][2].is_object()
+    });
+    let with_stranger = ["together", "builtin", "--with", "eve"];
+    refused_with(owner, &with_stranger, "eve is not connected");
+    refused_with(owner, &together, "name the computers that may read");
+    helpers
+}
+
 #[test]
 fn a_group_serves_its_own_network_without_a_restart_and_only_it_replaces_a_helper() {
     let (family, club) = (
@@ -12,27 +28,7 @@ fn a_group_serves_its_own_network_without_a_restart_and_only_it_replaces_a_helpe
     );
     let mut anna = member("anna", &family, &["--join", &ticket(&club)]);
     anna.wait_for_peers(2);
-    refused_with(
-        &anna,
-        &["together", "builtin"],
-        "No connected computer lends memory",
-    );
-    assert_eq!(
-        json_of(&anna, &["status"])["devices"]
-            .as_array()
-            .unwrap()
-            .len(),
-        1
-    );
-    let [ben, carla, dora] = ["ben", "carla", "dora"].map(|name| helper(name, &family));
-    until("all lend", || {
-        json_of(&anna, &["together"])["pools"][0]["computers"][2].is_object()
-    });
-    refused_with(
-        &anna,
-        &["together", "builtin", "--with", "eve"],
-        "eve is not connected",
-    );
+    let [ben, carla, dora] = helpers_of(&anna, &family);
     out(&anna, &["together", "builtin", "--with", "Ben,carla"]);
 
     let answer = counting(&family);
@@ -61,6 +57,12 @@ fn a_group_serves_its_own_network_without_a_restart_and_only_it_replaces_a_helpe
         error["reason"] == "no_helper" && why.contains("ben: its user lends nothing at the moment")
     });
     assert_eq!((stages(&dora), children(&dora).len()), (0, 0));
+
+    out(&anna, &["models", "unload", "builtin"]);
+    until("it waits no more", || {
+        post(&family.api, CHAT, &chat(COUNT, false)).json()["error"]["reason"] != "no_helper"
+    });
+    out(&anna, &["models", "load", "builtin"]);
 
     out(first, &["resume"]);
     anna.kill();

@@ -111,6 +111,23 @@ fn members_hear_of_a_model_that_is_loaded_and_are_told_to_ask_again() {
     check(bench.ask(of_coming(6), stream(6)), &["busy s6 1000"]);
 }
 
+#[test]
+fn a_model_that_waits_for_a_helper_is_busy_and_not_failed() {
+    let Event::Loading { models } = loading() else {
+        unreachable!()
+    };
+    let of_coming = |n| Job {
+        model: COMING,
+        ..job(id('a', n, 1))
+    };
+    let mut bench = Bench::started(1, 4, 9);
+    bench.engine(Event::Waiting(Some(models[0].clone().into())));
+    bench.engine(failed());
+    check(bench.ask(of_coming(1), stream(1)), &["busy s1 1000"]);
+    bench.engine(Event::Waiting(None));
+    assert_ne!(bench.ask(of_coming(2), stream(2))[0], "busy s2 1000");
+}
+
 /// Removes the beacons.
 fn silent(lines: Vec<String>) -> Vec<String> {
     let is_sign = |line: &String| line.starts_with("beacon") || line.starts_with("waits");

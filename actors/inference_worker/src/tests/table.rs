@@ -218,7 +218,7 @@ fn give(bench: &mut Bench, input: &str, sink: Sink) -> Vec<String> {
             let Event::Loading { models } = loading() else {
                 unreachable!()
             };
-            bench.engine(Event::Waiting(models[0].clone().into()))
+            bench.engine(Event::Waiting(Some(models[0].clone().into())))
         }
         "engine beacon" => bench.engine(Event::Beacon { steps: 5 }),
         "400 ms" => {

@@ -23,7 +23,7 @@ fn names(command: &Command) -> String {
 fn the_commands_are_those() {
     let expected = "mesh-node (serve run pull list ps show rm init import ticket (new list \
                     revoke) invite join members remove co-owner leave pause resume lend-memory \
-                    limit keys \
+                    together limit keys \
                     (new list revoke) usage status console chat-link rewind conversations (list \
                     show delete) admin (grant list revoke) doctor models (find fit unload load) \
                     devices prompts (add edit remove list show) permissions (show set check) \

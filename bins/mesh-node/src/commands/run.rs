@@ -9,7 +9,6 @@ use crate::library::endpoint;
 use crate::print;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use hub::HubName;
-use messages::DeviceId;
 use messages::model_name::{is_spelling_of, with_id};
 use messages::observer::ModelState;
 use node::control::Request;
@@ -103,15 +102,10 @@ fn of_member(home: &Path, named: &str) -> Result<String> {
 fn load(home: &Path, reference: &str) -> Result<String> {
     // The file is read here, so that its errors are told at once.
     let model = node::resolve(reference, home).map_err(|why| anyhow!(why))?;
-    let (_, snapshot) = snapshot_of(home)?;
-    let splits = snapshot.devices().filter(|(id, _)| *id >= DeviceId::GROUP);
-    let is_split = splits
-        .flat_map(|(id, _)| snapshot.files(id))
-        .any(|it| *it.name == *model.name);
     let room = client(home)
         .together(false)
         .map_or(u64::MAX, |it| it.value.room);
-    if !is_split && model.needs_split(room) {
+    if model.needs_split(room) && !client(home).is_split_by_flag(&model.name)? {
         super::together::offer(home, (&model.name, reference), model.bytes())?;
     }
     if !client(home).set_loaded(reference, true)? {

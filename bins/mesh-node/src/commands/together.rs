@@ -2,8 +2,8 @@
 
 use super::client;
 use crate::print::{self, Output};
-use anyhow::Result;
-use node::commands::{Agreed, Lender, Together};
+use anyhow::{Result, ensure};
+use node::commands::{Agreed, Error, Lender, Outcome, Pool, Together};
 use node::size;
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -61,7 +61,26 @@ pub(super) fn run(
     with: &[String],
     network: Option<&str>,
 ) -> Result<Output> {
-    let outcome = client(home).run_together(model, with, network)?;
+    let outcome = if with.is_empty() {
+        let together = client(home).survey()?.value;
+        let is_named = |it: &&Pool| {
+            network.is_none_or(|text| it.name == text || it.network.to_string() == text)
+        };
+        let mut pools = together
+            .pool_for(model, u64::MAX)
+            .into_iter()
+            .chain(&together.pools);
+        let pool = pools.find(is_named).ok_or(Error::NoLender(Vec::new()))?;
+        ensure!(
+            can_ask(),
+            "name the computers that may read its prompts: {}",
+            command(model, pool)
+        );
+        ensure!(agrees(&together, pool)?, "nothing was changed");
+        agree(home, model, pool)?
+    } else {
+        client(home).run_together(model, with, network)?
+    };
     let line = format!(
         "running {}. These computers can read its prompts",
         in_words(&outcome.value)
@@ -84,11 +103,15 @@ pub(super) fn stop(home: &Path) -> Result<Output> {
 /// Offers to run a model of so many bytes together. `named` leads to its file or its repository.
 /// Returns whether the user has agreed.
 pub(super) fn offer(home: &Path, (name, named): (&str, &str), bytes: u64) -> Result<bool> {
+    // The group may still have the name of the repository, which is a part of the file's path.
+    let path = named.to_lowercase().replace('\\', "/");
+    let is_it = |it: Agreed| {
+        it.model == name || it.model.contains('/') && path.contains(&it.model.to_lowercase())
+    };
     // A node that is stopped, or of an earlier release, has no offer.
-    let is_needed = |it: Together| it.group.is_none_or(|group| group.model != name);
     if !client(home)
         .together(false)
-        .is_ok_and(|it| is_needed(it.value))
+        .is_ok_and(|it| !it.value.group.is_some_and(is_it))
     {
         return Ok(false);
     }
@@ -96,29 +119,58 @@ pub(super) fn offer(home: &Path, (name, named): (&str, &str), bytes: u64) -> Res
     let Some(pool) = together.pool_for(name, bytes) else {
         return Ok(false);
     };
-    let names = Vec::from_iter(pool.computers.iter().map(|it| &*it.name)).join(", ");
     print::note(&format!("{name} is too large for this computer alone."));
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !can_ask() {
         print::note(&format!(
-            "`mesh-node together {named}` runs it together with {names}."
+            "{} runs it together with others.",
+            command(named, pool)
         ));
         return Ok(false);
     }
+    if !agrees(&together, pool)? {
+        return Ok(false);
+    }
+    agree(home, named, pool)?
+        .warnings
+        .iter()
+        .for_each(|it| print::note(it));
+    Ok(true)
+}
+
+fn can_ask() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+fn names(pool: &Pool) -> Vec<&str> {
+    pool.computers.iter().map(|it| &*it.name).collect()
+}
+
+fn command(model: &str, pool: &Pool) -> String {
+    format!(
+        "`mesh-node together {model} --with \"{}\"`",
+        names(pool).join(",")
+    )
+}
+
+fn agrees(together: &Together, pool: &Pool) -> Result<bool> {
     let replaced = together
         .group
         .as_ref()
         .map(|it| format!(" This stops {}.", it.model));
     print::note(&format!(
-        "Run it together with {names}? They can read its prompts and answers.{} [y/N]",
+        "Run it together with {}, in the network {}? They can read its prompts and \
+         answers.{} [y/N]",
+        names(pool).join(", "),
+        pool.name,
         replaced.unwrap_or_default()
     ));
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
-    if !answer.trim().starts_with(['y', 'Y']) {
-        return Ok(false);
-    }
+    Ok(answer.trim().starts_with(['y', 'Y']))
+}
+
+/// By their ids, because a name may have changed hands while the user was reading.
+fn agree(home: &Path, model: &str, pool: &Pool) -> Result<Outcome<Agreed>> {
     let ids = Vec::from_iter(pool.computers.iter().map(|it| it.node.to_string()));
-    let outcome = client(home).run_together(named, &ids, Some(&pool.network.to_string()))?;
-    outcome.warnings.iter().for_each(|it| print::note(it));
-    Ok(true)
+    Ok(client(home).run_together(model, &ids, Some(&pool.network.to_string()))?)
 }

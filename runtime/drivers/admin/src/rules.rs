@@ -39,7 +39,8 @@ impl Handler {
         let mut response = self.ask(question).await?;
         let question = |query| Message::StageHost(stage_host::Input::Loans(query));
         if let Response::Group(overview) = &mut response
-            && let Answer::Loans(loans) = self.query(question).await?
+            // A stage host that restarts has no loans, and must not keep a user from stopping.
+            && let Ok(Answer::Loans(loans)) = self.query(question).await
         {
             overview.loans = loans;
         }

@@ -291,7 +291,9 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
             return Ok(());
         }
         Some(Event::Failed(failure)) => failure,
-        Some(Event::Moved(_) | Event::Text(_) | Event::Finished(_)) | None => Failure::Internal,
+        Some(Event::Moved(_) | Event::Helped(_) | Event::Text(_) | Event::Finished(_)) | None => {
+            Failure::Internal
+        }
     };
     let error = answer.error(&failure);
     let (model, now) = (&answer.ask.model, answer.created);
@@ -328,6 +330,13 @@ async fn read(mut call: Call, mut answer: Answer) -> Result<Completed, ApiError>
     while let Some(event) = call.next().await {
         match event {
             Event::Started { .. } | Event::Moved(_) => {}
+            Event::Helped(last) => {
+                if let Some((_, model)) = &mut answer.provider {
+                    let all = &mut model.details.split.helpers;
+                    let earlier = all.iter().filter(|it| !last.contains(it));
+                    *all = messages::List::truncated(last.iter().chain(earlier).copied());
+                }
+            }
             Event::Text(more) if text.len() + more.len() > ANSWER_BYTES_MAX => {
                 return Err(answer.error(&Failure::Internal));
             }

@@ -62,6 +62,8 @@ struct Open {
     started: Mono,
     accepted: Option<Mono>,
     first_text: Option<Mono>,
+    /// Its model, if that may have helpers.
+    split: Option<messages::ModelId>,
     _awake: Awake,
 }
 
@@ -116,6 +118,7 @@ impl Gate {
                 started: self.port.now().mono,
                 accepted: None,
                 first_text: None,
+                split: None,
                 _awake: stay_awake(),
                 queue: Arc::clone(&queue),
                 measured: Measured::new(self.port.now().mono, is_answer(&seed)),
@@ -177,6 +180,7 @@ impl Gate {
                     at: self.port.now().wall,
                     phases: self.phases(request),
                 };
+                self.name_helpers(request);
                 self.last(request, Event::Finished(ending));
             }
             Command::Failed { request, why } => self.last(request, Event::Failed(why)),
@@ -265,6 +269,8 @@ impl Gate {
             return self.break_off(id, failure_of(denial));
         }
         open.tab.begin(model.model, served_by);
+        let is_whole = model.compute.is_loaded() && model.details.split.helpers.is_empty();
+        open.split = (!is_whole).then_some(model.model);
         open.prompt_tokens = prompt;
         open.accepted = Some(self.port.now().mono);
         let is_here = served_by == self.front.config().me;
@@ -272,6 +278,21 @@ impl Gate {
         let queue = Arc::clone(&open.queue);
         drop(calls);
         queue.push(Event::Started { served_by, model });
+    }
+
+    /// Helpers may have changed since a request began, or have come with its model.
+    fn name_helpers(&self, id: RequestId) {
+        let Some(model) = self.calls.locked().get(&id).and_then(|open| open.split) else {
+            return;
+        };
+        let models = self.front.models();
+        let now = models.iter().filter(|advert| advert.model == model);
+        let helpers = now
+            .map(|it| it.details.split.helpers.to_vec())
+            .find(|it| !it.is_empty());
+        if let Some((queue, helpers)) = self.queue(id).zip(helpers) {
+            queue.push(Event::Helped(helpers));
+        }
     }
 
     /// The queue for a request's next piece of text. A request whose key was revoked ends instead.
@@ -420,6 +441,8 @@ pub(crate) enum Event {
     },
     /// Another provider goes on with it.
     Moved(NodeId),
+    /// Before the end: the helpers that its model has now.
+    Helped(Vec<NodeId>),
     Text(Bytes),
     Finished(Ending),
     /// There is no answer, or no more of it.

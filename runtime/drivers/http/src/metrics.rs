@@ -110,7 +110,13 @@ impl Metrics {
                     EndReason::Length => "length",
                 }
             }
-            Some(Event::Started { .. } | Event::Moved(_) | Event::Text(_) | Event::Failed(_)) => {
+            Some(
+                Event::Started { .. }
+                | Event::Moved(_)
+                | Event::Helped(_)
+                | Event::Text(_)
+                | Event::Failed(_),
+            ) => {
                 self.failed.inc();
                 return;
             }

@@ -87,6 +87,9 @@ pub(crate) trait Events: Debug + Send {
     /// Writes that another node goes on with the answer, where clients skip what they do not know.
     fn moved(&mut self, _to: NodeId, _out: &mut Vec<u8>) {}
 
+    /// Writes in the same way who helps with a split model at the answer's end.
+    fn helped(&mut self, _helpers: &[NodeId], _out: &mut Vec<u8>) {}
+
     /// Writes the end of the stream after all answers to a request that has several.
     fn end_of_all(&self, _usage: Usage, _out: &mut Vec<u8>) {}
 

@@ -62,6 +62,7 @@ impl Writer {
                 // The first one is in the answer's head.
                 Event::Started { .. } => {}
                 Event::Moved(to) => events.moved(to, out),
+                Event::Helped(helpers) => events.helped(&helpers, out),
                 Event::Text(text) => events.text(&String::from_utf8_lossy(&text), reader, out),
                 Event::Finished(ending) => {
                     reader.finish(ending.reason, &mut |part| events.part(part, out));

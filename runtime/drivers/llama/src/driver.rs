@@ -292,8 +292,8 @@ impl Shared {
 
     /// The same, and tells the members of the helpers' network why this model waits.
     fn refuse_for_now(&self, why: &str, waiting: Option<ModelAdvert>) {
-        let waiting = waiting.filter(|_| self.offer.locked().network.is_some());
-        let waiting = waiting.map(|model| Event::Waiting(model.into()));
+        let network = self.offer.locked().network;
+        let waiting = network.map(|_| Event::Waiting(waiting.map(Box::new)));
         let failed = Event::Failed {
             why: Label::truncated(why),
         };

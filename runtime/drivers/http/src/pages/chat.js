@@ -74,6 +74,7 @@ function say(what, kind = "", ...next) {
 
 // Another computer goes on with the answer.
 const MOVED = ": served by ";
+const HELPED = ": helped by ";
 
 // The events of an answer, as many at a time as have arrived.
 async function* events(response) {
@@ -90,6 +91,7 @@ async function* events(response) {
       if (line.startsWith("data: {")) return JSON.parse(line.slice(6));
       const [, heard, of] = line.match(/^: heard (\S+) of (\S+) s$/) ?? [];
       if (of) return { heard: Number(heard), of: Number(of) };
+      if (line.startsWith(HELPED)) return { helper: line.slice(HELPED.length) };
       return line.startsWith(MOVED) ? { node: line.slice(MOVED.length) } : [];
     });
   }
@@ -145,19 +147,19 @@ async function stream(of, turns, written, signal) {
   const body = { model: model.value, messages, stream: true };
   const response = await call(`${base}v1/chat/completions`, { body, signal });
   const nodes = [await nameOf(response.headers.get("x-mesh-served-by") ?? "")];
-  const helpers = response.headers.get("x-mesh-helped-by")?.split(", ") ?? [];
-  const team = [nodes[0], ...(await Promise.all(helpers.map((id) => nameOf(id))))];
-  nodes[0] = new Intl.ListFormat("en").format(team);
+  const ids = response.headers.get("x-mesh-helped-by")?.split(", ") ?? [];
+  const helpers = new Set(await Promise.all(ids.map((id) => nameOf(id))));
   signal.throwIfAborted();
   const [growing, thinking] = [new Growing(), thoughts("")];
   // A screen reader reads it once it is whole.
   const attributes = { "aria-label": "Answer", "aria-busy": true };
   talk.append(make("article", attributes, [thinking, growing.element]));
-  say(`${nodes[0]} ${helpers.length ? "answer" : "answers"}…`);
+  say(`${nodes[0]} answers…`);
   let end = null;
   for await (const some of events(response)) {
     let [more, thought] = ["", ""];
-    for (const { node, choices } of some) {
+    for (const { node, helper, choices } of some) {
+      if (helper) helpers.add(await nameOf(helper));
       if (node) {
         nodes.push(await nameOf(node));
         if (of === chat) say(`${nodes.at(-1)} took over: ${nodes.at(-2)} was lost.`);
@@ -167,6 +169,7 @@ async function stream(of, turns, written, signal) {
       end = choices?.[0]?.finish_reason ?? end;
     }
     written.by = `${body.model}, by ${nodes.join(", then ")}`;
+    if (helpers.size) written.by += `, with ${new Intl.ListFormat("en").format(helpers)}`;
     written.content += more;
     written.thought += thought;
     follow(() => {

@@ -114,6 +114,14 @@ impl Events for Stream {
         out.extend_from_slice(format!(": served by {to}\n").as_bytes());
     }
 
+    fn helped(&mut self, helpers: &[NodeId], out: &mut Vec<u8>) {
+        out.extend(
+            helpers
+                .iter()
+                .flat_map(|it| format!(": helped by {it}\n").into_bytes()),
+        );
+    }
+
     fn begin(&mut self, out: &mut Vec<u8>) {
         if !is_text(&self.answer) {
             self.choice(out, "{\"role\":\"assistant\",\"content\":\"\"}", None, None);

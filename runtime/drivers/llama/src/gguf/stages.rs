@@ -14,8 +14,8 @@ use std::ops::Range;
 type Pairs = Vec<(String, Piece)>;
 
 impl Layout {
-    /// A helper's stage: some layers without a vocabulary. The first stage has the embeddings behind
-    /// them.
+    /// A helper's stage: some layers without a vocabulary. The first stage has the embeddings
+    /// behind them.
     pub(crate) fn stage(&self, span: Span) -> Result<View, String> {
         let table = self.tensor(EMBEDDINGS);
         let table = table.filter(|_| span.layers > 0 && span.end() < self.layers);

@@ -65,8 +65,8 @@ impl Engines {
                 .is_some_and(|it| group.is_for_repo(it));
             group.model == model.name || is_download && least(model) > self.room()
         };
-        let free = found.all().filter(|it| !self.splits.contains_key(&it.name));
-        let model = free.filter(is_meant).max_by_key(|it| it.bytes());
+        let mut free = found.all().filter(|it| !self.splits.contains_key(&it.name));
+        let model = free.find(is_meant);
         model.map(|it| it.name.clone())
     }
 

@@ -125,15 +125,23 @@ pub(super) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
         assert!(!model.is_null(), "{architecture}");
         let path = text(path.to_str().unwrap());
         sys::llama_model_save_to_file(model, path.as_ptr());
-        // The saver omits some of Gemma's keys, and its list of recurrent layers lacks those for MTP.
+        // The saver omits some of Gemma's keys, and its list of recurrent layers lacks those for
+        // MTP.
         let has_mtp = more.iter().any(|(end, _)| end.starts_with("nextn"));
         let wrong = has_mtp.then(|| key("attention.recurrent_layers"));
-        correct(&path, keys, wrong.as_deref());
+        // It also writes every optional scale, which llama.cpp refuses in a layer that it skips.
+        let is_kept = |name: &str| !(has_mtp && name.ends_with("scale"));
+        correct(&path, keys, wrong.as_deref(), is_kept);
     }
 }
 
-/// Writes a file again, with these keys and without that one.
-unsafe fn correct(path: &CStr, keys: *const sys::gguf_context, wrong: Option<&CStr>) {
+/// Writes a file again, with these keys, without that one, and with the tensors that are kept.
+unsafe fn correct(
+    path: &CStr,
+    keys: *const sys::gguf_context,
+    wrong: Option<&CStr>,
+    is_kept: impl Fn(&str) -> bool,
+) {
     let mut tensors = std::ptr::null_mut();
     let params = sys::gguf_init_params {
         no_alloc: false,
@@ -152,7 +160,9 @@ unsafe fn correct(path: &CStr, keys: *const sys::gguf_context, wrong: Option<&CS
         }
         for at in 0..sys::gguf_get_n_tensors(saved) {
             let name = sys::gguf_get_tensor_name(saved, at);
-            sys::gguf_add_tensor(new, sys::ggml_get_tensor(tensors, name));
+            if is_kept(&CStr::from_ptr(name).to_string_lossy()) {
+                sys::gguf_add_tensor(new, sys::ggml_get_tensor(tensors, name));
+            }
         }
         assert!(sys::gguf_write_to_file(new, path.as_ptr(), false));
     }
