@@ -25,7 +25,7 @@ await inBrowser(async (open) => {
   const nodes = { eve: await serve("eve") };
   const usual = ["--join", run("eve", "ticket", "new").trim(), "--threads", "1"];
   const small = ["--context", "512", "--parallel", "1"];
-  nodes.anna = await serve("anna", ...usual, ...small, "--memory", "100MiB");
+  nodes.anna = await serve("anna", ...usual, ...small, "--memory", "115MiB");
   const pages = {};
   for (const name of ["ben", "carla", "dora"]) {
     nodes[name] = await serve(name, ...usual, "--memory", "90MiB");

@@ -440,7 +440,6 @@ fn a_loan_is_shown_and_counted_and_its_owner_may_plan_with_its_memory() {
     let mut rig = Rig::new(&[]);
     rig.offer(1, 1);
     rig.load(1, costs(4));
-    rig.outcome(1, Outcome::Loaded(Digest([0; 32])));
     let shown = rig.bench.actor.loans[&Token(1)].shown().unwrap();
     assert_eq!((shown.owner, shown.span), (ANNA, STAGE.span));
     rig.offer(2, 0);
@@ -455,6 +454,7 @@ fn a_loan_is_shown_and_counted_and_its_owner_may_plan_with_its_memory() {
     for _ in 0..8 {
         rig.tell(Input::Link(Token(1), OnLink::Sent));
     }
+    rig.frame(1, ToHelper::Rows(vec![0; 16].into()));
     rig.frame(
         1,
         ToHelper::Call(Call {

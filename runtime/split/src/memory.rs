@@ -1,5 +1,6 @@
 //! The memory that stages take.
 
+use crate::PIECE_TOKENS;
 use messages::splitter::{Costs, Layer};
 use messages::wire::stage::{Offer, Span, Stage, TOKENS_MAX};
 
@@ -11,7 +12,7 @@ pub(crate) struct Sizes<'a> {
     pub(crate) stage: Stage,
     /// The sums over the first 0, 1, 2, … layers.
     sums: Vec<Sum>,
-    /// Bytes in which a stage computes, however many layers it has.
+    /// Bytes in which a stage computes a token, however many layers it has.
     working: u64,
 }
 
@@ -45,7 +46,7 @@ impl<'a> Sizes<'a> {
             costs,
             stage,
             sums: [Sum::default()].into_iter().chain(sums).collect(),
-            working: product([numbers, batch.min(cells), NUMBER]),
+            working: product([numbers, NUMBER]),
         }
     }
 
@@ -66,7 +67,20 @@ impl<'a> Sizes<'a> {
 
     /// Bytes that a helper takes besides its layers.
     pub(crate) fn helper(&self, is_gpu: bool) -> u64 {
-        sum([self.working, if is_gpu { GPU_DRIVER } else { PROCESS }])
+        let working = product([self.working, self.batch(is_gpu)]);
+        sum([working, if is_gpu { GPU_DRIVER } else { PROCESS }])
+    }
+
+    /// The most tokens that a stage holds at once. A GPU reserves a whole batch, but main memory is
+    /// taken only where it is written, and plain text comes in smaller pieces.
+    fn batch(&self, is_gpu: bool) -> u64 {
+        let stage = self.stage;
+        let piece = PIECE_TOKENS as u64 + u64::from(stage.slots) + u64::from(GUESSES_MAX);
+        let whole = (TOKENS_MAX as u64).min(u64::from(stage.context).next_multiple_of(CELLS));
+        match is_gpu || stage.exact || self.costs.projector > 0 {
+            true => whole,
+            false => piece.min(whole),
+        }
     }
 
     /// Bytes that the owner takes besides its layers.

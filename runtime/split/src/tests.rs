@@ -251,3 +251,21 @@ fn snapshots_are_kept_where_they_cost_no_context_and_excluded_sizes_are_avoided(
     costs.excluded_sizes = vec![20, 21];
     assert!([18, 22].contains(&plan(&costs, 40).0));
 }
+
+#[test]
+fn main_memory_is_planned_for_a_piece_of_text_unless_a_whole_batch_can_come() {
+    let mut costs = costs();
+    costs.widest = 1 << 20;
+    let stage = |exact| Stage {
+        span: Span::between(0, 0),
+        context: 2_048,
+        slots: 4,
+        exact,
+        ..Stage::default()
+    };
+    // Each token takes three copies of the widest place, which is 12 MiB.
+    let tokens = |costs: &Costs, exact| Planner(costs).helper(stage(exact), false) / (12 << 20);
+    assert_eq!([tokens(&costs, false), tokens(&costs, true)], [294, 515]);
+    costs.projector = 1;
+    assert_eq!(tokens(&costs, false), 515);
+}

@@ -83,7 +83,7 @@ fn every_command_of_a_relay_in_the_manual_runs() {
 
 /// Commands that do not run here, and why. Those with `…` stand for all that begin so. A test of
 /// the command line parses them.
-const LEFT_OUT: [(&str, &str); 27] = [
+const LEFT_OUT: [(&str, &str); 28] = [
     ("invite …", "it announces the node on the local network"),
     ("join CODE", "it starts a node"),
     ("remove …", "it needs a household"),
@@ -114,6 +114,7 @@ const LEFT_OUT: [(&str, &str); 27] = [
     ("devices", "it needs llama.cpp"),
     ("models load …", "only llama.cpp loads models"),
     ("models unload …", "only llama.cpp loads models"),
+    ("together…", "only llama.cpp splits models"),
     ("network add …", "its community has to know the node"),
     (
         "network set SETTING VALUE",

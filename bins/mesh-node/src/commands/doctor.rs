@@ -263,7 +263,7 @@ fn of_model(fact: &ModelFact) -> Finding {
         ModelState::Failed => "fix this problem, and start the node again",
         ModelState::Loading => "wait until the model is in memory",
         ModelState::Loaded if fact.lacks_memory() => {
-            "docs/MODELS.md says how to divide memory; a smaller quantisation takes less"
+            "docs/PERFORMANCE.md says how to divide memory; a smaller quantisation takes less"
         }
         ModelState::Loaded | ModelState::Unloaded => return ok(about, &*fact.text),
     };

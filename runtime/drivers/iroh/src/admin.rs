@@ -91,7 +91,8 @@ impl Shared {
         let endpoint = self.endpoint.wait().await;
         let id = EndpointId::from_bytes(&peer.0).map_err(|_| "that is no node's id")?;
         // A connected peer has a known path: nobody is looked for.
-        let connected = endpoint.connect(id, ADMIN_ALPN).await;
+        let connecting = endpoint.connect(id, ADMIN_ALPN);
+        let connected = self.handshake_with(peer, connecting).await;
         let conn = connected.map_err(|error| why_not(&error))?;
         let asked = async {
             let (mut send, mut receive) = conn.open_bi().await.ok()?;

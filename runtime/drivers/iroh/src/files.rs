@@ -167,7 +167,7 @@ impl Shared {
         // A connected peer has a known path: nobody is looked for.
         let connecting = endpoint.connect_with_opts(id, FILES_ALPN, options).await;
         let connecting = connecting.map_err(|_| NO_ANSWER)?;
-        let conn = connecting.await;
+        let conn = self.handshake_with(peer, connecting).await;
         let conn = conn.map_err(|error| why_not(&error.into()))?;
         let (shared, asking, kept) = (Arc::clone(self), Arc::clone(asking), conn.clone());
         self.spawn(async move {

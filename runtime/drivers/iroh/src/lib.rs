@@ -78,6 +78,7 @@ mod resolver;
 mod serve;
 mod shared;
 mod stages;
+mod stale_path;
 mod symmetric_nat;
 mod upkeep;
 

@@ -169,7 +169,8 @@ impl Shared {
         let endpoint = self.endpoint.wait().await;
         // A connected peer has a known path: nobody is looked for.
         let connecting = endpoint.connect_with_opts(id, STAGE_ALPN_V1, options).await;
-        let conn = connecting.map_err(|_| UNREACHED)?.await;
+        let connecting = connecting.map_err(|_| UNREACHED)?;
+        let conn = self.handshake_with(peer, connecting).await;
         let conn = conn.map_err(|error| why_not(&error.into()))?;
         let (send, receive) = conn.open_bi().await.map_err(|_| UNREACHED)?;
         Ok((conn, send, receive))

@@ -9,7 +9,7 @@ use kernel::Signal;
 use messages::ports::engine::Event;
 use messages::splitter::{Input, Model, Run, Update};
 use messages::wire::stage::{Call, Change, Reply, TOKENS_MAX, Token as Read};
-use messages::{Address, JobId, Label, List, Message, Token};
+use messages::{Address, JobId, Label, List, Message, NetworkId, Token};
 use std::collections::VecDeque;
 
 /// The sequence begins again at this length, so that a replay takes two calls at most.
@@ -22,6 +22,8 @@ pub(super) struct Split {
     model: Model,
     /// `None` between two runs.
     run: Option<Token>,
+    /// The only network that may use the model. A restarted worker is told it again.
+    network: Option<NetworkId>,
     call: Option<Call>,
     length: u32,
     /// The steps that wait for their rows.
@@ -34,6 +36,7 @@ impl Split {
         Self {
             model,
             run: None,
+            network: None,
             call: None,
             length: 0,
             steps: VecDeque::new(),
@@ -77,6 +80,9 @@ impl Split {
 impl Engine {
     /// A worker has attached, and the engine has forgotten its work.
     pub(super) fn attach_split(&mut self, out: &mut DriverOut) {
+        if let Some(network) = self.split.as_ref().and_then(|split| split.network) {
+            self.event(Event::Network(network), out);
+        }
         if let Some(split) = &mut self.split {
             split.steps.clear();
             split.is_beating = false;
@@ -154,7 +160,10 @@ impl Engine {
         };
         match update {
             Update::Lost(_) => {}
-            Update::Network(network) => self.event(Event::Network(network), out),
+            Update::Network(network) => {
+                split.network = Some(network);
+                self.event(Event::Network(network), out);
+            }
             Update::Waits(why) => self.event(
                 Event::Failed {
                     why: Label::truncated(&why),
