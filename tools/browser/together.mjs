@@ -24,11 +24,11 @@ const go = (page, name) => page.getByRole("navigation").getByRole("link", { name
 await inBrowser(async (open) => {
   const nodes = { eve: await serve("eve") };
   const usual = ["--join", run("eve", "ticket", "new").trim(), "--threads", "1"];
-  const small = ["--context", "512", "--parallel", "1"];
-  nodes.anna = await serve("anna", ...usual, ...small, "--memory", "115MiB");
+  const small = ["--context", "2048", "--parallel", "1"];
+  nodes.anna = await serve("anna", ...usual, ...small, "--memory", "120MiB");
   const pages = {};
   for (const name of ["ben", "carla", "dora"]) {
-    nodes[name] = await serve(name, ...usual, "--memory", "90MiB");
+    nodes[name] = await serve(name, ...usual, "--memory", "100MiB");
     run(name, "config", "set", "name", name);
     pages[name] = await open(nodes[name].management);
     await pages[name].getByRole("switch", { name: "Lend memory" }).click();
