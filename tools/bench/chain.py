@@ -55,16 +55,17 @@ class Run:
         target = self.lab.serve(name, "--threads", "1", "--speculation", "off", *flags)
         return Side(name, target.port, self.model)
 
-    def rooms(self, count: int, flags: list[str]) -> tuple[float, float]:
+    def rooms(self, count: int, flags: list[str], program: str = "") -> tuple[float, float]:
         """The memory of a helper and of the owner with which the model takes so many computers."""
-        self.network()
-        self.helper("probe", 1)
-        model = ["--model", self.given.model, "--threads", "1", "--speculation", "off"]
-        self.lab.start("prober", *model, "--with", "probe", *flags)
-        while not (found := re.search(f"part takes {SIZE}", self.lab.run("prober", "status"))):
-            time.sleep(0.2)
-        self.lab.run("probe", "lend-memory", "1000GiB")
-        plan = self.lab.wait("prober", rf"to (\d+) on probe \({SIZE}.* to (\d+) here \({SIZE}")
+        self.network(program)
+        probe, prober = f"probe{len(self.lab.nodes)}", f"prober{len(self.lab.nodes)}"
+        self.helper(probe, 1)
+        model = ["--model", self.given.model, "--threads", "1"]
+        model += [] if program else ["--speculation", "off"]
+        self.lab.start(prober, *model, "--with", probe, *flags)
+        found = self.lab.wait(prober, f"part takes {SIZE}")
+        self.lab.run(probe, "lend-memory", "1000GiB")
+        plan = self.lab.wait(prober, rf"to (\d+) on {probe} \({SIZE}.* to (\d+) here \({SIZE}")
         self.stop()
         cut, layers, first = int(plan[1]), int(plan[3]), mebibytes(found[1])
         period = self.given.period
@@ -86,12 +87,12 @@ class Run:
 
     def pair(self, flags: list[str]) -> list[Side]:
         """Two stages of the earlier build, and two of this one, with half of the layers each."""
-        rooms = self.rooms(2, flags)
+        rooms, (helper, owner) = self.rooms(2, flags), self.rooms(2, flags, self.given.before)
         self.network(self.given.before)
-        self.helper("earlier", rooms[0])
-        more = ["--threads", "1", "--with", "earlier", "--memory", f"{rooms[1]:.0f}MiB"]
+        self.helper("earlier", helper)
+        more = ["--threads", "1", "--with", "earlier", "--memory", f"{owner:.0f}MiB"]
         port = self.lab.serve("before", *flags, *more).port
-        print(self.lab.wait("before", "layers 1 to .*")[0])
+        print(self.lab.wait("before", "layers 1 to .*")[0], flush=True)
         return [Side("before", port, self.model), self.chain(2, flags, rooms)]
 
     def compare(self, name: str, sides: list[Side], measure: Callable[[Side, int], float]) -> None:

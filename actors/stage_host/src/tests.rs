@@ -462,12 +462,12 @@ fn a_loan_is_shown_and_counted_and_its_owner_may_plan_with_its_memory() {
             ..Call::default()
         }),
     );
-    let told = rig.tell(Input::Link(Token(1), OnLink::Closed(String::new())));
-    let Some(Message::Lender(lender::Input::Report(report))) = told.last() else {
-        panic!("{told:?}");
-    };
-    assert_eq!(
-        (report.used.prompt_tokens, report.used.answer_tokens),
-        (3, 1)
-    );
+    rig.tell(Input::Link(Token(1), OnLink::Closed(String::new())));
+    let reports = rig.sent.iter().filter_map(|message| {
+        let Message::Lender(lender::Input::Report(report)) = message else {
+            return None;
+        };
+        Some((report.used.prompt_tokens, report.used.answer_tokens))
+    });
+    assert_eq!(Vec::from_iter(reports), [(3, 1)]);
 }

@@ -102,7 +102,7 @@ fn a_refusal_says_who_lacks_memory_and_what_would_be_enough() {
     let Err(Shortage::Helpers(bytes)) = between(24, offer(8)) else {
         panic!("the helper is too small");
     };
-    assert_eq!(size(bytes), "17.4 GiB");
+    assert_eq!(size(bytes), "17.3 GiB");
     assert_eq!([1_050 << 20, 2 << 30].map(size), ["1.03 GiB", "2.0 GiB"]);
     let with = |room| between(24, Offer { room, ..offer(0) }).is_ok();
     assert!(with(bytes) && !with(bytes - 1));

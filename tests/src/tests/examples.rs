@@ -83,9 +83,12 @@ fn every_command_of_a_relay_in_the_manual_runs() {
 
 /// Commands that do not run here, and why. Those with `…` stand for all that begin so. A test of
 /// the command line parses them.
-const LEFT_OUT: [(&str, &str); 28] = [
+const LEFT_OUT: [(&str, &str); 31] = [
     ("invite …", "it announces the node on the local network"),
     ("join CODE", "it starts a node"),
+    ("join 4821-9037@…", "it asks a relay"),
+    ("show NAME", "it needs a downloaded model"),
+    ("rm NAME", "it needs a downloaded model"),
     ("remove …", "it needs a household"),
     ("co-owner …", "it needs a household"),
     ("leave --yes", "other commands need the node"),
