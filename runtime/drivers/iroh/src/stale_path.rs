@@ -10,7 +10,7 @@ use messages::NodeId;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A handshake on a working path is rarely slower, and iroh has long selected a new session's path.
+/// Longer than a usual handshake, and longer than iroh needs to select a new session's path.
 const HANDSHAKE: Duration = Duration::from_secs(1);
 
 impl Shared {
