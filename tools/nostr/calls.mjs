@@ -78,6 +78,17 @@ async function isAnswered(api) {
   return answer.status === 200;
 }
 
+// A member publishes its Nostr key only once it has learned the relay from the owner, and the owner
+// ignores calls from a key that it has not seen. A later change in the same record shows that the
+// key has arrived.
+async function waitUntilCallable() {
+  const logins = () => said.filter(([kind]) => kind === "AUTH").map(([, event]) => event.pubkey);
+  await until(() => new Set(logins()).size === 2);
+  run("mesh-node", ...home("friend"), "network", "set", "accepting", "limited");
+  const peers = () => JSON.parse(run("mesh-node", ...home("owner"), "status", "--json")).peers;
+  await until(() => peers()[0]?.accepting === "limited");
+}
+
 async function stopNodes() {
   for (const node of children.splice(0)) {
     node.kill("SIGTERM");
@@ -92,6 +103,7 @@ try {
   const ticket = run("mesh-node", ...home("owner"), "ticket", "new");
   const api = await serve("friend", ["--join", ticket]);
   await until(() => isAnswered(api));
+  await waitUntilCallable();
 
   // Each start takes another port.
   const startAgain = async () => {
