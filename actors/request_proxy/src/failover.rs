@@ -649,11 +649,12 @@ const FAILED_WAIT: Micros = Micros::from_secs(1);
 /// The same where only the connection was lost: a computer that has moved is back in less.
 const SEVERED_WAIT: Micros = Micros::from_millis(500);
 /// What a client is told where the header `x-mesh-node` leaves no provider.
-const UNWANTED: &str = "no computer that x-mesh-node allows serves this model now: `mesh-node \
-    status --json` shows who does";
+const UNWANTED: &str = "The chosen computer does not offer this model right now. Check the \
+                        `x-mesh-node` header: `mesh-node status --json` shows which computers \
+                        offer it.";
 /// What a client is told where no provider takes jobs with options.
-const OUTDATED: &str = "the nodes that serve the model are of an older release, which cannot do \
-    this: update them";
+const OUTDATED: &str = "The computers that have this model run an older version of mesh-node, \
+                        which cannot do this. Update them.";
 /// Below this number of attempts, one without a reply does not count: the router can exclude as
 /// many providers.
 const UNANSWERED_MAX: u32 = EXCLUDED_MAX as u32;

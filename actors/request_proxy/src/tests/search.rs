@@ -258,7 +258,7 @@ fn a_client_learns_that_only_older_nodes_have_the_model() {
     let Some(Err(Failure::Unsupported(why))) = &rig.ended else {
         panic!("{:?}", rig.ended)
     };
-    assert!(why.contains("older release"), "{why}");
+    assert!(why.contains("older version"), "{why}");
 }
 
 #[test]
@@ -485,7 +485,7 @@ fn who_wants_one_computer_is_told_where_it_is_not_found() {
         panic!("{failure:?}")
     };
     assert!(
-        why.starts_with("no computer that x-mesh-node allows"),
+        why.starts_with("The chosen computer does not offer"),
         "{why}"
     );
 }

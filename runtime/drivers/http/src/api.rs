@@ -169,11 +169,11 @@ fn with_single_slashes(uri: &Uri) -> Option<Uri> {
 }
 
 fn not_allowed(method: &Method, methods: &str) -> ApiError {
-    let mut message = format!("this route takes {methods}");
+    let mut message = format!("This route accepts only {methods}.");
     if method == Method::OPTIONS {
         message.push_str(
-            ": a page of another site may call it only if that site is in `origins` in this \
-             node's config.toml",
+            " A page on another site can call it only if that site is listed under `origins` in \
+             config.toml.",
         );
     }
     ApiError::new(405, "method_not_allowed", &message)
@@ -204,7 +204,7 @@ impl<T: DeserializeOwned> FromRequest<Listener> for Sent<T> {
         guard::check_json(request.method(), request.headers())?;
         let Whole(body) = Whole::from_request(request, at).await?;
         let body = serde_json::from_slice(&body).map_err(|error| {
-            let message = format!("the body is not what this route takes: {error}");
+            let message = format!("the request body is not valid for this route: {error}");
             ApiError::new(400, "invalid_body", &message)
         })?;
         Ok(Self(body))

@@ -222,7 +222,7 @@ impl Ask {
             None => fields.string("prompt")?,
             text => text,
         };
-        let text = text.ok_or_else(|| fields.wrong("prompt", "be a text"))?;
+        let text = text.ok_or_else(|| fields.wrong("prompt", "be a string"))?;
         ask.ask_for(Prompt::Raw(Text::from(text)))?;
         Ok(ask)
     }
@@ -343,13 +343,15 @@ impl Ask {
             return Ok(());
         }
         if matches!(self.shape, Shape::Transcript(_)) {
-            let message = format!("{name} hears no speech: name a model of Whisper, or whisper-1");
+            let message =
+                format!("{name} cannot transcribe speech. Choose a Whisper model, or `whisper-1`.");
             return Err(ApiError::value("model", &message));
         }
         if let Some(param) = &self.asked_picture {
             let message = format!(
-                "{name} sees no pictures: choose a model with `image` among its inputs in \
-                 /v1/models, or put its mmproj file beside it"
+                "{name} cannot read pictures. Choose a model that can. `/v1/models` lists `image` \
+                 among the inputs of such models. To add picture support, put the model's `mmproj` \
+                 file next to it."
             );
             return Err(ApiError::value(param, &message).because("no_image_input"));
         }
@@ -419,8 +421,8 @@ impl Ask {
         }
         if prompt.len() > PROMPT_BYTES_MAX {
             let message = format!(
-                "the prompt has {} bytes, more than the {PROMPT_BYTES_MAX} that fit any model's \
-                 context: shorten it",
+                "The prompt is too long for any model: it has {} bytes, and the limit is \
+                 {PROMPT_BYTES_MAX}. Shorten it.",
                 prompt.len()
             );
             let error = ApiError::new(400, "context_length_exceeded", &message);
@@ -510,7 +512,7 @@ fn top_level<'a>(body: &'a [u8], known: &'static str) -> Result<Fields<'a>, ApiE
     let text = std::str::from_utf8(body).map_err(|_| malformed("the body is not UTF-8 text"))?;
     Fields::parse(text, known).map_err(|error| {
         malformed(&format!(
-            "the body is not a JSON object of this API: {error}"
+            "the body is not a valid JSON object for this API: {error}"
         ))
     })
 }

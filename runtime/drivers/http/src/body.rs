@@ -90,7 +90,7 @@ pub(crate) async fn read(
     let plain = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"identity");
     let mut encodings = request.headers().get_all(header::CONTENT_ENCODING).iter();
     if !encodings.all(plain) {
-        let message = "send the body as it is, without a Content-Encoding";
+        let message = "Send the body uncompressed, without a Content-Encoding.";
         return Err(ApiError::new(415, "unsupported_encoding", message));
     }
     let unread = request.extensions().get::<Unread>().cloned();
@@ -109,22 +109,23 @@ pub(crate) async fn read(
             ApiError::new(
                 408,
                 "timeout",
-                "the body did not arrive in time: send it again",
+                "The request did not arrive in time. Send it again.",
             )
         };
         let Some(frame) = frame.map_err(late)? else {
             break;
         };
         let frame = frame.map_err(|_| {
-            let message = "the body is incomplete, or its chunked encoding is wrong";
+            let message = "The request body is incomplete, or its chunked encoding is invalid.";
             ApiError::new(400, "invalid_body", message)
         })?;
         whole.extend_from_slice(&frame.into_data().unwrap_or_default());
         check_size(whole.len() as u64)?;
         let usual = limits.body_bytes;
         if holds == Holds::Pictures && whole.len() > usual && beside.of(&whole) > usual {
-            let message =
-                format!("the body exceeds {usual} bytes besides its pictures: shorten it");
+            let message = format!(
+                "The request exceeds {usual} bytes, not counting its pictures. Shorten it."
+            );
             return Err(ApiError::new(413, "payload_too_large", &message));
         }
         budget.grow(&mut claim, whole.len(), is_owner)?;
@@ -144,10 +145,11 @@ pub(crate) fn unmarked(text: Bytes) -> Bytes {
 /// `most` is the route's limit, and `room` what the computer's memory allows.
 fn check_size(bytes: u64, most: usize, room: usize) -> Result<(), ApiError> {
     let message = if bytes > most as u64 {
-        format!("the body exceeds {most} bytes: shorten the request")
+        format!("The request exceeds {most} bytes. Shorten it.")
     } else if bytes > room as u64 {
         format!(
-            "this computer has memory for a request of {room} bytes at most: send a smaller one"
+            "This computer only has enough memory for a request of {room} bytes. Send a smaller \
+             one."
         )
     } else {
         return Ok(());

@@ -83,7 +83,11 @@ impl Budget {
         let counted = text.saturating_sub(FREE_BYTES);
         let grown = (self.text.grow(&mut claim.text, counted, is_owner))
             .and_then(|()| self.files.grow(&mut claim.files, bytes - text, is_owner));
-        grown.ok_or_else(|| ApiError::overloaded("this node is handling too many large requests"))
+        grown.ok_or_else(|| {
+            ApiError::overloaded(
+                "This computer is handling too many large requests. Try again in a moment.",
+            )
+        })
     }
 }
 

@@ -28,12 +28,12 @@ pub(crate) async fn run(
     Sent(command): Sent<Command>,
 ) -> Result<Response, ApiError> {
     if serde_json::to_vec(&command).is_ok_and(|it| it.len() > COMMAND_BYTES_MAX) {
-        let why = format!("a name or a code has {COMMAND_BYTES_MAX} bytes at most");
+        let why = format!("A name or a code can have at most {COMMAND_BYTES_MAX} bytes.");
         return Err(refused("too_long", &why));
     }
     let Ok(turn) = Arc::clone(&at.gate.management).try_acquire_owned() else {
         return Err(ApiError::overloaded(
-            "this node is handling too many changes: try again",
+            "mesh-node is handling too many changes. Try again in a moment.",
         ));
     };
     let node = Arc::clone(&at.gate.front.config().node);

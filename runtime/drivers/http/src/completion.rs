@@ -240,7 +240,7 @@ async fn start(
     let config = gate.front.config();
     let silence = config.limits.silence_time.as_micros();
     let wish = arrival.wish.map_err(|why| {
-        let message = format!("the header {WISH} names no computer: {why}");
+        let message = format!("the header {WISH} does not name a computer: {why}");
         ApiError::new(400, "invalid_header", &message)
     })?;
     let request = match index {
@@ -302,7 +302,7 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
     {
         return Err(match call.gate.front.models().why_waiting(model) {
             Some(why) => ApiError::waiting(model, why),
-            None => ApiError::loading(model, &format!("{percent} % are read")),
+            None => ApiError::loading(model, &format!("{percent} %")),
         });
     }
     // A model whose file is being checked has no id yet, so the router does not know it.

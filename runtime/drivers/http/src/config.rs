@@ -126,7 +126,7 @@ impl ApiKey {
     pub fn new(text: &str) -> Result<Self, String> {
         let text = text.trim();
         if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err("an API key is one line of visible ASCII characters".to_owned());
+            return Err("an API key must be one line of visible ASCII characters".to_owned());
         }
         Ok(Self::digest(text))
     }

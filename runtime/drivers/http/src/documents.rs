@@ -26,7 +26,11 @@ pub(crate) async fn read(
     allowed.map_err(ApiError::denied)?;
     let (file, room) = body::read(request, &at, Holds::File(config.limits.pictures_bytes)).await?;
     let turn = Arc::clone(&at.gate.documents).try_acquire_owned();
-    let turn = turn.map_err(|_| ApiError::overloaded("this node reads other documents"))?;
+    let turn = turn.map_err(|_| {
+        ApiError::overloaded(
+            "This computer is still reading other documents. Try again in a moment.",
+        )
+    })?;
     let node = Arc::clone(&config.node);
     let read = spawn_blocking(move || {
         let _held = (turn, room);

@@ -73,9 +73,8 @@ impl ApiError {
     }
 
     /// There is no capacity now.
-    pub(crate) fn overloaded(what: &str) -> Self {
-        let message = format!("{what}: try again after the time in Retry-After");
-        Self::new(503, "service_unavailable", &message).again_in(RETRY_MS)
+    pub(crate) fn overloaded(message: &str) -> Self {
+        Self::new(503, "service_unavailable", message).again_in(RETRY_MS)
     }
 
     /// A defect of this node.
@@ -85,12 +84,12 @@ impl ApiError {
 
     /// The node has not answered a request to change something.
     pub(crate) fn unknown_outcome() -> Self {
-        let message = "the node did not answer in time: check whether the change was made";
+        let message = "mesh-node did not answer in time. Check whether the change was made.";
         Self::new(504, "timeout", message)
     }
 
     pub(crate) fn timeout() -> Self {
-        let message = "the model wrote nothing for too long: shorten the prompt, or try again";
+        let message = "The model took too long to respond. Try again, or shorten the prompt.";
         Self::new(504, "timeout", message)
     }
 
@@ -120,7 +119,7 @@ impl ApiError {
             } => {
                 let message = format!(
                     "This model's maximum context length is {context} tokens, and the prompt has \
-                     at least {tokens}: shorten it, or ask for fewer tokens"
+                     at least {tokens}. Shorten it, or ask for fewer tokens."
                 );
                 Self {
                     exceeded: Some((*context, *tokens)),
@@ -128,14 +127,14 @@ impl ApiError {
                 }
             }
             Failure::Busy { retry_after_ms } => {
-                let message = "every computer that has the model is busy";
+                let message = "Every computer that has this model is busy. Try again in a moment.";
                 Self::overloaded(message)
                     .because("busy")
                     .again_in(*retry_after_ms)
             }
             Failure::Unsupported(why) => Self::new(400, "unsupported_parameter", why),
             Failure::ProvidersLost { attempts: 0, .. } => {
-                Self::overloaded("no live node serves the model at this moment")
+                Self::overloaded("No computer that has this model is online. Try again later.")
                     .because("no_provider")
             }
             Failure::ProvidersLost {
@@ -144,13 +143,13 @@ impl ApiError {
             } => {
                 let error = without_places(error);
                 let message =
-                    format!("the model `{model}` failed on the computer that runs it: {error}");
+                    format!("The model {model} failed on the computer that runs it: {error}");
                 Self::new(502, "peer_failed", &message).because("engine_failed")
             }
             Failure::ProvidersLost { attempts, why, .. } => {
                 let message = format!(
-                    "the nodes that served the request failed ({attempts} tried), and {why}: try \
-                     again"
+                    "The answer could not be completed: {why} (computers tried: {attempts}). Try \
+                     again."
                 );
                 Self::new(502, "peer_failed", &message)
             }
@@ -158,19 +157,21 @@ impl ApiError {
             Failure::Limited(limit) => Self::limited(limit),
             Failure::LimitedOrPaused(limit) => {
                 let message = format!(
-                    "{limit} on one computer, and the others with the model are paused or busy"
+                    "{limit} on one computer, and the others that have this model are paused or \
+                     busy. Try again later."
                 );
                 Self::overloaded(&message).again_in(PAUSED_MS)
             }
             Failure::Paused => {
-                Self::overloaded("this computer is paused for guests").again_in(PAUSED_MS)
+                Self::overloaded("This computer is paused for guests. Try again later.")
+                    .again_in(PAUSED_MS)
             }
-            Failure::KeyRevoked => Self::new(401, "invalid_api_key", "this key was revoked"),
+            Failure::KeyRevoked => Self::new(401, "invalid_api_key", "This API key was revoked."),
             Failure::Reserved => Self::reserved(),
-            Failure::Stopping => Self::overloaded("this node is stopping"),
+            Failure::Stopping => Self::overloaded("mesh-node is stopping. Try again later."),
             Failure::Internal => {
-                let message = "this node lost the request by a defect of its own: try again, and \
-                               report it with the x-request-id";
+                let message = "mesh-node lost the request because of an internal error. Try again. \
+                               If you report this, include the `x-request-id` header.";
                 Self::new(500, "internal_error", message)
             }
         }
@@ -179,14 +180,16 @@ impl ApiError {
     /// The owner's rules refuse a request.
     pub(crate) fn denied(denial: Denial) -> Self {
         if denial == Denial::Unavailable {
-            return Self::overloaded("this node cannot check its lending rules right now");
+            return Self::overloaded(
+                "This computer cannot check its sharing rules right now. Try again later.",
+            );
         }
         Self::of(&failure_of(denial), "", "")
     }
 
     fn reserved() -> Self {
-        let message = "running requests may use up the rest of today's token limit: try again \
-                       when they have ended, or ask for fewer tokens";
+        let message = "Requests in progress may use up the rest of today's token limit. Try again \
+                       when they finish, or ask for fewer tokens.";
         Self {
             kind: "rate_limit_error",
             ..Self::new(429, "rate_limit_exceeded", message).again_in(RETRY_MS)
@@ -195,7 +198,7 @@ impl ApiError {
 
     /// A daily limit is reached. The time is the true one, so clients are told not to wait for it.
     fn limited(limit: &messages::DailyLimit) -> Self {
-        let message = format!("{limit}: it begins again at midnight (UTC)");
+        let message = format!("{limit}. The limit resets at midnight UTC.");
         Self {
             kind: "rate_limit_error",
             retry_after_ms: Some(limit.retry_after_secs.clamp(1, DAY_SECS) * 1_000),
@@ -205,7 +208,7 @@ impl ApiError {
 
     /// A node reads the model.
     pub(crate) fn loading(model: &str, how_far: &str) -> Self {
-        let message = format!("the model `{model}` is loading ({how_far})");
+        let message = format!("The model {model} is loading ({how_far}). Try again in a moment.");
         Self::overloaded(&message)
             .because("loading")
             .again_in(LOADING_MS)
@@ -214,25 +217,23 @@ impl ApiError {
     /// A split model lacks a helper.
     pub(crate) fn waiting(model: &str, why: &str) -> Self {
         let why = without_places(why);
-        Self::overloaded(&format!(
-            "the model `{model}` cannot run at the moment: {why}"
-        ))
-        .because("no_helper")
+        Self::overloaded(&format!("The model {model} cannot run right now: {why}"))
+            .because("no_helper")
     }
 
     /// The last provider of a model is gone.
     pub(crate) fn left(model: &str, secs: u64) -> Self {
         Self::overloaded(&format!(
-            "the last node that served `{model}` left {secs} s ago"
+            "The last computer that had {model} went offline {secs} s ago. Try again later."
         ))
         .because("no_provider")
     }
 
     pub(crate) fn unknown_model(model: &str) -> Self {
         let message = format!(
-            "the model `{model}` is served neither by this node nor by a live peer: \
-             GET /v1/models lists those that are, and `mesh-node status` says why one of this \
-             node is not"
+            "The model {model} is not available on this computer or on any connected one. `GET \
+             /v1/models` lists the available models, and `mesh-node status` shows why a model on \
+             this computer is unavailable."
         );
         Self::new(404, "model_not_found", &message).about("model")
     }
@@ -240,9 +241,9 @@ impl ApiError {
     /// Nobody here serves the model, perhaps because this node had to leave a network.
     fn no_member(model: &str, network: &str) -> Self {
         let message = format!(
-            "this node is not a member of `{network}` any more, and nobody else serves the model \
-             `{model}`: ask the people who run that network to admit it again, and then join once \
-             more, by a new ticket or with mesh-node network add"
+            "This computer is no longer a member of {network}, and no other computer has the model \
+             {model}. Ask a member for a new invitation. For a community, ask its operator to \
+             admit you, then run `mesh-node network add`."
         );
         Self::new(403, "not_a_member", &message).about("model")
     }

@@ -108,7 +108,8 @@ impl Gate {
         {
             let mut calls = self.calls.locked();
             if calls.len() >= self.front.config().limits.requests {
-                let what = "this node has too many requests in progress";
+                let what =
+                    "This computer has too many requests in progress. Try again in a moment.";
                 return Err(ApiError::overloaded(what));
             }
             let open = Open {

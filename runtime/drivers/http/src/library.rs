@@ -52,7 +52,7 @@ pub(crate) async fn resolve(gate: &Gate, text: &str) -> Result<Label<NAME_BYTES_
 /// if there is one.
 pub(crate) async fn offer(gate: &Gate, model: &str) -> Option<ApiError> {
     match ask(gate, Request::Offer(model.to_owned()), OFFER_WAIT).await {
-        Ok(Reply::Offered) => Some(ApiError::loading(model, "it is on this disk")),
+        Ok(Reply::Offered) => Some(ApiError::loading(model, "from this computer's disk")),
         Err(error @ Error::Ambiguous { .. }) => Some(ambiguous(&error)),
         Ok(_) | Err(_) => None,
     }
@@ -80,7 +80,7 @@ pub(crate) async fn keep_loaded(gate: &Gate, model: &str, secs: u64) -> Option<S
 pub(crate) fn runs_elsewhere(model: &str) -> String {
     format!(
         "{model} stays in memory, because another computer or program runs it. `keep_alive` \
-         applies only to this node's own models."
+         applies only to this computer's own models."
     )
 }
 

@@ -87,7 +87,7 @@ pub(crate) async fn activity(
             .strip_prefix("after=")
             .and_then(|after| after.parse().ok())
             .ok_or_else(|| {
-                let message = "write ?after=N, where N is `next` of an earlier answer";
+                let message = "use ?after=N, where N is `next` from an earlier response";
                 ApiError::new(400, "invalid_query", message)
             })?,
     };
@@ -118,7 +118,7 @@ pub(crate) async fn snapshot(gate: &Gate) -> Result<Arc<Snapshot>, ApiError> {
     match timeout(SNAPSHOT_WAIT, answered).await {
         Ok(Ok(answer)) => Ok(Arc::clone(&answer.1)),
         Ok(Err(_)) | Err(_) => Err(ApiError::overloaded(
-            "the node's snapshot is not available at this moment",
+            "The status is not available right now. Try again in a moment.",
         )),
     }
 }
@@ -151,7 +151,7 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     /// # Errors
     /// A sentence for its sender.
     fn document(&self, _file: &[u8], _most: usize) -> Result<(String, Vec<String>), String> {
-        Err("this node reads no documents".to_owned())
+        Err("This computer cannot read documents.".to_owned())
     }
 
     /// The addresses of this computer in its local networks.
@@ -179,7 +179,7 @@ pub(crate) async fn ask(gate: &Gate, request: Request) -> Result<Answer, ApiErro
     let node = Arc::clone(&gate.front.config().node);
     let Ok(turn) = Arc::clone(&gate.management).try_acquire_owned() else {
         return Err(ApiError::overloaded(
-            "this node is handling too many changes: try again in a moment",
+            "mesh-node is handling too many changes. Try again in a moment.",
         ));
     };
     let asked = spawn_blocking(move || {
@@ -190,7 +190,7 @@ pub(crate) async fn ask(gate: &Gate, request: Request) -> Result<Answer, ApiErro
     match asked.await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(NoAnswer::Closed)) => {
-            let why = "the node cannot take management requests at this moment";
+            let why = "mesh-node cannot handle this request right now. Try again in a moment.";
             Err(ApiError::overloaded(why))
         }
         Ok(Err(NoAnswer::Lost)) => Err(ApiError::unknown_outcome()),
@@ -216,7 +216,7 @@ pub(crate) fn unexpected(answer: &Answer) -> ApiError {
     if *answer == Answer::Changed {
         refused(CHANGED)
     } else {
-        ApiError::overloaded("the node's answer does not fit the request")
+        ApiError::overloaded("mesh-node gave an unexpected answer. Try again.")
     }
 }
 
@@ -259,7 +259,12 @@ pub(crate) async fn act(
     State(at): State<Listener>,
     Sent(asked): Sent<Asked>,
 ) -> Result<Response, ApiError> {
-    let wrong = |what: &str| ApiError::value(what, "this node has nothing with that name or id");
+    let wrong = |what: &str| {
+        ApiError::value(
+            what,
+            "Nothing with that name or id was found on this computer.",
+        )
+    };
     let request = match asked {
         Asked::Restart { actor } => {
             let all = at.gate.port.directory().addresses();

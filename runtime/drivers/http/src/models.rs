@@ -150,8 +150,8 @@ impl Models {
         let found = served.min_by_key(|it| !it.compute.is_loaded());
         let found = found.into_iter().chain(away).find(hears);
         found.map(|it| it.name.clone()).ok_or_else(|| {
-            let message = "no connected computer has a model for speech: `mesh-node pull \
-                           ggerganov/whisper.cpp` gets one";
+            let message = "No connected computer has a speech model. Download one with `mesh-node \
+                           pull ggerganov/whisper.cpp`.";
             ApiError::new(404, "model_not_found", message).about("model")
         })
     }
@@ -172,11 +172,11 @@ impl Models {
             let what = if is_rerank {
                 "reranks"
             } else {
-                "completes code in the middle"
+                "fills in code"
             };
             let message = format!(
-                "no connected computer has a model that {what}: get one with `mesh-node pull`, or \
-                 name one in `model`"
+                "No connected computer has a model that {what}. Download one with `mesh-node \
+                 pull`, or name one in `model`."
             );
             ApiError::new(404, "model_not_found", &message).about("model")
         })

@@ -196,8 +196,8 @@ async fn pull(State(at): State<Listener>, Whole(body): Whole) -> Result<Response
                 "OWNER/REPOSITORY"
             };
             let message = format!(
-                "no connected computer has `{}`, and a client cannot start a download. Run \
-                 `mesh-node pull {repository}` on a computer of the network.",
+                "No connected computer has {}, and apps cannot start a download. Run `mesh-node \
+                 pull {repository}` on a computer in the network.",
                 Label::<NAME_BYTES_MAX>::truncated(&name)
             );
             Err(ApiError { message, ..error })
@@ -209,7 +209,7 @@ async fn pull(State(at): State<Listener>, Whole(body): Whole) -> Result<Response
 async fn remove(State(at): State<Listener>, Whole(body): Whole) -> Result<Response, ApiError> {
     let advert = meant(&at.gate, &name_in(&body)?).await?;
     Err(not_allowed(&format!(
-        "a client cannot delete a model. Run `mesh-node rm {}` on the computer that has it.",
+        "Apps cannot delete a model. Run `mesh-node rm {}` on the computer that has it.",
         argument(&advert.name)
     )))
 }
@@ -267,11 +267,12 @@ const OLLAMA_VERSION: &str = "0.12.0";
 const UNKNOWN: &str = "unknown";
 /// A hundred years, which Ollama's command line shows as "Forever".
 const FOR_GOOD: Micros = Micros::from_secs(100 * 365 * 86_400);
-const NO_CREATE: &str = "a client cannot add a model. Run `mesh-node models load FILE.gguf` on the \
-    computer that has the file.";
-const NO_COPY: &str = "a client cannot copy a model. To get a member's model, run `mesh-node pull \
-    NAME` on the computer that needs it.";
-const NO_PUSH: &str = "a node uploads no models. Members get a copy with `mesh-node pull NAME`.";
+const NO_CREATE: &str = "Apps cannot add a model. Run `mesh-node models load FILE.gguf` on the \
+                         computer that has the file.";
+const NO_COPY: &str = "Apps cannot copy a model. To get a member's model, run `mesh-node pull \
+                       NAME` on the computer that needs it.";
+const NO_PUSH: &str =
+    "mesh-node does not upload models. Members can get a copy with `mesh-node pull NAME`.";
 
 #[cfg(test)]
 mod tests {

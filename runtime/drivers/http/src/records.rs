@@ -295,7 +295,8 @@ impl Records {
             && self.gate.port.directory().depth(keeper).is_none()
         {
             return Err(ApiError::overloaded(
-                "this node is not in that network, or the network's record store is restarting",
+                "This computer is not in that network, or part of mesh-node is restarting. Try \
+                 again in a moment.",
             ));
         }
         Ok(answer)
@@ -342,22 +343,26 @@ async fn network_of(gate: &Gate, query: Option<&str>) -> Result<NetworkId, ApiEr
     let Some(query) = query.filter(|query| !query.is_empty()) else {
         let snapshot = snapshot(gate).await?;
         let meant = meant_network(gate.front.config().me, &snapshot);
-        let none = || ApiError::overloaded("the node has no network at this moment");
+        let none = || {
+            ApiError::overloaded(
+                "This computer is not in a network right now. Try again in a moment.",
+            )
+        };
         return meant.ok_or_else(none);
     };
     let id = query
         .strip_prefix("network=")
         .and_then(|id| id.parse().ok());
-    id.ok_or_else(|| ApiError::value("network", "write ?network= and a network's id"))
+    id.ok_or_else(|| ApiError::value("network", "use ?network= followed by a network's id"))
 }
 
 fn decoded(name: Named) -> Result<String, ApiError> {
-    let wrong = |_| ApiError::value("path", "it is not percent-encoded UTF-8");
+    let wrong = |_| ApiError::value("path", "the path is not percent-encoded UTF-8");
     name.map(|Path(name)| name).map_err(wrong)
 }
 
 fn trusted_of(body: TrustedBody) -> Result<Trusted, ApiError> {
-    let wanted = "write \"all\", or a list of at most 64 node ids";
+    let wanted = "use \"all\", or a list of at most 64 computer ids";
     let wrong = || ApiError::value("trusted", wanted);
     let nodes = match body {
         TrustedBody::Word(word) if word == "all" => return Ok(Trusted::All),

@@ -155,7 +155,7 @@ async fn name_of(
     node: crate::api::Named,
 ) -> Result<Response, ApiError> {
     let node = node.ok().and_then(|node| node.0.parse().ok());
-    let node = node.ok_or_else(|| ApiError::value("path", "write a node's whole id"))?;
+    let node = node.ok_or_else(|| ApiError::value("path", "use the computer's full id"))?;
     let name = at.gate.port.directory().names().node(node);
     Ok(crate::api::ok(&serde_json::json!({ "name": name })))
 }
@@ -226,7 +226,7 @@ async fn no_route(State(at): State<Listener>, uri: Uri) -> ApiError {
     if at.side == Side::Api
         && let Some(meant) = meant(uri.path())
     {
-        return not_found(&format!("this path is {meant} here: correct the base URL"));
+        return not_found(&format!("The correct path is {meant}. Check the base URL."));
     }
     not_found(match at.side {
         Side::Api => {
@@ -236,7 +236,7 @@ async fn no_route(State(at): State<Listener>, uri: Uri) -> ApiError {
              /api/generate, /api/embed and /api/show, GET /api/tags, /api/ps, /health, /readyz, \
              and /chat for browsers"
         }
-        Side::Guests => "there is only a chat here: open the link as you got it",
+        Side::Guests => "This page does not exist. Open the chat link exactly as you received it.",
         Side::Console | Side::Phone => {
             "there is no such route here: this port answers GET / for browsers, GET /api/status, \
              /api/activity, /api/mesh, /api/prompts, /api/prompts/{id}, /api/permissions, \

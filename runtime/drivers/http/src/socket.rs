@@ -210,12 +210,12 @@ fn as_api_error(written: &[u8], id: impl FnOnce() -> RequestId) -> Option<Vec<u8
     let (code, message) = match status {
         StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE | StatusCode::URI_TOO_LONG => (
             "head_too_large",
-            "the request's path and headers are too long or too many: send fewer, and put data in \
-             the body",
+            "The request's path or headers are too large. Send fewer headers, and put data in the \
+             body.",
         ),
         _ => (
             "bad_request",
-            "the request is not valid HTTP/1.1: look at its first line and its headers",
+            "The request is not valid HTTP/1.1. Check its first line and its headers.",
         ),
     };
     let body = ApiError::new(status.as_u16(), code, message)

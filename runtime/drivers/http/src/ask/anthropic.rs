@@ -70,8 +70,8 @@ fn read(message: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<
             Some("image") => said.push(into.pictures.part(&block, is_last)?),
             Some("document") if !is_last => said.push(chat::stand_in("document").to_owned()),
             Some("document") | None => {
-                let message = "only texts, pictures, calls of tools and their results are \
-                               supported: send no documents";
+                let message = "only text, pictures, tool calls and tool results are supported: \
+                               leave out documents";
                 return Err(ApiError::value(&block.path("type"), message));
             }
             // Other tools run elsewhere.

@@ -246,7 +246,7 @@ pub(super) fn parts(
                 join(&mut text, stand_in(&kind));
                 continue;
             }
-            let message = "only texts and pictures are supported as parts: send no audio or files";
+            let message = "only text and picture parts are supported: leave out audio and files";
             return Err(ApiError::value(&part.path("type"), message));
         }
         match part.string("text")? {
@@ -267,7 +267,7 @@ pub(super) fn parts(
 
 const KNOWN: &str = "audio content function_call images reasoning reasoning_content role thinking \
     tool_call_id tool_calls";
-const NO_SOUND: &str = "`audio` of a message is not supported: use /v1/audio/transcriptions";
+const NO_SOUND: &str = "`audio` in a message is not supported: use /v1/audio/transcriptions";
 const FUNCTION: &str = "description name parameters";
 const ALLOWED: &str = "allowed_tools mode tools type";
 const CALL: &str = "arguments name";

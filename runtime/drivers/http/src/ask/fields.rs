@@ -103,7 +103,7 @@ impl<'a> Fields<'a> {
         let integer = text.parse().or_else(|_| signed());
         integer
             .map(Some)
-            .map_err(|_| self.wrong(name, "be an integer of 64 bits"))
+            .map_err(|_| self.wrong(name, "be a 64-bit integer"))
     }
 
     pub(super) fn number(

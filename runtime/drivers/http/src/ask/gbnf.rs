@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
                 _ => {
                     let read = &self.text[..self.text.len() - self.rest.len()];
                     let line = read.matches('\n').count() + 1;
-                    return Err(format!("`{letter}` in line {line} means nothing there"));
+                    return Err(format!("unexpected `{letter}` in line {line}"));
                 }
             };
             push(&mut rules, Part::Text(part))?;
@@ -244,7 +244,7 @@ impl<'a> Reader<'a> {
         };
         let number = self.rest.get(..digits);
         let number = number.and_then(|digits| u32::from_str_radix(digits, 16).ok());
-        let wrong = || format!("`\\{escaped}` must stand before {digits} hexadecimal digits");
+        let wrong = || format!("`\\{escaped}` must be followed by {digits} hexadecimal digits");
         let letter = number.and_then(char::from_u32).ok_or_else(wrong)?;
         self.rest = &self.rest[digits..];
         Ok(Some(letter))

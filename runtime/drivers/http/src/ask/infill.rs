@@ -20,7 +20,7 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
     ask.stops = stops(fields, "stop")?;
     let required = |name| {
         let text = fields.string(name)?.map(Text::from);
-        text.ok_or_else(|| fields.wrong(name, "be a text, which may be empty"))
+        text.ok_or_else(|| fields.wrong(name, "be a string, which may be empty"))
     };
     let must = format_args!("be an array of at most {INFILL_FILES_MAX} objects with a `text`");
     let extra: Option<List<Extra, INFILL_FILES_MAX>> = fields.typed("input_extra", must)?;

@@ -22,7 +22,7 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
         return Err(ApiError::unsupported("suffix", message));
     }
     if has("images") && (shape == Shape::OllamaChat || fields.flag("raw")? == Some(true)) {
-        let message = "`images` belongs into a message, or beside a prompt that is not `raw`";
+        let message = "`images` belongs in a message, or with a prompt that is not `raw`";
         return Err(ApiError::unsupported("images", message));
     }
     if let Some(options) = fields.object("options", OPTIONS)? {

@@ -78,7 +78,7 @@ impl Ask {
         }
         let pattern = fields.string(of_pattern)?;
         let pattern = pattern.map(|text| format!("start: /{}/", escape_slashes(&text)));
-        let must = "be an array of one text or more";
+        let must = "be an array of one or more strings";
         let choice: Option<Vec<String>> = fields.typed(of_choice, must)?;
         if choice.as_ref().is_some_and(Vec::is_empty) {
             return Err(fields.wrong(of_choice, must));

@@ -51,7 +51,8 @@ impl Pictures {
         self.kept.retain(|known| known.digest() != file.digest());
         self.kept.push_back(file);
         if self.kept.len() > PICTURES_MAX {
-            let message = format!("a request has at most {PICTURES_MAX} pictures: leave some out");
+            let message =
+                format!("A request can have at most {PICTURES_MAX} pictures. Leave some out.");
             return Err(ApiError::value(param, &message));
         }
         if is_asked {
@@ -113,5 +114,5 @@ fn bytes(text: &str) -> Result<Vec<u8>, &'static str> {
 
 /// An agent's long day. A model sees the newest [`ATTACHMENTS_MAX`].
 const PICTURES_MAX: usize = 16 * ATTACHMENTS_MAX;
-const NOT_FETCHED: &str = "this node fetches no picture from elsewhere: send its bytes, as a data \
-    URL or in base64";
+const NOT_FETCHED: &str =
+    "mesh-node does not download pictures: send the picture itself, as a data URL or in base64";

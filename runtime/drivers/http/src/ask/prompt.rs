@@ -234,7 +234,7 @@ impl<'a> Tools<'a> {
         let callable: Vec<&Tool<'_>> = self.offered.iter().filter(is_callable).collect();
         let required = matches!(self.choice, Choice::Any | Choice::One(_));
         if required && callable.is_empty() {
-            let message = "`tool_choice` demands a tool that `tools` does not have";
+            let message = "`tool_choice` requires a tool that is not in `tools`";
             return Err(ApiError::value("tool_choice", message));
         }
         if self.offered.is_empty() {

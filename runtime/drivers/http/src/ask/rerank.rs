@@ -22,7 +22,7 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
     let mut ask = Ask::new(Shape::Rerank, fields)?;
     ask.options.output = Output::Relevance;
     let query = fields.string("query")?.filter(|text| !text.is_empty());
-    let query = Text::from(query.ok_or_else(|| fields.wrong("query", "be a text"))?);
+    let query = Text::from(query.ok_or_else(|| fields.wrong("query", "be a string"))?);
     let is_tei = fields.raw("documents").is_none() && fields.raw("texts").is_some();
     let documents = documents(fields, if is_tei { "texts" } else { "documents" })?;
     for document in documents.iter().cloned() {

@@ -13,7 +13,7 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
     for name in ["previous_response_id", "conversation"] {
         if fields.raw(name).is_some() {
             let message = format!(
-                "`{name}` is not supported: this node keeps no answers, so send the whole \
+                "`{name}` is not supported: mesh-node does not store responses, so send the whole \
                  conversation as `input`"
             );
             return Err(ApiError::unsupported(name, &message));
@@ -72,7 +72,7 @@ fn read(item: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<(),
             into.call(&name, &input, chat::id(item, "call_id"));
         }
         Some("item_reference") => {
-            let message = "this node keeps no items: send each one whole";
+            let message = "mesh-node does not store items: send each one in full";
             return Err(ApiError::unsupported(&item.path("type"), message));
         }
         Some("reasoning") => {

@@ -51,7 +51,7 @@ impl Ask {
             if !matches!(form, TranscriptForm::Json | TranscriptForm::VerboseJson) {
                 return Err(wrong(
                     "response_format",
-                    "json or verbose_json for the times of words",
+                    "json or verbose_json for word timestamps",
                 ));
             }
             ask.options.output = Output::Words;
@@ -101,7 +101,8 @@ async fn read_form(
         match (&*name, value.len()) {
             ("file", 0..=MEDIA_BYTES_MAX) => file = value,
             ("file", _) => {
-                let message = format!("the file exceeds {MEDIA_BYTES_MAX} bytes: send it in parts");
+                let message =
+                    format!("The file is larger than {MEDIA_BYTES_MAX} bytes. Send it in parts.");
                 return Err(ApiError::new(413, "payload_too_large", &message).about("file"));
             }
             (_, 0..=FIELD_BYTES_MAX) => {
@@ -134,7 +135,7 @@ fn wrong(name: &str, what: &str) -> ApiError {
 
 pub(super) fn no_form() -> ApiError {
     let message =
-        "send a whole form as multipart/form-data, with the recording in its field `file`";
+        "send a complete multipart/form-data body, with the recording in the field `file`";
     ApiError::new(400, "invalid_body", message)
 }
 

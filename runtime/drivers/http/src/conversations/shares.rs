@@ -34,12 +34,19 @@ pub(super) enum Full {
 impl Full {
     pub(super) fn message(self) -> String {
         let what = match self {
-            Self::Conversations(most) => format!("you can keep {most} conversations on this node"),
-            Self::Text(most) => format!("you can keep {} MiB of text on this node", most >> 20),
-            Self::Pictures => "you have no room for more pictures on this node".to_owned(),
-            Self::Disk => "this node's disk is almost full".to_owned(),
+            Self::Conversations(most) => {
+                format!("You have reached the limit of {most} saved conversations")
+            }
+            Self::Text(most) => format!(
+                "You have reached the limit of {} MiB of saved text",
+                most >> 20
+            ),
+            Self::Pictures => "You have no room for more pictures on this computer".to_owned(),
+            Self::Disk => "This computer's disk is almost full".to_owned(),
         };
-        format!("{what}: delete some conversations, here or with `mesh-node conversations delete`")
+        format!(
+            "{what}. Delete some conversations. You can also use `mesh-node conversations delete`."
+        )
     }
 }
 

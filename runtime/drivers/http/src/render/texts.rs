@@ -65,7 +65,7 @@ fn vector(completed: &Completed) -> Result<String, ApiError> {
     let has = numbers.len();
     if ask.dimensions.is_some_and(|wanted| wanted > has) {
         let message =
-            format!("`dimensions` may be {has} at most: the model's vectors have no more");
+            format!("`dimensions` can be at most {has}, the length of the model's vectors");
         return Err(ApiError::value("dimensions", &message));
     }
     if let Some(dimensions) = ask.dimensions.filter(|wanted| *wanted < has) {

@@ -245,7 +245,7 @@ async fn texts_become_vectors_in_the_words_of_each_api() {
         (json!({ "input": [1, 2] }), 400, "check_embedding"),
         (json!({ "input": [] }), 400, "array of at most"),
         (json!({ "input": 5 }), 400, "array of at most"),
-        (json!({ "input": text, "dimensions": 3 }), 400, "2 at most"),
+        (json!({ "input": text, "dimensions": 3 }), 400, "at most 2,"),
         (json!({ "input": "say what" }), 500, "internal_error"),
     ] {
         let response = stage.post(PATH, &body).await;
@@ -340,17 +340,17 @@ async fn a_client_may_name_the_computer_that_answers_or_exclude_it() {
         (
             format!("not {me}"),
             400,
-            "no computer that x-mesh-node allows",
+            "The chosen computer does not offer",
         ),
         (
             "no computer!".to_owned(),
             400,
-            "the header x-mesh-node names no computer",
+            "the header x-mesh-node does not name a computer",
         ),
         (
             format!("{me}\r\nx-mesh-node: not {me}"),
             400,
-            "the header x-mesh-node names no computer",
+            "the header x-mesh-node does not name a computer",
         ),
     ] {
         let headers = format!("Content-Type: application/json\nx-mesh-node: {wish}");

@@ -250,10 +250,10 @@ impl Response {
             ("is busy", "busy"),
             ("is loading", "loading"),
             ("it was given", "repeated"),
-            ("a name or a code has", "too_long"),
-            ("no live node", "no_provider"),
-            ("the last node", "no_provider"),
-            ("sees no pictures", "no_image_input"),
+            ("A name or a code can have", "too_long"),
+            ("No computer that has this model is online", "no_provider"),
+            ("The last computer", "no_provider"),
+            ("cannot read pictures", "no_image_input"),
         ];
         if let Some((_, reason)) = reasons.iter().find(|(words, _)| message.contains(words)) {
             assert!(

@@ -86,10 +86,10 @@ async fn routes_and_methods_that_there_are_not_say_so() {
     let stage = Stage::new().await;
     let no_route = "there is no such route here";
     for (path, hint) in [
-        ("/chat/completions", "path is /v1/chat/completions here"),
-        ("/models", "path is /v1/models here"),
-        ("/v1/v1/messages", "path is /v1/messages here"),
-        ("/v1/api/chat", "path is /api/chat here"),
+        ("/chat/completions", "path is /v1/chat/completions."),
+        ("/models", "path is /v1/models."),
+        ("/v1/v1/messages", "path is /v1/messages."),
+        ("/v1/api/chat", "path is /api/chat."),
         ("/v1", no_route),
         ("/v1/", no_route),
         ("/v1/images", no_route),
@@ -166,7 +166,7 @@ async fn pages_of_a_site_that_a_user_let_in_may_call_the_api_and_no_other() {
         response.is(wanted);
         let mut names = response.head.names();
         assert!(!names.any(|name| name.starts_with("access-control-")));
-        let is_told = response.body.contains("another site may call it");
+        let is_told = response.body.contains("another site can call it");
         assert_eq!(is_told, response.status() == 405);
     }
     let headers = format!("Origin: {site}");
@@ -363,7 +363,7 @@ async fn who_asks_for_a_model_whose_provider_left_hears_that() {
         body["model"] = name.into();
         let answer = stage.chat(&body).await;
         answer.is("503 service_unavailable");
-        let why = "the last node that served `";
+        let why = "The last computer that had ";
         assert!(answer.body.contains(why), "{name}: {}", answer.body);
         assert!(answer.header("retry-after").is_some());
     }
@@ -388,7 +388,7 @@ async fn who_asks_for_a_model_that_a_member_loads_hears_how_far_it_is() {
         stage.tell(Command::Failed { request, why });
         let answer = client.response(false).await;
         answer.is("503 service_unavailable");
-        assert!(answer.body.contains("40 % are read"), "{}", answer.body);
+        assert!(answer.body.contains("is loading (40 %)"), "{}", answer.body);
         assert_eq!(answer.header("retry-after"), Some("10"));
     }
 }

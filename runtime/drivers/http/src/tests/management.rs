@@ -232,7 +232,7 @@ async fn the_status_has_a_stable_schema_and_only_the_console_has_it() {
             "accepting": "limited", "name": NETWORK.short(), "computers": [],
             "unreached": [{
                 "node": NodeId([9; 32]).to_string(),
-                "why": "another node answers at its addresses",
+                "why": "a different computer answers at its addresses",
             }],
         }],
         "peers": [peer(5, "greeting"), peer(6, "active")],

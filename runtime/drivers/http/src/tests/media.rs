@@ -70,9 +70,13 @@ async fn each_api_brings_its_picture_to_the_engine_in_its_place() {
 async fn a_question_about_a_picture_that_cannot_be_shown_is_refused_with_the_reason() {
     let stage = Stage::new().await;
     for (model, url, why) in [
-        ("builtin", "https://example.org/a.png", "fetches no picture"),
+        (
+            "builtin",
+            "https://example.org/a.png",
+            "does not download pictures",
+        ),
         ("builtin", "data:image/png;base64,?", "not in base64"),
-        ("scripted", "aGk=", "scripted sees no pictures"),
+        ("scripted", "aGk=", "scripted cannot read pictures"),
     ] {
         let mut body = asking([part(url)]);
         body["model"] = model.into();
