@@ -359,11 +359,11 @@ impl fmt::Display for Step {
             } => {
                 write!(f, "{tokens} tokens")?;
                 if *providers > 1 {
-                    write!(f, " by {providers} nodes")?;
+                    write!(f, " by {providers} computers")?;
                 }
                 match reason {
                     EndReason::Stop => Ok(()),
-                    EndReason::Length => f.write_str(", as many as it may have"),
+                    EndReason::Length => f.write_str(", the most allowed"),
                 }
             }
             Self::Failed { why } => write!(f, "{why}"),

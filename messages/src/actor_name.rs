@@ -12,7 +12,7 @@ pub struct ActorName([u8; BYTES_MAX]);
 
 /// A text cannot be an actor's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an actor's name has 1 to 32 of the characters a-z, 0-9, `-`, `_` and `.`")]
+#[error("an actor's name must have 1 to 32 characters from a-z, 0-9, `-`, `_` and `.`")]
 pub struct InvalidName;
 
 impl ActorName {

@@ -103,7 +103,7 @@ impl ModelError {
     /// The part of the node that takes requests has ended.
     #[must_use]
     pub fn interrupted() -> Self {
-        let message = "the node is stopping, or its gateway has restarted: try again";
+        let message = "mesh-node is stopping or restarting. Try again.";
         Self::new("interrupted", message)
     }
 }

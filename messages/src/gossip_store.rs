@@ -43,7 +43,7 @@ pub struct Fact {
 }
 
 /// The error for a user whose edit was overtaken by others each time.
-pub const CHANGED: &str = "it was changed meanwhile: try again";
+pub const CHANGED: &str = "Something else changed this in the meantime. Try again.";
 
 /// A user's request to the gossip store of a network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

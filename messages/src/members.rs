@@ -59,10 +59,10 @@ pub struct Names {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotFound {
     /// Nothing fits.
-    #[error("no name or id begins with this: `mesh-node status` lists them")]
+    #[error("no name or id starts with that. `mesh-node status` lists them.")]
     Unknown,
     /// These fit.
-    #[error("this fits several ({}): write more of one", .0.join(", "))]
+    #[error("that matches several names ({}). Enter more of the name.", .0.join(", "))]
     Several(Vec<String>),
 }
 

@@ -14,10 +14,13 @@ pub struct Neighbourhood {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NeighbourhoodFault {
     /// It would dial nobody.
-    #[error("a node looks for one neighbour at least")]
+    #[error("a computer must seek at least one neighbour")]
     Nobody,
     /// New sessions would evict those that other nodes dialled.
-    #[error("a node keeps at least four times as many as it looks for: {}", u32::from(*.low) * 4)]
+    #[error(
+        "a computer must keep at least four times as many neighbours as it seeks: \
+         {}", u32::from(*.low) * 4
+    )]
     Narrow {
         /// The low watermark.
         low: u16,
@@ -25,7 +28,7 @@ pub enum NeighbourhoodFault {
         high: u16,
     },
     /// The transport does not allow so many connections.
-    #[error("a node keeps at most {HIGH_WATERMARK_MAX}")]
+    #[error("a computer can keep at most {HIGH_WATERMARK_MAX} neighbours")]
     Wide {
         /// The high watermark.
         high: u16,

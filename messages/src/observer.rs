@@ -273,18 +273,21 @@ impl RelayFact {
     pub fn why_relayed(relay: Option<&Self>) -> &'static str {
         let known = relay.filter(|relay| relay.connected);
         match known.map(|relay| (relay.outside, relay.symmetric)) {
-            Some((None, _)) => "this network lets no UDP out, and a direct path needs UDP",
+            Some((None, _)) => {
+                "This local network blocks outgoing UDP, which a direct connection needs."
+            }
             Some((Some(_), Some(true))) => {
-                "this node's router is symmetric: make it forward the UDP port, by hand or with \
-                 mesh-node config set port_mapping true"
+                "This computer's router uses symmetric NAT. Forward the UDP port on the router. To \
+                 do that automatically, run `mesh-node config set port_mapping true`."
             }
             Some((Some(_), Some(false))) => {
-                "the other node's router is symmetric or lets no UDP out, or a firewall stands \
-                 between you: run mesh-node doctor on the other computer"
+                "The other computer's router uses symmetric NAT or blocks outgoing UDP, or a \
+                 firewall is in the way. Run `mesh-node doctor` on the other computer."
             }
             Some((Some(_), None)) | None => {
-                "a firewall or a symmetric router stands between you, or the other network lets \
-                 no UDP out: open the UDP port at one of the two ends, or set port_mapping there"
+                "A firewall or a router with symmetric NAT is in the way, or the other network \
+                 blocks outgoing UDP. Open the UDP port at either end. To do that automatically, \
+                 set `port_mapping` there."
             }
         }
     }

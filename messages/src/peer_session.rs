@@ -161,16 +161,16 @@ pub enum LinkLoss {
     #[error("it closed the connection")]
     ClosedByPeer,
     /// Nothing arrived for the transport's idle time.
-    #[error("it fell silent")]
+    #[error("it stopped responding")]
     TimedOut,
     /// It was reset, or the transport restarted.
     #[error("the connection was reset")]
     Reset,
     /// This side closed it.
-    #[error("this node closed the connection")]
+    #[error("this computer closed the connection")]
     ClosedHere,
     /// The peer sent more than this side had room for, and this side gave the connection up.
-    #[error("it sent more than this node had room for")]
+    #[error("it sent more than this computer could handle")]
     Overrun,
 }
 

@@ -112,23 +112,24 @@ pub struct RelayAccess {
 pub enum RelayError {
     /// No address of the form.
     #[error(
-        "write a relay as mesh-relay printed it, https://HOST:PORT/ and all that follows, or as \
-         wss://HOST/ for a Nostr relay; HOST is a name or an IPv4 address; `public` stands for \
-         relays that anybody may use"
+        "enter the relay's address as mesh-relay printed it (https://HOST:PORT/ and everything \
+         after it), or wss://HOST/ for a Nostr relay. HOST is a name or an IPv4 address. Use \
+         `public` for the public relays."
     )]
     Address,
     /// The address of a community.
-    #[error("this is the address of a community: mesh-node network add joins it")]
+    #[error("this is a community's address. Join it with `mesh-node network add`.")]
     Community,
     /// What stands behind `#` was cut or mistyped.
     #[error(
-        "the part behind # is missing, cut or mistyped: copy all that mesh-relay printed, in quotes"
+        "the part after # is missing, incomplete or mistyped. Copy the whole address that \
+         mesh-relay printed, and put it in quotes."
     )]
     Key,
     /// A form that this program does not know.
     #[error(
-        "this relay's address has format {0}, which this version does not know: update this \
-         program"
+        "this relay's address uses format {0}, which this version does not support. Update this \
+         program."
     )]
     Version(u8),
 }

@@ -114,7 +114,7 @@ pub enum Flow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Failure {
     /// No live node advertises such a model.
-    #[error("no connected node serves the model")]
+    #[error("no connected computer has the model")]
     UnknownModel,
     /// Prompt and answer exceed the model's context.
     #[error("too long for the model")]
@@ -125,13 +125,13 @@ pub enum Failure {
         prompt: u32,
     },
     /// Every provider is full.
-    #[error("all providers are busy")]
+    #[error("all computers with the model are busy")]
     Busy {
         /// Milliseconds after which to ask again.
         retry_after_ms: u32,
     },
     /// The request asks for what the engine cannot do.
-    #[error("the engine cannot do what is asked")]
+    #[error("the engine does not support this request")]
     Unsupported(Label<NAME_BYTES_MAX>),
     /// Providers failed, and no other one is tried.
     #[error("{why}")]
@@ -146,16 +146,16 @@ pub enum Failure {
         engine_error: Option<Label<REASON_BYTES_MAX>>,
     },
     /// No token came in time.
-    #[error("no token came in time")]
+    #[error("the model did not respond in time")]
     DeadlineExceeded,
     /// A defect of this node.
-    #[error("an internal error of this node")]
+    #[error("an internal error on this computer")]
     Internal,
     /// This node stops, and the answer did not end in time.
-    #[error("this node stops")]
+    #[error("mesh-node is stopping")]
     Stopping,
     /// It was served in the network of this name, and this node is no member there any more.
-    #[error("this node is not a member of the model's network any more")]
+    #[error("this computer is no longer a member of the model's network")]
     NotMember(Label<NAME_BYTES_MAX>),
     /// Each provider has given this node's person all that it gives in a day.
     #[error("{0}")]
@@ -170,7 +170,7 @@ pub enum Failure {
     #[error("the key was revoked")]
     KeyRevoked,
     /// The client's running requests may use up the rest of its limit.
-    #[error("running requests hold the rest of the limit")]
+    #[error("requests in progress have reserved the rest of the limit")]
     Reserved,
 }
 
@@ -191,19 +191,19 @@ pub enum NotOpened {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum GaveUp {
     /// The router knows no other one.
-    #[error("no other provider is left")]
+    #[error("no other computer is available")]
     NoneLeft,
     /// Its provider cannot hand the answer over.
-    #[error("no other provider can continue the answer")]
+    #[error("no other computer can continue it")]
     NotResumable,
     /// Too many have failed: the request itself may be at fault.
-    #[error("too many providers failed")]
+    #[error("too many computers failed")]
     TooManyFailed,
     /// Providers accept it, and none makes progress.
     #[error("it made no progress for too long")]
     NoProgress,
     /// Its provider was the last one, and is no member of the network any more.
-    #[error("its provider is not a member of the network any more")]
+    #[error("the computer that was answering is no longer a member of the network")]
     Removed,
 }
 

@@ -230,7 +230,8 @@ impl FromStr for Wish {
 /// The text names no computer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "write the beginning of one computer's id, as `mesh-node status` shows it, or `not` before it"
+    "use the start of a computer's id, as shown by `mesh-node status`, or put `not` before it to \
+     exclude that computer"
 )]
 pub struct BadWish;
 
@@ -281,7 +282,7 @@ pub enum Loss {
     #[error("it was overdue")]
     Overdue,
     /// It has no room, for about this many milliseconds.
-    #[error("it takes no other job now")]
+    #[error("it is not accepting more requests")]
     Busy(u32),
     /// It cannot serve this request.
     #[error("it cannot do this")]
@@ -290,19 +291,19 @@ pub enum Loss {
     #[error("its context is too short")]
     TooShort,
     /// It accepted another prompt, and continues unless it is told.
-    #[error("it reads the prompt in another way")]
+    #[error("it tokenizes the prompt differently")]
     Rejected,
     /// It leaves.
     #[error("it is leaving")]
     Leaving,
     /// The client took nothing for too long.
-    #[error("it waits no longer for the client")]
+    #[error("it stopped waiting for the client")]
     TooSlow,
     /// It does not serve the model any more.
     #[error("it does not serve the model any more")]
     NoModel,
     /// This node is no member for it.
-    #[error("it does not know this node as a member")]
+    #[error("it does not recognize this computer as a member")]
     NotAdmitted,
     /// Its engine failed under the job.
     #[error("its engine failed")]
@@ -311,7 +312,7 @@ pub enum Loss {
     #[error("it did not answer")]
     Unanswered(u32),
     /// The job waited there, and another provider can begin it at once.
-    #[error("its jobs wait, and another one has room")]
+    #[error("it has a queue, and another computer has room")]
     Queued,
 }
 
@@ -410,7 +411,7 @@ impl fmt::Display for Because {
             Self::Only => f.write_str("the only provider that fits"),
             Self::Drawn(equals) => write!(f, "drawn from {equals} equal providers"),
             Self::SameCompute => f.write_str("computes what the first provider did"),
-            Self::NoFailure => f.write_str("no failure lately"),
+            Self::NoFailure => f.write_str("no recent failures"),
             Self::Wait(jobs, slots) => write!(f, "least wait, {jobs} jobs for {slots} slots"),
             Self::HasRead => f.write_str("it has read the conversation before"),
             Self::Fast(time) => write!(f, "fastest, about {} ms", time.0 / 1_000),
@@ -454,16 +455,16 @@ pub enum WhyNot {
     #[error("its context is too short")]
     ShortContext,
     /// Its release cannot do what is asked.
-    #[error("its release cannot do this")]
+    #[error("its version cannot do this")]
     Outdated,
     /// It takes no more jobs.
     #[error("takes no more jobs")]
     Full,
     /// Another one computes what the first provider did.
-    #[error("computes in another way than the first provider")]
+    #[error("computes differently from the first computer")]
     OtherCompute,
     /// It failed a request lately.
-    #[error("failed a request lately")]
+    #[error("failed a request recently")]
     FailedLately,
     /// Jobs wait longer there.
     #[error("jobs wait longer there")]
@@ -472,7 +473,7 @@ pub enum WhyNot {
     #[error("more jobs share its device")]
     Crowd,
     /// It is another node, and this one can serve the request itself.
-    #[error("this node serves it itself")]
+    #[error("this computer serves it itself")]
     Remote,
     /// Its owner lets members have one job at a time.
     #[error("its owner sets a limit")]
@@ -484,13 +485,13 @@ pub enum WhyNot {
     #[error("is farther away")]
     Distance,
     /// It is as good as the one that was drawn.
-    #[error("as good, but the random choice fell on another")]
+    #[error("equally good, but another was picked at random")]
     NotDrawn,
     /// Its engine is away, or has unloaded the model.
     #[error("does not offer it now")]
     Withdrawn,
     /// Its owner lets no member use it now.
-    #[error("its owner lets no member use it now")]
+    #[error("its owner is not sharing it right now")]
     NotShared,
     /// The client wants another one.
     #[error("the client wants another computer")]
@@ -502,10 +503,10 @@ pub enum WhyNot {
     #[error("takes longer")]
     Slower,
     /// It has more requests of this node.
-    #[error("has more requests of this node")]
+    #[error("has more requests from this computer")]
     MoreOwn,
     /// Its model does not take the request's pictures or sound.
-    #[error("takes no such pictures or sound")]
+    #[error("does not accept these pictures or this audio")]
     TextOnly,
 }
 
@@ -514,25 +515,25 @@ pub enum WhyNot {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NoRoute {
     /// No live node advertises such a model.
-    #[error("no connected node serves it")]
+    #[error("no connected computer has it")]
     UnknownModel,
     /// Those that serve it have all failed this request, or gone silent.
-    #[error("no provider can take it now")]
+    #[error("no computer can take it now")]
     NoneLeft,
     /// Those that serve it run a release that cannot do what is asked.
-    #[error("the providers are of an older release")]
+    #[error("the computers that have it run an older version")]
     Outdated,
     /// Those that serve it are full.
-    #[error("all providers are busy")]
+    #[error("all computers that have it are busy")]
     Busy {
         /// Milliseconds after which to ask again.
         retry_after_ms: u32,
     },
     /// It was served in the network of this name, and this node is no member there any more.
-    #[error("this node is not a member of its network any more")]
+    #[error("this computer is no longer a member of its network")]
     NotMember(Label<NAME_BYTES_MAX>),
     /// The last that served it was a member of its network until a moment ago.
-    #[error("its provider is not a member of the network any more")]
+    #[error("the computer that has it is no longer a member of the network")]
     Removed,
     /// The client wants none of those that serve it.
     #[error("none of the computers that the client chose serves the model")]

@@ -109,25 +109,27 @@ pub enum Renewed {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
     /// Too many changes are underway, or the steward has no room.
-    #[error("the node is busy with other changes of membership: try again in a moment")]
+    #[error("mesh-node is busy with other membership changes. Try again in a moment.")]
     Busy,
     /// The node has no roster for the network at this moment.
     #[error(
-        "this node is not in that network (`mesh-node status` lists its networks), or a part of \
-         the node is restarting: in that case, try again in a moment"
+        "This computer is not in that network, or part of mesh-node is restarting. Try again in a \
+         moment. `mesh-node status` lists the networks."
     )]
     NoNetwork,
     /// The steward has not answered in time, and may still finish.
     #[error(
-        "the node did not answer in time. If it has stored the change, it completes it by itself: \
-         `mesh-node members` shows the result"
+        "mesh-node did not answer in time. If it saved the change, it will finish it \
+         automatically. `mesh-node members` shows the result."
     )]
     Timeout,
     /// The disk takes no new ticket.
-    #[error("The new ticket could not be saved. Check the disk and try again.")]
+    #[error("The new invitation could not be saved. Check the disk and try again.")]
     NotWritten,
     /// The change has failed for this reason, but its row is still on the disk.
-    #[error("{} The disk has failed too, so the node may try again after a restart.", &**.0)]
+    #[error(
+        "{} Writing to the disk also failed, so mesh-node may try again after a restart.", &**.0
+    )]
     NotDeleted(Label<REASON_BYTES_MAX>),
     /// The roster has refused a step, for this reason.
     #[error("{}", &**.0)]

@@ -33,12 +33,14 @@ const TICKET_BYTES_MAX: usize = 2048;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
     /// Not base32, cut short or mistyped.
-    #[error("this is not a whole ticket: copy the line again (it is one lowercase base32 word)")]
+    #[error(
+        "This is not a complete invitation. Enter all 8 digits of the code, or copy and paste the \
+         whole invitation again."
+    )]
     Damaged,
     /// A form that this program does not know.
     #[error(
-        "this ticket has format {0}, which this version of mesh-node does not know: update \
-         mesh-node"
+        "This invitation needs a newer version of mesh-node (it uses format {0}). Update mesh-node."
     )]
     Version(u8),
 }

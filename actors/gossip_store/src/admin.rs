@@ -27,12 +27,14 @@ const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A record without its value, in a user's answer.
 const RECORD_REST_BYTES: usize = 512;
 
-pub(crate) const CROWDED: &str = "This node has too many requests to write to disk. Try again.";
-pub(crate) const NO_ROOM: &str = "This node has reached its limit of records, and all of them are \
-    newer than this change. Check the node's clock.";
-pub(crate) const OVERRULED: &str = "This node last changed the prompt while its clock was ahead, \
-    so another node's version applies until that time. Change the prompt on another node, or add \
-    it under another id.";
+pub(crate) const CROWDED: &str =
+    "This computer has too many changes waiting to be saved. Try again.";
+pub(crate) const NO_ROOM: &str = "This computer has reached its limit of records, and all of them \
+                                  are newer than this change. Check its clock.";
+pub(crate) const OVERRULED: &str = "This computer last changed the prompt while its clock was \
+                                    ahead, so another computer's version applies until that time. \
+                                    Change the prompt on another computer, or add it under another \
+                                    id.";
 pub(crate) const NOT_WRITTEN: &str =
     "Writing to the disk failed, so nothing was changed. Check whether the disk is full.";
 
@@ -258,7 +260,8 @@ fn refuse_invalid(facts: &[Fact], own: &Own, registers: &Registers) -> Option<An
     new.retain(|key| registers.get(key).is_none());
     if registers.count_of(registers.me()) + new.len() > AUTHOR_RECORDS_MAX {
         kernel::sometimes!(true, "gossip store: a user publishes too much");
-        let why = format!("A node publishes at most {AUTHOR_RECORDS_MAX} records per network.");
+        let why =
+            format!("A computer can publish at most {AUTHOR_RECORDS_MAX} records per network.");
         return Some(refused(&why));
     }
     None

@@ -240,9 +240,9 @@ pub(crate) fn not_opened((request, attempt): Attempt, why: NotOpened) -> Message
 fn reason(why: &Ended) -> String {
     match why {
         Ended::LinkLost(_) => "the connection was lost".to_owned(),
-        Ended::DeniedByPeer(Deny::Enough) => "the peer has enough neighbours".to_owned(),
-        Ended::DeniedByPeer(_) => "the peer refused this node".to_owned(),
+        Ended::DeniedByPeer(Deny::Enough) => "the other computer has enough connections".to_owned(),
+        Ended::DeniedByPeer(_) => "the other computer refused this one".to_owned(),
         Ended::DeniedHere(deny) => deny.to_string(),
-        Ended::Left => "one of the two nodes is leaving".to_owned(),
+        Ended::Left => "one of the two computers is leaving".to_owned(),
     }
 }

@@ -276,7 +276,14 @@ impl Gate {
         let (Refused::Claimed(why) | Refused::Proven(why)) = self.refused.as_ref()?;
         // Only a community has a name, and its members know of no ticket.
         if *why == Deny::Revoked && !seed.name.is_empty() {
-            return Some("you are no longer a member: ask the community's operator".to_owned());
+            return Some(
+                "you are no longer a member. Ask the community's operator to admit you again."
+                    .to_owned(),
+            );
+        }
+        if *why == Deny::Revoked {
+            let why = "you were removed from the network. Ask a member for a new invitation.";
+            return Some(why.to_owned());
         }
         Some(why.to_string())
     }

@@ -43,27 +43,29 @@ pub(crate) enum Refusal {
     MayNotNameRelays(NodeId),
     #[error("Only the network's owner and its co-owners can change this. Ask {0}.")]
     MayNotChoose(NodeId),
-    #[error("This computer lacks the network's key. Ask an owner to name it a co-owner again.")]
+    #[error(
+        "This computer does not have the network's key. Ask an owner to make it a co-owner again."
+    )]
     NoKey,
-    #[error("This network has no key of its own, so it can have no co-owners.")]
+    #[error("This network has no key of its own, so it cannot have co-owners.")]
     NoCoOwners,
     #[error("That member is not connected.")]
     NotConnected,
     #[error("That member is still connecting. Try again in a moment.")]
     Connecting,
-    #[error("The node is starting. Try again in a moment.")]
+    #[error("mesh-node is starting. Try again in a moment.")]
     Starting,
-    #[error("This node is no longer a member, so its tickets are no longer valid.")]
+    #[error("This computer is no longer a member, so its invitations are no longer valid.")]
     NoMember,
-    #[error("The node has too many requests at once. Try again.")]
+    #[error("mesh-node is handling too many requests. Try again.")]
     Busy,
     #[error("The expiry time is in the past.")]
     Expired,
-    #[error("The node has no address yet. Try again in a moment.")]
+    #[error("This computer has no network address yet. Try again in a moment.")]
     NoAddress,
-    #[error("This node has issued too many tickets.")]
+    #[error("This computer has created too many invitations.")]
     TooMany,
-    #[error("This node did not issue that ticket. See the list of tickets.")]
+    #[error("This computer did not create that invitation. Check the list of invitations.")]
     NoSuchTicket,
     #[error("The change could not be saved. Check the disk and try again.")]
     NotWritten,

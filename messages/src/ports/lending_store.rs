@@ -96,6 +96,6 @@ pub enum StoreError {
     #[error("{0}")]
     Unwritten(String),
     /// The store is down, or its disk hangs.
-    #[error("the files of rules and usage cannot be reached: try again in a moment")]
+    #[error("The sharing rules and usage could not be read or saved. Try again in a moment.")]
     Unreachable,
 }

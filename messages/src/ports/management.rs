@@ -29,8 +29,8 @@ pub const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub enum ProtocolError {
     /// Another version of the program is at the other end.
     #[error(
-        "the running node speaks version {0} of the control protocol, this command {VERSION}: \
-         use the same mesh-node for both"
+        "The running mesh-node uses version {0} of the control protocol, but this command uses \
+         version {VERSION}. Use the same mesh-node for both."
     )]
     Version(u16),
     /// Longer than allowed.
@@ -277,9 +277,9 @@ impl Request {
                 let in_words = format!("sets {}", settings.collect::<Vec<_>>().join(", "));
                 (is_operators.then_some(Role::Operator), in_words)
             }
-            Self::TicketRevoke { ticket, .. } => (None, format!("revokes the ticket {ticket}")),
+            Self::TicketRevoke { ticket, .. } => (None, format!("revokes the invitation {ticket}")),
             Self::ChangeMembers(change) if !change.revocations.is_empty() => {
-                let each = |ticket| format!("revokes the ticket {ticket}");
+                let each = |ticket| format!("revokes the invitation {ticket}");
                 (
                     None,
                     Vec::from_iter(change.revocations.iter().map(each)).join(", "),
@@ -289,16 +289,16 @@ impl Request {
                 actor,
                 recording: Rewind::Begin { .. },
             } => (None, format!("records {}", &**actor)),
-            Self::Guests { valid_secs: 0 } => (None, "ends the links of guests".to_owned()),
+            Self::Guests { valid_secs: 0 } => (None, "ends the guests' links".to_owned()),
             Self::Guests { valid_secs } => {
                 let minutes = valid_secs.div_ceil(60);
                 (None, format!("lets guests chat for {minutes} min"))
             }
             Self::Library(library::Request::Load(model)) => (None, format!("loads {model}")),
             Self::Library(library::Request::Unload(model)) => (None, format!("unloads {model}")),
-            Self::Stop => (None, "stops the node".to_owned()),
+            Self::Stop => (None, "stops mesh-node".to_owned()),
             Self::GiveKey { node, .. } => (None, format!("makes {} a co-owner", node.short())),
-            Self::TakeKey(_) => (None, "gives this node the key of a network".to_owned()),
+            Self::TakeKey(_) => (None, "gives this computer a network's key".to_owned()),
             Self::At { .. }
             | Self::Roster { .. }
             | Self::Rules

@@ -144,22 +144,22 @@ pub enum DialError {
     #[error("no address is known")]
     NoAddress,
     /// Nobody answered in time.
-    #[error("nobody answers at its addresses")]
+    #[error("it does not answer at any known address")]
     TimedOut,
     /// Another node answered.
-    #[error("another node answers at its addresses")]
+    #[error("a different computer answers at its addresses")]
     WrongPeer,
     /// The peer refused the connection.
-    #[error("it refuses the connection")]
+    #[error("it refused the connection")]
     Refused,
     /// The endpoint is closed or restarts.
     #[error("the transport restarted")]
     Closed,
     /// The peer does not admit this node.
-    #[error("it does not admit this node: {0}")]
+    #[error("it does not admit this computer: {0}")]
     Denied(Deny),
     /// This node does not admit the peer.
-    #[error("this node does not admit it: {0}")]
+    #[error("this computer does not admit it: {0}")]
     NotAdmitted(Deny),
 }
 

@@ -87,7 +87,7 @@ impl FromStr for Accepting {
 
 /// The text names no variant of [`Accepting`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("write available, limited or busy")]
+#[error("use available, limited or busy")]
 pub struct BadAccepting;
 
 /// What the owners of a network have chosen for all of it.

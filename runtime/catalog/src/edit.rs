@@ -13,19 +13,19 @@ use messages::{
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EditError {
     /// There is no such prompt.
-    #[error("there is no prompt {0}: see the list of prompts")]
+    #[error("There is no prompt called {0}. Check the list of prompts.")]
     NoSuchPrompt(String),
     /// There is one already.
-    #[error("there is a prompt {0} already: edit it")]
+    #[error("A prompt called {0} already exists. Edit it instead.")]
     Exists(String),
     /// A text is longer than it may be.
-    #[error("{0} has more than {1} bytes")]
+    #[error("Shorten {0}: the limit is {1} bytes.")]
     TooLong(&'static str, usize),
     /// More than a list may hold.
-    #[error("more than {0} commands that are always accepted")]
+    #[error("At most {0} commands can be always accepted.")]
     TooMany(usize),
     /// An edit that changes nothing.
-    #[error("say what changes: {0}")]
+    #[error("Nothing to change. Specify {0}.")]
     Nothing(&'static str),
     /// A name that is empty.
     #[error("{0} must not be empty")]
@@ -107,7 +107,7 @@ pub fn edit_prompt(
     };
     if !is_new && *edit == PromptEdit::default() {
         return Err(EditError::Nothing(
-            "the name, the system or the user prompt",
+            "the name, the system prompt or the user prompt",
         ));
     }
     if let Some(name) = &edit.name {

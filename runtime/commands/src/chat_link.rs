@@ -31,9 +31,15 @@ impl Client {
         }
         let rules = self.rules().unwrap_or_default().rules;
         let warning = if rules.is_paused {
-            Some("This computer is paused: guests can chat after `mesh-node resume`.")
+            Some(
+                "This computer is paused, so guests cannot chat yet. Run `mesh-node resume` to let \
+                 them.",
+            )
         } else {
-            (rules.when_idle).then_some("when-idle is on: guests can chat only while you are away.")
+            (rules.when_idle).then_some(
+                "Guests can chat only while you are away from this computer. The setting \
+                 `when-idle` controls this.",
+            )
         };
         Ok(Outcome::new(ChatLinks::Links(links)).warn(warning.map(str::to_owned)))
     }

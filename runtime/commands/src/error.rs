@@ -23,7 +23,7 @@ pub enum Error {
     /// The node's own sentence.
     #[error("{0}")]
     Refused(String),
-    #[error("the node's answer does not fit the request")]
+    #[error("mesh-node gave an unexpected answer.")]
     OtherAnswer,
     #[error(transparent)]
     Home(#[from] HomeError),
@@ -34,48 +34,54 @@ pub enum Error {
     /// The rules or the usage cannot be read or written.
     #[error("{0}")]
     Storage(String),
-    #[error("the change is saved, and holds from the node's next start on: {0}")]
+    #[error("The change is saved, and takes effect when mesh-node next starts. {0}")]
     NotApplied(Box<Self>),
-    #[error("the system gives no random numbers, or no threads: {0}")]
+    #[error("The system could not provide random numbers or start a thread: {0}")]
     System(String),
 
     #[error(
-        "{0:?} is no name: a name has letters, digits, blanks and - _ . and is {max} bytes at most",
+        "{0:?} is not a valid name. Use only letters, digits, spaces and - _ . (up to {max} \
+         bytes).",
         max = Name::BYTES_MAX
     )]
     InvalidName(String),
-    #[error("write a number with its unit, as in 20GiB or 500MiB, or off")]
+    #[error("Enter a number with its unit, such as 20GiB or 500MiB, or \"off\".")]
     InvalidSize,
     #[error("{}", no_lender(.0))]
     NoLender(Vec<String>),
-    #[error("{0} is already split by the setting `with`. Remove that, and start the node again")]
+    #[error(
+        "{0} is already split by a startup setting. Remove the setting `with`, then restart \
+         mesh-node."
+    )]
     SplitByFlag(String),
     #[error("Two different models are called {0}. Delete or rename one of them first.")]
     SharedName(String),
-    #[error("{text} fits several computers: {}. Name them one by one", fitting.join(", "))]
+    #[error("{text} matches several computers: {}. Name each one separately.", fitting.join(", "))]
     AmbiguousLender { text: String, fitting: Vec<String> },
 
     #[error(
-        "the running node does not report that network: `mesh-node status` lists its networks. \
-         After an update, start the node again"
+        "This computer is not in that network. If you have just updated mesh-node, restart it. \
+         `mesh-node status` lists the networks."
     )]
     NoNetwork,
-    #[error("{text} is not a network id: {why}")]
+    #[error("The network {text} could not be looked up by name. {why}")]
     NoNetworkId { text: String, why: Box<Self> },
-    #[error("{text} is not a network id, nor a network's name: {why}")]
+    #[error("Could not identify the network {text}: {why}")]
     UnknownNetwork { text: String, why: NotFound },
     #[error(
-        "this computer has joined several networks ({}): name one with --network",
+        "This computer is in several networks ({}). Choose one with `--network`.",
         .0.join(", ")
     )]
     SeveralNetworks(Vec<String>),
-    #[error("--network {text} fits several networks: {}. Write the id of one", fitting.join(", "))]
+    #[error(
+        "{text} matches several networks: {}. Give `--network` the id of one.", fitting.join(", ")
+    )]
     AmbiguousNetwork { text: String, fitting: Vec<String> },
     #[error("{text}: {why}")]
     UnknownMember { text: String, why: NotFound },
-    #[error("{0} is this computer")]
+    #[error("{0} is this computer.")]
     ThisComputer(String),
-    #[error("{text} is not a member of {network}")]
+    #[error("{text} is not a member of {network}.")]
     NotMember { text: String, network: String },
 
     #[error("This computer cannot invite to {network}.{} Ask {}.", later(*rank), any_of(others))]
@@ -86,20 +92,22 @@ pub enum Error {
         others: Vec<String>,
     },
     #[error(
-        "no other computer can use a code: the node listens only on this computer. Start it with \
-         another address in --listen, or in `listen` of config.toml"
+        "Other computers cannot use a code, because mesh-node accepts connections only from this \
+         computer. Start it with another address in `--listen`, or in `listen` in config.toml."
     )]
     ListensLocally,
     #[error(
-        "this is a public id, not a ticket: on the node that invites you, `mesh-node ticket new` \
-         prints one"
+        "This is a computer's id, not an invitation. Ask a member for an invitation. They can \
+         create one with `mesh-node invite`."
     )]
     IdForTicket,
-    #[error("this is the address of a community: mesh-node network add joins it")]
+    #[error(
+        "This is a community's address, not an invitation. Join it with `mesh-node network add`."
+    )]
     CommunityForTicket,
-    #[error("a code has 8 digits, as in 4821-9037: {0}")]
+    #[error("{0:?} is not a valid code. Enter all 8 digits, as in 4821-9037.")]
     InvalidCode(String),
-    #[error("write the relay's name after the @, as in 4821-9037@relay.example.org:8443")]
+    #[error("Enter the relay's name after the @, as in 4821-9037@relay.example.org:8443.")]
     InvalidRelay,
     /// Nobody has exchanged the code for a ticket.
     #[error("{0}")]
@@ -108,51 +116,55 @@ pub enum Error {
     Ticket(#[from] TicketError),
     #[error(transparent)]
     Join(#[from] JoinError),
-    #[error("this is neither a ticket nor a ticket's key: {0}")]
+    #[error("This is not a ticket or a ticket's key, and it could not be looked up by name. {0}")]
     NoTicketKey(Box<Self>),
-    #[error("this is neither a ticket nor a ticket's key, nor the name of one")]
+    #[error("No invitation or ticket has this name or key.")]
     UnknownTicket,
-    #[error("several tickets fit: name one by its key, as `ticket list` shows it")]
+    #[error("Several invitations match. Use the key of one, as shown by `mesh-node ticket list`.")]
     AmbiguousTicket,
 
     #[error("{name} cannot be removed: {why}")]
     MayNotRemove { name: String, why: Obstacle },
     #[error(
-        "these guests would go too: {}. Add --keep-guests, --with-guests, or --keep NAME for each \
-         who stays",
+        "These guests would be removed too: {}. Add `--keep-guests`, `--with-guests`, or `--keep \
+         NAME` for each guest who should stay.",
         Vec::from_iter(.0.iter().map(|it| &*it.name)).join(", ")
     )]
     GuestsUndecided(Vec<Guest>),
-    #[error("--keep {0}: nobody of that name would go too")]
+    #[error("{0} is not one of the guests who would be removed. Check the name after `--keep`.")]
     UnknownGuest(String),
     #[error(
-        "--keep {text} fits several invitations ({}): write the whole name of each who stays",
+        "{text} matches several invitations ({}). Enter the full name of each guest who should \
+         stay.",
         fitting.join(", ")
     )]
     AmbiguousGuest { text: String, fitting: Vec<String> },
     #[error(transparent)]
     Steward(#[from] steward::Error),
 
-    #[error("{0} has no limit of their own")]
+    #[error("{0} has no personal limit.")]
     NoLimit(Name),
-    #[error("at most {PERSONS_MAX} persons have a limit of their own")]
+    #[error("At most {PERSONS_MAX} people can have a personal limit.")]
     TooManyLimits,
-    #[error("this computer is not connected to a network: connect it first")]
+    #[error("This computer is offline. Connect it to Wi-Fi or Ethernet first.")]
     Offline,
 
     #[error(transparent)]
     Library(#[from] library::Error),
-    #[error("there is no model {0} on this disk: `mesh-node list` shows them")]
+    #[error("There is no model called {0} on this computer. `mesh-node list` shows the models.")]
     NoModel(String),
     /// The node has looked for a file of this name too, and says where.
     #[error("{0}")]
     NoFile(String),
-    #[error("the built-in model is part of the program")]
+    #[error("The built-in model is part of mesh-node and cannot be deleted.")]
     BuiltIn,
-    #[error("{0} is being downloaded: stop that first, in its terminal or on the page")]
+    #[error(
+        "{0} is still downloading. Stop the download first, on the page or where you started it."
+    )]
     Downloading(String),
     #[error(
-        "{name} belongs to {owner}, and `rm` deletes only what mesh-node has downloaded: {}",
+        "{name} belongs to {owner}, and mesh-node deletes only models that it downloaded itself. \
+         The file is {}",
         path.display()
     )]
     NotDownloaded {
@@ -164,7 +176,7 @@ pub enum Error {
 
 const fn later(rank: Rank) -> &'static str {
     if matches!(rank, Rank::Guest) {
-        " It can once it has met a computer of an owner, if the owners let members invite."
+        " If the owners let members invite, it can do so after connecting to an owner's computer."
     } else {
         ""
     }
@@ -180,10 +192,10 @@ fn any_of(names: &[String]) -> String {
 
 fn no_lender(named: &[String]) -> String {
     let who = match named {
-        [] => "No connected computer lends memory".to_owned(),
-        [one] => format!("{one} is not connected, or lends no memory"),
+        [] => "No connected computer is lending memory".to_owned(),
+        [one] => format!("{one} is not connected or is not lending memory"),
         _ => format!(
-            "No network has {} all connected and lending memory",
+            "{} are not all connected to the same network and lending memory",
             named.join(", ")
         ),
     };

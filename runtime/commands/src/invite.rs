@@ -16,8 +16,8 @@ use serde::Serialize;
 /// Digits of a code.
 pub(crate) const DIGITS: usize = 8;
 
-const UNTIL_STOP: &str =
-    "The public relays are used until the node stops: its program stores no relays.";
+const UNTIL_STOP: &str = "The public relays will be used only until mesh-node stops, because this \
+                          program does not save relays.";
 
 /// A new invitation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

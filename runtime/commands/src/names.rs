@@ -11,7 +11,8 @@ use messages::roster::{AdminRequest, Choice};
 use messages::{Name, NetworkId};
 use serde::Serialize;
 
-const UNTIL_STOP: &str = "The name lasts until the node stops: its program stores no names.";
+const UNTIL_STOP: &str =
+    "The name will last only until mesh-node stops, because this program does not save names.";
 
 /// One of a node's two names. It is written as its key in `config.toml`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -109,7 +110,7 @@ mod tests {
         assert_eq!(&*name_of(" Zoe\u{308}  M. ").unwrap(), "Zoë M.");
         for wrong in ["", "a/b", "<b>", &"x".repeat(49)] {
             let why = name_of(wrong).unwrap_err().to_string();
-            assert!(why.contains("a name has letters"), "{why}");
+            assert!(why.contains("Use only letters"), "{why}");
         }
     }
 }

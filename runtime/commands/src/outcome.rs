@@ -4,8 +4,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 /// The warning for a change that the disk has not taken.
-pub const UNSAVED: &str = "The change is in force, but could not be stored yet. Free some disk \
-                           space before the node restarts: it keeps trying.";
+pub const UNSAVED: &str = "The change is in effect, but could not be saved yet. mesh-node will \
+                           keep trying. Free some disk space before it restarts.";
 
 /// An answer, and what its user should know besides.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -83,7 +83,8 @@ impl Client {
                     removal.codes.push(Rejoin { name, code });
                 }
                 Renewed::Failed(why) => warnings.push(format!(
-                    "{name} got no new ticket, and needs a new invitation: {why}"
+                    "The membership of {name} could not be renewed, so they need a new invitation. \
+                     {why}"
                 )),
             }
         }

@@ -218,7 +218,7 @@ impl Client {
         }
         let Ok(NodeStatus { snapshot, .. }) = self.snapshot() else {
             return Some(format!(
-                "The node is not running, so the name {name} was not checked."
+                "mesh-node is not running, so the name {name} was not checked."
             ));
         };
         let members = || snapshot.members().flat_map(|(_, fact)| &fact.members);
@@ -231,9 +231,9 @@ impl Client {
             return None;
         }
         let hint = if rules.keys.contains_key(name) {
-            "That is a key, which gets its limit from `mesh-node keys new`."
+            "That is an API key. Set its limit with `mesh-node keys new`."
         } else if members().any(|it| it.computer.folded() == *name) {
-            "That is a computer, and limits apply to persons."
+            "That is a computer, and limits apply to people."
         } else {
             "The limit applies once somebody is invited under that name."
         };

@@ -29,7 +29,7 @@ pub enum AdminsError {
         source: io::Error,
     },
     /// A line is none of the file's.
-    #[error("{path}, line {line}: write a node's id, and viewer or operator")]
+    #[error("{path}, line {line}: expected a computer's id, followed by viewer or operator")]
     Line {
         /// The file.
         path: PathBuf,
@@ -37,7 +37,7 @@ pub enum AdminsError {
         line: usize,
     },
     /// Too many.
-    #[error("at most {ADMINS_MAX} nodes may have access to a node")]
+    #[error("At most {ADMINS_MAX} computers can have access to this one.")]
     TooMany,
 }
 
@@ -112,7 +112,7 @@ impl Admins {
         let granted = self.0.iter().filter(is_new);
         let granted = granted.map(|(node, role)| {
             format!(
-                "{} has access to this node as {}",
+                "{} has access to this computer as {}",
                 node.short(),
                 name_of(*role)
             )
@@ -120,7 +120,7 @@ impl Admins {
         let is_gone = |node: &&NodeId| !self.0.contains_key(*node);
         let revoked = before.0.keys().filter(is_gone);
         let revoked =
-            revoked.map(|node| format!("{} has no access to this node any more", node.short()));
+            revoked.map(|node| format!("{} no longer has access to this computer", node.short()));
         granted.chain(revoked).collect()
     }
 
@@ -179,9 +179,9 @@ mod tests {
         admins.grant(other, Role::Operator);
         admins.write(&home.0).unwrap();
         let short = |node: NodeId| node.short();
-        let granted = format!("{} has access to this node as operator", short(other));
+        let granted = format!("{} has access to this computer as operator", short(other));
         assert!(admins.changes_since(&Admins::default()).contains(&granted));
-        let revoked = format!("{} has no access to this node any more", short(one));
+        let revoked = format!("{} no longer has access to this computer", short(one));
         assert!(Admins::default().changes_since(&admins).contains(&revoked));
         assert_eq!(admins.changes_since(&admins), [""; 0]);
         let mut read = Admins::read(&home.0).unwrap();

@@ -21,10 +21,10 @@ pub enum JoinError {
     #[error(transparent)]
     Fault(#[from] TicketFault),
     /// It opens this node's own network.
-    #[error("this ticket is for this node's own network: use it on another machine")]
+    #[error("This invitation is for this computer's own network. Use it on another computer.")]
     Own,
     /// This node issued it, as a controller.
-    #[error("this node issued this ticket itself: use it on another machine")]
+    #[error("This computer created this invitation. Use it on another computer.")]
     Issued,
 }
 
@@ -143,8 +143,8 @@ pub fn opened_by(
             Ok(membership) => opened.push(membership),
             Err(JoinError::Fault(TicketFault::Expired)) if is_known(text, stored) => {
                 tracing::warn!(
-                    "a ticket that the node was started with has expired; the node has joined \
-                     that network before"
+                    "an invitation that mesh-node was started with has expired, but this computer \
+                     has already joined that network"
                 );
             }
             Err(why) => return Err(why),

@@ -82,10 +82,10 @@ pub fn key_file(home: &Path, owner: NodeId) -> PathBuf {
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// It is no member of that network.
-    #[error("this is not the key of a network that the node has joined")]
+    #[error("This key does not belong to a network that this computer has joined.")]
     OtherNetwork,
     /// Its disk refuses.
-    #[error("the key cannot be saved there: {0}")]
+    #[error("The key could not be saved there: {0}")]
     NotSaved(std::io::Error),
 }
 

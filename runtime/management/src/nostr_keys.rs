@@ -66,8 +66,8 @@ impl NostrKeys {
         let user = self.user();
         if user.is_none() {
             tracing::warn!(
-                "{} does not list this node's models: restore {} from a backup, and start the \
-                 node again",
+                "{} does not list this computer's models: restore {} from a backup, then restart \
+                 mesh-node",
                 &*network.name,
                 self.file.display()
             );

@@ -21,7 +21,7 @@ pub enum SettingError {
     #[error(transparent)]
     Home(#[from] driver_store::HomeError),
     /// Its row is not a setting.
-    #[error("the setting share-files is damaged: set it again")]
+    #[error("The setting for sharing model files is damaged. Set `share-files` again.")]
     Damaged,
 }
 
@@ -70,10 +70,10 @@ impl SharedFiles<'_> {
             shares_files(self.database, *network).unwrap_or(false) && serves
         };
         if self.lending.terms().is_held {
-            return refused("its user lends nothing at the moment");
+            return refused("its owner has paused sharing");
         }
         if !networks.iter().any(shares) {
-            return refused("its user keeps its files");
+            return refused("its owner does not share model files");
         }
         let (FileQuestion::Files(id)
         | FileQuestion::Digests(PieceId { model: id, .. })

@@ -12,13 +12,15 @@ use messages::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketFault {
     /// The owner did not sign its grant.
-    #[error("the ticket's signature is not valid: ask for a new ticket")]
+    #[error("This invitation's signature is not valid. Ask for a new invitation.")]
     Forged,
     /// Its secret is not the one that the grant names.
-    #[error("the ticket is damaged (its secret is wrong): ask for a new ticket")]
+    #[error("This invitation is damaged (its secret is wrong). Ask for a new invitation.")]
     WrongSecret,
     /// It has expired.
-    #[error("the ticket has expired: check this computer's clock, or ask for a new ticket")]
+    #[error(
+        "This invitation has expired. Check this computer's clock, or ask for a new invitation."
+    )]
     Expired,
 }
 

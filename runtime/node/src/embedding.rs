@@ -42,12 +42,13 @@ impl Embedding {
             (None, []) => own,
             (None, _) => {
                 let all = Vec::from_iter(joined.iter().map(ToString::to_string)).join(", ");
-                let why = format!("this home has joined {all}: choose one with `.network(…)`");
+                let why = format!("this computer has joined {all}: choose one with `.network(…)`");
                 return Err(text(&why));
             }
         };
         let handle = Registry::seed(ActorName::HANDLE, rosters, network);
-        let handle = handle.map_err(|_| text(&format!("this home has not joined {network}")))?;
+        let handle =
+            handle.map_err(|_| text(&format!("this computer has not joined {network}")))?;
         let mut seeds = (self.registry.seeds(rosters, network)).map_err(|it| text(&it))?;
         seeds.push(handle);
         let [a, b, c, d, e, f, g, h, ..] = random_bytes().map_err(|it| text(&it))?;

@@ -26,9 +26,9 @@ pub(crate) fn everywhere(home: &Path) -> Result<Vec<SocketAddr>, String> {
     }
     if let Some(last) = last {
         tracing::warn!(
-            "another program has the UDP port {last}: this node uses {port} from now on. Peers \
-             that know only the old port will not find it, and tickets without a relay must be \
-             made again"
+            "another program is using UDP port {last}, so mesh-node will use {port} from now on. \
+             Computers that know only the old port will not find this one, and invitations without \
+             a relay must be created again."
         );
     }
     fs::write(&path, format!("{port}\n"))
@@ -42,8 +42,8 @@ pub(crate) fn exactly(places: &[SocketAddr]) -> Result<Vec<SocketAddr>, String> 
     for place in places {
         free(*place).map_err(|error| {
             format!(
-                "peers cannot connect at {place} ({error}): choose another --listen, or stop the \
-                 program that uses this address"
+                "Other computers cannot connect at {place} ({error}). Stop the program that uses \
+                 this address. You can also choose another address with `--listen`."
             )
         })?;
     }
@@ -66,8 +66,8 @@ fn choose(
             // with both.
             Err(error) if known.is_some() || tries == FRESH_TRIES => {
                 tracing::info!(
-                    "peers reach this node only over IPv4: the node cannot listen on IPv6 \
-                     ({error})"
+                    "other computers can reach this one only over IPv4: mesh-node cannot listen on \
+                     IPv6 ({error})"
                 );
                 return Ok(vec![ipv4(port)]);
             }

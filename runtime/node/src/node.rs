@@ -417,7 +417,7 @@ impl Node {
         };
         if tokio::time::timeout(drain, gone).await.is_err() {
             tracing::warn!(
-                "some answers were still running: other nodes go on with them if they can"
+                "some answers were still running: other computers will continue them if they can"
             );
             self.leave_peers();
         }
@@ -486,8 +486,8 @@ fn open_home(path: &std::path::Path) -> Result<Home, StartError> {
     let home = Home::open(path)?;
     if home.path().join(platform::home::RESTORING).exists() {
         return Err(text(format!(
-            "a restore into {} was interrupted: run the same `mesh-node restore` or `mesh-node \
-             state import` again",
+            "A restore into {} was interrupted. Run the same `mesh-node restore` or `mesh-node \
+             state import` again.",
             home.path().display()
         )));
     }
@@ -610,8 +610,8 @@ fn engine_of(
         Engine::Scripted { rate } => {
             if let Some(other) = config.models.iter().find(|model| *model != "scripted") {
                 return Err(StartError::Config(format!(
-                    "the scripted engine serves the model `scripted` alone, not `{other}`: \
-                     use --engine llama for it"
+                    "The scripted engine serves only the model `scripted`, not `{other}`. Use \
+                     `--engine llama` for that model."
                 )));
             }
             let scripted = ScriptedConfig {
@@ -624,7 +624,7 @@ fn engine_of(
         Engine::Llama => {
             if config.models.iter().any(|model| model == "scripted") {
                 return Err(StartError::Config(
-                    "the model `scripted` needs --engine scripted".to_owned(),
+                    "The model `scripted` needs `--engine scripted`.".to_owned(),
                 ));
             }
             let models = Models::start(home.path(), config, settings, options);

@@ -148,7 +148,7 @@ impl Duties for NodeServices {
     fn guests(&self, valid: Duration) -> Result<Response, String> {
         if valid.is_zero() {
             let were_there = self.front.dismiss().then_some(Response::Done);
-            return were_there.ok_or_else(|| "there is no chat link to end".to_owned());
+            return were_there.ok_or_else(|| "There is no chat link to end.".to_owned());
         }
         let key = secret()?;
         let port = self.front.invite(ApiKey::new(&key)?, valid)?;
@@ -172,7 +172,7 @@ impl Duties for NodeServices {
 
     fn conversations(&self, what: &Kept) -> Result<Response, String> {
         let conversations = self.front.conversations();
-        let conversations = conversations.ok_or("this node keeps no conversations")?;
+        let conversations = conversations.ok_or("This computer does not save conversations.")?;
         let failed = |error: std::io::Error| format!("conversations: {error}");
         let found = match what {
             Kept::List => Some(Response::Conversations(
@@ -198,7 +198,7 @@ fn secret() -> Result<String, String> {
     Ok(HEXLOWER.encode(&bytes[..16]))
 }
 
-const UNKNOWN: &str = "no conversation has this id: `mesh-node conversations list` shows the ids";
+const UNKNOWN: &str = "No conversation has this id. `mesh-node conversations list` shows the ids.";
 
 impl fmt::Debug for NodeServices {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -75,7 +75,7 @@ impl Traces {
     pub(crate) async fn end(mut self) {
         drop(self.stop);
         if timeout(LAST_TIME, self.tasks.join_next()).await.is_err() {
-            tracing::warn!("the last traces are lost: the collector is slow");
+            tracing::warn!("the last traces were lost: the collector is too slow");
         }
     }
 }
@@ -118,7 +118,7 @@ async fn send_all(
         let sent = exporter.export(batch.drain(..).map(data).collect()).await;
         match &sent {
             Err(why) if works => tracing::warn!("traces are lost: {why}"),
-            Ok(()) if !works => tracing::info!("the collector takes traces again"),
+            Ok(()) if !works => tracing::info!("the collector is accepting traces again"),
             Ok(()) | Err(_) => {}
         }
         works = sent.is_ok();

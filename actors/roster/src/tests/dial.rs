@@ -192,7 +192,7 @@ fn a_record_that_changes_all_the_time_brings_no_storm() {
 fn the_owners_proof_that_this_node_is_revoked_stops_all_dials_and_shows() {
     // A community has a name, and members who never saw a ticket.
     for (name, expected) in [
-        ("", "the ticket was revoked"),
+        ("", "you were removed from the network"),
         ("friends", "you are no longer a member"),
     ] {
         let mut bench = Fixture::new(Seed {

@@ -302,7 +302,7 @@ fn an_owner_issues_only_so_many_tickets() {
         if bench.tell(new_ticket("y", None)) == [Write] {
             bench.commit(true);
         } else {
-            let why = Label::truncated("This node has issued too many tickets.");
+            let why = Label::truncated("This computer has created too many invitations.");
             assert_eq!(answers(&mut bench), [Answer::Refused(why)]);
             refused += 1;
         }
@@ -513,7 +513,7 @@ fn a_controller_that_is_out_issues_nothing() {
     let ticket = bench.on.actor.node.seed.credential.ticket().unwrap();
     bench.tell(revocation_by(OWNER, ticket, Vec::new()));
     assert_eq!(bench.tell(new_ticket("guest", None)), [Refuse]);
-    let why = "This node is no longer a member, so its tickets are no longer valid.";
+    let why = "This computer is no longer a member, so its invitations are no longer valid.";
     let refused = Answer::Refused(Label::truncated(why));
     assert_eq!(answers(&mut bench), [refused]);
 }

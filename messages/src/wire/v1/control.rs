@@ -110,16 +110,18 @@ impl Deny {
 impl fmt::Display for Deny {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Version => f.write_str("no protocol version in common: update the older node"),
+            Self::Version => f.write_str(
+                "the two computers run incompatible versions. Update mesh-node on the older one.",
+            ),
             Self::BadCredential => {
-                f.write_str("the proof of membership is not valid: ask for a new ticket")
+                f.write_str("the proof of membership is not valid. Ask for a new invitation.")
             }
-            Self::Expired => f.write_str("the ticket has expired: ask for a new one"),
-            Self::Revoked => f.write_str("the ticket was revoked: ask for a new one"),
-            Self::Full => f.write_str("the network has no room for another member"),
+            Self::Expired => f.write_str("the invitation has expired. Ask for a new one."),
+            Self::Revoked => f.write_str("the invitation was revoked. Ask for a new one."),
+            Self::Full => f.write_str("the network is full"),
             Self::TooSlow => f.write_str("the handshake took too long"),
             Self::Protocol(why) => write!(f, "protocol error: {why}"),
-            Self::Enough => f.write_str("it has enough neighbours"),
+            Self::Enough => f.write_str("it has enough connections"),
         }
     }
 }

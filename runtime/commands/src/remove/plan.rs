@@ -27,15 +27,15 @@ pub(super) struct Plan<'a> {
 pub enum Obstacle {
     /// They are an owner.
     #[error(
-        "an owner has the network's key, and nobody can take it back. Only a new network shuts an \
-         owner out: `mesh-node leave` begins one"
+        "owners have the network's key, which cannot be taken back. To exclude an owner, start a \
+         new network. `mesh-node leave` starts one."
     )]
     Owner,
     /// Another computer has invited them.
-    #[error("only an owner can, and the computer that made the invitation")]
+    #[error("only an owner or the computer that invited them can do that.")]
     NotHost,
     /// This computer's membership depends on theirs.
-    #[error("this computer would go too. Ask an owner")]
+    #[error("this computer would be removed too. Ask an owner.")]
     Itself,
 }
 

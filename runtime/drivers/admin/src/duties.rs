@@ -36,7 +36,7 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn take_key(&self, key: &Secret) -> Result<(), String>;
     /// Writes the export of the database for the request with this number.
     fn export_state(&self, _number: u64) -> Result<(), String> {
-        Err("this node exports no state".to_owned())
+        Err("this program does not support exporting its state".to_owned())
     }
     /// Stops the node, after the answer.
     fn stop(&self);

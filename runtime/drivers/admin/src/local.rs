@@ -27,10 +27,10 @@ pub struct LocalListener(Arc<Mutex<mpsc::Receiver<Call>>>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LocalError {
     /// The request was not taken.
-    #[error("the node has stopped, or is handling too many requests: try again in a moment")]
+    #[error("mesh-node has stopped or is handling too many requests. Try again in a moment.")]
     Closed,
     /// It was taken, and may have been carried out.
-    #[error("the node did not answer in time: check whether the change was made")]
+    #[error("mesh-node did not answer in time. Check whether the change was made.")]
     Lost,
 }
 

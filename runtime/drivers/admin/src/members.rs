@@ -26,7 +26,7 @@ impl Handler {
             && let Err(why) = self.join(&ticket)
         {
             tracing::warn!(
-                "the new ticket of network {} is useless: {why}",
+                "the new invitation for network {} cannot be used: {why}",
                 network.short()
             );
         }
@@ -43,7 +43,9 @@ impl Handler {
     pub(crate) fn log_without_ticket(&self, away: &[NodeId]) {
         let names = self.port.directory().names();
         for member in away.iter().map(|node| names.node(*node)) {
-            tracing::warn!("{member} did not get its new ticket, and may need a new invitation");
+            tracing::warn!(
+                "the membership of {member} was not renewed, so it may need a new invitation"
+            );
         }
     }
 }

@@ -40,7 +40,7 @@ impl Handler {
     pub(crate) async fn want(&self, model: String) -> Result<Response, String> {
         match self.ask_library(Request::Offer(model.clone())).await {
             Ok(Reply::Offered) => Ok(Response::Done),
-            Ok(_) => Err(format!("this node has {model} already")),
+            Ok(_) => Err(format!("This computer already has {model}.")),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -59,12 +59,12 @@ impl Handler {
         match self.ask_library(Request::Find(model.to_owned())).await {
             Ok(Reply::Found { name, id }) => Ok(with_id(&name, id)),
             Ok(_) | Err(Error::NotFound(_)) => {
-                Err("only a node's own user may add a model to it".to_owned())
+                Err("Only a computer's own user can add a model to it.".to_owned())
             }
             Err(error) => Err(error.to_string()),
         }
     }
 }
 
-const UNSAVED: &str = "The change is in force, but it could not be saved, so a restart would undo \
-                       it. The node keeps trying: check that its disk has room.";
+const UNSAVED: &str = "The change is in effect, but could not be saved, so a restart would undo \
+                       it. mesh-node will keep trying. Check that the disk has free space.";

@@ -39,20 +39,18 @@ impl Handler {
         let own = self.config.duties.about().node.short();
         match (self.config.duties.role_of(peer), wanted) {
             (_, None) => {
-                return Err(
-                    "only a node's own user may do this, on that node's computer".to_owned(),
-                );
+                return Err("This can be done only on that computer, by its own user.".to_owned());
             }
             (None, Some(_)) => {
                 return Err(format!(
-                    "node {own} has not given this node access: to allow it, run `mesh-node admin \
-                     grant {peer}` there"
+                    "That computer has not given this one access. To allow it, run `mesh-node \
+                     admin grant {peer}` on {own}."
                 ));
             }
             (Some(granted), Some(wanted)) if granted < wanted => {
                 return Err(format!(
-                    "this node may only look into node {own}: to allow more, run `mesh-node admin \
-                     grant {peer} --role operator` there"
+                    "This computer has view-only access to that one. To allow changes, run \
+                     `mesh-node admin grant {peer} --role operator` on {own}."
                 ));
             }
             (Some(_), Some(_)) => {}
@@ -72,7 +70,7 @@ impl Handler {
         {
             return Ok(());
         }
-        Err("the two nodes are not connected in that network".to_owned())
+        Err("The two computers are not connected in that network.".to_owned())
     }
 
     /// The network that a request is about, if it is about one.
@@ -129,7 +127,8 @@ fn body(message: &[u8]) -> Option<&[u8]> {
     (len == body.len()).then_some(body)
 }
 
-const OTHER_RELEASE: &str = "the two nodes run different releases: update the older one";
+const OTHER_RELEASE: &str =
+    "The two computers run different versions of mesh-node. Update the older one.";
 
 #[cfg(test)]
 mod tests {
@@ -189,7 +188,7 @@ mod tests {
         let delete = Request::Conversations(Kept::Delete("00".to_owned()));
         check(16, &delete, None, "");
         let (network, ticket) = (None, TicketKey([3; 32]));
-        let revokes = format!("revokes the ticket {ticket}");
+        let revokes = format!("revokes the invitation {ticket}");
         check(
             3,
             &Request::TicketRevoke { network, ticket },
@@ -198,11 +197,11 @@ mod tests {
         );
         let lets = "lets guests chat for 60 min";
         check(14, &Request::Guests { valid_secs: 3_600 }, None, lets);
-        let ends = "ends the links of guests";
+        let ends = "ends the guests' links";
         check(14, &Request::Guests { valid_secs: 0 }, None, ends);
         let (node, question) = (peer, Question::new(&Request::Status).unwrap());
         check(11, &Request::At { node, question }, None, "");
-        check(6, &Request::Stop, None, "stops the node");
+        check(6, &Request::Stop, None, "stops mesh-node");
     }
 
     #[test]

@@ -27,7 +27,7 @@ const RETRY_WAIT: Duration = Duration::from_millis(20);
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
     /// The system refused.
-    #[error("the control pipe of {path} cannot be made: {source}")]
+    #[error("Could not create the control pipe for {path}: {source}")]
     Io {
         /// Of which home.
         path: PathBuf,

@@ -20,31 +20,35 @@ impl Handler {
         let only = of_type.first().copied().filter(|_| of_type.len() == 1);
         let address = named.or(only).ok_or_else(|| match recording {
             Rewind::Begin { .. } => {
-                format!("there is no actor {actor}: `mesh-node console` lists them")
+                format!("There is no actor {actor}. `mesh-node console` lists the actors.")
             }
             Rewind::Save | Rewind::End => {
-                format!("{actor} is not recorded: begin with `mesh-node rewind {actor} --begin`")
+                format!(
+                    "{actor} is not being recorded. Start recording with `mesh-node rewind {actor} \
+                     --begin`."
+                )
             }
         })?;
         match recording {
             Rewind::Begin { is_private: false } if address.profile().is_private => Err(format!(
-                "{actor} receives prompts, answers or the secrets of tickets: add --private to \
-                 record them, and share the file only with people who may see them"
+                "{actor} receives prompts, answers or invitation secrets. Add `--private` to \
+                 record them, and share the file only with people who may see them."
             )),
             Rewind::Begin { .. } => {
                 if directory.record(address) {
                     Ok(Response::Done)
                 } else {
                     Err(format!(
-                        "{actor} cannot be recorded: it is a driver, or four others are recorded"
+                        "{actor} cannot be recorded: it is a driver, or four other actors are \
+                         already being recorded."
                     ))
                 }
             }
             Rewind::Save => match directory.recorder().file(address) {
                 Some(file) => Ok(Response::Recording(file.into())),
                 None => Err(format!(
-                    "there is no recording of {actor}: the actor has ended without a failure, or \
-                     its state is larger than 8 MiB"
+                    "There is no recording of {actor}: the actor ended without a failure, or its \
+                     state is larger than 8 MiB."
                 )),
             },
             Rewind::End => {

@@ -49,7 +49,7 @@ impl Handler {
 
     /// `changes` is JSON, so that a node can name a rule that it does not know.
     pub(crate) async fn change_rules(&self, changes: &str) -> Result<Response, String> {
-        let unknown = |error| format!("the running node does not know this rule: {error}");
+        let unknown = |error| format!("The running mesh-node does not support this rule: {error}");
         let changes = serde_json::from_str(changes).map_err(unknown)?;
         let status = self.ask_lender(changes, false).await?;
         Ok(if status.is_unsaved {
@@ -72,7 +72,7 @@ impl Handler {
         Err(if let Answer::Refused(why) = answer {
             why.to_string()
         } else {
-            "another actor answered in place of the lender".to_owned()
+            "The lender gave an unexpected answer.".to_owned()
         })
     }
 }

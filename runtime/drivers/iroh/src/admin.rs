@@ -89,7 +89,7 @@ impl Shared {
 
     async fn exchange(&self, peer: NodeId, request: &[u8]) -> Result<Bytes, &'static str> {
         let endpoint = self.endpoint.wait().await;
-        let id = EndpointId::from_bytes(&peer.0).map_err(|_| "that is no node's id")?;
+        let id = EndpointId::from_bytes(&peer.0).map_err(|_| "That is not a valid computer id.")?;
         // A connected peer has a known path: nobody is looked for.
         let connecting = endpoint.connect(id, ADMIN_ALPN);
         let connected = self.handshake_with(peer, connecting).await;
@@ -153,12 +153,11 @@ impl Shared {
     }
 }
 
-pub(crate) const NOT_CONNECTED: &str = "this node has no session with that one: \
-                                        `mesh-node status` lists those that it reaches";
-const NO_ANSWER: &str = "that node gave no answer: check whether the change was made";
+pub(crate) const NOT_CONNECTED: &str = "that computer is not connected";
+const NO_ANSWER: &str = "That computer did not answer. Check whether the change was made.";
 
-const REFUSED: &str = "that node answers other questions at the moment, or does not know this one \
-                       as a member: try again";
+const REFUSED: &str =
+    "That computer is busy, or does not recognize this one as a member. Try again.";
 
 /// How TLS refuses a protocol: its alert 120, among the error codes of QUIC.
 const NO_SUCH_PROTOCOL: u64 = 0x100 + 120;
@@ -175,9 +174,9 @@ pub(crate) fn why_not(error: &ConnectError) -> &'static str {
         } if u64::from(why.error_code) == NO_SUCH_PROTOCOL
     );
     if is_older {
-        "that node is of an earlier release, which gives others nothing of this: update it"
+        "that computer runs an older version of mesh-node and needs an update"
     } else {
-        "that node cannot be reached at the moment: try again"
+        "that computer cannot be reached right now"
     }
 }
 

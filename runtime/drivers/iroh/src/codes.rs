@@ -119,7 +119,7 @@ impl Shared {
         let relays = self.offer_at_relays(&offer, offer.digits()).await;
         let refusal = match &announced {
             Err(why) if relays.is_empty() => Some(format!(
-                "no code can be found on this network ({why}): use a ticket"
+                "codes do not work on this local network ({why}). Use the full invitation instead."
             )),
             Ok(_) | Err(_) => None,
         };
@@ -208,11 +208,11 @@ impl Shared {
         let done = timeout(EXCHANGE_WAIT, hand_over(&conn, me, &offer)).await;
         let was_right = matches!(done, Ok(Some(())));
         if was_right {
-            tracing::info!("a code was exchanged for its ticket");
+            tracing::info!("a code was used to join");
             // The other end closes once it has read.
             let _ = timeout(EXCHANGE_WAIT, conn.closed()).await;
         } else {
-            tracing::warn!("somebody tried a wrong code");
+            tracing::warn!("somebody entered a wrong code");
         }
         offer.end_try(was_right);
         conn.close(code::OVER, b"wrong code");

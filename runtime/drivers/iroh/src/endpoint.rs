@@ -68,7 +68,7 @@ impl Shared {
                 Ok(Err(_)) if tries < BIND_TRIES => sleep(BIND_PAUSE).await,
                 Ok(Err(error)) => {
                     return Err(format!(
-                        "the transport cannot listen at {:?}: {error}; choose another address",
+                        "cannot listen at {:?}: {error}. Choose another address.",
                         self.config.bind
                     ));
                 }
@@ -111,7 +111,7 @@ impl Shared {
         for (addr, first) in in_order(bind) {
             builder = builder
                 .bind_addr_with_opts(addr, opts(&addr, first))
-                .map_err(|error| format!("the transport cannot listen at {addr}: {error}"))?;
+                .map_err(|error| format!("cannot listen at {addr}: {error}"))?;
         }
         Ok(builder)
     }

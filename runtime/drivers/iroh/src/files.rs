@@ -153,7 +153,7 @@ impl Shared {
         asking: &Arc<Asking>,
     ) -> Result<Connection, &'static str> {
         let endpoint = self.endpoint.wait().await;
-        let id = EndpointId::from_bytes(&peer.0).map_err(|_| "that is no node's id")?;
+        let id = EndpointId::from_bytes(&peer.0).map_err(|_| "that is not a valid computer id")?;
         // This node reads what it asked for, so a member's window may be as large as a path needs.
         let config = QuicTransportConfig::builder()
             .keep_alive_interval(self.config.keep_alive)
@@ -248,7 +248,8 @@ impl Shared {
         let question = timeout(QUESTION_WAIT, receive.read_to_end(QUESTION_BYTES_MAX));
         let question = read_whole(&question.await.ok()?.ok()?)?;
         if matches!(question, FileQuestion::Piece(_)) && sent.begun.set(()).is_ok() {
-            tracing::info!(target: "node::files", "{} copies a model of this node", peer.short());
+            tracing::info!(target: "node::files", "{} is copying a model from this \
+                 computer", peer.short());
         }
         let _awake = platform::sleep::stay_awake();
         // A piece at a time while this node answers, and a pause of three times as long after it.
@@ -293,10 +294,10 @@ async fn read_answer(receive: &mut RecvStream) -> Option<Vec<u8>> {
 
 /// The packets that the system hands over together.
 const CHUNKS_AT_ONCE: usize = 64;
-const NO_ANSWER: &str = "that node gives no files at the moment";
-const TOO_SLOW: &str = "that node sends too slowly";
-const REFUSED: &str = "that node gives files to others at the moment, or does not know this one as \
-                       a member: try again";
+const NO_ANSWER: &str = "that computer is not sharing files right now";
+const TOO_SLOW: &str = "that computer is sending too slowly";
+const REFUSED: &str =
+    "that computer is busy sending files to others, or does not recognize this one as a member";
 
 /// How long an answer takes, its way included: under the time that the control socket waits.
 const ANSWER_WAIT: Duration = Duration::from_secs(13);

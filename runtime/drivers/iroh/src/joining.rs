@@ -37,7 +37,7 @@ const QUESTIONS: Duration = Duration::from_millis(500);
 pub async fn redeem(code: &str, relay: Option<&str>) -> Result<String, String> {
     let secret = SecretKey::generate();
     let endpoint = momentary(secret.clone(), Arc::new(Pins::Any)).await;
-    let endpoint = endpoint.map_err(|why| format!("the code cannot be exchanged: {why}"))?;
+    let endpoint = endpoint.map_err(|why| format!("The code could not be checked: {why}"))?;
     let found = match relay {
         Some(relay) => at_relay(&endpoint, secret, relay, code).await,
         None => search(&endpoint, code).await,
@@ -54,14 +54,14 @@ async fn at_relay(
     code: &str,
 ) -> Result<String, String> {
     let url = relay.parse::<RelayUrl>();
-    let url = url.map_err(|_| format!("{relay} is no address of a relay"))?;
+    let url = url.map_err(|_| format!("{relay} is not a valid relay address."))?;
     let digits = Label::truncated(public_part(code));
     let text = Meeting::Seek { digits }.to_string();
     let answer = question(endpoint, &url, secret, text.clone()).await;
-    let answer = answer.ok_or_else(|| format!("the relay {url} does not answer"))?;
+    let answer = answer.ok_or_else(|| format!("The relay {url} is not responding."))?;
     let members = Meeting::read_found(&answer);
     if members.is_empty() {
-        return Err(format!("the relay {url}: {answer}"));
+        return Err(format!("The relay {url} answered: {answer}"));
     }
     let config = RelayConfig::new(url.clone(), None).with_auth_token(text);
     endpoint.insert_relay(url.clone(), Arc::new(config)).await;
@@ -85,7 +85,12 @@ async fn search(endpoint: &Endpoint, code: &str) -> Result<String, String> {
         .advertise(false)
         .discovery_cadence(QUESTIONS)
         .build(endpoint.id())
-        .map_err(|why| format!("this network has no mDNS: {why}; use a ticket"))?;
+        .map_err(|why| {
+            format!(
+                "Codes do not work on this local network, because mDNS is unavailable ({why}). \
+                 Paste the full invitation instead."
+            )
+        })?;
     let mut events = lookup.subscribe().await;
     let mut deadline = Instant::now() + SEARCH;
     let mut last = None;
@@ -114,9 +119,10 @@ async fn search(endpoint: &Endpoint, code: &str) -> Result<String, String> {
     Err(why.to_owned())
 }
 
-const NOT_FOUND: &str = "nobody on this network offers a ticket by this code: make a new one there \
-                         with `mesh-node ticket new --code`; elsewhere use a ticket, or the code \
-                         with its relay";
+const NOT_FOUND: &str = "No computer on this local network is offering this code. Check the \
+                         digits, or ask for a new invitation. From somewhere else, use the full \
+                         invitation, or the code with its relay. A member can create an invitation \
+                         with `mesh-node invite`.";
 
 /// Why an offer gave no ticket, in order: the last variant tells the user most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -134,13 +140,15 @@ impl Miss {
     const fn sentence(self) -> &'static str {
         match self {
             Self::Unreached => {
-                "the node that offers the ticket is found and does not answer: a firewall may \
-                 close its UDP port; or use a ticket"
+                "The computer that invited you was found, but is not responding. A firewall may be \
+                 blocking its UDP port. Try the full invitation instead."
             }
-            Self::Taken => "the code was used, or somebody else is using it: make a new one",
+            Self::Taken => {
+                "This code has already been used, or somebody else is using it. Ask for a new one."
+            }
             Self::Wrong => {
-                "the code is wrong: after three tries make a new one with \
-                 `mesh-node ticket new --code`"
+                "The code is wrong. After three tries, you need a new one. A member can create one \
+                 with `mesh-node invite`."
             }
         }
     }
@@ -198,7 +206,7 @@ pub async fn ask_to_enter(
     pins.set(pin_at(&url, relay.serves).into_iter());
     let secret = SecretKey::from_bytes(&node_secret);
     let endpoint = momentary(secret.clone(), pins).await;
-    let endpoint = endpoint.map_err(|why| format!("the relay cannot be asked: {why}"))?;
+    let endpoint = endpoint.map_err(|why| format!("Could not contact the relay: {why}"))?;
     let answer = connect(&endpoint, &url, secret, who).await;
     endpoint.close().await;
     let answer = answer.map_err(|why| silent(&relay.url, &why))?;
@@ -209,10 +217,11 @@ pub async fn ask_to_enter(
 fn silent(url: &str, why: &str) -> String {
     match why.contains(RelayFact::CERTIFICATE) {
         true => format!(
-            "the certificate at {url} is signed by no public authority: give the whole address \
-             that the relay prints, with the # and what follows, which names its certificate"
+            "The certificate at {url} is not signed by a public authority. Enter the whole address \
+             that the relay prints, including the # and everything after it, which identifies its \
+             certificate."
         ),
-        false => format!("no relay of a community answers at {url}"),
+        false => format!("No community relay answers at {url}"),
     }
 }
 
@@ -226,6 +235,6 @@ mod tests {
         let why = silent(url, "TLS: invalid peer certificate: UnknownIssuer");
         assert!(why.contains("certificate") && why.contains('#'), "{why}");
         let why = silent(url, "connection refused");
-        assert!(why.starts_with("no relay"), "{why}");
+        assert!(why.starts_with("No community relay"), "{why}");
     }
 }

@@ -75,7 +75,10 @@ impl Shared {
         let outside = outside(router, port).await.inspect_err(|why| {
             // Public relays work without it; only a user who asked for it has something to fix.
             if self.config.port_mapping && is_new {
-                tracing::warn!("the router {} forwards no port: {why}", router.gateway);
+                tracing::warn!(
+                    "the router {} is not forwarding a port: {why}",
+                    router.gateway
+                );
             }
         });
         Some(Mapped {
@@ -96,7 +99,7 @@ impl Shared {
             endpoint.remove_external_addr(&before).await;
         }
         if let Some(now) = now {
-            tracing::info!("the router forwards {now} to this node");
+            tracing::info!("the router forwards {now} to this computer");
             endpoint.add_external_addr(now).await;
         }
     }
@@ -117,13 +120,13 @@ async fn outside(router: Router, port: NonZeroU16) -> Result<SocketAddrV4, Strin
         Err(pcp) => match timeout(UPNP_WAIT, by_upnp(router, port)).await {
             Ok(Ok(outside)) => outside,
             Ok(Err(upnp)) => return Err(format!("{pcp}; {upnp}")),
-            Err(_) => return Err(format!("{pcp}; UPnP takes too long")),
+            Err(_) => return Err(format!("{pcp}; UPnP timed out")),
         },
     };
     match is_routed(*outside.ip()) {
         true => Ok(outside),
         false => Err(format!(
-            "it has itself only {} in another private network",
+            "its own address, {}, is in another private network",
             outside.ip()
         )),
     }
@@ -158,7 +161,7 @@ async fn by_pcp(router: Router, port: NonZeroU16) -> Result<SocketAddrV4, String
     };
     match ip.to_canonical() {
         IpAddr::V4(ip) => Ok(SocketAddrV4::new(ip, mapping.external_port().get())),
-        IpAddr::V6(ip) => Err(format!("PCP: the router is reached at {ip} alone")),
+        IpAddr::V6(ip) => Err(format!("PCP: the router is reachable only at {ip}")),
     }
 }
 
@@ -185,7 +188,7 @@ async fn forwarded(at: Uri, own: Ipv4Addr, port: NonZeroU16) -> Result<SocketAdd
     let service = SERVICES.iter().find_map(|(name, version)| {
         router.find_service(&URN::service("schemas-upnp-org", name, *version))
     });
-    let service = service.ok_or("the router forwards no ports")?;
+    let service = service.ok_or("the router does not forward ports")?;
     if let Err(why) = add(service, &router, own, port, LEASE.as_secs()).await {
         // Some routers support only mappings that never expire.
         add(service, &router, own, port, 0).await.map_err(|_| why)?;

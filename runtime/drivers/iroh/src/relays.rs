@@ -151,7 +151,7 @@ impl Relays {
             return false;
         }
         for url in away.difference(&before) {
-            tracing::warn!("the relay {url} does not answer: others are used");
+            tracing::warn!("the relay {url} does not answer, so other relays are being used");
         }
         for url in before.difference(&away) {
             if state.serves(url) == Some(true) {
@@ -365,7 +365,7 @@ impl Shared {
         if *said != fact || (again && fact.is_some()) {
             let before = said.as_ref().and_then(|fact| fact.refused.as_ref());
             if let Some(why) = refused.as_ref().filter(|why| Some(*why) != before) {
-                tracing::warn!("the relay does not serve this node: {why}");
+                tracing::warn!("the relay does not serve this computer: {why}");
             }
             let input = match fact.clone() {
                 Some(fact) => observer::Input::Fact(FactKey::Relay, Box::new(Fact::Relay(fact))),
@@ -537,7 +537,7 @@ pub(crate) async fn connect(
             ..
         })) => Ok(Err(reason)),
         Ok(Err(why)) => Err(format!("{why:#}")),
-        Err(_) => Err("it takes too long".to_owned()),
+        Err(_) => Err("the connection timed out".to_owned()),
     }
 }
 

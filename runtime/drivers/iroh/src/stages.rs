@@ -310,9 +310,9 @@ async fn read_body(stream: &mut RecvStream) -> Result<Vec<u8>, &'static str> {
 /// which more than 1,024 packets of a stream are unread, so the window must be smaller.
 pub(crate) const WINDOW: VarInt = VarInt::from_u32(768 << 10);
 pub(crate) const ENDED: &str = "the connection has ended";
-const UNREACHED: &str = "that node cannot be reached at the moment";
-const TOO_MANY: &str = "this node has too many connections for split models";
-const NOT_READING: &str = "it does not read what it is sent";
+const UNREACHED: &str = "that computer cannot be reached right now";
+const TOO_MANY: &str = "this computer has too many connections for split models";
+const NOT_READING: &str = "it has stopped reading data";
 const MALFORMED: &str = "it sent a malformed frame";
 /// How long the first or the last bytes of a stream take.
 const STREAM_WAIT: Duration = Duration::from_secs(3);

@@ -71,7 +71,7 @@ impl NostrClient {
         };
         let Some(identity) = identity else {
             tracing::warn!(
-                "this node cannot log in at {}: its home has no Nostr key",
+                "this computer cannot log in at {}: its folder has no Nostr key",
                 &*relay.url
             );
             return None;
@@ -145,7 +145,7 @@ impl Connection {
             }
             if said.as_ref() != Some(&why) {
                 tracing::warn!(
-                    "members cannot call this node through {}: {why}",
+                    "members cannot reach this computer through {}: {why}",
                     &*self.relay.url
                 );
                 said = Some(why);
@@ -200,7 +200,7 @@ impl Connection {
                 }
                 _ = pings.tick() => {
                     if heard_at.elapsed() >= SILENCE {
-                        return Err("it does not answer any more".to_owned());
+                        return Err("it has stopped responding".to_owned());
                     }
                     Some(Frame::Ping(Vec::new().into()))
                 }
@@ -234,13 +234,15 @@ impl Connection {
             Heard::NotSent(why) if self.not_sent.as_ref() == Some(&why) => {}
             Heard::NotSent(why) => {
                 let url = &*self.relay.url;
-                tracing::warn!("{url} does not deliver this node's calls: {why}");
+                tracing::warn!("{url} does not deliver this computer's calls: {why}");
                 self.not_sent = Some(why);
             }
             Heard::Refused(why) => {
                 let key = self.identity.keys().public_key();
                 let key = key.to_bech32().unwrap_or_else(|_| key.to_hex());
-                return Err(format!("it refuses this node, whose key is {key}: {why}"));
+                return Err(format!(
+                    "it refuses this computer, whose key is {key}: {why}"
+                ));
             }
         }
         Ok(None)

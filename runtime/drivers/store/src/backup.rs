@@ -52,18 +52,19 @@ pub enum BackupError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The file is something else.
-    #[error("this file was not written by `mesh-node backup`: is it the right file?")]
+    #[error("this file was not written by `mesh-node backup`. Check that it is the right file.")]
     Foreign,
     /// The file was cut short or changed.
-    #[error("this backup is damaged: take another copy")]
+    #[error("this backup is damaged. Use another copy.")]
     Damaged,
     /// A newer program wrote the file.
-    #[error("this backup was made by a newer mesh-node: restore it with that version")]
+    #[error("this backup was made by a newer mesh-node. Restore it with that version.")]
     Newer,
     /// The home belongs to another node.
     #[error(
-        "this folder is node {here}, and the backup is node {node}: name another folder with \
-         --home, or add --replace, which moves the files of {here} into the folder `replaced`"
+        "this folder belongs to computer {here}, but the backup is from computer {node}. Choose \
+         another folder with `--home`, or add `--replace`, which moves the files of {here} into \
+         the folder `replaced`."
     )]
     OtherNode {
         /// The node of the home.
@@ -146,7 +147,9 @@ fn read_entry(path: &Path, depth: usize) -> io::Result<Entry> {
                 .into_string()
                 .ok()
                 .filter(|it| is_plain(it));
-            names.push(name.ok_or_else(|| io::Error::other("a name in it is not portable"))?);
+            names.push(name.ok_or_else(|| {
+                io::Error::other("it contains a file name that does not work on all systems")
+            })?);
         }
         names.sort();
         return Ok(Entry::Folder(names));
@@ -154,7 +157,7 @@ fn read_entry(path: &Path, depth: usize) -> io::Result<Entry> {
     if !facts.is_file() || facts.len() > FILE_BYTES_MAX {
         let most = FILE_BYTES_MAX >> 20;
         return Err(io::Error::other(format!(
-            "it is no file of {most} MiB at most"
+            "it is not a file, or is larger than {most} MiB"
         )));
     }
     let mut content = Vec::new();

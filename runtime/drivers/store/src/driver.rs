@@ -67,7 +67,7 @@ impl Driver for RedbStore {
         Box::pin(async {
             let done = async { while self.work.join_next().await.is_some() {} };
             if timeout(STOP_WAIT, done).await.is_err() {
-                tracing::warn!("the disk is too slow: some writes may not be durable");
+                tracing::warn!("the disk is too slow: some changes may not have been saved");
             }
         })
     }
@@ -98,7 +98,7 @@ fn execute(database: &Database, command: Command) -> Result<Message, String> {
         } => {
             let result = database.commit(&writes);
             if let Err(error) = &result {
-                tracing::error!(%error, "a write is lost");
+                tracing::error!(%error, "a change could not be saved");
             }
             Ok(committed(asker, token, result.is_ok()))
         }

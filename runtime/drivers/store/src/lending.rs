@@ -76,7 +76,7 @@ impl LendingFiles {
     fn set_terms(&self, terms: Terms) {
         match (self.terms.send_replace(terms).is_held, terms.is_held) {
             (false, true) => tracing::info!("this computer has stopped lending"),
-            (true, false) => tracing::info!("this computer lends again"),
+            (true, false) => tracing::info!("this computer is lending again"),
             (false, false) | (true, true) => {}
         }
     }
@@ -86,7 +86,7 @@ impl Files {
     fn load(&mut self, token: Token, days: Vec<Day>) -> Loaded {
         let read = |day| {
             let stored = read_usage(&self.home, day);
-            let stored = stored.inspect_err(|why| tracing::warn!("a day's usage is lost: {why}"));
+            let stored = stored.inspect_err(|why| tracing::warn!("a day's usage was lost: {why}"));
             let rows = stored.unwrap_or_default().into_iter();
             let rows = rows.map(|named| self.names.remember(named)).collect();
             DayRows { day, rows }
@@ -124,8 +124,10 @@ impl Files {
     fn save_rules(&mut self, rules: Rules) -> Result<(), String> {
         let written = write_rules(&self.home, &rules);
         match (&written, self.unsaved.is_some()) {
-            (Err(why), false) => tracing::warn!("the rules hold, but are not stored: {why}"),
-            (Ok(()), true) => tracing::info!("the rules are stored now"),
+            (Err(why), false) => {
+                tracing::warn!("the rules are in effect, but could not be saved: {why}")
+            }
+            (Ok(()), true) => tracing::info!("the rules are now saved"),
             (Err(_), true) | (Ok(()), false) => {}
         }
         self.unsaved = written.is_err().then_some(rules);
@@ -209,7 +211,7 @@ impl Driver for LendingStore {
                 .await
                 .is_err()
             {
-                tracing::warn!("the disk did not take the last usage in time");
+                tracing::warn!("the latest usage could not be saved in time");
             }
         })
     }

@@ -89,9 +89,7 @@ pub(crate) fn check(read: &ReadTransaction) -> Result<bool, Fault> {
         Err(error) => return Err(error.into()),
     };
     if meta.get("kind")?.is_none_or(|kind| kind.value() != KIND) {
-        return Err(Fault::Content(
-            "it is not a database of mesh-node".to_owned(),
-        ));
+        return Err(Fault::Content("it is not a mesh-node database".to_owned()));
     }
     let schema = meta
         .get("schema")?

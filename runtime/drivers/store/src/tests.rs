@@ -225,7 +225,7 @@ fn a_foreign_truncated_or_newer_database_is_refused_unwritten() {
     let before = fs::read(&path).unwrap();
     let refused = Database::open(&home).unwrap_err();
     let sentence = refused.to_string();
-    assert!(sentence.contains("has schema 99, and this program knows 1"));
+    assert!(sentence.contains("has schema 99, but this version supports schema 1"));
     // The kind and schema are also read if the database is too large to be checked page by page.
     let refused = crate::inspect::inspect(&path, 0).unwrap_err();
     assert!(matches!(refused, HomeError::NewerSchema { found: 99, .. }));
@@ -248,7 +248,7 @@ fn check_refused(home: &Home, path: &PathBuf, damaged: &[u8], what: &str) {
     fs::write(path, damaged).unwrap();
     let refused = Database::open(home).expect_err(what);
     let is_damage = matches!(refused, HomeError::Database { .. });
-    let says_what_to_do = refused.to_string().contains("restore it");
+    let says_what_to_do = refused.to_string().contains("Restore it");
     assert!(is_damage && says_what_to_do, "{what}: {refused}");
     let is_as_it_was = fs::read(path).unwrap() == damaged;
     assert!(is_as_it_was, "{what}: it was written to");

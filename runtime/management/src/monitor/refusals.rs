@@ -27,11 +27,11 @@ fn line(id: NetworkId, fact: &NetworkFact, was_duplicate: bool) -> String {
     };
     match fact.refused.as_deref() {
         None if was_duplicate => {
-            format!("network {network}: no other node has this one's identity any more")
+            format!("network {network}: no other computer is using this one's identity any more")
         }
-        None => format!("network {network} lets this node in again"),
+        None => format!("network {network} lets this computer in again"),
         Some(why) if fact.is_duplicate() => format!("network {network}: {why}"),
-        Some(why) => format!("network {network} does not let this node in: {why}"),
+        Some(why) => format!("network {network} does not let this computer in: {why}"),
     }
 }
 
@@ -59,17 +59,17 @@ mod tests {
         };
         assert_eq!([change(1, None), change(2, None)], [None, None]);
         let said = change(2, Some("revoked")).unwrap();
-        assert!(said.ends_with(" does not let this node in: revoked"));
+        assert!(said.ends_with(" does not let this computer in: revoked"));
         assert_eq!([change(1, None), change(2, Some("revoked"))], [None, None]);
         let twice = format!("network home: {DUPLICATE}");
         assert_eq!(change(1, Some(DUPLICATE)), Some(twice));
         assert_eq!(change(1, Some(DUPLICATE)), None);
-        let over = "network home: no other node has this one's identity any more";
+        let over = "network home: no other computer is using this one's identity any more";
         assert_eq!(change(1, None).unwrap(), over);
         change(1, Some("revoked"));
         assert_eq!(
             change(1, None).unwrap(),
-            "network home lets this node in again"
+            "network home lets this computer in again"
         );
     }
 }

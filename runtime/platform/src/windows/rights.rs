@@ -93,8 +93,8 @@ pub(crate) fn make_private(path: &Path) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(
-        "other users of this computer can read it: choose a folder of your own, on a disk that \
-         keeps permissions (NTFS)",
+        "other users of this computer can read it. Choose a folder of your own, on a disk that \
+         supports permissions (NTFS)",
     ))
 }
 

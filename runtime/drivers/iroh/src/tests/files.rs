@@ -90,7 +90,7 @@ async fn members_get_files_until_their_session_ends() {
     assert_eq!(asked.len(), 3);
     assert!(asked.iter().all(|(of, _)| *of == [NETWORK]), "{asked:?}");
     a.command(close(link, NETWORK));
-    let is_over = |why: &Label<256>| why.contains("no session");
+    let is_over = |why: &Label<256>| why.contains("not connected");
     loop {
         ask(&a, b.id, 5);
         match answer(&mut a).await {

@@ -58,7 +58,7 @@ async fn only_a_member_has_a_connection_and_only_until_its_session_ends() {
     let (mut owner, mut helper) = nodes().await;
     owner.tell(Command::Connect(LINK, helper.id).into());
     let refused = at_owner(&mut owner).await;
-    assert!(matches!(refused, stage_link::Event::Closed(why) if why.contains("no session")));
+    assert!(matches!(refused, stage_link::Event::Closed(why) if why.contains("not connected")));
     let (endpoint, _) = visit(&helper).await;
     let unadmitted = endpoint.connect(helper.at(), STAGE_ALPN).await.unwrap();
     if let Ok((mut send, _)) = unadmitted.open_bi().await {

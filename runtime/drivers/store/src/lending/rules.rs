@@ -22,7 +22,7 @@ pub fn read_rules(home: &Path) -> Result<Rules, String> {
     };
     read.map_err(|why| {
         let path = path.display();
-        format!("{path}: {why}: restore it, or delete it and set limits and keys again")
+        format!("{path}: {why}. Restore the file, or delete it and set up limits and keys again.")
     })
 }
 
