@@ -105,7 +105,7 @@ await inBrowser(async (open, faults) => {
   await say(friend, "Reply with exactly one word: PONG");
   await friend.locator("footer").waitFor();
   await say(friend, "Once more");
-  await friend.getByText("begins again at midnight").waitFor();
+  await friend.getByText("resets at midnight").waitFor();
   assert.match(faults.splice(0).join(), /^[^,]*429[^,]*$/);
   await look(friend, "limit");
   await fillIn(desk, "Limit Chat guests", { "Requests a day": "7" }, "Save");

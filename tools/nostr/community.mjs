@@ -117,7 +117,7 @@ try {
     }
   }
   const took = Date.now() - removed;
-  assert.match(text, /not a member of `friends` any more/);
+  assert.match(text, /no longer a member of friends/);
   assert.ok(took < 1000, `${took} ms`);
   console.log(`ok  a removed member's answer ends within a second, and says why (${took} ms)`);
 

@@ -427,7 +427,7 @@ fn peers_that_are_not_reached_say_why() {
     assert_eq!(screen.view, View::Peers);
     let text = shown(&model, &mut screen);
     check(&text, &["2 members, 0"]);
-    check(&text, &["not reached", "nobody answers"]);
+    check(&text, &["not reached", "it does not answer"]);
     press(&mut screen, &model, "j\n");
     check(&shown(&model, &mut screen), &[&PEER.to_string()]);
     press(&mut screen, &model, "\x1b");
@@ -491,7 +491,7 @@ fn a_request_shows_its_way_over_a_lost_provider() {
     let text = after(&model, "4\n");
     check(&text, &["takes no more jobs"]);
     check(&text, &["it fell silent"]);
-    check(&text, &["60 tokens by 2 nodes"]);
+    check(&text, &["60 tokens by 2 computers"]);
 }
 
 #[test]

@@ -100,7 +100,7 @@ mod tests {
         let ended = tell(roster::Input::Ended { peer, why });
         assert_eq!(line(&ended), None);
         assert_eq!(line(&tell(roster::Input::Active { peer })), None);
-        let lost = (peer, "a peer is lost", "it fell silent".to_owned());
+        let lost = (peer, "a peer is lost", "it stopped responding".to_owned());
         assert_eq!(line(&ended), Some(lost));
         assert_eq!(line(&ended), None);
         assert_eq!(line(&tell(roster::Input::Active { peer })), None);

@@ -45,11 +45,11 @@ fn damaged_tickets_are_refused() {
     let other = if &good[40..41] == "a" { "b" } else { "a" };
     let mistyped = [&good[..40], other, &good[41..]].concat();
     for bad in ["", "hello", cut, &mistyped, "99999999999"] {
-        let line = refused_with(&home, &["join", bad], "ticket");
+        let line = refused_with(&home, &["join", bad], "invitation");
         let start = [&SERVE[..], &["--join", bad]].concat();
         assert_eq!(refused(&home, &start), line);
     }
-    refused_with(&a, &["join", &good], "another machine");
+    refused_with(&a, &["join", &good], "another computer");
 }
 
 #[test]

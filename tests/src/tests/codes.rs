@@ -30,7 +30,7 @@ fn a_code_lets_one_computer_in_and_no_other_as_root() {
         let join = || Node::serve(&home, &[&LISTEN[..], &["--join", code]].concat());
         join().wait_for_model("scripted", true);
         let why = refusal(code);
-        assert!(why.contains("nobody on this network offers"), "{why}");
+        assert!(why.contains("is offering this code"), "{why}");
         // The member that joined by the code starts with the same command again.
         join().wait_for_model("scripted", true);
     });
@@ -46,7 +46,7 @@ fn three_wrong_guesses_end_a_code_as_root() {
         let wrong = mistyped(code);
         for _ in 0..3 {
             let why = refusal(&wrong);
-            assert!(why.contains("the code is wrong"), "{why}");
+            assert!(why.contains("The code is wrong"), "{why}");
         }
         refusal(code);
         // Its ticket is revoked.
@@ -68,12 +68,12 @@ fn a_code_with_its_relay_works_from_anywhere() {
     // The first two digits find the member, and the others are wrong.
     let (digits, host) = elsewhere.split_once('@').expect("a relay");
     let why = refusal(&format!("{}@{host}", mistyped(digits)));
-    assert!(why.contains("the code is wrong"), "{why}");
+    assert!(why.contains("The code is wrong"), "{why}");
     let b = Node::serve(&Folder::new(), &["--join", elsewhere]);
     b.wait_for_model("scripted", true);
     // The relay is told that the code was used.
     let why = refusal(elsewhere);
-    let is_used = why.contains("no member offers") || why.contains("the code was used");
+    let is_used = why.contains("no member offers") || why.contains("already been used");
     assert!(is_used, "{why}");
 }
 
@@ -99,7 +99,7 @@ fn a_code_outlasts_a_restart_of_its_relay() {
 fn a_node_that_nobody_else_reaches_makes_no_code() {
     let node = scripted(&Folder::new(), "0", &[]);
     let new = ["ticket", "new", "--code"];
-    refused_with(&node, &new, "listens only on this computer");
+    refused_with(&node, &new, "only from this computer");
     // The ticket behind the code is revoked.
     let tickets = out(&node, &["ticket", "list"]);
     assert!(tickets.contains("revoked"), "{tickets}");

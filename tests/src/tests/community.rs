@@ -88,9 +88,7 @@ fn whom_the_operator_names_is_in_and_who_is_removed_is_out() {
     assert_eq!(members(&relay, &["remove", key_b]), "removed\n");
     let is_out = |_| {
         let refused = ask(&b);
-        let knows_why = refused
-            .text()
-            .contains("not a member of `friends` any more");
+        let knows_why = refused.text().contains("no longer a member of friends");
         refused.status == 403 && knows_why || {
             std::thread::sleep(Duration::from_millis(100));
             false

@@ -80,7 +80,7 @@ fn a_node_is_shown_to_those_whom_its_owner_lets_look() {
 
     out(&a, &["admin", "grant", &b.id]);
     until("all see later who may look in", || {
-        out(&a, &["console", "--json", "--once"]).contains("has access to this node as viewer")
+        out(&a, &["console", "--json", "--once"]).contains("has access to this computer as viewer")
     });
 }
 

@@ -48,7 +48,7 @@ fn nonsense_on_the_control_socket_is_told_so_and_harms_nobody() {
         (frame(&[own, 0, 0]), "malformed"),
         (frame(&[]), "malformed"),
         (frame(&[255; 100]), "malformed"),
-        (frame(&[other, 0]), "the command version 9"),
+        (frame(&[other, 0]), "the command uses version 9"),
         (
             oversize.to_le_bytes().to_vec(),
             "of 65537 bytes is too long",

@@ -123,7 +123,7 @@ fn a_download_of_the_page_survives_the_kill_of_its_actors_and_of_its_node() {
         until("it continues", || hub.connections().len() > before);
         wait_for_half(&node);
     }
-    refused_with(&node, &["rm", "Tiny-Q8_0"], "is being downloaded");
+    refused_with(&node, &["rm", "Tiny-Q8_0"], "is still downloading");
     node.kill();
     assert!(out(&home, &["list"]).contains("unfinished"));
     hub.state.lock().unwrap().is_whole = true;

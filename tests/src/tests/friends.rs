@@ -35,7 +35,11 @@ fn a_second_computer_gets_the_model_from_the_first() {
     assert!(shown.contains("share-files off"), "{shown}");
     let second = Node::serve(&friend, &[]);
     second.wait_for_model("Tiny-Q8_0", true);
-    refused_with(&friend, &["pull", "Tiny-Q8_0"], "its user keeps its files");
+    refused_with(
+        &friend,
+        &["pull", "Tiny-Q8_0"],
+        "does not share model files",
+    );
     text_of(&home, &["network", "set", "share-files", "on"]);
     let said = out(&mut alone(&friend, &["pull", "tiny-q8_0"]));
     assert!(said.contains("Tiny-Q8_0 is there"), "{said}");
@@ -48,7 +52,7 @@ fn a_second_computer_gets_the_model_from_the_first() {
     });
     let answer = out(&mut alone(&friend, &["run", "Tiny-Q8_0", PONG]));
     assert_eq!(answer.trim(), "PONG");
-    assert!(home.log().contains("copies a model"), "{}", home.log());
+    assert!(home.log().contains("is copying a model"), "{}", home.log());
 }
 
 #[test]

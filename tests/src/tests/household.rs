@@ -113,7 +113,7 @@ fn a_household_invites_lends_by_its_rules_and_outlives_its_owner() {
     refused_with(&anna, &["co-owner", "pc", "--yes"], "the whole name");
     refused_with(&ben, &["co-owner", "dora", "--yes"], "only an owner");
     out(&anna, &["co-owner", "ben/pc", "--yes"]);
-    refused_with(&anna, &["remove", "ben"], "nobody can take it back");
+    refused_with(&anna, &["remove", "ben"], "cannot be taken back");
     refused_with(&anna, &["leave"], "owned by ben/pc");
     out(&anna, &["leave", "--yes"]);
     assert!(anna.wait());
@@ -141,7 +141,7 @@ fn a_removal_names_the_guests_and_keeps_those_who_stay_also_if_they_are_away() {
     }
     emil.signal("TERM");
     assert!(emil.wait());
-    let why = refused_with(&anna, &["remove", "ben"], "would go too");
+    let why = refused_with(&anna, &["remove", "ben"], "would be removed too");
     assert!(why.contains("dora/pc") && why.contains("finn/pc"), "{why}");
     let keep = ["remove", "ben", "--keep", "dora", "--keep", "emil"];
     let done = json_of(&anna, &keep);
@@ -167,7 +167,7 @@ fn a_name_that_a_member_takes_gets_it_neither_trust_nor_a_guests_place() {
     refused_with(
         &anna,
         &["network", "set", "trusted", "desk"],
-        "fits several",
+        "matches several",
     );
     refused_with(
         &anna,
@@ -195,7 +195,7 @@ fn a_name_in_another_network_opens_no_network_and_gets_no_grant() {
             && all[1].matches("/laptop").count() == 2
     });
     let open = ["network", "--network", "Ho", "set", "share-files", "on"];
-    refused_with(&anna, &open, "fits several networks");
+    refused_with(&anna, &open, "matches several networks");
     refused_with(&anna, &["admin", "grant", "ben/laptop"], "the whole id");
 }
 
@@ -296,7 +296,7 @@ fn names_stand_for_ids_and_equal_ones_are_told_apart() {
     let name = |node: &Node| format!("ben/pc~{}", &node.id[..4]);
     wait_for_role(&anna, &name(&first), "controller");
     refused_with(&anna, &["remove", "ben/pc"], &name(&second));
-    refused_with(&anna, &["invite", "<b>\u{1b}[2J"], "is no name");
+    refused_with(&anna, &["invite", "<b>\u{1b}[2J"], "is not a valid name");
     out(&second, &["config", "set", "name", "Küche"]);
     wait_for_role(&anna, "ben/Küche", "controller");
     let metrics = get(&anna.console, "/metrics").text();

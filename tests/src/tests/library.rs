@@ -56,7 +56,7 @@ fn loads_at_the_same_time_are_all_stored_and_listed() {
     drop(node);
     assert_eq!(out(&home, &["list"]).lines().count(), 32);
     assert!(out(&home, &["show", "m10"]).contains(&paths[0]));
-    refused_with(&home, &["rm", "m10"], "only what mesh-node has downloaded");
+    refused_with(&home, &["rm", "m10"], "only models that it downloaded");
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn a_picture_is_read_once_by_the_node_that_has_the_projector() {
     assert!(
         ask(std::slice::from_ref(&question))
             .text()
-            .contains("sees no pictures")
+            .contains("cannot read pictures")
     );
 
     let seeing = provider(&client, &model, &[]);
@@ -143,7 +143,7 @@ fn a_spoken_minute_comes_back_as_subtitles_although_its_server_dies() {
     assert!(
         transcribe(&client.api, &minute, &[])
             .text()
-            .contains("no connected computer")
+            .contains("No connected computer")
     );
     let mut providers = [(); 2].map(|()| provider(&client, &file("media/ggml-tiny.bin"), &[]));
     wait_until_loaded(&client, &providers);

@@ -130,8 +130,8 @@ fn an_answer_that_outlasts_a_stop_is_told_that_the_node_stops() {
     let stop = command(&node, &["stop"]).spawn().unwrap();
     answer.read_all();
     let message = answer.errors.concat();
-    assert!(message.contains("this node is stopping"), "{message:?}");
-    assert!(!message.contains("defect"), "{message:?}");
+    assert!(message.contains("mesh-node is stopping"), "{message:?}");
+    assert!(!message.contains("internal error"), "{message:?}");
     assert!(kernel::scripted::text(7, 100).starts_with(&answer.text));
     assert!(stop.wait_with_output().unwrap().status.success());
     assert!(node.wait());

@@ -73,7 +73,7 @@ fn a_node_moves_to_a_fresh_home_with_its_id_its_tickets_and_its_prompts() {
 
     fs::remove_file(old.path().join("identity/node.key")).unwrap();
     let export = ["identity", "export", "-"];
-    refused_with(&old, &export, "is missing: put a copy back");
+    refused_with(&old, &export, "is missing. Put a copy back");
 }
 
 #[test]

@@ -99,7 +99,7 @@ fn the_relay_disconnects_a_node_that_lost_its_ticket_and_remembers_it() {
     assert!(relay.stop());
     let relay = Relay::serve(&home, port, &[]);
     assert_eq!(relay.url, url, "members know it by its address");
-    wait_for_log(&b.home, "the relay does not serve this node");
+    wait_for_log(&b.home, "the relay does not serve this computer");
 }
 
 #[test]

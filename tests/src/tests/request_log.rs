@@ -127,7 +127,7 @@ fn why_a_request_went_nowhere_is_in_the_log() {
     let unknown = steps(&node, refused.header("x-request-id").expect("an id"));
     let way = "received, not routed, failed, answered with an error";
     assert_eq!(names(&unknown), way, "{unknown:?}");
-    assert_eq!(unknown[1]["why"], "no connected node serves it");
+    assert_eq!(unknown[1]["why"], "no connected computer has it");
     assert_eq!(unknown[3]["code"], "model_not_found");
 
     // This one ends before any actor is asked.

@@ -145,7 +145,7 @@ fn a_limit_for_a_name_that_nobody_has_gets_a_warning() {
     for (name, hint) in [
         ("karla", "invited"),
         ("tower", "a computer"),
-        ("editor", "a key"),
+        ("editor", "an API key"),
     ] {
         assert!(warning(name).to_string().contains(hint), "{name}");
     }
@@ -216,7 +216,7 @@ fn pausing_revoking_and_removing_hold_on_a_full_disk_and_are_stored_later_as_roo
         assert!(std::io::Write::write_all(&mut rest, &vec![1; 8 << 20]).is_err());
         drop(rest);
         let paused = run(&anna, &["pause"]);
-        assert!(String::from_utf8_lossy(&paused.stderr).contains("could not be stored yet"));
+        assert!(String::from_utf8_lossy(&paused.stderr).contains("could not be saved yet"));
         assert_ne!(ask(&dora).status, 200);
         out(&anna, &["admin", "revoke", &dora.id]);
         assert_eq!(out(&anna, &["admin", "list"]), "");
@@ -342,7 +342,7 @@ fn sixteen_requests_of_63_mib_at_once_leave_a_node_with_1_gib_running() {
     at_once(16, send);
     let alone = send().expect("an answer");
     assert!(
-        alone.text().contains("sees no pictures"),
+        alone.text().contains("cannot read pictures"),
         "{}",
         alone.text()
     );

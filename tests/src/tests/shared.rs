@@ -222,22 +222,22 @@ fn what_members_wrote_begins_no_line_of_its_own() {
 #[test]
 fn what_cannot_be_done_is_a_clear_sentence() {
     let home = Folder::new();
-    refused_with(&home, &["prompts", "list"], "no node runs on");
+    refused_with(&home, &["prompts", "list"], "mesh-node is not running in");
     let node = Node::serve(&home, &[]);
     let long = "x".repeat(4_000);
     let elsewhere = messages::NetworkId([7; 32]).to_string();
     for (arguments, why) in [
         (
             &["prompts", "edit", "no", "--name", "x"][..],
-            "there is no prompt no",
+            "There is no prompt called no",
         ),
-        (&["prompts", "remove", "no"], "there is no prompt no"),
+        (&["prompts", "remove", "no"], "There is no prompt called no"),
         (&["prompts", "show", "no"], "there is no prompt no"),
         (
             &["prompts", "add", "--name", "x", "--system", &long],
-            "more than 3072 bytes",
+            "the limit is 3072 bytes",
         ),
-        (&["permissions", "set", "shell"], "say what changes"),
+        (&["permissions", "set", "shell"], "Nothing to change"),
         (
             &["network", "set", "auto-gossip", "maybe"],
             "auto-gossip on|off",
@@ -246,7 +246,10 @@ fn what_cannot_be_done_is_a_clear_sentence() {
             &["network", "set", "trusted", "me,you"],
             "node ids with commas",
         ),
-        (&["prompts", "list", "--network", "?"], "not a network id"),
+        (
+            &["prompts", "list", "--network", "?"],
+            "Could not identify the network",
+        ),
         (
             &["prompts", "list", "--network", &elsewhere],
             "not in that network",

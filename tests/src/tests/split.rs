@@ -149,7 +149,7 @@ fn nothing_is_computed_without_the_consent_of_the_helpers_user() {
         &anna,
         "ben: it lends no memory: `mesh-node lend-memory SIZE`",
     );
-    refused_with(&ben, &["lend-memory", "20"], "as in 20GiB");
+    refused_with(&ben, &["lend-memory", "20"], "such as 20GiB");
     out(&ben, &["lend-memory", "2 MB"]);
     says(&anna, "ben: it has 2 MiB to lend, and its part takes ");
     assert_eq!((children(&ben).len(), stages(&ben)), (0, 0));

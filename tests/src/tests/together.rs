@@ -7,7 +7,7 @@ use crate::{CHAT, Folder, Node, json_of, out, post, refused_with, ticket, until}
 /// Starts three computers that lend memory. Nothing runs on them until `owner` names them.
 fn helpers_of(owner: &Node, host: &Node) -> [Node; 3] {
     let together = ["together", "builtin"];
-    refused_with(owner, &together, "No connected computer lends memory");
+    refused_with(owner, &together, "No connected computer is lending memory");
     let status = json_of(owner, &["status"]);
     assert_eq!(status["devices"].as_array().unwrap().len(), 1);
     let helpers = ["ben", "carla", "dora"].map(|name| helper(name, host));

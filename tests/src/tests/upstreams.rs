@@ -95,7 +95,7 @@ fn members_use_the_models_of_another_program_as_long_as_it_runs() {
     let long = r#"{"model":"other","messages":[{"role":"user","content":"a whole book"}]}"#;
     let failed = post(&b.api, CHAT, long).text();
     assert!(
-        failed.contains("out of memory") && !failed.contains("try again"),
+        failed.contains("out of memory") && !failed.contains("Try again"),
         "{failed}"
     );
     is_gone.store(true, Ordering::Relaxed);

@@ -153,6 +153,6 @@ mod tests {
         }
         // Without the last part of an address, nothing identifies the relay.
         let why = relay_of("wss://203.0.113.7:8443/").unwrap_err().to_string();
-        assert!(why.contains("behind #"), "{why}");
+        assert!(why.contains("after #"), "{why}");
     }
 }

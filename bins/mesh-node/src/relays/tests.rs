@@ -48,7 +48,7 @@ fn what_is_wrong_is_said_with_its_place() {
     let why = from(&["http://a.example.org"], &[])
         .unwrap_err()
         .to_string();
-    assert!(why.starts_with("--relay: write a relay as"), "{why}");
+    assert!(why.starts_with("--relay: enter the relay's"), "{why}");
     let why = from(&[], &["x y"]).unwrap_err().to_string();
     assert!(why.starts_with("/mesh/config.toml: relays: "), "{why}");
     let why = from(&["public", "a.example.org"], &[])

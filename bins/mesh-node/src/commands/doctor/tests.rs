@@ -184,9 +184,9 @@ fn a_relayed_peer_comes_with_what_this_end_knows_of_the_reason() {
         }))
     };
     let addr = Some("203.0.113.7:7337");
-    assert!(next(None, None).contains("lets no UDP out"));
-    assert!(next(addr, Some(true)).contains("this node's router is symmetric"));
-    assert!(next(addr, Some(false)).contains("stands between you"));
+    assert!(next(None, None).contains("blocks outgoing UDP"));
+    assert!(next(addr, Some(true)).contains("This computer's router uses symmetric NAT"));
+    assert!(next(addr, Some(false)).contains("firewall is in the way"));
 }
 
 #[test]
@@ -279,7 +279,7 @@ fn a_member_that_even_the_relay_does_not_reach_is_to_look_itself() {
         let member = of_network(NETWORK, &fact, false, Some(&relay)).remove(1);
         assert_eq!(member.level, Level::Warning);
         assert_eq!(member.about, format!("member {PEER}"));
-        assert_eq!(member.evidence, "nobody answers at its addresses");
+        assert_eq!(member.evidence, "it does not answer at any known address");
         member.next.expect("what to do")
     };
     assert!(next(true).contains("is off, or does not reach the relay"));
@@ -294,10 +294,10 @@ fn who_is_not_admitted_reads_what_to_do() {
         (member.evidence, member.next.expect("what to do"))
     };
     let (evidence, old) = next(DialError::Denied(Deny::Version));
-    assert!(evidence.starts_with("it does not admit this node: "));
+    assert!(evidence.starts_with("it does not admit this computer: "));
     assert!(old.contains("update"));
     let (evidence, expired) = next(DialError::NotAdmitted(Deny::Expired));
-    assert!(evidence.starts_with("this node does not admit it: "));
+    assert!(evidence.starts_with("this computer does not admit it: "));
     assert!(expired.contains("a new ticket"));
 }
 

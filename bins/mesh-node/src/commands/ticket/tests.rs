@@ -7,7 +7,7 @@ fn an_id_is_no_ticket_and_it_is_said_what_it_is() {
     let by_start = join_by_codes(Path::new("unused"), vec![id.clone()]).unwrap_err();
     for why in [ticket_of(&id).unwrap_err().into(), by_start] {
         let why = why.to_string();
-        assert!(why.starts_with("this is a public id"), "{why}");
+        assert!(why.starts_with("This is a computer's id"), "{why}");
     }
 }
 
@@ -45,7 +45,7 @@ fn ticket(addr: &str, relay: Option<&str>) -> Ticket {
 fn a_code_is_made_where_another_computer_can_use_it() {
     let check = |addr, relay| check_code(&ticket(addr, relay));
     let alone = check("127.0.0.1:7337", None).unwrap_err().to_string();
-    assert!(alone.contains("listens only on this computer"), "{alone}");
+    assert!(alone.contains("only from this computer"), "{alone}");
     check("192.168.1.7:7337", None).unwrap();
     check("127.0.0.1:7337", Some("https://relay.example.org/")).unwrap();
 }
