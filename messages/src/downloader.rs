@@ -62,13 +62,13 @@ pub struct Downloads {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
     /// The text is empty, too long, or has control characters.
-    #[error("write a model's name, or the address of its page")]
+    #[error("enter a model's name, or the address of its page")]
     InvalidName,
     /// No further download can run.
-    #[error("{DOWNLOADS_MAX} downloads are running: wait for one, or stop it")]
+    #[error("{DOWNLOADS_MAX} downloads are already running. Wait for one to finish, or stop one")]
     TooMany,
     /// Too many requests are waiting, or a part of the node is restarting.
-    #[error("the node cannot handle downloads right now")]
+    #[error("mesh-node cannot handle downloads right now. Try again in a moment")]
     Busy,
 }
 
@@ -125,7 +125,8 @@ pub struct Downloaded {
 pub enum Failure {
     /// The name is no repository's, and nobody has such a model.
     #[error(
-        "no member serves {0}, and it is not on this disk. To download a model, name it as ORG/NAME"
+        "no member serves {0}, and it is not on this computer. To download a model, enter its \
+         name as ORG/NAME"
     )]
     Unknown(String),
     /// No file can be chosen: there is none, none fits, or the name means several.
@@ -146,21 +147,19 @@ pub enum Failure {
         why: String,
     },
     /// The members have stopped sending this file.
-    #[error(
-        "{0}: no member gives the rest at the moment: the same command goes on where it stopped"
-    )]
+    #[error("no member can send the rest of {0} right now. Start the download again to resume it")]
     MembersLost(String),
     /// The hub never reaches the end of this file.
-    #[error("{0}: the hub does not send this file whole: try again later")]
+    #[error("the server did not send all of {0}. Try again later")]
     Incomplete(String),
     /// This file differs from the hub's digest.
-    #[error("{0}: it was damaged on its way, or has just changed: run the same command again")]
+    #[error("{0} was damaged in transit, or has just changed. Start the download again")]
     Damaged(String),
     /// The files of members are not the model of this name.
-    #[error("what members gave is not the {0} that they serve")]
+    #[error("the files that members sent do not match {0}")]
     WrongModel(String),
     /// The fetcher has crashed again and again, or hangs.
-    #[error("the download was interrupted: the same command goes on where it stopped")]
+    #[error("the download was interrupted. Start it again to resume it")]
     Interrupted,
     /// Even the smallest model of a repository is too large, but computers could run it together.
     #[error("{why}")]

@@ -96,10 +96,10 @@ pub enum Reply {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
     /// No model has this name.
-    #[error("this node has no model {0}: `mesh-node status` lists those that it has")]
+    #[error("this computer has no model named {0}. Run `mesh-node status` to list its models")]
     NotFound(String),
     /// Different files have this name.
-    #[error("{name} matches several models. Name one of them: {}", choices.join(", "))]
+    #[error("{name} matches several models. Choose one of them: {}", choices.join(", "))]
     Ambiguous {
         /// The name.
         name: String,
@@ -114,26 +114,27 @@ pub enum Error {
     Unservable(String),
     /// The model needs a device that has no worker.
     #[error(
-        "This model needs a device that the running node does not use. Add it to `models` in \
-         config.toml, and start the node again."
+        "This model needs a device that mesh-node is not using. Add the model to `models` in \
+         config.toml, and restart mesh-node."
     )]
     NeedsRestart,
     /// The request takes longer than its asker waits. The library continues with it.
-    #[error(
-        "The node is still working on {0}, and will continue. `mesh-node status` shows the result."
-    )]
+    #[error("mesh-node is still working on {0}. Run `mesh-node status` to see the result.")]
     Pending(String),
     /// A later request has unloaded the model.
     #[error("{0} was unloaded while its file was being checked.")]
     Cancelled(String),
     /// The node knows as many models as it can.
-    #[error("This node has too many models. Remove some with `mesh-node rm`, and restart it.")]
+    #[error(
+        "This computer has too many models. Remove some with `mesh-node rm`, and restart \
+        mesh-node."
+    )]
     TooMany,
     /// Too many requests are waiting, or a part of the node is restarting.
-    #[error("The node cannot handle models right now. Try again in a moment.")]
+    #[error("mesh-node cannot handle models right now. Try again in a moment.")]
     Busy,
     /// The node has no library.
-    #[error("this node has no engine for models")]
+    #[error("this computer has no engine to run models")]
     NoEngine,
 }
 

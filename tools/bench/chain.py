@@ -63,7 +63,7 @@ class Run:
         model = ["--model", self.given.model, "--threads", "1"]
         model += [] if program else ["--speculation", "off"]
         self.lab.start(prober, *model, "--with", probe, *flags)
-        found = self.lab.wait(prober, f"part takes {SIZE}")
+        found = self.lab.wait(prober, f"part (?:takes|needs) {SIZE}")
         self.lab.run(probe, "lend-memory", "1000GiB")
         plan = self.lab.wait(prober, rf"to (\d+) on {probe} \({SIZE}.* to (\d+) here \({SIZE}")
         self.stop()

@@ -48,7 +48,7 @@ await inBrowser(async (open) => {
   await offer.click();
   await look(anna, "consent");
   await press(anna.getByRole("dialog"), "Get and run together");
-  const carried = anna.getByText(/layers on \w+, \d+ layers on \w+, \d+ here/);
+  const carried = anna.getByText(/layers on \w+, \d+ (?:of its )?layers on \w+, \d+ here/);
   const [, first, second] = (await carried.innerText()).match(/on (\w+), .* layers on (\w+)/);
   await look(anna, "together");
   await pages[first].getByText(/helps anna run .*: layers 1 to/).waitFor();

@@ -170,7 +170,7 @@ impl Downloader {
 
     fn on_returned(&mut self, now: Mono, message: Message, out: &mut Outbox) {
         if let Message::Transport(transport::Command::Download(question)) = message {
-            let refused = MemberAnswer::Refused(Label::truncated("this node is reconnecting"));
+            let refused = MemberAnswer::Refused(Label::truncated("mesh-node is reconnecting"));
             self.on_input(now, Input::Member(question, refused), out);
         } else if let Message::Observer(observer::Input::Providers(job, _)) = message {
             self.on_input(now, Input::Providers(job, Providers::Nobody), out);

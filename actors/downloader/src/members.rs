@@ -54,7 +54,7 @@ impl Survey {
         Self {
             served,
             groups: Vec::new(),
-            why: "no member answers".to_owned(),
+            why: "no member is responding".to_owned(),
         }
     }
 
@@ -68,7 +68,7 @@ impl Survey {
                 }
                 MemberAnswer::Refused(why) => self.why = why.to_string(),
                 MemberAnswer::Files(_) | MemberAnswer::Digests(_) | MemberAnswer::Piece(..) => {
-                    "a member has named no usable files".clone_into(&mut self.why);
+                    "a member did not offer any usable files".clone_into(&mut self.why);
                 }
             }
         }

@@ -342,19 +342,19 @@ fn refuse(sink: Sink, attempt: u32, why: Refusal, out: &mut Outbox) {
 /// Why a job is not taken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum NotTaken {
-    #[error("this node is leaving")]
+    #[error("this computer is leaving")]
     Draining,
-    #[error("the engine loads its models")]
+    #[error("the engine is loading its models")]
     Loading,
     #[error("the engine failed: {0}")]
     EngineFailed(Label<REASON_BYTES_MAX>),
     #[error("the model is not served here")]
     NoModel,
-    #[error("one node has all the jobs that it may")]
+    #[error("the computer that asked has reached its limit of requests")]
     OriginHasAll,
-    #[error("a job came twice")]
+    #[error("the same request arrived twice")]
     Twice,
-    #[error("its owner lets members have one job at a time")]
+    #[error("its owner allows members only one request at a time")]
     OwnerLimits,
     #[error("the queue is full")]
     QueueFull,

@@ -277,7 +277,7 @@ impl InferenceWorker {
         out: &mut Outbox,
     ) {
         let engine = Address::Engine(self.seed.device);
-        let why = Label::truncated("the engine takes no commands");
+        let why = Label::truncated("the engine is not accepting commands");
         match command {
             Command::Begin(job) if self.is_at(job.id, Stage::Beginning) => {
                 self.reject(job.id, Refusal::EngineFailed(why), out);

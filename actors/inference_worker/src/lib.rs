@@ -234,7 +234,7 @@ impl InferenceWorker {
 
     fn fact(&self) -> DeviceFact {
         let why_not = match &self.engine.phase {
-            _ if self.draining => Some(Label::truncated("the node is leaving")),
+            _ if self.draining => Some(Label::truncated("this computer is leaving")),
             Phase::Loading => Some(Label::truncated(DeviceFact::LOADING)),
             Phase::Failed(why) => Some(why.clone()),
             Phase::Ready(_) => self.engine.note.clone(),
@@ -303,7 +303,7 @@ impl Machine for InferenceWorker {
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
         if self.silent_at().is_some_and(|at| at <= now.mono) {
             kernel::sometimes!(true, "worker: the engine is silent");
-            self.give_up_engine(Label::truncated("the engine does not answer"), out);
+            self.give_up_engine(Label::truncated("the engine is not responding"), out);
             self.attach_engine(now, out);
         }
         if self.measured.ends().is_some_and(|at| at <= now.mono) {

@@ -84,7 +84,7 @@ impl InferenceWorker {
         kernel::sometimes!(is_parked, "worker: a watched actor has spent its restarts");
         if who == engine {
             self.engine.enter(match is_parked || *why == Exit::NoActor {
-                true => Phase::Failed(Label::truncated("the engine does not start")),
+                true => Phase::Failed(Label::truncated("the engine could not start")),
                 false => Phase::Loading,
             });
             self.refuse_all(&Label::truncated("the engine stopped"), out);

@@ -114,14 +114,14 @@ impl Digests {
         if self.running.is_none_or(|(_, until)| now < until) {
             return Vec::new();
         }
-        self.give_up("its disk is too slow or does not answer")
+        self.give_up("its disk is too slow or is not responding")
     }
 
     fn give_up(&mut self, why: &str) -> Vec<Task> {
         let (Some((token, _)), Some(first)) = (self.running, self.files.front()) else {
             return Vec::new();
         };
-        let why = format!("{} was not checked: {why}", first.file.path);
+        let why = format!("{} could not be checked: {why}", first.file.path);
         self.finish(token, &Err(why))
     }
 }

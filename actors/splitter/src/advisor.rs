@@ -291,11 +291,11 @@ impl Advisor {
         } else if let Some(mut helpers) = with(|_| true) {
             helpers.retain(|it| !it.lends());
             format!(
-                "it could run together with others once {} lends memory",
+                "it could run together with other computers if {} lent memory",
                 list(&helpers)
             )
         } else {
-            "no connected computer has room for the rest".to_owned()
+            "no connected computer has enough memory for the rest of it".to_owned()
         }
     }
 }

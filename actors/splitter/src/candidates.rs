@@ -37,7 +37,7 @@ pub(crate) fn of_group(
     let Some(Group { network, nodes, .. }) = group.cloned() else {
         return (
             Lookup::default(),
-            "its user has stopped running it together".to_owned(),
+            "running it together was turned off".to_owned(),
         );
     };
     let all = Vec::from_iter(nodes.iter().map(|node| names.node(*node)));
@@ -46,7 +46,7 @@ pub(crate) fn of_group(
     lookup.candidates.retain(|it| it.is_named);
     lookup.allowed.retain(|node| pins[0].nodes.contains(node));
     let why = match lookup.allowed.is_empty() {
-        true => "its computers are no longer in its network".to_owned(),
+        true => "the computers chosen for it have left the network".to_owned(),
         false => format!("{} is not connected", all.join(" or ")),
     };
     (lookup, why)

@@ -100,7 +100,9 @@ impl Connection {
         let chunk = chunk.map_err(Loss::Unreadable)?;
         let offset = self.offset.ok_or(Loss::OutOfTurn)?;
         if chunk.is_empty() {
-            return Err(Loss::Unreadable("the file has become shorter".to_owned()));
+            return Err(Loss::Unreadable(
+                "the file is shorter than it was".to_owned(),
+            ));
         }
         self.offset = Some(offset + chunk.len() as u64);
         let pieces = chunk.chunks(PIECE_BYTES).map(|it| chunk.slice_ref(it));

@@ -67,9 +67,9 @@ impl Consent {
                 && (1..=NAME_BYTES_MAX).contains(&it.model.len())
         };
         let why = if !group.as_ref().is_none_or(is_valid) {
-            format!("name a model, and between 1 and {NODES_MAX} computers")
+            format!("choose a model and 1 to {NODES_MAX} computers")
         } else if self.unsaved.is_some_and(|write| write.query.is_some()) {
-            "another change is being saved: try again in a moment".to_owned()
+            "another change is being saved. Try again in a moment".to_owned()
         } else {
             self.group = group;
             return self.save(Some(query), step);

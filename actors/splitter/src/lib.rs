@@ -97,7 +97,7 @@ struct State {
     watched: Watched,
 }
 
-const RECONNECTS: &str = "this node is reconnecting";
+const RECONNECTS: &str = "mesh-node is reconnecting";
 
 impl Splitter {
     /// A splitter without a model.
@@ -235,7 +235,7 @@ impl State {
     fn resync(&mut self, who: Address, step: &mut Step<'_>) {
         if let Address::Engine(device) = who {
             if let Some(token) = self.broken.remove(&device) {
-                let why = "it needs a helper: this node was overloaded".to_owned();
+                let why = "waiting for a helper: this computer was overloaded".to_owned();
                 step.out
                     .tell(to_engine(Run { device, token }, Update::Alone(why)));
             }

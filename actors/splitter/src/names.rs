@@ -68,7 +68,7 @@ impl HelperNames {
             if let (Some(Resolution::Pinned(pin)), Some(first)) = (&resolution, pins.first())
                 && pin.network != first.network
             {
-                sentence.push_str(", and is not used: all helpers must be in one network");
+                sentence.push_str(", but is not used: all helpers must be in the same network");
             }
             let is_pinned = matches!(resolution, Some(Resolution::Pinned(_)));
             let shown = Shown {
@@ -271,12 +271,13 @@ fn describe(
             format!("{written} is {nodes} in the network {network}")
         }
         Some(Resolution::Ambiguous(nodes)) => format!(
-            "{written} is ambiguous, so nobody gets the model. Write the id that you mean: {}",
+            "{written} is ambiguous, so no computer gets the model. Use one of these ids with \
+             `--with`: {}",
             list(&mut nodes.iter())
         ),
         Some(Resolution::Unknown) => format!(
-            "no member was called {written} when the name was first used. Write the computer's id \
-             instead: `mesh-node members` shows it"
+            "no member was called {written} when the name was first used. Use the computer's id \
+             instead, which `mesh-node members` shows"
         ),
         None => match networks.iter().find(|network| !is_known(network)) {
             Some(network) => format!(

@@ -491,17 +491,17 @@ impl Search {
             let absent = || format!("{} is not connected", self.model.with.join(" or "));
             reasons.push(self.unresolved.clone().unwrap_or_else(absent));
         }
-        format!("it needs a helper: {}", reasons.join("; "))
+        format!("waiting for a helper: {}", reasons.join("; "))
     }
 
     fn why_late(&self) -> String {
         let mut helpers = self.helpers().into_iter();
         match helpers.find(|(peer, _)| peer.digest().is_none()) {
             Some((peer, _)) => format!(
-                "it needs a helper: {} is still getting its part",
+                "waiting for a helper: {} is still getting its part",
                 peer.who.name
             ),
-            None if self.is_covered() => "its helpers take too long".to_owned(),
+            None if self.is_covered() => "its helpers are taking too long".to_owned(),
             None => self.why_alone(),
         }
     }

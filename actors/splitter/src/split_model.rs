@@ -121,7 +121,7 @@ impl Split {
             let has_plan = self.model().is_some_and(|model| model.plan.is_some());
             if self.network.replace(network).is_some() && has_plan {
                 // New helpers would be sent the texts of the earlier network.
-                return self.give_up("it moves to another network".to_owned(), step);
+                return self.give_up("it is moving to another network".to_owned(), step);
             }
             self.tell(Update::Network(network), step);
         }
@@ -221,7 +221,7 @@ impl Split {
             });
             (self.measurement, self.measure_at) = (Some(token), Some(now + MEASURE_WAIT));
         }
-        self.fail_reads(now, "the disk does not answer", step);
+        self.fail_reads(now, "the disk is not responding", step);
         if matches!(&self.phase, Phase::Searching(search) if is_due(search.due())) {
             self.feed(Input::Tick, step);
         }

@@ -226,7 +226,7 @@ fn the_advice_names_who_has_room_and_a_member_that_has_refused_is_asked_again() 
     let refused = rig.link(Event::Closed(String::new()));
     assert_eq!(
         advice(refused).unwrap(),
-        "no connected computer has room for the rest"
+        "no connected computer has enough memory for the rest of it"
     );
     let asks = |it: &Message| {
         matches!(it, Message::Transport(transport::Command::Stage(Command::ToHelper(_, frames)))
@@ -235,7 +235,7 @@ fn the_advice_names_who_has_room_and_a_member_that_has_refused_is_asked_again() 
     rig.wait(Micros::from_secs(2));
     assert_eq!(rig.count(asks), 2);
     let offered = rig.link(Event::Frame(FromHelper::NotLent(offer(24).room)));
-    let expected = "it could run together with others once ben/pc lends memory";
+    let expected = "it could run together with other computers if ben/pc lent memory";
     assert_eq!(advice(offered).unwrap(), expected);
     assert_eq!(rig.wait(Micros::from_secs(200)), []);
 }
@@ -395,7 +395,7 @@ fn a_run_ends_when_its_group_moves_to_another_network() {
     let told = rig.request(group::Request::Agree(Some(group_of("big", CLUB, &[3, 5]))));
     assert!(told.contains(&to_engine(
         RUN,
-        Update::Alone("it moves to another network".into())
+        Update::Alone("it is moving to another network".into())
     )));
     assert!(rig.is_closed() && rig.connections() == 1);
 }

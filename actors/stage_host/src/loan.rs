@@ -300,7 +300,7 @@ impl Loan {
             }
             _ => {
                 return Err(Refusal::Failed(
-                    "its engine answered out of turn".to_owned(),
+                    "its engine sent an unexpected reply".to_owned(),
                 ));
             }
         }

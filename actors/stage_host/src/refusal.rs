@@ -24,17 +24,17 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Failed(why) => why,
-            Self::NotNow => "its user lends nothing at the moment",
+            Self::NotNow => "it is not lending memory at the moment",
             Self::TakenBack => "its user has taken the memory back",
-            Self::LentToAnother => "it has lent its memory to another computer",
-            Self::Replaced => "the owner has connected again",
+            Self::LentToAnother => "it is lending its memory to another computer",
+            Self::Replaced => "the model's computer has reconnected",
             Self::Removed => "one of the two computers has left their network",
             Self::Starting => "it is starting",
             Self::TooMany => "it has too many connections",
-            Self::TooLarge => "its part is larger than what it has offered",
+            Self::TooLarge => "its part needs more memory than it offered",
             Self::OutOfTurn => "it was sent an unexpected frame",
-            Self::Silent => "it has heard nothing from the owner",
-            Self::NotReading => "the owner does not read its replies",
+            Self::Silent => "it stopped hearing from the model's computer",
+            Self::NotReading => "the model's computer is not reading its replies",
         })
     }
 }

@@ -53,7 +53,7 @@ pub enum Passage<'a> {
 
 /// The bytes that follow a job are not the files that it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes are not those of the job's files")]
+#[error("the data does not match the request's files")]
 pub struct OtherBytes;
 
 impl Attachment {

@@ -47,10 +47,10 @@ impl fmt::Debug for Settings {
 #[derive(Debug, thiserror::Error)]
 pub enum HubError {
     /// It cannot be reached, or the connection was cut.
-    #[error("{0} does not answer: {1}. The same command goes on where it stopped")]
+    #[error("{0} is not responding: {1}. Start the download again to resume it")]
     Unreached(String, String),
     /// It asks for less.
-    #[error("{0} is busy: try again in {1} s")]
+    #[error("{0} is busy. Try again in {1} s")]
     Busy(String, u64),
     /// It wants to know who asks.
     #[error("{0}")]
@@ -90,7 +90,10 @@ impl Hub {
         let url = Url::parse(&endpoint).ok();
         let is_web = url.is_some_and(|url| ["http", "https"].contains(&url.scheme()));
         if !is_web {
-            let why = format!("HF_ENDPOINT is {endpoint}: write the hub's address, with https://");
+            let why = format!(
+                "{endpoint} is not a valid address for downloads. Set \
+                `HF_ENDPOINT` to an address that starts with https://"
+            );
             return Err(HubError::Odd(why));
         }
         let is_secret = endpoint.starts_with("https://");
@@ -173,7 +176,7 @@ impl Hub {
         match (answer.status(), begins) {
             (StatusCode::PARTIAL_CONTENT, Some(begins)) if begins == from => Ok((from, answer)),
             (StatusCode::OK, _) => Ok((0, answer)),
-            _ => Err(self.odd("it sent another part than was asked for")),
+            _ => Err(self.odd("it sent the wrong part of the file")),
         }
     }
 
@@ -218,21 +221,22 @@ impl Hub {
                 let words: String = words.chars().take(WORDS_MAX).collect();
                 HubError::Forbidden(match &self.token {
                     None => format!(
-                        "{page} does not exist, or cannot be read without an account{}. If the \
-                         page is there, accept its terms, make a token at {}/settings/tokens, and \
-                         set HF_TOKEN to it",
+                        "{page} does not exist, or needs an account{}. If the page exists, \
+                         accept its terms and create a token at {}/settings/tokens. Then set \
+                         `HF_TOKEN` to that token",
                         self.near(repo),
                         self.endpoint
                     ),
                     Some(_) if self.is_token_rejected() => format!(
-                        "{page} does not exist, or needs an account, and your token has expired or \
-                         is invalid. If the page is there, accept the terms on it, make a new \
-                         token at {}/settings/tokens, and set HF_TOKEN to it",
+                        "{page} does not exist, or needs an account, and your token has expired \
+                         or is invalid. If the page exists, accept the terms on it and create a \
+                         new token at {}/settings/tokens. Then set `HF_TOKEN` to that token",
                         self.endpoint
                     ),
                     Some(_) => format!(
-                        "{page} cannot be read with this HF_TOKEN: accept the terms on the page \
-                         with the account of the token ({})",
+                        "{page} cannot be read with your token. Sign in with the token's \
+                         account, and accept the terms on that page ({}). The token comes from \
+                         `HF_TOKEN`",
                         words.trim()
                     ),
                 })
@@ -242,13 +246,17 @@ impl Hub {
                 let wait = wait_of(answer.headers());
                 HubError::Busy(self.endpoint.clone(), wait.unwrap_or(BUSY_SECS))
             }
-            status => self.odd(&format!("it answers {status}")),
+            status => self.odd(&format!("it returned {status}")),
         })
     }
 
     /// The sentence for a model that is not there, with those of similar names.
     fn missing(&self, repo: &str) -> String {
-        format!("{} has no model {repo}{}", self.endpoint, self.near(repo))
+        format!(
+            "{} has no model named {repo}{}",
+            self.endpoint,
+            self.near(repo)
+        )
     }
 
     /// The end of a sentence: models that a node serves and whose names are near.
@@ -258,10 +266,10 @@ impl Hub {
         let found = self.search(name).unwrap_or_default();
         match found.is_empty() {
             true => format!(
-                ": look for another one at {}/models?library=gguf",
+                ". Search for another model at {}/models?library=gguf",
                 self.endpoint
             ),
-            false => format!(". These are near: {}", found.join(", ")),
+            false => format!(". Similar models: {}", found.join(", ")),
         }
     }
 
@@ -303,7 +311,10 @@ impl Hub {
     }
 
     fn odd(&self, why: &str) -> HubError {
-        HubError::Odd(format!("{} is no hub of models: {why}", self.endpoint))
+        HubError::Odd(format!(
+            "{} did not respond like a model hub: {why}",
+            self.endpoint
+        ))
     }
 }
 

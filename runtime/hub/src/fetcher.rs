@@ -68,7 +68,7 @@ impl<T: Send + 'static> Lane<T> {
         mut run: impl FnMut(T, &AtomicBool, &dyn Fn(Event)) + Send + 'static,
     ) -> Result<Self, Failure> {
         if Arc::strong_count(report) > THREADS_MAX {
-            return Err(Failure("too many downloads hang".to_owned()));
+            return Err(Failure("too many downloads are stuck".to_owned()));
         }
         let (queue, waiting) = sync_channel(QUEUE_MAX);
         let is_ended = Arc::<AtomicBool>::default();
@@ -86,13 +86,13 @@ impl<T: Send + 'static> Lane<T> {
         let thread = std::thread::Builder::new().name("fetcher".to_owned());
         thread
             .spawn(work)
-            .map_err(|why| Failure(format!("a thread does not start: {why}")))?;
+            .map_err(|why| Failure(format!("could not start a thread: {why}")))?;
         Ok(Self { queue, is_ended })
     }
 
     fn send(&self, work: T) -> Result<(), Failure> {
         let sent = self.queue.try_send(work);
-        sent.map_err(|_| Failure("the disk does not answer".to_owned()))
+        sent.map_err(|_| Failure("the disk is not responding".to_owned()))
     }
 }
 

@@ -320,7 +320,7 @@ fn a_download_that_is_refused_or_cut_between_its_files_is_no_model() {
         ..FetcherConfig::default()
     };
     let why = pull(config, "big", Arc::new(Nobody), &mut |_| {}).unwrap_err();
-    assert!(why.to_string().contains("name org/big:big"), "{why}");
+    assert!(why.to_string().contains("download org/big:big"), "{why}");
 }
 
 #[test]
@@ -373,10 +373,10 @@ fn a_refusal_says_what_to_do() {
     for (repo, token, expected) in [
         ("gated/a", None, "HF_TOKEN"),
         ("gated/a", Some("secret"), "accept the terms"),
-        ("terms/a", Some("secret"), "with the account of the token"),
+        ("terms/a", Some("secret"), "with the token's account"),
         ("busy/a", None, "in 7 s"),
-        ("org/smol", None, "These are near: org/Smol-GGUF"),
-        ("odd/a", None, "no hub of models"),
+        ("org/smol", None, "Similar models: org/Smol-GGUF"),
+        ("odd/a", None, "like a model hub"),
     ] {
         let why = server.hub(token).files(repo).unwrap_err().to_string();
         assert!(why.contains(expected) && !why.contains("secret"), "{why}");
@@ -489,7 +489,7 @@ fn a_busy_hub_is_waited_for_as_long_as_it_says() {
         let server = Server::new(move |_, _, out| say(out, "429 Too Many Requests", headers, b""));
         let why = server.hub(None).files("org/a").unwrap_err().to_string();
         assert!(
-            why.ends_with(&format!("try again in {expected} s")),
+            why.ends_with(&format!("Try again in {expected} s")),
             "{why}"
         );
     }

@@ -34,7 +34,7 @@ pub fn read_document(bytes: &[u8], most: usize) -> Result<Document, String> {
     if document.text.trim().is_empty() {
         return Err(match &document.left_out[..] {
             [] => "the document has no text".to_owned(),
-            lost => format!("{NO_TEXT} {}: send its pages as pictures", lost.join("; ")),
+            lost => format!("{NO_TEXT} {}. Send its pages as pictures", lost.join("; ")),
         });
     }
     let all = document.text.len();
@@ -83,7 +83,7 @@ fn why(error: ConvertError) -> &'static str {
     }
 }
 
-const PASSWORD: &str = "the document has a password: send a copy without one";
+const PASSWORD: &str = "the document is protected by a password. Send a copy without one";
 const TOO_LARGE: &str = "the document is too large once it is unpacked";
 const NO_TEXT: &str = "the document has no readable text, only";
 const DAMAGED: &str = "the document is damaged or incomplete";

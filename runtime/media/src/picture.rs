@@ -79,7 +79,7 @@ fn common(bytes: &[u8]) -> Result<DynamicImage, String> {
 }
 
 fn heic(bytes: &[u8]) -> Result<DynamicImage, String> {
-    let why = |error| format!("the HEIC picture cannot be read, send it as JPEG: {error}");
+    let why = |error| format!("the HEIC picture cannot be read ({error}). Send it as JPEG");
     let info = heic_rs::probe(bytes).map_err(why)?;
     check_size((info.width, info.height))?;
     let options = heic_rs::DecodeOptions::default()
@@ -168,6 +168,6 @@ const PIXELS_MAX: u64 = 64_000_000;
 /// No model looks at more, and each would scale the rest down more slowly.
 const SIDE_MAX: u32 = 4_096;
 const UNKNOWN: &str =
-    "the picture is not PNG, JPEG, WebP, HEIC, GIF or BMP: send it as one of these";
-const TOO_LARGE: &str = "the picture has more than 64 megapixels: send a smaller one";
+    "the picture is not PNG, JPEG, WebP, HEIC, GIF or BMP. Send it in one of these formats";
+const TOO_LARGE: &str = "the picture has more than 64 megapixels. Send a smaller one";
 const DAMAGED: &str = "the picture is damaged or incomplete";

@@ -112,7 +112,7 @@ fn documents_give_their_text_and_say_what_it_lacks() {
     assert_eq!(cut.text, "ä");
     assert_eq!(cut.left_out, ["the last 63 % of its text"]);
     let refused = read_document(&sample("upright.png"), 9).unwrap_err();
-    assert!(refused.contains("no PDF"), "{refused}");
+    assert!(refused.contains("not a PDF"), "{refused}");
 }
 
 #[test]

@@ -198,12 +198,12 @@ fn an_engine_comes_back_though_another_program_has_taken_the_nodes_place() {
 fn a_model_that_its_user_unloads_is_out_of_memory_until_it_is_loaded_again() {
     let node = provider(&Folder::new(), &[]);
     node.wait_for_model("builtin", true);
-    refused_with(&node, &["models", "unload", "none"], "no model none");
+    refused_with(&node, &["models", "unload", "none"], "no model named none");
     out(&node, &["models", "unload", "BUILTIN"]);
     node.wait_for_model("builtin", false);
     until("its memory is free", || children(&node).is_empty());
     let status = node.status().to_string();
-    assert!(status.contains("its user has unloaded it"), "{status}");
+    assert!(status.contains("it was unloaded on request"), "{status}");
     out(&node, &["models", "load", "builtin"]);
     node.wait_for_model("builtin", true);
     let reply = post(&node.api, CHAT, &chat(PONG, false));

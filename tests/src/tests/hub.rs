@@ -173,7 +173,7 @@ fn a_file_that_only_ollama_can_load_leads_to_upstream() {
         (patched("llama.context_length", "llamb"), "context_length"),
         (
             patched("token_embd.weight", "v.ken"),
-            "llama.cpp does not load",
+            "llama.cpp could not load",
         ),
     ] {
         fs::write(&blob, file).unwrap();

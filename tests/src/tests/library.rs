@@ -64,11 +64,11 @@ fn a_file_that_the_start_named_is_loaded_by_its_name_once_it_is_there() {
     let (home, files) = (Folder::new(), Folder::new());
     let path = files.path().join("late.gguf").display().to_string();
     let node = serve(&home, &["--model", "builtin", "--model", &path]);
-    refused_with(&node, &["models", "load", "late"], "is no file");
+    refused_with(&node, &["models", "load", "late"], "there is no file at");
     put(&files, "late.gguf", 0);
     out(&node, &["models", "load", "late"]);
     node.wait_for_model("late", true);
-    assert!(!node.status().to_string().contains("is no file"));
+    assert!(!node.status().to_string().contains("there is no file at"));
 }
 
 #[test]

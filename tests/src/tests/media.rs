@@ -176,7 +176,7 @@ fn a_spoken_minute_comes_back_as_subtitles_although_its_server_dies() {
     assert!(
         post(&client.api, CHAT, &body.to_string())
             .text()
-            .contains("speech into text")
+            .contains("only transcribes speech")
     );
 }
 

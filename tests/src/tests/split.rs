@@ -114,7 +114,7 @@ fn with_nobody_left_the_client_gets_one_error_and_the_model_comes_back_with_its_
     answer.read_all();
     assert_eq!(answer.errors.len(), 1, "{}", answer.text);
     assert!(counted().starts_with(&answer.text));
-    says(&anna, "it needs a helper: BEN is not connected");
+    says(&anna, "waiting for a helper: BEN is not connected");
     client.wait_for_model("builtin", false);
     assert_eq!(children(&anna), [0; 0], "its memory is free");
     let _ben = Node::serve(&ben.home, &[]);
@@ -147,11 +147,11 @@ fn nothing_is_computed_without_the_consent_of_the_helpers_user() {
     let anna = owner(&ben, &[]);
     says(
         &anna,
-        "ben: it lends no memory: `mesh-node lend-memory SIZE`",
+        "ben: it is not lending memory. Run `mesh-node lend-memory SIZE`",
     );
     refused_with(&ben, &["lend-memory", "20"], "such as 20GiB");
     out(&ben, &["lend-memory", "2 MB"]);
-    says(&anna, "ben: it has 2 MiB to lend, and its part takes ");
+    says(&anna, "ben: it can lend 2 MiB, but its part needs ");
     assert_eq!((children(&ben).len(), stages(&ben)), (0, 0));
     out(&ben, &["lend-memory", "1GiB"]);
     assert_eq!(
@@ -197,7 +197,7 @@ fn a_member_of_another_network_does_not_become_the_helper_by_taking_its_name() {
         }
         anna = Node::serve(&anna.home, &split);
         says(&anna, "name desktop~");
-        says(&anna, &format!("it needs a helper: {expected}"));
+        says(&anna, &format!("waiting for a helper: {expected}"));
         assert_eq!((stages(&eve), children(&eve).len()), (0, 0));
     }
 }
@@ -264,7 +264,11 @@ fn exact_answers_and_their_likelihoods_are_those_of_the_whole_model_whenever_the
             assert_eq!(asked.join().unwrap(), expected);
         }
     });
-    assert!(anna.home.log().contains("is not helped by ben: its engine"));
+    assert!(
+        anna.home
+            .log()
+            .contains("cannot use the helper ben: its engine")
+    );
 }
 
 #[test]
@@ -303,11 +307,14 @@ fn a_model_that_does_not_fit_says_who_has_room_and_one_that_is_not_tested_says_s
     let [smol, embed] =
         ["smol.gguf", "embed.gguf"].map(|it| super::real::file(it).display().to_string());
     let anna = member("anna", &client, &["--model", &smol, "--memory", "135MiB"]);
-    says(&anna, "no connected computer has room for the rest");
+    says(
+        &anna,
+        "no connected computer has enough memory for the rest of it",
+    );
     let ben = member("ben", &client, &[]);
     says(
         &anna,
-        "it could run together with others once ben lends memory",
+        "it could run together with other computers if ben lent memory",
     );
     out(&ben, &["lend-memory", "on"]);
     assert!(out(&anna, &["together"]).contains("lent       ben "));
@@ -345,7 +352,7 @@ fn three_computers_hold_what_no_two_can_and_a_fourth_takes_over_from_one() {
     out(&helpers[0], &["lend-memory", "1MiB"]);
     let anna = member("anna", &client, &[&flags[..], &split].concat());
     // About 50 MiB go into each process, whatever its layers are.
-    let room = format!("{}MiB", mebibytes_after(&anna, "its part takes ") / 2 + 32);
+    let room = format!("{}MiB", mebibytes_after(&anna, "its part needs ") / 2 + 32);
     let dora = member("dora", &client, &[]);
     for helper in &helpers {
         out(helper, &["lend-memory", &room]);

@@ -103,7 +103,7 @@ fn members_use_the_models_of_another_program_as_long_as_it_runs() {
     until("the owner reads why", || {
         json_of(&a, &["status"])
             .to_string()
-            .contains("is its program running?")
+            .contains("Check that the server is running")
     });
 }
 
@@ -114,7 +114,7 @@ fn one_key_is_for_one_server() {
     for (file, why) in [
         (
             "upstreams = 'example.com:11434'",
-            "write the server's address",
+            "enter only the server's address",
         ),
         (
             "upstreams = ['http://127.0.0.1:1', 'http://127.0.0.1:2']\nupstream_key_file = 'key'",

@@ -22,7 +22,7 @@ fn a_job_beyond_slots_and_queue_is_busy_at_once() {
     check(bench.job(id('c', 4, 1), stream(4)), &["busy s4 3000"]);
     assert_eq!(last_refusal(&bench), "the queue is full");
     check(bench.job(id('a', 1, 1), stream(5)), &["busy s5 3000"]);
-    assert_eq!(last_refusal(&bench), "a job came twice");
+    assert_eq!(last_refusal(&bench), "the same request arrived twice");
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn one_origin_has_its_share_and_no_more() {
     check(bench.job(id('a', 3, 1), stream(3)), &["busy s3 2000"]);
     assert_eq!(
         last_refusal(&bench),
-        "one node has all the jobs that it may"
+        "the computer that asked has reached its limit of requests"
     );
     check(bench.job(id('b', 1, 1), stream(4)), &[]);
     bench.cancel(2, 1);
@@ -227,7 +227,7 @@ fn where_the_owner_limits_it_members_have_one_job_at_a_time_and_none_waits() {
     check(limited(&mut bench, 'a', 2, 3), &["busy s3 1000"]);
     assert_eq!(
         last_refusal(&bench),
-        "its owner lets members have one job at a time"
+        "its owner allows members only one request at a time"
     );
     bench.cancel(1, 1);
     // The node's own clients come first: a member's job takes no slot that one of their jobs waits

@@ -223,7 +223,7 @@ impl Search {
                 Loss::HelperTooSmall { room, needed }.to_string()
             }
             Shortage::Helpers(needed) if needed > room => format!(
-                "they have {} to lend, and their parts take {}",
+                "they can lend {}, but their parts need {}",
                 size(room),
                 size(needed)
             ),
@@ -231,7 +231,7 @@ impl Search {
                 format!("its layers cannot be divided to fit into {}", size(room))
             }
             Shortage::Owner(needed) => format!(
-                "this computer has {} itself, and its part takes {}",
+                "this computer has {}, but its part needs {}",
                 size(self.own.room),
                 size(needed)
             ),
@@ -252,8 +252,8 @@ impl Search {
         let tenths = 10_000_000 / plan.token.0.max(1);
         let trips: u64 = shares.iter().map(|it| offers.terms[it.helper].trip.0).sum();
         format!(
-            "layers {theirs}, {} to {all} here ({own} of {room}), context {}; \
-             expect {}.{} tokens/s, with {:.1} ms of each on the way",
+            "layers {theirs}, {} to {all} here ({own} of {room}), context {}; expect {}.{} \
+             tokens/s, with {:.1} ms per token spent on the network",
             cut + 1,
             plan.stage.context,
             tenths / 10,

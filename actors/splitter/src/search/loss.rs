@@ -71,19 +71,24 @@ impl fmt::Display for Loss {
         f.write_str(match self {
             Self::Closed(why) | Self::Refused(why) => why,
             Self::Unreadable(why) => return write!(f, "its part cannot be read here: {why}"),
-            Self::NotLent => "it lends no memory: `mesh-node lend-memory SIZE` there allows it",
-            Self::NotAllowed => "it was removed from the network, or may not help any more",
-            Self::NotShared => "it lacks the file, and share-files is off here",
+            Self::NotLent => {
+                "it is not lending memory. Run `mesh-node lend-memory SIZE` on that computer"
+            }
+            Self::NotAllowed => "it was removed from the network, or is no longer allowed to help",
+            Self::NotShared => {
+                "it does not have the file, and file sharing is off on this \
+                computer. The setting is `share-files`"
+            }
             Self::TooOld => "it needs a newer version of mesh-node to help with this model",
             Self::Outdated | Self::Smallest => "it is not needed",
             Self::Silent => "it stopped responding",
-            Self::Slow => "it takes too long",
+            Self::Slow => "it is taking too long",
             Self::OutOfTurn => "it sent an unexpected frame",
             Self::WrongRows => "it returned the wrong number of rows",
             Self::NotFinite => "it returned NaN or infinity",
             Self::HelperTooSmall { room, needed } => {
                 let (room, needed) = (size(*room), size(*needed));
-                return write!(f, "it has {room} to lend, and its part takes {needed}");
+                return write!(f, "it can lend {room}, but its part needs {needed}");
             }
         })
     }

@@ -228,13 +228,16 @@ fn a_stage_is_fetched_in_the_middle_of_an_answer_only_if_nobody_has_it() {
         Ok(unbroken())
     );
     let why = answer(&mut lacking(999), strike(0, Killed, 9)).unwrap_err();
-    assert_eq!(why, "it needs a helper: pc1 is still getting its part");
+    assert_eq!(why, "waiting for a helper: pc1 is still getting its part");
     let mut world = lacking(1);
     world.shares = false;
     world.meet();
     let why = answer(&mut world, strike(0, Killed, 9)).unwrap_err();
     assert!(
-        why.ends_with("pc1: it lacks the file, and share-files is off here"),
+        why.ends_with(
+            "pc1: it does not have the file, and file sharing is off on this \
+             computer. The setting is `share-files`"
+        ),
         "{why}"
     );
 }
@@ -289,7 +292,7 @@ fn ten_small_computers_do_not_hide_a_large_one() {
 fn the_plan_follows_the_memory_that_the_owner_has_by_then() {
     let mut world = World::of_two(&[Well]);
     world.tell(Input::Room(1));
-    assert!(waits(&mut world).contains("this computer has 1 MiB itself"));
+    assert!(waits(&mut world).contains("this computer has 1 MiB, but its part"));
     world.tell(Input::Room(offer(32).room));
     assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
 }
@@ -299,8 +302,8 @@ fn with_nobody_left_there_is_one_reason_after_ten_seconds() {
     let mut world = World::of_two(&[Well, Well, Older, NotLending]);
     world.computers[1].offer = offer(8);
     let why = answer(&mut world, strike(0, Killed, 9)).unwrap_err();
-    let expected = "it needs a helper: pc0: gone; pc1: it has 8.0 GiB to lend, and its part takes \
-                    30.1 GiB; pc2: update it";
+    let expected = "waiting for a helper: pc0: gone; pc1: it can lend 8.0 GiB, but its part \
+                    needs 30.1 GiB; pc2: update it";
     assert_eq!(why, expected);
     assert_eq!(world.now.0 / 1_000_000, 10);
 }
@@ -321,22 +324,26 @@ fn a_slow_path_loses_no_helper_and_counts_in_the_plan() {
         panic!("{:?}", world.seen);
     };
     let expected = "layers 1 to 20 on pc0 (30.1 GiB of 32.0 GiB), 21 to 40 here (30.1 GiB of 32.0 \
-                    GiB), context 16384; expect 0.2 tokens/s, with 3000.0 ms of each on the way";
+                    GiB), context 16384; expect 0.2 tokens/s, with 3000.0 ms per token spent on \
+                    the network";
     assert_eq!(planned.text, expected);
 }
 
 #[test]
 fn the_owner_says_what_it_waits_for_and_goes_on_when_that_comes() {
     let mut world = World::of_two(&[Killed]);
-    assert_eq!(waits(&mut world), "it needs a helper: pc0 is not connected");
+    assert_eq!(
+        waits(&mut world),
+        "waiting for a helper: pc0 is not connected"
+    );
     world.computers[0].health = Older;
     world.meet();
-    assert_eq!(waits(&mut world), "it needs a helper: pc0: update it");
+    assert_eq!(waits(&mut world), "waiting for a helper: pc0: update it");
     world.computers[0].health = NotLending;
-    assert!(waits(&mut world).contains("`mesh-node lend-memory SIZE` there"));
+    assert!(waits(&mut world).contains("`mesh-node lend-memory SIZE` on that computer"));
     (world.computers[0].health, world.computers[0].offer) = (Well, offer(4));
     // Ten layers, each with four exact caches of the shortest context.
-    let expected = "it needs a helper: pc0: it has 4.0 GiB to lend, and its part takes 10.7 GiB";
+    let expected = "waiting for a helper: pc0: it can lend 4.0 GiB, but its part needs 10.7 GiB";
     assert_eq!(waits(&mut world), expected);
     world.computers[0].offer = offer(32);
     assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));

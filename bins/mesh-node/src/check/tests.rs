@@ -31,15 +31,15 @@ fn each_fault_of_the_file_is_a_sentence_with_its_key_and_a_way_out() {
         ("api = '0.0.0.0:9337'", "set api_key_file"),
         ("console = '[::]:3131'", "127.0.0.1:3131"),
         ("api_key_file = 'none'", "/no/such/home/none"),
-        ("models = ['/no/file.gguf']", "/no/file.gguf is no file"),
-        ("models = ['nobody']", "models/nobody.gguf is no file"),
+        ("models = ['/no/file.gguf']", "no file at /no/file.gguf"),
+        ("models = ['nobody']", "models/nobody.gguf. Put the model"),
         (
             "models = ['https://a/b/c.gguf']",
-            "models/c.gguf and name it c.gguf",
+            "models/c.gguf and use the name c.gguf",
         ),
         (
             "models = ['hf://org/repo']",
-            "run `mesh-node pull hf://org/repo`",
+            "Run `mesh-node pull hf://org/repo`",
         ),
         ("hosts = ['http://a']", "without a scheme"),
         ("hosts = ['a:80']", "without a scheme"),
@@ -49,7 +49,7 @@ fn each_fault_of_the_file_is_a_sentence_with_its_key_and_a_way_out() {
         ("origins = ['https://bücher.de']", "xn--"),
         ("origins = ['http://a:070']", "http://localhost:3000"),
         // Tests run in the folder of their package.
-        ("models = ['Cargo.toml']", "write ./Cargo.toml"),
+        ("models = ['Cargo.toml']", "use ./Cargo.toml"),
         ("models = ['scripted']", "engine = \"scripted\""),
         (
             "engine = 'scripted'\nmodels = ['builtin']",
@@ -75,7 +75,7 @@ fn each_fault_of_a_flag_names_the_flag_and_not_the_file() {
         ("--console [::]:3131", "127.0.0.1:3131"),
         ("--api-key-file /none", "/none"),
         ("--api-key-file /dev/null", "one line"),
-        ("--model nobody", "is no file"),
+        ("--model nobody", "there is no file at"),
         ("--model scripted", "--engine scripted"),
         ("--engine scripted --model builtin", "--engine llama"),
     ] {
@@ -165,8 +165,8 @@ fn the_header_of_a_model_file_is_read_by_path_and_by_name() {
     swollen[16..24].copy_from_slice(&u64::MAX.to_le_bytes());
     for (name, bytes, hint) in [
         ("whole", &whole[..], None),
-        ("empty", b"", Some("the file ends")),
-        ("text", b"This is a text.\n", Some("no GGUF file")),
+        ("empty", b"", Some("the file is empty")),
+        ("text", b"This is a text.\n", Some("not a GGUF file")),
         ("half", &whole[..whole.len() / 2], Some("damaged")),
         ("tail", &whole[..whole.len() - 1], Some("damaged")),
         ("hostile", &swollen, Some("damaged")),

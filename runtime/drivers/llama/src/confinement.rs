@@ -36,7 +36,7 @@ impl TryFrom<FromChild> for Confinement {
 
     fn try_from(frame: FromChild) -> Result<Self, String> {
         let FromChild::Confined { holds, lacks } = frame else {
-            return Err("it answers another question".to_owned());
+            return Err("it sent an unexpected reply".to_owned());
         };
         let owned = |list: List<Label<_>, _>| list.iter().map(ToString::to_string).collect();
         Ok(Self {

@@ -72,7 +72,7 @@ impl LlamaEngine {
         self.tasks.spawn(port.supervise(async move {
             let why = shared.run().await;
             let engine = shared.port.address();
-            tracing::warn!(%engine, %why, "the engine's process is lost");
+            tracing::warn!(%engine, %why, "the engine's process was lost");
             shared.tell(Event::Failed {
                 why: Label::truncated(&why),
             });
@@ -320,4 +320,4 @@ impl Shared {
     }
 }
 
-const OUT_OF_TURN: &str = "the engine's process answered what was not asked";
+const OUT_OF_TURN: &str = "the engine's process sent an unexpected reply";

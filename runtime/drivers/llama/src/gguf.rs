@@ -109,19 +109,19 @@ pub struct Split {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GgufError {
     /// It is empty.
-    #[error("the file ends before its first byte, it is empty: {DOWNLOAD_AGAIN}")]
+    #[error("the file is empty. {DOWNLOAD_AGAIN}")]
     Empty,
     /// It ends before its header does.
-    #[error("the file ends inside its header: {DOWNLOAD_AGAIN}")]
+    #[error("the file ends inside its header. {DOWNLOAD_AGAIN}")]
     Truncated,
     /// It cannot be read.
     #[error("the file cannot be read: {0}")]
     Unreadable(String),
     /// It is of another format.
-    #[error("this is no GGUF file: it does not begin with GGUF")]
+    #[error("this is not a GGUF file: it does not begin with GGUF")]
     NotGguf,
     /// It is of another known format; the text tells the user what to do.
-    #[error("this is no GGUF file, it {0}")]
+    #[error("this is not a GGUF file: it {0}")]
     Foreign(&'static str),
     /// It is of an unsupported kind.
     #[error("this GGUF file is not supported: {0}")]
@@ -295,8 +295,8 @@ fn read(file: impl Read, length: u64) -> Result<Parsed, GgufError> {
         2 | 3 => {}
         swapped if swapped & 0xFFFF == 0 => {
             return unsupported(
-                "it is big-endian: download the little-endian one, or convert it with \
-                 `gguf-convert-endian FILE little`",
+                "it is big-endian. Download the little-endian version. You can also convert it \
+                 with `gguf-convert-endian FILE little`",
             );
         }
         version => return unsupported(&format!("its version is {version}, not 2 or 3")),
@@ -308,7 +308,7 @@ fn read(file: impl Read, length: u64) -> Result<Parsed, GgufError> {
     for _ in 0..count {
         let key = source.text("a key", KEY_BYTES_MAX)?;
         if key.is_empty() || !keys.insert(key.clone()) {
-            return damaged(&format!("the key '{key}' is empty or stands in it twice"));
+            return damaged(&format!("the key '{key}' is empty or appears twice"));
         }
         let start = source.position();
         facts.take(key.clone(), &mut source)?;
@@ -344,9 +344,7 @@ fn check_tensors<R: Read>(
     for _ in 0..tensors {
         let name = source.text("a tensor's name", TENSOR_NAME_BYTES_MAX)?;
         if name.is_empty() || !names.insert(name.clone()) {
-            return damaged(&format!(
-                "the tensor '{name}' has no name or stands in it twice"
-            ));
+            return damaged(&format!("the tensor '{name}' has no name or appears twice"));
         }
         let (shape, kind, bytes) = tensor_form(&name, source)?;
         let offset = source.u64()?;
@@ -358,7 +356,7 @@ fn check_tensors<R: Read>(
         let sum = offset.checked_add(bytes);
         let next = sum.and_then(|sum| sum.checked_next_multiple_of(alignment));
         let (Some(sum), Some(next)) = (sum, next) else {
-            return damaged(&format!("the tensor '{name}' fits no file"));
+            return damaged(&format!("the tensor '{name}' is too large for any file"));
         };
         (end, padded) = (sum, next);
         found.push((name, shape, kind, offset, bytes));
@@ -381,7 +379,7 @@ fn check_tensors<R: Read>(
     }
     let percent = there * 100 / whole;
     damaged(&format!(
-        "only {percent} % of it is there: {DOWNLOAD_AGAIN}"
+        "only {percent} % of it is there. {DOWNLOAD_AGAIN}"
     ))
 }
 
@@ -401,22 +399,20 @@ fn tensor_form<R: Read>(
         shape.push(size);
         elements = match elements.checked_mul(size) {
             Some(elements) if elements > 0 && elements < ELEMENTS_MAX => elements,
-            Some(_) | None => return damaged(&format!("the tensor '{name}' has no real size")),
+            Some(_) | None => return damaged(&format!("the tensor '{name}' has an invalid size")),
         };
     }
     let kind = source.u32()?;
     let Some((block, bytes)) = block_of(kind) else {
-        return unsupported(&format!(
-            "the tensor '{name}' is of the unknown type {kind}"
-        ));
+        return unsupported(&format!("the tensor '{name}' has the unknown type {kind}"));
     };
     if shape[0] % block != 0 {
         return damaged(&format!(
-            "a row of the tensor '{name}' is no whole number of blocks"
+            "a row of the tensor '{name}' is not a whole number of blocks"
         ));
     }
     (elements / block).checked_mul(bytes).map_or_else(
-        || damaged(&format!("the tensor '{name}' has no real size")),
+        || damaged(&format!("the tensor '{name}' has an invalid size")),
         |bytes| Ok((shape, kind, bytes)),
     )
 }
@@ -477,7 +473,7 @@ fn unsupported<T>(why: &str) -> Result<T, GgufError> {
 }
 
 /// The advice if a file is too short.
-const DOWNLOAD_AGAIN: &str = "wait until its download has ended, or download it again";
+const DOWNLOAD_AGAIN: &str = "Wait for its download to finish, or download it again";
 /// The largest published models hold some thousands.
 const TENSORS_MAX: u64 = 65_536;
 /// Published models hold some dozens.
@@ -503,7 +499,7 @@ const DIFFUSION: &str = "it is a diffusion model, and only models that write tok
     served";
 const REWRITING: &str = "it is an encoder-decoder model, and only models that continue text can be \
     served";
-const SPEECH: &str = "it is a speech model, which writes sound and cannot answer chats";
+const SPEECH: &str = "it is a speech model, which produces audio and cannot answer chats";
 const DRAFTING: &str = "it is a draft model, which speeds up a larger one and cannot answer chats \
     alone";
 /// llama.cpp's `LLAMA_POOLING_TYPE_MEAN`. `LLAMA_POOLING_TYPE_CLS` lies between it and the next.

@@ -161,14 +161,12 @@ fn gpus(command: &[String], settings: &LlamaSettings) -> Result<(Vec<Device>, us
         let of_models = settings.models.values().map(|own| own.gpu_layers);
         let mut layers = of_models.chain([settings.gpu_layers]).flatten();
         if layers.any(|layers| layers > 0) {
-            tracing::warn!(
-                "gpu_layers has no effect: this program was built without support for GPUs"
-            );
+            tracing::warn!("gpu_layers has no effect: mesh-node was built without GPU support");
         }
         return match settings.devices.first() {
             None => Ok((Vec::new(), 0)),
             Some(name) => Err(format!(
-                "the device {name} cannot be used: this program was built without support for GPUs"
+                "the device {name} cannot be used: mesh-node was built without GPU support"
             )),
         };
     }
@@ -180,7 +178,7 @@ fn gpus(command: &[String], settings: &LlamaSettings) -> Result<(Vec<Device>, us
     let mut gpus = found;
     gpus.retain(|(device, _)| device.kind != DeviceKind::Processor);
     if gpus.is_empty() {
-        tracing::info!("no GPU with a driver is found: the processor computes");
+        tracing::info!("no GPU with a driver was found, so models run on the processor");
     }
     gpus.sort_by_key(|(_, is_repeated)| *is_repeated);
     let separate = gpus.partition_point(|(_, is_repeated)| !is_repeated);
@@ -208,9 +206,12 @@ fn find(gpus: &[Device], name: &str) -> Result<usize, String> {
     let names: Vec<&str> = gpus.iter().map(|gpu| &*gpu.name).collect();
     found.ok_or_else(|| {
         if names.is_empty() {
-            format!("there is no device {name}, for llama.cpp finds no GPU")
+            format!("device {name} was not found: no GPU is available")
         } else {
-            format!("there is no device {name}, but {}", names.join(", "))
+            format!(
+                "device {name} was not found. Available devices: {}",
+                names.join(", ")
+            )
         }
     })
 }
@@ -248,9 +249,9 @@ pub(crate) fn engines(
             continue;
         }
         match found.models.iter().find(|model| model.also.contains(name)) {
-            None => tracing::warn!("llama.models.{name}: no model of this name is served"),
+            None => tracing::warn!("llama.models.{name}: no model with this name is served"),
             Some(same) => tracing::warn!(
-                "llama.models.{name}: this is the same model as {}, whose settings hold",
+                "llama.models.{name}: this is the same model as {}, whose settings apply",
                 same.name
             ),
         }
@@ -374,7 +375,7 @@ fn gpus_of(
 /// A model that an engine cannot serve, not even in turns with its others, and why.
 fn one_too_many(config: &LlamaConfig, settings: &LlamaSettings) -> Option<(usize, String)> {
     if config.models.len() > MODELS_MAX {
-        let why = format!("at most {MODELS_MAX} models are served on one device");
+        let why = format!("one device can serve at most {MODELS_MAX} models");
         return Some((MODELS_MAX, why));
     }
     // The processor computes the layers that have no room in a GPU's own memory.
@@ -390,7 +391,7 @@ fn one_too_many(config: &LlamaConfig, settings: &LlamaSettings) -> Option<(usize
     models.find_map(|(at, model)| {
         let (needed, most) = (config.least(model), limit(model)?);
         let why = format!(
-            "it takes {} MiB with a short context, and the setting memory allows {}",
+            "it needs {} MiB even with a short context, but the memory limit is {} MiB",
             mib(needed),
             mib(most)
         );
@@ -511,7 +512,7 @@ pub fn check(settings: &LlamaSettings) -> Result<(), String> {
         }
         for (key, value, min, max) in ranges {
             if value.is_some_and(|value| value < min || value > max) {
-                return Err(format!("{of}{key} is a number from {min} to {max}"));
+                return Err(format!("{of}{key} must be a number from {min} to {max}"));
             }
         }
     }

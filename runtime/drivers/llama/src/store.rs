@@ -98,7 +98,7 @@ impl ModelStore {
     ) -> Result<(), Failure> {
         while self.operations.try_join_next().is_some() {}
         if self.operations.len() >= OPERATIONS_MAX {
-            return Err(Failure("a disk with models does not answer".to_owned()));
+            return Err(Failure("a disk with models is not responding".to_owned()));
         }
         let (engines, port) = (Arc::clone(&self.engines), self.port.clone());
         self.operations.spawn(async move {

@@ -260,8 +260,9 @@ async fn sleep_until(port: &Port, due: Mono) {
 const WAITING_MAX: usize = 16;
 /// When a slot is likely to be free. A worker that respects `slots` never gets this refusal.
 const BUSY_MS: u32 = 100;
-const NO_NUMBERS: &str = "the scripted engine computes nothing: it says what stands in the prompt";
-const NOT_BEGUN: &str = "the job was not begun at this engine";
+const NO_NUMBERS: &str =
+    "the scripted engine computes nothing: it only repeats what is in the prompt";
+const NOT_BEGUN: &str = "the request was not started on this engine";
 /// Lateness that is made up for. Up to this limit the average rate is exact, though timers are late
 /// by a millisecond or two. A longer gap means that no step was asked for, and no burst makes up
 /// for it.

@@ -126,9 +126,7 @@ impl Reader {
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.held.extend_from_slice(part);
             if self.held.len() > LINE_MAX {
-                return Err(failed(
-                    "the server behind this node sends a line that is too long",
-                ));
+                return Err(failed("the upstream server sent a line that is too long"));
             }
             if part.ends_with(b"\n") {
                 let line = std::mem::take(&mut self.held);
@@ -164,7 +162,7 @@ impl Reader {
         self.is_over |= self.end.is_some() && is_counted;
         if self.arguments.len() > LINE_MAX {
             return Err(failed(
-                "the server behind this node sends a tool call that is too long",
+                "the upstream server sent a tool call that is too long",
             ));
         }
         if self.place == Place::Text {
@@ -302,8 +300,7 @@ pub(crate) fn reason(said: &Value) -> String {
     text.map_or_else(|| error.to_string(), str::to_owned)
 }
 
-pub(crate) const NO_ANSWER: &str =
-    "the server behind this node sends something that is not an answer";
+pub(crate) const NO_ANSWER: &str = "the upstream server sent something that is not an answer";
 /// Bytes of a line: the longest ones hold a whole call.
 const LINE_MAX: usize = 4 << 20;
 

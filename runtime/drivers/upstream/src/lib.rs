@@ -260,14 +260,14 @@ impl Shared {
         let address = &self.server.address;
         let text = self.server.get("/v1/models").await?;
         let (mut kind, mut models) = models::read(&text).ok_or_else(|| {
-            format!("{address} is not a server with OpenAI's API: it lists no models")
+            format!("{address} is not an OpenAI-compatible server: it lists no models")
         })?;
         if kind == Kind::Mesh {
-            let why = format!("{address} is a node of a mesh: join its network instead");
+            let why = format!("{address} is another mesh-node. Join its network instead");
             return Err(why.into());
         }
         if models.is_empty() {
-            return Err(format!("{address} has no model yet").into());
+            return Err(format!("{address} has no models yet").into());
         }
         // Models from elsewhere have other owners in Ollama's list. It stays Ollama if it is slow.
         if kind == Kind::Other
@@ -324,7 +324,7 @@ impl Shared {
             match tags.ok().as_deref().and_then(models::remote_at_ollama) {
                 Some(remote) => models.retain(|model| !remote.contains(&model.id)),
                 None if kind == Kind::Ollama => {
-                    let why = "does not answer, so its cloud models cannot be identified";
+                    let why = "is not responding, so its cloud models cannot be identified";
                     return Err(format!("{address}/api/tags {why}").into());
                 }
                 None => {}
@@ -433,7 +433,7 @@ impl Shared {
                 Ok(Ok(Some(next))) => next,
                 Ok(_) | Err(_) if is_whole => break,
                 Ok(_) => return Err(failed(CUT)),
-                Err(_) => return Err(failed("the server behind this node has stopped")),
+                Err(_) => return Err(failed("the upstream server has stopped")),
             };
             let mut texts = Vec::new();
             if let Err(why) = reader.feed(&next, &mut |text| texts.push(text.to_owned())) {
@@ -491,10 +491,9 @@ impl Shared {
             return Err(refused(error));
         }
         let result = if output == Output::Relevance {
-            score_in(&answer)
-                .ok_or_else(|| failed("the server behind this node returns no score"))?
+            score_in(&answer).ok_or_else(|| failed("the upstream server returned no score"))?
         } else {
-            let none = || failed("the server behind this node returns no embedding");
+            let none = || failed("the upstream server returned no embedding");
             vector_in(&answer).ok_or_else(none)?
         };
         let usage = &answer["usage"];

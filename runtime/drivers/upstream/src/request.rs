@@ -127,7 +127,7 @@ const fn kind_of(file: &[u8]) -> &'static str {
 pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refusal> {
     if !job.resume.is_empty() {
         return Err(unsupported(
-            "the server behind this node cannot continue another server's answer",
+            "the upstream server cannot continue another server's answer",
         ));
     }
     let (mut in_turns, mut in_words) = (None, None);
@@ -149,7 +149,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         }
         (Output::Text, Prompt::Raw(_) | Prompt::Infill(_)) => {
             return Err(unsupported(
-                "the server behind this node supports an answer format only in chats",
+                "the upstream server supports an answer format only in chats",
             ));
         }
         (Output::Text, Prompt::Chat(messages)) => {
@@ -168,7 +168,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         }
         (_, _) => {
             return Err(unsupported(
-                "the server behind this node does not report single tokens",
+                "the upstream server does not report single tokens",
             ));
         }
     };
@@ -196,7 +196,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
 
 fn rerank(name: &str, query: &Text, document: &Text, kind: Kind) -> Result<Request, Refusal> {
     if matches!(kind, Kind::Ollama | Kind::LmStudio) {
-        return Err(unsupported("the server behind this node does not rerank"));
+        return Err(unsupported("the upstream server does not rerank"));
     }
     let body = json!({ "model": name, "query": read(query), "documents": [read(document)] });
     Ok(Request::plain("/v1/rerank", body))
@@ -217,12 +217,12 @@ fn infill_of(infill: &Infill, kind: Kind) -> Result<(&'static str, Map<String, V
     }
     if kind != Kind::Ollama {
         return Err(unsupported(
-            "the server behind this node cannot complete code in the middle",
+            "the upstream server cannot complete code in the middle",
         ));
     }
     if !infill.files.is_empty() {
         return Err(unsupported(
-            "the server behind this node takes no `input_extra`: leave it out",
+            "the upstream server does not support extra input. Leave out `input_extra`",
         ));
     }
     let mut body = prompt_of(&Text::from(format!(
@@ -317,9 +317,7 @@ fn chat(dialogue: &Dialogue, form: &Form, kind: Kind) -> Result<Map<String, Valu
             body.insert("response_format".to_owned(), form);
         }
         Form::Grammar(_) => {
-            return Err(unsupported(
-                "the server behind this node does not support grammars",
-            ));
+            return Err(unsupported("the upstream server does not support grammars"));
         }
         Form::Calls {
             tools,

@@ -56,8 +56,8 @@ impl Upstream {
         let url = url.filter(|url| url.username().is_empty() && url.password().is_none());
         let url = url.filter(|url| url.query().is_none() && url.fragment().is_none());
         let url = url.ok_or(
-            "write the server's address and nothing else, as in http://127.0.0.1:11434. A server \
-                 outside your own network needs http:// or https://",
+            "enter only the server's address, as in http://127.0.0.1:11434. A server outside \
+             your own network needs http:// or https://",
         )?;
         let text = url.as_str().trim_end_matches('/');
         let text = text.strip_suffix("/v1").unwrap_or(text);
@@ -92,7 +92,7 @@ impl Upstream {
     pub(crate) async fn get(&self, route: &str) -> Result<String, Away> {
         let address = &self.address;
         let silent = |is_gone| Away {
-            why: format!("{address} does not answer: is its program running?"),
+            why: format!("{address} is not responding. Check that the server is running"),
             is_gone,
         };
         let asked = self.client.get(format!("{address}{route}")).send();
@@ -102,13 +102,15 @@ impl Upstream {
             status if status.is_success() => {}
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 let why = if self.has_key {
-                    format!("{address} refuses the key of {KEY_FLAG}")
+                    format!("{address} rejected the key. Check the file given with `{KEY_FLAG}`")
                 } else {
-                    format!("{address} wants a key: name its file with {KEY_FLAG}")
+                    format!(
+                        "{address} needs a key. Give the file that contains it with `{KEY_FLAG}`"
+                    )
                 };
                 return Err(why.into());
             }
-            status => return Err(format!("{address}{route} answers {status}").into()),
+            status => return Err(format!("{address}{route} returned {status}").into()),
         }
         let text = timeout(LIST_MAX, whole(answer)).await;
         let text = text.map_err(|_| silent(false))?;
@@ -134,7 +136,7 @@ impl Upstream {
         let is_task = ["/v1/rerank", "/infill"].contains(&asked.path);
         match status {
             StatusCode::NOT_FOUND if is_task => Err(unsupported(&format!(
-                "the server behind this node has no {}",
+                "the upstream server has no {}",
                 asked.path
             ))),
             // Such as llama.cpp's server without `--reranking`.
@@ -183,14 +185,14 @@ fn refusal(status: StatusCode, wait: Option<u32>, text: &str) -> Refusal {
     let why = if !said.is_null() {
         reason(&said)
     } else if text.trim().is_empty() {
-        format!("the server behind this node answers {status}")
+        format!("the upstream server returned {status}")
     } else {
         text.trim().to_owned()
     };
     match status {
         StatusCode::NOT_FOUND => Refusal::NoModel,
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-            failed("the server behind this node wants another key")
+            failed("the upstream server rejected the key")
         }
         // Waiting does not help, so the client gets the server's own words.
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE if is_lasting(&why) => {
@@ -251,7 +253,7 @@ pub(crate) fn failed(why: &str) -> Refusal {
     Refusal::EngineFailed(Label::truncated(why))
 }
 
-pub(crate) const CUT: &str = "the server behind this node has ended the connection";
+pub(crate) const CUT: &str = "the upstream server closed the connection";
 const LOCAL_DOMAINS: [&str; 4] = ["home", "internal", "lan", "local"];
 const KEY_FLAG: &str = "--upstream-key-file";
 const CONNECT_MAX: Duration = Duration::from_secs(5);

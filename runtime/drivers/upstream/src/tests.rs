@@ -172,7 +172,7 @@ async fn a_cut_answer_fails_and_one_that_nobody_wants_is_given_up() {
     let [Drawn::Failed(Refusal::EngineFailed(why))] = &world.step(&[job.id]).await[..] else {
         panic!("it goes on")
     };
-    assert!(why.contains("ended the connection"), "{why}");
+    assert!(why.contains("closed the connection"), "{why}");
     let job = world.job(says("wait"));
     world.begun(&job).await;
     world.tell(Command::End(job.id));
@@ -266,14 +266,14 @@ async fn the_client_hears_why_the_server_refuses() {
         ("success", super::request::unsupported("no chat")),
         (
             "key",
-            super::server::failed("the server behind this node wants another key"),
+            super::server::failed("the upstream server rejected the key"),
         ),
         ("odd", super::request::unsupported("no images")),
         ("full", Refusal::Busy { retry_after_ms }),
         ("gone", Refusal::NoModel),
         (
             "else",
-            super::server::failed("the server behind this node answers 302 Found"),
+            super::server::failed("the upstream server returned 302 Found"),
         ),
     ] {
         let job = world.job(says(text));
@@ -375,11 +375,11 @@ async fn a_server_that_is_away_or_has_no_models_says_what_to_do() {
     let node = r#"{"data":[{"id":"a","owned_by":"mesh"}]}"#;
     let node = server(move |_, stream| say(stream, "200 OK", node)).0;
     for (address, part) in [
-        (away, "is its program running?"),
-        (page, "is not a server"),
-        (empty, "has no model yet"),
+        (away, "Check that the server is running"),
+        (page, "is not an OpenAI-compatible server"),
+        (empty, "has no models yet"),
         (locked, "--upstream-key-file"),
-        (node, "join its network"),
+        (node, "Join its network"),
     ] {
         let mut world = start(&address, None).await;
         world.tell(Command::Attach);
@@ -391,7 +391,7 @@ async fn a_server_that_is_away_or_has_no_models_says_what_to_do() {
     let (locked, _asked) = server(|_, stream| say(stream, "401 Unauthorized", ""));
     let with_key = Upstream::new(&locked, Some("old")).unwrap();
     let refused = with_key.get("/v1/models").await.unwrap_err();
-    assert!(refused.why.contains("refuses the key"), "{refused:?}");
+    assert!(refused.why.contains("rejected the key"), "{refused:?}");
     for bad in [
         "example.com:11434",
         "203.0.113.7:11434",
@@ -472,7 +472,7 @@ async fn models_go_with_their_server_and_not_with_an_error_of_it() {
     let Seen::Event(Event::Failed { why }) = world.seen().await else {
         panic!("it serves")
     };
-    assert!(why.contains("is its program running?"), "{why}");
+    assert!(why.contains("Check that the server is running"), "{why}");
 }
 
 /// An Ollama with a model of its own and two of its cloud, one of which its user has renamed.
@@ -508,7 +508,7 @@ async fn cloud_models_of_ollama_are_never_offered() {
     let Event::Failed { why } = world.event().await else {
         panic!("it offers models that may be in the cloud")
     };
-    assert!(why.contains("/api/tags does not answer"), "{why}");
+    assert!(why.contains("/api/tags is not responding"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

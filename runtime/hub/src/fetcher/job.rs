@@ -109,7 +109,8 @@ impl Job {
         let free = files::free_space(&folder).unwrap_or(u64::MAX);
         if needed > 0 && needed.saturating_add(DISK_SPARE) > free {
             return Err(Failure::Disk(format!(
-                "{} has {} free, and {} are needed: make room, or name another home with --home",
+                "{} has {} free, but the download needs {}. Free up some disk space. To use \
+                 another folder, pass `--home`",
                 folder.display(),
                 gigabytes(free),
                 gigabytes(needed.saturating_add(DISK_SPARE))
@@ -272,7 +273,7 @@ fn disconnect(error: HubError) -> Result<Disconnect, Failure> {
 fn on_disk(path: &Path, error: &io::Error) -> Failure {
     let path = path.display();
     Failure::Disk(if error.kind() == io::ErrorKind::StorageFull {
-        format!("{path}: the disk is full: make room, and run the same command again")
+        format!("{path}: the disk is full. Free up some space, and start the download again")
     } else {
         format!("{path}: {error}")
     })

@@ -35,7 +35,7 @@ pub(super) fn resolve(
     let (found, repo) = (variants(&files), &model.repo);
     if found.is_empty() {
         let near = hub.near(repo);
-        let why = format!("{repo} has no file in the format GGUF, which a node serves{near}");
+        let why = format!("{repo} has no file in the GGUF format, which mesh-node needs{near}");
         return Err(Failure::NoChoice(why));
     }
     let (folder, sight) = (spelled_before(&config.home, repo), projector(&files));
@@ -90,7 +90,7 @@ fn on_disk(config: &FetcherConfig, asked: &str) -> Result<Resolved, Failure> {
             repo: Some(repo),
             ..
         }) => Err(Failure::NoChoice(format!(
-            "{name} is unfinished: to continue its download, name {repo}:{name}"
+            "{name} is only partly downloaded. To resume, download {repo}:{name}"
         ))),
         Ok(_) | Err(Unresolved::NotFound) => Ok(Resolved::Name),
         Err(Unresolved::Ambiguous(choices)) => {
@@ -131,8 +131,8 @@ fn by_name<'a>(all: &'a [Variant], model: &HubName) -> Result<Option<&'a Variant
         Pick::Quant(text) => by_quant(all, text),
         Pick::File(file) if is_draft(Path::new(file)) => {
             return Err(Failure::NoChoice(format!(
-                "{file} is a draft model, which cannot answer by itself. To get the model that it \
-                 belongs to, name {repo}"
+                "{file} is a draft model, which cannot answer by itself. To get the model that \
+                 it belongs to, download {repo}"
             )));
         }
         Pick::File(file) => {
@@ -144,7 +144,7 @@ fn by_name<'a>(all: &'a [Variant], model: &HubName) -> Result<Option<&'a Variant
         let names = all.iter().map(|it| &*it.quant);
         let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
         Failure::NoChoice(format!(
-            "{repo} has no such model, but {}",
+            "{repo} has no such model. It has {}",
             names.join(", ")
         ))
     })
@@ -194,9 +194,9 @@ fn best<'a>(
     chosen.ok_or_else(|| {
         let usual = header.context_length.min(CONTEXT_USUAL);
         let why = format!(
-            "this computer has too little free memory for {repo}: its smallest model takes {} and \
-             room for {usual} tokens. Close other programs, or choose a smaller model; with \
-             {repo}:{} you get that one all the same",
+            "this computer has too little free memory for {repo}: its smallest model needs {} \
+             plus room for {usual} tokens. Close other programs, or choose a smaller model. To \
+             get it anyway, download {repo}:{}",
             gigabytes(smallest.bytes()),
             smallest.quant
         );
@@ -217,7 +217,7 @@ fn too_coarse(chosen: &Variant, all: &[Variant]) -> Option<String> {
             it.quant,
             gigabytes(it.bytes())
         ),
-        None => "This repository has no file with more".to_owned(),
+        None => "This repository has no file with more bits".to_owned(),
     };
     let quant = &chosen.quant;
     is_coarse(chosen).then(|| {

@@ -15,7 +15,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
         }
     };
     if text.contains('\0') {
-        return Err("the file is no PDF, office file or text".to_owned());
+        return Err("the file is not a PDF, an office document or a text file".to_owned());
     }
     let mut document = Document {
         text: text.replace("\r\n", "\n").replace('\r', "\n"),

@@ -210,7 +210,9 @@ pub(super) fn with_true_length(file: &Bytes) -> Bytes {
 }
 
 fn too_many() -> String {
-    format!("the recording was joined from more than {FILES_MAX} files: convert it to one")
+    format!(
+        "the recording was joined from more than {FILES_MAX} files. Convert it to a single file"
+    )
 }
 
 /// A spoken sentence in each, for three hours. Each costs a decoder's start.

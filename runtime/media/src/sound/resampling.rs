@@ -18,7 +18,7 @@ impl Resampling {
     pub(super) fn new(rate: u32) -> Result<Self, String> {
         if !RATES.contains(&rate) {
             return Err(format!(
-                "the recording has {rate} samples a second: send 8,000 to 192,000"
+                "the recording's sample rate is {rate} Hz. Use 8,000 to 192,000 Hz"
             ));
         }
         let parameters = SincInterpolationParameters {

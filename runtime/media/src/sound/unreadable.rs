@@ -75,7 +75,7 @@ pub(super) fn by_codec(parameters: &AudioCodecParameters, file: &[u8]) -> String
     let named = known
         .map(|(_, name)| refusal(name))
         .or_else(|| by_tag(file));
-    named.unwrap_or_else(|| refusal("a codec that is not known here"))
+    named.unwrap_or_else(|| refusal("an unknown codec"))
 }
 
 /// By the first five bits of its configuration.
@@ -99,5 +99,5 @@ fn kind_of_aac(parameters: &AudioCodecParameters) -> String {
 }
 
 fn refusal(codec: &str) -> String {
-    format!("the recording is encoded as {codec}, which cannot be read: convert it to MP3 or WAV")
+    format!("the recording is encoded as {codec}, which cannot be read. Convert it to MP3 or WAV")
 }

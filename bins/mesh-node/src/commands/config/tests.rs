@@ -261,9 +261,9 @@ fn what_would_not_be_valid_is_refused_with_the_sentence_of_the_check_and_not_wri
         (
             "llama.threads",
             "0",
-            "config.toml: llama: threads is a number from",
+            "config.toml: llama: threads must be a number from",
         ),
-        ("llama.models.a.context", "0", "is a number from"),
+        ("llama.models.a.context", "0", "must be a number from"),
         ("log", "loud", "must be \"pretty\" or \"json\""),
         ("api", "localhost:x", "for example api = \"127.0.0.1:9337\""),
         ("api", "0.0.0.0:9337", "set api_key_file"),
@@ -271,7 +271,7 @@ fn what_would_not_be_valid_is_refused_with_the_sentence_of_the_check_and_not_wri
         (
             "upstreams",
             "example.com:11434",
-            "write the server's address",
+            "enter only the server's address",
         ),
     ] {
         let refused = format!("{:#}", set(key, value).unwrap_err());

@@ -33,7 +33,7 @@ pub(super) fn fit(
             // The model does not fit with this much context.
             Err(FitError::Failure) => Ok(None),
             Err(FitError::Error) => {
-                Err("llama.cpp cannot tell how much memory it takes".to_owned())
+                Err("llama.cpp could not estimate how much memory it needs".to_owned())
             }
         }
     };
@@ -68,7 +68,7 @@ pub(super) fn fit(
 ) -> Result<(LlamaModelParams, LlamaContextParams), String> {
     let path = &setup.parts[0];
     Err(format!(
-        "{path}: no GPU that keeps {spare} bytes free can be used by this program"
+        "{path}: mesh-node found no usable GPU that would have {spare} bytes to spare"
     ))
 }
 

@@ -57,7 +57,7 @@ impl Forms {
         let ends = tokens.filter(|token| vocabulary.ends(*token));
         let ends: Vec<u32> = ends.map(i32::unsigned_abs).collect();
         let Some(end) = ends.first() else {
-            return Err("the model's vocabulary has no end of an answer".to_owned());
+            return Err("the model's vocabulary has no end-of-answer token".to_owned());
         };
         let info = TokRxInfo::new(vocabulary.count().unsigned_abs(), *end);
         let all = TokTrie::from(&info, &words).with_eos_tokens(&ends);
@@ -191,7 +191,7 @@ impl Held {
     /// Refuses a step that costs too much. It would fail at any provider.
     fn checked<T, E: Display>(&self, step: Result<T, E>) -> Result<T, Refusal> {
         match step {
-            Ok(_) if self.matcher.is_error() => Err(refused("it takes too much")),
+            Ok(_) if self.matcher.is_error() => Err(refused("it is too complex")),
             step => step.map_err(|error| refused(&error.to_string())),
         }
     }
@@ -221,7 +221,7 @@ fn refused(why: &str) -> Refusal {
     // The cause of a bad pattern follows the pattern itself.
     let cause = lines.find_map(|line| line.trim().strip_prefix("error:"));
     let cause = cause.filter(|_| first.ends_with(':')).unwrap_or_default();
-    let why = format!("the answer cannot be held to this form: {first}{cause}");
+    let why = format!("the requested answer format cannot be enforced: {first}{cause}");
     Refusal::Unsupported(Label::truncated(&why))
 }
 
@@ -406,8 +406,8 @@ const BLANKS: &str = r"[ \t]|\n[ \t]{0,40}";
 const LEXER_STATES_MAX: usize = 50_000;
 /// Four for each property that may come next: a schema of 128 KiB has some thousands.
 const ROW_ITEMS_MAX: usize = 32_000;
-const TOO_DEEP: &str = "a schema may nest 60 objects within each other";
-const NO_TEXT: &str = "no text has it: perhaps a rule leads to nothing but itself";
+const TOO_DEEP: &str = "a schema can be nested at most 60 objects deep";
+const NO_TEXT: &str = "no text can match it. A rule may refer only to itself";
 
 #[cfg(test)]
 mod tests {
@@ -491,7 +491,7 @@ mod tests {
             ),
             ("too many rules", "too many rules"),
         ] {
-            let expected = format!("the answer cannot be held to this form: {cause}");
+            let expected = format!("the requested answer format cannot be enforced: {cause}");
             let expected = Refusal::Unsupported(Label::truncated(&expected));
             assert_eq!(refused(why), expected);
         }

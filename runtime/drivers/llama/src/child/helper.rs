@@ -62,7 +62,7 @@ impl Helper {
         let llama = Llama::new(Weights::read(setup, all, heartbeat)?, setup)?;
         let file = view.open(&setup.parts).map_err(|error| error.to_string())?;
         Ok(Self {
-            tap: llama.tap.ok_or("the model is no stage")?,
+            tap: llama.tap.ok_or("the model was not loaded as a stage")?,
             llama,
             embeddings: Embeddings::new(table, file)?,
             slots: wide(setup.run.slots),
@@ -81,7 +81,7 @@ impl Helper {
         let is_sound = pass.rows.len() == pass.count() * row_bytes
             && numbers.iter().all(|it| f32::from_le_bytes(*it).is_finite());
         if !pass.rows.is_empty() && !is_sound {
-            return Err("the owner has sent rows that do not fit its tokens".to_owned());
+            return Err("the model's computer sent rows that do not match its tokens".to_owned());
         }
         for change in &pass.call.changes {
             self.change(*change)?;
@@ -162,7 +162,9 @@ impl Helper {
     fn look(&mut self, picture: &Picture, rows: &[u8]) -> Result<Bytes, Fault> {
         let numbers = picture.places.iter().flatten();
         if numbers.chain([&picture.end]).any(|it| *it > CONTEXT_MAX) {
-            return Err(Fault::Failed("a picture is beyond the context".to_owned()));
+            return Err(Fault::Failed(
+                "a picture does not fit in the context".to_owned(),
+            ));
         }
         self.snapshots.clear();
         pictures::decode(&mut self.llama, picture, rows, true)?;
@@ -216,7 +218,7 @@ impl Helper {
 
     fn slot(&self, slot: u16) -> Result<usize, &'static str> {
         let slot = Some(usize::from(slot)).filter(|slot| *slot < self.slots);
-        slot.ok_or("the owner names a sequence that there is not")
+        slot.ok_or("the model's computer named an unknown sequence")
     }
 }
 

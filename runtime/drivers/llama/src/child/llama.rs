@@ -244,7 +244,7 @@ impl Llama {
         let backend = backend()?;
         let params = weights.context;
         let context = super::pages::sparsely(|| model.new_context(backend, params.clone()));
-        let context = context.map_err(|_| "the model's context does not fit the memory")?;
+        let context = context.map_err(|_| "the model's context does not fit in memory")?;
         let room = Room {
             context: longest(setup, weights.room, context.n_ctx()),
             cells: context.n_ctx(),
@@ -330,7 +330,9 @@ impl Llama {
         match picture.eval_chunks(projector, &mut self.context, position, slot, batch, false) {
             Ok(_) => Ok(()),
             Err(MtmdEvalError::EvalFailure(NO_CELLS)) => Err(Fault::Full),
-            Err(error) => Err(Fault::Failed(format!("a picture was not read: {error}"))),
+            Err(error) => Err(Fault::Failed(format!(
+                "a picture could not be read: {error}"
+            ))),
         }
     }
 
@@ -359,13 +361,13 @@ impl Llama {
         let vector = read.map(|()| self.context.embeddings_seq_ith(0).map(<[f32]>::to_vec));
         self.keep(0, 0);
         let vector = vector.map_err(|fault| fault.to_string())?;
-        vector.map_err(|_| "the model gives no vector".to_owned())
+        vector.map_err(|_| "the model returned no embedding".to_owned())
     }
 
     /// A reranker's score for the tokens of a query and a document.
     pub(super) fn score(&mut self, tokens: &[i32]) -> Result<f32, String> {
         let score = self.pool(tokens)?.first().copied();
-        (score.filter(|it| it.is_finite())).ok_or_else(|| "the model computed no score".to_owned())
+        (score.filter(|it| it.is_finite())).ok_or_else(|| "the model returned no score".to_owned())
     }
 
     /// The vector of a text, of length 1.
@@ -625,7 +627,7 @@ fn attempt(
         .iter()
         .any(|it| it.cache_type == CacheType::F16);
     if room.cache_type != CacheType::F16 && is_chosen && !places.iter().all(attends) {
-        return Err("a GPU does not take this type of cache".to_owned());
+        return Err("a GPU does not support this cache type".to_owned());
     }
     let draft = setup.draft.as_ref().filter(|_| room.speculates);
     let model = || {
@@ -667,7 +669,7 @@ fn longest(setup: &ModelSetup, room: Room, cells: u32) -> u32 {
 pub(super) fn devices(all: &Setup) -> Result<Vec<usize>, String> {
     // If a driver does not start, the list is shorter, and another device would have its index.
     let places = all.gpus.iter().map(|name| {
-        native::place_of(name).ok_or_else(|| format!("the driver of {name} does not start"))
+        native::place_of(name).ok_or_else(|| format!("the driver of {name} could not start"))
     });
     places.collect()
 }
@@ -753,8 +755,8 @@ fn window(model: &LlamaModel) -> Option<Window> {
 }
 
 pub(super) fn pick(logits: &[f32], draw: Draw) -> Result<i32, String> {
-    let token = sample(logits, draw).ok_or("the model computed no number")?;
-    i32::try_from(token).map_err(|_| "a token is not of the vocabulary".to_owned())
+    let token = sample(logits, draw).ok_or("the model returned NaN")?;
+    i32::try_from(token).map_err(|_| "a token is not in the vocabulary".to_owned())
 }
 
 /// llama.cpp, started once in this process.
@@ -766,7 +768,7 @@ pub(super) fn backend() -> Result<&'static LlamaBackend, String> {
     });
     started
         .as_ref()
-        .ok_or_else(|| "llama.cpp does not start".to_owned())
+        .ok_or_else(|| "llama.cpp could not start".to_owned())
 }
 
 pub(super) fn narrow(number: usize) -> u32 {

@@ -849,12 +849,13 @@ pub(super) fn unsupported(why: impl AsRef<str>) -> Refusal {
     Refusal::Unsupported(Label::truncated(why.as_ref()))
 }
 
-const NO_TEXT: &str = "it is an embedding model, which turns text into vectors and writes none";
-pub(super) const NO_SPEECH: &str = "it hears no speech: transcripts come from models of Whisper";
-const ONLY_SCORES: &str = "this model is a reranker: send a query and documents to /v1/rerank";
+const NO_TEXT: &str =
+    "it is an embedding model, which turns text into vectors and cannot write text";
+pub(super) const NO_SPEECH: &str = "it cannot transcribe speech. Use a Whisper model";
+const ONLY_SCORES: &str = "this model is a reranker. Send a query and documents to /v1/rerank";
 const NO_SCORES: &str =
-    "this model is not a reranker: choose one that has `mesh.reranks` in /v1/models";
-const NO_VECTOR: &str = "it writes text: vectors come from embedding models";
+    "this model is not a reranker. Choose one that has `mesh.reranks` in /v1/models";
+const NO_VECTOR: &str = "it is not an embedding model, so it cannot return vectors";
 /// Numbers of tokens: llama.cpp's back ends have separate programs for some, for dozens and for
 /// hundreds at once.
 const WARM_UP: [usize; 3] = [16, 64, 512];

@@ -61,7 +61,9 @@ fn tokens(places: &[Place]) -> Vec<Token> {
 fn fault(why: Unread) -> Fault {
     match why {
         Unread::Full => Fault::Full,
-        Unread::Behind => Fault::Failed("no helper keeps what it has read".to_owned()),
+        Unread::Behind => {
+            Fault::Failed("no helper still has the conversation in memory".to_owned())
+        }
     }
 }
 

@@ -630,9 +630,10 @@ const ARRANGEMENTS: [&[fn(&mut Dialogue)]; 7] = [
 /// The number of messages from which on a chat's length alone may exceed the time limit. A shorter
 /// one was slow because the machine was busy.
 const LONG: usize = 100;
-const NO_VARIABLES: &str = "the variables for the chat template are no JSON object";
-const NO_MARKS: &str = "the messages hold too many characters of a private plane";
-const NO_SIGHT: &str = "the model sees no pictures here: it needs its mmproj file beside it";
+const NO_VARIABLES: &str = "the variables for the chat template are not a JSON object";
+const NO_MARKS: &str = "the messages contain too many Unicode private-use characters";
+const NO_SIGHT: &str =
+    "the model cannot see pictures on this computer. It needs its mmproj file in the same folder";
 const EMPTY: &str = "there is nothing to continue";
 /// The beginning of a text that is too long, of which the tokens are counted: a hundredth of a
 /// second.

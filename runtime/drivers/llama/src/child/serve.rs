@@ -132,7 +132,7 @@ impl Engine {
                 self.heartbeat.beat();
             }
             (ToChild::Export(room), _) => self.export(room),
-            _ => super::sandbox::log("a frame that is no command is ignored"),
+            _ => super::sandbox::log("ignored a frame that is not a command"),
         }
     }
 
@@ -348,7 +348,7 @@ impl Engine {
                 job.asked = true;
             }
             let ids = self.steps.pop_front().unwrap_or_default();
-            let unknown = || Drawn::Failed(failed("the job was not begun at this engine"));
+            let unknown = || Drawn::Failed(failed("the request was not started on this engine"));
             let stepped = ids.into_iter().map(|id| Stepped {
                 job: id,
                 drawn: self.jobs.get_mut(&id).map_or_else(unknown, Running::take),

@@ -61,7 +61,7 @@ impl Sight {
         let read = |most| native::projector(path, model, gpus.first(), threads, most);
         let mut projector = read(None)?;
         if !projector.support_vision() {
-            return Err("it is for sound alone".to_owned());
+            return Err("it supports only audio".to_owned());
         }
         // Each token of such a picture attends to all others, so all must be in one batch.
         if projector.decode_use_non_causal() {

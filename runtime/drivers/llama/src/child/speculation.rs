@@ -264,7 +264,7 @@ fn load(llama: &mut Llama, draft: &DraftSetup, all: &Setup) -> Result<Box<dyn Dr
             let model = LlamaModel::load_from_file(backend()?, path, &params);
             let model = model.map_err(|_| super::native::why_unread())?;
             if !has_vocabulary_of(&model, llama.model) {
-                return Err("it has another vocabulary than its model".to_owned());
+                return Err("its vocabulary differs from the main model's".to_owned());
             }
             Box::leak(Box::new(model))
         }

@@ -120,7 +120,7 @@ impl Transcript {
         let (from, found) = job.resume.last().map_or((0, None), |id| place_of(*id));
         let language = match (&*media.language, knows_only_english) {
             ("" | "en" | "english", true) => Some(Language::ENGLISH),
-            (_, true) => return Err(unsupported("this model knows only English")),
+            (_, true) => return Err(unsupported("this model understands only English")),
             ("", false) => found,
             (name, false) => Some(Language::named(name).ok_or_else(|| unsupported(NO_LANGUAGE))?),
         };
@@ -273,9 +273,11 @@ const SILENT: f32 = 0.001;
 const HINT_BYTES_MAX: usize = 2_048;
 /// The rest of a line has five numbers and a language.
 const TEXT_BYTES_MAX: usize = TOKEN_BYTES_MAX - 96;
-const ONLY_SPEECH: &str = "it turns speech into text: send a recording to /v1/audio/transcriptions";
-const TOO_LONG: &str = "the recording is longer than three hours: send it in parts";
-const NO_LANGUAGE: &str = "the model knows no such language: write its code, such as en or de";
+const ONLY_SPEECH: &str =
+    "this model only transcribes speech. Send a recording to /v1/audio/transcriptions";
+const TOO_LONG: &str = "the recording is longer than three hours. Send it in parts";
+const NO_LANGUAGE: &str =
+    "the model does not know this language. Use a language code, such as en or de";
 
 #[cfg(test)]
 mod tests;

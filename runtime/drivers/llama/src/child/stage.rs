@@ -107,7 +107,7 @@ impl Embeddings {
         let mut rows = Vec::new();
         for id in ids {
             if id >= self.table.rows {
-                return Err("a token is not of the vocabulary".to_owned());
+                return Err("a token is not in the vocabulary".to_owned());
             }
             let start = SeekFrom::Start(at + u64::from(id) * row_bytes as u64);
             let read = self

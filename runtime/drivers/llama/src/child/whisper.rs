@@ -119,7 +119,7 @@ impl Whisper {
         // SAFETY: it reads a C string.
         let context = unsafe { mesh_whisper_open(path.as_ptr(), gpu) };
         Ok(Self {
-            context: NonNull::new(context).ok_or("whisper.cpp does not load the file")?,
+            context: NonNull::new(context).ok_or("whisper.cpp could not load the file")?,
             threads: c_int::try_from(threads).unwrap_or(1),
         })
     }

@@ -71,7 +71,7 @@ impl Rooms {
         &self,
         mut attempt: impl FnMut(Room) -> Result<Tried<T>, String>,
     ) -> Result<T, String> {
-        let mut best = Err("the model has no room".to_owned());
+        let mut best = Err("there is not enough memory for the model".to_owned());
         let is_enough = |it: &Tried<T>, context: u32| it.is_whole && it.context >= context;
         for rooms in self
             .all

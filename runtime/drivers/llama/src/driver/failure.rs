@@ -31,7 +31,7 @@ pub(super) fn explain(config: &LlamaConfig, model: &ModelFile, cause: Cause, why
     }
 }
 
-const SETTING: &str = "set `sandbox = false` in config.toml and restart the node";
+const SETTING: &str = "set `sandbox = false` in config.toml and restart mesh-node";
 /// The words of the system for a denied call, and ours for a GPU that was listed before the sandbox
 /// and is missing inside it.
 const DENIALS: [&str; 3] = [
@@ -58,7 +58,7 @@ mod tests {
             (
                 1,
                 Cause::Refused,
-                "the driver of MTL0 does not start",
+                "the driver of MTL0 could not start",
                 Some("may be"),
             ),
             (1, Cause::Lost, "it was ended by signal 6", Some("may be")),

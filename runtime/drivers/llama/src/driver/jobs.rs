@@ -332,7 +332,7 @@ impl Jobs {
                 .map(|it| it.commands.try_send(frame));
             // A child that has ended is closed in a moment.
             if let Some(Err(TrySendError::Full(_))) = sent {
-                self.close(model, "the engine's process does not take its commands");
+                self.close(model, "the engine's process is not accepting commands");
                 let stepped = self.steps.for_worker(&self.running, not_ready);
                 self.events.extend(stepped.map(Event::Stepped));
             }

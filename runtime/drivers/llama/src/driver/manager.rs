@@ -19,7 +19,7 @@ const ANSWERS_WAIT: Micros = Micros::from_secs(60);
 /// How often idle times, turns and held jobs are looked at: `keep_alive` 0 ends a child at once for
 /// people.
 const REVIEW_EVERY: Duration = Duration::from_millis(200);
-const UNLOADED: &str = "its user loads or unloads a model";
+const UNLOADED: &str = "a model is being loaded or unloaded";
 
 type Children = JoinSet<(ModelId, Result<(), Failed>)>;
 
@@ -204,7 +204,7 @@ impl Shared {
         match &result {
             Ok(()) => {}
             Err(Failed::Refused(why)) => {
-                tracing::warn!(%engine, model, %why, "a model does not load");
+                tracing::warn!(%engine, model, %why, "a model could not be loaded");
                 models.on_not_placed(id, explained(Cause::Refused, why));
             }
             Err(Failed::Unservable(why)) => models.on_unservable(id, why.clone()),
@@ -219,11 +219,11 @@ impl Shared {
                 return Err(why.clone());
             }
             Err(Failed::Lost(why)) if is_placed => {
-                tracing::warn!(%engine, model, %why, "the process of a model is lost");
+                tracing::warn!(%engine, model, %why, "the process of a model was lost");
             }
             Err(Failed::Lost(why)) => {
                 models.blame(id, &explained(Cause::Lost, why));
-                tracing::warn!(%engine, model, %why, "a model does not load");
+                tracing::warn!(%engine, model, %why, "a model could not be loaded");
             }
         }
         let why = match &result {

@@ -420,7 +420,7 @@ impl Models {
 }
 
 /// Why a model is not served that its user has unloaded.
-const UNLOADED: &str = "its user has unloaded it";
+const UNLOADED: &str = "it was unloaded on request";
 /// Why no request loads a download: the computer would do nothing but read its disk.
 const TOO_LARGE: &str =
-    "it is larger than the free memory; `mesh-node models load` loads it all the same";
+    "it needs more memory than is free. To load it anyway, run `mesh-node models load`";

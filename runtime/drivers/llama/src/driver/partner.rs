@@ -15,7 +15,8 @@ use tokio::sync::mpsc;
 
 /// Updates that wait for the task that serves. Each is the end of a round trip or of a wait.
 const UPDATES_MAX: usize = 1_024;
-const NO_SPLITTER: &str = "it needs a helper: the splitter of this node is not running";
+const NO_SPLITTER: &str =
+    "waiting for a helper: the part of mesh-node that splits models is not running";
 
 /// Counts over all engines and their incarnations.
 static RUNS: AtomicU64 = AtomicU64::new(0);
@@ -128,7 +129,7 @@ impl Shared {
             Update::Waits(_) | Update::Lost(_) | Update::Alone(_) => {}
         }
         if let Err(mpsc::error::TrySendError::Full(_)) = current.updates.try_send(update) {
-            let why = "the engine does not take the splitter's updates";
+            let why = "the engine is not accepting the splitter's updates";
             self.port.fail(why.to_owned());
         }
     }

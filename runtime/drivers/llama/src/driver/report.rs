@@ -188,9 +188,9 @@ impl Models {
         let id = model.id();
         let loading = |text: String| (ModelState::Loading, text);
         if let Some(checked) = &config.checked {
-            loading(format!("{} % of the files are checked", checked.percent()))
+            loading(format!("checking files, {} %", checked.percent()))
         } else if self.processes.get(&id).is_some_and(|it| it.is_closing) {
-            (ModelState::Loaded, "it is leaving the memory".to_owned())
+            (ModelState::Loaded, "unloading".to_owned())
         } else if let Some(unfit) = self.unfit.get(&id) {
             unfit.clone()
         } else if let Some(placed) = self.placed.get(&id) {
@@ -201,17 +201,17 @@ impl Models {
         } else if let Some(text) = self.split.as_ref().filter(|_| !self.waits(id)) {
             let read = self
                 .loading
-                .map(|(_, permille)| format!("{} % are read; ", permille / 10));
+                .map(|(_, permille)| format!("reading the model, {} %; ", permille / 10));
             loading(read.unwrap_or_default() + text)
         } else if let Some((_, permille)) = self.loading.filter(|(which, _)| *which == id) {
-            loading(format!("{} % are read", permille / 10))
+            loading(format!("reading the model, {} %", permille / 10))
         } else if self.waits(id) {
-            let text = "it is not in memory: its next request loads it";
+            let text = "not in memory; loads on the next request";
             (ModelState::Unloaded, text.to_owned())
         } else if config.split.is_some() {
-            loading("it looks for a helper".to_owned())
+            loading("looking for a helper".to_owned())
         } else {
-            loading("it waits for others".to_owned())
+            loading("waiting for other models to load".to_owned())
         }
     }
 
@@ -269,7 +269,7 @@ pub(super) fn place(
     let gpus = gpus.join(", ");
     let full = match config.run(model).gpu_layers {
         None => format!(", {}", ModelFact::NO_MEMORY),
-        Some(_) => ", as the settings say".to_owned(),
+        Some(_) => ", as configured".to_owned(),
     };
     let at = match layers {
         0 if config.is_fitted(model) => {
@@ -279,7 +279,10 @@ pub(super) fn place(
         some if some < all => format!("{some} of {all} layers on {gpus}{full}"),
         _ => format!("on {gpus}"),
     };
-    let theirs = (helpers.iter()).map(|it| format!("{} layers on {}, ", it.span.layers, it.name));
+    let theirs = helpers.iter().map(|it| match it.span.layers {
+        1 => format!("1 of its layers on {}, ", it.name),
+        layers => format!("{layers} layers on {}, ", it.name),
+    });
     let at = match String::from_iter(theirs) {
         theirs if theirs.is_empty() => at,
         theirs => format!("{theirs}{} here {at}", all.saturating_sub(1)),
@@ -291,21 +294,21 @@ pub(super) fn place(
         format!(" of {longest}, {}", ModelFact::NO_MEMORY)
     } else if most < wanted && wanted < CONTEXT_MAX {
         // The user has configured this number.
-        format!(" of {wanted}, as the model takes no more")
+        format!(" of {wanted}, the model's maximum")
     } else {
         String::new()
     };
     let memory = placed.memory.map(in_use).unwrap_or_default();
     let is_whole = context >= longest && (config.gpus.is_empty() || layers >= all);
     if model.header.hears() {
-        return (true, format!("{at}, hears speech{memory}"));
+        return (true, format!("{at}, transcribes speech{memory}"));
     }
     let sight = match (placed.sees, model.projector.is_some()) {
         (true, _) => ", sees pictures",
         (false, true) if !helpers.is_empty() => {
-            ", sees no pictures: a helper needs an update, or its mmproj file does not load"
+            ", cannot see pictures: a helper needs an update, or its mmproj file did not load"
         }
-        (false, true) => ", sees no pictures: its mmproj file does not load",
+        (false, true) => ", cannot see pictures: its mmproj file did not load",
         (false, false) => "",
     };
     let tuning = tuning(config, model, placed);
@@ -329,7 +332,7 @@ fn tuning(config: &LlamaConfig, model: &ModelFile, placed: Placed) -> String {
     let speculation = match config.speculation(model) {
         Speculation::Off => String::new(),
         _ if placed.drafts => format!(", drafts with {drafter}"),
-        _ if !placed.room.speculates => ", no room for speculative decoding".to_owned(),
+        _ if !placed.room.speculates => ", not enough memory for speculative decoding".to_owned(),
         _ if config.draft_bytes(model) > 0 => format!(", cannot draft with {drafter}: see the log"),
         Speculation::Auto | Speculation::Always => String::new(),
     };
@@ -403,7 +406,10 @@ mod tests {
             ", cannot draft with its MTP head: see the log"
         );
         placed.room.speculates = false;
-        assert_eq!(said(&config, placed), ", no room for speculative decoding");
+        assert_eq!(
+            said(&config, placed),
+            ", not enough memory for speculative decoding"
+        );
         placed.drafts = true;
         config.models[0].cache_choice = CacheChoice::Fixed(CacheType::Q4_0);
         let expected = ", cache f16, as it cannot use q4_0, drafts with its MTP head";
@@ -431,7 +437,10 @@ mod tests {
         assert_eq!(reported[1], ("two", ModelState::Failed, "it is odd"));
         assert_eq!((reported[2].0, reported[2].1), ("one", ModelState::Loaded));
         assert!(reported[2].2.starts_with("on the processor, context 2048"));
-        assert_eq!(reported[3], ("three", ModelState::Loading, "45 % are read"));
+        assert_eq!(
+            reported[3],
+            ("three", ModelState::Loading, "reading the model, 45 %")
+        );
         // The fourth and the fifth are two files of one name.
         let coming = models.coming(&config);
         let coming = coming.iter();

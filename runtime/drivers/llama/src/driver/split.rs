@@ -34,7 +34,7 @@ impl Shared {
                 never = self.keep_moving() => match never {},
             };
             let (partner, model) = prepared.map_err(|why| {
-                tracing::warn!(engine = %self.port.address(), %why, "a model is not split");
+                tracing::warn!(engine = %self.port.address(), %why, "a model could not be split");
                 Failed::Unservable(why)
             })?;
             let mut launch = Launch {
@@ -157,7 +157,7 @@ impl Shared {
                     self.report(&models);
                 }
                 Update::Lost(why) if why != logged => {
-                    tracing::warn!(target: "node::models", "{model} is not helped by {why}");
+                    tracing::warn!(target: "node::models", "{model} cannot use the helper {why}");
                     logged = why;
                 }
                 Update::Alone(why) => return why,

@@ -97,12 +97,12 @@ pub(crate) const ARCHITECTURES: [Architecture; 22] = [
 pub(super) fn find(name: &str, layers: u32) -> Result<Architecture, String> {
     let Some(found) = ARCHITECTURES.iter().find(|known| known.name == name) else {
         return Err(format!(
-            "models of the architecture {name} cannot be split yet"
+            "models with the {name} architecture cannot be split yet"
         ));
     };
     if found.special.is_some_and(|special| layers >= special) {
         return Err(format!(
-            "llama.cpp computes {name} of {layers} layers only as a whole"
+            "llama.cpp cannot split a {name} model with {layers} layers"
         ));
     }
     Ok(*found)

@@ -68,7 +68,7 @@ impl<R: Read> Source<R> {
             return damaged(&format!("it cannot hold {count} {what}"));
         }
         if count.saturating_mul(bytes_min) > self.left.limit() {
-            let why = format!("it is too short for {count} {what}: {DOWNLOAD_AGAIN}");
+            let why = format!("it is too short for {count} {what}. {DOWNLOAD_AGAIN}");
             return damaged(&why);
         }
         Ok(usize::try_from(count).unwrap_or(usize::MAX))
@@ -151,7 +151,7 @@ impl Facts {
             _ => kind,
         };
         if kind != wanted {
-            return damaged(&format!("the key '{key}' has a value of another type"));
+            return damaged(&format!("the key '{key}' has a value of the wrong type"));
         }
         let text = TEXTS
             .iter()
@@ -178,7 +178,7 @@ impl Facts {
         let alignment = alignment.map_or(ALIGNMENT_DEFAULT, u64::from);
         match alignment.is_power_of_two() && alignment <= ALIGNMENT_MAX {
             true => Ok(alignment),
-            false => damaged(&format!("its alignment of {alignment} is none")),
+            false => damaged(&format!("its alignment of {alignment} is invalid")),
         }
     }
 
@@ -191,7 +191,7 @@ impl Facts {
             return Ok(None);
         }
         let Some(number) = short("split.no").filter(|number| *number < count) else {
-            return damaged(&format!("it does not tell which of {count} parts it is"));
+            return damaged(&format!("it does not say which of {count} parts it is"));
         };
         Ok(Some(Split {
             number,
@@ -208,7 +208,7 @@ impl Facts {
         {
             let part = number + 1;
             return unsupported(&format!(
-                "it is part {part} of {count} of a model: name the first part"
+                "it is part {part} of {count} of a model. Use the first part"
             ));
         }
         if let Some(why) = self.no_model() {
@@ -222,7 +222,7 @@ impl Facts {
         let number = |end: &str| self.number(&key(end));
         let context_length = match number("context_length") {
             None => return damaged(&format!("it has no '{}'", key("context_length"))),
-            Some(0) => return damaged("its context holds no token"),
+            Some(0) => return damaged("its context length is 0"),
             Some(context_length) => context_length,
         };
         let shape = Shape {
@@ -275,15 +275,16 @@ impl Facts {
     fn no_model(&self) -> Option<&'static str> {
         match (self.text("general.type"), self.text("general.architecture")) {
             (Some("mmproj"), _) | (_, Some("clip")) => Some(
-                "it is the part of a model that reads images or sound (mmproj): name the model's \
+                "it is the part of a model that reads images or sound (mmproj). Use the model's \
                  main file",
             ),
             (Some("adapter"), _) => Some(
-                "it is an adapter (LoRA), which only changes a model: merge the two with \
-                 llama.cpp's llama-export-lora, and name the result",
+                "it is an adapter (LoRA), which only modifies a model. Use a model that has it \
+                 merged in. llama.cpp's `llama-export-lora` merges the two",
             ),
             (Some("imatrix"), _) => Some(
-                "it is an importance matrix, which only helps to quantize a model: name the model",
+                "it is an importance matrix, which only helps to quantize a model. Use the model \
+                 itself",
             ),
             _ => None,
         }
@@ -354,7 +355,7 @@ fn read_value<R: Read>(
         I32 => Ok(u32::try_from(source.u32()?.cast_signed()).ok()),
         BOOL => match source.bytes::<1>()? {
             [flag @ (0 | 1)] => Ok(Some(flag.into())),
-            [other] => damaged(&format!("'{key}' is true or false, not {other}")),
+            [other] => damaged(&format!("'{key}' must be true or false, not {other}")),
         },
         TEXT => source.skip_text(key, text_max).map(|()| None),
         _ => source.skip(bytes_min(kind)?).map(|()| None),
@@ -369,7 +370,7 @@ fn bytes_min(kind: u32) -> Result<u64, GgufError> {
         U32 | I32 | 6 => 4,
         // The length of a text is before it.
         TEXT | 10..=12 => 8,
-        _ => return damaged(&format!("no value is of type {kind}")),
+        _ => return damaged(&format!("the value type {kind} is unknown")),
     })
 }
 

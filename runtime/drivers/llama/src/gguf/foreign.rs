@@ -22,8 +22,7 @@ fn kind(head: &[u8], length: u64) -> Option<&'static str> {
     }
     if head.iter().all(|byte| *byte == 0) {
         return Some(
-            "begins with nothing but zeros: wait until its download has ended, or download it \
-             again",
+            "begins with nothing but zeros. Wait for its download to finish, or download it again",
         );
     }
     if head.starts_with(b"PK\x03\x04") {
@@ -33,8 +32,8 @@ fn kind(head: &[u8], length: u64) -> Option<&'static str> {
     }
     if is_safetensors(head, length) {
         return Some(
-            "is a safetensors file: download the model in the GGUF format, or convert it with \
-             llama.cpp's convert_hf_to_gguf.py",
+            "is a safetensors file. Download the model in the GGUF format. You can also convert \
+             it with llama.cpp's `convert_hf_to_gguf.py`",
         );
     }
     let text = text(head)?;
@@ -44,10 +43,10 @@ fn kind(head: &[u8], length: u64) -> Option<&'static str> {
         start.contains("<!doctype html") || start.contains("<html")
     };
     Some(if is_page {
-        "is a web page: download the file itself, whose address on Hugging Face has /resolve/ in \
+        "is a web page. Download the file itself: on Hugging Face, its address has /resolve/ in \
          place of /blob/"
     } else {
-        "is a text: where a download made it, the text says why the server sent no model"
+        "is a text file. If it was downloaded, the text may say why the server sent no model"
     })
 }
 
@@ -74,16 +73,16 @@ fn text(head: &[u8]) -> Option<&str> {
 /// The number of bytes read of a file that is not a GGUF file: enough for the comments with which a
 /// web page may begin.
 const HEAD_BYTES: u64 = 512;
-const PYTORCH: &str = "is a PyTorch file: download the model in the GGUF format, or convert it \
-    with llama.cpp's convert_hf_to_gguf.py";
-const PACKED: &str = "is an archive: unpack it first";
-const GGML: &str = "is a GGML file, the format before GGUF: download the model in the GGUF format";
+const PYTORCH: &str = "is a PyTorch file. Download the model in the GGUF format. You can also \
+    convert it with llama.cpp's `convert_hf_to_gguf.py`";
+const PACKED: &str = "is an archive. Unpack it first";
+const GGML: &str = "is a GGML file, the format before GGUF. Download the model in the GGUF format";
 /// The first bytes of known formats.
 const MAGICS: [(&[u8], &str); 10] = [
     (
         b"version https://git-lfs",
-        "is Git LFS's pointer to one: run `git lfs pull` in its repository, or download the file \
-         itself",
+        "is a Git LFS pointer. Download the file itself. You can also run `git lfs pull` in its \
+         repository",
     ),
     // A pickle of protocol 2, as PyTorch wrote them before its archives.
     (b"\x80\x02", PYTORCH),

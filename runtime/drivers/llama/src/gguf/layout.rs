@@ -108,7 +108,7 @@ impl Layout {
             || self.tensors.iter().any(is_beyond)
             || !self.tensor(EMBEDDINGS).is_some_and(is_table)
         {
-            Err("its layers are not those that its header states")
+            Err("its layers do not match its header")
         } else {
             Ok(())
         }

@@ -56,11 +56,11 @@ fn a_whole_file_says_what_it_is() {
 fn a_key_that_is_wrong_is_refused_with_a_sentence() {
     let text = |text: &str| Value::Text(text.to_owned());
     for (sentence, key, value) in [
-        ("another type", "general.architecture", Value::U32(1)),
-        ("holds no token", "llama.context_length", Value::U32(0)),
+        ("the wrong type", "general.architecture", Value::U32(1)),
+        ("context length is 0", "llama.context_length", Value::U32(0)),
         ("alignment of 24", "general.alignment", Value::U32(24)),
         ("alignment of 0", "general.alignment", Value::U32(0)),
-        ("not tell which of 2 parts", "split.count", Value::U16(2)),
+        ("not say which of 2 parts", "split.count", Value::U16(2)),
         ("reads images", "general.architecture", text("clip")),
         ("adapter (LoRA)", "general.type", text("adapter")),
         ("importance matrix", "general.type", text("imatrix")),
@@ -80,7 +80,7 @@ fn a_key_that_is_wrong_is_refused_with_a_sentence() {
         refused(sentence, &without);
     }
     let twice = changed(|forge| forge.pairs.push(forge.pairs[3].clone()));
-    refused("stands in it twice", &twice);
+    refused("appears twice", &twice);
     for (sentence, version) in [
         ("version is 1", 1),
         ("version is 4", 4),
@@ -89,7 +89,7 @@ fn a_key_that_is_wrong_is_refused_with_a_sentence() {
         refused(sentence, &changed(|forge| forge.version = version));
     }
     let second = &Forge::tiny(1).split(3)[1];
-    refused("part 2 of 3 of a model: name the first part", second);
+    refused("part 2 of 3 of a model. Use the first part", second);
 }
 
 #[test]
@@ -97,12 +97,12 @@ fn a_tensor_that_is_wrong_is_refused_with_a_sentence() {
     refused("no tensors", &changed(|forge| forge.tensors.clear()));
     let last = Forge::tiny(1).tensors.len() - 1;
     let cases: [(&str, usize, Change); 13] = [
-        ("stands in it twice", 1, |it| it.name = FIRST.to_owned()),
+        ("appears twice", 1, |it| it.name = FIRST.to_owned()),
         ("longer than 63", 1, |it| it.name = "x".repeat(64)),
         ("0 dimensions", 1, |it| it.shape.clear()),
         ("5 dimensions", 1, |it| it.shape = vec![1; 5]),
-        ("no real size", 1, |it| it.shape = vec![0, 4]),
-        ("no real size", 1, |it| it.shape = vec![1 << 40; 4]),
+        ("invalid size", 1, |it| it.shape = vec![0, 4]),
+        ("invalid size", 1, |it| it.shape = vec![1 << 40; 4]),
         ("unknown type 4", 1, |it| it.kind = 4),
         ("whole number of blocks", 1, |it| {
             (it.shape, it.kind) = (vec![33], 8);
@@ -117,7 +117,7 @@ fn a_tensor_that_is_wrong_is_refused_with_a_sentence() {
         ("only 0 % of it is there", last, |it| {
             it.shape = vec![1 << 20, 1 << 20];
         }),
-        ("fits no file", last, |it| {
+        ("too large for any file", last, |it| {
             (it.shape, it.kind) = (vec![(1 << 62) - 1], 0);
         }),
     ];
@@ -149,7 +149,7 @@ fn values_that_lie_about_their_length_are_refused() {
     assert!(with(&[&array, &wide, &huge]).contains("cannot hold"));
     assert!(with(&[&array, &wide, &many]).contains("too short for 2097152 elements"));
     assert!(with(&[&array, &array, &huge]).contains("array of arrays"));
-    assert!(with(&[&13_u32.to_le_bytes()]).contains("of type 13"));
+    assert!(with(&[&13_u32.to_le_bytes()]).contains("value type 13"));
     assert!(with(&[&7_u32.to_le_bytes(), &[2]]).contains("true or false"));
     for keys in [1 << 60, u64::MAX] {
         let bytes = [head(keys), vec![0; 200]].concat();
@@ -158,7 +158,7 @@ fn values_that_lie_about_their_length_are_refused() {
     }
     let why = read(&head(1)).unwrap_err();
     assert!(why.contains("too short for 1 tensors"), "{why}");
-    assert!(read(b"").unwrap_err().contains("it is empty"));
+    assert!(read(b"").unwrap_err().contains("the file is empty"));
     assert!(read(b"GGU").unwrap_err().contains("ends inside"));
 }
 
@@ -177,23 +177,23 @@ fn what_is_no_gguf_file_is_named_with_a_way_out() {
             b"version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 4\n",
             "run `git lfs pull`",
         ),
-        (page, "is a web page: download the file itself"),
+        (page, "is a web page. Download the file itself"),
         (b"<html>", "is a web page"),
-        (b"<?xml version='1.0'?><Error/>", "is a text: "),
-        (b"Invalid username or password.", "is a text: "),
-        (&cut_letter, "is a text: "),
+        (b"<?xml version='1.0'?><Error/>", "is a text file. "),
+        (b"Invalid username or password.", "is a text file. "),
+        (&cut_letter, "is a text file. "),
         (&safetensors.concat(), "is a safetensors file"),
         (&checkpoint, "is a PyTorch file"),
         (b"\x80\x02\x8a\x0a\x6c", "is a PyTorch file"),
-        (b"PK\x03\x04 and more", "is an archive: unpack it"),
-        (b"\x1f\x8b\x08\x00\x00", "is an archive: unpack it"),
+        (b"PK\x03\x04 and more", "is an archive. Unpack it"),
+        (b"\x1f\x8b\x08\x00\x00", "is an archive. Unpack it"),
         (b"tjgg\x03\x00\x00\x00", "is a GGML file"),
-        (&[0; 4_096], "nothing but zeros: wait until its download"),
+        (&[0; 4_096], "nothing but zeros. Wait for its download"),
         (b"\xff\xfe\xfd\xfc\xfb", "it does not begin with GGUF"),
     ];
     for (bytes, sentence) in cases {
         let why = read(bytes).unwrap_err();
-        assert!(why.starts_with("this is no GGUF file"), "{why}");
+        assert!(why.starts_with("this is not a GGUF file"), "{why}");
         assert!(why.contains(sentence), "expected '{sentence}' in '{why}'");
     }
 }
@@ -213,7 +213,7 @@ fn little_is_read_of_what_is_no_gguf_file() {
 fn a_file_that_is_still_downloaded_says_how_much_is_there() {
     let bytes = Forge::tiny(1).bytes();
     let why = read(&bytes[..bytes.len() / 2]).unwrap_err();
-    assert!(why.contains("only 50 % of it is there: wait"), "{why}");
+    assert!(why.contains("only 50 % of it is there. Wait"), "{why}");
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl Draft {
         match (draft.header.split, writes || draft.shares_cache()) {
             (None, true) => Ok(draft),
             (Some(_), _) => Err("a draft model must be a single file".to_owned()),
-            (None, false) => Err("it is no chat model and no MTP file".to_owned()),
+            (None, false) => Err("it is neither a chat model nor an MTP file".to_owned()),
         }
     }
 

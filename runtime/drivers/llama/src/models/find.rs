@@ -54,7 +54,7 @@ pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
     if let [one, other, ..] = &in_home(reference, home)[..] {
         let (one, other) = (one.display(), other.display());
         return Err(format!(
-            "several files have this name. Name {one} or {other}"
+            "several files have this name. Choose {one} or {other}"
         ));
     }
     Err(not_found(reference, &place, &here))
@@ -188,7 +188,7 @@ fn find(place: &Path) -> Result<Option<PathBuf>, String> {
             whole(&folder.join(part_name(&stem, 1, count))).map(Some)
         }
         (Some(one), Some(other)) => Err(format!(
-            "{} is there both in {one} files and in {other}: name the first file of one of them",
+            "{} exists both as {one} files and as {other}. Use the first file of one set",
             named.display()
         )),
     }
@@ -198,7 +198,7 @@ fn find(place: &Path) -> Result<Option<PathBuf>, String> {
 fn whole(file: &Path) -> Result<PathBuf, String> {
     if is_piece(file) {
         return Err(format!(
-            "{} is a piece of a file that was cut: join all pieces in order with `cat`, and name \
+            "{} is one piece of a larger file. Join all the pieces in order with `cat`, and use \
              the result",
             file.display()
         ));
@@ -206,8 +206,8 @@ fn whole(file: &Path) -> Result<PathBuf, String> {
     let parts = parts_of(file);
     if parts.len() > PARTS_MAX {
         return Err(format!(
-            "{} is one of {} files, and at most {PARTS_MAX} can be opened: join them with \
-             llama.cpp's llama-gguf-split --merge",
+            "{} is one of {} files, but at most {PARTS_MAX} can be opened. Join them with \
+             llama.cpp's `llama-gguf-split --merge`",
             file.display(),
             parts.len()
         ));
@@ -216,7 +216,7 @@ fn whole(file: &Path) -> Result<PathBuf, String> {
         let why = unfinished(missing).unwrap_or_else(|| {
             let count = parts.len();
             let missing = missing.display();
-            format!("{missing} is missing: the model needs all its {count} files in one folder")
+            format!("{missing} is missing: the model needs all {count} of its files in one folder")
         });
         return Err(why);
     }
@@ -258,7 +258,7 @@ fn unfinished(file: &Path) -> Option<String> {
         let path = PathBuf::from(path);
         path.exists().then(|| {
             format!(
-                "{} is still being downloaded: wait until it has its own name, or download it \
+                "{} is still being downloaded. Wait for the download to finish, or download it \
                  again",
                 path.display()
             )
@@ -277,21 +277,21 @@ fn not_found(reference: &str, place: &Path, here: &Path) -> String {
     });
     if let Some(hidden) = hidden {
         return format!(
-            "{} is in a folder that this user may not read: change its permissions, or start the \
-             node as another user",
+            "{} is in a folder that this user may not read. Change its permissions, or start \
+             mesh-node as another user",
             hidden.display()
         );
     }
     if let Some(link) = places.into_iter().find(|path| path.is_symlink()) {
         let link = link.display();
-        return format!("{link} is a link to a file that is not there");
+        return format!("{link} is a link to a file that does not exist");
     }
     if let Some(why) = [named.as_path(), here].into_iter().find_map(unfinished) {
         return why;
     }
     if place.is_dir() {
         let place = place.display();
-        return format!("{place} is a folder: name the model's file in it");
+        return format!("{place} is a folder. Choose the model's file inside it");
     }
     let looked = if named == place {
         place.display().to_string()
@@ -300,15 +300,19 @@ fn not_found(reference: &str, place: &Path, here: &Path) -> String {
     };
     if Path::new(reference).is_file() {
         return format!(
-            "{looked} is no file: for the file in this folder write .{MAIN_SEPARATOR}{reference}"
+            "there is no file at {looked}. For the file in the current folder, use \
+             .{MAIN_SEPARATOR}{reference}"
         );
     }
     let there = if reference.contains(MAIN_SEPARATOR) {
         "there"
     } else {
-        "there or into the current folder"
+        "there or in the current folder"
     };
-    format!("{looked} is no file: put the model {there}, or name `{BUILTIN}`")
+    format!(
+        "there is no file at {looked}. Put the model {there}. To try the built-in model, use \
+        `{BUILTIN}`"
+    )
 }
 
 /// The reason why a URL is not accepted, and what to do instead.
@@ -319,15 +323,15 @@ fn not_downloaded(scheme: &str, rest: &str, folder: &Path) -> String {
         .any(|host| rest.starts_with(host));
     if scheme == "hf" || is_hub {
         return format!(
-            "a node downloads nothing by itself: run `mesh-node pull {scheme}://{rest}`"
+            "this model must be downloaded first. Run `mesh-node pull {scheme}://{rest}`"
         );
     }
     let file = rest.rsplit('/').next().unwrap_or_default();
     if is_named_gguf(Path::new(file)) {
         let place = folder.join(file);
         return format!(
-            "{scheme}:// models are not downloaded: fetch {file} yourself, put it in place as {} \
-             and name it {file}",
+            "{scheme}:// models cannot be downloaded. Get {file} yourself, save it as {} and use \
+             the name {file}",
             place.display()
         );
     }
@@ -336,8 +340,8 @@ fn not_downloaded(scheme: &str, rest: &str, folder: &Path) -> String {
         repository => format!(" of {repository}"),
     };
     format!(
-        "{scheme}:// models are not downloaded: fetch a .gguf file{of} yourself, put it in the \
-         folder {} and name it by its file name",
+        "{scheme}:// models cannot be downloaded. Get a .gguf file{of} yourself, put it in the \
+         folder {} and use its file name",
         folder.display()
     )
 }

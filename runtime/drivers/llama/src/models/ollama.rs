@@ -34,8 +34,8 @@ pub(crate) fn with_advice_for_ollama(file: &Path, why: &str) -> String {
     advised(why.strip_prefix(&path).unwrap_or(why), UPSTREAM)
 }
 
-const UPSTREAM: &str = "Some of Ollama's files load only in Ollama: serve them with `mesh-node \
-                        serve --upstream http://127.0.0.1:11434`";
+const UPSTREAM: &str = "Some of Ollama's files load only in Ollama. Serve them with `mesh-node \
+    serve --upstream http://127.0.0.1:11434`";
 
 /// What Ollama keeps for one name of a model.
 #[derive(Debug, Deserialize)]

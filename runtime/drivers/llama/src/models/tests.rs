@@ -88,16 +88,25 @@ fn what_cannot_be_served_is_refused_with_a_sentence() {
         home.put(name, 1);
     }
     for (reference, hint) in [
-        ("absent", "there or into the current folder, or name"),
-        ("./absent", "put the model there, or name `builtin`"),
-        ("other.gguf", "models/other.gguf is no file: put the model"),
-        ("link", "is a link to a file that is not there"),
+        ("absent", "there or in the current folder. To try"),
+        (
+            "./absent",
+            "Put the model there. To try the built-in model, use `builtin`",
+        ),
+        ("other.gguf", "models/other.gguf. Put the model"),
+        ("link", "is a link to a file that does not exist"),
         ("junk", "not 2 or 3"),
         ("whole", "whole.gguf.part is still being downloaded"),
         ("whole.gguf", "whole.gguf.part is still being downloaded"),
-        ("cut.gguf.part1of2", "join all pieces in order with `cat`"),
-        ("cut.gguf-split-a", "join all pieces in order with `cat`"),
-        ("folder", "is a folder: name the model's file in it"),
+        (
+            "cut.gguf.part1of2",
+            "Join all the pieces in order with `cat`",
+        ),
+        (
+            "cut.gguf-split-a",
+            "Join all the pieces in order with `cat`",
+        ),
+        ("folder", "is a folder. Choose the model's file inside it"),
     ] {
         let why = resolve(reference, &home.0).unwrap_err();
         assert!(why.contains(hint), "{reference}: {why}");
@@ -110,14 +119,11 @@ fn a_url_is_refused_with_the_file_to_fetch_and_its_place() {
     let folder = home.0.join("models");
     let named = |file: &str| {
         let place = folder.join(file).display().to_string();
-        format!("fetch {file} yourself, put it in place as {place} and name it {file}")
+        format!("Get {file} yourself, save it as {place} and use the name {file}")
     };
     let any = |of: &str| {
         let place = folder.display();
-        format!(
-            "fetch a .gguf file{of} yourself, put it in the folder {place} and name it by its \
-             file name"
-        )
+        format!("Get a .gguf file{of} yourself, put it in the folder {place} and use its file name")
     };
     for (reference, way_out) in [
         ("https://host/a/b.gguf", named("b.gguf")),
@@ -129,7 +135,7 @@ fn a_url_is_refused_with_the_file_to_fetch_and_its_place() {
         ("https://", any("")),
     ] {
         let scheme = reference.split_once(':').unwrap().0;
-        let expected = format!("{scheme}:// models are not downloaded: {way_out}");
+        let expected = format!("{scheme}:// models cannot be downloaded. {way_out}");
         assert_eq!(locate(reference, &home.0), Err(expected), "{reference}");
     }
     for reference in [
@@ -149,13 +155,13 @@ fn a_bare_name_of_another_file_is_not_taken_where_one_stands_but_said_how() {
     let home = Home::new("here");
     // Tests run in the folder of their package.
     let why = locate("Cargo.toml", &home.0).unwrap_err();
-    assert!(why.ends_with("write ./Cargo.toml"), "{why}");
+    assert!(why.ends_with("use ./Cargo.toml"), "{why}");
     let here = std::env::current_dir().unwrap();
     let by_path = locate("./Cargo.toml", &home.0);
     assert_eq!(by_path, Ok(here.join("Cargo.toml")), "absolute");
     let why = locate("nobody.toml", &home.0).unwrap_err();
     assert!(!why.contains("./nobody.toml"), "{why}");
-    assert!(why.contains("put the model there"), "{why}");
+    assert!(why.contains("Put the model there"), "{why}");
     let inside = home.0.join("models/Cargo.toml");
     fs::write(&inside, "").unwrap();
     assert_eq!(locate("Cargo.toml", &home.0), Ok(inside), "the folder's");
@@ -291,7 +297,7 @@ fn the_digest_is_of_all_parts_and_a_change_of_any_is_noticed() {
         let mut longer = bytes.clone();
         longer.push(0);
         fs::write(part, longer).unwrap();
-        let why = format!("{} was changed", part.display());
+        let why = format!("{} has changed", part.display());
         assert!(model.unchanged().unwrap_err().starts_with(&why));
         assert_ne!(resolve("big", &home.0).unwrap().digest, model.digest);
         fs::write(part, bytes).unwrap();
@@ -301,7 +307,7 @@ fn the_digest_is_of_all_parts_and_a_change_of_any_is_noticed() {
         model = again;
     }
     fs::remove_file(&parts[1]).unwrap();
-    assert!(model.unchanged().unwrap_err().contains("is gone"));
+    assert!(model.unchanged().unwrap_err().contains("is missing: "));
 }
 
 #[test]
@@ -315,26 +321,27 @@ fn parts_that_are_missing_or_do_not_belong_together_are_named() {
     };
     let refused = |hint: &str| refuses("big", hint);
     fs::copy(&parts[0], folder.join("small.gguf")).unwrap();
-    let renamed = "by its name it is file 1 of 1 of a model, by its header file 1 of 3";
+    let renamed =
+        "its name says that it is file 1 of 1 of a model, but its header says file 1 of 3";
     refuses("small", renamed);
     let unfinished = folder.join("big-00002-of-00003.gguf.part");
     fs::rename(&parts[1], &unfinished).unwrap();
     refused("big-00002-of-00003.gguf.part is still being downloaded");
     fs::remove_file(unfinished).unwrap();
-    refused("big-00002-of-00003.gguf is missing: the model needs all its 3 files");
+    refused("big-00002-of-00003.gguf is missing: the model needs all 3 of its files");
     fs::copy(&parts[2], &parts[1]).unwrap();
-    refused("by its name it is file 2 of 3 of a model, by its header file 3 of 3");
+    refused("its name says that it is file 2 of 3 of a model, but its header says file 3 of 3");
     let mut other = Forge::tiny(1).split(COUNT).swap_remove(1);
     other.tensors.pop();
     fs::write(&parts[1], other.bytes()).unwrap();
-    refused("not of one version");
+    refused("from different versions");
     other.set("split.count", Value::U16(0));
     fs::write(&parts[1], other.bytes()).unwrap();
-    refused("by its header file 1 of 1");
+    refused("its header says file 1 of 1");
     fs::write(&parts[1], b"").unwrap();
-    refused("big-00002-of-00003.gguf: the file ends before its first byte");
+    refused("big-00002-of-00003.gguf: the file is empty");
     fs::write(folder.join("big-00001-of-00002.gguf"), b"").unwrap();
-    refused("both in 2 files and in 3: name the first file of one of them");
+    refused("both as 2 files and as 3. Use the first file of one set");
 }
 
 #[test]

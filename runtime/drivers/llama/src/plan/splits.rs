@@ -12,7 +12,9 @@ pub(crate) fn helpers_of(
 ) -> Result<BTreeMap<String, Vec<String>>, String> {
     let mut all = helpers.models.values().flatten().chain(&helpers.largest);
     if all.any(|name| name.trim().is_empty()) {
-        return Err("with needs the name of a person or a computer, as in --with ben".to_owned());
+        return Err(
+            "`with` needs the name of a person or a computer, as in `--with ben`".to_owned(),
+        );
     }
     let own = |model: &ModelFile| {
         let mut keys = helpers.models.iter().filter(|(_, with)| !with.is_empty());
@@ -24,7 +26,8 @@ pub(crate) fn helpers_of(
         match found.served().max_by_key(|model| model.bytes()) {
             Some(model) => drop(splits.insert(model.name.clone(), helpers.largest.clone())),
             None => tracing::warn!(
-                "with has no effect: name the model with --model, or use `mesh-node together MODEL`"
+                "`with` has no effect without a model. Add `--model`, or run `mesh-node together \
+                 MODEL`"
             ),
         }
     }

@@ -89,7 +89,7 @@ fn a_file_that_cannot_be_served_costs_no_other_and_equal_ones_are_loaded_once() 
         ("half", "gone-2.5-7b", 2)
     );
     assert!(said[0].1.contains("damaged"), "{said:?}");
-    assert!(said[1].1.contains("is no file"), "{said:?}");
+    assert!(said[1].1.contains("there is no file at"), "{said:?}");
     std::fs::remove_dir_all(&home).unwrap();
 }
 
@@ -185,7 +185,10 @@ fn gpus_are_chosen_by_name_or_by_what_they_are() {
     assert_eq!(choose(&[]), Ok(vec![1]));
     assert_eq!(choose(&["vulkan0"]), Ok(vec![0]));
     let why = choose(&["CUDA0"]).unwrap_err();
-    assert_eq!(why, "there is no device CUDA0, but Vulkan0, Vulkan1");
+    assert_eq!(
+        why,
+        "device CUDA0 was not found. Available devices: Vulkan0, Vulkan1"
+    );
     assert_eq!(super::choose(&gpus[..1], 1, &[]), Ok(vec![0]));
     // The second is another name of the first: it is used where the user names it.
     let names = [gpu(1, DeviceKind::Gpu, 1), gpu(0, DeviceKind::Gpu, 1)];

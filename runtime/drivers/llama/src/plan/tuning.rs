@@ -67,7 +67,7 @@ impl Speculation {
 fn of_word<T, const N: usize>(word: &str, words: [&str; N], values: [T; N]) -> Result<T, String> {
     let mut all = words.into_iter().zip(values);
     let found = all.find(|(known, _)| known.eq_ignore_ascii_case(word.trim()));
-    (found.map(|(_, value)| value)).ok_or_else(|| format!("write one of {}", words.join(", ")))
+    (found.map(|(_, value)| value)).ok_or_else(|| format!("use one of {}", words.join(", ")))
 }
 
 impl FromStr for CacheChoice {
@@ -101,7 +101,7 @@ impl Tuner {
         let largest = found.served().max_by_key(|model| model.bytes());
         let largest = largest.map(|model| (&model.name, &tuning.all));
         if largest.is_none() && tuning.all.draft.is_some() {
-            tracing::warn!("llama.draft has no effect, because no model is served at the start");
+            tracing::warn!("llama.draft has no effect, because no model is served at startup");
         }
         let all = tuning.models.iter().chain(largest);
         let drafts = all.filter_map(|(name, own)| {

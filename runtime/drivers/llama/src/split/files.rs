@@ -169,7 +169,7 @@ fn prepare(path: &Path, length: u64) -> Result<PathBuf, String> {
         Ok(free) if free < needed => {
             let [free, needed] = [free, needed].map(split::size);
             Err(format!(
-                "its disk has {free} free, and its part takes {needed}"
+                "its disk has {free} free, but its part needs {needed}"
             ))
         }
         Ok(_) | Err(_) => Ok(unfinished),

@@ -141,7 +141,7 @@ impl Loan {
 
     async fn inspect(&mut self, owner: NodeId, ask: Ask) -> Result<Outcome, String> {
         let engines = self.stages.engines.clone();
-        let engines = engines.ok_or("it has no engine for models")?;
+        let engines = engines.ok_or("it has no engine to run models")?;
         let (home, asked) = (self.stages.home.clone(), ask.clone());
         self.asker = Some(Asker { owner, ask });
         let (computer, holdings) = blocking(move || {

@@ -135,7 +135,7 @@ impl StageProcess {
             ended,
         } = starting;
         let lines = timeout(SILENCE_MAX, lines).await.ok().and_then(Result::ok);
-        let lines = lines.ok_or("its engine does not start")??;
+        let lines = lines.ok_or("its engine could not start")??;
         let mut log = Log::new(reading(lines.log).map_err(text)?, "stage".to_owned());
         let mut output = reading(lines.pipes.input).map_err(text)?;
         let (sender, frames) = mpsc::channel(FRAMES_MAX);
@@ -261,7 +261,7 @@ pub(super) async fn speed(
     Ok((bytes as f64 / times[times.len() / 2].as_secs_f64()) as u64)
 }
 
-const SILENT: &str = "its engine gives no sign";
+const SILENT: &str = "its engine is not responding";
 /// A process that makes progress sends a beacon every 100 ms. As for the engines of a node.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Frames on their way: the pipe holds more.

@@ -141,7 +141,7 @@ impl Driver for StageRunner {
         let StepInput::Message(Message::StageRunner(command)) = input else {
             return Ok(());
         };
-        let hangs = || Failure("the disk does not answer".to_owned());
+        let hangs = || Failure("the disk is not responding".to_owned());
         while self.tasks.try_join_next().is_some() {}
         let stages = Arc::clone(&self.stages);
         match command {

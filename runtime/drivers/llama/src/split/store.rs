@@ -100,7 +100,7 @@ impl Driver for SplitStore {
                 self.tasks.len() <= TASKS_MAX
             }
         };
-        (has_room.then_some(())).ok_or_else(|| Failure("a disk does not answer".to_owned()))
+        (has_room.then_some(())).ok_or_else(|| Failure("a disk is not responding".to_owned()))
     }
 }
 
@@ -208,7 +208,7 @@ impl Shared {
         if let Some((model, here)) = all.find(|(model, _)| model.name == name) {
             let (needed, room) = (size(least(&model)), size(here.room));
             if self.engines.advise(name, advice.clone()) {
-                tracing::warn!("{name} takes {needed}, and this computer has {room}: {advice}");
+                tracing::warn!("{name} needs {needed}, but this computer has {room}: {advice}");
             }
         }
     }

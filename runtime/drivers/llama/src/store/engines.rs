@@ -70,7 +70,7 @@ impl Served {
         match &result {
             Ok(()) => self.lines = lines,
             Err(error) if self.is_saved => {
-                tracing::warn!("the list of served models is not saved: {error}");
+                tracing::warn!("could not save the list of served models: {error}");
             }
             Err(_) => {}
         }

@@ -186,7 +186,7 @@ async fn a_form_that_cannot_be_had_is_refused_and_costs_no_other_answer() {
     ] {
         let asked = hello(&mut world, form(bad));
         let why = world.unsupported(&asked).await;
-        assert!(why.contains("cannot be held"), "{name}: {why}");
+        assert!(why.contains("cannot be enforced"), "{name}: {why}");
         assert!(name != "pattern" || why.contains("unclosed"), "{why}");
     }
     // A grammar that could be expensive at each step stays within the limit of a step.
@@ -259,5 +259,5 @@ async fn an_answer_tells_how_likely_its_tokens_were_and_a_text_its_tokens() {
     assert_eq!(numbers.len(), 2, "a token is a byte");
     let asked = hello(&mut world, output(Output::Embedding));
     let why = world.unsupported(&asked).await;
-    assert!(why.contains("vectors come from embedding models"), "{why}");
+    assert!(why.contains("it is not an embedding model"), "{why}");
 }

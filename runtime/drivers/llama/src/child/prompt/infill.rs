@@ -92,5 +92,5 @@ fn last(tokens: &[i32], count: usize) -> &[i32] {
 const WINDOW: usize = 2_048;
 /// Room for a dozen lines of code.
 const ANSWER_TOKENS: usize = 256;
-const NO_INFILL: &str = "this model cannot complete code in the middle: choose one that has \
+const NO_INFILL: &str = "this model cannot complete code in the middle. Choose one that has \
     `mesh.infills` in /v1/models";

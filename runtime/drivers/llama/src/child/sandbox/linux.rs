@@ -49,7 +49,7 @@ pub(super) fn enter(setup: &Setup) -> Result<Confinement, String> {
             .map_or(limit, |it| it.min(limit));
         let (current, maximum) = (Some(limit), Some(limit));
         setrlimit(resource, Rlimit { current, maximum })
-            .map_err(|error| format!("no limit set: {error}"))?;
+            .map_err(|error| format!("could not set a limit: {error}"))?;
     }
     confine(setup)
 }
@@ -63,7 +63,7 @@ fn confine(setup: &Setup) -> Result<Confinement, String> {
         Ok(RulesetStatus::FullyEnforced) => found.holds(FILES),
         Ok(RulesetStatus::PartiallyEnforced) => {
             found.holds(FILES);
-            found.lacks("this kernel has a part of the rules for files only");
+            found.lacks("this kernel supports only some of the rules for files");
         }
         Ok(RulesetStatus::NotEnforced) => {
             found.lacks("this kernel has no rules for files (Landlock)");

@@ -45,14 +45,14 @@ impl DraftModel {
         let (backend, params) = (backend()?, params.with_n_seq_max(GUESSED_ANSWERS));
         let context = pages::sparsely(|| model.new_context(backend, params.with_swa_full(true)));
         let mut draft = Self {
-            context: context.map_err(|_| "its context does not fit the memory")?,
+            context: context.map_err(|_| "its context does not fit in memory")?,
             batch: LlamaBatch::new(DRAFT_BATCH, 1),
             sequences: Default::default(),
             tokens: model.n_vocab(),
             is_recurrent: model.is_recurrent() || model.is_hybrid(),
             checkpoint: None,
         };
-        draft.read(0, &[0]).ok_or("it does not compute")?;
+        draft.read(0, &[0]).ok_or("it failed to run")?;
         draft.cut(0, 0);
         Ok(draft)
     }

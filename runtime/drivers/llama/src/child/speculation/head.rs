@@ -65,7 +65,8 @@ impl Head {
         }
         let (backend, params) = (backend()?, params.with_context_type(LlamaContextType::Mtp));
         let make = || head.new_context_with_ctx_other(backend, params, &model.context);
-        let context = pages::sparsely(make).map_err(|_| "llama.cpp makes no context for it")?;
+        let context =
+            pages::sparsely(make).map_err(|_| "llama.cpp could not create a context for it")?;
         let width = usize::try_from(head.n_embd_out()).unwrap_or(0);
         let mut head = Self {
             own: pointer(&context)?,
@@ -85,7 +86,7 @@ impl Head {
         head.forget_from(0, 0);
         is_computed
             .then_some(head)
-            .ok_or_else(|| "it does not compute".to_owned())
+            .ok_or_else(|| "it failed to run".to_owned())
     }
 
     /// The hidden state in a row of a context's last batch.

@@ -101,7 +101,7 @@ fn what_a_model_cannot_hear_is_refused_with_the_reason() {
     assert_eq!(why(&job, false), unsupported(NO_LANGUAGE));
     assert_eq!(
         why(&job, true),
-        unsupported("this model knows only English")
+        unsupported("this model understands only English")
     );
     job.options.media = Media::default();
     assert_eq!(why(&job, false), unsupported(ONLY_SPEECH));

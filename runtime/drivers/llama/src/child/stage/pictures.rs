@@ -48,7 +48,7 @@ pub(in crate::child) fn look(
                 batch: llama.batch_max,
             };
             let batches = encode(projector, (chunks, index), target);
-            let unread = |why| Fault::Failed(format!("a picture was not read: {why}"));
+            let unread = |why| Fault::Failed(format!("a picture could not be read: {why}"));
             read(llama, target.slot, &batches.map_err(unread)?)?;
         }
         position += chunk.n_positions().unsigned_abs() as usize;
@@ -87,7 +87,7 @@ fn encode(
         let image = sys::mtmd_input_chunk_get_tokens_image(chunk);
         let rows = sys::mtmd_get_output_embd(context);
         if image.is_null() || rows.is_null() {
-            return Err("its projector has computed nothing".to_owned());
+            return Err("its projector returned nothing".to_owned());
         }
         let place = |at: usize| {
             if !is_mrope {
@@ -177,7 +177,7 @@ pub(in crate::child) fn decode(
         0 => Ok(()),
         1 => Err(Fault::Full),
         _ => Err(Fault::Failed(format!(
-            "a picture was not read: error {code}"
+            "a picture could not be read: error {code}"
         ))),
     }
 }

@@ -20,7 +20,7 @@ pub fn read_group(home: &Path) -> Option<Group> {
     read.unwrap_or_else(|error| {
         if error.kind() != ErrorKind::NotFound {
             tracing::warn!(
-                "no model runs together with others: {}: {error}",
+                "no model can run together with other computers: {}: {error}",
                 path.display()
             );
         }
