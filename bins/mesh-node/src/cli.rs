@@ -12,7 +12,10 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Pools machines of people who trust each other behind one OpenAI-compatible endpoint.
+/// Run AI models on your computers and share them with friends.
+///
+/// mesh-node pools the computers of people who trust each other. Chat with their models in a
+/// browser or a terminal, or connect any app to one OpenAI-compatible endpoint.
 #[derive(Debug, Parser)]
 #[command(
     name = "mesh-node",
@@ -20,10 +23,10 @@ use std::path::PathBuf;
     after_help = "Examples:\n  mesh-node run ORG/NAME\n  mesh-node serve --model builtin"
 )]
 pub(crate) struct Cli {
-    /// The node's folder [default: the platform's data directory].
+    /// The folder where mesh-node keeps its data [default: the system's data folder].
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) home: Option<PathBuf>,
-    /// Print JSON where there is output.
+    /// Print the output as JSON.
     #[arg(long, global = true)]
     pub(crate) json: bool,
     #[command(subcommand)]
@@ -32,175 +35,210 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run the node until it is stopped.
+    /// Start mesh-node and keep it running until you stop it.
     #[command(after_help = "Examples:\n  mesh-node serve --model builtin\n  \
                       mesh-node serve --join TICKET --api 127.0.0.1:9400")]
     Serve(Box<Serve>),
-    /// Chat with a model in the terminal. If necessary, the model is first downloaded and loaded.
+    /// Chat with a model in the terminal.
+    ///
+    /// The model is downloaded and loaded first if necessary.
     #[command(after_help = "Examples:\n  mesh-node run ORG/NAME\n  \
                       mesh-node run qwen3-8b 'Why is the sky blue?'")]
     Run {
-        /// A model that this node or its network serves, one on this disk, a .gguf file, or a model
-        /// on huggingface.co: ORG/NAME, ORG/NAME:Q4_K_M, or the address of its page.
+        /// A model on this computer or in your network, a .gguf file, or a model on huggingface.co:
+        /// ORG/NAME, ORG/NAME:Q4_K_M, or the address of its page.
         #[arg(value_name = "NAME")]
         model: String,
-        /// A question; without one a conversation begins.
+        /// A question to answer. Leave it out to start a conversation.
         #[arg(value_name = "WORDS")]
         words: Vec<String>,
     },
-    /// Copy a model from members of the network, or download it from huggingface.co. Run the same
-    /// command again to continue an interrupted download.
+    /// Download a model.
+    ///
+    /// The model is copied from members of your network, or downloaded from huggingface.co. To
+    /// resume an interrupted download, run the same command again.
     #[command(after_help = "Examples:\n  mesh-node pull qwen3-8b\n  \
                       mesh-node pull ORG/NAME:Q4_K_M")]
     Pull {
-        /// A model that a member serves, by the name that `status` shows; or ORG/NAME, with :QUANT
-        /// to choose a quantisation (by default the best one that fits this computer); or the
-        /// address of its page.
+        /// A member's model, by the name that `status` shows, or a model on huggingface.co:
+        /// ORG/NAME or the address of its page. Add :QUANT to choose a quantisation; the default is
+        /// the best one that fits this computer.
         #[arg(value_name = "NAME")]
         model: String,
     },
-    /// List the models that are downloaded.
+    /// List downloaded models.
     #[command(alias = "ls", after_help = "Example: mesh-node list")]
     List,
-    /// List the models that the running node has in memory.
+    /// List the models that are loaded in memory.
     #[command(after_help = "Example: mesh-node ps")]
     Ps,
-    /// Show the details of a model on this disk.
+    /// Show the details of a model on this computer.
     #[command(after_help = "Example: mesh-node show NAME")]
     Show {
-        /// Its name, as `list` and `models find` show it.
+        /// The model's name, as shown by `list` or `models find`.
         #[arg(value_name = "NAME")]
         model: String,
     },
-    /// Delete a model that mesh-node has downloaded.
+    /// Delete a model that mesh-node downloaded.
     #[command(after_help = "Example: mesh-node rm NAME")]
     Rm {
-        /// Its name, as `list` shows it.
+        /// The model's name, as shown by `list`.
         #[arg(value_name = "NAME")]
         model: String,
     },
-    /// Create the node's folder: key, database and a configuration to edit.
+    /// Set up the data folder without starting mesh-node.
+    ///
+    /// Creates a key, a database and a config.toml that you can edit.
     #[command(after_help = "Example: mesh-node init --home ./alice")]
     Init,
-    /// Import the identity, prompts, permissions and settings of a MyOwnMesh or MyOwnLLM home. Stop
-    /// this node first. The old home is not changed. If the import is interrupted, run it again to
-    /// continue.
+    /// Import your data from MyOwnMesh or MyOwnLLM.
+    ///
+    /// Imports the identity, prompts, permissions and settings. Stop mesh-node first. The old
+    /// folder is not changed. If the import is interrupted, run it again to continue.
     #[command(after_help = "Example: mesh-node import --from ~/.myownllm --dry-run")]
     Import(Import),
-    /// Invite nodes, list invitations, or revoke them.
+    /// Create, list or revoke tickets (advanced invitations).
+    ///
+    /// To invite a person, `mesh-node invite` is simpler.
     #[command(after_help = "Example: mesh-node ticket new --name laptop --expires-in 7d")]
     Ticket {
-        /// The name or id of a network in which this node is a controller [default: the node's own
-        /// network].
+        /// The name or id of a network in which this computer is a controller [default: this
+        /// computer's own network].
         #[arg(long, value_name = "ID", global = true)]
         network: Option<String>,
         #[command(subcommand)]
         command: Ticket,
     },
-    /// Invite somebody to the network that this computer has joined, or else to its own.
+    /// Invite someone to your network.
+    ///
+    /// The invitation is for the network that this computer has joined. If it has not joined one,
+    /// the invitation is for its own network.
     #[command(after_help = "Example: mesh-node invite carla")]
     Invite(Invite),
-    /// Join a network. With an invitation, the node is started unless it runs; with a ticket of
-    /// `ticket new`, it joins now or at its next start.
+    /// Join a network with an invitation.
+    ///
+    /// An invitation from `invite` also starts mesh-node if it is not running. With one from
+    /// `ticket new`, this computer joins now if mesh-node is running, or else the next time it
+    /// starts.
     #[command(after_help = "Example: mesh-node join 4821-9037")]
     Join {
-        /// A code of eight digits, with or without its relay, a link, or a ticket; `-` reads it
-        /// from the standard input.
+        /// The invitation: an eight-digit code (with or without its relay), a link, or the output
+        /// of `ticket new`. Use `-` to read it from standard input.
         ticket: String,
-        /// Do not start the node.
+        /// Do not start mesh-node.
         #[arg(long)]
         no_start: bool,
     },
-    /// List the computers of a network, by name.
+    /// List the computers in a network.
     #[command(after_help = "Example: mesh-node members")]
     Members(OfNetwork),
-    /// End the membership of a person's computers, or of one computer.
+    /// Remove a person or a computer from a network.
     #[command(after_help = "Examples:\n  mesh-node remove carla\n  mesh-node remove carla/laptop")]
     Remove(Remove),
-    /// Give a connected computer the network's key, so that the network outlives this one. Nobody
-    /// can take the key back: only a new network shuts a co-owner out.
+    /// Make another computer a co-owner of the network.
+    ///
+    /// The computer must be connected. It receives the network's key, so the network can continue
+    /// without this computer. This cannot be undone: the only way to remove a co-owner is to start
+    /// a new network.
     #[command(after_help = "Example: mesh-node co-owner ben/desktop --yes")]
     CoOwner {
-        /// The computer.
+        /// The computer's name, as shown by `members`.
         name: String,
-        /// Confirm it.
+        /// Confirm that you want to share the key.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
         of: OfNetwork,
     },
-    /// Leave a network and delete its data. The node's own network is handed over to its members,
-    /// and the node begins a new one.
+    /// Leave a network and delete its data.
+    ///
+    /// If you leave this computer's own network, it is handed over to its members and this computer
+    /// starts a new one.
     #[command(after_help = "Example: mesh-node leave --yes")]
     Leave {
-        /// The network's name, or its id while the node is stopped [default: the one that the node
-        /// has joined, or else its own].
+        /// The network's name, or its id if mesh-node is not running [default: the network that
+        /// this computer has joined, or else its own].
         network: Option<String>,
-        /// Confirm it, and stop the node for it.
+        /// Confirm that you want to leave. This stops mesh-node.
         #[arg(long)]
         yes: bool,
     },
-    /// Lend nothing to any network until `resume`. Running answers move to other members.
+    /// Stop sharing this computer until you run `resume`.
+    ///
+    /// Applies to all networks. Answers in progress move to other members.
     #[command(after_help = "Example: mesh-node pause")]
     Pause,
-    /// Lend again after `pause`.
+    /// Share this computer again after `pause`.
     #[command(after_help = "Example: mesh-node resume")]
     Resume,
-    /// Show or set how much memory members may borrow, for a model that is too large for their
-    /// computer alone.
+    /// Show or set how much memory members may borrow.
+    ///
+    /// Members borrow memory to run a model that is too large for their own computer.
     #[command(after_help = "Examples:\n  mesh-node lend-memory 20GiB\n  mesh-node lend-memory off")]
     LendMemory {
-        /// For all members together, as in 20GiB: of the GPUs, if there are any. `on` lends all
-        /// that is free. `off` lends none, and deletes the parts of models that were fetched.
+        /// The total for all members, such as 20GiB. This is GPU memory if the computer has a GPU.
+        /// `on` lends all free memory. `off` lends none and deletes the model parts that were
+        /// downloaded.
         #[arg(value_name = "SIZE|on|off", num_args = 0..=2)]
         size: Vec<String>,
     },
-    /// Run a large model together with computers that lend memory. They can read its prompts.
+    /// Run a large model across several computers.
+    ///
+    /// The other computers must lend memory (see `lend-memory`). They can read the model's prompts.
     #[command(after_help = "Examples:\n  mesh-node together\n  \
                             mesh-node together big --with ben,carla\n  mesh-node together --stop")]
     Together {
-        /// A model on this disk, or a repository to download it from. Without one, this shows who
-        /// takes part and who could.
+        /// A model on this computer, or a repository to download it from. Leave it out to see which
+        /// computers are helping and which could.
         model: Option<String>,
-        /// The only computers that may help. Without it, the command asks.
+        /// The computers that may help. If you leave this out, you are asked.
         #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "model")]
         with: Vec<String>,
-        /// The network of those computers, by its name or id.
+        /// The name or id of the network that those computers are in.
         #[arg(long, value_name = "NETWORK", requires = "model")]
         network: Option<String>,
         /// Stop running the model together, and unload it.
         #[arg(long, conflicts_with = "model")]
         stop: bool,
     },
-    /// Show or set how much this computer gives a person in a day.
+    /// Show or set how much each person may use per day.
     #[command(
         after_help = "Examples:\n  mesh-node limit carla --requests-per-day 50\n  \
                       mesh-node limit --tokens-per-day 100000"
     )]
     Limit(LimitCommand),
-    /// API keys with a name, each with a limit of its own: new, list, revoke.
+    /// Create, list or revoke API keys.
+    ///
+    /// Each key has a name and its own daily limit.
     #[command(subcommand, after_help = "Example: mesh-node keys new --name editor")]
     Keys(Keys),
-    /// Show who has used this computer and its API, and how much.
+    /// Show who has used this computer, and how much.
+    ///
+    /// Includes requests to this computer's API.
     #[command(after_help = "Example: mesh-node usage --by person --days 30")]
     Usage {
-        /// So many days, today included.
+        /// The number of days to show, including today.
         #[arg(long, value_name = "N", default_value_t = 7)]
         days: u64,
-        /// Add up by these, with commas [default: all of them].
+        /// Group the totals by these columns, separated by commas [default: all].
         #[arg(long, value_enum, value_delimiter = ',')]
         by: Vec<By>,
     },
-    /// Show the running node: networks, peers, models, actors.
+    /// Show the status of networks, computers and models.
     #[command(after_help = "Example: mesh-node status --json")]
     Status,
-    /// Look inside the running node: its actors, peers, models, requests, log and tickets, live.
+    /// Open a live view of what mesh-node is doing.
+    ///
+    /// Shows computers, models, requests, invitations, actors and the log. Add --open to use a
+    /// browser instead of the terminal.
     #[command(
         after_help = "Examples:\n  mesh-node console\n  mesh-node console --open\n  \
                       mesh-node console --json --once"
     )]
     Console(Console),
-    /// Print a link, and a QR code, with which a phone or computer on the same network can chat.
+    /// Create a chat link and QR code for a phone or computer.
+    ///
+    /// The link works for devices on the same local network.
     #[command(
         after_help = "Examples:\n  mesh-node chat-link --valid 2h\n  mesh-node chat-link --end"
     )]
@@ -208,36 +246,42 @@ pub(crate) enum Command {
         /// How long the link works: 90s, 30m, 12h, 7d.
         #[arg(long, value_name = "TIME", default_value = "12h")]
         valid: String,
-        /// End the current link.
+        /// Turn off the current link.
         #[arg(long)]
         end: bool,
     },
-    /// Record an actor's inputs for a developer: `mesh-sim step` runs the same steps again.
+    /// Record an actor's inputs for debugging.
+    ///
+    /// A developer can replay the recording with `mesh-sim step`.
     #[command(after_help = "Examples:\n  mesh-node rewind router --begin\n  \
                       mesh-node rewind router router.steps")]
     Rewind(Rewind),
-    /// Conversations that the chat page keeps on a node: list, show, delete.
+    /// List, show or delete conversations saved by the chat page.
     #[command(subcommand, after_help = "Example: mesh-node conversations list")]
     Conversations(ConversationsCommand),
-    /// Choose which other nodes may look into this one, with `console --node`.
+    /// Choose which computers may view or manage this one.
+    ///
+    /// They connect with `mesh-node console --node`.
     #[command(
         subcommand,
         after_help = "Example: mesh-node admin grant NODE --role viewer"
     )]
     Admin(Admin),
-    /// Diagnose the node and its connections, and suggest what to do.
+    /// Check for problems and suggest how to fix them.
     #[command(after_help = "Example: mesh-node doctor")]
     Doctor,
-    /// List the models that clients of the running node may name; load or unload one of its own.
+    /// List, find, load or unload models.
+    ///
+    /// Without a subcommand, lists the models that apps can use through this computer.
     #[command(after_help = "Examples:\n  mesh-node models\n  mesh-node models unload NAME")]
     Models {
         #[command(subcommand)]
         command: Option<ModelsCommand>,
     },
-    /// List the devices that can run models: GPUs and the processor, with their memory.
+    /// List the GPUs and the processor, with their memory.
     #[command(after_help = "Example: mesh-node devices")]
     Devices,
-    /// Prompts that the members of a network share: add, edit, remove, list, show.
+    /// Manage the prompts shared in a network.
     #[command(after_help = "Example: mesh-node prompts add --name Tutor --system 'Explain slowly'")]
     Prompts {
         #[command(flatten)]
@@ -245,8 +289,9 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: Prompts,
     },
-    /// Show or change what tools may do here without asking. The strictest setting of this node and
-    /// of trusted members applies.
+    /// Show or change what tools may do without asking.
+    ///
+    /// The strictest setting among this computer and its trusted members applies.
     #[command(after_help = "Example: mesh-node permissions set shell --mode ask \
                       --always-accept 'git status'")]
     Permissions {
@@ -255,7 +300,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: Permissions,
     },
-    /// Show or change what this node does in a network, or join a community's network.
+    /// Show or change network settings, or join a community.
     #[command(after_help = "Examples:\n  mesh-node network set auto-gossip off\n  \
                       mesh-node network add 'wss://203.0.113.7:8443/#…'")]
     Network {
@@ -264,54 +309,61 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: NetworkCommand,
     },
-    /// Stop the running node gracefully.
+    /// Stop mesh-node.
     #[command(after_help = "Example: mesh-node stop")]
     Stop,
-    /// Keep this node running: the system starts it at login and after a crash.
+    /// Start mesh-node automatically at login and after a crash.
     #[command(subcommand, after_help = "Example: mesh-node service install")]
     Service(Service),
-    /// Stop the node, and remove what belongs to it. Without --yes, only list what would be
-    /// removed.
+    /// Stop mesh-node and uninstall it.
+    ///
+    /// Without --yes, this only lists what would be removed.
     #[command(after_help = "Example: mesh-node uninstall")]
     Uninstall(Uninstall),
-    /// Check, show or change the configuration.
+    /// Check, show or change the settings in config.toml.
     #[command(subcommand, after_help = "Example: mesh-node config check")]
     Config(Config),
-    /// Show this node's identity, or move it to another home.
+    /// Show, export or import this computer's identity.
     #[command(subcommand, after_help = "Example: mesh-node identity show")]
     Identity(Identity),
-    /// Save this node to one file: keys, networks, rules, usage and chats, but no models. The node
-    /// may be running.
+    /// Back up everything except models to one file.
+    ///
+    /// The backup contains keys, networks, rules, usage and chats. You can make one while mesh-node
+    /// is running.
     #[command(after_help = "Example: mesh-node backup node.backup")]
     Backup {
-        /// The new file. Keep it as safe as a password.
+        /// The file to create. Keep it as safe as a password.
         #[arg(value_parser = path())]
         file: PathBuf,
     },
-    /// Bring a node back from its backup. A folder that this node has used keeps its own rules and
-    /// chats, which are newer.
+    /// Restore from a backup.
+    ///
+    /// If the folder was already used with the same identity, it keeps its own rules and chats,
+    /// because they are newer.
     #[command(after_help = "Example: mesh-node restore node.backup")]
     Restore {
-        /// The backup.
+        /// The backup file.
         #[arg(value_parser = path())]
         file: PathBuf,
-        /// If the folder belongs to another node, move that node's files aside.
+        /// If the folder has a different identity, move its files aside.
         #[arg(long)]
         replace: bool,
     },
-    /// Check, back up or move what this node knows: networks, tickets, records, settings.
+    /// Check, export or import the database.
+    ///
+    /// The database holds networks, invitations, records and settings.
     #[command(subcommand, after_help = "Example: mesh-node state check")]
     State(State),
-    /// Print what a shell needs to complete commands.
+    /// Print a tab-completion script for your shell.
     #[command(after_help = "Example: mesh-node completions bash")]
     Completions {
-        /// Which shell.
+        /// The shell that you use.
         shell: clap_complete::Shell,
     },
-    /// Write the pages of `man`, for packages.
+    /// Generate the man pages, for packagers.
     #[command(hide = true, after_help = "Example: mesh-node man-pages ./man")]
     ManPages {
-        /// Into this folder.
+        /// The folder to write them to.
         #[arg(value_parser = path())]
         folder: PathBuf,
     },
@@ -322,18 +374,20 @@ pub(crate) enum Command {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Service {
-    /// Have the system run the node, with the settings of its `config.toml`. Run it again after an
-    /// upgrade: the node hands over its answers, and the new program takes its place.
+    /// Install mesh-node as a service and start it.
+    ///
+    /// The service uses the settings in `config.toml`. Run this again after an upgrade: answers in
+    /// progress are handed over, and the new version takes over.
     #[command(after_help = "Example: mesh-node service install")]
     Install {
-        /// On Linux: run it before anybody logs in, too.
+        /// On Linux, start at boot, before anyone logs in.
         #[arg(long)]
         before_login: bool,
     },
-    /// Say whether the system runs the node, and where its log is.
+    /// Show whether the service is running, and where its log is.
     #[command(after_help = "Example: mesh-node service status")]
     Status,
-    /// Stop the node, and do not start it again.
+    /// Stop mesh-node and remove the service.
     #[command(after_help = "Example: mesh-node service uninstall")]
     Uninstall,
 }
@@ -343,56 +397,63 @@ pub(crate) struct Uninstall {
     /// Confirm the removal.
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Remove the node's folder too: its key, networks, conversations and settings.
+    /// Also delete your data: key, networks, conversations and settings.
     #[arg(long)]
     pub(crate) data: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConversationsCommand {
-    /// List the conversations, the newest first.
+    /// List conversations, newest first.
     #[command(after_help = "Example: mesh-node conversations list --node NODE")]
     List {
-        /// Ask another node, which has granted this one the role of an operator.
+        /// List those on another computer. It must have given this one the operator role.
         #[arg(long, value_name = "ID")]
         node: Option<String>,
     },
     /// Show the messages of a conversation.
     #[command(after_help = "Example: mesh-node conversations show ID")]
     Show {
-        /// Its id, as `list` shows it.
+        /// The conversation's id, as shown by `conversations list`.
         id: String,
-        /// Ask another node, which has granted this one the role of an operator.
+        /// Read it from another computer. It must have given this one the operator role.
         #[arg(long, value_name = "ID")]
         node: Option<String>,
     },
-    /// Delete a conversation that this node keeps.
+    /// Delete a conversation from this computer.
     #[command(after_help = "Example: mesh-node conversations delete ID")]
     Delete {
-        /// Its id, as `list` shows it.
+        /// The conversation's id, as shown by `conversations list`.
         id: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ModelsCommand {
-    /// List the models that Ollama, LM Studio, llama.cpp and the hub's own cache keep on this disk.
+    /// Find models that other programs have downloaded.
+    ///
+    /// Searches the folders of Ollama, LM Studio and llama.cpp, and the Hugging Face cache.
     #[command(after_help = "Example: mesh-node models find")]
     Find,
-    /// Say how each model on this disk fits this computer now, and which ones to download.
+    /// Show which models fit this computer.
+    ///
+    /// Checks each model on this computer against the memory that is free now, and suggests models
+    /// to download.
     #[command(after_help = "Example: mesh-node models fit")]
     Fit,
-    /// Take a model of this node out of memory, until it is loaded again or the node restarts.
+    /// Unload a model to free its memory.
+    ///
+    /// It stays unloaded until you load it again or mesh-node restarts.
     #[command(after_help = "Example: mesh-node models unload qwen3-8b")]
     Unload {
-        /// Its name, as `mesh-node status` shows it.
+        /// The model's name, as shown by `mesh-node status`.
         #[arg(value_name = "NAME")]
         model: String,
     },
-    /// Load a model of this node again, or serve another one on this disk.
+    /// Load a model that is on this computer.
     #[command(after_help = "Example: mesh-node models load qwen3-8b")]
     Load {
-        /// Its name, or its file.
+        /// The model's name or file.
         #[arg(value_name = "NAME")]
         model: String,
     },
@@ -400,134 +461,138 @@ pub(crate) enum ModelsCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Admin {
-    /// Let the owner of another node look into this one.
+    /// Give another computer access to this one.
     #[command(after_help = "Example: mesh-node admin grant NODE --role viewer")]
     Grant {
-        /// Its whole id, as `mesh-node identity show` prints it there.
+        /// The other computer's full id. Run `mesh-node identity show` there to see it.
         node: String,
-        /// What it may do.
+        /// What the other computer may do.
         #[arg(long, value_enum, default_value = "viewer")]
         role: RoleName,
     },
-    /// List the nodes that have access to this one.
+    /// List the computers that have access to this one.
     #[command(after_help = "Example: mesh-node admin list")]
     List,
-    /// End a node's access at once.
+    /// Revoke a computer's access immediately.
     #[command(after_help = "Example: mesh-node admin revoke NODE")]
     Revoke {
-        /// Its id.
+        /// The computer's id.
         node: String,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum RoleName {
-    /// See what the console shows.
+    /// Can see everything in the console.
     Viewer,
-    /// Also restart actors, end sessions, load and unload models, say whether members may use this
-    /// node, and read the chats that it keeps.
+    /// Can also restart actors, end sessions, load and unload models, choose whether members may
+    /// use this computer, and read its saved chats.
     Operator,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Rewind {
-    /// Its address, as `console` shows it.
+    /// The actor's address, as shown by `console`.
     pub(crate) actor: String,
-    /// Write the recording to this new file. If the actor has failed, the recording shows its last
+    /// Save the recording to this new file. If the actor has failed, the recording shows its last
     /// failure.
     #[arg(value_parser = path())]
     pub(crate) file: Option<PathBuf>,
-    /// Begin to record.
+    /// Start recording.
     #[arg(long, conflicts_with_all = ["file", "end"])]
     pub(crate) begin: bool,
-    /// Let the file hold prompts, answers and the secrets of tickets, which most actors receive.
+    /// Allow the recording to contain prompts, answers and invitation secrets. Most actors receive
+    /// these.
     #[arg(long, requires = "begin")]
     pub(crate) private: bool,
-    /// Stop recording, and delete the recording.
+    /// Stop recording and delete the recording.
     #[arg(long, conflicts_with = "file")]
     pub(crate) end: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Console {
-    /// Look into another node that has given this one access: its name or id, or a beginning.
+    /// View another computer that has given this one access. Use its name or id, or the first few
+    /// characters.
     #[arg(long, value_name = "ID")]
     pub(crate) node: Option<String>,
-    /// Only look: no key changes anything.
+    /// View only: turn off the keys that change anything.
     #[arg(long)]
     pub(crate) read_only: bool,
-    /// With --json: print one object and end. Without --once, an object is printed each second.
+    /// With --json, print one object and exit instead of printing one every second.
     #[arg(long)]
     pub(crate) once: bool,
-    /// Open the console in a browser, and log that browser in: the link that is printed works once.
+    /// Open the console in a browser and log in. The printed link works once.
     #[arg(long, conflicts_with_all = ["node", "read_only", "once"])]
     pub(crate) open: bool,
 }
 
 fn rate(text: &str) -> Result<u32, String> {
-    let wanted = "write tokens per second as a whole number, for example 50";
+    let wanted = "enter tokens per second as a whole number, for example 50";
     text.parse().map_err(|_| wanted.to_owned())
 }
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct Serve {
-    /// A model to serve; repeat for more: `builtin`, a .gguf path, a name in the models folder.
+    /// A model to serve: `builtin`, the path of a .gguf file, or a name in the models folder. Can
+    /// be repeated.
     #[arg(long = "model", value_name = "REF")]
     pub(crate) models: Vec<String>,
-    /// A server whose models this node offers too, such as Ollama, LM Studio, vLLM or llama.cpp's:
-    /// http://127.0.0.1:11434; repeat for more.
+    /// Also offer the models of another server, such as Ollama, LM Studio, vLLM or llama.cpp.
+    /// Example: http://127.0.0.1:11434. Can be repeated.
     #[arg(long = "upstream", value_name = "URL")]
     pub(crate) upstreams: Vec<String>,
-    /// A file with the API key that this server wants. The key goes to that server alone.
+    /// A file containing the upstream server's API key. The key is sent only to that server.
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub(crate) upstream_key_file: Option<PathBuf>,
-    /// A ticket of a network to join, or a code from `ticket new --code`, elsewhere with its relay:
-    /// 4821-9037@relay.example.org; repeat for more.
+    /// Join a network with the output of `ticket new` or `ticket new --code`. Outside the local
+    /// network, add the relay to the code: 4821-9037@relay.example.org. Can be repeated.
     #[arg(long, value_name = "TICKET")]
     pub(crate) join: Vec<String>,
-    /// Where the OpenAI-compatible API listens [default: 127.0.0.1:9337, or the port in
+    /// The address of the OpenAI-compatible API [default: 127.0.0.1:9337, or the port in
     /// MESH_API_PORT].
     #[arg(long, value_name = "ADDR", value_parser = units::http_address)]
     pub(crate) api: Option<SocketAddr>,
-    /// Where the management API listens [default: 127.0.0.1:3131, or the port in
+    /// The address of the management API [default: 127.0.0.1:3131, or the port in
     /// MESH_CONSOLE_PORT].
     #[arg(long, value_name = "ADDR", value_parser = units::http_address)]
     pub(crate) console: Option<SocketAddr>,
-    /// Where peers connect, UDP; repeat for more [default: every interface, IPv4 and IPv6].
+    /// The UDP address that other computers connect to. Can be repeated [default: every interface,
+    /// IPv4 and IPv6].
     #[arg(long, value_name = "ADDR", value_parser = units::address)]
     pub(crate) listen: Vec<SocketAddr>,
-    /// A relay for this node's own network, as mesh-relay printed it; repeat for more, four at
-    /// most. Members who do not reach each other meet there. `public` chooses the public relays of
-    /// iroh's makers.
+    /// A relay for this computer's own network, as printed by mesh-relay. It connects members that
+    /// cannot reach each other directly. Use `public` for the public relays run by the makers of
+    /// iroh. Can be repeated, up to four relays.
     #[arg(long = "relay", value_name = "URL")]
     pub(crate) relays: Vec<String>,
-    /// Find members on the local network whose addresses have changed, and be found: this node
-    /// announces its id and addresses to all computers there.
+    /// Find members on the local network even after their addresses change. This announces this
+    /// computer's id and addresses to every computer on the local network.
     #[arg(long)]
     pub(crate) mdns: bool,
-    /// Ask the router to forward this node's UDP port (PCP, NAT-PMP, UPnP), so that members
-    /// anywhere reach it directly. `--relay public` does so too.
+    /// Ask the router to forward mesh-node's UDP port (PCP, NAT-PMP, UPnP), so that members can
+    /// connect directly from anywhere. `--relay public` also does this.
     #[arg(long)]
     pub(crate) port_mapping: bool,
-    /// Send traces of requests to this collector, by OTLP over HTTP.
+    /// Send request traces to this collector, using OTLP over HTTP.
     #[arg(long, value_name = "URL", value_parser = read_collector)]
     pub(crate) otlp: Option<String>,
-    /// What runs the models [default: llama].
+    /// The engine that runs the models [default: llama].
     #[arg(long, value_enum)]
     pub(crate) engine: Option<EngineKind>,
-    /// Tokens per second of each job of the scripted engine; 0 is as fast as possible
+    /// The scripted engine's speed, in tokens per second for each job. 0 means as fast as possible
     /// [default: 50].
     #[arg(long, value_name = "N", value_parser = rate)]
     pub(crate) scripted_rate: Option<u32>,
-    /// A file whose one line clients must present as their API key.
+    /// A file with one line: the API key that clients must send.
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub(crate) api_key_file: Option<PathBuf>,
-    /// How logs are written to standard error [default: pretty]; `MESH_LOG` chooses which, as in
-    /// `warn,job=info`.
+    /// The log format [default: pretty]. Logs go to standard error. Set `MESH_LOG` to filter them,
+    /// for example to `warn,job=info`.
     #[arg(long, value_enum)]
     pub(crate) log: Option<LogForm>,
-    /// Write logs to this file and not to standard error: the newest 8 MiB at most, and the 8 MiB
-    /// before those in FILE.old.
+    /// Write logs to this file instead of standard error. It holds up to 8 MiB, and the previous 8
+    /// MiB are kept in FILE.old.
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub(crate) log_file: Option<PathBuf>,
     #[command(flatten)]
@@ -544,42 +609,46 @@ pub(crate) enum EngineKind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogForm {
-    /// For people.
+    /// Readable text.
     Pretty,
-    /// One object a line.
+    /// One JSON object per line.
     Json,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
-    /// The old home: ~/.myownmesh, ~/.myownllm.
+    /// The folder to import from, usually ~/.myownmesh or ~/.myownllm.
     #[arg(long, value_name = "DIR", value_parser = path())]
     pub(crate) from: PathBuf,
-    /// Only say what would be done.
+    /// Show what would be imported without changing anything.
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ticket {
-    /// Make a ticket for a network of the running node and print only the ticket.
+    /// Create a ticket and print it.
+    ///
+    /// mesh-node must be running. Only the ticket goes to standard output.
     #[command(after_help = "Example: mesh-node ticket new --name laptop --expires-in 7d")]
     New(NewTicket),
-    /// List the tickets that this node issued.
+    /// List the tickets that this computer created.
     #[command(after_help = "Example: mesh-node ticket list")]
     List,
-    /// Revoke a ticket: all nodes that joined by it lose their membership.
+    /// Revoke a ticket.
+    ///
+    /// Every computer that joined with it is removed from the network.
     #[command(after_help = "Example: mesh-node ticket revoke KEY")]
     Revoke {
-        /// The ticket's key or name, as `ticket list` shows them, or the ticket itself.
+        /// The ticket's key or name, as shown by `ticket list`, or the ticket itself.
         ticket: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct NewTicket {
-    /// Let the nodes that join by this ticket issue and revoke tickets too, in this node's own
-    /// network.
+    /// Let computers that join with this ticket create and revoke tickets too. Only for this
+    /// computer's own network.
     #[arg(long)]
     pub(crate) controller: bool,
     /// A name for the ticket.
@@ -589,138 +658,153 @@ pub(crate) struct NewTicket {
     /// expire.
     #[arg(long, value_name = "TIME")]
     pub(crate) expires_in: Option<String>,
-    /// Print a code of eight digits instead of the ticket, for a computer on the same local network
-    /// or, with a relay, anywhere. The code is valid for one computer and ten minutes.
+    /// Print an eight-digit code instead of the ticket. It works for one computer, for ten minutes,
+    /// on the same local network or, with a relay, anywhere.
     #[arg(long)]
     pub(crate) code: bool,
-    /// Let friends in other homes join: if this node has no relay, it uses the public relays of
-    /// iroh's makers from now on, and asks your router to forward its port. The relays see who
-    /// sends how much to whom, but never the content.
+    /// Let friends join from outside your local network. If this computer has no relay, it uses the
+    /// public relays run by the makers of iroh from now on, and asks your router to forward its
+    /// port. The relays can see who sends how much to whom, but never the content.
     #[arg(long, conflicts_with = "network")]
     pub(crate) anywhere: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct OfNetwork {
-    /// The network's name or id [default: the network that the node has joined, if it has joined
-    /// exactly one; otherwise its own].
+    /// The network's name or id [default: the network that this computer has joined, if it has
+    /// joined exactly one; otherwise its own].
     #[arg(long, value_name = "ID", global = true)]
     pub(crate) network: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Prompts {
-    /// Add a prompt and print only its id.
+    /// Add a prompt and print its id.
     #[command(after_help = "Example: mesh-node prompts add --name Tutor --system 'Explain slowly'")]
     Add {
         /// The prompt's name.
         #[arg(long)]
         name: String,
-        /// What the model is told first.
+        /// The system prompt: instructions that the model reads first.
         #[arg(long)]
         system: Option<String>,
-        /// What a user's first message begins with.
+        /// Text to put at the start of the user's first message.
         #[arg(long)]
         user: Option<String>,
-        /// Its id [default: a new, random one].
+        /// The prompt's id [default: a random one].
         #[arg(long)]
         id: Option<String>,
     },
-    /// Change a prompt, also one of another member; what you leave out keeps its value.
+    /// Change a prompt.
+    ///
+    /// You can also change other members' prompts. Anything you leave out stays the same.
     #[command(after_help = "Example: mesh-node prompts edit ID --name Coach")]
     Edit {
-        /// Its id, as `prompts list` shows it.
+        /// The prompt's id, as shown by `prompts list`.
         id: String,
         /// The prompt's name.
         #[arg(long)]
         name: Option<String>,
-        /// What the model is told first.
+        /// The system prompt: instructions that the model reads first.
         #[arg(long)]
         system: Option<String>,
-        /// What a user's first message begins with.
+        /// Text to put at the start of the user's first message.
         #[arg(long)]
         user: Option<String>,
     },
-    /// Remove a prompt for all who trust this node.
+    /// Remove a prompt for everyone who trusts this computer.
     #[command(after_help = "Example: mesh-node prompts remove ID")]
     Remove {
-        /// Its id.
+        /// The prompt's id.
         id: String,
     },
-    /// List the prompts that are in force here.
+    /// List the prompts available on this computer.
     #[command(after_help = "Example: mesh-node prompts list --json")]
     List,
     /// Show a prompt in full.
     #[command(after_help = "Example: mesh-node prompts show ID")]
     Show {
-        /// Its id.
+        /// The prompt's id.
         id: String,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Mode {
-    /// Ask the user, except for commands that are always accepted.
+    /// Ask first, except for commands that are always accepted.
     Ask,
-    /// All commands run.
+    /// Run every command without asking.
     AcceptAll,
-    /// No command runs.
+    /// Refuse every command.
     Denied,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Permissions {
-    /// Show what is in force, and why.
+    /// Show which permissions apply, and why.
     #[command(after_help = "Example: mesh-node permissions show shell")]
     Show {
         /// The tool's name [default: every tool that has a setting].
         tool: Option<String>,
     },
-    /// Change this node's setting; what you leave out keeps its value.
+    /// Change a tool's permission on this computer.
+    ///
+    /// Anything you leave out stays the same.
     #[command(after_help = "Example: mesh-node permissions set shell --mode ask \
                       --always-accept 'git status'")]
     Set {
         /// The tool's name: shell, write_file, …
         tool: String,
-        /// What it may do.
+        /// What the tool may do.
         #[arg(long, value_enum)]
         mode: Option<Mode>,
-        /// A command that runs without asking, exactly as it is typed; repeat for more. Replaces
-        /// all that were set before.
+        /// A command that may run without asking. It must match exactly. Can be repeated, and
+        /// replaces the previous list.
         #[arg(long, value_name = "COMMAND")]
         always_accept: Vec<String>,
-        /// Remove this node's setting.
+        /// Remove this computer's setting.
         #[arg(long, conflicts_with_all = ["mode", "always_accept"])]
         unset: bool,
     },
-    /// Show what happens to a command: run, ask or refuse.
+    /// Show whether a command would run, ask first or be refused.
     #[command(after_help = "Example: mesh-node permissions check shell 'git status'")]
     Check {
         /// The tool's name.
         tool: String,
-        /// The command, exactly as it is typed.
+        /// The command, exactly as it would be typed.
         command: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NetworkCommand {
-    /// Join the network of a community whose operator has added your Nostr key. The node must be
-    /// running. It serves nobody there until you allow it.
+    /// Join a community's network.
+    ///
+    /// The community's operator must have added your Nostr key, and mesh-node must be running.
+    /// Members of the community cannot use this computer until you allow it.
     #[command(after_help = "Example: mesh-node network add 'wss://203.0.113.7:8443/#…'")]
     Add {
-        /// The community's address, as its relay printed it.
+        /// The community's address, as printed by its relay.
         #[arg(value_name = "URL")]
         address: String,
     },
-    /// Show the settings.
+    /// Show the network settings.
     #[command(after_help = "Example: mesh-node network show --json")]
     Show,
-    /// Change one: `auto-gossip on|off`, `trusted all|none|NODE,…`, `prompts newest|own`,
-    /// `accepting available|limited|busy|when-idle` (whether members may use this node; limited is
-    /// one job at a time on each device; when-idle holds for all networks), `when-idle on|off`,
-    /// `share-files on|off` (whether members may copy its models). Owners also set `name NAME`,
-    /// `members-invite on|off` and `relays none|public|URL,…` (relays that this computer adds).
+    /// Change a network setting.
+    ///
+    /// `accepting available|limited|busy|when-idle`: whether members may use this computer.
+    /// `limited` allows one job at a time on each device. `when-idle` applies to all networks.
+    ///
+    /// `when-idle on|off`: share this computer only while you are not using it.
+    ///
+    /// `share-files on|off`: whether members may copy this computer's models.
+    ///
+    /// For shared prompts and permissions: `auto-gossip on|off`, `trusted all|none|NODE,…` and
+    /// `prompts newest|own`.
+    ///
+    /// For owners only: `name NAME`, `members-invite on|off` and `relays none|public|URL,…` (the
+    /// relays that this computer adds).
     #[command(after_help = "Example: mesh-node network set accepting limited")]
     Set {
         /// The setting to change.
@@ -735,59 +819,70 @@ pub(crate) enum Config {
     /// Check config.toml for mistakes.
     #[command(after_help = "Example: mesh-node config check")]
     Check,
-    /// Show the settings that the next start uses unless flags override them, and the flags of the
-    /// running node.
+    /// Show the current settings.
+    ///
+    /// Shows the settings for the next start, unless flags override them. If mesh-node is running,
+    /// also shows the flags it was started with.
     #[command(after_help = "Example: mesh-node config show --json")]
     Show,
-    /// Change one key of config.toml, from the node's next start on. The rest of the file stays as
-    /// it is.
+    /// Change a setting in config.toml.
+    ///
+    /// The change takes effect the next time mesh-node starts. The rest of the file stays the same.
     #[command(
         after_help = "Examples:\n  mesh-node config set api 127.0.0.1:9400\n  \
                       mesh-node config set listen 0.0.0.0:7337,[::]:7337"
     )]
     Set {
-        /// The key to change.
+        /// The setting to change.
         key: String,
-        /// As in the file; quotes may be left out, and a list is written with commas.
+        /// The new value, as in the file. Quotes are optional. Separate list items with commas.
         value: String,
     },
-    /// Take one key out of config.toml: its default applies from the node's next start on.
+    /// Reset a setting in config.toml to its default.
+    ///
+    /// The change takes effect the next time mesh-node starts.
     #[command(after_help = "Example: mesh-node config unset api")]
     Unset {
-        /// The key to take out.
+        /// The setting to reset.
         key: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Identity {
-    /// Print only the node id.
+    /// Print this computer's id.
     #[command(after_help = "Example: mesh-node identity show")]
     Show,
-    /// Print the public Nostr key by which communities know you, and make one if this home has
-    /// none.
+    /// Print your public Nostr key, creating one if needed.
+    ///
+    /// Communities identify you by this key.
     #[command(after_help = "Example: mesh-node identity nostr")]
     Nostr {
-        /// Use this secret key instead of making one: a file with an nsec; `-` is standard input.
+        /// Use the secret key (nsec) in this file instead of creating one. Use `-` for standard
+        /// input.
         #[arg(long, value_name = "FILE", value_parser = path())]
         import: Option<PathBuf>,
     },
-    /// Write the node's secret key to a new file. Anybody who has that file can act as this node.
+    /// Save this computer's secret key to a new file.
+    ///
+    /// Anyone who has the file can act as this computer.
     #[command(after_help = "Example: mesh-node identity export node.identity")]
     Export {
-        /// The file to write; `-` is standard output.
+        /// The file to create. Use `-` for standard output.
         #[arg(value_parser = path())]
         file: PathBuf,
     },
-    /// Give this home the identity of an exported node. Never run two nodes with one identity,
-    /// because peers cannot tell them apart.
+    /// Use an identity that was exported earlier.
+    ///
+    /// Never run two copies of mesh-node with the same identity: other computers cannot tell them
+    /// apart.
     #[command(after_help = "Example: mesh-node identity import node.identity --home ./new")]
     Import {
-        /// The file to read; `-` is standard input.
+        /// The file to read. Use `-` for standard input.
         #[arg(value_parser = path())]
         file: PathBuf,
-        /// If the home belongs to another node, replace its identity and keep the old key beside
-        /// the new one. You must join the old node's networks again.
+        /// If the folder already has a different identity, replace it. The old key is kept next to
+        /// the new one. You will have to join the old identity's networks again.
         #[arg(long)]
         replace: bool,
     },
@@ -795,21 +890,27 @@ pub(crate) enum Identity {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum State {
-    /// Check the database for damage, and show what is in it. Nothing is written.
+    /// Check the database for damage and show what it contains.
+    ///
+    /// This does not change anything.
     #[command(after_help = "Example: mesh-node state check --json")]
     Check,
-    /// Write the node's networks, tickets, records and rules to a new file, without its key.
+    /// Export the database to a new file.
+    ///
+    /// The file contains networks, invitations, records and rules, but not this computer's key.
     #[command(after_help = "Example: mesh-node state export node.state")]
     Export {
-        /// The file to write; `-` is standard output.
+        /// The file to create. Use `-` for standard output.
         #[arg(value_parser = path())]
         file: PathBuf,
     },
-    /// Add an export of this node to what its home has. The newer of two records stays, and so do
-    /// the settings of this home.
+    /// Merge an earlier export into the database.
+    ///
+    /// The export must come from the same identity. If a record is in both, the newer one is kept.
+    /// This folder keeps its own settings.
     #[command(after_help = "Example: mesh-node state import node.state --home ./new")]
     Import {
-        /// The file to read; `-` is standard input.
+        /// The file to read. Use `-` for standard input.
         #[arg(value_parser = path())]
         file: PathBuf,
     },

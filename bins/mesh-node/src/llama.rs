@@ -35,54 +35,56 @@ const OF_MODELS: usize = KEYS.len() - 3;
 #[command(next_help_heading = "Models and hardware")]
 #[serde(default)]
 pub(crate) struct Llama {
-    /// How many threads compute [default: this machine's cores].
+    /// The number of threads to use [default: this computer's number of cores].
     #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
     pub(crate) threads: Option<u32>,
-    /// The most tokens that a request and its answer may have together [default: what the model and
-    /// the memory allow].
+    /// The maximum number of tokens in a request and its answer combined [default: as many as the
+    /// model and the memory allow].
     #[arg(long, value_name = "TOKENS", value_parser = units::context)]
     pub(crate) context: Option<u32>,
-    /// How many requests each model answers at once; further ones wait [default: 32].
+    /// How many requests each model answers at once. Further requests wait [default: 32; 4 with
+    /// --exact, and for models with recurrent layers or a sliding window].
     #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
     pub(crate) parallel: Option<u32>,
-    /// How many layers of each model go on a GPU, if the program was built for GPUs [default: all].
+    /// How many layers of each model to put on the GPU, if this build supports GPUs. 0 uses only
+    /// the processor [default: as many as fit].
     #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
     pub(crate) gpu_layers: Option<u32>,
-    /// A GPU to use, by its name in `mesh-node devices`; repeat for more [default: all].
+    /// A GPU to use, as named by `mesh-node devices`. Can be repeated [default: all].
     #[arg(long = "device", value_name = "NAME")]
     pub(crate) devices: Vec<String>,
-    /// Memory of each device for models and running requests together, as in 6GiB [default: what is
-    /// free on a graphics card; of the main memory half of what the models leave free].
+    /// The memory limit on each device for models and running requests combined, such as 6GiB
+    /// [default: all free memory on a graphics card; in main memory, requests get half of what the
+    /// models leave free].
     #[arg(long, value_name = "SIZE", value_parser = bytes)]
     pub(crate) memory: Option<u64>,
-    /// Make an answer that another node continues byte-identical to an unbroken one, if both nodes
-    /// have the same build, processor and settings. This costs most of the speed when several
-    /// requests run at once.
+    /// Keep an answer byte-identical when another computer takes it over. Both computers need the
+    /// same build, processor and settings. This is much slower when several requests run at once.
     #[arg(long)]
     pub(crate) exact: bool,
-    /// How a model stores its context. q8_0 takes about half the memory of f16, and q4_0 a quarter
-    /// [default: auto, which takes q8_0 if memory would keep the context short].
+    /// How a model stores its context. q8_0 needs about half the memory of f16, and q4_0 a quarter
+    /// [default: auto, which uses q8_0 if there is too little memory for a long context].
     #[arg(long, value_name = "TYPE", ignore_case = true)]
     #[arg(value_parser = PossibleValuesParser::new(CacheChoice::WORDS))]
     pub(crate) cache_type: Option<String>,
-    /// When a model guesses tokens ahead, which can make its answers faster [default: auto, for as
-    /// long as it is measured to be faster].
+    /// When to draft tokens ahead (speculative decoding), which can speed up answers
+    /// [default: auto, which drafts as long as that is measurably faster].
     #[arg(long, value_name = "WHEN", ignore_case = true)]
     #[arg(value_parser = PossibleValuesParser::new(Speculation::WORDS))]
     pub(crate) speculation: Option<String>,
-    /// A small model of the same family that guesses tokens for the largest one: a path or a name.
+    /// The path or name of a small model that drafts tokens for the largest one. Both must be of
+    /// the same family.
     #[arg(long, value_name = "MODEL")]
     pub(crate) draft: Option<String>,
-    /// Split the largest model over this computer and those of members, who allow it with
-    /// `lend-memory`: a person or a computer, as `members` shows them. Repeat it for more
-    /// computers.
+    /// Split the largest model between this computer and a member's. Name a person or a computer,
+    /// as shown by `members`. They must allow it with `lend-memory`. Can be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) with: Vec<String>,
-    /// Free a model's memory after so long without a request, as in 10min; the next request loads
-    /// the model again [default: models stay in memory].
+    /// Unload a model after this long without a request, such as 10min. The next request loads it
+    /// again [default: models stay in memory].
     #[arg(long, value_name = "TIME", value_parser = units::seconds)]
     pub(crate) idle_unload: Option<u64>,
-    /// Disk space for the caches of conversations whose model is not in memory; 0 keeps none
+    /// Disk space for caching conversations while their model is unloaded. 0 turns the cache off
     /// [default: 4GiB].
     #[arg(long, value_name = "SIZE", value_parser = bytes)]
     pub(crate) disk_cache: Option<u64>,
@@ -213,8 +215,7 @@ impl Llama {
         let (flags, file) = (flags.table(), self.table());
         let lines = defaults(used).into_iter().filter_map(|(key, default)| {
             let by_flag = flags.get(key);
-            let by_flag =
-                by_flag.map(|value| format!("{key} = {value}, a flag of the running node"));
+            let by_flag = by_flag.map(|value| format!("{key} = {value}, set by a flag at startup"));
             by_flag.or_else(|| file.get(key).is_none().then_some(default))
         });
         lines.map(|line| format!("# llama.{line}")).collect()
@@ -235,10 +236,7 @@ fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
         [
             "gpu_layers = 0".to_owned(),
             "devices: the processor, because no GPU can be used".to_owned(),
-            format!(
-                "memory: {mib} MiB are free now, and requests take half of what the models leave \
-                 of them"
-            ),
+            format!("memory: {mib} MiB free now; requests get half of what the models leave free"),
         ]
     } else {
         [
@@ -252,7 +250,7 @@ fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
     [
         (
             "threads",
-            format!("threads = {threads}, the cores of this machine"),
+            format!("threads = {threads}, this computer's number of cores"),
         ),
         (
             "context",
@@ -318,5 +316,5 @@ const OF_DRIVERS: [&str; 9] = [
 
 /// A size in a flag or in the file.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
-    bytes_of(text).ok_or_else(|| "write a size, for example 6GiB".to_owned())
+    bytes_of(text).ok_or_else(|| "enter a size, for example 6GiB".to_owned())
 }

@@ -5,16 +5,16 @@ use clap::{Args, Subcommand, ValueEnum};
 
 #[derive(Debug, Args)]
 pub(crate) struct Invite {
-    /// The person: all computers that join by this invitation are shown, limited and removed by
-    /// this name.
+    /// The person's name. Use it later to see, limit or remove all the computers that join with
+    /// this invitation.
     pub(crate) name: Option<String>,
     /// How long the invitation and its memberships last: 90s, 30m, 12h, 7d. By default they never
     /// expire.
     #[arg(long, value_name = "TIME")]
     pub(crate) expires_in: Option<String>,
-    /// Let friends in other homes join: a network without a relay uses the public relays of iroh's
-    /// makers from now on, and this node asks your router to forward its port. The relays see who
-    /// sends how much to whom, but never the content.
+    /// Let friends join from outside your local network. If the network has no relay, it uses the
+    /// public relays run by the makers of iroh from now on, and this computer asks your router to
+    /// forward its port. The relays can see who sends how much to whom, but never the content.
     #[arg(long)]
     pub(crate) anywhere: bool,
     #[command(flatten)]
@@ -23,15 +23,15 @@ pub(crate) struct Invite {
 
 #[derive(Debug, Args)]
 pub(crate) struct Remove {
-    /// A person, or a computer, as `members` shows them.
+    /// A person or a computer, as shown by `members`.
     pub(crate) name: String,
-    /// A guest of theirs who stays; repeat for more. The other guests go too.
+    /// Keep this guest of theirs and remove the others. Can be repeated.
     #[arg(long, value_name = "NAME")]
     pub(crate) keep: Vec<String>,
-    /// All their guests stay.
+    /// Keep all their guests.
     #[arg(long, conflicts_with = "keep")]
     pub(crate) keep_guests: bool,
-    /// All their guests go too.
+    /// Remove all their guests too.
     #[arg(long, conflicts_with_all = ["keep", "keep_guests"])]
     pub(crate) with_guests: bool,
     #[command(flatten)]
@@ -40,50 +40,50 @@ pub(crate) struct Remove {
 
 #[derive(Debug, Args)]
 pub(crate) struct PerDay {
-    /// Requests a day at most.
+    /// The maximum number of requests per day.
     #[arg(long, value_name = "N", value_parser = crate::units::count::<u64>)]
     pub(crate) requests_per_day: Option<u64>,
-    /// Tokens a day at most, of prompts and answers together.
+    /// The maximum number of tokens per day, counting both prompts and answers.
     #[arg(long, value_name = "N", value_parser = crate::units::count::<u64>)]
     pub(crate) tokens_per_day: Option<u64>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LimitCommand {
-    /// The name in that person's invitation, `guests` for all who use a chat link, or `unnamed`
-    /// [default: each person who has no other limit].
+    /// The name on the person's invitation, `guests` for everyone who uses a chat link, or
+    /// `unnamed` [default: everyone who has no limit of their own].
     pub(crate) person: Option<String>,
     #[command(flatten)]
     pub(crate) per_day: PerDay,
-    /// No limit.
+    /// Allow unlimited use.
     #[arg(long, conflicts_with = "PerDay")]
     pub(crate) none: bool,
-    /// Keep no other limit than those that are named now.
+    /// Keep only the limits given in this command, and clear the others.
     #[arg(long)]
     pub(crate) only: bool,
-    /// The same limit as everybody else.
+    /// Use the default limit for this person.
     #[arg(long, requires = "person", conflicts_with_all = ["PerDay", "none"])]
     pub(crate) unset: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {
-    /// Make a key and print only the key.
+    /// Create an API key and print it.
     #[command(after_help = "Example: mesh-node keys new --name editor --tokens-per-day 50000")]
     New {
-        /// What `usage` calls it.
+        /// A name for the key, shown by `usage`.
         #[arg(long)]
         name: String,
         #[command(flatten)]
         per_day: PerDay,
     },
-    /// List the keys and their limits.
+    /// List the API keys and their limits.
     #[command(after_help = "Example: mesh-node keys list")]
     List,
-    /// End a key at once.
+    /// Revoke an API key immediately.
     #[command(after_help = "Example: mesh-node keys revoke editor")]
     Revoke {
-        /// Its name.
+        /// The key's name.
         name: String,
     },
 }
@@ -92,12 +92,12 @@ pub(crate) enum Keys {
 pub(crate) enum By {
     /// The day, in UTC.
     Day,
-    /// The name in a member's invitation; `you` for this node's own clients.
+    /// The name on a member's invitation, or `you` for this computer's own clients.
     Person,
     /// The name of an API key.
     Key,
     /// The model.
     Model,
-    /// The member's computer that asked, or the one that answered a client of this node.
+    /// The member's computer that sent the request, or the one that answered yours.
     Computer,
 }

@@ -61,7 +61,7 @@ fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
     assert_eq!(file.others(&Llama::default(), &used), left);
     assert_eq!(
         file.others(&flags, &used)[0],
-        "# llama.threads = 7, a flag of the running node"
+        "# llama.threads = 7, set by a flag at startup"
     );
 }
 
