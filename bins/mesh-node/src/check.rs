@@ -31,14 +31,14 @@ pub(crate) fn check(config: &Config, flags: &Serve) -> Result<Vec<anyhow::Error>
     ] {
         ensure!(
             addr.port() != 0 || is_flag,
-            "{}: port 0 picks another port at each start, so clients could not find the node: \
-             name a fixed port",
+            "{}: port 0 picks another port at each start, so clients could not find mesh-node. \
+             Choose a fixed port.",
             place(home, is_flag, key)
         );
         ensure!(
             addr.ip().is_loopback() || config.api_key.is_some(),
-            "{}: other machines can reach {addr}, so clients must present a key: set {}, or a \
-             loopback address such as 127.0.0.1:{}",
+            "{}: other computers can reach {addr}, so an API key is required. Set `{}`, or use a \
+             loopback address such as 127.0.0.1:{}.",
             place(home, is_flag, key),
             if is_flag {
                 "--api-key-file"
@@ -95,15 +95,15 @@ pub(crate) fn check_callers(config: &Config) -> Result<Option<anyhow::Error>> {
     let is_host = |name: &String| !name.is_empty() && name.bytes().all(is_of_host);
     if let Some(wrong) = config.hosts.iter().find(|name| !is_host(name)) {
         let at = place(&config.home, false, "hosts");
-        bail!("{at}: `{wrong}` is not a host name: write it without a scheme and a port");
+        bail!("{at}: `{wrong}` is not a host name. Leave out the scheme and the port.");
     }
     let mut never_sent = None;
     let sites = config.origins.iter();
     for site in sites.filter(|site| !["*", "null"].contains(&site.as_str())) {
         let fault = anyhow!(
-            "{}: `{site}` is not an origin: write it like http://localhost:3000, without a path. \
-             Write a name in another alphabet as browsers send it (xn--…); `*` alone allows every \
-             site",
+            "{}: `{site}` is not an origin. Use an address without a path, such as \
+             http://localhost:3000. Enter names in other alphabets as browsers send them (xn--…). \
+             `*` on its own allows every site.",
             place(&config.home, false, "origins")
         );
         match site.split_once("://") {

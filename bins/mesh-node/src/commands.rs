@@ -202,14 +202,14 @@ fn other_answer() -> Error {
 fn node_of(home: &Path, text: &str) -> Result<NodeId> {
     ensure!(
         !text.trim().is_empty(),
-        "write a node's id or name, or its beginning"
+        "Enter a computer's name or id, or its first few characters."
     );
     if let Ok(node) = text.to_lowercase().parse() {
         return Ok(node);
     }
     let node::commands::NodeStatus { snapshot, .. } =
         client(home).snapshot().with_context(|| {
-            format!("{text} is not a whole node id, and the connected nodes cannot be listed")
+            format!("{text} is not a full id, and the connected computers could not be listed")
         })?;
     let members = snapshot.members().flat_map(|(_, fact)| &fact.members);
     let peers = snapshot.peers().map(|(_, peer, _)| peer);
@@ -226,7 +226,7 @@ fn stop(home: &Path) -> Result<Output> {
         }
         std::thread::sleep(STOP_LOOK);
     }
-    bail!("the node was asked to stop, but is still running")
+    bail!("mesh-node was asked to stop, but is still running.")
 }
 
 fn identity(path: &Path) -> Result<Output> {

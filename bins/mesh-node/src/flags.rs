@@ -24,7 +24,7 @@ pub(crate) fn remember(home: &Path) -> Result<()> {
     let arguments = std::env::args_os().map(|text| text.to_string_lossy().into_owned());
     let flags: Vec<String> = variables.chain(of_serve(arguments)).collect();
     fs::write(home.join(FLAGS), serde_json::to_vec(&flags)?)
-        .with_context(|| format!("{} cannot be written", home.join(FLAGS).display()))
+        .with_context(|| format!("could not write {}", home.join(FLAGS).display()))
 }
 
 /// The flags with which the home's node was started; the caller knows that it runs.

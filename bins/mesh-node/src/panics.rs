@@ -22,8 +22,9 @@ fn place_of(panic: &PanicHookInfo<'_>) -> String {
 /// Writes a log line where there are logs, so that a reader of JSON lines gets one.
 fn say(place: &str) {
     if tracing::dispatcher::has_been_set() {
-        tracing::error!(%place, "a panic; its text may quote a user and is not shown");
+        tracing::error!(%place, "internal error (panic); its message is hidden because it may \
+                                 contain private text");
     } else {
-        print::error(&format!("a panic at {place}"));
+        print::error(&format!("internal error (panic) at {place}"));
     }
 }

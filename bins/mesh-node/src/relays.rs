@@ -38,7 +38,7 @@ pub(crate) fn chosen(home: &Path, file: &File, serve: &Serve) -> Result<Vec<Rela
     }
     ensure!(
         chosen.len() <= RELAYS_MAX,
-        "{}: a network has {RELAYS_MAX} relays at most, and `{PUBLIC}` stands for {}",
+        "{}: a network can have at most {RELAYS_MAX} relays. `{PUBLIC}` counts as {}.",
         at(),
         public_relays().len()
     );
@@ -73,8 +73,8 @@ pub(crate) fn log_relay_visibility(relays: &[RelayAccess]) {
     for of in relays.iter().filter(open) {
         if !known.contains(&of.relay) {
             tracing::warn!(
-                "{} is used as a public relay: if it is your own mesh-relay, give its whole \
-                 address, with the part after #",
+                "{} is used as a public relay: if it is your own mesh-relay, use its full address, \
+                 including the part after #",
                 &*of.relay.url
             );
         }

@@ -9,8 +9,8 @@ use std::path::Path;
 /// The file that exists while the home's node runs without the sandbox.
 pub(crate) const MARKER: &str = platform::home::UNCONFINED;
 pub(crate) const WARNING: &str =
-    "the sandbox is off: a harmful model file or request could take over this user's account";
-pub(crate) const REMEDY: &str = "run `mesh-node config unset sandbox` and restart the node";
+    "the sandbox is off: a harmful model file or request could take over your user account";
+pub(crate) const REMEDY: &str = "Run `mesh-node config unset sandbox`, then restart mesh-node.";
 
 /// Records how the node that owns this home was started.
 pub(crate) fn remember(home: &Path, is_off: bool) -> Result<()> {

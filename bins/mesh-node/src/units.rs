@@ -5,14 +5,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 /// A whole number, also with separators between thousands, or with `k` or `M` for 1,000 and
 /// 1,000,000.
 pub(crate) fn count<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
-    in_range(scaled(text, 1_000), "write a whole number, for example 100")
+    in_range(scaled(text, 1_000), "enter a whole number, for example 100")
 }
 
 /// A number of tokens of a context, where `32k` is 32,768.
 pub(crate) fn context(text: &str) -> Result<u32, String> {
     in_range(
         scaled(text, 1_024),
-        "write a number of tokens, for example 32768",
+        "enter a number of tokens, for example 32768",
     )
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn seconds(text: &str) -> Result<u64, String> {
     }
     let is_time = !text.is_empty() && sum <= f64::from(u32::MAX);
     let seconds = is_time.then_some(sum.ceil() as u64);
-    seconds.ok_or_else(|| "write a time, for example 10min".to_owned())
+    seconds.ok_or_else(|| "enter a time, for example 10min".to_owned())
 }
 
 /// An address to listen on. `localhost` is the only name: a node asks no resolver.
@@ -78,7 +78,7 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     let text = text
         .strip_prefix("localhost:")
         .map_or_else(|| text.clone(), |port| format!("127.0.0.1:{port}"));
-    let wanted = "write an IP address and a port from 0 to 65535, for example 127.0.0.1:9337";
+    let wanted = "enter an IP address and a port from 0 to 65535, for example 127.0.0.1:9337";
     text.parse().map_err(|_| wanted.to_owned())
 }
 

@@ -19,24 +19,23 @@ const REST_MIN: u16 = 12;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 const HELP: &str = "\
-1 to 7, Tab     another view            j k, arrows    another row
-Enter           all about the row       Esc            back; no filter
-/ TEXT          rows with that text     : NAME         a view by its name
-g G             first and last row      q, Ctrl-C      leave the console
+1 to 7, Tab     switch view             j k, arrows    move up or down
+Enter           show details            Esc            back, or clear filter
+/ TEXT          filter rows             : NAME         go to a view by name
+g G             first or last row       q, Ctrl-C      quit the console
 
 r   restart an actor, as its supervisor does after a crash
-d   end the session with a peer: both sides may connect again
-a   on a network: whether members may use this node: available, limited, busy
-x   revoke a ticket
-c   on a peer: the records that differ there from those of this node
-u   unload a model of this node, or load it again
-:stop   stop the node; running answers have ten seconds to end
+d   end the session with a computer; either side may reconnect
+a   on a network: set sharing to available, limited or busy
+x   revoke an invitation
+c   on a computer: compare its records with this computer's
+u   unload one of this computer's models, or load it again
+:stop   stop mesh-node; answers in progress get ten seconds to finish
+All of these except c ask for confirmation first.
 
-All but c ask before it is done.
-
-oldest    how long the first message waits at an actor, at least
-slowest   the longest step of an actor while a console looks
-per s     messages that an actor takes each second";
+oldest    the minimum time that an actor's oldest message has waited
+slowest   an actor's longest step while a console is open
+per s     messages that an actor handles per second";
 
 pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, screen: &mut Screen) {
     let rows = screen.rows(model);
@@ -200,13 +199,17 @@ fn shortened(text: String, width: usize) -> String {
 
 fn show_empty(frame: &mut Frame<'_>, (model, screen): (&Model, &Screen), body: Rect) {
     let text = match (screen.filter.is_empty(), screen.view) {
-        (false, _) => "no row has this text: Esc shows all",
-        (true, View::Requests) => "no request since the node began",
-        (true, View::Log) => "nothing was logged since the node began",
-        (true, View::Tickets) if screen.is_remote => "only the node's own user sees its tickets",
-        (true, View::Tickets) if model.tickets.is_some() => "no ticket yet: mesh-node ticket new",
+        (false, _) => "No rows match. Press Esc to show all.",
+        (true, View::Requests) => "No requests since mesh-node started.",
+        (true, View::Log) => "Nothing has been logged since mesh-node started.",
+        (true, View::Tickets) if screen.is_remote => {
+            "Invitations can be viewed only on that computer."
+        }
+        (true, View::Tickets) if model.tickets.is_some() => {
+            "No invitations yet. Create one with `mesh-node invite`."
+        }
         (true, View::Actors | View::Peers | View::Models | View::Tickets | View::Records) => {
-            "nothing yet"
+            "Nothing yet."
         }
     };
     let below = Rect {
@@ -233,7 +236,7 @@ fn foot_of(
         Mode::Confirm(action) => {
             return Line::styled(format!(" {}? y/n ", action.question), reversed);
         }
-        Mode::Help => return Line::from("any key goes back"),
+        Mode::Help => return Line::from("Press any key to go back."),
         Mode::Details(_) => return Line::from("Esc back  j k scroll  q quit"),
         Mode::Table => {}
     }
@@ -267,7 +270,7 @@ fn foot_of(
         foot.push_str(&format!("  {at}/{all}"));
     }
     if model.missed > 0 {
-        foot.push_str(&format!("  {} events missed", model.missed));
+        foot.push_str(&format!("  missed events: {}", model.missed));
     }
     Line::from(foot)
 }

@@ -63,7 +63,7 @@ pub enum ConsoleError {
     #[error("{0}")]
     Refused(String),
     /// There is no terminal, or it was closed.
-    #[error("the terminal does not work: {0}")]
+    #[error("Could not use the terminal: {0}")]
     Terminal(#[from] io::Error),
 }
 
@@ -171,7 +171,7 @@ fn read_records(link: &Link, network: Option<NetworkId>, peer: Option<NodeId>) {
     }
 }
 
-const OLDER: &str = "the running node is of an earlier release: stop it, and start it again";
+const OLDER: &str = "An earlier release of mesh-node is running. Stop it and start it again.";
 
 fn view(place: &Place, after: Cursor) -> Result<Response, ConsoleError> {
     let answer = follow(&place.home, place.node, after)?;
@@ -210,7 +210,7 @@ fn view(place: &Place, after: Cursor) -> Result<Response, ConsoleError> {
 /// with the cursor for the next call.
 pub fn look(place: &Place, after: Cursor) -> Result<(Value, Cursor), ConsoleError> {
     let Response::View(about, snapshot, activity) = view(place, after)? else {
-        let why = "the node's answer does not fit the request";
+        let why = "mesh-node sent an unexpected reply.";
         return Err(ConsoleError::Refused(why.to_owned()));
     };
     let why_not = about.why_not.as_deref();

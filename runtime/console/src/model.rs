@@ -228,7 +228,7 @@ impl Model {
                 }
             }
             Ok(Response::Refused(why)) => self.silent = Some(why),
-            Ok(_) => self.silent = Some("the node's answer does not fit the request".to_owned()),
+            Ok(_) => self.silent = Some("mesh-node sent an unexpected reply.".to_owned()),
             Err(error) => self.silent = Some(error.to_string()),
         }
     }

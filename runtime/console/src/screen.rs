@@ -97,7 +97,7 @@ impl Screen {
     pub(crate) fn leave_lost_details(&mut self, rows: &[Row]) {
         if matches!(self.mode, Mode::Details(_)) && self.selected_of(rows).is_none() {
             self.mode = Mode::Table;
-            self.notice = Some("that row is gone".to_owned());
+            self.notice = Some("That row no longer exists.".to_owned());
         }
     }
 
@@ -135,7 +135,7 @@ impl Screen {
             Mode::Confirm(action) => match key.code {
                 KeyCode::Char('y' | 'Y') => Outcome::Order(Box::new(action.request)),
                 _ => {
-                    self.notice = Some("not done".to_owned());
+                    self.notice = Some("cancelled".to_owned());
                     Outcome::Stay
                 }
             },
@@ -146,9 +146,11 @@ impl Screen {
     pub(crate) fn on_done(&mut self, answer: &Result<Response, ClientError>) {
         self.notice = Some(match answer {
             Ok(Response::Done) => "done".to_owned(),
-            Ok(Response::Unsaved) => "in force, but not stored yet: check the disk".to_owned(),
+            Ok(Response::Unsaved) => {
+                "The change is in effect, but not saved yet. Check the disk.".to_owned()
+            }
             Ok(Response::Refused(why)) => why.clone(),
-            Ok(_) => "the node's answer does not fit the request".to_owned(),
+            Ok(_) => "mesh-node sent an unexpected reply.".to_owned(),
             Err(error) => error.to_string(),
         });
     }
@@ -214,7 +216,7 @@ impl Screen {
     fn compare(&mut self, network: NetworkId, peer: NodeId) -> Outcome {
         if self.is_remote {
             self.notice =
-                Some("only the console of this computer's own node can compare".to_owned());
+                Some("Records can be compared only in this computer's own console.".to_owned());
             return Outcome::Stay;
         }
         let _ = self.show(View::Records);
@@ -225,7 +227,8 @@ impl Screen {
     fn ask(&mut self, action: Action) {
         if self.options.read_only {
             self.notice = Some(
-                "this console cannot change anything: start it without --read-only".to_owned(),
+                "This console is read-only. To make changes, start it without `--read-only`."
+                    .to_owned(),
             );
         } else {
             self.mode = Mode::Confirm(action);
@@ -233,13 +236,13 @@ impl Screen {
     }
 
     fn command(&mut self, text: &str) -> Outcome {
-        let only_own = "only a node's own user can stop it";
+        let only_own = "mesh-node can be stopped only on the computer where it runs.";
         match text {
             "q" | "quit" | "exit" => return Outcome::Quit,
             "h" | "help" => self.mode = Mode::Help,
             "stop" if self.is_remote => self.notice = Some(only_own.to_owned()),
             "stop" => self.ask(Action {
-                question: "stop this node".to_owned(),
+                question: "stop mesh-node".to_owned(),
                 request: Request::Stop,
             }),
             _ => {
@@ -247,7 +250,9 @@ impl Screen {
                 if let Some(view) = View::ALL.into_iter().find(is_meant) {
                     return self.show(view);
                 }
-                self.notice = Some(format!("no view or command is called {text:?}: press ?"));
+                self.notice = Some(format!(
+                    "There is no view or command named {text:?}. Press ? for help."
+                ));
             }
         }
         Outcome::Stay

@@ -291,7 +291,7 @@ fn the_records_that_differ_from_those_of_a_peer_are_shown() {
     model.records.theirs = None;
     model.records.own.clear();
     model.records.add(Some(PEER), Kind::PROMPT, &[]);
-    assert!(shown(&model, &mut screen).contains("none at"));
+    assert!(shown(&model, &mut screen).contains("no differences at"));
 }
 
 #[test]
@@ -451,7 +451,7 @@ fn the_details_of_a_row_that_is_gone_give_way_to_the_table() {
     assert!(matches!(screen.mode, Mode::Details(_)));
     model.snapshot.children.clear();
     model.snapshot.facts.clear();
-    assert!(shown(&model, &mut screen).contains("that row is gone"));
+    assert!(shown(&model, &mut screen).contains("That row no longer exists"));
     assert_eq!(screen.mode, Mode::Table);
 }
 

@@ -178,13 +178,18 @@ impl Subject {
                     network: Some(network),
                     request: set,
                 };
-                let question = format!("accepting {} in network {}", next.name(), network.short());
+                let question = format!(
+                    "set accepting to {} in network {}",
+                    next.name(),
+                    network.short()
+                );
                 (question, request)
             }
             (Self::Ticket(ticket), 'x') => {
                 let name = ticket.to_string();
                 let short = name.get(..10).unwrap_or(&name);
-                let question = format!("revoke ticket {short}: all who joined by it are removed");
+                let question =
+                    format!("revoke invitation {short} and remove all who joined with it");
                 let network = None;
                 (question, Request::TicketRevoke { network, ticket })
             }
@@ -194,7 +199,7 @@ impl Subject {
                 } else {
                     format!("load {model}")
                 };
-                let question = question + " (other models of the device are read again)";
+                let question = question + " (the device's other models will reload)";
                 let is_loaded = !is_loaded;
                 (question, Request::Load { model, is_loaded })
             }

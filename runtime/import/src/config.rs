@@ -42,8 +42,8 @@ pub(crate) fn read(draft: &mut Draft, file: &Foreign, is_llm: bool) -> Result<()
     if let Some(mut fields) = Fields::of("", value, &mut remarks) {
         if let Some(kind) = fields.text("kind", &mut remarks) {
             return Err(ImportError::Foreign(format!(
-                "{} is of the kind {}, and not a configuration of MyOwnMesh or MyOwnLLM: nothing \
-                 is imported",
+                "{} is of the kind {}, not a MyOwnMesh or MyOwnLLM configuration. Nothing was \
+                 imported.",
                 file.path,
                 short(&kind)
             )));

@@ -58,7 +58,7 @@ pub enum ImportError {
     #[error(transparent)]
     Home(#[from] HomeError),
     /// The records of the home are not what a gossip store writes.
-    #[error("the records in state.redb cannot be used: {0}: restore it from a copy")]
+    #[error("The records in state.redb cannot be used ({0}). Restore the file from a backup.")]
     Records(String),
 }
 

@@ -308,8 +308,8 @@ pub(crate) fn kept(signer: &NodeSigner) -> (String, String) {
 pub(crate) fn known(file: &Foreign, found: Option<u64>, known: u64) -> Result<(), ImportError> {
     match found {
         Some(found) if found > known => Err(ImportError::Foreign(format!(
-            "{} has version {found}, and this program knows {known} at most: nothing is imported; \
-             use a newer mesh-node",
+            "{} has version {found}, but this mesh-node supports only versions up to {known}. \
+             Nothing was imported. Use a newer mesh-node.",
             file.path
         ))),
         Some(_) | None => Ok(()),

@@ -55,7 +55,7 @@ impl Source {
         let is_source = |at: &Path| fs::canonicalize(at).is_ok_and(|at| at == source);
         if home.ancestors().any(is_source) {
             Err(ImportError::Foreign(format!(
-                "the import only reads {}: name a home outside of that folder with --home",
+                "The import cannot write inside {}. Choose a folder outside it with `--home`.",
                 from.display()
             )))
         } else {
@@ -71,8 +71,8 @@ impl Source {
     pub fn read(home: &Path) -> Result<Self, ImportError> {
         if home.join(platform::home::STATE).exists() || home.join(driver_store::KEY_FILE).exists() {
             return Err(ImportError::Foreign(format!(
-                "{} is a home of mesh-node, not of MyOwnMesh or MyOwnLLM: use it as it is, with \
-                 --home",
+                "{} is already a mesh-node folder, not a MyOwnMesh or MyOwnLLM one. Use it \
+                 directly with `--home`.",
                 home.display()
             )));
         }
@@ -91,8 +91,8 @@ impl Source {
         }
         if source.files.is_empty() {
             Err(ImportError::Foreign(format!(
-                "{} is not a home of MyOwnMesh or MyOwnLLM: it has neither {CONFIG} nor \
-                 {IDENTITY}; theirs are ~/.myownmesh and ~/.myownllm",
+                "{} is not a MyOwnMesh or MyOwnLLM folder: it has neither {CONFIG} nor {IDENTITY}. \
+                 Try ~/.myownmesh or ~/.myownllm.",
                 home.display()
             )))
         } else {
@@ -125,7 +125,8 @@ impl Source {
         let at = home.join(root).join(elsewhere);
         let bytes = read(&at)?.ok_or_else(|| {
             ImportError::Foreign(format!(
-                "{} is missing, but {root}{CONFIG} names it as the identity: put it back",
+                "{} is missing, but {root}{CONFIG} names it as the identity. Put the file back and \
+                 try again.",
                 at.display()
             ))
         })?;
@@ -146,8 +147,8 @@ impl Source {
         let names = names.map_err(|error| unreadable(&at, &error))?;
         if names.len() > FILES_MAX {
             return Err(ImportError::Foreign(format!(
-                "{} has more than {FILES_MAX} entries: is it really a folder of MyOwnMesh or \
-                 MyOwnLLM?",
+                "{} has more than {FILES_MAX} entries. Check that it is a MyOwnMesh or MyOwnLLM \
+                 folder.",
                 at.display()
             )));
         }
@@ -171,7 +172,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, ImportError> {
     };
     match read(&mut bytes) {
         Ok(len) if len as u64 > FILE_BYTES_MAX => Err(ImportError::Foreign(format!(
-            "{} has more than {} MiB: that is too large for a file of MyOwnMesh or MyOwnLLM",
+            "{} is over {} MiB, which is too large for a MyOwnMesh or MyOwnLLM file.",
             path.display(),
             FILE_BYTES_MAX >> 20
         ))),

@@ -86,8 +86,8 @@ fn identity(
     }
     foreign.ok_or_else(|| {
         ImportError::Foreign(format!(
-            "{} has no identity to import: {}; run `mesh-node init` to give this home one of its \
-             own, then import again",
+            "{} has no identity to import: {}. Run `mesh-node init` to create a new identity, then \
+             import again.",
             terms.from, plan.no_identity
         ))
     })
@@ -199,7 +199,8 @@ impl<D: Disk> Hand<'_, D> {
             }
             Some((_, known)) if value.as_ref() == Some(&known) => Ok(Became::Known(aim)),
             Some(_) => Ok(Became::Left(format!(
-                "{aim} has another value in this home, which is kept: see `mesh-node network show`"
+                "{aim} already has a different value here, which is kept: see `mesh-node network \
+                 show`"
             ))),
         }
     }
@@ -220,7 +221,7 @@ impl<D: Disk> Hand<'_, D> {
                 Became::Known(aim)
             } else {
                 Became::Left(format!(
-                    "{aim} has another value in this home, which is kept: see `mesh-node \
+                    "{aim} already has a different value here, which is kept: see `mesh-node \
                      permissions show`"
                 ))
             });
@@ -250,7 +251,7 @@ impl<D: Disk> Hand<'_, D> {
             at = format!("{id}-{n}");
         }
         if is_known(&shared, &at) {
-            let why = format!("the prompt {at} was removed in this home, and is not added again");
+            let why = format!("the prompt {at} was removed here, so it is not added again");
             return Ok(Became::Left(why));
         }
         let edit = PromptEdit {

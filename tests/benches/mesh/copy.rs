@@ -44,7 +44,7 @@ pub(crate) fn measure() -> Result<()> {
         fs::remove_file(&copy)?;
         pulled.push(rate(&|| {
             let said = out(&friend, &["pull", "large"]);
-            ensure!(said.contains("large is there"), "{said}");
+            ensure!(said.contains("large is downloaded"), "{said}");
             Ok(())
         })?);
         out(&friend, &["rm", "large"]);

@@ -59,7 +59,7 @@ fn the_backup_of_a_running_node_brings_all_of_it_to_another_computer() {
         fs::metadata(&file).unwrap().permissions().mode() & 0o777,
         0o600
     );
-    refused_with(&old, &["backup", &file], "exists already");
+    refused_with(&old, &["backup", &file], "already exists");
     refused_with(&old, &["restore", &file], "mesh-node stop");
     stop(node);
     assert!(saved["files"].as_u64() > Some(5), "{saved}");

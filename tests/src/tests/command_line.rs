@@ -46,7 +46,7 @@ fn one_running_node_answers_every_command_in_json() {
     // The line of a ticket without a name ends with its state.
     let new = run(&home, &["ticket", "new"]);
     let note = String::from_utf8_lossy(&new.stderr).into_owned();
-    assert!(note.contains("this node's own network"), "{note}");
+    assert!(note.contains("this computer's own network"), "{note}");
     let ends = |line: &str| line.ends_with(" valid");
     assert_eq!(shown().lines().filter(|line| ends(line)).count(), 1);
     // The ticket itself is accepted in place of its key.
@@ -386,7 +386,7 @@ fn the_flags_of_a_running_node_are_shown_with_its_configuration() {
     let shown = out(&home, &["config", "show"]);
     let flags = shown.lines().last().expect("a line");
     let variables = "MESH_API_PORT=8001 MESH_CONSOLE_PORT=8002";
-    let named = ["running node", "--context 4096", variables];
+    let named = ["was started with", "--context 4096", variables];
     assert!(named.iter().all(|word| flags.contains(word)), "{shown}");
     let of_json = json_of(&home, &["config", "show"])["flags_in_use"].to_string();
     assert!(of_json.contains(r#""--context","4096""#), "{of_json}");

@@ -123,7 +123,7 @@ fn a_recorded_actor_runs_again_in_the_simulator() {
     let file = file.to_str().expect("a path");
     let save = ["rewind", "router", file];
     out(&node, &save);
-    refused_with(&node, &save, "name a new file");
+    refused_with(&node, &save, "Could not create the new file");
     let step = finish(Command::new(binary("mesh-sim")).args(["step", file]));
     let text = String::from_utf8_lossy(&step.stdout).into_owned();
     assert!(step.status.success(), "{step:?}");

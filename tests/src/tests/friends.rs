@@ -42,7 +42,7 @@ fn a_second_computer_gets_the_model_from_the_first() {
     );
     text_of(&home, &["network", "set", "share-files", "on"]);
     let said = out(&mut alone(&friend, &["pull", "tiny-q8_0"]));
-    assert!(said.contains("Tiny-Q8_0 is there"), "{said}");
+    assert!(said.contains("Tiny-Q8_0 is downloaded"), "{said}");
     assert!(text_of(&friend, &["list"]).starts_with("Tiny-Q8_0 "));
     drop(node);
     until("the copy is served", || {

@@ -79,7 +79,10 @@ fn a_household_invites_lends_by_its_rules_and_outlives_its_owner() {
     let said = out(&ben, &["join", &for_ben]);
     assert!(said.contains("You can use scripted now"), "{said}");
     let again = out(&ben, &["join", &for_ben]);
-    assert!(again.contains("Home already, as ben/pc"), "{again}");
+    assert!(
+        again.contains("already a member of the network Home, as ben/pc"),
+        "{again}"
+    );
 
     // Ben's invitation opens the family's network, not his own.
     let dora = joined("mac", &link(&ben, "dora"));
@@ -109,9 +112,9 @@ fn a_household_invites_lends_by_its_rules_and_outlives_its_owner() {
     is_served(&dora);
     assert_eq!(requests(&anna, "person", "carla"), 2);
 
-    refused_with(&anna, &["co-owner", "ben"], "Nobody can take the key back");
-    refused_with(&anna, &["co-owner", "pc", "--yes"], "the whole name");
-    refused_with(&ben, &["co-owner", "dora", "--yes"], "only an owner");
+    refused_with(&anna, &["co-owner", "ben"], "remove a co-owner is to");
+    refused_with(&anna, &["co-owner", "pc", "--yes"], "the full name");
+    refused_with(&ben, &["co-owner", "dora", "--yes"], "Only an owner");
     out(&anna, &["co-owner", "ben/pc", "--yes"]);
     refused_with(&anna, &["remove", "ben"], "cannot be taken back");
     refused_with(&anna, &["leave"], "owned by ben/pc");
@@ -196,7 +199,7 @@ fn a_name_in_another_network_opens_no_network_and_gets_no_grant() {
     });
     let open = ["network", "--network", "Ho", "set", "share-files", "on"];
     refused_with(&anna, &open, "matches several networks");
-    refused_with(&anna, &["admin", "grant", "ben/laptop"], "the whole id");
+    refused_with(&anna, &["admin", "grant", "ben/laptop"], "its full id");
 }
 
 #[test]
@@ -225,7 +228,7 @@ fn an_owner_whose_key_is_the_networks_leaves_it_to_controllers() {
     refused_with(&anna, &["co-owner", "ben", "--yes"], "earlier release");
     refused_with(&anna, &["leave"], "nobody can remove controllers");
     let said = out(&anna, &["leave", "--yes"]);
-    assert!(said.contains("ben/pc is a controller now."), "{said}");
+    assert!(said.contains("ben/pc is now a controller."), "{said}");
     assert!(anna.wait());
     is_served(&joined("mac", &link(&ben, "dora")));
 

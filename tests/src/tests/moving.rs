@@ -32,7 +32,7 @@ fn a_node_moves_to_a_fresh_home_with_its_id_its_tickets_and_its_prompts() {
     // The key of a running node can be copied; the state that it writes cannot.
     let exported = run(&old, &["identity", "export", &key]);
     let warning = String::from_utf8(exported.stderr).unwrap();
-    assert!(warning.contains("anybody who has this"), "{warning}");
+    assert!(warning.contains("Anyone who has this"), "{warning}");
     for arguments in [
         &["state", "check"][..],
         &["state", "export", &state],
@@ -44,7 +44,7 @@ fn a_node_moves_to_a_fresh_home_with_its_id_its_tickets_and_its_prompts() {
     out(&old, &["stop"]);
     assert!(node.wait());
     out(&old, &["state", "export", &state]);
-    refused_with(&old, &["state", "export", &state], "exists already");
+    refused_with(&old, &["state", "export", &state], "already exists");
     let secret = fs::read_to_string(old.path().join("identity/node.key")).unwrap();
     let exported = fs::read(&state).unwrap();
     for file in [&key, &state] {
@@ -105,7 +105,10 @@ fn a_key_that_is_set_holds_from_the_next_start_on_and_the_file_stays_the_users()
     fs::write(&file, "# mine\ncolour = 'red'\n").unwrap();
     let node = Node::serve(&home, &["--engine", "scripted"]);
     let said = out(&node, &["config", "set", "engine", "scripted"]);
-    assert_eq!(said, "engine = \"scripted\" from the next start on\n");
+    assert_eq!(
+        said,
+        "engine = \"scripted\" (takes effect at the next start)\n"
+    );
     drop(node);
     out(&home, &["config", "set", "models", "scripted"]);
     let text = fs::read_to_string(&file).unwrap();

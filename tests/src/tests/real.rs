@@ -269,7 +269,7 @@ fn what_the_running_node_uses_is_shown_beside_the_configuration() {
     let shown = out(&node, &["config", "show"]);
     let line = format!("# in use for plain: on the processor, context {context}\n");
     assert!(shown.contains(&line), "no {line}: {shown}");
-    let threads = "# llama.threads = 1, a flag of the running node\n";
+    let threads = "# llama.threads = 1, set by a flag at startup\n";
     assert!(shown.contains(threads), "{shown}");
     let shown = json_of(&node, &["config", "show"]);
     assert_eq!(shown["models_in_use"][0]["model"], "plain", "{shown}");
@@ -281,5 +281,9 @@ fn what_the_running_node_uses_is_shown_beside_the_configuration() {
     settings("plain");
     assert_eq!(out(&node, &["config", "check"]), "ok\n");
     settings("plane");
-    refused_with(&node, &["config", "check"], "no model has this name: plain");
+    refused_with(
+        &node,
+        &["config", "check"],
+        "this name. The models are: plain",
+    );
 }

@@ -232,7 +232,7 @@ fn what_cannot_be_done_is_a_clear_sentence() {
             "There is no prompt called no",
         ),
         (&["prompts", "remove", "no"], "There is no prompt called no"),
-        (&["prompts", "show", "no"], "there is no prompt no"),
+        (&["prompts", "show", "no"], "There is no prompt called no"),
         (
             &["prompts", "add", "--name", "x", "--system", &long],
             "the limit is 3072 bytes",
@@ -244,7 +244,7 @@ fn what_cannot_be_done_is_a_clear_sentence() {
         ),
         (
             &["network", "set", "trusted", "me,you"],
-            "node ids with commas",
+            "ids separated by commas",
         ),
         (
             &["prompts", "list", "--network", "?"],

@@ -16,7 +16,7 @@ fn helpers_of(owner: &Node, host: &Node) -> [Node; 3] {
     });
     let with_stranger = ["together", "builtin", "--with", "eve"];
     refused_with(owner, &with_stranger, "eve is not connected");
-    refused_with(owner, &together, "name the computers that may read");
+    refused_with(owner, &together, "Choose which computers may read");
     helpers
 }
 

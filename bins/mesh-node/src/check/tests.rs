@@ -26,9 +26,9 @@ fn said(home: &Path, text: &str, arguments: &[&str]) -> Option<String> {
 #[test]
 fn each_fault_of_the_file_is_a_sentence_with_its_key_and_a_way_out() {
     for (text, way_out) in [
-        ("api = '127.0.0.1:0'", "name a fixed port"),
-        ("console = '127.0.0.1:0'", "name a fixed port"),
-        ("api = '0.0.0.0:9337'", "set api_key_file"),
+        ("api = '127.0.0.1:0'", "Choose a fixed port"),
+        ("console = '127.0.0.1:0'", "Choose a fixed port"),
+        ("api = '0.0.0.0:9337'", "Set `api_key_file`"),
         ("console = '[::]:3131'", "127.0.0.1:3131"),
         ("api_key_file = 'none'", "/no/such/home/none"),
         ("models = ['/no/file.gguf']", "no file at /no/file.gguf"),
@@ -41,11 +41,14 @@ fn each_fault_of_the_file_is_a_sentence_with_its_key_and_a_way_out() {
             "models = ['hf://org/repo']",
             "Run `mesh-node pull hf://org/repo`",
         ),
-        ("hosts = ['http://a']", "without a scheme"),
-        ("hosts = ['a:80']", "without a scheme"),
+        ("hosts = ['http://a']", "Leave out the scheme"),
+        ("hosts = ['a:80']", "Leave out the scheme"),
         ("origins = ['localhost:3000']", "http://localhost:3000"),
         ("origins = ['http://a/']", "without a path"),
-        ("origins = ['http://*.example.org']", "`*` alone allows"),
+        (
+            "origins = ['http://*.example.org']",
+            "`*` on its own allows",
+        ),
         ("origins = ['https://bücher.de']", "xn--"),
         ("origins = ['http://a:070']", "http://localhost:3000"),
         // Tests run in the folder of their package.
@@ -71,7 +74,7 @@ fn each_fault_of_the_file_is_a_sentence_with_its_key_and_a_way_out() {
 #[test]
 fn each_fault_of_a_flag_names_the_flag_and_not_the_file() {
     for (arguments, way_out) in [
-        ("--api 0.0.0.0:9337", "set --api-key-file"),
+        ("--api 0.0.0.0:9337", "Set `--api-key-file`"),
         ("--console [::]:3131", "127.0.0.1:3131"),
         ("--api-key-file /none", "/none"),
         ("--api-key-file /dev/null", "one line"),

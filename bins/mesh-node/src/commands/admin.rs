@@ -29,8 +29,8 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
                 .ok()
                 .or_else(|| named(home, &node));
             let node = node.context(
-                "write the whole id, as `mesh-node identity show` prints it, or the whole name, as \
-                 in ben/laptop",
+                "Enter the computer's full name, such as ben/laptop, or its full id. To see the \
+                 id, run `mesh-node identity show` on that computer.",
             )?;
             let role = match role {
                 RoleName::Viewer => Role::Viewer,
@@ -41,7 +41,7 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
         }
         Admin::Revoke { node } => {
             let text = node.trim().to_lowercase();
-            ensure!(!text.is_empty(), "write a node's id, or its beginning");
+            ensure!(!text.is_empty(), "Enter all or the start of an id.");
             let granted = admins.iter().map(|(node, _)| node);
             let alike = granted.filter(|node| node.to_string().starts_with(&text));
             let mut alike: Vec<NodeId> = alike.collect();
@@ -53,7 +53,7 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
                 );
             }
             let [node] = alike[..] else {
-                bail!("`mesh-node admin list` shows which nodes have a grant: name one of them");
+                bail!("Name one computer that has access. See `mesh-node admin list`.");
             };
             admins.revoke(node);
             ("revoked", node)

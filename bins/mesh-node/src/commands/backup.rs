@@ -21,7 +21,7 @@ pub(super) fn create(home: &Path, file: &Path) -> Result<Output> {
     let mut options = OpenOptions::new();
     let out = files::open_private(options.write(true).create_new(true), file).map_err(|error| {
         if error.kind() == ErrorKind::AlreadyExists {
-            return anyhow!("{} exists already: name a new file", file.display());
+            return anyhow!("{} already exists. Choose a new file name.", file.display());
         }
         anyhow!("{}: {error}", file.display())
     })?;
@@ -45,16 +45,19 @@ pub(super) fn create(home: &Path, file: &Path) -> Result<Output> {
     left_out.extend(outside.iter().map(|file| file.display().to_string()));
     let json =
         json!({ "node": node.to_string(), "file": file, "files": files, "left_out": left_out });
-    let mut output = Output::new(json, [format!("Saved node {node} to {}.", file.display())]);
+    let mut output = Output::new(
+        json,
+        [format!("Backed up computer {node} to {}.", file.display())],
+    );
     if !left_out.is_empty() {
         output = output.note(format!(
-            "Not in the backup: {}. Copy what you need of these yourself.",
+            "Not in the backup: {}. Copy these yourself if you need them.",
             left_out.join(", ")
         ));
     }
     Ok(output.note(
-        "Models are not in the backup. It holds the node's secret keys, so keep it as safe as a \
-         password.",
+        "Models are not in the backup. The file contains this computer's secret keys, so keep it \
+         as safe as a password.",
     ))
 }
 
@@ -73,11 +76,18 @@ fn exported_state(home: &Path, signer: &NodeSigner) -> Result<Vec<u8>> {
     // The node writes the usage that it has counted since its last write.
     client(home).ask_if_running(&Request::Rules)?;
     let random = random_bytes()?;
-    let number = u64::from_le_bytes(*random.first_chunk().context("no random number")?);
+    let number = u64::from_le_bytes(
+        *random
+            .first_chunk()
+            .context("Could not generate a random number.")?,
+    );
     client(home)
         .order(&Request::ExportState(number))
         .map_err(|why| {
-            anyhow!("the running node cannot export its state ({why}): stop it, and try again")
+            anyhow!(
+                "Could not export the data while mesh-node is running ({why}). Stop it and try \
+                 again."
+            )
         })?;
     let path = backup::export_path(home, number);
     let state = fs::read(&path).with_context(|| path.display().to_string());
@@ -125,14 +135,15 @@ pub(super) fn restore(home: &Path, file: &Path, replaces: bool) -> Result<Output
     let node = restored.node;
     let left: Vec<String> = restored.left.iter().map(ToString::to_string).collect();
     let json = json!({ "node": node.to_string(), "file": file, "left": left });
-    let mut output = Output::new(json, [format!("Restored node {node}.")]);
+    let mut output = Output::new(json, [format!("Restored computer {node}.")]);
     for network in left {
         output = output.note(format!(
-            "Network {network} is not restored, because this folder has left it. A new ticket \
-             joins it again."
+            "Network {network} was not restored, because this computer has left it. To join again, \
+             ask for a new invitation."
         ));
     }
-    let output = output.note("If it has moved here, never start it on the old computer again.");
+    let output =
+        output.note("If you moved to a new computer, do not start mesh-node on the old one again.");
     Ok(with_kept(output, &restored.kept))
 }
 
@@ -143,8 +154,8 @@ pub(super) fn with_kept(mut output: Output, kept: &[String]) -> Output {
         return output;
     }
     output.note(format!(
-        "These differ from the file, and stay as they are in this folder: {}. An empty folder, \
-         named with --home, gets everything.",
+        "These differ from the file and were left unchanged: {}. To restore everything, choose an \
+         empty folder with `--home`.",
         kept.join(", ")
     ))
 }

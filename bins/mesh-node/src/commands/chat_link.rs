@@ -17,7 +17,8 @@ pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<
         client(home).end_chat_link()?
     } else {
         let secs = super::seconds(valid).filter(|secs| (1..=VALID_SECS_MAX).contains(secs));
-        let wrong = || format!("--valid {valid}: write 90s, 30m, 12h or 7d, 30d at most");
+        let wrong =
+            || format!("--valid {valid}: use a time such as 90s, 30m, 12h or 7d, up to 30d");
         client(home).open_chat_link(secs.with_context(wrong)?)?
     };
     let links = match &outcome.value {
@@ -36,11 +37,13 @@ pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<
     }
     let mut output = Output::of(&outcome, [first]);
     for link in others {
-        output = output.note(format!("On another network of this computer: {link}"));
+        output = output.note(format!(
+            "Link for another local network that this computer is on: {link}"
+        ));
     }
     Ok(output.note(format!(
-        "Anybody who has this link and is on the same network can chat with all models here, for \
-         {valid}. What they write is not encrypted on that network. `mesh-node chat-link --end` \
-         ends the link."
+        "Anyone on the same local network who has this link can chat with all models here for \
+         {valid}. Their messages are not encrypted on that network. To turn the link off, run \
+         `mesh-node chat-link --end`."
     )))
 }

@@ -25,12 +25,15 @@ const SECRET_BYTES_MAX: u64 = 256;
 pub(super) fn add(home: &Path, address: &str) -> Result<Output> {
     let access = relay_of(address)?;
     snapshot_of(home)?;
-    let signer = read_key(home)?.context("the running node has no key")?;
+    let signer = read_key(home)?.context("mesh-node is running, but its key is missing.")?;
     let keys = match read(home)? {
         Some(keys) => keys,
         None => {
             let keys = make(home)?;
-            print::note(&format!("made a Nostr key for this home: {}", npub(&keys)?));
+            print::note(&format!(
+                "Created a Nostr key for this computer: {}",
+                npub(&keys)?
+            ));
             keys
         }
     };
@@ -44,8 +47,8 @@ pub(super) fn add(home: &Path, address: &str) -> Result<Output> {
     let json = json!({ "network": network.to_string(), "name": name });
     let output = Output::new(json, [format!("joined {name}")]);
     Ok(output.note(format!(
-        "You can use its models in a moment. To let its members use this node: mesh-node network \
-         --network {network} set accepting available"
+        "Its models will be available in a moment. To let its members use this computer, run: \
+         mesh-node network --network {network} set accepting available"
     )))
 }
 
@@ -53,7 +56,7 @@ pub(super) fn add(home: &Path, address: &str) -> Result<Output> {
 fn welcome(access: &RelayAccess, signer: &NodeSigner, keys: &Keys) -> Result<String> {
     let entrance = Url::parse(&access.relay.entrance(id_of(signer)))?;
     let asked = HttpData::new(entrance, HttpMethod::GET);
-    let runtime = tokio::runtime::Runtime::new().context("the runtime cannot start")?;
+    let runtime = tokio::runtime::Runtime::new().context("mesh-node could not start")?;
     runtime.block_on(async {
         let who = asked.to_authorization(keys).await?;
         let answer = ask_to_enter(&access.relay, signer.secret(), who).await;
@@ -74,7 +77,8 @@ fn relay_of(address: &str) -> Result<RelayAccess> {
 pub(super) fn identity(home: &Path, import: Option<&Path>) -> Result<Output> {
     let keys = match (import, read(home)?) {
         (Some(_), Some(_)) => bail!(
-            "this home has a Nostr key already: move {} away before you import another key",
+            "This computer already has a Nostr key. To import another, first move {} somewhere \
+             else.",
             home.join(NOSTR_KEY_FILE).display()
         ),
         (Some(file), None) => {
@@ -87,14 +91,14 @@ pub(super) fn identity(home: &Path, import: Option<&Path>) -> Result<Output> {
             let secret = secret.trim_start_matches('\u{feff}').trim();
             let keys = Keys::parse(secret.strip_prefix("nostr:").unwrap_or(secret));
             let keys = keys.map_err(|_| {
-                anyhow!("this is not a secret Nostr key: such a key begins with nsec1")
+                anyhow!("This is not a secret Nostr key. Secret keys start with nsec1.")
             })?;
             write(home, &keys)?;
             keys
         }
         (None, Some(keys)) => keys,
         (None, None) => {
-            print::note("made a Nostr key for this home, because it has none");
+            print::note("This computer had no Nostr key, so one was created.");
             make(home)?
         }
     };
@@ -111,7 +115,7 @@ fn read(home: &Path) -> Result<Option<Keys>> {
     match fs::read_to_string(&path) {
         Ok(found) => match Keys::parse(found.trim()) {
             Ok(keys) => Ok(Some(keys)),
-            Err(_) => bail!("{} is damaged: restore it from a backup", path.display()),
+            Err(_) => bail!("{} is damaged. Restore it from a backup.", path.display()),
         },
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).context(path.display().to_string()),

@@ -9,7 +9,7 @@ use serde_json::json;
 /// Shows what llama.cpp can compute on here.
 pub(super) fn show() -> Result<Output> {
     if !cfg!(feature = "llama") {
-        bail!("this mesh-node was built without llama.cpp");
+        bail!("This copy of mesh-node was built without llama.cpp.");
     }
     let found = node::devices(&file::engine_command()?, &llama::for_drivers());
     let found = found.map_err(anyhow::Error::msg)?;
@@ -36,11 +36,11 @@ pub(super) fn show() -> Result<Output> {
     Ok(match (HAS_GPU, has_none) {
         (true, false) => output,
         (true, true) => output.note(
-            "No GPU is found. If this computer has one, install its maker's driver; on Linux \
-             libvulkan1 too.",
+            "No GPU was found. If this computer has one, install the manufacturer's driver. On \
+             Linux, also install libvulkan1.",
         ),
         (false, _) => {
-            output.note("This program was built without support for GPUs: see docs/MODELS.md.")
+            output.note("This copy of mesh-node was built without GPU support. See docs/MODELS.md.")
         }
     })
 }

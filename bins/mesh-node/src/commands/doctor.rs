@@ -85,7 +85,11 @@ pub(super) fn run(home: &Path) -> Output {
             }
         }
         Err(error) => {
-            findings.push(fault("node", sentence(&error), "start it: mesh-node serve"));
+            findings.push(fault(
+                "node",
+                sentence(&error),
+                "Start it with `mesh-node serve`.",
+            ));
             // Otherwise the node itself uses the ports.
             if !home.exists() || Home::open(home).is_ok() {
                 findings.extend(taken_ports(home));
@@ -113,33 +117,33 @@ fn configuration(home: &Path) -> Finding {
     match read {
         Ok((unknown, _)) if !unknown.is_empty() => warning(
             about,
-            format!("unknown keys without effect: {}", unknown.join(", ")),
-            "mesh-node config show lists the keys",
+            format!("unknown keys are ignored: {}", unknown.join(", ")),
+            "Run `mesh-node config show` to see the valid keys.",
         ),
         Ok((_, of_models)) => match of_models.first() {
             None => ok(about, "no mistakes found"),
             Some(fault) => warning(
                 about,
                 sentence(fault),
-                "the node serves its other models without this one",
+                "mesh-node skips this model and serves the others.",
             ),
         },
         Err(error) => fault(
             about,
             sentence(&error),
-            "the node does not start again before this is fixed",
+            "mesh-node cannot start until this is fixed.",
         ),
     }
 }
 
 /// The free space for the node's data. Models are read where they are.
 fn of_disk(free: u64) -> Finding {
-    let text = format!("{} MiB are free for the node's folder", free >> 20);
+    let text = format!("{} MiB free for mesh-node's data", free >> 20);
     match free {
         0..DISK_LEAST => fault(
             "disk",
             text,
-            "free some space: the node cannot save tickets and records on a full disk",
+            "Free up some space. mesh-node cannot save invitations or records on a full disk.",
         ),
         _ => ok("disk", text),
     }
@@ -163,11 +167,11 @@ fn taken_ports(home: &Path) -> Vec<Finding> {
     let peers = config.listen.iter().filter(|at| udp(at));
     let taken = clients.chain(peers.map(|at| ("listen", *at)));
     let finding = |(key, at)| {
-        let text = format!("another program uses {at}, so this node cannot listen there");
+        let text = format!("another program uses {at}, so mesh-node cannot listen there");
         fault(
             key,
             text,
-            "stop that program, or choose another port with mesh-node config set",
+            "Stop that program, or choose another port with `mesh-node config set`.",
         )
     };
     taken.map(finding).collect()
@@ -186,19 +190,23 @@ struct Own {
 /// The findings from the data that a running node reports.
 fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding> {
     let mut findings = vec![match why_not {
-        None => ok("node", "it runs and can serve"),
-        Some(why) => fault("node", format!("not ready: {why}"), "see its log"),
+        None => ok("node", "running and ready"),
+        Some(why) => fault(
+            "node",
+            format!("not ready: {why}"),
+            "Check mesh-node's log.",
+        ),
     }];
     for (address, state) in &snapshot.children {
         let (what, why) = match state {
             ChildState::Running { .. } | ChildState::Gone => continue,
-            ChildState::Restarting { why, .. } => ("restarts", why),
-            ChildState::Failed { why } => ("failed and is tried again each minute", why),
+            ChildState::Restarting { why, .. } => ("restarting", why),
+            ChildState::Failed { why } => ("failed, retrying every minute", why),
         };
         findings.push(fault(
             address.to_string(),
             format!("{what}: {}", &**why),
-            "see the node's log",
+            "Check mesh-node's log.",
         ));
     }
     let relay = snapshot.relay();
@@ -224,8 +232,8 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
     findings.push(match snapshot.models().count() {
         0 => warning(
             "models",
-            "neither this node nor a connected member serves a model",
-            "serve one: mesh-node serve --model FILE.gguf",
+            "no model is available on this computer or from a connected member",
+            "Add one with `mesh-node serve --model FILE.gguf`.",
         ),
         some => ok("models", format!("{some} available")),
     });
@@ -234,22 +242,26 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
 
 fn of_device(device: u16, fact: &DeviceFact, files: &[ModelFact]) -> Finding {
     let about = format!("device {device}");
-    let said = fact.why_not.as_deref().unwrap_or("it serves");
+    let said = fact.why_not.as_deref().unwrap_or("ready");
     if fact.ready {
         // Each model has a finding of its own.
-        ok(&about, "it serves")
+        ok(&about, "ready")
     } else if fact.is_loading() {
-        warning(&about, said, "wait until the model is in memory")
+        warning(&about, said, "Wait for the model to load.")
     } else if !files.is_empty() && files.iter().all(is_unloaded) {
-        warning(&about, "its models are unloaded", "load one of them")
+        warning(
+            &about,
+            "its models are unloaded",
+            "Load one with `mesh-node models load NAME`.",
+        )
     } else if files.iter().any(|file| file.state == ModelState::Failed) {
         fault(
             &about,
             "none of its models can be served",
-            "see the reason that is listed for each model",
+            "See the reason listed for each model.",
         )
     } else {
-        fault(&about, said, "see the node's log")
+        fault(&about, said, "Check mesh-node's log.")
     }
 }
 
@@ -260,10 +272,11 @@ fn is_unloaded(fact: &ModelFact) -> bool {
 fn of_model(fact: &ModelFact) -> Finding {
     let about = format!("model {}", &*fact.name);
     let next = match fact.state {
-        ModelState::Failed => "fix this problem, and start the node again",
-        ModelState::Loading => "wait until the model is in memory",
+        ModelState::Failed => "Fix this problem, then restart mesh-node.",
+        ModelState::Loading => "Wait for the model to load.",
         ModelState::Loaded if fact.lacks_memory() => {
-            "docs/PERFORMANCE.md says how to divide memory; a smaller quantisation takes less"
+            "A smaller quantisation needs less memory. See docs/PERFORMANCE.md for how to divide \
+             memory."
         }
         ModelState::Loaded | ModelState::Unloaded => return ok(about, &*fact.text),
     };
@@ -306,15 +319,15 @@ fn of_network(
         findings.push(fault(
             &about,
             DUPLICATE,
-            "stop one of the two nodes; to run both, start one with a new --home that joins by \
-             ticket",
+            "Stop one of the two. To run both, give one a new folder with `--home` and invite it \
+             to the network.",
         ));
     } else if let Some(why) = &fact.refused {
         findings.push(fault(
             &about,
-            format!("this node is not let in: {}", &**why),
-            "ask the network's owner or a controller for a new ticket; in a community, ask the \
-             operator, and then join again with mesh-node network add",
+            format!("this computer was refused: {}", &**why),
+            "Ask the network's owner or a controller for a new invitation. In a community, ask the \
+             operator, then join again with `mesh-node network add`.",
         ));
     }
     findings.push(reach(&about, &fact.addrs, is_near, relay));
@@ -322,29 +335,29 @@ fn of_network(
     for away in &fact.unreached {
         let next = match &away.why {
             DialError::TimedOut if relay == Some(true) => {
-                "that member is off, or does not reach the relay: run mesh-node doctor on its \
-                 computer"
+                "That computer is off or cannot reach the relay. Run `mesh-node doctor` on it."
             }
             DialError::TimedOut if relay == Some(false) => {
-                "that member is off, or can be reached only through the relay, and this node does \
-                 not reach the relay"
+                "That computer is off, or is reachable only through the relay, which this computer \
+                 cannot reach."
             }
             DialError::TimedOut => {
-                "if that member runs on your local network, a firewall on one of the two \
-                 computers drops the packets: open its UDP port there; between two homes you need \
-                 a relay (see docs/RELAY.md) or a VPN"
+                "If that computer is on and in your local network, a firewall on one of the two \
+                 computers is blocking the connection: open mesh-node's UDP port there. If it is \
+                 somewhere else, you need a relay (see docs/RELAY.md) or a VPN."
             }
             DialError::NoAddress => {
-                "that member has not connected since its address changed: start its node"
+                "That computer has not connected since its address changed. Start mesh-node on it."
             }
             DialError::WrongPeer => {
-                "another node has that member's address now: start the member's node again"
+                "Another computer now has that member's address. Restart mesh-node on the member's \
+                 computer."
             }
             DialError::Refused => {
-                "that member has no room for another connection, or another program answers \
-                 there: this node tries again in a moment"
+                "That computer cannot take more connections, or another program is using its \
+                 address. mesh-node will try again shortly."
             }
-            DialError::Closed => "this node tries again in a moment",
+            DialError::Closed => "mesh-node will try again shortly.",
             DialError::Denied(why) | DialError::NotAdmitted(why) => after_denial(why),
         };
         let about = format!("member {}", away.peer);
@@ -356,12 +369,13 @@ fn of_network(
 /// What to do where one of two nodes does not admit the other.
 const fn after_denial(why: &Deny) -> &'static str {
     match why {
-        Deny::Version => "update the node that runs the older release",
+        Deny::Version => "Update mesh-node on the computer that has the older version.",
         Deny::BadCredential | Deny::Expired | Deny::Revoked => {
-            "the node that is refused needs a new ticket, unless a clock is wrong"
+            "Check the clocks of both computers. If they are right, the refused computer needs a \
+             new invitation."
         }
         Deny::Full | Deny::TooSlow | Deny::Protocol(_) | Deny::Enough => {
-            "this node tries again by itself"
+            "mesh-node will try again automatically."
         }
     }
 }
@@ -375,25 +389,25 @@ fn reach(about: &str, addrs: &[SocketAddr], is_near: bool, relay: Option<&RelayF
         return warning(
             about,
             "this computer is not connected to a network, so nobody can reach it",
-            "connect it, by cable or Wi-Fi; the node notices that by itself",
+            "Connect it by cable or Wi-Fi. mesh-node detects the connection automatically.",
         );
     }
     if addrs.iter().all(|addr| addr.ip().is_loopback()) {
         let text = if text.is_empty() { "no address" } else { &text };
         return warning(
             about,
-            format!("this node listens only at {text}, so no other computer reaches it"),
-            "choose an address of this computer: mesh-node config set listen 0.0.0.0:7337",
+            format!("mesh-node listens only at {text}, so no other computer can reach it"),
+            "To let other computers connect, run `mesh-node config set listen 0.0.0.0:7337`.",
         );
     }
     let from = if addrs.iter().any(|addr| is_open(*addr, outside)) {
         "from anywhere"
     } else if relay.is_some_and(|relay| relay.connected) {
-        "in its local network and over a VPN, and from elsewhere through the relay"
+        "on the local network and over a VPN, and from elsewhere through the relay"
     } else {
-        "in its local network and over a VPN"
+        "on the local network and over a VPN"
     };
-    ok(about, format!("it listens at {text}: reachable {from}"))
+    ok(about, format!("listening at {text}, reachable {from}"))
 }
 
 fn of_peer(node: NodeId, fact: &PeerFact, relay: Option<&RelayFact>) -> Finding {
@@ -401,8 +415,8 @@ fn of_peer(node: NodeId, fact: &PeerFact, relay: Option<&RelayFact>) -> Finding 
     if !fact.fresh {
         return warning(
             &about,
-            "it does not answer at the moment",
-            "if this lasts, check that the peer is running and connected",
+            "not responding",
+            "If this continues, check that the computer is online and running mesh-node.",
         );
     }
     let millis = fact.path.rtt.0 / 1_000;
@@ -424,14 +438,14 @@ const CLOCK_WARNING: u64 = 60;
 fn of_clock(ahead: i64) -> Finding {
     let apart = ahead.unsigned_abs();
     let (about, side) = (CLOCK, if ahead > 0 { "ahead of" } else { "behind" });
-    let next =
-        "set this computer's clock, preferably by NTP: tickets and shared records depend on it";
-    let text = format!("{apart} s {side} the relay's");
+    let next = "Set this computer's clock, ideally automatically (NTP). Invitations and shared \
+                records depend on it.";
+    let text = format!("{apart} s {side} the relay's clock");
     match apart {
         // If the clock is minutes ahead, members take this node's records for ones from the future.
         _ if Micros::from_secs(apart).0 > AHEAD_MAX => fault(about, text, next),
         CLOCK_WARNING.. => warning(about, text, next),
-        _ => ok(about, "it agrees with the relay's clock"),
+        _ => ok(about, "matches the relay's clock"),
     }
 }
 
@@ -454,12 +468,12 @@ const NTP_WAIT: Duration = Duration::from_secs(2);
 
 fn of_ntp(text: &str) -> Option<Finding> {
     match text.trim() {
-        "yes" => Some(ok(CLOCK, "it is set by NTP")),
+        "yes" => Some(ok(CLOCK, "set automatically (NTP)")),
         "no" => Some(warning(
             CLOCK,
-            "it is not set by NTP, and no relay tells whether it is right",
-            "turn NTP on with timedatectl set-ntp true; tickets and shared records depend on the \
-             clock",
+            "not set automatically (NTP), and there is no relay to check it against",
+            "Turn on NTP with `timedatectl set-ntp true`. Invitations and shared records depend on \
+             the clock.",
         )),
         _ => None,
     }
@@ -471,12 +485,12 @@ fn of_port_mapping(snapshot: &Snapshot) -> Finding {
     let mut addrs = snapshot.networks().flat_map(|(_, fact)| &fact.addrs[..]);
     let outside = snapshot.relay().and_then(|relay| relay.outside);
     match addrs.find(|addr| addr.is_ipv4() && is_open(**addr, outside)) {
-        Some(addr) => ok(about, format!("this node is reached at {addr}")),
+        Some(addr) => ok(about, format!("this computer is reachable at {addr}")),
         None => warning(
             about,
-            "nothing shows that the router forwards a port to this node",
-            "allow UPnP or NAT-PMP in the router's settings, or forward the UDP port by hand; the \
-             node's log shows the router's answer",
+            "the router does not seem to forward a port to this computer",
+            "Allow UPnP or NAT-PMP in the router's settings, or forward the UDP port manually. The \
+             router's reply is in mesh-node's log.",
         ),
     }
 }
@@ -492,48 +506,49 @@ fn of_relay(fact: &RelayFact, is_refused: bool) -> Finding {
     let (about, url) = ("relay", &*fact.url);
     if let Some(why) = fact.refused.as_ref().filter(|_| !fact.connected) {
         let next = if is_refused {
-            "the relay serves only members: see above why the network does not let this node \
-                 in"
+            "The relay is for members only. See above for why the network refused this computer."
         } else if fact.has_bad_certificate() {
-            "renew the relay's certificate, or start mesh-relay without --certificate: \
-                 members trust the certificate that the relay makes itself"
+            "Renew the relay's certificate, or start mesh-relay without `--certificate`. Members \
+             trust the certificate that the relay creates itself."
         } else {
-            "check that the network's owner gave its node the relay's whole address, with the \
-                 part after #"
+            "Check that the network's owner entered the relay's full address, including the part \
+             after #."
         };
-        let text = format!("{url} does not serve this node: {}", &**why);
+        let text = format!("{url} refused this computer: {}", &**why);
         return fault(about, text, next);
     }
     if !fact.connected {
         let next = if public_relays().iter().any(|relay| &*relay.url == url) {
-            "check that this computer reaches the internet; direct connections work without \
-                 the relay"
+            "Check this computer's internet connection. Direct connections work without the relay."
         } else {
-            "check that the relay is running: a relay that was set up again has a new \
-                 address; direct connections work without the relay"
+            "Check that the relay is running. If it was set up again, it has a new address. Direct \
+             connections work without the relay."
         };
         return warning(about, format!("{url} does not answer"), next);
     }
     match (fact.outside, fact.symmetric) {
         (None, _) => warning(
             about,
-            format!("{url} is reached only over HTTPS: no UDP leaves this network"),
-            "all packets go through the relay; allow UDP in this network to get faster, direct \
-             connections",
+            format!("{url} is reachable only over HTTPS: the local network blocks UDP"),
+            "All traffic goes through the relay. Allow UDP on the local network for faster, direct \
+             connections.",
         ),
         (Some(outside), Some(true)) => warning(
             about,
             format!(
-                "{url} sees this node at {outside}, but other computers see it at other addresses"
+                "{url} sees this computer at {outside}, but other computers see it at other \
+                 addresses"
             ),
-            "this router is symmetric: for direct connections to all members, make the router \
-             forward the UDP port, by hand or with mesh-node config set port_mapping true",
+            "Your router uses symmetric NAT. To connect directly to all members, forward the UDP \
+             port manually or run `mesh-node config set port_mapping true`.",
         ),
         (Some(outside), Some(false)) => ok(
             about,
-            format!("{url} sees this node at {outside}, as others do: its router is not symmetric"),
+            format!(
+                "{url} sees this computer at {outside}, as others do: its router is not symmetric"
+            ),
         ),
-        (Some(outside), None) => ok(about, format!("{url} sees this node at {outside}")),
+        (Some(outside), None) => ok(about, format!("{url} sees this computer at {outside}")),
     }
 }
 
@@ -546,7 +561,7 @@ fn of_other_relays(fact: &RelayFact) -> Option<Finding> {
             "{} does not answer, or another relay has its address now",
             &**away
         ),
-        "check that the relay is running: a relay that was set up again has a new address",
+        "Check that the relay is running. If it was set up again, it has a new address.",
     ))
 }
 

@@ -36,8 +36,8 @@ pub(super) fn show(home: &Path) -> Result<Output> {
 fn in_words(fit: &ModelFit) -> String {
     let context = fit.context;
     match (context, fit.on_gpu) {
-        (0, _) => "is larger than the free memory".to_owned(),
-        (_, true) => format!("fits the GPU, with {context} tokens of context"),
-        (_, false) => format!("fits the memory, with {context} tokens of context"),
+        (0, _) => "too large for the free memory".to_owned(),
+        (_, true) => format!("fits on the GPU, with {context} tokens of context"),
+        (_, false) => format!("fits in memory, with {context} tokens of context"),
     }
 }

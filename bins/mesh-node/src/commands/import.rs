@@ -48,10 +48,10 @@ pub(super) fn run(home: &Path, arguments: &Import) -> Result<Output> {
     let mut output = Output::new(json, lines);
     if arguments.dry_run && home.join(BEGUN).exists() {
         let begun =
-            "this home is already in use: it keeps its identity and everything else that it has";
+            "This folder is already in use. It will keep its identity and all its other data.";
         output = output.note(begun);
     } else if !is_changed && !arguments.dry_run {
-        let nothing = "nothing is changed: everything that can be imported is already here";
+        let nothing = "Nothing was changed: everything that can be imported is already here.";
         output.lines.push(nothing.to_owned());
     }
     Ok(output)
@@ -69,12 +69,12 @@ fn row(item: &Item, state: &str, became: Option<String>, note: &str) -> (Value, 
         "note": note,
     });
     let is = match state {
-        "planned" => "to become",
+        "planned" => "will become",
         "known" => "already",
         _ => "now",
     };
     let line = match became {
-        None => format!("{what} ({from}): left: {note}"),
+        None => format!("{what} ({from}): skipped: {note}"),
         Some(became) if note.is_empty() => format!("{what} ({from}): {is} {became}"),
         Some(became) => format!("{what} ({from}): {is} {became}; {note}"),
     };

@@ -16,10 +16,11 @@ use std::path::Path;
 /// Several times the longest link.
 const LINK_BYTES_MAX: u64 = 64 << 10;
 
-const PUBLIC_RELAYS: &str = "The network has no relay, so from now on its members use the public \
-    relays of iroh's makers. These relays see the members' addresses, and when and how much they \
-    send, but never the content. This node also asks your router to forward its port. To undo \
-    this, run mesh-node network set relays none.";
+const PUBLIC_RELAYS: &str = "The network has no relay, so from now on its members will use the \
+                             public relays run by the makers of iroh. These relays see the \
+                             members' addresses, and when and how much they send, but never the \
+                             content. This computer also asks your router to forward its port. To \
+                             undo this, run `mesh-node network set relays none`.";
 
 pub(super) fn invite(home: &Path, arguments: &Arguments, as_json: bool) -> Result<Output> {
     let expires = arguments.expires_in.as_deref().map(ticket::expiry);
@@ -38,7 +39,7 @@ pub(super) fn invite(home: &Path, arguments: &Arguments, as_json: bool) -> Resul
         });
     }
     if let Some(why) = &made.why_no_code {
-        print::error(&format!("there is no code: {why}"));
+        print::error(&format!("could not create a code: {why}"));
     }
     let Invitation { link, name, .. } = made;
     // Capitals take the least room in a QR code.
@@ -58,14 +59,14 @@ pub(super) fn invite(home: &Path, arguments: &Arguments, as_json: bool) -> Resul
     lines.extend(codes.iter().filter_map(|(place, code)| {
         let code = code.as_ref()?;
         Some(format!(
-            "{place}, one computer, within ten minutes: mesh-node join {code}"
+            "{place} (works once, for ten minutes): mesh-node join {code}"
         ))
     }));
     let until = until(&made.ticket, made.person.as_deref());
     lines.push(format!(
-        "For anybody who has the link, {until}: mesh-node join {link}"
+        "For anyone who has the link, {until}: mesh-node join {link}"
     ));
-    let advice = "a friend in another home needs a relay: add --anywhere to use public ones";
+    let advice = "Friends elsewhere need a relay. Add `--anywhere` to use public ones.";
     lines.push(ticket::reach_of(
         &made.ticket,
         ticket::outside(home),
@@ -98,21 +99,25 @@ pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output>
     let (network, was_member) = (outcome.value.network, outcome.value.was_member);
     let mut notes = Vec::new();
     if !outcome.value.is_invitation {
-        notes.extend(was_member.then(|| "This computer was a member already.".to_owned()));
+        notes.extend(was_member.then(|| "This computer was already a member.".to_owned()));
         notes.push(format!(
-            "This network has its own prompts, permissions and settings: to use them, add \
-             --network {network} to a command."
+            "This network has its own prompts, permissions and settings. To use them, add \
+             `--network {network}` to a command."
         ));
     } else if outcome.value.meeting.is_none() && may_start {
-        start_for_good(home).context("this computer is a member now")?;
+        start_for_good(home)
+            .context("This computer has joined the network, but is not connected yet")?;
         notes.push(
-            "The node runs until you log out, or run `mesh-node stop`. `mesh-node service install` \
-             starts it at each login."
+            "mesh-node keeps running until you log out or run `mesh-node stop`. To start it at \
+             every login, run `mesh-node service install`."
                 .to_owned(),
         );
         outcome.value.meeting = Some(client(home).meet(network)?);
     } else if outcome.value.meeting.is_none() {
-        notes.push("The node joins when it starts: mesh-node serve".to_owned());
+        notes.push(
+            "This computer will connect when mesh-node starts. To start it, run `mesh-node serve`."
+                .to_owned(),
+        );
     }
     let meeting = outcome.value.meeting.as_ref();
     let lines = meeting.map_or_else(
@@ -128,7 +133,7 @@ pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output>
 /// The code or the link on the standard input, where other users of this computer cannot read it.
 fn piped() -> Result<String> {
     let text = std::io::read_to_string(std::io::stdin().take(LINK_BYTES_MAX));
-    text.context("the standard input is no text in UTF-8")
+    text.context("Could not read text (UTF-8) from standard input")
 }
 
 /// Says what can be used now.
@@ -137,12 +142,10 @@ fn describe(meeting: &Meeting, was_member: bool) -> Vec<String> {
         name, me, models, ..
     } = meeting;
     if let Some(why) = &meeting.refused {
-        return vec![format!(
-            "The network {name} does not let this computer in: {why}"
-        )];
+        return vec![format!("The network {name} refused this computer: {why}")];
     }
     let first = if was_member {
-        format!("This computer is a member of the network {name} already, as {me}.")
+        format!("This computer is already a member of the network {name}, as {me}.")
     } else {
         format!("This computer has joined the network {name}, as {me}.")
     };
@@ -152,7 +155,9 @@ fn describe(meeting: &Meeting, was_member: bool) -> Vec<String> {
             models.join(", ")
         ),
         None if meeting.reached => "No member offers a model at the moment.".to_owned(),
-        None => "No member is reached yet: `mesh-node doctor` says why.".to_owned(),
+        None => {
+            "No member could be reached yet. Run `mesh-node doctor` to find out why.".to_owned()
+        }
     };
     vec![first, second]
 }

@@ -50,7 +50,7 @@ pub(super) fn list(home: &Path) -> Output {
     let cut = unfinished.iter().map(|model| {
         let repo = model.repo.iter();
         let named = repo.fold(model.name.clone(), |name, repo| format!("{repo}:{name}"));
-        let next = format!("unfinished: `mesh-node pull {named}` continues it");
+        let next = format!("unfinished: run `mesh-node pull {named}` to resume");
         [model.name.clone(), gigabytes(model.bytes), next]
     });
     let lines = columns(rows.chain(cut).collect());
@@ -59,8 +59,8 @@ pub(super) fn list(home: &Path) -> Output {
     let output = Output::new(json!({ "models": rows, "unfinished": cut }), lines);
     if own.is_empty() && unfinished.is_empty() {
         output.note(
-            "no model is downloaded yet: `mesh-node run ORG/NAME` downloads one from \
-             huggingface.co, and `mesh-node models find` lists the models of other programs",
+            "No models have been downloaded yet. Run `mesh-node run ORG/NAME` to download one from \
+             huggingface.co, or `mesh-node models find` to list those of other programs.",
         )
     } else {
         output
@@ -79,9 +79,9 @@ pub(super) fn find(home: &Path) -> Output {
     let lines = columns(rows.collect());
     let rows: Vec<Value> = others.iter().map(|model| row(model)).collect();
     Output::new(json!({ "models": rows }), lines).note(if others.is_empty() {
-        "Ollama, LM Studio, llama.cpp and the hub's cache keep no model on this disk"
+        "No models were found from Ollama, LM Studio, llama.cpp or the Hugging Face cache."
     } else {
-        "`mesh-node run NAME` serves one from where it is"
+        "Run `mesh-node run NAME` to use one without copying it."
     })
 }
 
@@ -92,7 +92,7 @@ pub(super) fn running(home: &Path) -> Result<Output> {
         Some(_) => return Err(other_answer()),
         None => {
             let output = Output::new(json!({ "models": [] }), [""; 0]);
-            return Ok(output.note("no node runs, so no model is in memory"));
+            return Ok(output.note("mesh-node is not running, so no model is in memory."));
         }
     };
     let devices = snapshot
@@ -120,7 +120,7 @@ pub(super) fn running(home: &Path) -> Result<Output> {
     }
     let output = Output::new(json!({ "models": rows }), columns(lines));
     Ok(if rows.is_empty() {
-        output.note("no model of this node is in memory")
+        output.note("No model is in memory on this computer.")
     } else {
         output
     })
@@ -144,9 +144,9 @@ pub(super) fn show(home: &Path, named: &str) -> Result<Output> {
     let chats = match (header.embeds(), &header.chat_template) {
         _ if header.hears() => "turns speech into text",
         _ if header.reranks() => "ranks documents for a query",
-        (Ok(true), _) => "turns texts into vectors",
+        (Ok(true), _) => "turns text into vectors",
         (_, Some(_)) => "chats",
-        (_, None) => "continues texts: it has no template for chats",
+        (_, None) => "completes text (it has no chat template)",
     };
     let mut lines = vec![
         format!("name          {}", model.name),
@@ -169,6 +169,6 @@ pub(super) fn show(home: &Path, named: &str) -> Result<Output> {
 pub(super) fn remove(home: &Path, named: &str) -> Result<Output> {
     let outcome = client(home).delete(named)?;
     let Deleted { removed, bytes } = &outcome.value;
-    let line = format!("{removed} is removed: {} are free again", gigabytes(*bytes));
+    let line = format!("Deleted {removed} and freed {}.", gigabytes(*bytes));
     Ok(Output::of(&outcome, [line]))
 }

@@ -18,7 +18,7 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
     };
     let outcome = client(home).load(&model, is_loaded)?;
     let line = if is_loaded {
-        "`mesh-node status` shows the progress"
+        "Run `mesh-node status` to see the progress."
     } else {
         "unloaded"
     };

@@ -19,7 +19,7 @@ pub(super) fn export_identity(home: &Path, file: &Path) -> Result<Output> {
     let signer = identity_of(home)?;
     write(file, signer.export().as_bytes())?;
     print::error(&format!(
-        "anybody who has this file can act as node {}: keep it as you keep a password",
+        "Anyone who has this file can act as computer {}. Keep it as safe as a password.",
         id_of(&signer)
     ));
     Ok(exported("exported", id_of(&signer), file))
@@ -38,7 +38,10 @@ pub(super) fn leave(home: &Path, network: NetworkId) -> Result<Output> {
     let joined = database.memberships()?;
     let joined = joined.iter().find(|it| it.network() == network);
     let joined = joined.with_context(|| {
-        format!("this node has not joined {network}: `mesh-node state check` lists its networks")
+        format!(
+            "This computer has not joined {network}. Run `mesh-node state check` to list its \
+             networks."
+        )
     })?;
     database.leave(network)?;
     // Parts of models are fetched again from the networks that remain.
@@ -133,8 +136,8 @@ pub(super) fn faults(contents: &BTreeMap<NetworkId, Contents>) -> Vec<String> {
     let damaged = contents.iter().filter(|(_, of)| of.damaged > 0);
     let sentence = |(network, of): (&NetworkId, &Contents)| {
         format!(
-            "network {network}: {} of its rows cannot be read: `mesh-node state import` restores \
-             them from an earlier export",
+            "network {network}: {} of its rows cannot be read. Run `mesh-node state import` to \
+             restore from an earlier export.",
             of.damaged
         )
     };
@@ -154,8 +157,8 @@ pub(super) fn identity_of(home: &Path) -> Result<NodeSigner> {
 
 fn no_home(home: &Path) -> String {
     format!(
-        "{}: this folder is not a node's home: name another with --home, make one with `mesh-node \
-         init`, or import one with `mesh-node identity import`",
+        "{} is not a mesh-node data folder. Choose another with `--home`, create one with \
+         `mesh-node init`, or import one with `mesh-node identity import`.",
         home.display()
     )
 }
@@ -188,7 +191,7 @@ fn write(file: &Path, bytes: &[u8]) -> Result<()> {
     }
     create(file, bytes).map_err(|error| {
         if error.kind() == ErrorKind::AlreadyExists {
-            anyhow!("{} exists already: name a new file", at(file))
+            anyhow!("{} already exists. Choose a new file name.", at(file))
         } else {
             anyhow!("{}: {error}", at(file))
         }
@@ -207,7 +210,7 @@ fn read(file: &Path, most: usize) -> Result<Vec<u8>> {
     read.with_context(|| at(file))?;
     ensure!(
         bytes.len() <= most,
-        "{}: it is larger than any export of this kind: is it the right file?",
+        "{} is too large to be an export of this kind. Check that it is the right file.",
         at(file)
     );
     Ok(bytes)

@@ -46,27 +46,29 @@ pub(super) fn add(home: &Path, named: Option<&str>, who: &str, is_sure: bool) ->
     let name = network.names.node(member.node);
     ensure!(
         network.me.rank.is_owner(),
-        "only an owner of {title} can name a co-owner"
+        "Only an owner of {title} can add a co-owner."
     );
     // A computer chooses its own name, and may call itself as another person.
     let whole = [&*name, &*member.person, &member.node.to_string()].map(str::to_lowercase);
     ensure!(
         whole.contains(&composed(who.trim()).to_lowercase()),
-        "nobody can take the key back, so write the whole name if you mean {name}"
+        "This cannot be undone, so enter the full name if you mean {name}."
     );
     ensure!(
         has_key(&network),
-        "{title} was begun by an earlier release: its key is this computer's own, which nobody \
-         else may have. `mesh-node leave` begins a network that can have co-owners"
+        "{title} was created by an earlier release and cannot have co-owners: it uses this \
+         computer's own key, which must not be shared. Run `mesh-node leave` to start a network \
+         that can."
     );
     ensure!(
         is_sure,
-        "{name} would get the key of {title}, and could then invite and remove anybody. Nobody can \
-         take the key back: only a new network shuts a co-owner out. Add --yes to go on"
+        "{name} would get the key to {title}, and could then invite and remove anyone. This cannot \
+         be undone: the only way to remove a co-owner is to start a new network. Add `--yes` to \
+         continue."
     );
     ensure!(
         member.is_here,
-        "{name} is not connected: try again when it is"
+        "{name} is not connected. Try again when it is online."
     );
     let (id, node) = (network.id, member.node);
     client(home)
@@ -79,9 +81,12 @@ pub(super) fn add(home: &Path, named: Option<&str>, who: &str, is_sure: bool) ->
     };
     let renew = || client(home).change_members(id, &[renewal], &[]);
     if !member.rank.is_owner() && renew()?.renewals != [Renewed::Taken] {
-        bail!("{name} has the key, but not yet its new ticket: run this command again");
+        bail!(
+            "{name} has the key, but has not received its new invitation yet. Run this command \
+             again."
+        );
     }
-    let line = format!("{name} is a co-owner of {title}. Only a new network shuts it out again.");
+    let line = format!("{name} is now a co-owner of {title}. Only a new network can undo this.");
     Ok(Output::new(json!({ "co_owner": node.to_string() }), [line]))
 }
 
@@ -108,7 +113,7 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
             let name = client(home).network(id)?.name();
             ensure!(
                 is_sure,
-                "this stops the node and leaves {name}: add --yes to go on"
+                "This will stop mesh-node and leave {name}. Add `--yes` to continue."
             );
             stop(home)?;
         }
@@ -118,7 +123,8 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
     let network = client(home).network(id)?;
     ensure!(
         is_sure,
-        "{} is this node's own network. {} This computer then begins a new one. Add --yes to go on",
+        "{} is this computer's own network. {} This computer will then start a new network. Add \
+         `--yes` to continue.",
         network.name(),
         afterwards(&network)
     );
@@ -129,7 +135,9 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
     OwnNetwork::of(&signer, &database)?.leave(&database, now())?;
     lines.push(format!("left {id}"));
     let output = Output::new(json!({ "left": id.to_string(), "handover": lines }), lines);
-    Ok(output.note("The node is stopped. At its next start it has a new network of its own."))
+    Ok(output.note(
+        "mesh-node has stopped. The next time it starts, it will have a new network of its own.",
+    ))
 }
 
 /// The node's own network, and whether that has other members.
@@ -139,9 +147,9 @@ fn own_network(home: &Path) -> Result<(NetworkId, bool)> {
             .networks()
             .find(|(_, fact)| fact.owner == about.node);
         let own = own.map(|(id, fact)| (id, fact.members > 1));
-        return own.context("the node is starting: try again");
+        return own.context("mesh-node is still starting. Try again in a moment.");
     }
-    let signer = read_key(home)?.context("this folder has no key")?;
+    let signer = read_key(home)?.context("This folder has no key.")?;
     let home = Home::open(home)?;
     let database = Database::open(&home)?;
     let id = OwnNetwork::of(&signer, &database)?.id();
@@ -160,9 +168,9 @@ fn afterwards(network: &Network) -> String {
     if network.others().is_empty() {
         return "It has no other members.".to_owned();
     } else if !owners.is_empty() {
-        return format!("It goes on, owned by {}.", owners.join(" and "));
+        return format!("It continues, owned by {}.", owners.join(" and "));
     }
-    let advice = " To avoid that, name a co-owner first: mesh-node co-owner NAME.";
+    let advice = " To avoid that, first add a co-owner with `mesh-node co-owner NAME`.";
     format!(
         "Its members become controllers, who can invite. Without an owner, nobody can remove \
          controllers or change relays.{}",
@@ -177,11 +185,11 @@ pub(super) fn warning(home: &Path) -> Option<String> {
         .filter(|(_, has_members)| *has_members)?;
     Some(match client(home).network(id) {
         Ok(network) => format!(
-            "This node owns {}. {}",
+            "This computer owns {}. {}",
             network.name(),
             afterwards(&network)
         ),
-        Err(_) => "This node owns a network. Unless that has a co-owner, its members become \
+        Err(_) => "This computer owns a network. Unless it has a co-owner, its members become \
                    controllers, and nobody can then remove controllers or change relays."
             .to_owned(),
     })
@@ -216,18 +224,20 @@ pub(super) fn hand_over(home: &Path) -> Result<Vec<String>> {
     {
         let name = network.names.node(renewal.node);
         lines.push(match renewed {
-            Renewed::Taken => format!("{name} is a controller now."),
+            Renewed::Taken => format!("{name} is now a controller."),
             Renewed::Away(code) => {
-                format!("{name} becomes a controller by running: mesh-node join {code}")
+                format!("To become a controller, {name} must run: mesh-node join {code}")
             }
-            Renewed::Failed(why) => format!("{name} stays a plain member: {why}"),
+            Renewed::Failed(why) => format!("{name} remains an ordinary member: {why}"),
         });
     }
     lines.push(if has_owner {
         format!("{}: {}", network.name(), afterwards(&network))
     } else {
         let name = network.name();
-        format!("{name} goes on without an owner: nobody can remove controllers or change relays.")
+        format!(
+            "{name} continues without an owner, so nobody can remove controllers or change relays."
+        )
     });
     Ok(lines)
 }

@@ -47,10 +47,10 @@ pub(super) fn run(home: &Path, named: &str, as_json: bool) -> Result<Output> {
         return Ok(Output::default());
     }
     let example = match name.starts_with("whisper-") {
-        true => "by Speak in the chat of `mesh-node console --open`".to_owned(),
-        false => format!("`mesh-node run {name}`"),
+        true => "select Speak in the chat at `mesh-node console --open`".to_owned(),
+        false => format!("run `mesh-node run {name}`"),
     };
-    let line = format!("{name} is there. The first request loads it, for example {example}.");
+    let line = format!("{name} is downloaded, and will load on first use. To try it, {example}.");
     Ok(Output::new(json!(null), [line]))
 }
 
@@ -83,7 +83,7 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<Downloaded> {
 /// The error for a name that is neither here nor a repository's. It may be a typo, or anything else
 /// that the user has pasted, so the hub hears of it only if the user agrees.
 pub(super) fn unknown(named: &str, form: Form) -> anyhow::Error {
-    let why = format!("no member serves {named}, and it is not on this disk");
+    let why = format!("{named} was not found on this computer, and no member offers it");
     let hub = match Hub::new(hub_settings()) {
         Ok(hub) => hub,
         Err(error) => return error.into(),
@@ -99,7 +99,7 @@ pub(super) fn unknown(named: &str, form: Form) -> anyhow::Error {
     };
     let next = match agrees {
         true => hub.near(named),
-        false => format!(": {endpoint}/models?library=gguf lists them"),
+        false => format!(". You can browse models at {endpoint}/models?library=gguf"),
     };
     anyhow!("{why}. To download a model, name it as ORG/NAME{next}")
 }

@@ -70,7 +70,7 @@ impl RecordsClient {
         edit: impl Fn(&Shared) -> Result<Option<Fact>, EditError>,
     ) -> Result<()> {
         let runtime = Builder::new_current_thread().enable_time().build();
-        let runtime = runtime.context("the runtime cannot start")?;
+        let runtime = runtime.context("mesh-node could not start")?;
         let published = edit_records(|request| ready(self.ask(request)), kind, edit);
         let answer = runtime.block_on(published)?;
         ensure!(answer != Response::Changed, CHANGED);
@@ -132,7 +132,8 @@ pub(super) fn of_prompts(client: &RecordsClient, command: Prompts) -> Result<Out
         }
         Prompts::Show { id } => {
             let shared = client.read(Kind::PROMPT)?;
-            let row = prompt(&shared, &id).with_context(|| format!("there is no prompt {id}"))?;
+            let row =
+                prompt(&shared, &id).with_context(|| format!("There is no prompt called {id}."))?;
             let lines = [
                 format!("id      {}", row.id),
                 format!("name    {}", row.prompt.name),
@@ -146,7 +147,7 @@ pub(super) fn of_prompts(client: &RecordsClient, command: Prompts) -> Result<Out
 }
 
 fn left_out(shared: &Shared) -> Option<String> {
-    (shared.left_out > 0).then(|| format!("and {} other records", shared.left_out))
+    (shared.left_out > 0).then(|| format!("more records not shown: {}", shared.left_out))
 }
 
 pub(super) fn of_permissions(client: &RecordsClient, command: Permissions) -> Result<Output> {
@@ -180,7 +181,7 @@ pub(super) fn of_permissions(client: &RecordsClient, command: Permissions) -> Re
                 always_accept: (!always_accept.is_empty()).then_some(always_accept),
             };
             if edit == PermissionEdit::default() {
-                bail!("say what changes: --mode, --always-accept or --unset");
+                bail!("Nothing to change. Add `--mode`, `--always-accept` or `--unset`.");
             }
             let set = |shared: &Shared| edit_permission(shared, &tool, &edit).map(Some);
             client.publish(Kind::TOOL_PERMISSION, set)?;
@@ -289,9 +290,10 @@ fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
     // `limited` and `busy` are restrictions, and lift no other.
     if is_opened && Client::new(home).rules()?.rules.when_idle {
         let ended = set_when_idle(client, false)?;
-        output = ended.note("This ends when-idle, in all networks.");
+        output = ended.note("This turns off when-idle in all networks.");
     } else if (setting, value) == ("accepting", "busy") && has_more() {
-        output = output.note("This holds for one network. `mesh-node pause` holds for all.");
+        output = output
+            .note("This applies to one network. To pause all of them, run `mesh-node pause`.");
     }
     Ok(output)
 }
@@ -300,12 +302,16 @@ fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
 fn set_when_idle(client: &RecordsClient, is_on: bool) -> Result<Output> {
     let mut output = Output::of(&Client::new(&client.home).set_when_idle(is_on)?, ["set"]);
     if is_on {
-        output =
-            output.note("In all networks, members can use this computer only while you do not.");
+        output = output.note(
+            "In all networks, members can use this computer only while you are not using it.",
+        );
     }
     let shared = client.read(Kind::PROMPT);
     if shared.is_ok_and(|it| it.settings.accepting == Accepting::Busy) {
-        output = output.note("This network stays closed, because it has `accepting busy`.");
+        output = output.note(
+            "Members of this network still cannot use it, because the network is set to `accepting \
+             busy`.",
+        );
     }
     Ok(output)
 }
@@ -322,7 +328,7 @@ fn choice_of(setting: &str, value: &str) -> Result<Option<Choice>> {
                 .split(',')
                 .map(|it| Ok(it.parse::<RelayAccess>()?.relay));
             let relays = List::try_from(relays.collect::<Result<Vec<_>>>()?);
-            Choice::Relays(relays.context("a network has four relays at most")?)
+            Choice::Relays(relays.context("A network can have at most four relays")?)
         }
         _ => return Ok(None),
     }))
@@ -339,8 +345,11 @@ fn setting_of(client: &RecordsClient, setting: &str, value: &str) -> Result<Sett
         ("trusted", "all") => Setting::Trusted(Trusted::All),
         ("trusted", "none") => Setting::Trusted(Trusted::Only(Vec::new().try_into()?)),
         ("trusted", nodes) => {
-            let wrong =
-                || format!("trusted {nodes}: write all, none, or node ids with commas, or names");
+            let wrong = || {
+                format!(
+                    "trusted {nodes}: use all, none, or computer names or ids separated by commas"
+                )
+            };
             let nodes = nodes.split(',').map(|it| trusted_node(client, it));
             let nodes: Vec<NodeId> = nodes.collect::<Result<_>>().with_context(wrong)?;
             Setting::Trusted(Trusted::Only(nodes.try_into().ok().with_context(wrong)?))
@@ -350,10 +359,9 @@ fn setting_of(client: &RecordsClient, setting: &str, value: &str) -> Result<Sett
             Setting::Accepting(accepting.parse().with_context(wrong)?)
         }
         _ => bail!(
-            "{setting} {value}: write auto-gossip on|off, prompts newest|own, trusted \
+            "{setting} {value}: use auto-gossip on|off, prompts newest|own, trusted \
              all|none|NODE,…, accepting available|limited|busy|when-idle, when-idle on|off, \
-             share-files on|off, name NAME, \
-             members-invite on|off, or relays none|public|URL,…"
+             share-files on|off, name NAME, members-invite on|off, or relays none|public|URL,…"
         ),
     })
 }
@@ -374,6 +382,6 @@ fn trusted_node(client: &RecordsClient, text: &str) -> Result<NodeId> {
 /// An id that no prompt has yet.
 fn new_id() -> Result<String> {
     let [a, b, c, d, e, f, g, h, ..]: [u8; 32] =
-        random_bytes().context("the system gives no random numbers")?;
+        random_bytes().context("Could not get random numbers from the system")?;
     Ok(prompt_id(u64::from_be_bytes([a, b, c, d, e, f, g, h])))
 }

@@ -26,13 +26,13 @@ pub(super) fn run(home: &Path, arguments: &Arguments) -> Result<Output> {
     let removal = &outcome.value;
     let stays = |name: &String| match removal.codes.iter().find(|it| it.name == *name) {
         Some(it) => format!(
-            "{name} is away, and stays by running: mesh-node join {}",
+            "{name} is offline. To stay in the network, it must run: mesh-node join {}",
             it.code
         ),
-        None => format!("{name} stays, with a new ticket."),
+        None => format!("{name} stays, with a new invitation."),
     };
     let last = if removal.removed.is_empty() {
-        "The invitation is revoked.".to_owned()
+        "The invitation was revoked.".to_owned()
     } else {
         format!(
             "Removed from {}: {}.",
@@ -49,14 +49,16 @@ pub(super) fn run(home: &Path, arguments: &Arguments) -> Result<Output> {
 /// Asks about each guest, and returns the ids of those who stay.
 fn who_stays(host: &str, guests: &[Guest]) -> Result<Vec<String>> {
     let all = Vec::from_iter(guests.iter().map(|it| &*it.name)).join(", ");
-    print::note(&format!("With {host}, these guests would go too: {all}."));
+    print::note(&format!(
+        "Removing {host} would also remove these guests: {all}."
+    ));
     let mut staying = Vec::new();
     for guest in guests {
-        print::note(&format!("Does {} stay? [Y/n]", guest.name));
+        print::note(&format!("Keep {}? [Y/n]", guest.name));
         let mut answer = String::new();
         ensure!(
             io::stdin().read_line(&mut answer)? > 0,
-            "nobody was removed"
+            "Nobody was removed."
         );
         if !answer.trim().to_lowercase().starts_with('n') {
             staying.push(guest.node.to_string());

@@ -19,7 +19,7 @@ pub(super) fn run(home: &Path, arguments: &Arguments) -> Result<Output> {
         None if arguments.begin => Rewind::Begin {
             is_private: arguments.private,
         },
-        None => bail!("name a file for the recording, or add --begin or --end"),
+        None => bail!("Name a file for the recording, or add `--begin` or `--end`."),
     };
     let request = Request::Rewind {
         actor: actor.clone(),
@@ -28,7 +28,8 @@ pub(super) fn run(home: &Path, arguments: &Arguments) -> Result<Output> {
     let answer = answer_of(home, None, &request)?;
     let done = match (answer, &arguments.file) {
         (Response::Recording(bytes), Some(file)) => {
-            create(file, &bytes).with_context(|| format!("{}: name a new file", file.display()))?;
+            create(file, &bytes)
+                .with_context(|| format!("Could not create the new file {}", file.display()))?;
             "saved"
         }
         _ if arguments.end => "ended",

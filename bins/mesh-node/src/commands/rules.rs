@@ -14,9 +14,13 @@ use std::path::Path;
 pub(super) fn pause(home: &Path, is_paused: bool) -> Result<Output> {
     let outcome = client(home).pause(is_paused)?;
     let line = match (is_paused, outcome.value.when_idle) {
-        (true, _) => "paused: no member or guest can use this computer until `mesh-node resume`",
-        (false, true) => "resumed: members can use this computer while you do not",
-        (false, false) => "resumed: members can use this computer, as each network's settings say",
+        (true, _) => {
+            "paused: no member or guest can use this computer until you run `mesh-node resume`"
+        }
+        (false, true) => "resumed: members can use this computer while you are not using it",
+        (false, false) => {
+            "resumed: members can use this computer, subject to each network's settings"
+        }
     };
     Ok(Output::of(&outcome, [line]))
 }
@@ -26,8 +30,8 @@ pub(super) fn lend_memory(home: &Path, words: &[String]) -> Result<Output> {
     let size = (!words.is_empty()).then(|| words.join(" "));
     let outcome = client(home).lend_memory(size.as_deref())?;
     let line = match outcome.value.memory.map(node::size) {
-        Some(size) => format!("members may borrow {size} of memory, for parts of their models"),
-        None => "members may borrow no memory".to_owned(),
+        Some(size) => format!("Members may borrow {size} of memory to run parts of their models."),
+        None => "Members may not borrow memory.".to_owned(),
     };
     Ok(Output::of(&outcome, [line]))
 }
@@ -48,7 +52,7 @@ pub(super) fn limit(home: &Path, command: &LimitCommand) -> Result<Output> {
     let rest = if limits.persons.is_empty() {
         "each person"
     } else {
-        "each other person"
+        "everyone else"
     };
     let last = format!("{rest}: {}", in_words(limits.everybody));
     Ok(Output::of(&outcome, lines.chain([last])))
@@ -67,7 +71,7 @@ pub(super) fn keys(home: &Path, command: &Keys) -> Result<Output> {
     match command {
         Keys::New { name, per_day } => {
             let name = name_of(name)?.folded();
-            let random = random_bytes().context("the system gives no random numbers")?;
+            let random = random_bytes().context("Could not get random numbers from the system")?;
             let digits: Vec<String> = random[..20].iter().map(|it| format!("{it:02x}")).collect();
             let text = format!("{}{}", Key::PREFIX, digits.concat());
             let digest = ApiKey::digest_of(&text);
@@ -79,18 +83,18 @@ pub(super) fn keys(home: &Path, command: &Keys) -> Result<Output> {
                 let before = rules.keys.insert(name.clone(), Key { digest, limit });
                 ensure!(
                     before.is_none(),
-                    "there is a key {name} already: revoke it first"
+                    "A key named {name} already exists. Revoke it first, or choose another name."
                 );
                 ensure!(
                     rules.keys.len() <= KEYS_MAX,
-                    "a node has at most {KEYS_MAX} keys"
+                    "A computer can have at most {KEYS_MAX} API keys."
                 );
                 Ok(())
             })?;
             let output = Output::new(json!({ "name": name, "key": text }), [text]);
             let output = output.unsaved(edited.is_unsaved);
             Ok(output.note(format!(
-                "The key {name} is shown only now: {}.",
+                "Created the key {name} ({}). Copy it now: it will not be shown again.",
                 in_words(limit)
             )))
         }
@@ -110,7 +114,11 @@ pub(super) fn keys(home: &Path, command: &Keys) -> Result<Output> {
         Keys::Revoke { name } => {
             let name = name_of(name)?.folded();
             let edited = client(home).edit_rules(|rules| {
-                let none = || format!("there is no key {name}: `mesh-node keys list` shows them");
+                let none = || {
+                    format!(
+                        "There is no key named {name}. Run `mesh-node keys list` to see the keys."
+                    )
+                };
                 rules.keys.remove(&name).map(drop).with_context(none)
             })?;
             Ok(Output::new(json!({ "revoked": name }), ["revoked"]).unsaved(edited.is_unsaved))

@@ -23,7 +23,7 @@ use std::time::Duration;
 pub(super) fn run(home: &Path, named: &str, words: &[String], as_json: bool) -> Result<ExitCode> {
     ensure!(
         !as_json,
-        "`run` opens a chat and prints no JSON: use the API for that"
+        "`run` opens a chat and cannot print JSON. Use the API instead."
     );
     let question = question(words)?;
     let session = Session::open(home)?;
@@ -117,7 +117,9 @@ fn load(home: &Path, reference: &str) -> Result<String> {
     loop {
         looks += 1;
         if looks == PATIENCE_LOOKS {
-            print::note("the model is loaded once running answers are over, in a minute at most");
+            print::note(
+                "The model will load when the answers in progress finish, within a minute.",
+            );
         }
         let (_, snapshot) = snapshot_of(home)?;
         let files = snapshot.devices().flat_map(|(id, _)| snapshot.files(id));
@@ -183,7 +185,7 @@ impl Chat {
             None => {}
         }
         print::note(&format!(
-            "{} answers. An empty line or Ctrl-D ends the chat.",
+            "Chatting with {}. To quit, enter an empty line or press Ctrl-D.",
             self.model
         ));
         loop {
@@ -218,10 +220,11 @@ impl Chat {
             Some(key) => request.bearer_auth(key),
             None => request,
         };
-        let answer = request.send().context("the node does not answer")?;
+        let answer = request.send().context("mesh-node is not responding")?;
         let (mut said, mut is_thinking) = (String::new(), false);
         for line in BufReader::new(answer).lines() {
-            let line: Value = serde_json::from_str(&line?).context("the node's answer")?;
+            let line: Value =
+                serde_json::from_str(&line?).context("Could not read the answer from mesh-node")?;
             if let Some(why) = line["error"]
                 .as_str()
                 .or_else(|| line["error"]["message"].as_str())

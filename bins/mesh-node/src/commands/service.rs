@@ -70,7 +70,7 @@ impl Service {
             let digest = Digest::of("mesh-node service", &[home.as_os_str().as_encoded_bytes()]);
             format!("mesh-node-{}", &digest.to_string()[..8])
         };
-        let program = std::env::current_exe().context("the path of this program")?;
+        let program = std::env::current_exe().context("Could not find the path of this program")?;
         Ok(Self {
             name,
             program,
@@ -88,9 +88,9 @@ pub(super) fn run(home: &Path, command: &ServiceCommand) -> Result<Output> {
             let was_there = system::is_installed(&service)?;
             remove(&service)?;
             let line = if was_there {
-                "the node is stopped, and the system does not start it any more"
+                "mesh-node has stopped and will no longer start automatically."
             } else {
-                "no service is installed for this node"
+                "The service is not installed."
             };
             Ok(Output::new(json!({ "removed": was_there }), [line]))
         }
@@ -113,14 +113,17 @@ fn install(service: &Service, before_login: bool) -> Result<Output> {
         }
         if runs(&service.home).unwrap_or(false) {
             let lines = [
-                "the node runs, and the system starts it at each login and after a crash"
+                "mesh-node is running. It will start automatically at login and after a crash."
                     .to_owned(),
-                format!("its log: {}", system::log(service)),
+                format!("Log: {}", system::log(service)),
             ];
             let output = Output::new(json!({ "installed": true }), lines);
             // Flags of an earlier start do not count.
             return Ok(if file.models.is_empty() {
-                output.note("it serves no model: mesh-node config set models builtin")
+                output.note(
+                    "No model is set up yet. To add one, run `mesh-node config set models \
+                     builtin`.",
+                )
             } else {
                 output
             });
@@ -128,20 +131,22 @@ fn install(service: &Service, before_login: bool) -> Result<Output> {
         std::thread::sleep(LOOK);
     }
     let log = system::log(service);
-    bail!("the system has the service, but the node does not answer: see {log}")
+    bail!("The service is installed, but mesh-node is not responding. Check its log: {log}")
 }
 
 fn status(service: &Service) -> Result<Output> {
     let (installed, running) = (system::is_installed(service)?, runs(&service.home)?);
     let line = match (installed, running) {
         (true, true) => "installed, and the node runs",
-        (true, false) => "installed, and the node is stopped: the next login starts it",
-        (false, true) => "not installed; the node runs until it is stopped",
-        (false, false) => "not installed: mesh-node service install",
+        (true, false) => "installed but stopped; it will start at the next login",
+        (false, true) => {
+            "not installed; mesh-node is running, but will not start again automatically"
+        }
+        (false, false) => "not installed; run `mesh-node service install` to install it",
     };
     let log = system::log(service);
     let json = json!({ "installed": installed, "running": running, "log": log });
-    let log = installed.then(|| format!("its log: {log}"));
+    let log = installed.then(|| format!("Log: {log}"));
     Ok(Output::new(json, [line.to_owned()].into_iter().chain(log)))
 }
 
@@ -172,7 +177,7 @@ fn end(home: &Path) -> Result<()> {
             opened => return Ok(opened.map(drop)?),
         }
     }
-    bail!("the node on {} does not stop", home.display())
+    bail!("mesh-node did not stop (folder: {}).", home.display())
 }
 
 /// Ends what runs, and removes what the user names.
@@ -182,25 +187,35 @@ pub(super) fn uninstall(home: &Path, arguments: &Uninstall) -> Result<Output> {
     let has_data = home.join(KEY_FILE).exists();
     let mut parts = Vec::new();
     if system::is_installed(&service)? {
-        parts.push("the service, which starts the node".to_owned());
+        parts.push("the service that starts mesh-node".to_owned());
     }
     if arguments.data {
-        ensure!(has_data, "{} is not a node's folder", home.display());
-        let what = "this node's key, networks, conversations and settings";
+        ensure!(
+            has_data,
+            "{} is not a mesh-node data folder.",
+            home.display()
+        );
+        let what = "this computer's key, networks, conversations and settings";
         parts.push(format!("{}: {what}", home.display()));
     }
     if !arguments.yes {
-        let begin = "mesh-node uninstall --yes stops the node, and removes:".to_owned();
-        let data = (has_data && !arguments.data)
-            .then(|| format!("It leaves {}: add --data to remove it too", home.display()));
+        let begin = "`mesh-node uninstall --yes` will stop mesh-node and remove:".to_owned();
+        let data = (has_data && !arguments.data).then(|| {
+            format!(
+                "{} will be kept. Add `--data` to remove it too.",
+                home.display()
+            )
+        });
         let lines = [begin].into_iter().chain(parts.clone()).chain(data);
         let lines = lines.chain(owners::warning(home));
         return Ok(Output::new(json!({ "would_remove": parts }), lines));
     }
     let handed = match owners::hand_over(home) {
         Ok(lines) => lines,
-        Err(why) if arguments.data => return Err(why.context("nothing is removed")),
-        Err(why) => vec![format!("its network was not handed over: {why:#}")],
+        Err(why) if arguments.data => return Err(why.context("Nothing was removed")),
+        Err(why) => vec![format!(
+            "This computer's network was not handed over: {why:#}"
+        )],
     };
     remove(&service)?;
     end(home)?;
@@ -210,9 +225,11 @@ pub(super) fn uninstall(home: &Path, arguments: &Uninstall) -> Result<Output> {
     let program = system::how_to_remove(&service.program);
     let lines = parts.iter().map(|part| format!("removed {part}"));
     let others = (arguments.data && home.exists())
-        .then(|| format!("models and other files are left: {}", home.display()));
+        .then(|| format!("Models and other files were kept in {}", home.display()));
     let lines = handed.iter().cloned().chain(lines).chain(others);
-    let lines = lines.chain([format!("the program is left: {program}")]);
+    let lines = lines.chain([format!(
+        "The program itself is still installed. To remove it: {program}"
+    )]);
     Ok(Output::new(
         json!({ "removed": parts, "handover": handed }),
         lines,
@@ -253,7 +270,7 @@ fn ask(program: &str, words: &[&str]) -> Result<String> {
         .args(words)
         .stdin(Stdio::null())
         .output();
-    let output = output.with_context(|| format!("{program} does not start"))?;
+    let output = output.with_context(|| format!("could not run {program}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
@@ -266,7 +283,12 @@ fn text(path: &Path) -> Result<&str> {
     let text = path
         .to_str()
         .filter(|text| !text.contains(char::is_control));
-    text.with_context(|| format!("{}: a service needs a path of plain text", path.display()))
+    text.with_context(|| {
+        format!(
+            "{}: a service cannot use a path that contains unprintable characters",
+            path.display()
+        )
+    })
 }
 
 /// Text within XML.

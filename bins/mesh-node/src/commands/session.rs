@@ -76,7 +76,10 @@ fn start(home: &Path, command: &mut Command) -> Result<bool> {
     let errors = fs::File::create(&log).with_context(|| log.display().to_string())?;
     let command = command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut node = command.stderr(errors).spawn()?;
-    let lines = node.stdout.take().context("the node has no output")?;
+    let lines = node
+        .stdout
+        .take()
+        .context("Could not read the output of mesh-node.")?;
     let mut lines = BufReader::new(lines).lines().map_while(Result::ok);
     if lines.any(|line| line == READY || line.starts_with(NOT_READY)) {
         return Ok(true);
@@ -88,7 +91,7 @@ fn start(home: &Path, command: &mut Command) -> Result<bool> {
     }
     let text = fs::read_to_string(&log).unwrap_or_default();
     let last = text.lines().last().unwrap_or("its log is empty");
-    bail!("the node does not start: {last}")
+    bail!("could not start: {last}")
 }
 
 impl Drop for Session<'_> {
@@ -103,7 +106,8 @@ impl Drop for Session<'_> {
         let boot = snapshot_of(self.home).map(|(about, _)| about.boot.to_string());
         if boot.is_ok_and(|boot| boot == started) {
             print::note(
-                "The node stops with this command: `mesh-node service install` keeps one running",
+                "mesh-node stops when this command ends. To keep it running, run `mesh-node \
+                 service install`.",
             );
             let _ = super::stop(self.home);
         }

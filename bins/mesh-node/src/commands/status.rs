@@ -99,7 +99,7 @@ fn of_rules(in_force: &RulesInForce, json: &mut Value) -> Vec<String> {
 }
 
 const IDLE_UNKNOWN: &str = "nothing: when-idle is on, but this system does not report its idle \
-                            time. `mesh-node network set when-idle off` ends the rule";
+                            time. To turn it off, run `mesh-node network set when-idle off`.";
 
 fn of_peer(peer: &Value, fact: &PeerFact) -> Vec<String> {
     // Nothing is routed to a peer that does not answer, until its session ends.

@@ -25,11 +25,12 @@ const USED: &str = platform::home::USED_CODES;
 /// How many of them are remembered: a service's command line has one.
 const USED_MAX: usize = 16;
 
-pub(super) const PUBLIC_RELAYS: &str = "This node has no relay of its own, so from now on it uses \
-    the public relays of iroh's makers. These relays see the addresses of this network's members, \
-    and when and how much the members send, but never the content. The node also asks your router \
-    to forward its port. To undo this, run mesh-node config unset relays, and start the node \
-    again.";
+pub(super) const PUBLIC_RELAYS: &str = "This computer has no relay of its own, so from now on it \
+                                        will use the public relays run by the makers of iroh. \
+                                        These relays see the members' addresses, and when and how \
+                                        much they send, but never the content. This computer also \
+                                        asks your router to forward its port. To undo this, run \
+                                        `mesh-node config unset relays` and restart mesh-node.";
 
 pub(super) fn run(
     home: &Path,
@@ -83,8 +84,8 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
     if new.anywhere {
         ensure!(
             is_own,
-            "--anywhere works only for this node's own network: in another network, use \
-             `mesh-node invite --anywhere`"
+            "`--anywhere` works only for this computer's own network. For another network, use \
+             `mesh-node invite --anywhere`."
         );
         if client(home).use_public_relays()? {
             print::note(PUBLIC_RELAYS);
@@ -121,11 +122,11 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
 }
 
 /// Printed with a new ticket.
-const OWN_NETWORK: &str = "Anybody who has this invitation can join this node's own network until \
-                           it expires or you revoke it. For a network that this node joined, use \
-                           `mesh-node invite`, or add --network ID.";
+const OWN_NETWORK: &str = "Anyone who has this invitation can join this computer's own network \
+                           until it expires or you revoke it. For a network that this computer has \
+                           joined, use `mesh-node invite`, or add `--network ID`.";
 const OTHER_NETWORK: &str =
-    "Anybody who has this invitation can join that network until it expires or you revoke it.";
+    "Anyone who has this invitation can join that network until it expires or you revoke it.";
 /// The note on a code where the network's relays are public ones: those exchange no codes.
 const NO_CODE_ELSEWHERE: &str = "Outside the local network, a code needs a relay of your own. \
                                  Without --code this command prints a ticket, which works there \
@@ -135,7 +136,7 @@ const NO_CODE_ELSEWHERE: &str = "Outside the local network, a code needs a relay
 pub(super) fn expiry(text: &str) -> Result<Wall> {
     let micros = seconds(text).and_then(|secs| secs.checked_mul(1_000_000));
     let end = micros.and_then(|micros| now().0.checked_add(micros));
-    let wrong = || format!("--expires-in {text}: write 90s, 30m, 12h or 7d");
+    let wrong = || format!("--expires-in {text}: use a time such as 90s, 30m, 12h or 7d");
     end.map(Wall).with_context(wrong)
 }
 
@@ -143,9 +144,9 @@ pub(super) fn expiry(text: &str) -> Result<Wall> {
 /// where a relay sees this node.
 fn where_it_works(ticket: &Ticket, is_own: bool, outside: Option<SocketAddr>) -> String {
     let advice = if is_own {
-        "for friends elsewhere: mesh-node ticket new --anywhere"
+        "For friends elsewhere, run `mesh-node ticket new --anywhere`."
     } else {
-        "for friends elsewhere, the network's owner must name a relay."
+        "For friends elsewhere, the network's owner must add a relay."
     };
     reach_of(ticket, outside, advice)
 }
@@ -153,14 +154,16 @@ fn where_it_works(ticket: &Ticket, is_own: bool, outside: Option<SocketAddr>) ->
 /// The same, with this advice for a ticket that works in this house alone.
 pub(super) fn reach_of(ticket: &Ticket, outside: Option<SocketAddr>, advice: &str) -> String {
     if let Some(relay) = ticket.relays.first() {
-        return format!("It works wherever {} is reached.", relay.url);
+        return format!("It works wherever {} can be reached.", relay.url);
     }
     match ticket.addrs.iter().find(|addr| is_open(**addr, outside)) {
         Some(addr) => format!("It works where {addr} (UDP) can be reached."),
         None if ticket.addrs.iter().all(|addr| addr.ip().is_loopback()) => {
-            "It works only on this computer, because the node listens nowhere else.".to_owned()
+            "It works only on this computer, because mesh-node does not listen on any network \
+             address."
+                .to_owned()
         }
-        None => format!("It works in this house and over a VPN; {advice}"),
+        None => format!("It works on this local network and over a VPN. {advice}"),
     }
 }
 

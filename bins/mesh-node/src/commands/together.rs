@@ -22,8 +22,10 @@ pub(super) fn show(home: &Path) -> Result<Output> {
     let output = Output::of(&outcome, all);
     Ok(
         match outcome.value.pools.is_empty() && outcome.value.group.is_none() {
-            true => output
-                .note("no connected computer lends memory: run `mesh-node lend-memory on` there"),
+            true => output.note(
+                "No connected computer is lending memory. Run `mesh-node lend-memory on` on each \
+                 computer that should help.",
+            ),
             false => output,
         },
     )
@@ -73,21 +75,21 @@ pub(super) fn run(
         let pool = pools.find(is_named).ok_or(Error::NoLender(Vec::new()))?;
         ensure!(
             can_ask(),
-            "name the computers that may read its prompts: {}",
+            "Choose which computers may read the model's prompts. For example, run {}.",
             command(model, pool)
         );
-        ensure!(agrees(&together, pool)?, "nothing was changed");
+        ensure!(agrees(&together, pool)?, "Nothing was changed.");
         agree(home, model, pool)?
     } else {
         client(home).run_together(model, with, network)?
     };
     let line = format!(
-        "running {}. These computers can read its prompts",
+        "Running {}. These computers can read its prompts.",
         in_words(&outcome.value)
     );
     let next = match outcome.value.model.contains('/') {
-        true => format!("`mesh-node run {model}` downloads it"),
-        false => "`mesh-node status` shows when it is ready".to_owned(),
+        true => format!("Run `mesh-node run {model}` to download it."),
+        false => "Run `mesh-node status` to see when it is ready.".to_owned(),
     };
     Ok(Output::of(&outcome, [line]).note(&next))
 }
@@ -96,7 +98,7 @@ pub(super) fn stop(home: &Path) -> Result<Output> {
     let outcome = client(home).stop_together()?;
     Ok(Output::of(
         &outcome,
-        ["no model runs together with other computers now"],
+        ["No model is running together with other computers now."],
     ))
 }
 
@@ -122,7 +124,7 @@ pub(super) fn offer(home: &Path, (name, named): (&str, &str), bytes: u64) -> Res
     print::note(&format!("{name} is too large for this computer alone."));
     if !can_ask() {
         print::note(&format!(
-            "{} runs it together with others.",
+            "To run it together with other computers, use {}.",
             command(named, pool)
         ));
         return Ok(false);

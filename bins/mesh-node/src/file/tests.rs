@@ -42,10 +42,10 @@ fn a_fault_is_one_line_with_the_line_of_the_file() {
         ("neighbours_kept = 70000", &["line 1", "up to 65535"]),
         (
             "models = [\n  a.gguf,\n]",
-            &["line 2", "a right line is models = [\""],
+            &["line 2", "a valid line looks like models = [\""],
         ),
         ("mdns = true\nmdns = false", &["line 2", "duplicate"]),
-        ("models = 5", &["line 1", "models", "a list of texts"]),
+        ("models = 5", &["line 1", "models", "a list of values"]),
         ("scripted_rate = -1", &["line 1", "scripted_rate"]),
         ("engine = 'steam'", &["engine", "steam", "\"llama\""]),
         ("log = 'loud'", &["log", "loud", "\"pretty\""]),
@@ -194,7 +194,7 @@ fn a_path_below_the_users_folder_is_read_as_shells_do() {
 fn the_home_of_another_user_is_to_be_written_in_full() {
     let why = super::home(Some("~root/mesh".into())).unwrap_err();
     let why = why.to_string();
-    assert!(why.contains("write the folder in full"), "{why}");
+    assert!(why.contains("use the folder's full path"), "{why}");
     assert!(super::home(Some("./~odd".into())).is_ok());
 }
 

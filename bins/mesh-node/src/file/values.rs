@@ -159,9 +159,9 @@ impl Kind {
 
     fn wanted(self) -> String {
         match self {
-            Self::Text => "a text in quotes",
+            Self::Text => "text in quotes",
             Self::Word(words) => return format!("\"{}\"", words.join("\" or \"")),
-            Self::Texts => "a list of texts in quotes",
+            Self::Texts => "a list of values in quotes",
             Self::Flag => "true or false",
             Self::Count(most) if most < u32::MAX.into() => {
                 return format!("a whole number up to {most}");

@@ -33,7 +33,8 @@ fn a_panic_in_a_task_says_its_place_and_not_its_text() {
     assert!(!text.contains(SECRET), "{text}");
     let lines: Vec<&str> = text.lines().filter(|line| line.contains(file!())).collect();
     assert_eq!(lines.len(), 2, "{text}");
-    assert!(lines[0].starts_with("mesh-node: a panic at"), "{text}");
+    let start = "mesh-node: internal error (panic) at";
+    assert!(lines[0].starts_with(start), "{text}");
     let logged: serde_json::Value = serde_json::from_str(lines[1]).unwrap();
     assert_eq!(logged["level"], "ERROR");
 }

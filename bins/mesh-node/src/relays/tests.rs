@@ -54,5 +54,5 @@ fn what_is_wrong_is_said_with_its_place() {
     let why = from(&["public", "a.example.org"], &[])
         .unwrap_err()
         .to_string();
-    assert!(why.contains("4 relays at most"), "{why}");
+    assert!(why.contains("at most 4 relays"), "{why}");
 }

@@ -73,7 +73,7 @@ fn row(address: Address, state: &ChildState, model: &Model) -> Row {
     ];
     details.extend(why.map(|why| format!("why       {}", &**why)));
     if !restarts.is_empty() {
-        details.push(format!("restarts  {restarts} since the node began"));
+        details.push(format!("restarts  {restarts} since mesh-node started"));
     }
     if let Some(actor) = actor {
         details.push(format!("handled   {} messages", actor.work.handled));

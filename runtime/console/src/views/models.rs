@@ -50,7 +50,7 @@ fn device_row(device: DeviceId, of: &DeviceFact, model: &Model) -> Row {
         ),
         format!("finished  {}", of.finished),
     ];
-    details.extend(memory.map(|memory| format!("memory    {memory}, besides that of GPUs")));
+    details.extend(memory.map(|memory| format!("memory    {memory}, not counting GPU memory")));
     details.extend(why.lines().map(|line| format!("about     {line}")));
     Row {
         key: format!("device/{}", device.0),
@@ -96,7 +96,10 @@ fn advert_row(advert: &ModelAdvert, model: &Model) -> Row {
     let own = model.snapshot.devices().any(|(_, of)| serves(of));
     let peers = model.snapshot.peers();
     let peers = peers.filter(|(_, _, of)| of.models.contains(&advert.name));
-    let mut providers: Vec<String> = own.then(|| "this node".to_owned()).into_iter().collect();
+    let mut providers: Vec<String> = own
+        .then(|| "this computer".to_owned())
+        .into_iter()
+        .collect();
     for (_, peer, _) in peers {
         // It may be in two networks.
         if !providers.contains(&model.names.node(peer)) {
@@ -104,7 +107,7 @@ fn advert_row(advert: &ModelAdvert, model: &Model) -> Row {
         }
     }
     let served = match providers.len() {
-        0 => "by no neighbour: a request connects to a provider first".to_owned(),
+        0 => "by a computer that is not connected yet: a request connects to it".to_owned(),
         _ => format!("by {}", providers.join(", ")),
     };
     let name = format!("  {}", &*advert.name);

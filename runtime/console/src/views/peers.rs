@@ -51,7 +51,7 @@ fn network_row(network: NetworkId, of: &NetworkFact, model: &Model) -> Row {
         format!("label      {}", &*of.label),
         format!("owner      {}", of.owner),
         format!("members    {}, {} of them connected", of.members, of.active),
-        format!("accepting  {accepting}: whether members may use this node"),
+        format!("accepting  {accepting}: whether members may use this computer"),
     ];
     details.extend(refused.map(|why| format!("refused    {why}")));
     details.extend(of.addrs.iter().map(|addr| format!("listens    {addr}")));
@@ -114,7 +114,7 @@ fn peer_row(
     }
     details.extend(traffic.map(|(sent, received)| {
         let (sent, received) = (size(sent), size(received));
-        format!("traffic    {sent} sent, {received} received by this connection")
+        format!("traffic    {sent} sent, {received} received on this connection")
     }));
     details.push(format!("version    {}", &*capabilities.app_version));
     details.push(format!("jobs       {} both ways", fact.streams));

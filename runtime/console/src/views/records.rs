@@ -40,7 +40,7 @@ pub(super) fn rows(model: &Model) -> Vec<Row> {
     let differ = pairs.filter(|(_, here, there)| here != there);
     let differ: Vec<_> = differ.collect();
     let heading = match differ.is_empty() {
-        true => format!("none at {}", model.names.node(*peer)),
+        true => format!("no differences at {}", model.names.node(*peer)),
         false => format!("different at {}", model.names.node(*peer)),
     };
     // Only the last column has room for a sentence.
@@ -88,6 +88,6 @@ fn row(key: &RecordKey, here: Option<Stamp>, there: Option<String>, model: &Mode
 fn age(stamp: Stamp, now: Wall) -> String {
     match now.0.checked_sub(stamp.0) {
         Some(ago) => format!("{} ago", span(Micros(ago))),
-        None => "by a clock ahead".to_owned(),
+        None => "in the future".to_owned(),
     }
 }

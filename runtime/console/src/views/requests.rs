@@ -22,7 +22,7 @@ pub(super) fn rows(model: &Model) -> Vec<Row> {
 fn row(request: &Request, model: &Model) -> Row {
     let provider = match request.provider() {
         Some(Some(peer)) => model.names.node(peer),
-        Some(None) => "this node".to_owned(),
+        Some(None) => "here".to_owned(),
         None => String::new(),
     };
     let (first, last) = request.ends();

@@ -150,9 +150,8 @@ fn of_collisions_both_stay_and_the_home_keeps_its_own_choices() {
     ] {
         assert_eq!(became(what), expected);
     }
-    assert!(
-        matches!(became("permission of shell"), Became::Left(why) if why.contains("another value"))
-    );
+    let shell = became("permission of shell");
+    assert!(matches!(shell, Became::Left(why) if why.contains("different value")));
     assert!(matches!(became("accepting"), Became::Known(_)));
     assert_eq!(home.key().unwrap().map(|key| key.node()), Some(own.node()));
     let after = home.tree().0;

@@ -169,7 +169,7 @@ fn a_source_that_has_changed_gives_what_is_new_and_brings_back_nothing_that_was_
         .into_iter()
         .filter(|outcome| outcome.item.what.starts_with("prompt "));
     let became: Vec<_> = became.map(|outcome| outcome.became).collect();
-    let removed = "the prompt prm-1 was removed in this home, and is not added again".to_owned();
+    let removed = "the prompt prm-1 was removed here, so it is not added again".to_owned();
     let expected = [
         Became::Left(removed),
         Became::New("the prompt prm-2-3".to_owned()),

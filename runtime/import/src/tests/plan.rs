@@ -179,11 +179,11 @@ fn refused(files: &[(&str, &str)]) -> Option<String> {
 #[test]
 fn another_kind_and_a_newer_version_are_refused_and_both_are_named() {
     for (path, text, words) in [
-        ("config.json", r#"{"version": 4}"#, ["version 4", "knows 3"]),
+        ("config.json", r#"{"version": 4}"#, ["version 4", "up to 3"]),
         (
             ".secrets/identity.json",
             r#"{"version": 2}"#,
-            ["version 2", "knows 1"],
+            ["version 2", "up to 1"],
         ),
         (
             "config.json",
@@ -219,7 +219,7 @@ fn no_bytes_are_a_panic() {
 fn a_folder_of_something_else_is_refused_with_a_sentence() {
     for folder in ["", "no/such/folder"] {
         let why = Source::read(&foreign_home(folder)).unwrap_err().to_string();
-        assert!(why.contains("not a home of MyOwnMesh or MyOwnLLM"), "{why}");
+        assert!(why.contains("not a MyOwnMesh or MyOwnLLM folder"), "{why}");
     }
 }
 

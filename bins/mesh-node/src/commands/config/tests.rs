@@ -14,7 +14,8 @@ fn settings_for_a_model_that_there_is_not_are_a_fault() {
         let text = format!("models = 'builtin'\n[llama.models.\"{name}\"]\ncontext = 4096\n");
         fs::write(home.0.join("config.toml"), text).unwrap();
         let faults = check(&home.0).faults;
-        let expected = format!("config.toml: llama.models.{name}: no model has this name: builtin");
+        let why = "no model has this name. The models are: builtin";
+        let expected = format!("config.toml: llama.models.{name}: {why}");
         assert_eq!(faults, if is_known { vec![] } else { vec![expected] });
     }
 }
@@ -266,7 +267,7 @@ fn what_would_not_be_valid_is_refused_with_the_sentence_of_the_check_and_not_wri
         ("llama.models.a.context", "0", "must be a number from"),
         ("log", "loud", "must be \"pretty\" or \"json\""),
         ("api", "localhost:x", "for example api = \"127.0.0.1:9337\""),
-        ("api", "0.0.0.0:9337", "set api_key_file"),
+        ("api", "0.0.0.0:9337", "Set `api_key_file`"),
         ("scripted_rate", "fast", "scripted_rate"),
         (
             "upstreams",
@@ -286,7 +287,7 @@ fn what_would_not_be_valid_is_refused_with_the_sentence_of_the_check_and_not_wri
     fs::write(&path, "log = 'loud'\napi = 'localhost:x'\ncolour = 'red'\n").unwrap();
     assert!(set("scripted_rate", "fast").is_err());
     let refused = format!("{:#}", set("api", "0.0.0.0:9337").unwrap_err());
-    assert!(refused.contains("set api_key_file"), "{refused}");
+    assert!(refused.contains("Set `api_key_file`"), "{refused}");
     assert!(change_quietly(&home, "colours", None).is_err());
     change_quietly(&home, "log", None).unwrap();
     change_quietly(&home, "colour", None).unwrap();

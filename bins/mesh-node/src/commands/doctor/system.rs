@@ -24,12 +24,12 @@ pub(super) fn engine(is_unconfined: bool) -> Option<Finding> {
         Err(why) if node::devices(&command, &llama::for_drivers()).is_ok() => fault(
             ENGINE,
             format!("llama.cpp starts only outside its sandbox: {why}"),
-            "to run without it, set `sandbox = false` in config.toml",
+            "To run without the sandbox, set `sandbox = false` in config.toml.",
         ),
         Err(why) => fault(
             ENGINE,
             format!("llama.cpp does not start: {why}"),
-            "install mesh-node again",
+            "Reinstall mesh-node.",
         ),
     })
 }
@@ -39,7 +39,7 @@ const ENGINE: &str = "engine";
 /// Windows and macOS lack rules that no user can add: they are told, and are no fault here.
 fn of_engine(found: &Confinement) -> Finding {
     let holds = match &found.holds[..] {
-        [] => "nothing confines the process that reads models".to_owned(),
+        [] => "the process that reads models is not sandboxed".to_owned(),
         holds => format!("the process that reads models {}", holds.join(", ")),
     };
     let all: Vec<&str> = [&*holds]
@@ -50,7 +50,7 @@ fn of_engine(found: &Confinement) -> Finding {
     if found.lacks.is_empty() || cfg!(not(target_os = "linux")) && !found.holds.is_empty() {
         ok(ENGINE, text)
     } else {
-        warning(ENGINE, text, "serve only models whose authors you trust")
+        warning(ENGINE, text, "Only use models from authors you trust.")
     }
 }
 
@@ -74,9 +74,9 @@ pub(super) fn local_network(snapshot: Option<&Snapshot>) -> Option<Finding> {
 
 fn of_local_network(misses_members: bool) -> Finding {
     let about = "local network";
-    let needs = "from macOS 15 on, a node that runs as a service needs the permission \
-                 \"Local Network\"";
-    let next = "turn on mesh-node in System Settings > Privacy & Security > Local Network";
+    let needs = "on macOS 15 and later, mesh-node needs the \"Local Network\" permission to run as \
+                 a service";
+    let next = "Turn on mesh-node in System Settings > Privacy & Security > Local Network";
     match misses_members {
         true => warning(
             about,
@@ -119,25 +119,25 @@ fn of_rules(rules: &str, program: &Path) -> Finding {
                 .all(|part| parts.contains(part))
     };
     let rules: Vec<&str> = rules.lines().filter(is_about).collect();
-    let next = "allow it: Windows Security > Firewall & network protection > Allow an app through \
-                firewall > mesh-node";
+    let next = "Allow it in Windows Security > Firewall & network protection > Allow an app \
+                through firewall > mesh-node";
     let about = "firewall";
     if rules.iter().any(|rule| rule.contains("|action=block|")) {
         fault(
             about,
-            "Windows blocks members of your network from reaching this node",
+            "Windows blocks members of your network from reaching this computer",
             next,
         )
     } else if rules.is_empty() {
         warning(
             about,
-            "Windows was not told yet whether members may reach this node",
+            "Windows has no rule yet that lets members reach this computer",
             next,
         )
     } else {
         ok(
             about,
-            "Windows lets members of your network reach this node",
+            "Windows lets members of your network reach this computer",
         )
     }
 }
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(of_engine(&whole).level, Level::Ok);
         assert_eq!(
             of_engine(&Confinement::default()).evidence,
-            "nothing confines the process that reads models"
+            "the process that reads models is not sandboxed"
         );
     }
 }

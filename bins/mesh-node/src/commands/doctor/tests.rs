@@ -99,7 +99,7 @@ fn the_relay_tells_of_the_router() {
         ),
         (|it| it.outside = None, Level::Warning, "only over HTTPS"),
         (|it| it.connected = false, Level::Warning, "does not answer"),
-        (refuse, Level::Fault, "not serve this node: no"),
+        (refuse, Level::Fault, "refused this computer: no"),
     ];
     for (change, level, part) in rows {
         let mut fact = relay_fact();
@@ -156,10 +156,10 @@ fn two_nodes_with_one_identity_are_a_fault_that_names_its_cause() {
 #[test]
 fn a_clock_that_is_minutes_off_is_a_fault() {
     for (ahead, level, text) in [
-        (0, Level::Ok, "it agrees with the relay's clock"),
-        (-59, Level::Ok, "it agrees with the relay's clock"),
-        (60, Level::Warning, "60 s ahead of the relay's"),
-        (-301, Level::Fault, "301 s behind the relay's"),
+        (0, Level::Ok, "matches the relay's clock"),
+        (-59, Level::Ok, "matches the relay's clock"),
+        (60, Level::Warning, "60 s ahead of the relay's clock"),
+        (-301, Level::Fault, "301 s behind the relay's clock"),
     ] {
         let found = of_clock(ahead);
         assert_eq!((found.level, &*found.evidence), (level, text));
@@ -192,7 +192,7 @@ fn a_relayed_peer_comes_with_what_this_end_knows_of_the_reason() {
 #[test]
 fn a_device_that_does_not_serve_says_why() {
     for (ready, text, level, expected) in [
-        (true, "smol on the processor", Level::Ok, "it serves"),
+        (true, "smol on the processor", Level::Ok, "ready"),
         (false, "loading", Level::Warning, "loading"),
         (false, "exited with 3", Level::Fault, "exited with 3"),
     ] {
@@ -224,7 +224,7 @@ fn each_model_of_a_device_has_a_finding_of_its_own() {
         (ModelState::Loaded, "on the processor"),
     ];
     let expected = [
-        (Level::Ok, "device 1: it serves".to_owned()),
+        (Level::Ok, "device 1: ready".to_owned()),
         (Level::Warning, "model m: not served: no file".to_owned()),
         (Level::Warning, "model m: 12 % are read".to_owned()),
         (Level::Warning, format!("model m: {part}")),
@@ -243,9 +243,9 @@ fn who_can_reach_a_node_follows_from_where_it_listens() {
             Level::Warning,
             "is not connected to a network",
         ),
-        ("192.168.1.4:7337", Level::Ok, "in its local network"),
-        ("100.100.1.4:7337", Level::Ok, "in its local network"),
-        ("[fe80::1]:7337", Level::Ok, "in its local network"),
+        ("192.168.1.4:7337", Level::Ok, "on the local network"),
+        ("100.100.1.4:7337", Level::Ok, "on the local network"),
+        ("[fe80::1]:7337", Level::Ok, "on the local network"),
         ("8.8.4.4:7337", Level::Ok, "from anywhere"),
         ("[2001:db8::1]:7337", Level::Ok, "from anywhere"),
     ] {
@@ -282,8 +282,8 @@ fn a_member_that_even_the_relay_does_not_reach_is_to_look_itself() {
         assert_eq!(member.evidence, "it does not answer at any known address");
         member.next.expect("what to do")
     };
-    assert!(next(true).contains("is off, or does not reach the relay"));
-    assert!(next(false).contains("only through the relay, and this node does not reach"));
+    assert!(next(true).contains("is off or cannot reach the relay"));
+    assert!(next(false).contains("only through the relay, which this computer cannot reach"));
 }
 
 #[test]
@@ -295,10 +295,10 @@ fn who_is_not_admitted_reads_what_to_do() {
     };
     let (evidence, old) = next(DialError::Denied(Deny::Version));
     assert!(evidence.starts_with("it does not admit this computer: "));
-    assert!(old.contains("update"));
+    assert!(old.contains("Update"));
     let (evidence, expired) = next(DialError::NotAdmitted(Deny::Expired));
     assert!(evidence.starts_with("this computer does not admit it: "));
-    assert!(expired.contains("a new ticket"));
+    assert!(expired.contains("a new invitation"));
 }
 
 #[test]
@@ -324,12 +324,7 @@ fn a_peer_is_shown_with_its_path() {
             Level::Warning,
             "through a relay, 12 ms",
         ),
-        (
-            false,
-            PathKind::Direct,
-            Level::Warning,
-            "it does not answer at the moment",
-        ),
+        (false, PathKind::Direct, Level::Warning, "not responding"),
     ] {
         assert_eq!(peer(fresh, kind), (level, format!("peer {PEER}: {text}")));
     }
@@ -348,5 +343,5 @@ fn an_actor_that_stays_down_is_a_fault() {
     let findings = examine(Some("no network yet"), Own::default(), &snapshot);
     let levels: Vec<Level> = findings.iter().map(|finding| finding.level).collect();
     assert_eq!(levels, [Level::Fault, Level::Fault, Level::Warning]);
-    assert_eq!(findings[1].evidence, "restarts: disk");
+    assert_eq!(findings[1].evidence, "restarting: disk");
 }

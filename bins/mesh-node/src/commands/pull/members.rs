@@ -29,7 +29,7 @@ impl hub::Members for ThroughNode {
                         .downcast_ref()
                         .is_some_and(node::commands::Error::is_not_running)
                     {
-                        print::note(&format!("Members cannot be asked: {error}"));
+                        print::note(&format!("Could not ask members for the model: {error}"));
                     }
                     return Providers::Nobody;
                 }

@@ -97,7 +97,7 @@ fn line(progress: &Progress) -> String {
     let left = left.map_or_else(String::new, |left| format!(", {} left", span(left)));
     let [done, all, speed] =
         [progress.done, progress.bytes, progress.bytes_per_second].map(gigabytes);
-    format!("{done} of {all}, {speed} a second{left}")
+    format!("{done} of {all}, {speed} per second{left}")
 }
 
 fn span(secs: u64) -> String {

@@ -11,7 +11,7 @@ const LOADS: u32 = 30;
 const LOAD_WAIT: Duration = Duration::from_millis(500);
 
 pub(super) fn check() -> Result<()> {
-    let needs = "a launch agent needs a login at this Mac's screen";
+    let needs = "To install the service, you must be logged in at this Mac's screen";
     ask("launchctl", &["print", &domain()?])
         .context(needs)
         .map(drop)
@@ -72,7 +72,8 @@ fn target(service: &Service) -> Result<String> {
 }
 
 fn path(service: &Service) -> Result<PathBuf> {
-    let home = std::env::home_dir().context("the folder for launch agents is unknown: set HOME")?;
+    let home =
+        std::env::home_dir().context("Could not find the folder for launch agents. Set `HOME`.")?;
     let name = format!("{}.plist", service.name);
     Ok(home.join("Library/LaunchAgents").join(name))
 }

@@ -7,8 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 pub(super) fn check() -> Result<()> {
-    let needs = "a service needs systemd, and the node's user must be logged in; otherwise have \
-                 this system start `mesh-node serve` as it starts other programs";
+    let needs = "A service needs systemd, and you must be logged in. Otherwise, add `mesh-node \
+                 serve` to this system's startup programs. Details";
     control(&["show-environment"]).context(needs).map(drop)
 }
 
@@ -20,7 +20,7 @@ pub(super) fn install(service: &Service, before_login: bool) -> Result<()> {
     control(&["daemon-reload"])?;
     control(&["enable", &name(service)])?;
     if before_login {
-        ask("loginctl", &["enable-linger"]).context("the node starts at login only")?;
+        ask("loginctl", &["enable-linger"]).context("mesh-node will start only at login")?;
     }
     Ok(())
 }
@@ -66,8 +66,8 @@ fn path(service: &Service) -> Result<PathBuf> {
     let set = variable("XDG_CONFIG_HOME").map(|folder| below_home(folder.into()));
     let folder = set.filter(|folder| folder.is_absolute());
     let folder = folder.or_else(|| Some(std::env::home_dir()?.join(".config")));
-    let folder =
-        folder.context("the folder for systemd's units is unknown: set XDG_CONFIG_HOME or HOME")?;
+    let folder = folder
+        .context("Could not find the folder for systemd units. Set `XDG_CONFIG_HOME` or `HOME`.")?;
     Ok(folder.join("systemd/user").join(name(service)))
 }
 

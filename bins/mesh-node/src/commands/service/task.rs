@@ -19,7 +19,9 @@ pub(super) fn check() -> Result<()> {
 pub(super) fn install(service: &Service, _before_login: bool) -> Result<()> {
     let launcher = service.program.with_file_name(LAUNCHER);
     let launcher = launcher.exists().then_some(launcher);
-    let launcher = launcher.with_context(|| format!("{LAUNCHER} is missing beside mesh-node"))?;
+    let launcher = launcher.with_context(|| {
+        format!("{LAUNCHER} is missing from the folder that contains mesh-node.")
+    })?;
     let task = task(&own_id()?, text(&launcher)?, text(&service.home)?);
     // The scheduler reads a file in UTF-16.
     let file = std::env::temp_dir().join(format!("mesh-node-{}.xml", std::process::id()));
@@ -74,7 +76,7 @@ fn name(service: &Service) -> Result<String> {
 
 #[cfg(windows)]
 fn own_id() -> Result<String> {
-    platform::windows::user::own().context("Windows does not report the current user's id")
+    platform::windows::user::own().context("Could not get the current user's id from Windows")
 }
 
 /// Another system's tests need one.

@@ -61,7 +61,7 @@ fn a_user_who_makes_a_ticket_is_told_whom_it_reaches() {
     ] {
         let said = said(home, None);
         assert!(
-            said.contains("in this house") && said.contains("--anywhere"),
+            said.contains("on this local network") && said.contains("--anywhere"),
             "{said}"
         );
     }
