@@ -6,8 +6,8 @@ use crate::limits::{
 };
 use crate::wire::latest::Load;
 use crate::{
-    Accepting, Class, Coalesce, DeviceId, ModelAdvert, Name, NetworkId, NostrKey, Paces, Relay,
-    Title,
+    Accepting, Class, Coalesce, DeviceId, Hold, ModelAdvert, Name, NetworkId, NostrKey, Paces,
+    Relay, Title,
 };
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -75,12 +75,14 @@ pub enum Input {
     },
     /// From the roster: what this computer and the network are called.
     Names(Name, Title),
-    /// From the lender: whether the owner lends nothing now, in any network.
-    Held(bool),
+    /// From the lender: why the owner lends nothing now, in any network.
+    Held(Option<Hold>),
     /// From the relay signaler, which has started: it reports what this node serves.
     Signaler,
     /// The node leaves: its offers are withdrawn.
     Leave,
+    /// From the control socket: this node leaves the network for good.
+    Depart,
 }
 
 impl Input {
@@ -96,7 +98,8 @@ impl Input {
             | Self::Names(..)
             | Self::Held(_)
             | Self::Signaler
-            | Self::Leave => Class::Control,
+            | Self::Leave
+            | Self::Depart => Class::Control,
         }
     }
 }

@@ -113,6 +113,81 @@ pub enum Command {
         /// Which of the two.
         open: bool,
     },
+    /// Set a daily limit for a whole network. Only its owners can.
+    NetworkLimit(SetNetworkLimit),
+    /// Read whom this computer can remove.
+    Removable,
+    /// Search the hub for models.
+    Search {
+        /// Words of a model's name.
+        words: String,
+    },
+    /// Let another member's computer manage this one, or end that.
+    AllowManaging {
+        /// Its id.
+        computer: String,
+        /// Which of the two.
+        allowed: bool,
+    },
+    /// Read which computers may manage this one.
+    Managers,
+    /// Manage another computer, whose user has allowed that.
+    Manage {
+        /// Its id.
+        computer: String,
+        /// What to do there.
+        action: Manage,
+    },
+}
+
+/// All that a manager may ask of another computer. Models are given by name, never by a path. This
+/// crosses the wire, so new variants come last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Manage {
+    /// Read its models, its downloads, and whether it is paused.
+    Show,
+    /// Download a model from the hub or from a member.
+    Get(String),
+    /// Stop a download, or take it off the list.
+    Dismiss(String),
+    /// Load a model.
+    Load(String),
+    /// Unload a model.
+    Unload(String),
+    /// Delete a downloaded model.
+    Delete(String),
+    /// Stop lending, or lend again.
+    Pause(bool),
+}
+
+impl Manage {
+    /// What it changes, for the log.
+    #[must_use]
+    pub fn in_words(&self) -> Option<String> {
+        Some(match self {
+            Self::Show => return None,
+            Self::Get(model) => format!("downloads {model}"),
+            Self::Dismiss(model) => format!("stops the download of {model}"),
+            Self::Load(model) => format!("loads {model}"),
+            Self::Unload(model) => format!("unloads {model}"),
+            Self::Delete(model) => format!("deletes {model}"),
+            Self::Pause(true) => "pauses this computer".to_owned(),
+            Self::Pause(false) => "resumes this computer".to_owned(),
+        })
+    }
+}
+
+/// A network-wide limit that is to be set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct SetNetworkLimit {
+    /// Without one: the network that this computer has joined, or else its own.
+    pub network: Option<String>,
+    /// For whom, and how much.
+    pub limit: SetLimit,
+    /// Whether the person gets the network's default limit instead.
+    pub unset: bool,
 }
 
 /// An invitation that is to be made.

@@ -188,7 +188,7 @@ pub enum Input {
     Gone(NodeId),
     /// From an active session: a message of the peer about records.
     Heard(NodeId, Box<Gossip>),
-    /// From the catalog publisher: records that this node publishes.
+    /// From the lender: records that this node publishes.
     Publish(Vec<Fact>),
     /// From the catalog publisher: all that this node offers to members. Earlier offers that are
     /// not among them are withdrawn.

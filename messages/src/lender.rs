@@ -1,10 +1,16 @@
 //! Messages to the lender, which decides who may use this computer.
 
-use crate::lending::{Account, Change, Demand, Denial, Rules, Used};
+use crate::lending::{Account, Change, Demand, Denial, Limit, Rules, Used};
+use crate::limits::NAME_BYTES_MAX;
 use crate::ports::idle_probe::Sample;
 use crate::ports::lending_store::{Loaded, Saved};
-use crate::{Class, Coalesce, ModelId, NetworkId, NodeId, QueryId, RequestId, StreamId};
+use crate::{
+    Class, Coalesce, Kind, Label, ModelId, Name, NetworkId, NetworkView, NodeId, QueryId,
+    RequestId, StreamId, Wall,
+};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A message to the lender.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,6 +47,10 @@ pub enum Input {
     Sample(Sample),
     /// From the node, which stops: store everything now.
     Flush,
+    /// From a gossip store that has any: the records behind network-wide limits.
+    Records(Box<Records>),
+    /// From the observer, which the lender follows once a network has a limit.
+    Network(Box<NetworkView>),
 }
 
 impl Input {
@@ -59,6 +69,8 @@ impl Input {
             | Self::Loaded(_)
             | Self::Saved(_)
             | Self::Sample(_)
+            | Self::Records(_)
+            | Self::Network(_)
             | Self::Flush => Class::Control,
         }
     }
@@ -85,6 +97,8 @@ pub struct Admit {
     pub work: Work,
     /// Who pays for it.
     pub account: Account,
+    /// The network in which a member has asked.
+    pub network: Option<NetworkId>,
     /// Its model, if `demand` is not bounded by that model's context yet.
     pub model: Option<ModelId>,
     /// The most that it can take.
@@ -100,6 +114,8 @@ pub struct Report {
     pub work: Work,
     /// Who pays for it.
     pub account: Account,
+    /// The network in which a member has asked.
+    pub network: Option<NetworkId>,
     /// Its model.
     pub model: ModelId,
     /// The other computer: the one that sent a job, or the one that serves a request.
@@ -108,6 +124,36 @@ pub struct Report {
     pub used: Used,
     /// Whether the work has ended.
     pub is_last: bool,
+}
+
+/// Records of the kinds `Limit` and `Usage`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Records {
+    /// Their network.
+    pub network: NetworkId,
+    /// This node.
+    pub me: NodeId,
+    /// Whether these replace all earlier ones. Otherwise they are the ones that have changed.
+    pub is_all: bool,
+    /// Each register with its value; `None` where it is gone.
+    pub values: Vec<(Register, Option<Bytes>)>,
+}
+
+/// The kind, the author and the id of a record.
+pub type Register = (Kind, NodeId, Label<NAME_BYTES_MAX>);
+
+/// The limits that hold for a whole network, and how much of them is used.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NetworkLimits {
+    /// For each person who has no other.
+    pub everybody: Limit,
+    /// By names in lower case.
+    pub persons: BTreeMap<Name, Limit>,
+    /// What all computers together have served each person with a limit today.
+    pub used: BTreeMap<Name, Used>,
+    /// When an owner last changed a limit.
+    pub chosen: Wall,
 }
 
 /// What the lender knows of a model.
@@ -130,6 +176,8 @@ pub struct Status {
     pub is_unsaved: bool,
     /// Whether `when_idle` lends nothing because the idle time cannot be measured.
     pub is_idle_unknown: bool,
+    /// The networks that have network-wide limits.
+    pub networks: Vec<(NetworkId, NetworkLimits)>,
 }
 
 /// The rules of a running node, and what follows from them now. The control socket sends it as
@@ -146,6 +194,8 @@ pub struct RulesInForce {
     pub is_idle_unknown: bool,
     /// A sentence for each name in `with`: whom it stands for, or why for nobody.
     pub helpers: Vec<String>,
+    /// The networks that have network-wide limits.
+    pub networks: Vec<(NetworkId, NetworkLimits)>,
 }
 
 impl RulesInForce {
@@ -157,6 +207,7 @@ impl RulesInForce {
             is_unsaved: status.is_unsaved,
             is_idle_unknown: status.is_idle_unknown,
             helpers,
+            networks: status.networks,
         }
     }
 }

@@ -88,9 +88,10 @@ pub use neighbourhood::{HIGH_WATERMARK_MAX, Neighbourhood, NeighbourhoodFault};
 pub use network_view::{Follower, NetworkView, Sharing, Standing};
 pub use pace::{Pace, Paces};
 pub use record::{
-    Accepting, BadAccepting, BadPrefix, Capabilities, Kind, Lineage, ModelAdvert, ModelDetails,
-    Prefix, Record, RecordClass, RecordError, RecordKey, SharedPrompt, Signature, SignedRecord,
-    SplitDetails, Stamp, Title, ToolMode, ToolPermission,
+    Abilities, Accepting, BadAccepting, BadPrefix, Capabilities, Condition, Hold, Kind, Lineage,
+    ModelAdvert, ModelDetails, Prefix, Record, RecordClass, RecordError, RecordKey, SharedLimit,
+    SharedPrompt, SharedUsage, Signature, SignedRecord, SplitDetails, Stamp, Title, ToolMode,
+    ToolPermission,
 };
 pub use relay::{
     Pass, Relay, RelayAccess, RelayError, SecondPort, Serves, pin_of, url_of as relay_url,

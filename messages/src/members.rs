@@ -16,6 +16,10 @@ pub struct MembersFact {
     pub relays: List<Relay, RELAYS_MAX>,
     /// This node, then those that are connected, then others.
     pub members: List<MemberFact, NAMED_MAX>,
+    /// The owners who have left. Released programs decode this type, so this does not cross the
+    /// control socket.
+    #[serde(skip)]
+    pub departed: Vec<NodeId>,
 }
 
 /// A computer of a network.

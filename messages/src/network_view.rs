@@ -1,8 +1,8 @@
 //! What the observer tells the actors that follow this node's networks.
 
 use crate::{
-    ActorName, Address, MemberFact, MembersFact, Message, NetworkId, app, splitter, stage_host,
-    steward,
+    ActorName, Address, MemberFact, MembersFact, Message, NetworkId, app, lender, splitter,
+    stage_host, steward,
 };
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +63,8 @@ pub enum Follower {
     Steward,
     /// It tells the program that embeds the node when members come and go.
     Handle,
+    /// It takes network-wide limits only from owners.
+    Lender,
 }
 
 impl Follower {
@@ -73,6 +75,7 @@ impl Follower {
             Self::Splitter => Address::Splitter,
             Self::StageHost => Address::StageHost,
             Self::Steward => Address::Steward,
+            Self::Lender => Address::Lender,
             Self::Handle => Address::App(ActorName::HANDLE),
         }
     }
@@ -85,6 +88,7 @@ impl Follower {
             Self::Splitter => Message::Splitter(splitter::Input::Network(view)),
             Self::StageHost => Message::StageHost(stage_host::Input::Network(view)),
             Self::Steward => Message::Steward(steward::Input::Network(view)),
+            Self::Lender => Message::Lender(lender::Input::Network(view)),
             Self::Handle => Message::App(ActorName::HANDLE, app::Input::Network(view)),
         }
     }

@@ -8,8 +8,8 @@ use crate::limits::{
 use crate::ports::transport::{DialError, PathInfo};
 use crate::wire::latest::Load;
 use crate::{
-    Accepting, Address, Capabilities, Class, Coalesce, DeviceId, Follower, MembersFact,
-    ModelAdvert, Mono, Names, NetworkId, NodeId, QueryId, Sharing, Wall,
+    Abilities, Accepting, Address, Capabilities, Class, Coalesce, Condition, DeviceId, Follower,
+    MembersFact, ModelAdvert, ModelId, Mono, Names, NetworkId, NodeId, QueryId, Sharing, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -147,6 +147,48 @@ pub struct PeerFact {
     pub streams: u32,
     /// Frames dropped because they came before admission.
     pub dropped: u64,
+    /// Released programs decode this type, so this does not cross the control socket.
+    #[serde(skip)]
+    pub inventory: Box<Inventory>,
+}
+
+/// What a computer has, whether or not it lends it at the moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inventory {
+    /// Its state and size.
+    pub condition: Condition,
+    /// Its models.
+    pub models: Vec<ModelUse>,
+}
+
+/// A model of a computer, and the memory that it takes there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ModelUse {
+    /// Which model.
+    pub model: ModelId,
+    /// Its name.
+    pub name: Label<NAME_BYTES_MAX>,
+    /// Whether it is in memory.
+    pub is_loaded: bool,
+    /// The bytes that it takes while it is; 0 if that is not known.
+    pub memory_bytes: u64,
+    /// The size of its files; 0 if that is not known.
+    pub file_bytes: u64,
+    /// What it can do.
+    pub abilities: Abilities,
+}
+
+impl From<&ModelAdvert> for ModelUse {
+    fn from(advert: &ModelAdvert) -> Self {
+        Self {
+            model: advert.model,
+            name: advert.name.clone(),
+            is_loaded: advert.compute.is_loaded(),
+            memory_bytes: advert.details.memory_bytes,
+            file_bytes: advert.details.file_bytes,
+            abilities: advert.into(),
+        }
+    }
 }
 
 impl NetworkFact {

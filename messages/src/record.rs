@@ -1,15 +1,19 @@
 //! Replicated records: one signed register per (network, kind, author, id).
 
 mod capabilities;
+mod condition;
 mod details;
 mod fields;
 mod key;
+mod limits;
 mod lineage;
 mod shared;
 
 pub use capabilities::{Accepting, BadAccepting, Capabilities, ModelAdvert, Title};
-pub use details::{ModelDetails, SplitDetails};
+pub use condition::{Condition, Hold};
+pub use details::{Abilities, ModelDetails, SplitDetails};
 pub use key::{BadPrefix, Prefix, RecordKey};
+pub use limits::{SharedLimit, SharedUsage};
 pub use lineage::Lineage;
 pub use shared::{SharedPrompt, ToolMode, ToolPermission};
 
@@ -98,6 +102,16 @@ impl Kind {
     pub const MODEL: Self = Self(6);
     /// Where an author that serves models is reached: [`Capabilities`] with its addresses alone.
     pub const ADDRESSES: Self = Self(7);
+    /// A daily limit for the whole network: [`SharedLimit`]. Only those of owners count.
+    pub const LIMIT: Self = Self(8);
+    /// What a computer has served a person who has such a limit: [`SharedUsage`].
+    pub const USAGE: Self = Self(9);
+
+    /// Whether the lender reads records of this kind.
+    #[must_use]
+    pub const fn is_for_lender(self) -> bool {
+        matches!(self, Self::LIMIT | Self::USAGE)
+    }
 
     /// Whether it is a part of what a node offers to members: a provider publishes all of it
     /// together.

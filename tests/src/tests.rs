@@ -33,6 +33,7 @@ mod media;
 mod mesh;
 mod moving;
 mod nostr;
+mod page;
 mod ports;
 #[cfg(feature = "llama")]
 mod pull;

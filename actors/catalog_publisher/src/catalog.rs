@@ -7,8 +7,8 @@ use messages::limits::{ADDRS_MAX, MODELS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
 use messages::ports::nostr::{Lent, ServedModels};
 use messages::wire::latest::Load;
 use messages::{
-    Accepting, Capabilities, DeviceId, Kind, Label, Lineage, List, ModelAdvert, ModelId, Name,
-    NostrKey, Pace, Paces, RecordClass, Relay, Stamp, Title,
+    Accepting, Capabilities, Condition, DeviceId, Hold, Kind, Label, Lineage, List, ModelAdvert,
+    ModelId, Name, NostrKey, Pace, Paces, RecordClass, Relay, Stamp, Title,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,9 +34,11 @@ pub(crate) struct Catalog {
     accepting: Option<Accepting>,
     reached: Option<Reached>,
     names: (Name, Title),
-    /// Whether the owner lends nothing now, whatever is set for this network.
-    /// `None` until the lender has reported.
-    is_held: Option<bool>,
+    /// Whether the lender has reported `hold`.
+    knows_hold: bool,
+    /// Why the owner lends nothing now, whatever is set for this network.
+    hold: Option<Hold>,
+    has_left: bool,
 }
 
 impl Catalog {
@@ -49,14 +51,16 @@ impl Catalog {
             accepting: None,
             reached: None,
             names: Default::default(),
-            is_held: None,
+            knows_hold: false,
+            hold: None,
+            has_left: false,
         }
     }
 
     /// Whether every device, the gossip store, the roster and the lender have reported.
     pub(crate) fn is_complete(&self) -> bool {
         let devices = self.devices.values().all(Option::is_some);
-        devices && self.accepting.is_some() && self.reached.is_some() && self.is_held.is_some()
+        devices && self.accepting.is_some() && self.reached.is_some() && self.knows_hold
     }
 
     pub(crate) fn devices(&self) -> impl Iterator<Item = DeviceId> {
@@ -93,8 +97,14 @@ impl Catalog {
         self.accepting.replace(accepting) != Some(accepting)
     }
 
-    pub(crate) fn set_held(&mut self, is_held: bool) -> bool {
-        self.is_held.replace(is_held) != Some(is_held)
+    pub(crate) fn set_held(&mut self, hold: Option<Hold>) -> bool {
+        let is_new = !self.knows_hold || self.hold != hold;
+        (self.knows_hold, self.hold) = (true, hold);
+        is_new
+    }
+
+    pub(crate) const fn depart(&mut self) {
+        self.has_left = true;
     }
 
     pub(crate) fn set_names(&mut self, names: (Name, Title)) -> bool {
@@ -103,7 +113,7 @@ impl Catalog {
 
     /// Whether members may use this node now, once the owner's choice is known.
     fn accepting(&self) -> Option<Accepting> {
-        let held = (self.is_held == Some(true)).then_some(Accepting::Busy);
+        let held = self.hold.map(|_| Accepting::Busy);
         held.or(self.accepting)
     }
 
@@ -170,6 +180,12 @@ impl Catalog {
             accepting: self.accepting().unwrap_or(Accepting::Busy),
             name: self.names.0.clone(),
             title: self.names.1.clone(),
+            condition: Condition {
+                hold: self.hold,
+                ram_mb: self.machine.ram_mb,
+                vram_mb: self.machine.vram_mb,
+                has_left: self.has_left,
+            },
             hardware: self.machine.hardware.clone(),
             features: self.machine.features.clone(),
             app_version: self.machine.app_version.clone(),

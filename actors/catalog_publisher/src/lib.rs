@@ -8,7 +8,8 @@
 //! # Inputs
 //! `catalog_publisher::Input`: models and load from workers, the owner's choice from the gossip
 //! store, addresses and names from the roster, whether the owner lends nothing now from the lender
-//! (peers read that as `busy`), the start of the relay signaler. `Down` of all but the last.
+//! (peers read that as `busy`), the start of the relay signaler, an owner's departure from the
+//! control socket. `Down` of all but the last two.
 //!
 //! # Output
 //! To the roster: which device serves which model ("serves"), the load of all devices ("load"), and
@@ -29,6 +30,7 @@
 //! | Accepting     | serves, later all      | serves, later own        | serves, later own        |
 //! | Held          | serves, later all      | serves, later all        | serves, later own        |
 //! | Names         | later all              | later own                | later own                |
+//! | Depart        | later all              | later own                | later own                |
 //! | Reached       | later all              | later all                | later own                |
 //! | Signaler      | later all, names       | later names              | ·                        |
 //! | Leave         | withdraw, later own    | withdraw                 | withdraw                 |
@@ -249,11 +251,15 @@ impl Machine for CatalogPublisher {
                     self.change(now);
                 }
             }
-            Input::Held(is_held) => {
-                if self.catalog.set_held(is_held) {
+            Input::Held(hold) => {
+                if self.catalog.set_held(hold) {
                     self.tell_serves(out);
                     self.change(now);
                 }
+            }
+            Input::Depart => {
+                self.catalog.depart();
+                self.change(now);
             }
             Input::Signaler => {
                 self.names = None;

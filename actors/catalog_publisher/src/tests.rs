@@ -94,7 +94,7 @@ impl Bench {
     /// A publisher to which only the lender has reported.
     fn new(seed: Seed) -> Self {
         let mut bench = Self::started(seed);
-        bench.tell(Input::Held(false));
+        bench.tell(Input::Held(None));
         bench
     }
 
@@ -356,8 +356,8 @@ fn programs_of_nostr_read_what_the_computer_lends_now() {
     for (input, at_once) in [
         (reached_by_key(), 2),
         (Input::Accepting(Accepting::Limited), 1),
-        (Input::Held(true), 0),
-        (Input::Held(false), 1),
+        (Input::Held(Some(messages::Hold::Paused)), 0),
+        (Input::Held(None), 1),
     ] {
         bench.tell(input);
         bench.wait(PAUSE);
@@ -382,7 +382,7 @@ fn the_first_offer_waits_for_the_lender() {
     bench.tell(Input::Accepting(Accepting::Available));
     bench.wait(PAUSE);
     assert!(bench.offers().is_empty());
-    bench.tell(Input::Held(true));
+    bench.tell(Input::Held(Some(messages::Hold::Paused)));
     bench.wait(PAUSE);
     assert_eq!(bench.offers().len(), 1);
 }
@@ -399,6 +399,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Reached { .. } => ["Reached"],
     Input::Signaler => ["Signaler"],
     Input::Leave => ["Leave"],
+    Input::Depart => ["Depart"],
 });
 const SIGNALS: &[&str] = &[
     "Started",
@@ -431,7 +432,7 @@ fn happen(bench: &mut Bench, row: &str) {
         "Paces" => paces(0, 20),
         "Load" => load(0, 1),
         "Accepting" => Input::Accepting(Accepting::Limited),
-        "Held" => Input::Held(true),
+        "Held" => Input::Held(Some(messages::Hold::Paused)),
         "Names" => Input::Names("laptop".into(), messages::Title::default()),
         "Reached" => reached(2),
         "Signaler" => {
@@ -443,6 +444,7 @@ fn happen(bench: &mut Bench, row: &str) {
             Input::Signaler
         }
         "Leave" => Input::Leave,
+        "Depart" => Input::Depart,
         "Started" => return bench.signal(Signal::Started(Incarnation { boot: 1, n: 2 })),
         "Worker down" => return bench.down(Address::Worker(DEVICE), Exit::Killed),
         "Worker absent" => return bench.down(Address::Worker(DEVICE), absent()),

@@ -30,6 +30,7 @@ impl GossipStore {
         for page in self.offers.take_changed(now, &mut self.registers) {
             self.tell_roster(roster::Input::Offers(page), out);
         }
+        self.lender.advance(now.mono, &mut self.registers, out);
         self.serve_neighbours(now.mono, out);
         let (questions, resync) = self.unknown.questions(now.mono);
         self.send(questions, out);

@@ -4,7 +4,7 @@
 //! Keeps one signed register per (kind, author, id) for everything that members share. It pushes
 //! this node's new records to all neighbours at once. A push may be lost: an anti-entropy sync
 //! finds by digests what differs from a neighbour, and fetches it. The store interprets no record,
-//! and writes only this node's own, as the catalog publisher asks.
+//! and writes only this node's own, as users, the catalog publisher and the lender ask.
 //!
 //! # Inputs
 //! `gossip_store::Input`: members and revoked tickets from the roster, neighbours and their
@@ -15,7 +15,8 @@
 //! `Session::Gossip` to neighbours, and commits to the store. To the roster, the credentials that a
 //! neighbour shows for an unknown author, and the authors that a neighbour does not know. To the
 //! catalog publisher, whether the owner lets members use this node. To the observer, once it has
-//! asked, that and whether they may copy files.
+//! asked, that and whether they may copy files. To the lender, the records behind network-wide
+//! limits.
 //!
 //! The store drops frames of a neighbour whose session is not active: the session is the gate.
 //! Until the durable rows are loaded the store is *loading*: it notes its neighbours and sends them
@@ -53,6 +54,7 @@ mod admin;
 mod broadcast;
 mod confirmed;
 mod effects;
+mod lender;
 mod loading;
 mod neighbours;
 mod offers;
@@ -75,6 +77,7 @@ use effects::answer;
 use kernel::{
     Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, Signer, View, Watched,
 };
+use lender::LenderFeed;
 use loading::{Loading, Rows};
 use messages::gossip_store::{AdminRequest, Fact, Input, Seed, Setting};
 use messages::ports::control::Answer;
@@ -113,6 +116,7 @@ pub struct GossipStore {
     own: Own,
     offers: Offers,
     admin: Admin,
+    lender: LenderFeed,
     writing: Writing,
     /// The database, and the catalog publisher or the observer if it had no room.
     watched: Watched,
@@ -144,6 +148,7 @@ impl GossipStore {
             sync: Syncs::default(),
             offers: Offers::default(),
             admin: Admin::new(seed.shares),
+            lender: LenderFeed::default(),
             writing: Writing::new(ctx.entropy.number()),
             neighbours: Neighbours::new(ctx.entropy),
             watched: Watched::default(),
@@ -329,6 +334,8 @@ impl GossipStore {
                 is_full,
                 "gossip store: the publisher has no room for the owner's choice"
             );
+        } else if let Message::Lender(_) = message {
+            self.lender.on_returned(now, why);
         } else if let Message::Observer(_) = message {
             self.watched.on_returned(now, Address::Observer, why);
         } else if let Message::Roster(_, roster::Input::Offers(offers)) = message
@@ -422,6 +429,11 @@ impl Machine for GossipStore {
                 out.watch(Address::Store);
                 self.load(now.mono, out);
             }
+            Signal::Down {
+                who: Address::Lender,
+                why,
+                ..
+            } => self.lender.on_down(now.mono, &why),
             Signal::Down { why, .. } => self.on_store_down(now.mono, &why, out),
             Signal::Returned { message, why } => self.on_returned(now.mono, &message, why, out),
         }
@@ -439,6 +451,7 @@ impl Machine for GossipStore {
             Deadline::at(load, "ask the store again"),
             Deadline::at(self.writing.deadline(), "write again"),
             self.watched.deadline(),
+            self.lender.deadline(),
             Deadline::at(self.sync.answer_until(), "an answer is late"),
             Deadline::at(neighbours, "a neighbour may be told more, or a sync is due"),
             Deadline::at(self.own.deadline(), "publish what changed"),

@@ -14,7 +14,8 @@ use messages::gossip_store::{Fact, to_outdo};
 use messages::limits::{AHEAD_MAX, RECORD_BYTES_MAX};
 use messages::wire::latest::{Entry, RootDigests};
 use messages::{
-    Kind, NetworkId, NodeId, Prefix, RecordClass, RecordKey, SignedRecord, Stamp, TicketKey, Wall,
+    Kind, NetworkId, NodeId, Prefix, Record, RecordClass, RecordKey, SignedRecord, Stamp,
+    TicketKey, Wall, lender,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,6 +121,8 @@ pub(crate) struct Registers {
     changed: BTreeSet<RecordKey>,
     /// Other nodes whose offers changed since the roster was told.
     offers: BTreeSet<NodeId>,
+    /// Registers that changed since the lender was told.
+    for_lender: BTreeSet<lender::Register>,
     /// Versions that were refused, so that syncs do not ask for them again and again.
     refusals: BTreeSet<(RecordKey, Version)>,
     /// Whether the roster has sent the list of members.
@@ -139,6 +142,7 @@ impl Registers {
             sweep_at: Wall(0),
             changed: BTreeSet::new(),
             offers: BTreeSet::new(),
+            for_lender: BTreeSet::new(),
             refusals: BTreeSet::new(),
             knows_members: false,
         }
@@ -307,7 +311,7 @@ impl Registers {
     fn put(&mut self, now: Wall, key: RecordKey, version: Version, signed: SignedRecord) {
         self.take(&key);
         let record = &signed.record;
-        self.note_offer(record.kind, record.author);
+        self.note_change(record);
         kernel::sometimes!(
             is_ahead(now, &signed),
             "gossip store: a record from the future"
@@ -344,7 +348,7 @@ impl Registers {
     fn take(&mut self, key: &RecordKey) -> Option<Register> {
         let register = self.registers.remove(key)?;
         let record = &register.newest.record;
-        self.note_offer(record.kind, record.author);
+        self.note_change(record);
         if let Some(author) = self.authors.get_mut(&record.author) {
             author.registers -= 1;
         }
@@ -377,10 +381,16 @@ impl Registers {
         }
     }
 
-    fn note_offer(&mut self, kind: Kind, author: NodeId) {
-        if kind.is_offer() && author != self.me {
-            self.offers.insert(author);
+    fn note_change(&mut self, record: &Record) {
+        if record.kind.is_offer() && record.author != self.me {
+            self.offers.insert(record.author);
+        } else if record.kind.is_for_lender() {
+            (self.for_lender).insert((record.kind, record.author, record.id.clone()));
         }
+    }
+
+    pub(crate) fn take_for_lender(&mut self) -> BTreeSet<lender::Register> {
+        std::mem::take(&mut self.for_lender)
     }
 
     /// Takes the nodes whose offers changed.
@@ -550,6 +560,8 @@ pub(crate) const fn class_of(kind: Kind) -> Option<RecordClass> {
         | Kind::REVOCATION
         | Kind::SESSION_CATALOG
         | Kind::MODEL
+        | Kind::LIMIT
+        | Kind::USAGE
         | Kind::ADDRESSES => Some(RecordClass::Public),
         Kind::PROMPT | Kind::TOOL_PERMISSION => Some(RecordClass::OptIn),
         Kind(_) => None,

@@ -102,7 +102,7 @@ impl Admissions {
     fn judge(&mut self, now: Wall, admit: &Admit, lending: &mut Lending, out: &mut Outbox) -> bool {
         let context = admit.model.and_then(|model| lending.contexts.get(&model));
         let demand = context.map_or(admit.demand, |context| admit.demand.within(*context));
-        match lending.admit(now, &admit.account, demand) {
+        match lending.admit_in(now, &admit.account, admit.network, demand) {
             Ok(tab) => {
                 self.arrivals += 1;
                 let (arrival, answer) = (self.arrivals, demand.answer);
@@ -131,6 +131,9 @@ impl Admissions {
         out: &mut Outbox,
     ) {
         lending.ledger.turn_to(now);
+        if let Some(network) = it.network {
+            lending.count_in(now, network, &it.account, it.used);
+        }
         let Some(admitted) = self.admitted.get_mut(&it.work) else {
             lending.count(now, it.account.clone(), (it.model, it.node), it.used);
             return self.review(now, &it.account, lending, out);

@@ -7,14 +7,16 @@
 //!
 //! # Inputs
 //! `lender::Input`: admissions and reports from the gateway and from streams, reports from the
-//! stage host, commands from the control socket, answers from its store and its idle probe. `Down`
-//! of the gateway, the transport, its store, and each stream that has a tab.
+//! stage host, commands from the control socket, answers from its store and its idle probe. For
+//! network-wide limits, records from the gossip stores and owners from the observer. `Down` of the
+//! gateway, the transport, the observer, its store, and each stream that has a tab.
 //!
 //! # Output
 //! A verdict for each admission, and a denial for admitted work that has not begun when the rules
 //! turn against it. At each change: whether the owner lends, to the publishers, the transport, the
 //! splitter, the stage host and the store; the keys, to the gateway. To the store: one load or save
-//! at a time.
+//! at a time. To a network's gossip store, at most every two seconds: what this computer has served
+//! the people who have a network-wide limit.
 //!
 //! Admissions wait while it is *loading*, are denied while it is *closed*, and are judged once it
 //! is *open*. It stays open with the rules that it has, whatever happens to their file.
@@ -36,10 +38,12 @@
 //!
 //! # After restart
 //! It loads the rules and the usage, so up to five seconds of usage are lost. Running work is still
-//! counted, because each report names its account, but it holds no reservation.
+//! counted, because each report names its account, but it holds no reservation. Network-wide
+//! counts continue from what it has last published.
 
 mod admissions;
 mod idle;
+mod networks;
 mod storage;
 mod subscribers;
 #[cfg(test)]
@@ -52,7 +56,8 @@ use lending::{Ledger, Lending};
 use messages::lender::{Input, Model, Status, Work};
 use messages::ports::lending_store::{Loaded, Saved, StoreError, Terms};
 use messages::ports::{control, idle_probe};
-use messages::{Address, Message, Now, QueryId};
+use messages::{Address, Hold, Message, Now, QueryId};
+use networks::Networks;
 use serde::{Deserialize, Serialize};
 use storage::{Lost, Query, Storage};
 use subscribers::Subscribers;
@@ -66,6 +71,7 @@ pub struct Lender {
     storage: Storage,
     idle: Idle,
     subscribers: Subscribers,
+    networks: Networks,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +99,7 @@ impl Lender {
             storage: Storage::default(),
             idle: Idle::default(),
             subscribers: Subscribers::default(),
+            networks: Networks::default(),
         }
     }
 
@@ -161,6 +168,7 @@ impl Lender {
             rules: self.lending.rules.clone(),
             is_unsaved: self.storage.has_unsaved_rules(),
             is_idle_unknown: self.idle.is_unknown(),
+            networks: self.lending.network_wide.report(self.lending.ledger.day()),
         }
     }
 
@@ -184,12 +192,17 @@ impl Lender {
                 is_held: self.lending.is_held(),
                 memory: self.lending.rules.memory,
             };
-            self.subscribers.set_terms(terms, out);
+            let hold = match self.lending.rules.is_paused {
+                true => Hold::Paused,
+                false => Hold::InUse,
+            };
+            self.subscribers.set_terms(terms, hold, out);
             let keys = self.lending.rules.key_digests();
             self.subscribers.set_keys(keys, out);
             self.admissions.review_all(now.wall, &mut self.lending, out);
         } else {
-            self.subscribers.set_terms(Terms::NOTHING, out);
+            self.subscribers
+                .set_terms(Terms::NOTHING, Hold::NoRules, out);
             self.admissions.deny_waiting(out);
         }
     }
@@ -198,6 +211,9 @@ impl Lender {
         let lending = &mut self.lending;
         if let Address::Stream(stream) = who {
             return (self.admissions).close(now.wall, Work::Job(stream), lending, out);
+        }
+        if who == Address::Observer {
+            return self.networks.on_observer_down(now.mono, why, out);
         }
         if who == Address::Gateway {
             self.admissions.close_requests(now.wall, lending, out);
@@ -213,6 +229,14 @@ impl Lender {
         self.lending.ledger.turn_to(now.wall);
         let is_open = self.phase == Phase::Open;
         self.storage.advance(now, is_open, &mut self.lending, out);
+        self.networks.advance(now.mono, &mut self.lending, out);
+    }
+
+    /// A network-wide limit or count has changed.
+    fn review(&mut self, now: Now, out: &mut Outbox) {
+        if self.phase == Phase::Open {
+            self.admissions.review_all(now.wall, &mut self.lending, out);
+        }
     }
 }
 
@@ -258,6 +282,19 @@ impl Machine for Lender {
                 self.idle.take(now.mono, sample);
                 self.enforce(now, out);
             }
+            Input::Records(records) => {
+                let today = lending.ledger.turn_to(now.wall);
+                lending.network_wide.take_records(today, *records);
+                self.review(now, out);
+            }
+            Input::Network(view) => {
+                let owners = view.members.members.iter().filter(|it| it.rank.is_owner());
+                // Otherwise an older limit of another owner would come back.
+                let departed = view.members.departed.iter().copied();
+                let owners = owners.map(|it| it.node).chain(departed).collect();
+                lending.network_wide.set_owners(view.id, owners);
+                self.review(now, out);
+            }
             Input::Flush => self.storage.flush(lending, out),
         }
         self.advance(now, out);
@@ -273,6 +310,9 @@ impl Machine for Lender {
             Signal::Down { who, why, .. } => self.on_down(now, who, &why, out),
             Signal::Returned { message, why } => {
                 self.subscribers.on_returned(now.mono, message.to(), why);
+                let returned = (message.to(), why);
+                self.networks
+                    .on_returned(now.mono, returned, &mut self.lending);
                 if self.storage.is_current(&message) {
                     self.on_store_lost(now, out);
                 }
@@ -286,6 +326,7 @@ impl Machine for Lender {
         Deadline::earliest([
             self.storage.deadline(),
             self.idle.deadline(),
+            self.networks.deadline(),
             self.subscribers.deadline(),
         ])
     }

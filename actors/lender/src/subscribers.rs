@@ -4,7 +4,7 @@ use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
 use messages::ports::gateway::{self, NamedKeys};
 use messages::ports::lending_store::{self, Terms};
 use messages::ports::transport;
-use messages::{Address, Message, Mono, catalog_publisher, splitter, stage_host};
+use messages::{Address, Hold, Message, Mono, catalog_publisher, splitter, stage_host};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 pub(crate) struct Subscribers {
     /// `None` until the first load has ended.
     terms: Option<Terms>,
+    hold: Option<Hold>,
     /// `None` until the rules are known. The gateway keeps the keys that it has meanwhile.
     keys: Option<NamedKeys>,
     /// The publishers, the splitter and the stage host. Each attaches again after a restart.
@@ -33,8 +34,14 @@ impl Subscribers {
         self.tell(who, out);
     }
 
-    pub(crate) fn set_terms(&mut self, terms: Terms, out: &mut Outbox) {
-        if self.terms.replace(terms) != Some(terms) {
+    /// `why` is the reason if the terms lend nothing.
+    pub(crate) fn set_terms(&mut self, terms: Terms, why: Hold, out: &mut Outbox) {
+        let hold = terms.is_held.then_some(why);
+        let before = (
+            self.terms.replace(terms),
+            std::mem::replace(&mut self.hold, hold),
+        );
+        if before != (Some(terms), hold) {
             let attached = self.attached.iter().copied();
             for who in attached.chain([Address::Transport, Address::LendingStore]) {
                 self.tell(who, out);
@@ -55,7 +62,7 @@ impl Subscribers {
         } else {
             self.terms.map(|terms| {
                 if let Address::Publisher(network) = who {
-                    Message::Publisher(network, catalog_publisher::Input::Held(terms.is_held))
+                    Message::Publisher(network, catalog_publisher::Input::Held(self.hold))
                 } else if who == Address::Transport {
                     Message::Transport(transport::Command::Held(terms.is_held))
                 } else if who == Address::Splitter {

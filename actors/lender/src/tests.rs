@@ -121,6 +121,7 @@ impl Fixture {
 
     fn admit(&mut self, work: Work, tokens: u64) -> Verdicts {
         let admit = Admit {
+            network: None,
             work,
             account: Account::Guests,
             model: Some(MODEL),
@@ -136,6 +137,7 @@ impl Fixture {
 
     fn report(&mut self, work: Work, used: Used, is_last: bool) -> Verdicts {
         let report = Report {
+            network: None,
             work,
             account: Account::Guests,
             model: MODEL,
@@ -198,7 +200,8 @@ fn answers(effects: &[Effect]) -> Vec<Result<bool, StoreError>> {
 }
 
 fn announced(effects: &[Effect]) -> Vec<bool> {
-    told!(effects, Message::Publisher(_, catalog_publisher::Input::Held(it)) => *it).collect()
+    told!(effects, Message::Publisher(_, catalog_publisher::Input::Held(it)) => it.is_some())
+        .collect()
 }
 
 #[test]

@@ -4,6 +4,7 @@ use crate::handshake::Phase;
 use kernel::Deadline;
 use messages::limits::{MODELS_MAX, NAME_BYTES_MAX};
 use messages::observer::PeerFact;
+use messages::observer::{Inventory, ModelUse};
 use messages::ports::transport::PathInfo;
 use messages::router::PeerState;
 use messages::wire::latest::{Introduction, Load};
@@ -25,6 +26,7 @@ pub(crate) struct Advertised {
     paces: Paces,
     /// Everything else that users are shown about the peer.
     capabilities: Capabilities,
+    inventory: Inventory,
     /// Counts changes of the above, so that no list is compared after each input.
     edition: u64,
     load: Load,
@@ -47,6 +49,10 @@ impl Advertised {
             Some(Err(_)) => return,
         };
         let llms = std::mem::take(&mut capabilities.llms);
+        let inventory = Inventory {
+            condition: std::mem::take(&mut capabilities.condition),
+            models: llms.iter().map(ModelUse::from).collect(),
+        };
         let paces = std::mem::take(&mut capabilities.paces).into_iter();
         let paces = llms.iter().map(|advert| advert.model).zip(paces);
         let paces = Paces::truncated(paces);
@@ -60,9 +66,10 @@ impl Advertised {
         };
         self.own = Some(own.clone());
         let known = (&self.models, &self.withheld, &self.paces);
-        if (&models, &withheld, &paces) != known || capabilities != self.capabilities {
+        let is_shown = capabilities == self.capabilities && inventory == self.inventory;
+        if (&models, &withheld, &paces) != known || !is_shown {
             (self.models, self.withheld, self.paces) = (models, withheld, paces);
-            self.capabilities = capabilities;
+            (self.capabilities, self.inventory) = (capabilities, inventory);
             self.edition += 1;
         }
     }
@@ -115,6 +122,19 @@ impl Advertised {
         };
         let all = self.models.iter().map(whole).chain(offers.cloned());
         List::truncated(all.map(detailed))
+    }
+
+    /// The inventory, with the sizes that only the models' own records had room for.
+    fn inventory(&self) -> Box<Inventory> {
+        let mut inventory = self.inventory.clone();
+        for model in inventory.models.iter_mut().filter(|it| it.file_bytes == 0) {
+            if let Some(offer) = self.offers.iter().find(|it| it.model == model.model) {
+                model.memory_bytes = offer.details.memory_bytes;
+                model.file_bytes = offer.details.file_bytes;
+                model.abilities.tools = offer.details.calls_tools;
+            }
+        }
+        Box::new(inventory)
     }
 
     /// A message without room drops the details of models first. The model's own record has them.
@@ -227,6 +247,7 @@ impl Report {
             accepting,
             streams: u32::try_from(of.streams).unwrap_or(u32::MAX),
             dropped: of.dropped,
+            inventory: peer.inventory(),
         })
     }
 

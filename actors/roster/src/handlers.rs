@@ -266,12 +266,17 @@ impl Roster {
     }
 
     fn send_page(&mut self, peer: NodeId, step: &mut Step<'_>) {
+        let mut members = self.neighbours.sessions().active_peers();
+        // Everyone has to know whose limits count, and which owners have left.
+        members.extend(self.naming.owners().iter().filter(|it| **it != peer));
+        members.sort_unstable();
+        members.dedup();
         let page = self.introductions.take_page(
             step.now,
             peer,
             self.gate.revoked(),
             self.advert.introduction(&self.node),
-            &self.neighbours.sessions().active_peers(),
+            &members,
             |member| self.members.valid_introduction(member, step.wall),
         );
         step.session(peer, page);

@@ -14,11 +14,23 @@ pub(crate) struct Naming {
     /// The edition of the members that was reported; `None`: the report is out of date.
     edition: Option<u64>,
     title: Title,
+    /// The other owners, present or not.
+    owners: Vec<NodeId>,
+    /// Those of them who have left.
+    departed: Vec<NodeId>,
 }
 
 impl Naming {
     pub(crate) const fn title(&self) -> &Title {
         &self.title
+    }
+
+    pub(crate) fn owners(&self) -> &[NodeId] {
+        &self.owners
+    }
+
+    pub(crate) fn departed(&self) -> &[NodeId] {
+        &self.departed
     }
 
     /// Something else than the members has changed.
@@ -62,9 +74,17 @@ impl Naming {
             titles.push((own.rank, first));
         }
         let mut facts = vec![own];
+        (self.owners, self.departed) = Default::default();
         for (peer, credential, record, is_here) in members.foremost(NAMED_MAX - 1) {
             let published = record.and_then(capabilities_of).unwrap_or_default();
-            facts.push(fact(peer, credential, published.name, is_here));
+            self.owners
+                .extend(credential.rank().is_owner().then_some(peer));
+            // Other members stay listed, so that nobody can hide from a removal.
+            if published.condition.has_left && credential.rank().is_owner() && !is_here {
+                self.departed.push(peer);
+            } else {
+                facts.push(fact(peer, credential, published.name, is_here));
+            }
             titles.push((credential.rank(), published.title));
         }
         // Controllers repeat the name, for members who meet no owner.

@@ -360,6 +360,7 @@ impl Roster {
             members_invite: self.members_invite(),
             relays: self.relays.carriers(),
             members: List::truncated(members),
+            departed: self.naming.departed().to_vec(),
         };
         let (key, fact) = (FactKey::Members(step.network), Fact::Members(fact).into());
         step.tell(Message::Observer(observer::Input::Fact(key, fact)));

@@ -317,6 +317,7 @@ impl StageHost {
                 continue;
             };
             let report = lender::Report {
+                network: None,
                 work: lender::Work::Stages,
                 account: Account::Helping,
                 model,

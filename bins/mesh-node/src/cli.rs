@@ -1,7 +1,9 @@
 //! The command line.
 
+mod help;
 mod household;
 
+pub(crate) use help::parse;
 pub(crate) use household::{By, Invite, Keys, LimitCommand, Remove};
 
 use crate::file::{below_home, read_collector};
@@ -20,7 +22,7 @@ use std::path::PathBuf;
 #[command(
     name = "mesh-node",
     version,
-    after_help = "Examples:\n  mesh-node run ORG/NAME\n  mesh-node serve --model builtin"
+    after_help = "Examples:\n  mesh-node open\n  mesh-node run ORG/NAME\n  mesh-node invite carla"
 )]
 pub(crate) struct Cli {
     /// The folder where mesh-node keeps its data [default: the system's data folder].
@@ -35,6 +37,11 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Start mesh-node if necessary, and open its page.
+    ///
+    /// In a terminal, `mesh-node` without a command does the same.
+    #[command(after_help = "Example: mesh-node open")]
+    Open,
     /// Start mesh-node and keep it running until you stop it.
     #[command(after_help = "Examples:\n  mesh-node serve --model builtin\n  \
                       mesh-node serve --join TICKET --api 127.0.0.1:9400")]
@@ -97,7 +104,7 @@ pub(crate) enum Command {
     /// folder is not changed. If the import is interrupted, run it again to continue.
     #[command(after_help = "Example: mesh-node import --from ~/.myownllm --dry-run")]
     Import(Import),
-    /// Create, list or revoke tickets (advanced invitations).
+    /// Create, list or revoke invitations for scripts.
     ///
     /// To invite a person, `mesh-node invite` is simpler.
     #[command(after_help = "Example: mesh-node ticket new --name laptop --expires-in 7d")]
@@ -204,7 +211,8 @@ pub(crate) enum Command {
     /// Show or set how much each person may use per day.
     #[command(
         after_help = "Examples:\n  mesh-node limit carla --requests-per-day 50\n  \
-                      mesh-node limit --tokens-per-day 100000"
+                      mesh-node limit --tokens-per-day 100000\n  \
+                      mesh-node limit carla --requests-per-day 50 --network-wide"
     )]
     Limit(LimitCommand),
     /// Create, list or revoke API keys.
@@ -464,7 +472,8 @@ pub(crate) enum Admin {
     /// Give another computer access to this one.
     #[command(after_help = "Example: mesh-node admin grant NODE --role viewer")]
     Grant {
-        /// The other computer's full id. Run `mesh-node identity show` there to see it.
+        /// The other computer, by a whole name that only it has (ben or ben/laptop), or by
+        /// its full id.
         node: String,
         /// What the other computer may do.
         #[arg(long, value_enum, default_value = "viewer")]
@@ -488,6 +497,9 @@ pub(crate) enum RoleName {
     /// Can also restart actors, end sessions, load and unload models, choose whether members may
     /// use this computer, and read its saved chats.
     Operator,
+    /// Can get, load and delete models by name, and pause this computer, from its own page. It
+    /// sees neither the console nor any chat.
+    Manager,
 }
 
 #[derive(Debug, Args)]
@@ -627,38 +639,38 @@ pub(crate) struct Import {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ticket {
-    /// Create a ticket and print it.
+    /// Create an invitation and print it.
     ///
-    /// mesh-node must be running. Only the ticket goes to standard output.
+    /// mesh-node must be running. Only the invitation goes to standard output.
     #[command(after_help = "Example: mesh-node ticket new --name laptop --expires-in 7d")]
     New(NewTicket),
-    /// List the tickets that this computer created.
+    /// List the invitations that this computer created.
     #[command(after_help = "Example: mesh-node ticket list")]
     List,
-    /// Revoke a ticket.
+    /// Revoke an invitation.
     ///
     /// Every computer that joined with it is removed from the network.
     #[command(after_help = "Example: mesh-node ticket revoke KEY")]
     Revoke {
-        /// The ticket's key or name, as shown by `ticket list`, or the ticket itself.
+        /// The invitation's key or name, as shown by `ticket list`, or the invitation itself.
         ticket: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct NewTicket {
-    /// Let computers that join with this ticket create and revoke tickets too. Only for this
+    /// Let computers that join with this invitation invite and remove others. Only for this
     /// computer's own network.
     #[arg(long)]
     pub(crate) controller: bool,
-    /// A name for the ticket.
+    /// A name for the invitation.
     #[arg(long, default_value = "")]
     pub(crate) name: String,
-    /// How long the ticket and its memberships last: 90s, 30m, 12h, 7d. By default they never
+    /// How long the invitation and its memberships last: 90s, 30m, 12h, 7d. By default they never
     /// expire.
     #[arg(long, value_name = "TIME")]
     pub(crate) expires_in: Option<String>,
-    /// Print an eight-digit code instead of the ticket. It works for one computer, for ten minutes,
+    /// Print an eight-digit code instead. It works for one computer, for ten minutes,
     /// on the same local network or, with a relay, anywhere.
     #[arg(long)]
     pub(crate) code: bool,

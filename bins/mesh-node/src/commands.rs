@@ -13,6 +13,7 @@ mod fit;
 mod import;
 mod invite;
 mod library;
+mod maintenance;
 mod manual;
 mod models;
 mod moving;
@@ -36,6 +37,7 @@ use crate::print::Output;
 use crate::serve;
 use anyhow::{Context, Error, Result, bail, ensure};
 pub(crate) use config::ConfigToml;
+pub(crate) use maintenance::PageMaintenance;
 use messages::NodeId;
 use node::commands::{Client, composed};
 use node::control::{Request, Response, ask_at};
@@ -62,6 +64,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Devices => devices::show()?,
         Command::Completions { shell } => manual::completions(shell)?,
         Command::ManPages { folder } => manual::pages(&folder)?,
+        Command::Open => console::start_and_open(&home?, cli.json)?,
         Command::Serve(arguments) => return serve::run(&home?, &arguments, cli.json),
         Command::Run { model, words } => return run::run(&home?, &model, &words, cli.json),
         Command::Pull { model } => pull::run(&home?, &model, cli.json)?,

@@ -220,7 +220,14 @@ pub enum Request {
     ChangeMembers(Box<steward::Change>),
     /// About running a model together.
     Group(Box<crate::group::Request>),
+    /// From a manager. It goes only to nodes that announce [`MANAGE_FEATURE`].
+    Manage(crate::command::Manage),
+    /// Tell the members of a network that this owner leaves it for good.
+    Depart(NetworkId),
 }
+
+/// The feature of nodes that know [`Request::Manage`].
+pub const MANAGE_FEATURE: &str = "manage";
 
 /// A secret key, which nothing prints.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -299,7 +306,10 @@ impl Request {
             Self::Stop => (None, "stops mesh-node".to_owned()),
             Self::GiveKey { node, .. } => (None, format!("makes {} a co-owner", node.short())),
             Self::TakeKey(_) => (None, "gives this computer a network's key".to_owned()),
+            // Being a manager is independent of the roles.
+            Self::Manage(action) => return (None, action.in_words()),
             Self::At { .. }
+            | Self::Depart(_)
             | Self::Roster { .. }
             | Self::Rules
             | Self::RulesInForce
@@ -445,6 +455,10 @@ pub enum Response {
     MembersChanged(steward::Answer),
     /// What the node knows of split models.
     Group(Box<crate::group::Overview>),
+    /// The answer to a manager, as JSON, so that later releases can add to it.
+    Managed(String),
+    /// The asker may not manage this node.
+    NotManager,
 }
 
 /// A message with its version and length.

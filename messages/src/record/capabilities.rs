@@ -1,7 +1,7 @@
 //! What a member publishes about itself, in its own record.
 
 use super::fields::{Field, decode_fields, encode_fields, field, value};
-use super::{Lineage, ModelDetails, RecordError, SplitDetails};
+use super::{Condition, Lineage, ModelDetails, RecordError, SplitDetails};
 use crate::bounded::{Label, List};
 use crate::limits::{
     ADDRS_MAX, CAPABILITIES_BYTES_MAX, FEATURES_MAX, HARDWARE_MAX, MODELS_MAX, NAME_BYTES_MAX,
@@ -143,6 +143,9 @@ pub struct Capabilities {
     /// From members who may invite: what the network is called.
     #[serde(skip)]
     pub title: Title,
+    /// Its state and size.
+    #[serde(skip)]
+    pub condition: Condition,
 }
 
 /// A model as its field encodes it: its lineage is in another field, which older programs do not
@@ -216,11 +219,14 @@ impl Capabilities {
         fields.extend(sees.contains(&true).then(|| field(20, &sees)));
         let details = loaded.iter().chain(&resting).map(|of| &*of.details);
         let details: Vec<&ModelDetails> = details.collect();
+        let tools = Vec::from_iter(details.iter().map(|it| it.calls_tools));
         let has_details = details.iter().any(|it| it.are_known());
         fields.extend(has_details.then(|| field(21, &details)));
         let splits = self.llms.iter().map(|of| (of.model, &of.details.split));
         let splits = Vec::from_iter(splits.filter(|(_, it)| **it != SplitDetails::default()));
         fields.extend((!splits.is_empty()).then(|| field(22, &splits)));
+        fields.extend((self.condition != Condition::default()).then(|| field(23, &self.condition)));
+        fields.extend(tools.contains(&true).then(|| field(24, &tools)));
         encode_fields(&fields, CAPABILITIES_BYTES_MAX)
     }
 
@@ -256,6 +262,8 @@ impl Capabilities {
                 20 => models.sees = value(body),
                 21 => models.details = value(body),
                 22 => models.splits = value(body),
+                23 => read.condition = value(body),
+                24 => models.tools = value(body),
                 _ => {}
             }
         }
@@ -277,6 +285,7 @@ struct ModelFields {
     coming: List<ModelId, MODELS_MAX>,
     percents: List<u8, MODELS_MAX>,
     sees: List<bool, MODELS_MAX>,
+    tools: List<bool, MODELS_MAX>,
     details: List<ModelDetails, MODELS_MAX>,
     splits: List<(ModelId, SplitDetails), MODELS_MAX>,
 }
@@ -290,6 +299,7 @@ impl ModelFields {
             coming,
             percents,
             sees,
+            tools,
             details,
             splits,
         } = self;
@@ -324,6 +334,9 @@ impl ModelFields {
         }
         if details.len() == all.len() {
             (all.iter_mut().zip(details)).for_each(|(model, details)| *model.details = details);
+        }
+        if tools.len() == all.len() {
+            (all.iter_mut().zip(tools)).for_each(|(model, it)| model.details.calls_tools = it);
         }
         for (id, split) in splits {
             let its = all.iter_mut().filter(|model| model.model == id);

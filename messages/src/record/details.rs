@@ -36,6 +36,42 @@ pub struct ModelDetails {
     /// Records have it in a field of its own.
     #[serde(skip)]
     pub split: SplitDetails,
+    /// Whether its chat template describes tools. Records have it in a field of its own.
+    #[serde(skip)]
+    pub calls_tools: bool,
+}
+
+/// What a model can do besides continuing text.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+pub struct Abilities {
+    /// It reads pictures.
+    pub pictures: bool,
+    /// It was trained to call tools.
+    pub tools: bool,
+    /// It turns speech into text.
+    pub speech: bool,
+    /// It turns text into vectors.
+    pub vectors: bool,
+}
+
+impl Abilities {
+    /// Whether a chat template tells its model about tools.
+    #[must_use]
+    pub fn describes_tools(template: Option<&str>) -> bool {
+        template.is_some_and(|text| text.contains("tools") || text.contains("tool_call"))
+    }
+}
+
+impl From<&super::ModelAdvert> for Abilities {
+    fn from(advert: &super::ModelAdvert) -> Self {
+        Self {
+            pictures: advert.lineage.sees,
+            tools: advert.details.calls_tools,
+            speech: advert.lineage.hears(),
+            vectors: advert.lineage.embeds(),
+        }
+    }
 }
 
 /// Who computes a split model besides its provider.

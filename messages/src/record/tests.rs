@@ -51,6 +51,12 @@ fn whole() -> Capabilities {
             chosen: crate::Wall(5),
             owners_invite_alone: true,
         },
+        condition: crate::Condition {
+            hold: Some(crate::Hold::InUse),
+            ram_mb: Some(16_000),
+            vram_mb: Some(8_000),
+            has_left: true,
+        },
     }
 }
 
@@ -79,6 +85,7 @@ fn without(tag: u8) -> Capabilities {
         15 => left.paces = empty.paces,
         18 => left.name = empty.name,
         19 => left.title = empty.title,
+        23 => left.condition = empty.condition,
         other => panic!("no such field: {other}"),
     }
     left
@@ -139,10 +146,10 @@ fn a_nodes_status_has_the_fields_of_the_first_release() {
 
 #[test]
 fn a_field_that_is_missing_leaves_its_default_and_the_rest_survives() {
-    for tag in (1..=13).chain([15, 18, 19]) {
+    for tag in (1..=13).chain([15, 18, 19, 23]) {
         let mut fields = fields(&whole().encode().unwrap());
         fields.retain(|(found, _)| *found != tag);
-        assert_eq!(fields.len(), 15);
+        assert_eq!(fields.len(), 16);
         check(&fields, &without(tag));
     }
     check(&[], &Capabilities::default());
@@ -150,7 +157,7 @@ fn a_field_that_is_missing_leaves_its_default_and_the_rest_survives() {
 
 #[test]
 fn a_field_that_cannot_be_read_becomes_its_default_and_the_rest_survives() {
-    for tag in (1..=13).chain([15, 18, 19]) {
+    for tag in (1..=13).chain([15, 18, 19, 23]) {
         for damage in [cut, lengthen, fill] {
             let mut fields = fields(&whole().encode().unwrap());
             for (_, body) in fields.iter_mut().filter(|(found, _)| *found == tag) {
@@ -396,4 +403,17 @@ fn details_reach_members_with_their_own_model_and_leave_a_status_as_it_was_relea
         postcard::to_stdvec(&loaded),
         postcard::to_stdvec(&advert(2))
     );
+}
+
+#[test]
+fn a_computers_condition_and_its_models_tools_reach_members() {
+    let mut sent = whole();
+    let models = sent.llms.iter().cloned().enumerate().map(|(at, mut it)| {
+        it.details.calls_tools = at == 0;
+        it
+    });
+    sent.llms = List::truncated(models);
+    sent.condition.hold = Some(crate::Hold::Paused);
+    sent.condition.ram_mb = Some(16_000);
+    assert_eq!(Capabilities::decode(&sent.encode().unwrap()).unwrap(), sent);
 }

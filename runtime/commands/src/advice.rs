@@ -1,6 +1,7 @@
 //! Which model to begin with, by the memory of a computer. `docs/MODELS.md` has the same table.
 
 use driver_llama::{Device, DeviceKind};
+use messages::Abilities;
 
 /// A model that is good today.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +14,18 @@ pub struct Advice {
     pub name: &'static str,
     /// What gets it.
     pub command: &'static str,
+    /// About the size of its download, with four bits a weight and its projector.
+    pub megabytes: u64,
+}
+
+impl Advice {
+    /// What all of them can do.
+    pub const ABILITIES: Abilities = Abilities {
+        pictures: true,
+        tools: true,
+        speech: false,
+        vectors: false,
+    };
 }
 
 /// The smallest first.
@@ -22,24 +35,28 @@ pub const ALL: [Advice; 4] = [
         gpu: 0,
         name: "Qwen3.5 2B",
         command: "mesh-node run unsloth/Qwen3.5-2B-GGUF",
+        megabytes: 2_000,
     },
     Advice {
         computer: 8,
         gpu: 4,
         name: "Qwen3.5 4B",
         command: "mesh-node run unsloth/Qwen3.5-4B-GGUF",
+        megabytes: 3_400,
     },
     Advice {
         computer: 16,
         gpu: 8,
         name: "Qwen3.5 9B",
         command: "mesh-node run unsloth/Qwen3.5-9B-GGUF",
+        megabytes: 6_600,
     },
     Advice {
         computer: 32,
         gpu: 24,
         name: "Qwen3.6 35B-A3B",
         command: "mesh-node run unsloth/Qwen3.6-35B-A3B-GGUF",
+        megabytes: 23_000,
     },
 ];
 

@@ -40,7 +40,7 @@ pub struct Client {
     /// `None`: the node is reached through its socket, and may not be running.
     pub(crate) local: Option<LocalClient>,
     pub(crate) config: Option<Arc<dyn ConfigFile>>,
-    pub(crate) hub: String,
+    pub(crate) hub: hub::Settings,
     pub(crate) places: Places,
     pub(crate) computer: Option<Arc<Computer>>,
 }
@@ -62,7 +62,7 @@ impl Client {
             home: home.to_owned(),
             local: None,
             config: None,
-            hub: hub::Settings::default().endpoint().to_owned(),
+            hub: hub::Settings::default(),
             places: Places::default(),
             computer: None,
         }
@@ -85,7 +85,7 @@ impl Client {
     /// Has it know the models of this hub by their addresses, and those of other programs.
     #[must_use]
     pub fn with_models(mut self, hub: &hub::Settings, places: Places) -> Self {
-        (self.hub, self.places) = (hub.endpoint().to_owned(), places);
+        (self.hub, self.places) = (hub.clone(), places);
         self
     }
 

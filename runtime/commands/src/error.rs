@@ -40,8 +40,8 @@ pub enum Error {
     System(String),
 
     #[error(
-        "{0:?} is not a valid name. Use only letters, digits, spaces and - _ . (up to {max} \
-         bytes).",
+        "{0:?} is not a valid name. Use only letters, digits, spaces and - _ . (about {max} \
+         characters at most).",
         max = Name::BYTES_MAX
     )]
     InvalidName(String),
@@ -116,9 +116,9 @@ pub enum Error {
     Ticket(#[from] TicketError),
     #[error(transparent)]
     Join(#[from] JoinError),
-    #[error("This is not a ticket or a ticket's key, and it could not be looked up by name. {0}")]
+    #[error("This is not an invitation or its key, and it could not be looked up by name. {0}")]
     NoTicketKey(Box<Self>),
-    #[error("No invitation or ticket has this name or key.")]
+    #[error("No invitation has this name or key.")]
     UnknownTicket,
     #[error("Several invitations match. Use the key of one, as shown by `mesh-node ticket list`.")]
     AmbiguousTicket,
@@ -146,6 +146,24 @@ pub enum Error {
     NoLimit(Name),
     #[error("At most {PERSONS_MAX} people can have a personal limit.")]
     TooManyLimits,
+    #[error("Only an owner of {0} can set a limit for the whole network.")]
+    NotOwner(String),
+    #[error("Chat guests use one computer's link. Set their limit on that computer.")]
+    GuestsAreLocal,
+    #[error(transparent)]
+    Admins(#[from] management::AdminsError),
+    #[error("{0} is not connected. Try again when it is online.")]
+    NotConnected(String),
+    #[error("{0} runs an older version of mesh-node, which cannot be managed from here.")]
+    CannotBeManaged(String),
+    #[error("{0} has not allowed this computer to manage it.")]
+    NotManager(String),
+    #[error("mesh-node has not downloaded a model called {0}, so it will not delete one.")]
+    NotOwnDownload(String),
+    #[error("Enter a few words of the model's name, up to {0} characters.")]
+    InvalidSearch(usize),
+    #[error(transparent)]
+    Hub(#[from] hub::HubError),
     #[error("This computer is offline. Connect it to Wi-Fi or Ethernet first.")]
     Offline,
 
@@ -216,6 +234,7 @@ impl Error {
 
     /// The kind of error, in a word that stays the same in later releases.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "an arm for each code")]
     pub fn code(&self) -> &'static str {
         use library::Error as Library;
         use steward::Error as Steward;
@@ -235,6 +254,7 @@ impl Error {
             Self::Home(_)
             | Self::File { .. }
             | Self::Storage(_)
+            | Self::Admins(_)
             | Self::Steward(Steward::NotWritten | Steward::NotDeleted(_)) => "storage_error",
             Self::NotApplied(_) | Self::Library(Library::NeedsRestart) => "needs_restart",
             Self::Config(_) => "config_error",
@@ -264,10 +284,16 @@ impl Error {
             Self::UnknownMember { .. } | Self::NotMember { .. } | Self::UnknownGuest(_) => {
                 "member_not_found"
             }
-            Self::ThisComputer(_) | Self::MayNotInvite { .. } | Self::MayNotRemove { .. } => {
-                "not_allowed"
-            }
-            Self::ListensLocally | Self::Offline => "not_reachable",
+            Self::NotOwner(_)
+            | Self::GuestsAreLocal
+            | Self::ThisComputer(_)
+            | Self::MayNotInvite { .. }
+            | Self::MayNotRemove { .. } => "not_allowed",
+            Self::ListensLocally | Self::Offline | Self::NotConnected(_) => "not_reachable",
+            Self::NotManager(_) => "not_manager",
+            Self::CannotBeManaged(_) => "not_supported",
+            Self::InvalidSearch(_) => "invalid_search",
+            Self::Hub(_) => "hub_error",
             Self::IdForTicket
             | Self::CommunityForTicket
             | Self::InvalidCode(_)
@@ -283,7 +309,10 @@ impl Error {
                 "model_not_found"
             }
             Self::Library(_) => "model_not_served",
-            Self::BuiltIn | Self::Downloading(_) | Self::NotDownloaded { .. } => "not_deletable",
+            Self::NotOwnDownload(_)
+            | Self::BuiltIn
+            | Self::Downloading(_)
+            | Self::NotDownloaded { .. } => "not_deletable",
         }
     }
 }

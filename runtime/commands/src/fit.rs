@@ -7,7 +7,8 @@ use crate::models::ModelRow;
 use crate::outcome::Outcome;
 use driver_llama::gguf::{Header, read_header};
 use driver_llama::plan::{Capacity, LlamaSettings, can_split, memory_limit};
-use hub::LocalModel;
+use hub::{Found, Hub, LocalModel};
+use messages::Abilities;
 use serde::Serialize;
 use std::io::BufReader;
 
@@ -44,6 +45,8 @@ pub struct ModelFit {
     pub on_gpu: bool,
     /// Whether several computers can run it together.
     pub can_split: bool,
+    /// What it can do.
+    pub abilities: Abilities,
 }
 
 /// A model to download.
@@ -61,7 +64,21 @@ pub struct Advised {
     pub fits: bool,
     /// Whether it is the largest that fits.
     pub best: bool,
+    /// About the size of its download, with four bits a weight.
+    pub bytes: u64,
+    /// What it can do.
+    pub abilities: Abilities,
 }
+
+/// What the hub has found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SearchResults {
+    /// The most downloaded first.
+    pub found: Vec<Found>,
+}
+
+/// The longest name on the hub has this many.
+const SEARCH_CHARS_MAX: usize = 200;
 
 impl Client {
     /// Plans each model on this disk by itself.
@@ -81,9 +98,11 @@ impl Client {
                 context: fit.context,
                 on_gpu: fit.is_on_gpu,
                 can_split: can_split(&header),
+                abilities: self.abilities_of(model, &header),
             })
         };
-        let best = for_memory(memory_limit(), capacity.gpus());
+        let memory = memory_limit().min(settings.memory.unwrap_or(u64::MAX));
+        let best = for_memory(memory, capacity.gpus());
         let advised = ALL.iter().map(|advice| Advised {
             name: advice.name,
             repository: advice.command.rsplit(' ').next(),
@@ -91,6 +110,8 @@ impl Client {
             gpu_gb: advice.gpu,
             fits: advice.computer <= best.computer,
             best: *advice == best,
+            bytes: advice.megabytes * 1_000_000,
+            abilities: Advice::ABILITIES,
         });
         Ok(Outcome::new(Fits {
             models: self
@@ -102,6 +123,27 @@ impl Client {
             advised: advised.collect(),
             best,
         }))
+    }
+
+    fn abilities_of(&self, model: &LocalModel, header: &Header) -> Abilities {
+        let surveyed = driver_llama::survey(&model.reference(), &self.home);
+        let vectors = header.embeds() == Ok(true);
+        Abilities {
+            pictures: surveyed.is_ok_and(|it| it.provisional.projector().is_some()),
+            tools: !vectors && Abilities::describes_tools(header.chat_template.as_deref()),
+            speech: header.hears(),
+            vectors,
+        }
+    }
+
+    /// Searches the hub. Nothing is asked of it unless a user searches or downloads.
+    pub fn search(&self, words: &str) -> Result<Outcome<SearchResults>, Error> {
+        let words = Vec::from_iter(words.split_whitespace()).join(" ");
+        if words.is_empty() || words.chars().count() > SEARCH_CHARS_MAX {
+            return Err(Error::InvalidSearch(SEARCH_CHARS_MAX));
+        }
+        let found = Hub::new(self.hub.clone())?.find(&words)?;
+        Ok(Outcome::new(SearchResults { found }))
     }
 }
 

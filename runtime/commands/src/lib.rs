@@ -18,9 +18,11 @@ mod fit;
 mod invite;
 mod join;
 mod library;
+mod manage;
 mod models;
 mod names;
 mod network;
+mod network_limits;
 mod outcome;
 mod remove;
 mod renewal;
@@ -32,15 +34,17 @@ mod usage;
 pub use chat_link::ChatLinks;
 pub use client::{Client, ConfigError, ConfigFile, NodeStatus, lock_home, now};
 pub use error::Error;
-pub use fit::{Advised, Computer, Fits, ModelFit};
+pub use fit::{Advised, Computer, Fits, ModelFit, SearchResults};
 pub use invite::{Code, Invitation, check_code, random_digits};
 pub use join::{Joined, Meeting, check_ticket, community_of, digits_of, refuse_own, ticket_of};
-pub use messages::command::{Command, Invite, Remove, SetLimit};
+pub use manage::{ManagedModel, Managers};
+pub use messages::command::{Command, Invite, Manage, Remove, SetLimit, SetNetworkLimit};
 pub use models::{Deleted, Loaded, ModelRow, Served};
 pub use names::{NameKey, Named, composed, name_of};
 pub use network::Network;
+pub use network_limits::NetworkWideLimits;
 pub use outcome::{Done, Outcome, UNSAVED};
-pub use remove::{Guest, Obstacle, Rejoin, Removal};
+pub use remove::{Guest, Obstacle, Rejoin, Removable, Removal};
 pub use rules::{LentMemory, Limits, Paused, bytes_of};
 pub use tickets::{TicketInfo, Tickets};
 pub use together::{Agreed, Helping, Lender, Pool, Together};
@@ -76,6 +80,14 @@ impl Client {
                 .json(),
             Command::StopTogether => self.stop_together()?.json(),
             Command::Usage { days } => self.usage(u64::from(*days), &Column::ALL)?.json(),
+            Command::NetworkLimit(limit) => self.set_network_limit(limit)?.json(),
+            Command::Removable => self.removable()?.json(),
+            Command::Search { words } => self.search(words)?.json(),
+            Command::AllowManaging { computer, allowed } => {
+                self.allow_managing(computer, *allowed)?.json()
+            }
+            Command::Managers => self.managers()?.json(),
+            Command::Manage { computer, action } => self.manage(computer, action)?,
             Command::Fit => self.fit()?.json(),
             Command::Load { model, loaded } => self.load(model, *loaded)?.json(),
             Command::Delete { model } => self.delete(model)?.json(),

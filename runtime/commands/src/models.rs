@@ -115,7 +115,7 @@ impl Client {
         named: &str,
         quantization: Quantization,
     ) -> Result<Option<&'a LocalModel>, Error> {
-        match local.resolve(named, &self.hub, quantization) {
+        match local.resolve(named, self.hub.endpoint(), quantization) {
             Ok(model) => Ok(Some(model)),
             Err(Unresolved::NotFound) => Ok(None),
             Err(Unresolved::Ambiguous(choices)) => {

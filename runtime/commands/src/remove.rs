@@ -14,6 +14,7 @@ use messages::{MemberFact, Name, NodeId, Rank};
 pub use plan::Obstacle;
 use plan::{Plan, Whom};
 use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A computer that was invited by the one who is removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +48,39 @@ pub struct Rejoin {
     pub code: String,
 }
 
+/// Whom this computer can remove from one network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Removable {
+    /// By their ids.
+    pub computers: Vec<String>,
+    /// By their names in lower case. Those who were only invited are among them.
+    pub persons: Vec<Name>,
+}
+
 impl Client {
+    /// Whom this computer can remove, by the id of each network.
+    pub fn removable(&self) -> Result<Outcome<BTreeMap<String, Removable>>, Error> {
+        let mut all = BTreeMap::new();
+        for (id, _) in self.snapshot()?.snapshot.members() {
+            // A computer that may not invite has no list, and removes nobody.
+            let Ok(issued) = self.ticket_rows(Some(id)) else {
+                continue;
+            };
+            let network = self.network(id)?;
+            let (me, others) = (&network.me, network.others());
+            let can = |whom: &Whom| Plan::new(me, others, &issued, whom).is_ok();
+            let computers = others.iter().filter(|it| can(&Whom::Computer(it.node)));
+            let invited = issued.iter().filter(|it| !it.revoked);
+            let invited = invited.map(|it| Name::new(&it.name).folded());
+            let persons = others.iter().map(|it| it.person.folded()).chain(invited);
+            let mut persons = Vec::from_iter(BTreeSet::from_iter(persons));
+            persons.retain(|name| !name.is_empty() && can(&Whom::Person(name.clone())));
+            let computers = computers.map(|it| it.node.to_string()).collect();
+            all.insert(id.to_string(), Removable { computers, persons });
+        }
+        Ok(Outcome::new(all))
+    }
+
     /// Removes a person or a computer. Those who stay get new tickets first.
     pub fn remove(&self, asked: &Remove) -> Result<Outcome<Removal>, Error> {
         let network = self.meant_network(asked.network.as_deref())?;

@@ -4,6 +4,7 @@ use crate::NodeStatus;
 use crate::client::{Client, lock_home};
 use crate::error::Error;
 use crate::names::name_of;
+use crate::network_limits::NetworkWideLimits;
 use crate::outcome::{Done, Outcome};
 use driver_control::{Request, Response};
 use driver_store::lending::{read_rules, write_rules};
@@ -45,6 +46,9 @@ pub struct Limits {
     pub when_idle: bool,
     /// Whether it cannot tell when that is.
     pub idle_unknown: bool,
+    /// The limits that the owners of networks have set.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub networks: Vec<NetworkWideLimits>,
 }
 
 impl From<RulesInForce> for Limits {
@@ -55,6 +59,7 @@ impl From<RulesInForce> for Limits {
             paused: in_force.rules.is_paused,
             when_idle: in_force.rules.when_idle,
             idle_unknown: in_force.is_idle_unknown,
+            networks: Vec::new(),
         }
     }
 }
@@ -149,7 +154,9 @@ impl Client {
             Some(on) if on.eq_ignore_ascii_case("on") => {
                 // A loan never takes more than is free.
                 let gpus = self.computer.iter().flat_map(|it| it.capacity.gpus());
-                Some(driver_llama::plan::memory_limit().max(gpus.map(|it| it.total).sum()))
+                let all = driver_llama::plan::memory_limit().max(gpus.map(|it| it.total).sum());
+                let most = self.computer.as_ref().and_then(|it| it.settings.memory);
+                Some(most.map_or(all, |most| most.min(all)))
             }
             Some(size) => {
                 let bytes = bytes_of(size).filter(|bytes| *bytes >= 1 << 20);
@@ -166,7 +173,14 @@ impl Client {
 
     /// The daily limits.
     pub fn limits(&self) -> Result<Outcome<Limits>, Error> {
-        Ok(Outcome::new(self.rules()?.into()))
+        Ok(Outcome::new(self.limits_of(self.rules()?)))
+    }
+
+    fn limits_of(&self, mut in_force: RulesInForce) -> Limits {
+        Limits {
+            networks: self.visible_limits(std::mem::take(&mut in_force.networks)),
+            ..in_force.into()
+        }
     }
 
     /// Sets a daily limit.
@@ -181,21 +195,13 @@ impl Client {
                 Some(person) => rules.persons.entry(person).or_insert(rules.everybody),
                 None => &mut rules.everybody,
             };
-            let kept = if asked.keep_other {
-                *limit
-            } else {
-                Limit::default()
-            };
-            *limit = Limit {
-                requests_per_day: asked.requests_per_day.or(kept.requests_per_day),
-                tokens_per_day: asked.tokens_per_day.or(kept.tokens_per_day),
-            };
+            *limit = limit_after(*limit, asked);
             let has_room = rules.persons.len() <= PERSONS_MAX;
             has_room.then_some(()).ok_or(Error::TooManyLimits)
         })?;
         let warning = person.and_then(|name| self.why_unused(&name, &edited.rules));
         let is_unsaved = edited.is_unsaved;
-        Ok(Outcome::new(edited.into())
+        Ok(Outcome::new(self.limits_of(edited))
             .unsaved(is_unsaved)
             .warn(warning))
     }
@@ -208,11 +214,11 @@ impl Client {
             had.map(drop).ok_or(Error::NoLimit(person))
         })?;
         let is_unsaved = edited.is_unsaved;
-        Ok(Outcome::new(edited.into()).unsaved(is_unsaved))
+        Ok(Outcome::new(self.limits_of(edited)).unsaved(is_unsaved))
     }
 
     /// Why a limit for this name applies to nobody now, if that is so.
-    fn why_unused(&self, name: &Name, rules: &Rules) -> Option<String> {
+    pub(crate) fn why_unused(&self, name: &Name, rules: &Rules) -> Option<String> {
         if [Account::GUESTS, Account::UNNAMED].contains(&&**name) {
             return None;
         }
@@ -241,8 +247,21 @@ impl Client {
     }
 }
 
+/// A limit after a user's change.
+pub(crate) fn limit_after(before: Limit, asked: &SetLimit) -> Limit {
+    let kept = if asked.keep_other {
+        before
+    } else {
+        Limit::default()
+    };
+    Limit {
+        requests_per_day: asked.requests_per_day.or(kept.requests_per_day),
+        tokens_per_day: asked.tokens_per_day.or(kept.tokens_per_day),
+    }
+}
+
 /// The name under which the rules know a person.
-fn account_of(person: &str) -> Result<Name, Error> {
+pub(crate) fn account_of(person: &str) -> Result<Name, Error> {
     Ok(match name_of(person)?.folded() {
         name if &*name == Account::GUESTS_IN_FULL => Name::new(Account::GUESTS),
         name => name,

@@ -230,6 +230,7 @@ fn device() -> (FactKey, Fact) {
 
 fn active_peer() -> (FactKey, Fact) {
     let peer = PeerFact {
+        inventory: Box::default(),
         phase: Label::truncated("active"),
         fresh: true,
         ..PeerFact::default()
@@ -377,7 +378,7 @@ fn model_of<const N: usize>(steps: [Step; N]) -> Model {
 fn a_request_that_failed_says_why_in_its_row() {
     let why = Failure::Stopping;
     let model = model_of([received(), Step::Failed { why }]);
-    check(&after(&model, "4"), &["tiny: this node"]);
+    check(&after(&model, "4"), &["tiny: mesh-node is"]);
 }
 
 #[test]
@@ -427,7 +428,7 @@ fn peers_that_are_not_reached_say_why() {
     assert_eq!(screen.view, View::Peers);
     let text = shown(&model, &mut screen);
     check(&text, &["2 members, 0"]);
-    check(&text, &["not reached", "it does not answer"]);
+    check(&text, &["not reached", "it does not ans"]);
     press(&mut screen, &model, "j\n");
     check(&shown(&model, &mut screen), &[&PEER.to_string()]);
     press(&mut screen, &model, "\x1b");

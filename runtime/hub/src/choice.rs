@@ -61,8 +61,7 @@ pub(crate) fn choose<'a>(
     let finer = of(Precision::Finer).find(|it| is_fast && fits(it) && fit(it, times).is_on_gpu);
 
     let mut four: Vec<&Variant> = of(Precision::Four).collect();
-    let rank = |quant: &str| FOUR_BITS.iter().position(|known| *known == quant);
-    four.sort_by_key(|it| (rank(&it.quant).unwrap_or(FOUR_BITS.len()), it.bytes()));
+    four.sort_by_key(|it| (four_bit_rank(&it.quant), it.bytes()));
 
     finer
         .or_else(|| four.iter().copied().find(fits_gpu))
@@ -70,6 +69,11 @@ pub(crate) fn choose<'a>(
         .or_else(|| of(Precision::Finer).rfind(fits))
         .or_else(|| of(Precision::Other).rfind(fits))
         .or_else(|| of(Precision::BelowFour).find(fits))
+}
+
+pub(crate) fn four_bit_rank(quant: &str) -> usize {
+    let rank = FOUR_BITS.iter().position(|known| *known == quant);
+    rank.unwrap_or(FOUR_BITS.len())
 }
 
 /// `Q4_K_M`, and the others by how near they are to it in quality and size.

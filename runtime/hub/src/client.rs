@@ -47,7 +47,7 @@ impl fmt::Debug for Settings {
 #[derive(Debug, thiserror::Error)]
 pub enum HubError {
     /// It cannot be reached, or the connection was cut.
-    #[error("{0} is not responding: {1}. Start the download again to resume it")]
+    #[error("{0} is not responding: {1}. Check the internet connection, and try again")]
     Unreached(String, String),
     /// It asks for less.
     #[error("{0} is busy. Try again in {1} s")]
@@ -279,20 +279,27 @@ impl Hub {
         struct Found {
             id: String,
         }
-        let url = format!("{}/api/models", self.endpoint);
         let query = [
             ("search", text),
             ("filter", "gguf"),
             ("sort", "downloads"),
             ("limit", "3"),
         ];
-        let url = Url::parse_with_params(&url, query);
+        let found: Vec<Found> = self.list_models(&query)?;
+        Ok(found.into_iter().map(|found| found.id).collect())
+    }
+
+    /// The rows of the hub's list of repositories.
+    pub(crate) fn list_models<T: for<'de> Deserialize<'de>>(
+        &self,
+        query: &[(&str, &str)],
+    ) -> Result<T, HubError> {
+        let url = Url::parse_with_params(&format!("{}/api/models", self.endpoint), query);
         let url = url.map_err(|why| HubError::Odd(why.to_string()))?;
         let answer = self.ask(self.client.get(url))?;
         let answer = answer.error_for_status();
         let answer = answer.map_err(|error| self.unreached(&error))?;
-        let found: Vec<Found> = self.read_json(answer)?;
-        Ok(found.into_iter().map(|found| found.id).collect())
+        self.read_json(answer)
     }
 
     fn read_json<T: for<'de> Deserialize<'de>>(&self, answer: Response) -> Result<T, HubError> {

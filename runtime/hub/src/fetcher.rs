@@ -80,7 +80,9 @@ impl<T: Send + 'static> Lane<T> {
                 }
             });
             if catch_unwind(all).is_err() {
-                report(Err("a download panicked".to_owned()));
+                report(Err(
+                    "The download failed because of an internal error. Try again.".to_owned(),
+                ));
             }
         };
         let thread = std::thread::Builder::new().name("fetcher".to_owned());

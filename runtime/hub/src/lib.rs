@@ -5,6 +5,7 @@
 //! | `listing`      | the models among the files of a repository                         |
 //! | `choice`       | which of them suits a computer                                     |
 //! | `client`       | questions to the hub                                               |
+//! | `search`       | a user's search, with sizes and abilities                          |
 //! | `fetcher`      | the downloader's driver                                            |
 //! | `standalone`   | the downloader and its driver in the process of a command          |
 //! | `part`         | a file that is underway, and its digests                           |
@@ -19,6 +20,7 @@ mod fetcher;
 mod listing;
 mod local_models;
 mod part;
+mod search;
 mod standalone;
 #[cfg(test)]
 mod tests;
@@ -28,6 +30,7 @@ pub use fetcher::{Fetcher, FetcherConfig};
 pub use local_models::{LocalModel, LocalModels, Owner, Places};
 pub use messages::model_name::{HubName, Pick};
 pub use part::is_busy;
+pub use search::{Download, Found};
 pub use standalone::{Members, pull};
 
 /// A size as users read it.

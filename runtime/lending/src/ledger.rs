@@ -175,11 +175,22 @@ impl Ledger {
         self.entry(account).map(|it| it.taken).unwrap_or_default()
     }
 
-    /// The same with the requests that wait for a provider.
+    /// The day that is being counted.
+    #[must_use]
+    pub const fn day(&self) -> Day {
+        self.day
+    }
+
+    /// The requests that wait for a provider.
+    pub(crate) fn waiting(&self, account: &Account) -> u64 {
+        self.entry(account).map_or(0, |entry| entry.waiting)
+    }
+
+    /// What providers have taken today, with the requests that wait for a provider.
     pub(crate) fn total(&self, account: &Account) -> Used {
         let mut total = self.taken(account);
         total.add(Used {
-            requests: self.entry(account).map_or(0, |entry| entry.waiting),
+            requests: self.waiting(account),
             ..Used::default()
         });
         total

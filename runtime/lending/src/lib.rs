@@ -10,6 +10,7 @@
 mod jobs;
 mod ledger;
 mod meter;
+mod network_wide;
 mod reservations;
 #[cfg(test)]
 mod tests;
@@ -21,9 +22,10 @@ pub use messages::lending::{
     Used,
 };
 pub use meter::{Meter, Metered};
+pub use network_wide::{NetworkWide, limit_fact};
 pub use reservations::Reservations;
 
-use messages::{DailyLimit, ModelId, NodeId, Wall};
+use messages::{DailyLimit, ModelId, NetworkId, NodeId, Wall};
 use reservations::Reservation;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +47,8 @@ pub struct Lending {
     pub contexts: BTreeMap<ModelId, u32>,
     /// What requests in progress may still take.
     pub reservations: Reservations,
+    /// The limits that the owners of networks have set. The stricter limit applies.
+    pub network_wide: NetworkWide,
 }
 
 /// One request that is counted. Give it to [`Lending::close`] in the end.
@@ -53,6 +57,8 @@ pub struct Tab {
     asker: Account,
     /// The account that it is counted under: the asker's, unless the day has too many.
     account: Account,
+    /// The network in which a member has asked.
+    network: Option<NetworkId>,
     day: Day,
     reservation: Option<u64>,
     /// Its model and the other computer, once a provider has taken it.
@@ -85,9 +91,26 @@ impl Lending {
     /// # Errors
     /// [`Denial`].
     pub fn admit(&mut self, now: Wall, account: &Account, demand: Demand) -> Result<Tab, Denial> {
+        self.admit_in(now, account, None, demand)
+    }
+
+    /// The same for a member's request, which counts towards the limits of its network too.
+    ///
+    /// # Errors
+    /// [`Denial`].
+    pub fn admit_in(
+        &mut self,
+        now: Wall,
+        account: &Account,
+        network: Option<NetworkId>,
+        demand: Demand,
+    ) -> Result<Tab, Denial> {
         self.check_access(account)?;
         let mut tab = self.open(now, account).map_err(Denial::Limit)?;
-        if let Err(denial) = self.check_reserved(&tab, |_, _| true) {
+        tab.network = network;
+        let others_waiting = self.ledger.waiting(&tab.account).saturating_sub(1);
+        let verdict = self.check_network(now, &tab, others_waiting);
+        if let Err(denial) = verdict.and_then(|()| self.check_reserved(&tab, |_, _| true)) {
             self.close(&tab);
             return Err(denial);
         }
@@ -110,6 +133,7 @@ impl Lending {
         Ok(Tab {
             asker: account.clone(),
             account: counted,
+            network: None,
             day,
             reservation: None,
             served: None,
@@ -129,6 +153,7 @@ impl Lending {
         self.ledger.turn_to(now);
         let verdict = self.check_limit(now, &tab.asker, self.ledger.taken(&tab.account));
         verdict.map_err(Denial::Limit)?;
+        self.check_network(now, tab, 0)?;
         // A later request was admitted with this one's reservation counted.
         self.check_reserved(tab, |id, other| {
             other.has_begun && Some(id) < tab.reservation
@@ -148,8 +173,33 @@ impl Lending {
         }
     }
 
+    /// The network-wide limit of a request, and what all computers have served its asker today.
+    fn allowance(&self, tab: &Tab) -> (Limit, Used) {
+        let (person, today) = (tab.asker.name(), self.ledger.day());
+        let of = |network| self.network_wide.allowance(network, &person, today);
+        tab.network.map(of).unwrap_or_default()
+    }
+
+    /// `waiting` requests were admitted here, and are not counted yet.
+    fn check_network(&mut self, now: Wall, tab: &Tab, waiting: u64) -> Result<(), Denial> {
+        let (limit, mut used) = self.allowance(tab);
+        used.requests = used.requests.saturating_add(waiting);
+        let verdict = self.check_against(now, &tab.asker, limit, used);
+        verdict.map_err(Denial::Limit)
+    }
+
     fn check_limit(&mut self, now: Wall, asker: &Account, used: Used) -> Result<(), DailyLimit> {
-        let Some((counted, most)) = self.rules.limit_of(asker).reached_by(used) else {
+        self.check_against(now, asker, self.rules.limit_of(asker), used)
+    }
+
+    fn check_against(
+        &mut self,
+        now: Wall,
+        asker: &Account,
+        limit: Limit,
+        used: Used,
+    ) -> Result<(), DailyLimit> {
+        let Some((counted, most)) = limit.reached_by(used) else {
             return Ok(());
         };
         Err(DailyLimit {
@@ -167,11 +217,14 @@ impl Lending {
     ) -> Result<(), Denial> {
         let limit = self.rules.limit_of(&tab.asker);
         let is_unknown = limit != Limit::default() && !self.ledger.is_loaded();
-        let is_reserved = limit.tokens_per_day.is_some_and(|most| {
-            let used = self.ledger.taken(&tab.account).tokens();
-            used.saturating_add(self.reservations.sum(&tab.account, counts)) >= most
-        });
-        if is_unknown || is_reserved {
+        let is_reserved = |(limit, used): (Limit, Used)| {
+            limit.tokens_per_day.is_some_and(|most| {
+                let reserved = self.reservations.sum(&tab.account, &counts);
+                used.tokens().saturating_add(reserved) >= most
+            })
+        };
+        let own = (limit, self.ledger.taken(&tab.account));
+        if is_unknown || is_reserved(own) || is_reserved(self.allowance(tab)) {
             return Err(Denial::Reserved);
         }
         Ok(())
@@ -218,6 +271,13 @@ impl Lending {
         self.ledger.turn_to(now);
         let counted = self.ledger.place_of(account, &self.rules);
         self.ledger.add(&counted, of, used);
+    }
+
+    /// Counts what a member's job has used towards the limits of its network.
+    pub fn count_in(&mut self, now: Wall, network: NetworkId, account: &Account, used: Used) {
+        let today = self.ledger.turn_to(now);
+        self.network_wide
+            .count(network, account.name(), today, used);
     }
 
     /// Ends a request. One that no provider took has cost nothing.

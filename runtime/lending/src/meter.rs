@@ -3,13 +3,14 @@
 use crate::{Account, Demand, Denial, Used};
 use messages::lender::{Admit, Input, Report, Work};
 use messages::wire::latest::{JobReply, Limited, Refused, Waits};
-use messages::{Job, Micros, ModelId, Name, NodeId, Refusal, StreamId, Wall};
+use messages::{Job, Micros, ModelId, Name, NetworkId, NodeId, Refusal, StreamId, Wall};
 
 /// Counts the replies to one job, and reports them in batches. No reply waits for the lender.
 #[derive(Debug)]
 pub struct Meter {
     work: Work,
     account: Account,
+    network: NetworkId,
     of: (ModelId, NodeId),
     attempt: u32,
     phase: Phase,
@@ -41,10 +42,16 @@ pub struct Metered {
 impl Meter {
     /// The meter of a job that `peer`, a computer of `person`, has sent on this stream.
     #[must_use]
-    pub fn new(stream: StreamId, peer: NodeId, person: &Name, job: &Job) -> Self {
+    pub fn new(
+        stream: StreamId,
+        (network, peer): (NetworkId, NodeId),
+        person: &Name,
+        job: &Job,
+    ) -> Self {
         Self {
             work: Work::Job(stream),
             account: Account::Person(person.folded()),
+            network,
             of: (job.model, peer),
             attempt: job.id.attempt,
             phase: Phase::Queued,
@@ -62,6 +69,7 @@ impl Meter {
         Input::Admit(Box::new(Admit {
             work: self.work,
             account: self.account.clone(),
+            network: Some(self.network),
             model: Some(job.model),
             demand: Demand::of(&job.prompt, &job.options, job.max_tokens, None),
             may_wait: false,
@@ -155,6 +163,7 @@ impl Meter {
         Input::Report(Box::new(Report {
             work: self.work,
             account: self.account.clone(),
+            network: Some(self.network),
             model: self.of.0,
             node: self.of.1,
             used: std::mem::take(&mut self.unreported),

@@ -3,7 +3,7 @@
 use driver_control::Role;
 use driver_store::replace;
 use messages::NodeId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -11,11 +11,13 @@ use std::path::{Path, PathBuf};
 const FILE: &str = platform::home::ADMINS;
 /// More would be a mistake: a person with so many nodes looks into them from one.
 const ADMINS_MAX: usize = 256;
-const HEAD: &str = "# Nodes that may look into this one, each with `viewer` or `operator`.\n";
+const HEAD: &str = "# Computers with access to this one: `viewer`, `operator` or `manager`.\n";
+const MANAGER: &str = "manager";
 
-/// The nodes that may look into one, and what they may do there.
+/// The nodes that may look into one, and what they may do there. Then those that may manage it,
+/// which is independent of that: a manager alone sees neither activity nor chats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Admins(BTreeMap<NodeId, Role>);
+pub struct Admins(BTreeMap<NodeId, Role>, BTreeSet<NodeId>);
 
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +31,9 @@ pub enum AdminsError {
         source: io::Error,
     },
     /// A line is none of the file's.
-    #[error("{path}, line {line}: expected a computer's id, followed by viewer or operator")]
+    #[error(
+        "{path}, line {line}: expected a computer's id, followed by viewer, operator or manager"
+    )]
     Line {
         /// The file.
         path: PathBuf,
@@ -53,22 +57,24 @@ impl Admins {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
             Err(source) => return Err(AdminsError::Io { path, source }),
         };
-        let mut admins = BTreeMap::new();
+        let mut admins = Self::default();
         for (at, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
             let line = line.split('#').next().unwrap_or_default();
             let mut words = line.split_whitespace();
             let (Some(node), role) = (words.next(), words.next()) else {
                 continue;
             };
-            let role = role.and_then(role_of).filter(|_| words.next().is_none());
+            let word = role.filter(|_| words.next().is_none());
             let node = node.to_lowercase().parse::<NodeId>().ok();
-            let Some((node, role)) = node.zip(role) else {
-                let line = at + 1;
-                return Err(AdminsError::Line { path, line });
-            };
-            admins.insert(node, role);
+            match (node, word.and_then(role_of), word) {
+                (Some(node), Some(role), _) => admins.grant(node, role),
+                (Some(node), None, Some(word)) if word.eq_ignore_ascii_case(MANAGER) => {
+                    admins.set_manager(node, true);
+                }
+                _ => return Err(AdminsError::Line { path, line: at + 1 }),
+            }
         }
-        Ok(Self(admins))
+        Ok(admins)
     }
 
     /// Writes the file of a home.
@@ -76,7 +82,7 @@ impl Admins {
     /// # Errors
     /// [`AdminsError`]. The file has its old content then.
     pub fn write(&self, home: &Path) -> Result<(), AdminsError> {
-        if self.0.len() > ADMINS_MAX {
+        if self.iter().count() > ADMINS_MAX {
             return Err(AdminsError::TooMany);
         }
         let path = home.join(FILE);
@@ -102,8 +108,8 @@ impl Admins {
     }
 
     fn lines(&self) -> String {
-        let line = |(node, role): (&NodeId, &Role)| format!("{node} {}\n", name_of(*role));
-        self.0.iter().map(line).collect()
+        let line = |(node, role)| format!("{node} {role}\n");
+        self.iter().map(line).collect()
     }
 
     /// What was granted and revoked since an earlier state, a line each.
@@ -121,7 +127,15 @@ impl Admins {
         let revoked = before.0.keys().filter(is_gone);
         let revoked =
             revoked.map(|node| format!("{} no longer has access to this computer", node.short()));
-        granted.chain(revoked).collect()
+        let managers = self.1.symmetric_difference(&before.1).map(|node| {
+            let may = if self.is_manager(*node) {
+                "may"
+            } else {
+                "may not"
+            };
+            format!("{} {may} manage this computer", node.short())
+        });
+        granted.chain(revoked).chain(managers).collect()
     }
 
     /// What a node may do; nothing where it may not even look.
@@ -135,14 +149,35 @@ impl Admins {
         self.0.insert(node, role);
     }
 
-    /// Ends that. Says whether it was allowed.
-    pub fn revoke(&mut self, node: NodeId) -> bool {
-        self.0.remove(&node).is_some()
+    /// Whether a node may get, load and delete models here, and pause this node.
+    #[must_use]
+    pub fn is_manager(&self, node: NodeId) -> bool {
+        self.1.contains(&node)
     }
 
-    /// All of them, by their ids.
+    /// Allows that, or ends it.
+    pub fn set_manager(&mut self, node: NodeId, is_allowed: bool) {
+        if is_allowed {
+            self.1.insert(node);
+        } else {
+            self.1.remove(&node);
+        }
+    }
+
+    /// All managers.
+    pub fn managers(&self) -> impl Iterator<Item = NodeId> {
+        self.1.iter().copied()
+    }
+
+    /// Ends all access of a node. Says whether it had any.
+    pub fn revoke(&mut self, node: NodeId) -> bool {
+        self.0.remove(&node).is_some() | self.1.remove(&node)
+    }
+
+    /// All grants, by their nodes. A manager with a role has two.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, &'static str)> {
-        self.0.iter().map(|(node, role)| (*node, name_of(*role)))
+        let roles = self.0.iter().map(|(node, role)| (*node, name_of(*role)));
+        roles.chain(self.managers().map(|node| (node, MANAGER)))
     }
 }
 
@@ -190,6 +225,21 @@ mod tests {
         assert!(read.revoke(one) && !read.revoke(one));
         read.write(&home.0).unwrap();
         assert_eq!(Admins::read(&home.0).unwrap().role(one), None);
+    }
+
+    #[test]
+    fn managing_is_independent_of_a_role() {
+        let (home, node) = (Folder::new("manager"), NodeId([1; 32]));
+        let mut admins = Admins::default();
+        admins.set_manager(node, true);
+        assert_eq!(admins.role(node), None);
+        admins.grant(node, Role::Operator);
+        admins.write(&home.0).unwrap();
+        assert_eq!(Admins::read(&home.0).unwrap(), admins);
+        admins.set_manager(node, false);
+        assert_eq!(Vec::from_iter(admins.iter()), [(node, "operator")]);
+        admins.set_manager(node, true);
+        assert!(admins.revoke(node) && admins == Admins::default());
     }
 
     #[test]

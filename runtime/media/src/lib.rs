@@ -8,7 +8,7 @@ mod picture;
 mod sound;
 
 pub use document::{Document, read_document};
-pub use picture::{Picture, read_picture};
+pub use picture::{Picture, read_picture, to_jpeg};
 pub use sound::{RATE, Recording};
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

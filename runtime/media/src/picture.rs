@@ -1,6 +1,7 @@
 //! A picture's pixels, as its sender sees them: upright, and on a background on which it shows.
 
 use crate::guarded;
+use image::codecs::jpeg::JpegEncoder;
 use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageError, ImageReader, Limits, RgbImage, RgbaImage};
 use std::io::Cursor;
@@ -56,6 +57,26 @@ pub fn read_picture(bytes: &[u8]) -> Result<Picture, String> {
             pixels: image.into_raw(),
         })
     })
+}
+
+/// Converts a picture to a JPEG that every browser shows, with sides of at most `side_max` pixels.
+///
+/// # Errors
+/// A sentence for the sender.
+pub fn to_jpeg(bytes: &[u8], side_max: u32) -> Result<Vec<u8>, String> {
+    let Picture {
+        width,
+        height,
+        pixels,
+    } = read_picture(bytes)?;
+    let mut image = DynamicImage::from(RgbImage::from_raw(width, height, pixels).ok_or(DAMAGED)?);
+    if width.max(height) > side_max {
+        image = image.thumbnail(side_max, side_max);
+    }
+    let mut jpeg = Vec::new();
+    let written = image.write_with_encoder(JpegEncoder::new_with_quality(&mut jpeg, JPEG_QUALITY));
+    written.map_err(|_| DAMAGED)?;
+    Ok(jpeg)
 }
 
 fn common(bytes: &[u8]) -> Result<DynamicImage, String> {
@@ -167,6 +188,8 @@ const CONTRAST_MIN: u32 = 64;
 const PIXELS_MAX: u64 = 64_000_000;
 /// No model looks at more, and each would scale the rest down more slowly.
 const SIDE_MAX: u32 = 4_096;
+/// Small print stays readable, and a photo takes about a megabyte.
+const JPEG_QUALITY: u8 = 85;
 const UNKNOWN: &str =
     "the picture is not PNG, JPEG, WebP, HEIC, GIF or BMP. Send it in one of these formats";
 const TOO_LARGE: &str = "the picture has more than 64 megapixels. Send a smaller one";

@@ -68,6 +68,8 @@ pub struct Options {
     pub hub: hub::Settings,
     /// Where other programs keep models, which its page need not download.
     pub places: hub::Places,
+    /// What leaves, backs up and restores for the page. Without it the page does not offer those.
+    pub maintenance: Option<Arc<dyn driver_http::Maintenance>>,
 }
 
 /// What a node is told at its start.

@@ -14,6 +14,7 @@ mod factory;
 mod handle;
 mod hardware;
 mod listen;
+mod managed;
 mod models;
 mod node;
 mod node_access;
@@ -33,7 +34,7 @@ pub use driver_http::{
     permissions_json, policy_name, progress_json, prompt_id, prompt_json, prompts_json,
     settings_json, status_json,
 };
-pub use driver_http::{ChatStream, Delta, Done};
+pub use driver_http::{ChatStream, Delta, Done, Maintenance};
 pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
 pub use driver_llama::plan::{Capacity, Fit, InUse, check as check_llama, fit_of, fits_of, in_use};
 pub use driver_llama::run_engine_if_asked;

@@ -260,7 +260,11 @@ impl Node {
         let (control, local) = LocalClient::pair();
         let computer = computer_of(models.as_ref(), &settings.llama);
         let commands = commands_of(&config, &options, computer).within(control.clone());
+        let machine = lent_of(machine_of(&config.version), &settings.llama, vram);
         let access = LocalAccess {
+            home: home.path().to_owned(),
+            machine: machine.clone(),
+            maintenance: options.maintenance.clone(),
             control,
             commands: commands.clone(),
             clock,
@@ -304,7 +308,7 @@ impl Node {
             apps: apps.transpose()?,
             me,
             boot,
-            machine: lent_of(machine_of(&config.version), &settings.llama, vram),
+            machine,
             devices: workers.iter().map(|worker| worker.device).collect(),
             networks,
             lending: LendingFiles::new(home.path().to_owned(), &rules),
@@ -314,6 +318,7 @@ impl Node {
             log: settings.log,
             home: home.path().to_owned(),
             front,
+            commands: commands.clone(),
             models,
         });
         let factory = Factory {

@@ -2,17 +2,22 @@
 
 use commands::Client;
 use driver_control::{LocalClient, LocalError, Request, Response};
-use driver_http::{CommandError, Links, NoAnswer, NodeAccess};
+use driver_http::{CommandError, Links, LocalNetwork, Maintenance, NoAnswer, NodeAccess};
 use host::Clock;
 use management::{PeerLinks, Presence};
+use messages::catalog_publisher::Machine;
 use messages::command::Command;
 use messages::{NodeId, Wall};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 #[derive(Debug)]
 pub(crate) struct LocalAccess {
+    pub(crate) home: PathBuf,
+    pub(crate) machine: Machine,
+    pub(crate) maintenance: Option<Arc<dyn Maintenance>>,
     pub(crate) control: LocalClient,
     pub(crate) commands: Client,
     pub(crate) clock: Clock,
@@ -34,11 +39,39 @@ impl NodeAccess for LocalAccess {
         driver_llama::read_document(&self.engine_command, file, most)
     }
 
-    fn addresses(&self) -> Vec<IpAddr> {
-        driver_iroh::local_addresses()
-            .into_iter()
-            .map(IpAddr::from)
-            .collect()
+    fn picture(&self, file: &[u8]) -> Result<Vec<u8>, String> {
+        driver_llama::convert_picture(&self.engine_command, file)
+    }
+
+    fn local_networks(&self) -> Vec<LocalNetwork> {
+        let all = netdev::get_interfaces().into_iter();
+        let up = all.filter(|it| it.is_up() && !it.is_loopback());
+        let networks = up.flat_map(|interface| {
+            let router = interface.gateway.map(|it| it.mac_addr.octets());
+            let router = router.filter(|it| *it != [0; 6]);
+            interface.ipv4.into_iter().map(move |net| LocalNetwork {
+                address: net.addr(),
+                prefix: net.prefix_len(),
+                router,
+            })
+        });
+        networks.filter(|it| !it.address.is_link_local()).collect()
+    }
+
+    fn read_visitors(&self) -> io::Result<Vec<u8>> {
+        std::fs::read(self.home.join(platform::home::VISITORS))
+    }
+
+    fn write_visitors(&self, bytes: &[u8]) -> io::Result<()> {
+        driver_store::replace(&self.home.join(platform::home::VISITORS), bytes)
+    }
+
+    fn machine(&self) -> Machine {
+        self.machine.clone()
+    }
+
+    fn maintenance(&self) -> Option<(&dyn Maintenance, &Path)> {
+        Some((self.maintenance.as_deref()?, &self.home))
     }
 
     fn last_seen(&self) -> BTreeMap<NodeId, Wall> {

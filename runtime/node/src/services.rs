@@ -36,6 +36,7 @@ pub(crate) struct NodeServices {
     pub(crate) log: LogTail,
     pub(crate) home: PathBuf,
     pub(crate) front: Front,
+    pub(crate) commands: commands::Client,
     /// Nothing where it has no engine for model files.
     pub(crate) models: Option<Models>,
     /// Nothing unless another program embeds it.
@@ -147,7 +148,7 @@ impl Duties for NodeServices {
 
     fn guests(&self, valid: Duration) -> Result<Response, String> {
         if valid.is_zero() {
-            let were_there = self.front.dismiss().then_some(Response::Done);
+            let were_there = self.front.dismiss()?.then_some(Response::Done);
             return were_there.ok_or_else(|| "There is no chat link to end.".to_owned());
         }
         let key = secret()?;
@@ -164,6 +165,15 @@ impl Duties for NodeServices {
         // A file that cannot be read lets nobody in.
         let admins = admins.inspect_err(|error| tracing::warn!("{error}"));
         admins.ok()?.role(peer)
+    }
+
+    fn is_manager(&self, peer: NodeId) -> bool {
+        let admins = Admins::read(&self.home).inspect_err(|error| tracing::warn!("{error}"));
+        admins.is_ok_and(|it| it.is_manager(peer))
+    }
+
+    fn manage(&self, action: &messages::command::Manage) -> Result<String, String> {
+        crate::managed::run(&self.commands, &self.front, action).map(|json| json.to_string())
     }
 
     fn shares_files(&self, network: NetworkId) -> Result<bool, String> {

@@ -66,6 +66,8 @@ entries! {
     IMPORTING = "importing", Cache;
     /// Marks an unfinished restore.
     RESTORING = "restoring", Cache;
+    /// The phones and the guest link that may connect. A backup would bring removed ones back.
+    VISITORS = "visitors.json", Cache;
     /// The flags of the running node.
     FLAGS = "flags.json", Cache;
     /// Marks a running node whose sandbox is off.

@@ -271,6 +271,8 @@ fn lender_hears(who: Address, input: &lender::Input) -> bool {
         Input::Admin { .. } => Address::Control,
         Input::Loaded(_) | Input::Saved(_) => Address::LendingStore,
         Input::Sample(_) => Address::IdleProbe,
+        Input::Records(records) => Address::GossipStore(records.network),
+        Input::Network(_) => Address::Observer,
         Input::Flush => return false,
     }
 }
@@ -415,6 +417,7 @@ fn publisher_hears(who: Address, network: NetworkId, input: &catalog_publisher::
         Input::Reached { .. } | Input::Names(..) => Address::Roster(network),
         Input::Signaler => Address::Signaler(network),
         Input::Held(_) => Address::Lender,
+        Input::Depart => Address::Control,
         Input::Leave => return false,
     }
 }
@@ -436,8 +439,7 @@ fn records_hear(who: Address, network: NetworkId, input: &gossip_store::Input) -
         }
         Input::Admin { .. } => matches!(who, Address::Gateway | Address::Control),
         Input::Observe => who == Address::Observer,
-        // No actor of the node does so yet: tests and scenarios do.
-        Input::Publish(_) => false,
+        Input::Publish(_) => who == Address::Lender,
     }
 }
 

@@ -11,6 +11,8 @@ use messages::{
     Counted, Credential, Label, List, Message, Neighbourhood, QueryId, Ticket, network_of,
 };
 
+mod network_wide;
+
 const ANNA: usize = 0;
 const BEN: usize = 1;
 const DORA: usize = 2;

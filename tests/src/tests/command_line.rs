@@ -368,7 +368,10 @@ fn the_status_names_a_member_that_is_not_reached_and_says_why() {
     };
     b.wait_for("who is away", |status| unreached(status).len() == 1);
     assert_eq!(unreached(&b.status())[0]["node"], a.id);
-    let (text, why) = (out(&b, &["status"]), "does not answer at any known address");
+    let (text, why) = (
+        out(&b, &["status"]),
+        "it does not answer at any known address",
+    );
     let status = b.status();
     let name = status["names"][&a.id].as_str().expect("a name");
     let line = format!("\n           not reached: {name} {}: {why}\n", a.id);

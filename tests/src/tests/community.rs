@@ -83,7 +83,7 @@ fn whom_the_operator_names_is_in_and_who_is_removed_is_out() {
     let own = relay.home.path().join("node");
     let status = out(&own, &["status"]);
     assert!(!status.contains("api "), "{status}");
-    refused_with(&own, &["console", "--open"], "no port for browsers");
+    refused_with(&own, &["console", "--open"], "has no page");
 
     assert_eq!(members(&relay, &["remove", key_b]), "removed\n");
     let is_out = |_| {

@@ -70,7 +70,12 @@ fn an_answer_says_how_long_it_took_and_an_error_what_is_wrong() {
     for (name, value, status, part) in [
         // A model has its lineage for a second name.
         ("model", json!("scripted:text"), 200, ""),
-        ("model", json!("scripted:chat"), 404, "`scripted:chat`"),
+        (
+            "model",
+            json!("scripted:chat"),
+            404,
+            "model scripted:chat is",
+        ),
         ("n", json!(200), 400, "`n`"),
     ] {
         let reply = post(&node.api, CHAT, &request(CHAT, &json!({ name: value })));

@@ -57,7 +57,7 @@ fn an_mtp_file_comes_along_if_an_engine_can_use_it() {
 fn fewer_than_four_bits_are_taken_only_if_nothing_else_fits_and_with_a_warning() {
     let (repo, files) = published();
     let (hub, _) = hub_with(files);
-    let warning = "Q3_K_XL has fewer than four bits per weight, which lowers quality. \
+    let warning = "Q3_K_XL is heavily compressed, so its answers are worse. \
                    Q4_K_XL (23 MB) does not fit in free memory.";
     // The page shows what the lines of JSON say.
     for arguments in [&["pull", &repo][..], &["pull", "--json", &repo]] {
@@ -79,7 +79,7 @@ fn a_mistyped_name_reaches_the_hub_only_if_the_user_agrees() {
     let node = Node::serve(&home, &[]);
     for verb in ["pull", "run"] {
         let refused = finish(command(&node, &[verb, "my-secret"]).env("HF_ENDPOINT", &hub));
-        assert!(why_failed(&refused).contains("name it as ORG/NAME"));
+        assert!(why_failed(&refused).contains("its name as ORG/NAME"));
     }
     let at_terminal = |answer: &str| {
         let script =

@@ -162,7 +162,7 @@ fn a_key_fills_only_its_own_share_of_chats() {
     assert!(
         key.store("", 200, "Hello")
             .text()
-            .contains("200 conversations")
+            .contains("200 saved chats")
     );
     assert_eq!(Client::page(&node).store("/console", 1, "Mine").status, 200);
     let other = Client::with_key(&node, "other", &[]);

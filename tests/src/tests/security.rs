@@ -45,8 +45,10 @@ impl World {
             node.wait_for_model("tiny", true);
             node
         };
-        let [plain, viewer, operator, removed] = ["ben", "vera", "otto", "rita"].map(member);
+        let [plain, manager, viewer, operator, removed] =
+            ["ben", "mia", "vera", "otto", "rita"].map(member);
         for (node, role) in [
+            (&manager, "manager"),
             (&viewer, "viewer"),
             (&operator, "operator"),
             (&removed, "operator"),
@@ -56,13 +58,19 @@ impl World {
         out(&anna, &["remove", "rita"]);
         let page = Client::page(&anna);
         assert_eq!(page.store("/console", 1, TITLE).status, 200);
-        let offered = page.send("POST", "/api/phone", r#"{"minutes":10}"#).json();
-        let (address, code) = Client::of_link(offered["links"][0].as_str().unwrap());
-        let login = post(address, "/api/login", &json!({ "link": code }).to_string()).json();
-        let phone = Client::new(address, login["key"].as_str().unwrap());
+        let [phone, managing] = ["{}", r#"{"minutes":10}"#].map(|asked| {
+            let offered = page.send("POST", "/api/phone", asked).json();
+            let (address, code) = Client::of_link(offered["links"][0].as_str().unwrap());
+            let login = post(address, "/api/login", &json!({ "link": code }).to_string()).json();
+            Client::new(address, login["key"].as_str().unwrap())
+        });
         let ways = vec![
             ("your page", Way::Http(page, "/console")),
             ("your phone", Way::Http(phone, "/console")),
+            (
+                "your phone, while it may manage",
+                Way::Http(managing, "/console"),
+            ),
             (
                 "a program on this computer",
                 Way::Http(Client::new(&anna.api, "any"), ""),
@@ -71,6 +79,7 @@ impl World {
             ("a guest", Way::Http(guest, "")),
             ("another computer without a key", Way::Http(stranger, "")),
             ("a member", Way::Node(plain)),
+            ("a manager", Way::Node(manager)),
             ("a viewer", Way::Node(viewer)),
             ("an operator", Way::Node(operator)),
             ("a removed member", Way::Node(removed)),
@@ -184,7 +193,7 @@ fn each_cell_of_the_security_table_is_true_as_root() {
                 );
             }
             if apply(1).is_some() {
-                for (_, way) in &world.ways[6..9] {
+                for (_, way) in &world.ways[7..11] {
                     until("members are served again", || world.can(way, "ask"));
                 }
             }

@@ -14,7 +14,7 @@ fn meter() -> Meter {
         request,
         attempt: 1,
     });
-    Meter::new(StreamId(1), origin, &"Carla".into(), &job)
+    Meter::new(StreamId(1), (super::NETWORK, origin), &"Carla".into(), &job)
 }
 
 const ACCEPTED: JobReply = JobReply::Accepted(Accepted {

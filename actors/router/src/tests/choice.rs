@@ -326,9 +326,9 @@ fn a_provider_that_failed_is_avoided_for_ten_seconds_but_is_better_than_none() {
     let mut rig = knowing([peer(1, &m())]);
     rig.tell(local(0, &m(), load(0, 0)));
     rig.tell(lost(local_via(0), Loss::Failed));
-    check(&mut rig, query(1, "m"), peer_via(1), "no failure lately");
+    check(&mut rig, query(1, "m"), peer_via(1), "no recent failures");
     rig.at(10_999);
-    check(&mut rig, query(2, "m"), peer_via(1), "no failure lately");
+    check(&mut rig, query(2, "m"), peer_via(1), "no recent failures");
     let alone = without([1], query(3, "m"));
     check(&mut rig, alone, local_via(0), "the only provider");
     rig.at(11_000);

@@ -49,6 +49,7 @@ pub(crate) struct PerDay {
 }
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct LimitCommand {
     /// The name on the person's invitation, `guests` for everyone who uses a chat link, or
     /// `unnamed` [default: everyone who has no limit of their own].
@@ -64,6 +65,12 @@ pub(crate) struct LimitCommand {
     /// Use the default limit for this person.
     #[arg(long, requires = "person", conflicts_with_all = ["PerDay", "none"])]
     pub(crate) unset: bool,
+    /// Count what all computers of the network serve, not only this one. Only owners can set this.
+    #[arg(long)]
+    pub(crate) network_wide: bool,
+    /// That network, if this computer is in several.
+    #[arg(long, value_name = "NETWORK", requires = "network_wide")]
+    pub(crate) network: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]

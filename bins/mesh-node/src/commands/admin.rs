@@ -29,27 +29,27 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
                 .ok()
                 .or_else(|| named(home, &node));
             let node = node.context(
-                "Enter the computer's full name, such as ben/laptop, or its full id. To see the \
-                 id, run `mesh-node identity show` on that computer.",
+                "Enter a name that fits only one computer, such as ben or ben/laptop, or its full \
+                 id. To see the id, run `mesh-node identity show` on that computer.",
             )?;
-            let role = match role {
-                RoleName::Viewer => Role::Viewer,
-                RoleName::Operator => Role::Operator,
-            };
-            admins.grant(node, role);
+            match role {
+                RoleName::Viewer => admins.grant(node, Role::Viewer),
+                RoleName::Operator => admins.grant(node, Role::Operator),
+                RoleName::Manager => admins.set_manager(node, true),
+            }
             ("granted", node)
         }
         Admin::Revoke { node } => {
             let text = node.trim().to_lowercase();
-            ensure!(!text.is_empty(), "Enter all or the start of an id.");
+            ensure!(!text.is_empty(), "Enter a computer's name or id.");
             let granted = admins.iter().map(|(node, _)| node);
             let alike = granted.filter(|node| node.to_string().starts_with(&text));
-            let mut alike: Vec<NodeId> = alike.collect();
+            let mut alike = Vec::from_iter(BTreeSet::from_iter(alike));
             if alike.is_empty() {
                 alike.extend(
                     node_of(home, &node)
                         .ok()
-                        .filter(|it| admins.role(*it).is_some()),
+                        .filter(|it| admins.iter().any(|(known, _)| known == *it)),
                 );
             }
             let [node] = alike[..] else {
@@ -58,31 +58,41 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
             admins.revoke(node);
             ("revoked", node)
         }
-        Admin::List => {
-            let rows = admins.iter();
-            let rows = rows.map(|(node, role)| json!({ "node": node.to_string(), "role": role }));
-            let names = snapshot_of(home)
-                .map(|(_, it)| it.names())
-                .unwrap_or_default();
-            let lines = admins.iter().map(|(node, role)| {
-                let name = names.nodes().find(|(of, _)| *of == node);
-                let line = format!("{node} {role} {}", name.map_or("", |(_, name)| name));
-                line.trim_end().to_owned()
-            });
-            let json = json!({ "admins": rows.collect::<Vec<_>>() });
-            return Ok(Output::new(json, lines));
-        }
+        Admin::List => return Ok(list(home, &admins)),
     };
-    if admins.role(node).is_none() {
+    if what == "revoked" {
         admins.write_revocation(home)?;
     } else {
         admins.write(home)?;
     }
     let json = json!({ what: node.to_string() });
-    Ok(Output::new(json, [format!("{what} {node}")]))
+    let output = Output::new(json, [format!("{what} {node}")]);
+    let names = snapshot_of(home)
+        .map(|(_, it)| it.names())
+        .unwrap_or_default();
+    Ok(match names.nodes().find(|(of, _)| *of == node) {
+        Some((_, name)) => output.note(format!("That computer is {name}.")),
+        None => output,
+    })
 }
 
-/// The only node that has this name in any network, with the person of a signed ticket in it.
+fn list(home: &Path, admins: &Admins) -> Output {
+    let rows = admins.iter();
+    let rows = rows.map(|(node, role)| json!({ "node": node.to_string(), "role": role }));
+    let names = snapshot_of(home)
+        .map(|(_, it)| it.names())
+        .unwrap_or_default();
+    let lines = admins.iter().map(|(node, role)| {
+        let name = names.nodes().find(|(of, _)| *of == node);
+        let line = format!("{node} {role} {}", name.map_or("", |(_, name)| name));
+        line.trim_end().to_owned()
+    });
+    let json = json!({ "admins": rows.collect::<Vec<_>>() });
+    Output::new(json, lines)
+}
+
+/// The only computer in any network that has this whole name, or whose person has it. A person's
+/// name is signed, but any computer can call itself `laptop`.
 fn named(home: &Path, text: &str) -> Option<NodeId> {
     let (snapshot, text) = (
         snapshot_of(home).ok()?.1,
@@ -93,11 +103,13 @@ fn named(home: &Path, text: &str) -> Option<NodeId> {
         let whole = [
             names.node(it.node),
             format!("{}/{}", it.person, it.computer),
+            it.person.to_string(),
         ];
-        whole.iter().any(|name| name.to_lowercase() == text)
+        !it.person.is_empty() && whole.iter().any(|name| name.to_lowercase() == text)
     };
     let members = snapshot.members().flat_map(|(_, fact)| &fact.members);
     let mut found = BTreeSet::from_iter(members.filter(has_it).map(|it| it.node));
-    let has_person = text.find('/').is_some_and(|at| at > 0);
-    found.pop_first().filter(|_| has_person && found.is_empty())
+    found
+        .pop_first()
+        .filter(|_| !text.is_empty() && found.is_empty())
 }

@@ -1,6 +1,6 @@
 //! `mesh-node invite` and `mesh-node join`.
 
-use super::session::start_for_good;
+use super::session::{KEEPS_RUNNING, start_for_good};
 use super::{client, ticket};
 use crate::cli::Invite as Arguments;
 use crate::print::{self, Output};
@@ -107,11 +107,7 @@ pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output>
     } else if outcome.value.meeting.is_none() && may_start {
         start_for_good(home)
             .context("This computer has joined the network, but is not connected yet")?;
-        notes.push(
-            "mesh-node keeps running until you log out or run `mesh-node stop`. To start it at \
-             every login, run `mesh-node service install`."
-                .to_owned(),
-        );
+        notes.push(KEEPS_RUNNING.to_owned());
         outcome.value.meeting = Some(client(home).meet(network)?);
     } else if outcome.value.meeting.is_none() {
         notes.push(

@@ -9,7 +9,7 @@ use messages::ports::store::{Asker, Table};
 use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
 use messages::{NetworkId, Rank};
-use node::commands::{Network, composed, now};
+use node::commands::{Network, Rejoin, composed, now};
 use node::control::Request;
 use node::store::{Database, Home, read_key};
 use node::{OwnNetwork, id_of};
@@ -115,6 +115,9 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
                 is_sure,
                 "This will stop mesh-node and leave {name}. Add `--yes` to continue."
             );
+            for Rejoin { name, code } in begin_leaving(home, id)? {
+                crate::print::note(&rejoin_line(&name, &code));
+            }
             stop(home)?;
         }
         return moving::leave(home, id);
@@ -130,14 +133,40 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
     );
     let mut lines = hand_over(home)?;
     stop(home)?;
-    let (signer, home) = (moving::identity_of(home)?, Home::open(home)?);
-    let database = Database::open(&home)?;
-    OwnNetwork::of(&signer, &database)?.leave(&database, now())?;
+    finish_leaving(home, id)?;
     lines.push(format!("left {id}"));
     let output = Output::new(json!({ "left": id.to_string(), "handover": lines }), lines);
     Ok(output.note(
         "mesh-node has stopped. The next time it starts, it will have a new network of its own.",
     ))
+}
+
+/// What leaving needs a running node for. Returns the invitations of members who were away.
+pub(super) fn begin_leaving(home: &Path, id: NetworkId) -> Result<Vec<Rejoin>> {
+    let (network, mut codes) = (client(home).network(id)?, Vec::new());
+    if network.me.rank.is_owner() && !network.others().is_empty() {
+        hand_over_network(home, id, &mut codes)?;
+    }
+    Ok(codes)
+}
+
+/// The rest, once the node has stopped.
+pub(super) fn finish_leaving(home: &Path, id: NetworkId) -> Result<()> {
+    if own_network(home)?.0 != id {
+        return moving::leave(home, id).map(drop);
+    }
+    let (signer, home) = (moving::identity_of(home)?, Home::open(home)?);
+    let database = Database::open(&home)?;
+    OwnNetwork::of(&signer, &database)?.leave(&database, now())?;
+    Ok(())
+}
+
+/// Nobody can remove an owner, so members list one until it says that it has left.
+fn announce_departure(home: &Path, network: &Network) {
+    // A node of an earlier release refuses this, and leaves all the same.
+    if client(home).order(&Request::Depart(network.id)).is_ok() {
+        std::thread::sleep(DEPARTURE);
+    }
 }
 
 /// The node's own network, and whether that has other members.
@@ -201,6 +230,14 @@ pub(super) fn hand_over(home: &Path) -> Result<Vec<String>> {
     let Ok((id, true)) = own_network(home) else {
         return Ok(Vec::new());
     };
+    hand_over_network(home, id, &mut Vec::new())
+}
+
+fn rejoin_line(name: &str, code: &str) -> String {
+    format!("To become a controller, {name} must run: mesh-node join {code}")
+}
+
+fn hand_over_network(home: &Path, id: NetworkId, codes: &mut Vec<Rejoin>) -> Result<Vec<String>> {
     let session = Session::open(home)?;
     session.start_node()?;
     client(home).wait(MEETING, |_, snapshot| {
@@ -226,7 +263,9 @@ pub(super) fn hand_over(home: &Path) -> Result<Vec<String>> {
         lines.push(match renewed {
             Renewed::Taken => format!("{name} is now a controller."),
             Renewed::Away(code) => {
-                format!("To become a controller, {name} must run: mesh-node join {code}")
+                let line = rejoin_line(&name, &code);
+                codes.push(Rejoin { name, code });
+                line
             }
             Renewed::Failed(why) => format!("{name} remains an ordinary member: {why}"),
         });
@@ -239,8 +278,11 @@ pub(super) fn hand_over(home: &Path) -> Result<Vec<String>> {
             "{name} continues without an owner, so nobody can remove controllers or change relays."
         )
     });
+    announce_departure(home, &network);
     Ok(lines)
 }
 
 /// A node that has just started has met its members by then.
 const MEETING: Duration = Duration::from_secs(5);
+/// A record is published after a quarter of a second, written, and then sent.
+const DEPARTURE: Duration = Duration::from_secs(1);

@@ -101,5 +101,5 @@ pub(super) fn unknown(named: &str, form: Form) -> anyhow::Error {
         true => hub.near(named),
         false => format!(". You can browse models at {endpoint}/models?library=gguf"),
     };
-    anyhow!("{why}. To download a model, name it as ORG/NAME{next}")
+    anyhow!("{why}. To download a model, give its name as ORG/NAME{next}")
 }

@@ -4,11 +4,13 @@ use super::client;
 use crate::cli::{Keys, LimitCommand};
 use crate::print::Output;
 use anyhow::{Context, Result, ensure};
+use messages::Name;
 use node::ApiKey;
-use node::commands::{SetLimit, name_of};
+use node::commands::{NetworkWideLimits, SetLimit, SetNetworkLimit, name_of};
 use node::lending::{KEYS_MAX, Key, Limit};
 use node::store::random_bytes;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 pub(super) fn pause(home: &Path, is_paused: bool) -> Result<Output> {
@@ -37,25 +39,59 @@ pub(super) fn lend_memory(home: &Path, words: &[String]) -> Result<Output> {
 }
 
 pub(super) fn limit(home: &Path, command: &LimitCommand) -> Result<Output> {
+    let limit = SetLimit {
+        person: command.person.clone(),
+        requests_per_day: command.per_day.requests_per_day,
+        tokens_per_day: command.per_day.tokens_per_day,
+        keep_other: !(command.none || command.only),
+    };
+    if command.network_wide {
+        let outcome = client(home).set_network_limit(&SetNetworkLimit {
+            network: command.network.clone(),
+            limit,
+            unset: command.unset,
+        })?;
+        return Ok(Output::of(&outcome, network_lines(&outcome.value)));
+    }
     let outcome = match &command.person {
         Some(person) if command.unset => client(home).unset_limit(person)?,
-        person => client(home).set_limit(&SetLimit {
-            person: person.clone(),
-            requests_per_day: command.per_day.requests_per_day,
-            tokens_per_day: command.per_day.tokens_per_day,
-            keep_other: !(command.none || command.only),
-        })?,
+        Some(_) | None => client(home).set_limit(&limit)?,
     };
     let limits = &outcome.value;
-    let persons = limits.persons.iter();
-    let lines = persons.map(|(name, limit)| format!("{name}: {}", in_words(*limit)));
-    let rest = if limits.persons.is_empty() {
+    let mut lines = limit_lines(&limits.persons, limits.everybody);
+    lines.extend(limits.networks.iter().flat_map(network_lines));
+    Ok(Output::of(&outcome, lines))
+}
+
+fn limit_lines(persons: &BTreeMap<Name, Limit>, everybody: Limit) -> Vec<String> {
+    let own = persons
+        .iter()
+        .map(|(name, limit)| format!("{name}: {}", in_words(*limit)));
+    let rest = if persons.is_empty() {
         "each person"
     } else {
         "everyone else"
     };
-    let last = format!("{rest}: {}", in_words(limits.everybody));
-    Ok(Output::of(&outcome, lines.chain([last])))
+    own.chain([format!("{rest}: {}", in_words(everybody))])
+        .collect()
+}
+
+fn network_lines(limits: &NetworkWideLimits) -> Vec<String> {
+    let used = limits.used.iter().map(|(name, used)| {
+        format!(
+            "used today by {name}: {} requests and {} tokens",
+            used.requests,
+            used.tokens()
+        )
+    });
+    let rows = limit_lines(&limits.persons, limits.everybody)
+        .into_iter()
+        .chain(used);
+    let head = format!("On all computers of {} together:", limits.name);
+    [head]
+        .into_iter()
+        .chain(rows.map(|row| format!("  {row}")))
+        .collect()
 }
 
 fn in_words(limit: Limit) -> String {

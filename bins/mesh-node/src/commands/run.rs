@@ -185,7 +185,7 @@ impl Chat {
             None => {}
         }
         print::note(&format!(
-            "Chatting with {}. To quit, enter an empty line or press Ctrl-D.",
+            "Chatting with {}. Enter /help for help, or an empty line to quit.",
             self.model
         ));
         loop {
@@ -199,7 +199,17 @@ impl Chat {
                     }
                     return Ok(());
                 }
-                "/clear" => messages.clear(),
+                "/clear" => {
+                    messages.clear();
+                    print::note("Started a new chat.");
+                }
+                "/help" | "/?" => print::note(HELP),
+                // A path or a sentence that begins with a slash is a message.
+                word if is_command(word) => {
+                    print::note(&format!(
+                        "There is no command {word}. Enter /help for a list."
+                    ));
+                }
                 text => {
                     // The conversation goes on after an error.
                     if let Err(error) = self.ask(&mut messages, text.to_owned()) {
@@ -251,6 +261,14 @@ impl Chat {
         Ok(())
     }
 }
+
+fn is_command(line: &str) -> bool {
+    let word = line.strip_prefix('/');
+    word.is_some_and(|word| !word.is_empty() && word.chars().all(char::is_alphabetic))
+}
+
+const HELP: &str = "/clear  Start a new chat\n/help   Show this list\n\
+                    /bye    Quit. An empty line and Ctrl-D quit too";
 
 /// What a model thinks before it answers: for people who watch, and not for scripts.
 fn print_reasoning(text: &str) {

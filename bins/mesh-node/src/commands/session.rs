@@ -50,6 +50,9 @@ impl<'a> Session<'a> {
     }
 }
 
+pub(super) const KEEPS_RUNNING: &str = "mesh-node keeps running until you log out or run \
+    `mesh-node stop`. To start it at every login, run `mesh-node service install`.";
+
 /// Starts a node that outlives this command and its terminal.
 pub(super) fn start_for_good(home: &Path) -> Result<()> {
     let mut command = serve(home)?;

@@ -81,7 +81,7 @@ fn of_rules(in_force: &RulesInForce, json: &mut Value) -> Vec<String> {
     } else if in_force.is_idle_unknown {
         lending.push(IDLE_UNKNOWN.to_owned());
     } else if rules.when_idle {
-        lending.push("only while nobody uses this computer".to_owned());
+        lending.push("only while this computer is idle".to_owned());
     }
     let memory = rules.memory.map(node::size);
     lending.extend(memory.map(|size| format!("{size} of memory, for parts of members' models")));

@@ -46,6 +46,14 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn login_link(&self) -> Result<String, String>;
     /// What this node's user lets a peer do here.
     fn role_of(&self, peer: NodeId) -> Option<Role>;
+    /// Whether this node's user lets a peer manage it.
+    fn is_manager(&self, _peer: NodeId) -> bool {
+        false
+    }
+    /// Carries out what a manager asks, and gives the answer as JSON. It blocks.
+    fn manage(&self, _action: &messages::command::Manage) -> Result<String, String> {
+        Err("This computer cannot be managed from another one.".to_owned())
+    }
     /// Always false: the actor `Library` knows the models.
     #[deprecated = "send `Request::Library` to the control socket"]
     fn has_model(&self, _model: &str) -> bool {

@@ -14,6 +14,9 @@ impl Handler {
     pub(crate) async fn answer_peer(self, ask: u64, peer: NodeId, request: Bytes) {
         let request: Option<Request> = body(&request).and_then(|body| decode(body).ok());
         let response = match request {
+            Some(Request::Manage(_)) if !self.config.duties.is_manager(peer) => {
+                Response::NotManager
+            }
             Some(mut request) => match self.may_ask(peer, &mut request).await {
                 Ok(()) => {
                     let who = format!("node {}", peer.short());
@@ -38,6 +41,8 @@ impl Handler {
         let (wanted, _) = request.meaning();
         let own = self.config.duties.about().node.short();
         match (self.config.duties.role_of(peer), wanted) {
+            // The caller has checked that the peer is a manager.
+            _ if matches!(request, Request::Manage(_)) => {}
             (_, None) => {
                 return Err("This can be done only on that computer, by its own user.".to_owned());
             }

@@ -2,6 +2,7 @@
 
 use crate::api::{Listener, Sent, ok};
 use crate::error::ApiError;
+use crate::front::Side;
 use crate::links::qr_code;
 use axum::extract::State;
 use axum::response::Response;
@@ -30,6 +31,11 @@ pub(crate) async fn run(
     if serde_json::to_vec(&command).is_ok_and(|it| it.len() > COMMAND_BYTES_MAX) {
         let why = format!("A name or a code can have at most {COMMAND_BYTES_MAX} bytes.");
         return Err(refused("too_long", &why));
+    }
+    // A phone's right to manage is short, so it cannot give a lasting one.
+    if at.side == Side::Phone && matches!(command, Command::AllowManaging { allowed: true, .. }) {
+        let why = "Turn this on in a browser on the computer itself.";
+        return Err(refused("not_local", why));
     }
     let Ok(turn) = Arc::clone(&at.gate.management).try_acquire_owned() else {
         return Err(ApiError::overloaded(

@@ -1,12 +1,15 @@
-//! Turns a document of the chat page into text, which the page sends as a part of a message.
+//! Converts the files of the chat page that a browser cannot read: a document into text, and a
+//! picture into a JPEG.
 
 use crate::api::{Listener, ok};
 use crate::body::{self, Holds};
 use crate::completion::Arrival;
 use crate::error::ApiError;
+use crate::management::NodeAccess;
 use axum::Extension;
 use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -21,22 +24,43 @@ pub(crate) async fn read(
     Extension(arrival): Extension<Arrival>,
     request: Request,
 ) -> Result<Response, ApiError> {
+    let read = convert(&at, &arrival, request, |node, file| {
+        node.document(file, TEXT_BYTES_MAX)
+    });
+    let read = read.await?;
+    let (text, left_out) = read.map_err(|why| ApiError::new(400, "unreadable_document", &why))?;
+    Ok(ok(&json!({ "text": text, "left_out": left_out })))
+}
+
+/// Only Safari decodes HEIC.
+pub(crate) async fn convert_picture(
+    State(at): State<Listener>,
+    Extension(arrival): Extension<Arrival>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let jpeg = convert(&at, &arrival, request, |node, file| node.picture(file)).await?;
+    let jpeg = jpeg.map_err(|why| ApiError::new(400, "unreadable_picture", &why))?;
+    Ok(([(CONTENT_TYPE, "image/jpeg")], jpeg).into_response())
+}
+
+async fn convert<T: Send + 'static>(
+    at: &Listener,
+    arrival: &Arrival,
+    request: Request,
+    work: fn(&dyn NodeAccess, &[u8]) -> T,
+) -> Result<T, ApiError> {
     let config = at.gate.front.config();
     let allowed = at.gate.tabs.check(arrival.id, &arrival.account).await;
     allowed.map_err(ApiError::denied)?;
-    let (file, room) = body::read(request, &at, Holds::File(config.limits.pictures_bytes)).await?;
+    let (file, room) = body::read(request, at, Holds::File(config.limits.pictures_bytes)).await?;
     let turn = Arc::clone(&at.gate.documents).try_acquire_owned();
     let turn = turn.map_err(|_| {
-        ApiError::overloaded(
-            "This computer is still reading other documents. Try again in a moment.",
-        )
+        ApiError::overloaded("This computer is still reading other files. Try again in a moment.")
     })?;
     let node = Arc::clone(&config.node);
     let read = spawn_blocking(move || {
         let _held = (turn, room);
-        node.document(&file, TEXT_BYTES_MAX)
+        work(&*node, &file)
     });
-    let read = read.await.map_err(|_| ApiError::lost())?;
-    let (text, left_out) = read.map_err(|why| ApiError::new(400, "unreadable_document", &why))?;
-    Ok(ok(&json!({ "text": text, "left_out": left_out })))
+    read.await.map_err(|_| ApiError::lost())
 }

@@ -52,11 +52,14 @@ pub(crate) async fn request(gate: &Gate, request: Request) -> Result<Downloads, 
 }
 
 async fn ask(gate: &Gate, asked: Request) -> Result<Response, ApiError> {
-    let downloads = request(gate, asked).await?;
+    Ok(ok(&downloads_json(&request(gate, asked).await?)))
+}
+
+/// The downloads, as the page has them.
+#[must_use]
+pub fn downloads_json(downloads: &Downloads) -> Value {
     let all: Vec<Value> = downloads.all.iter().map(status_json).collect();
-    Ok(ok(
-        &json!({ "downloads": all, "stored": !downloads.is_unsaved }),
-    ))
+    json!({ "downloads": all, "stored": !downloads.is_unsaved })
 }
 
 fn refusal(error: Error) -> ApiError {

@@ -3,10 +3,11 @@
 use crate::config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig};
 use crate::conversations::Conversations;
 use crate::in_progress::Gate;
-use crate::links::{Door, Logins};
+use crate::links::Logins;
 use crate::metrics::Metrics;
 use crate::models::Models;
 use crate::records::prompt_id;
+use crate::visitor_ports::VisitorPorts;
 use host::Locked;
 use kernel::Entropy;
 use messages::ports::gateway::NamedKeys;
@@ -44,13 +45,13 @@ impl Addresses {
 }
 
 /// Which of the listeners a connection came to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Api,
     Console,
     /// A port for guests, while there is one.
     Guests,
-    /// A port for the phone of the node's user, while there is one.
+    /// A port for the phones of the node's user, while there is one.
     Phone,
 }
 
@@ -65,8 +66,7 @@ struct Shared {
     /// Draws the traces of requests that come without one.
     traces: Mutex<Entropy>,
     metrics: Metrics,
-    guests: watch::Sender<Option<Door>>,
-    phone: watch::Sender<Option<Door>>,
+    ports: VisitorPorts,
     logins: Mutex<Logins>,
     conversations: Option<Arc<Conversations>>,
     models: Mutex<Arc<Models>>,
@@ -134,6 +134,7 @@ impl Front {
         let conversations = conversations.map(|folder| Arc::new(Conversations::new(folder)));
         Self(Arc::new(Shared {
             keys: Mutex::new(config.keys.clone()),
+            ports: VisitorPorts::read(&*config.node, config.me),
             config,
             listeners: Mutex::new(Some(listeners)),
             addresses,
@@ -141,8 +142,6 @@ impl Front {
             queries: AtomicU64::new(0),
             traces,
             metrics: Metrics::default(),
-            guests: watch::Sender::new(None),
-            phone: watch::Sender::new(None),
             logins: Mutex::default(),
             conversations,
             models: Mutex::default(),
@@ -160,22 +159,16 @@ impl Front {
     /// All clients with one key are one tenant, and so are this node's guests; clients of other
     /// nodes are others again.
     pub(crate) fn tenant(&self, side: Side, named: Option<ApiKey>) -> Digest {
-        let guests = self.0.guests.borrow().as_ref().map(|guests| guests.key);
         let key = match side {
-            Side::Guests => guests,
+            Side::Guests => (self.visitors().guests.as_ref()).map(|it| ApiKey::known_by(it.digest)),
             Side::Api | Side::Console | Side::Phone => named.or_else(|| self.config().api_key),
         };
         let salt = key.as_ref().map_or(&[][..], |key| key.salt());
         Digest::of("mesh-node tenant", &[&self.config().me.0, salt])
     }
 
-    /// The port for a phone, or else that for guests.
-    pub(crate) fn door(&self, side: Side) -> &watch::Sender<Option<Door>> {
-        if side == Side::Phone {
-            &self.0.phone
-        } else {
-            &self.0.guests
-        }
+    pub(crate) fn ports(&self) -> &VisitorPorts {
+        &self.0.ports
     }
 
     pub(crate) fn logins(&self) -> MutexGuard<'_, Logins> {
@@ -201,11 +194,8 @@ impl Front {
         match side {
             Side::Api => addresses.api,
             Side::Console => addresses.console,
-            Side::Guests | Side::Phone => self
-                .door(side)
-                .borrow()
-                .as_ref()
-                .map_or(NOWHERE, |door| door.at),
+            // These ports are open at several addresses.
+            Side::Guests | Side::Phone => NOWHERE,
         }
     }
 
@@ -224,9 +214,7 @@ impl Front {
 
     /// Closes the ports: the driver stopped for good.
     pub(crate) fn close(&self) {
-        // Guests leave with them.
-        let _ = self.dismiss();
-        self.0.phone.send_replace(None);
+        self.0.ports.close();
         *self.0.listeners.locked() = None;
     }
 
@@ -243,8 +231,12 @@ impl Front {
         TraceContext::begin([number(), number()], number())
     }
 
+    pub(crate) fn random(&self) -> u64 {
+        self.0.traces.locked().number()
+    }
+
     pub(crate) fn new_prompt_id(&self) -> String {
-        prompt_id(self.0.traces.locked().number())
+        prompt_id(self.random())
     }
 
     pub(crate) fn mint_query(&self) -> QueryId {
@@ -294,8 +286,8 @@ fn listen(at: SocketAddr, flag: &str, config: &HttpConfig) -> Result<TcpListener
     let has_named_keys = flag == API_FLAG && !config.keys.is_empty();
     if !at.ip().is_loopback() && config.api_key.is_none() && !has_named_keys {
         return Err(format!(
-            "{flag} {at} can be reached from other machines, so clients must present a key: \
-             configure an API key, or use a loopback address such as 127.0.0.1:{}",
+            "Other computers can reach {flag} {at}, so an API key is required. Set one, \
+             or use a loopback address such as 127.0.0.1:{}",
             at.port()
         ));
     }
@@ -310,12 +302,12 @@ fn explain_bind_error(at: SocketAddr, flag: &str, error: &io::Error) -> String {
     let (port, ip) = (at.port(), at.ip());
     if error.kind() == ErrorKind::AddrInUse {
         format!(
-            "port {port} of {ip} is taken by another program: stop that program, or choose \
+            "port {port} of {ip} is taken by another program. Stop that program, or choose \
              another port with {flag}"
         )
     } else if error.kind() == ErrorKind::PermissionDenied {
-        format!("port {port} may not be used by this user: choose one above 1023 with {flag}")
+        format!("port {port} needs administrator rights. Choose one above 1023 with {flag}")
     } else {
-        format!("cannot listen on {at}: {error}: choose another address with {flag}")
+        format!("cannot listen on {at}: {error}. Choose another address with {flag}")
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn host(
         return Ok(());
     }
     let (Some(host), None) = (hosts.next(), hosts.next()) else {
-        let message = "exactly one Host header must name this node";
+        let message = "Send exactly one Host header.";
         return Err(ApiError::new(400, "invalid_host", message));
     };
     let authority = uri.authority().map(|it| it.as_str().as_bytes());
@@ -50,9 +50,9 @@ pub(crate) fn host(
     };
     for named in [Some(host.as_bytes()), authority].into_iter().flatten() {
         if !has_key && !is_ours(named, names, bound) {
-            let message = "the Host header names another host than this node: use localhost or \
-                           the address that it listens on, or add the name to `hosts` in its \
-                           config.toml and start it again";
+            let message = "The Host header names another computer. Use localhost or this \
+                           computer's address. Or add the name to `hosts` in config.toml, and \
+                           restart mesh-node.";
             return Err(forbidden("invalid_host", message));
         }
     }
@@ -63,9 +63,8 @@ pub(crate) fn host(
         let named = origin.to_str().ok();
         let named = named.and_then(|origin| origin.split_once("://"));
         if !named.is_some_and(|(_, named)| is_ours(named.as_bytes(), names, bound)) {
-            let message = "the Origin header names another site than this node: to allow that \
-                           site, add it to `origins` in the node's config.toml and start the node \
-                           again";
+            let message = "The Origin header names another site. To allow that site, add it to \
+                           `origins` in config.toml, and restart mesh-node.";
             return Err(forbidden("invalid_origin", message));
         }
     }
@@ -81,7 +80,7 @@ pub(crate) fn check_json(method: &Method, headers: &HeaderMap) -> Result<(), Api
     if *method != Method::POST || kind.is_some_and(is_json) {
         return Ok(());
     }
-    let message = "send a JSON body, with Content-Type: application/json";
+    let message = "Send a JSON body, with Content-Type: application/json.";
     Err(ApiError::new(415, "unsupported_content", message))
 }
 
@@ -92,12 +91,9 @@ pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
         Side::Api if named_key(at, headers).is_some() => None,
         Side::Api if front.config().api_key.is_none() => return without_key_file(at, request),
         Side::Api => front.config().api_key,
-        Side::Guests => {
-            let guests = front.door(side).borrow();
-            let message = "this link is not valid any more: ask for a new one";
-            Some(guests.as_ref().ok_or_else(|| unknown_key(message))?.key)
-        }
-        Side::Phone => return login(at, request),
+        Side::Guests => return guest(at, headers),
+        Side::Phone if phone_manages(at, headers).is_some() => None,
+        Side::Phone => return Err(not_logged_in(side)),
         Side::Console if front.address(side).ip().is_loopback() => None,
         Side::Console if is_logged_in(front, headers) => None,
         Side::Console => front.config().api_key,
@@ -108,11 +104,26 @@ pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
         return Ok(());
     }
     let message = match given {
-        _ if side == Side::Guests => "open the whole link, as you got it",
-        Some(_) => "this is not the API key of this node",
-        None => "this node wants its API key: send it as `Authorization: Bearer KEY`",
+        Some(_) => "This is not the API key of this computer.",
+        None => "This computer requires its API key. Send it as `Authorization: Bearer KEY`.",
     };
     Err(unknown_key(message))
+}
+
+fn guest(at: &Listener, headers: &HeaderMap) -> Result<(), ApiError> {
+    let (visitors, now) = (at.gate.front.visitors(), at.gate.port.now().wall);
+    if given(headers).is_some_and(|given| visitors.is_guest(now, given)) {
+        return Ok(());
+    }
+    Err(unknown_key(
+        "This link has expired or is incomplete. Open the whole link, or ask for a new one.",
+    ))
+}
+
+/// Whether a phone may manage at the moment; nothing if it is not logged in.
+fn phone_manages(at: &Listener, headers: &HeaderMap) -> Option<bool> {
+    let (mut visitors, now) = (at.gate.front.visitors(), at.gate.port.now().wall);
+    Some(visitors.use_phone(now, given(headers)?)?.manages(now))
 }
 
 /// Without a key file, a client on this computer is the owner's, whatever it sends in place of a
@@ -120,7 +131,7 @@ pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
 fn without_key_file(at: &Listener, request: &Request) -> Result<(), ApiError> {
     if given(request.headers()).is_some_and(|given| given.starts_with(Key::PREFIX)) {
         return Err(unknown_key(
-            "this key was revoked, or is one of another node",
+            "This API key was revoked, or belongs to another computer.",
         ));
     }
     let connection = request.extensions().get::<Option<Connection>>();
@@ -129,7 +140,7 @@ fn without_key_file(at: &Listener, request: &Request) -> Result<(), ApiError> {
     if is_closed || connection.copied().flatten().is_some_and(is_near) {
         return Ok(());
     }
-    let message = "this node wants one of its API keys: send it as `Authorization: Bearer KEY`";
+    let message = "This computer requires an API key. Send it as `Authorization: Bearer KEY`.";
     Err(unknown_key(message))
 }
 
@@ -148,14 +159,18 @@ pub(crate) fn named_key(at: &Listener, headers: &HeaderMap) -> Option<(Name, Api
 /// this computer may ask as well.
 pub(crate) fn login(at: &Listener, request: &Request) -> Result<(), ApiError> {
     let is_in = is_owner(at, request.headers());
+    if !is_in && at.side == Side::Phone && phone_manages(at, request.headers()).is_some() {
+        let message = "This phone can only chat. To manage from it, allow that on the computer.";
+        return Err(forbidden("chat_only", message));
+    }
     is_in.then_some(()).ok_or_else(|| not_logged_in(at.side))
 }
 
 pub(crate) fn not_logged_in(side: Side) -> ApiError {
     let message = if side == Side::Phone {
-        "log in: scan a new code from the page on the node's computer"
+        "This phone is not logged in. Scan a new code from the page on the computer."
     } else {
-        "log in: open the link that `mesh-node console --open` prints"
+        "This browser is not logged in. Run `mesh-node open` to log it in."
     };
     ApiError::new(401, "login_required", message)
 }
@@ -183,20 +198,16 @@ pub(crate) async fn change(at: &Listener, parts: &Parts) -> Result<(), ApiError>
     if is_owner(at, &parts.headers) || is_own_user(parts).await {
         return Ok(());
     }
-    let message = "this node belongs to another user of this computer: send its API key, or run \
-                   the program as that user";
+    let message = "mesh-node belongs to another user of this computer. Send its API key, or run \
+                   your program as that user.";
     Err(forbidden("other_user", message))
 }
 
-/// A phone has a key of its own, which ends with its port and opens no other.
-fn is_owner(at: &Listener, headers: &HeaderMap) -> bool {
+/// A phone has a key of its own, which opens no other port.
+pub(crate) fn is_owner(at: &Listener, headers: &HeaderMap) -> bool {
     let front = &at.gate.front;
     if at.side == Side::Phone {
-        let key = front.door(at.side).borrow().as_ref().map(|door| door.key);
-        let key = key.filter(|_| Some(at.gate.port.now().wall) < front.logins().phone_ends);
-        return key
-            .zip(given(headers))
-            .is_some_and(|(key, given)| key.matches(given));
+        return phone_manages(at, headers) == Some(true);
     }
     has_key(front, headers) || is_logged_in(front, headers)
 }
@@ -206,7 +217,7 @@ fn has_key(front: &Front, headers: &HeaderMap) -> bool {
     key.is_some_and(|key| given(headers).is_some_and(|given| key.matches(given)))
 }
 
-fn is_logged_in(front: &Front, headers: &HeaderMap) -> bool {
+pub(crate) fn is_logged_in(front: &Front, headers: &HeaderMap) -> bool {
     given(headers).is_some_and(|given| front.logins().knows(given))
 }
 
@@ -215,7 +226,7 @@ fn unknown_key(message: &str) -> ApiError {
 }
 
 /// The key in `Authorization: Bearer`, or in `x-api-key` as some clients send it.
-fn given(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn given(headers: &HeaderMap) -> Option<&str> {
     let bearer = headers.get(header::AUTHORIZATION).and_then(|value| {
         let (scheme, key) = value.to_str().ok()?.split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then_some(key.trim())

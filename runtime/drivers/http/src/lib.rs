@@ -17,6 +17,7 @@ mod body;
 mod budget;
 mod commands;
 mod completion;
+mod computers;
 mod config;
 mod conversations;
 mod documents;
@@ -28,12 +29,14 @@ mod in_progress;
 mod library;
 mod links;
 mod local;
+mod maintenance;
 mod management;
 mod metrics;
 mod models;
 mod ollama;
 mod pages;
 mod parts;
+mod phones;
 mod queries;
 mod records;
 mod render;
@@ -43,6 +46,8 @@ mod socket;
 mod sse;
 mod status;
 mod tabs;
+mod visitor_ports;
+mod visitors;
 
 #[cfg(test)]
 mod tests;
@@ -50,9 +55,10 @@ mod tests;
 pub use commands::CommandError;
 pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits, Readiness};
 pub use conversations::{Conversations, Whose};
-pub use downloads::progress_json;
+pub use downloads::{downloads_json, progress_json};
 pub use front::{Addresses, Front};
 pub use local::{ChatStream, Delta, Done};
+pub use maintenance::Maintenance;
 pub use management::{Links, NoAnswer, NodeAccess, links_of};
 pub use records::{
     decision_name, edit_records, meant_network, mode_name, permission_json, permissions_json,
@@ -60,3 +66,4 @@ pub use records::{
 };
 pub use server::HttpGateway;
 pub use status::{activity_json, status_json};
+pub use visitors::LocalNetwork;

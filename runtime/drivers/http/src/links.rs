@@ -1,72 +1,30 @@
-//! Links that let people in: guests to a port of their own, which has the chat page; browsers of
-//! the node's user to the management port; and that user's phone to a port of its own, which has
-//! the same page. On loopback the management port has no key, and every user of the computer
-//! reaches it.
+//! Links that log browsers in: those of the node's user to the management port, and that user's
+//! phones to a port of their own. On loopback the management port has no key, and every user of the
+//! computer reaches it.
 
 use crate::api::{Listener, Sent, ok};
 use crate::config::ApiKey;
 use crate::error::ApiError;
 use crate::front::{Front, Side};
-use crate::in_progress::Gate;
-use crate::{guard, server};
+use crate::{guard, phones};
 use axum::extract::State;
 use axum::http::request::Parts;
 use axum::response::Response;
 use data_encoding::HEXLOWER;
-use messages::{Digest, Wall};
+use messages::{Digest, Name};
 use qrcode::{Color, EcLevel, QrCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
-use std::sync::Arc;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
-
-/// A port on every IPv4 interface that is open for a while.
-#[derive(Clone, Debug)]
-pub(crate) struct Door {
-    pub(crate) at: SocketAddr,
-    /// What its visitors present.
-    pub(crate) key: ApiKey,
-    listener: Arc<TcpListener>,
-    until: Instant,
-}
+use tokio::time::Instant;
 
 impl Front {
-    /// Opens a port for guests on every IPv4 interface, and gives its number. An earlier one ends.
-    ///
-    /// # Errors
-    /// One sentence: the system has no port.
-    pub fn invite(&self, key: ApiKey, valid: Duration) -> Result<u16, String> {
-        self.open_door(Side::Guests, key, valid)
-    }
-
-    fn open_door(&self, side: Side, key: ApiKey, valid: Duration) -> Result<u16, String> {
-        let failed = |error: std::io::Error| format!("no port can be opened: {error}");
-        let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).map_err(failed)?;
-        listener.set_nonblocking(true).map_err(failed)?;
-        let at = listener.local_addr().map_err(failed)?;
-        self.door(side).send_replace(Some(Door {
-            at,
-            key,
-            listener: Arc::new(listener),
-            until: Instant::now() + valid,
-        }));
-        Ok(at.port())
-    }
-
     /// A secret that follows from a text, and that only this node can make.
-    fn secret(&self, text: &str) -> String {
+    pub(crate) fn secret(&self, text: &str) -> String {
         let secret = Digest::of("mesh-node login", &[&self.config().seed, text.as_bytes()]);
         HEXLOWER.encode(&secret.0)
-    }
-
-    /// Closes the port for guests. Says whether there was one.
-    #[must_use]
-    pub fn dismiss(&self) -> bool {
-        self.door(Side::Guests).send_replace(None).is_some()
     }
 
     /// A link to the console page that logs one browser in. `secret` is random, and new.
@@ -88,45 +46,10 @@ impl Front {
     }
 }
 
-/// Serves guests, or a phone, while there is a port for them.
-pub(crate) async fn serve_door(gate: Arc<Gate>, side: Side, mut stopping: watch::Receiver<bool>) {
-    let mut door = gate.front.door(side).subscribe();
-    loop {
-        let invited = tokio::select! {
-            biased;
-            _ = stopping.wait_for(|stop| *stop) => return,
-            invited = door.wait_for(Option::is_some) => invited.ok().and_then(|it| it.clone()),
-        };
-        let Some(invited) = invited else { return };
-        let listener = invited.listener.try_clone();
-        let Ok(listener) = listener.and_then(tokio::net::TcpListener::from_std) else {
-            tracing::warn!("the port for guests or for a phone cannot be used");
-            gate.front.door(side).send_replace(None);
-            continue;
-        };
-        let (end, ends) = watch::channel(false);
-        let serving = server::run(Arc::clone(&gate), side, listener, ends);
-        let until = async {
-            tokio::select! {
-                _ = stopping.wait_for(|stop| *stop) => {}
-                changed = timeout_at(invited.until, door.changed()) => if changed.is_err() {
-                    let is_same = |open: &mut Door| open.at == invited.at;
-                    let all = gate.front.door(side);
-                    all.send_if_modified(|open| open.take_if(is_same).is_some());
-                }
-            }
-            // Ends the server, and with it the connections of earlier visitors.
-            end.send_replace(true);
-        };
-        tokio::join!(until, serving);
-    }
-}
-
-const NO_PAGE: &str =
-    "this node opens no port for browsers: use `mesh-node console` without --open";
+const NO_PAGE: &str = "This program has no page. Use `mesh-node console` in a terminal.";
 
 /// How long a link works: it is opened at once, or read from one screen to the next.
-const LINK_TIME: Duration = Duration::from_secs(300);
+pub(crate) const LINK_TIME: Duration = Duration::from_secs(300);
 /// Links that nobody has opened yet. Beyond that, the oldest is forgotten.
 const LINKS_MAX: usize = 8;
 /// Browsers that are logged in until the node stops. Beyond that, the oldest is logged out.
@@ -137,10 +60,6 @@ const BROWSERS_MAX: usize = 64;
 pub(crate) struct Logins {
     links: VecDeque<(ApiKey, Instant)>,
     browsers: VecDeque<ApiKey>,
-    /// The link for a phone, until it is opened.
-    phone: Option<(ApiKey, Instant)>,
-    /// When its time ends. The timer of its port stands still while the computer sleeps.
-    pub(crate) phone_ends: Option<Wall>,
 }
 
 impl Logins {
@@ -172,6 +91,9 @@ impl Logins {
 #[derive(Deserialize)]
 pub(crate) struct Opened {
     link: Option<String>,
+    /// What a phone is called in the list.
+    #[serde(default)]
+    name: String,
 }
 
 /// `POST /api/login`: gives a page a key of its own, if a link has opened it, or if the node's own
@@ -179,7 +101,7 @@ pub(crate) struct Opened {
 pub(crate) async fn log_in(
     State(at): State<Listener>,
     parts: Parts,
-    Sent(Opened { link }): Sent<Opened>,
+    Sent(Opened { link, name }): Sent<Opened>,
 ) -> Result<Response, ApiError> {
     let (front, now) = (&at.gate.front, Instant::now());
     let Some(link) = link else {
@@ -191,17 +113,16 @@ pub(crate) async fn log_in(
         // All of that user's browsers share a key, so none of them logs another one out.
         return admit(front, &front.secret("the node's own user"));
     };
-    // The key does not follow from the link, which stays in histories and on screens.
-    let key = front.secret(&format!("link {link}"));
-    let is_it = |(known, until): &mut (ApiKey, Instant)| known.matches(&link) && *until > now;
-    if at.side == Side::Phone && front.logins().phone.take_if(is_it).is_some() {
-        return Ok(ok(&json!({ "key": key, "phone": true })));
+    if at.side == Side::Phone {
+        let earlier = guard::given(&parts.headers).map(str::to_owned);
+        if let Some(key) = phones::log_in(&at, (link, earlier), Name::new(&name)).await {
+            return Ok(ok(&json!({ "key": key, "phone": true })));
+        }
+    } else if front.logins().open(now, &link) {
+        // The key does not follow from the link, which stays in histories and on screens.
+        return admit(front, &front.secret(&format!("link {link}")));
     }
-    if at.side == Side::Console && front.logins().open(now, &link) {
-        return admit(front, &key);
-    }
-    let message =
-        "this link was opened before, or is too old: make a new one on the node's computer";
+    let message = "This link has expired or was already used. Get a new one on the computer.";
     Err(ApiError::new(403, "used_link", message))
 }
 
@@ -211,54 +132,6 @@ fn admit(front: &Front, key: &str) -> Result<Response, ApiError> {
         logins.admit(ApiKey::digest(key));
     }
     Ok(ok(&json!({ "key": key })))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ForPhone {
-    minutes: u32,
-}
-
-/// `POST /api/phone`: opens a port for so many minutes, and answers with the `links` that log one
-/// phone in, and the `qr` code of the first. An earlier port ends, also with 0.
-pub(crate) async fn open_for_phone(
-    State(at): State<Listener>,
-    Sent(ForPhone { minutes }): Sent<ForPhone>,
-) -> Result<Response, ApiError> {
-    let front = &at.gate.front;
-    if minutes > PHONE_MINUTES_MAX {
-        return Err(ApiError::value(
-            "minutes",
-            "a phone is logged in for a day at most",
-        ));
-    }
-    front.door(Side::Phone).send_replace(None);
-    front.logins().phone = None;
-    if minutes == 0 {
-        return Ok(ok(&json!({ "ended": true })));
-    }
-    let refused = |why: &str| ApiError::new(409, "refused", why);
-    let addresses = front.config().node.addresses();
-    if addresses.is_empty() {
-        return Err(refused(
-            "this computer is not connected to a network: connect it first",
-        ));
-    }
-    let mut link = front.secret(&format!("phone {}", front.mint()));
-    link.truncate(32);
-    let key = ApiKey::digest(&front.secret(&format!("link {link}")));
-    let valid = Duration::from_mins(minutes.into());
-    let port = front
-        .open_door(Side::Phone, key, valid)
-        .map_err(|why| refused(&why))?;
-    let ends = Wall(at.gate.port.now().wall.0 + u64::from(minutes) * 60_000_000);
-    front.logins().phone_ends = Some(ends);
-    front.logins().phone = Some((ApiKey::digest(&link), Instant::now() + LINK_TIME));
-    let links: Vec<String> = addresses
-        .iter()
-        .map(|ip| format!("http://{ip}:{port}/#{link}"))
-        .collect();
-    Ok(ok(&json!({ "qr": qr_code(&links[0]), "links": links })))
 }
 
 /// The rows of a QR code, with 1 for a dark module; null if the text is too long for one.
@@ -274,9 +147,6 @@ pub(crate) fn qr_code(text: &str) -> Value {
     };
     code.to_colors().chunks(code.width()).map(row).collect()
 }
-
-/// A port that nobody remembers is not open for long: its traffic is not encrypted.
-const PHONE_MINUTES_MAX: u32 = 24 * 60;
 
 #[cfg(test)]
 mod tests {

@@ -5,10 +5,13 @@ use crate::api::{Listener, Sent, ok, reply};
 use crate::commands::CommandError;
 use crate::error::ApiError;
 use crate::in_progress::Gate;
+use crate::maintenance::Maintenance;
 use crate::status::{activity_json, path_name, status_json};
+use crate::visitors::LocalNetwork;
 use axum::extract::{RawQuery, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use messages::catalog_publisher::Machine;
 use messages::command::Command;
 use messages::gossip_store::CHANGED;
 use messages::observer::{self, ModelFact, ModelState, Snapshot};
@@ -19,7 +22,8 @@ use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
@@ -154,9 +158,43 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
         Err("This computer cannot read documents.".to_owned())
     }
 
-    /// The addresses of this computer in its local networks.
-    fn addresses(&self) -> Vec<IpAddr> {
+    /// A picture as a JPEG.
+    ///
+    /// # Errors
+    /// A sentence for its sender.
+    fn picture(&self, _file: &[u8]) -> Result<Vec<u8>, String> {
+        Err("This computer cannot convert pictures.".to_owned())
+    }
+
+    /// The networks to which this computer is attached now.
+    fn local_networks(&self) -> Vec<LocalNetwork> {
         Vec::new()
+    }
+
+    /// What was stored last about phones and guests.
+    ///
+    /// # Errors
+    /// The system's.
+    fn read_visitors(&self) -> io::Result<Vec<u8>> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    /// Stores that durably.
+    ///
+    /// # Errors
+    /// The system's.
+    fn write_visitors(&self, _bytes: &[u8]) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// What this node publishes about its computer.
+    fn machine(&self) -> Machine {
+        Machine::default()
+    }
+
+    /// What leaves, backs up and restores, and the node's folder.
+    fn maintenance(&self) -> Option<(&dyn Maintenance, &Path)> {
+        None
     }
 
     /// When each member last had a session with this node.

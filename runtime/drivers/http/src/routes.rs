@@ -6,10 +6,11 @@ use crate::body::Holds;
 use crate::completion::{self, Arrival};
 use crate::error::ApiError;
 use crate::front::Side;
-use crate::links::{log_in, open_for_phone};
+use crate::links::log_in;
 use crate::models::{model, models};
 use crate::{
-    body, commands, conversations, documents, downloads, guard, management, ollama, pages, records,
+    body, commands, computers, conversations, documents, downloads, guard, maintenance, management,
+    ollama, pages, phones, records,
 };
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
@@ -34,13 +35,15 @@ pub(crate) fn of(listener: &Listener) -> Router {
         Side::Console => {
             let login = open.route("/api/login", post(log_in));
             // A phone cannot give itself more time.
-            let owners = owners().route("/api/phone", post(open_for_phone));
+            let owners = (owners().merge(own_chat()).merge(maintenance::routes()))
+                .route("/api/phone", post(phones::new_code))
+                .route("/api/phones", get(phones::list).post(phones::change));
             let known = login.merge(owners.layer(only(guard::login)));
             (known.route("/readyz", ready()), console())
         }
         Side::Phone => (
             open.route("/api/login", post(log_in)),
-            console().merge(owners()),
+            own_chat().merge(console().merge(owners()).layer(only(guard::login))),
         ),
         Side::Guests => (open, guests()),
     };
@@ -112,6 +115,7 @@ fn into_text() -> Router<Listener> {
     Router::new()
         .route("/v1/audio/transcriptions", transcribe(false))
         .route("/chat/documents", post(documents::read))
+        .route("/chat/pictures", post(documents::convert_picture))
 }
 
 fn console() -> Router<Listener> {
@@ -121,13 +125,20 @@ fn console() -> Router<Listener> {
         .merge(records::routes())
 }
 
-/// What the node does for whom, and the buttons of its page, are for its own user.
-fn owners() -> Router<Listener> {
+/// The chat of the node's own user, which is all that a phone keeps.
+fn own_chat() -> Router<Listener> {
     let chat = beside_chats()
         .route("/v1/models", get(models))
         .route("/tokenize", complete(Shape::Tokens))
         .route(COMPLETIONS[0].0, complete(Shape::Chat));
+    let session = Router::new().route("/api/session", post(maintenance::session));
+    session.nest("/console", chat)
+}
+
+/// What the node does for whom, and the buttons of its page, are for its own user.
+fn owners() -> Router<Listener> {
     Router::new()
+        .route("/api/computers", get(computers::list))
         .route("/api/activity", get(management::activity))
         .route("/api/mesh", get(management::mesh))
         .route("/api/seen", get(management::seen))
@@ -137,7 +148,6 @@ fn owners() -> Router<Listener> {
             "/api/downloads",
             get(downloads::list).post(downloads::change),
         )
-        .nest("/console", chat)
 }
 
 /// What a chat page asks besides models and answers.
@@ -230,7 +240,7 @@ async fn no_route(State(at): State<Listener>, uri: Uri) -> ApiError {
     }
     not_found(match at.side {
         Side::Api => {
-            "there is no such route here: this port answers GET /v1/models, GET /v1/models/{id}, \
+            "This path does not exist. This port serves GET /v1/models, GET /v1/models/{id}, \
              POST /v1/chat/completions, /v1/completions, /v1/responses, /v1/messages, \
              /v1/embeddings, /v1/rerank, /v1/audio/transcriptions, /infill, /tokenize, /api/chat, \
              /api/generate, /api/embed and /api/show, GET /api/tags, /api/ps, /health, /readyz, \
@@ -238,7 +248,7 @@ async fn no_route(State(at): State<Listener>, uri: Uri) -> ApiError {
         }
         Side::Guests => "This page does not exist. Open the chat link exactly as you received it.",
         Side::Console | Side::Phone => {
-            "there is no such route here: this port answers GET / for browsers, GET /api/status, \
+            "This path does not exist. This port serves GET / for browsers, GET /api/status, \
              /api/activity, /api/mesh, /api/prompts, /api/prompts/{id}, /api/permissions, \
              /api/permissions/{tool}, /api/network, GET /metrics, /health and /readyz, POST \
              /api/login and /api/actions"

@@ -5,7 +5,7 @@ use crate::front::{Front, Side};
 use crate::in_progress::{Event, Gate};
 use crate::local::Published;
 use crate::socket::{Socket, gone, linger};
-use crate::{api, links};
+use crate::{api, visitor_ports};
 use axum::{Extension, Router};
 use host::{Driver, Port};
 use hyper::server::conn::http1;
@@ -18,6 +18,7 @@ use messages::{Address, Message, request_proxy};
 use messages::{downloader, library};
 use platform::connection::Connection;
 use std::future::Future;
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,14 +65,11 @@ impl HttpGateway {
                     .supervise(run(gate, side, listener, stopping)),
             );
         }
-        for side in [Side::Guests, Side::Phone] {
-            let (gate, stopping) = (Arc::clone(&self.gate), self.stopping.subscribe());
-            self.servers.spawn(
-                self.gate
-                    .port
-                    .supervise(links::serve_door(gate, side, stopping)),
-            );
-        }
+        let (gate, stopping) = (&self.gate, &self.stopping);
+        let serve = visitor_ports::serve(Arc::clone(gate), stopping.subscribe());
+        let supervise = visitor_ports::supervise(Arc::clone(gate), stopping.subscribe());
+        self.servers.spawn(gate.port.supervise(serve));
+        self.servers.spawn(gate.port.supervise(supervise));
         Ok(())
     }
 
@@ -179,6 +177,12 @@ pub(crate) async fn run(
             accepted = listener.accept(), if open.len() < most => accepted,
         };
         match accepted {
+            Ok((_, SocketAddr::V4(client)))
+                if matches!(side, Side::Guests | Side::Phone)
+                    && !gate.front.visitors().may_connect(*client.ip()) =>
+            {
+                tracing::debug!(%client, "refused a connection from outside the local network");
+            }
             Ok((stream, _)) => {
                 let served =
                     connection(Arc::clone(&gate), service.clone(), stream, stopping.clone());

@@ -70,6 +70,7 @@ impl Tabs {
         let admit = Input::Admit(Box::new(Admit {
             work: Work::Request(id),
             account: account.clone(),
+            network: None,
             model: None,
             demand,
             may_wait: patience != Patience::None,
@@ -170,6 +171,7 @@ impl Tab {
             self.tabs.tell(Input::Report(Box::new(Report {
                 work: Work::Request(self.id),
                 account: self.account.clone(),
+                network: None,
                 model,
                 node,
                 used,

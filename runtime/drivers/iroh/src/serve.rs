@@ -126,7 +126,7 @@ impl Shared {
         let at = Address::Stream(stream);
         let leaf = self.port.leaf(at, Arc::clone(&inbox) as Arc<dyn Leaf>);
         let mut tab = Metered {
-            meter: Meter::new(stream, member.peer, &member.person, &job),
+            meter: Meter::new(stream, (network, member.peer), &member.person, &job),
             shared: &self,
             leaf: &leaf,
             inbox: &inbox,

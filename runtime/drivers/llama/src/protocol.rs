@@ -37,6 +37,8 @@ pub(crate) enum ToChild {
     /// The first frame, instead of Load: turn a file of `length` bytes into a text of at most
     /// `most`, and end.
     Document { length: usize, most: usize },
+    /// The first frame, instead of Load: turn a picture of so many bytes into a JPEG, and end.
+    Picture(usize),
     /// A part of the files that follow a job, or of a document.
     Piece(Bytes),
     /// Whether other models of the device have jobs. Then it computes only when it has the turn.
@@ -214,6 +216,8 @@ pub(crate) enum FromChild {
     Reply(Reply),
     /// The text of a document and what it lacks, or why there is none.
     Document(Result<(String, Vec<String>), String>),
+    /// A picture as a JPEG, or why there is none.
+    Picture(Result<Bytes, String>),
     /// It has something to compute, and waits for its turn.
     WantsTurn,
     /// It has used its turn.

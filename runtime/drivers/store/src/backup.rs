@@ -52,7 +52,7 @@ pub enum BackupError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The file is something else.
-    #[error("this file was not written by `mesh-node backup`. Check that it is the right file.")]
+    #[error("this file is not a backup of mesh-node. Check that it is the right file.")]
     Foreign,
     /// The file was cut short or changed.
     #[error("this backup is damaged. Use another copy.")]

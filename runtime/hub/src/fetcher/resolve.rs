@@ -217,10 +217,9 @@ fn too_coarse(chosen: &Variant, all: &[Variant]) -> Option<String> {
             it.quant,
             gigabytes(it.bytes())
         ),
-        None => "This repository has no file with more bits".to_owned(),
+        None => "No better version is available".to_owned(),
     };
     let quant = &chosen.quant;
-    is_coarse(chosen).then(|| {
-        format!("{quant} has fewer than four bits per weight, which lowers quality. {why}.")
-    })
+    is_coarse(chosen)
+        .then(|| format!("{quant} is heavily compressed, so its answers are worse. {why}."))
 }

@@ -29,9 +29,9 @@ fn line(id: NetworkId, fact: &NetworkFact, was_duplicate: bool) -> String {
         None if was_duplicate => {
             format!("network {network}: no other computer is using this one's identity any more")
         }
-        None => format!("network {network} lets this computer in again"),
+        None => format!("this computer can connect to {network} again"),
         Some(why) if fact.is_duplicate() => format!("network {network}: {why}"),
-        Some(why) => format!("network {network} does not let this computer in: {why}"),
+        Some(why) => format!("this computer cannot connect to {network}: {why}"),
     }
 }
 
@@ -59,7 +59,7 @@ mod tests {
         };
         assert_eq!([change(1, None), change(2, None)], [None, None]);
         let said = change(2, Some("revoked")).unwrap();
-        assert!(said.ends_with(" does not let this computer in: revoked"));
+        assert!(said.starts_with("this computer cannot connect") && said.ends_with(": revoked"));
         assert_eq!([change(1, None), change(2, Some("revoked"))], [None, None]);
         let twice = format!("network home: {DUPLICATE}");
         assert_eq!(change(1, Some(DUPLICATE)), Some(twice));
@@ -69,7 +69,7 @@ mod tests {
         change(1, Some("revoked"));
         assert_eq!(
             change(1, None).unwrap(),
-            "network home lets this computer in again"
+            "this computer can connect to home again"
         );
     }
 }

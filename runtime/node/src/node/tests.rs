@@ -65,7 +65,7 @@ async fn a_refused_start_leaves_no_membership_behind() {
     let (client, peer) = (client.local_addr().unwrap(), peer.local_addr().unwrap());
     let (port, peer_port) = (client.port().to_string(), peer.port().to_string());
     let refusals: [Refused<'_>; 5] = [
-        (["ticket", ""], &|it| it.join.push("hello".to_owned())),
+        (["invitation", ""], &|it| it.join.push("hello".to_owned())),
         (["--engine llama", "builtin"], &|it| {
             it.models = vec!["builtin".to_owned()]
         }),

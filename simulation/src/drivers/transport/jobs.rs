@@ -155,7 +155,7 @@ impl Transport {
         let end = End::Serving(Outbox::default());
         let stream = self.begin_stream(connection, Some(number), job.id.attempt, end, ctx);
         let person = self.persons.get(&(network, peer)).cloned();
-        let meter = Meter::new(stream, peer, &person.unwrap_or_default(), &job);
+        let meter = Meter::new(stream, (network, peer), &person.unwrap_or_default(), &job);
         tell_lender(stream, Some(meter.admit(&job)), ctx);
         if let Some(entry) = self.streams.get_mut(&stream) {
             let input = Session::Inbound { stream, link, job };

@@ -35,7 +35,7 @@ impl Full {
     pub(super) fn message(self) -> String {
         let what = match self {
             Self::Conversations(most) => {
-                format!("You have reached the limit of {most} saved conversations")
+                format!("You have reached the limit of {most} saved chats")
             }
             Self::Text(most) => format!(
                 "You have reached the limit of {} MiB of saved text",
@@ -44,9 +44,7 @@ impl Full {
             Self::Pictures => "You have no room for more pictures on this computer".to_owned(),
             Self::Disk => "This computer's disk is almost full".to_owned(),
         };
-        format!(
-            "{what}. Delete some conversations. You can also use `mesh-node conversations delete`."
-        )
+        format!("{what}. Delete some chats. You can also use `mesh-node conversations delete`.")
     }
 }
 

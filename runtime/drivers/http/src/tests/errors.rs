@@ -84,7 +84,7 @@ async fn the_routers_and_the_workers_refusals_arrive_before_any_head() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn routes_and_methods_that_there_are_not_say_so() {
     let stage = Stage::new().await;
-    let no_route = "there is no such route here";
+    let no_route = "This path does not exist";
     for (path, hint) in [
         ("/chat/completions", "path is /v1/chat/completions."),
         ("/models", "path is /v1/models."),

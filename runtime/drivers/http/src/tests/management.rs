@@ -112,6 +112,7 @@ const NETWORK: NetworkId = NetworkId([3; 32]);
 
 fn peer_fact(phase: &str) -> PeerFact {
     PeerFact {
+        inventory: Box::default(),
         phase: Label::truncated(phase),
         fresh: true,
         path: PathInfo {
@@ -414,6 +415,12 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
         ("GET", "/api/mesh", ""),
         ("POST", "/api/actions", &*restart),
         ("GET", "/api/seen", ""),
+        ("GET", "/api/computers", ""),
+        ("GET", "/api/phones", ""),
+        ("POST", "/api/session", "{}"),
+        ("POST", "/api/backup", ""),
+        ("POST", "/api/restore", ""),
+        ("POST", "/api/leave", "{}"),
         ("GET", "/api/downloads", ""),
         ("POST", "/api/tasks", r#"{"task":"rules"}"#),
         ("POST", "/api/phone", r#"{"minutes":1}"#),
@@ -506,7 +513,22 @@ async fn a_phones_link_works_once_and_its_key_only_at_its_port_until_that_ends()
     phone.get("/api/activity", &key).await.is("200");
     let elsewhere = stage.console().await.get("/api/activity", &key).await;
     elsewhere.is("401 login_required");
-    assert_eq!(phone.get("/api/phone", &key).await.status(), 404);
+    for path in ["/api/phone", "/api/phones", "/api/backup"] {
+        assert_eq!(phone.get(path, &key).await.status(), 404);
+    }
+    let ends = r#"{"manage":{"id":1,"minutes":0}}"#;
+    let ended = Client::once(stage.at.console, "POST", "/api/phones", &headers, ends);
+    ended.await.is("200");
+    for path in ["/api/activity", "/api/status", "/metrics", "/api/prompts"] {
+        phone
+            .get(path, &key)
+            .await
+            .is("403 chat_only as permission_error");
+    }
+    phone.get("/console/v1/models", &key).await.is("200");
+    // A login does not prove that the browser runs on this computer.
+    let backup = Client::once(stage.at.console, "POST", "/api/backup", &headers, "");
+    backup.await.is("403 not_local");
     open(0).await.is("200");
     phone.closed().await;
 }
@@ -659,9 +681,9 @@ async fn a_link_ends_by_itself_by_its_owner_and_by_the_next_one() {
     let second = invite(&stage, Duration::from_secs(60));
     closed(first).await;
     drop(Client::connect(second).await);
-    assert!(stage.front.dismiss());
+    assert_eq!(stage.front.dismiss(), Ok(true));
     closed(second).await;
-    assert!(!stage.front.dismiss());
+    assert_eq!(stage.front.dismiss(), Ok(false));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

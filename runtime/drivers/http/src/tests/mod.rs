@@ -298,8 +298,12 @@ impl NodeAccess for Shown {
         Err(crate::CommandError { code, message })
     }
 
-    fn addresses(&self) -> Vec<std::net::IpAddr> {
-        vec![std::net::Ipv4Addr::LOCALHOST.into()]
+    fn local_networks(&self) -> Vec<crate::LocalNetwork> {
+        vec![crate::LocalNetwork {
+            address: std::net::Ipv4Addr::LOCALHOST,
+            prefix: 8,
+            router: None,
+        }]
     }
 
     fn connections(&self, peers: &[NodeId]) -> Vec<(NodeId, Links)> {

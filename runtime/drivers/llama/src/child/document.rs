@@ -1,5 +1,6 @@
-//! A process that turns one document into text. Documents come from anywhere, and their formats can
-//! unpack to any size, so it has no privileges and a limit of memory; its parent limits the time.
+//! A process that turns one document into text, or one picture into a JPEG. Files come from
+//! anywhere, and can unpack to any size, so it has no privileges and a limit of memory. Its parent
+//! limits the time.
 
 use super::{read_pieces, sandbox};
 use crate::pipes::Pipes;
@@ -13,5 +14,15 @@ pub(super) fn read(pipes: &Pipes, length: usize, most: usize) -> Result<FromChil
     Ok(FromChild::Document(read.map(|it| (it.text, it.left_out))))
 }
 
+/// Reads a picture of `length` bytes from the parent.
+pub(super) fn convert_picture(pipes: &Pipes, length: usize) -> Result<FromChild, String> {
+    sandbox::enter(&Setup::default());
+    sandbox::limit_memory(MEMORY_MAX)?;
+    let jpeg = media::to_jpeg(&read_pieces(pipes, length)?, SIDE_MAX);
+    Ok(FromChild::Picture(jpeg.map(Into::into)))
+}
+
+/// The page scales other photos to this size too. The JPEG then fits into one frame.
+const SIDE_MAX: u32 = 2_048;
 /// Thirty times the largest file that a node takes.
 const MEMORY_MAX: u64 = 2 << 30;

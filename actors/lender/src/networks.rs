@@ -1,0 +1,70 @@
+//! The exchange behind network-wide limits: owners from the observer, counts to the gossip stores.
+
+use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
+use lending::Lending;
+use messages::{Address, Follower, Message, Micros, Mono, gossip_store, observer};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Networks {
+    is_following: bool,
+    /// Nothing is published before this.
+    quiet_until: Mono,
+    publish_at: Option<Mono>,
+    watched: Watched,
+}
+
+impl Networks {
+    /// Ends each step. A node whose networks have no limits sends nothing here.
+    pub(crate) fn advance(&mut self, now: Mono, lending: &mut Lending, out: &mut Outbox) {
+        let is_due = !self.watched.take_due(now).is_empty();
+        if is_due || !self.is_following && lending.network_wide.has_limits() {
+            self.is_following = true;
+            follow(out);
+        }
+        self.publish_at = (lending.network_wide.is_changed()).then_some(self.quiet_until);
+        if self.publish_at.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        for (network, facts) in lending.network_wide.take_facts(lending.ledger.day()) {
+            self.quiet_until = now + PUBLISH_PAUSE;
+            let input = gossip_store::Input::Publish(facts);
+            out.tell(Message::GossipStore(network, input));
+        }
+    }
+
+    pub(crate) fn on_observer_down(&mut self, now: Mono, why: &Exit, out: &mut Outbox) {
+        if self.watched.on_down(now, Address::Observer, why) {
+            follow(out);
+        }
+    }
+
+    /// An absent gossip store sends all its records when it is back, and that repeats the counts.
+    pub(crate) fn on_returned(
+        &mut self,
+        now: Mono,
+        (who, why): (Address, ReturnReason),
+        lending: &mut Lending,
+    ) {
+        if who == Address::Observer {
+            self.watched.on_returned(now, who, why);
+        } else if let Address::GossipStore(network) = who
+            && why.is_full()
+        {
+            lending.network_wide.touch(network);
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Deadline> {
+        let publish = Deadline::at(self.publish_at, "publish the counts");
+        Deadline::earliest([publish, self.watched.deadline()])
+    }
+}
+
+fn follow(out: &mut Outbox) {
+    out.watch(Address::Observer);
+    out.tell(Message::Observer(observer::Input::Follow(Follower::Lender)));
+}
+
+/// Each publication costs every member a write. Other computers are behind by about this much.
+const PUBLISH_PAUSE: Micros = Micros::from_secs(2);

@@ -1,0 +1,160 @@
+//! Leaving, backups and restores that the page asks for. `serve` stops the node for the two that
+//! need it, and starts it again.
+
+use super::{backup, owners};
+use crate::cli::Serve;
+use crate::file::{self, File};
+use crate::{check, print};
+use anyhow::{Context, Result, anyhow, ensure};
+use messages::NetworkId;
+use node::store::backup::Restored;
+use serde_json::{Value, json};
+use std::fs;
+use std::net::{SocketAddr, UdpSocket};
+use std::path::{MAIN_SEPARATOR, Path, PathBuf};
+use tokio::sync::watch;
+
+#[derive(Debug)]
+pub(crate) struct PageMaintenance {
+    home: PathBuf,
+    state: watch::Sender<State>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    /// With the reason why the last step has failed.
+    Idle(Option<String>),
+    Preparing,
+    Leave(NetworkId),
+    Restore(PathBuf),
+}
+
+impl State {
+    const fn needs_stop(&self) -> bool {
+        matches!(self, Self::Leave(_) | Self::Restore(_))
+    }
+}
+
+impl PageMaintenance {
+    pub(crate) fn new(home: &Path) -> Self {
+        Self {
+            home: home.to_owned(),
+            state: watch::Sender::new(State::Idle(None)),
+        }
+    }
+
+    /// Waits until the node has to stop.
+    pub(crate) async fn stop_needed(&self) {
+        // This holds the sender, so the wait cannot fail.
+        let _ = self.state.subscribe().wait_for(State::needs_stop).await;
+    }
+
+    /// Does what was waiting for the node's stop.
+    pub(crate) fn finish(&self) {
+        let state = self.state.borrow().clone();
+        let done = match state {
+            State::Idle(_) | State::Preparing => return,
+            State::Leave(network) => {
+                owners::finish_leaving(&self.home, network).context("Could not leave the network")
+            }
+            State::Restore(file) => {
+                let from = fs::File::open(&file).map_err(Into::into);
+                let restored =
+                    from.and_then(|it| node::store::backup::restore(&self.home, it, true));
+                let _ = fs::remove_file(file);
+                (restored.context("Could not restore the backup")).and_then(|it| ensure_whole(&it))
+            }
+        };
+        let failure = done.err().as_ref().map(print::sentence);
+        failure.iter().for_each(|why| tracing::error!("{why}"));
+        self.state.send_replace(State::Idle(failure));
+    }
+
+    /// Runs the part of a step that needs the node, unless another step has begun.
+    fn begin<T>(&self, next: State, prepare: impl FnOnce() -> Result<T>) -> Result<T, String> {
+        let has_begun = self.state.send_if_modified(|state| {
+            let is_idle = matches!(state, State::Idle(_));
+            if is_idle {
+                *state = State::Preparing;
+            }
+            is_idle
+        });
+        if !has_begun {
+            return Err("mesh-node is about to restart. Try again in a moment.".to_owned());
+        }
+        let prepared = prepare().map_err(|error| print::sentence(&error));
+        self.state.send_replace(if prepared.is_ok() {
+            next
+        } else {
+            State::Idle(None)
+        });
+        prepared
+    }
+}
+
+/// Restores a backup into an empty folder, and checks that a node could start there. The page
+/// cannot report a failed start.
+fn rehearse(backup: &Path, folder: &Path) -> Result<()> {
+    node::store::backup::restore(folder, fs::File::open(backup)?, false)?;
+    let check = || {
+        let flags = Serve::default();
+        let config = file::config(folder, &File::read(folder)?.0, &flags)?;
+        check::check(&config, &flags)?;
+        let tcp = [config.api, config.console];
+        for address in config.listen.iter().chain(&tcp).map(SocketAddr::ip) {
+            let is_here = address.is_unspecified() || UdpSocket::bind((address, 0)).is_ok();
+            ensure!(is_here, "this computer does not have the address {address}");
+        }
+        Ok(())
+    };
+    check().map_err(|error: anyhow::Error| {
+        let why =
+            format!("{error:#}").replace(&format!("{}{MAIN_SEPARATOR}", folder.display()), "");
+        anyhow!("Nothing was restored, because the backup's settings do not work here: {why}")
+    })
+}
+
+/// A node that restores its own backup keeps what it has. Its user must not discard the backup.
+fn ensure_whole(restored: &Restored) -> Result<()> {
+    ensure!(
+        restored.kept.is_empty(),
+        "This backup is from this computer, so only missing networks and invitations were added. \
+         These differ from the backup and were not restored: {}",
+        restored.kept.join(", ")
+    );
+    ensure!(
+        restored.left.is_empty(),
+        "The backup was restored, except for the networks that this computer has left"
+    );
+    Ok(())
+}
+
+impl node::Maintenance for PageMaintenance {
+    fn leave(&self, network: NetworkId) -> Result<Value, String> {
+        let codes = self.begin(State::Leave(network), || {
+            owners::begin_leaving(&self.home, network)
+        });
+        Ok(json!({ "codes": codes? }))
+    }
+
+    fn backup(&self, file: &Path) -> Result<Vec<String>, String> {
+        let output = backup::create(&self.home, file).map_err(|error| print::sentence(&error))?;
+        Ok(serde_json::from_value(output.json["left_out"].clone()).unwrap_or_default())
+    }
+
+    fn restore(&self, file: &Path) -> Result<(), String> {
+        self.begin(State::Restore(file.to_owned()), || {
+            let folder = file.with_extension("trial");
+            let tried = rehearse(file, &folder);
+            let _ = fs::remove_dir_all(folder);
+            tried
+        })
+    }
+
+    fn failure(&self) -> Option<String> {
+        let State::Idle(failure) = &*self.state.borrow() else {
+            return None;
+        };
+        failure.clone()
+    }
+}

@@ -1,0 +1,138 @@
+//! Daily limits that hold for a whole network.
+
+use crate::client::{Client, now};
+use crate::error::Error;
+use crate::network::Network;
+use crate::outcome::{Outcome, as_text};
+use crate::rules::{account_of, limit_after};
+use driver_control::Request;
+use messages::command::SetNetworkLimit;
+use messages::gossip_store::AdminRequest;
+use messages::lender::NetworkLimits;
+use messages::lending::{Account, Limit, PERSONS_MAX, Used};
+use messages::{Name, NetworkId, SharedLimit, Wall};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The lender hears of a record within milliseconds, unless an actor restarts.
+const APPLY_POLLS: u32 = 100;
+const APPLY_POLL: Duration = Duration::from_millis(30);
+
+/// The limits of one network, as this computer's user may see them: owners see everybody's, and
+/// others their own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct NetworkWideLimits {
+    /// The network.
+    #[serde(serialize_with = "as_text")]
+    pub network: NetworkId,
+    /// Its name.
+    pub name: String,
+    /// For each person who has no other limit.
+    pub everybody: Limit,
+    /// Those who have, by their names in lower case.
+    pub persons: BTreeMap<Name, Limit>,
+    /// What all computers together have served each person with a limit today.
+    pub used: BTreeMap<Name, Used>,
+}
+
+impl NetworkWideLimits {
+    fn new(network: &Network, mut limits: NetworkLimits) -> Self {
+        if !network.me.rank.is_owner() {
+            let own = Account::Person(network.me.person.folded()).name();
+            limits.persons.retain(|name, _| *name == own);
+            limits.used.retain(|name, _| *name == own);
+        }
+        Self {
+            network: network.id,
+            name: network.name(),
+            everybody: limits.everybody,
+            persons: limits.persons,
+            used: limits.used,
+        }
+    }
+}
+
+impl Client {
+    /// What the user may see of these limits. A network whose actors are restarting is left out.
+    pub(crate) fn visible_limits(
+        &self,
+        all: Vec<(NetworkId, NetworkLimits)>,
+    ) -> Vec<NetworkWideLimits> {
+        let visible = |(id, limits)| Some(NetworkWideLimits::new(&self.network(id).ok()?, limits));
+        all.into_iter().filter_map(visible).collect()
+    }
+
+    fn limits_in(&self, network: NetworkId) -> Result<NetworkLimits, Error> {
+        let mut all = self.rules()?.networks.into_iter();
+        let found = all.find(|(id, _)| *id == network);
+        Ok(found.map(|(_, limits)| limits).unwrap_or_default())
+    }
+
+    /// Sets a limit for a whole network. Without a figure it reads the limits.
+    pub fn set_network_limit(
+        &self,
+        asked: &SetNetworkLimit,
+    ) -> Result<Outcome<NetworkWideLimits>, Error> {
+        if let Some(text) = &asked.network {
+            self.ensure_one_network(text)?;
+        }
+        let network = self.meant_network(asked.network.as_deref())?;
+        let (set, before) = (&asked.limit, self.limits_in(network.id)?);
+        let has_figure = set.requests_per_day.or(set.tokens_per_day).is_some();
+        if set.keep_other && !has_figure && !asked.unset {
+            return Ok(Outcome::new(NetworkWideLimits::new(&network, before)));
+        }
+        if !network.me.rank.is_owner() {
+            return Err(Error::NotOwner(network.name()));
+        }
+        let person = set.person.as_deref().map(account_of).transpose()?;
+        let own = person.as_ref().and_then(|it| before.persons.get(it));
+        match &person {
+            Some(name) if &**name == Account::GUESTS => return Err(Error::GuestsAreLocal),
+            Some(name) if asked.unset && own.is_none() => return Err(Error::NoLimit(name.clone())),
+            Some(_) if own.is_none() && before.persons.len() >= PERSONS_MAX => {
+                return Err(Error::TooManyLimits);
+            }
+            Some(_) | None => {}
+        }
+        let limit = limit_after(*own.unwrap_or(&before.everybody), set);
+        let value = SharedLimit {
+            // Another owner's clock may be ahead.
+            chosen: now().max(Wall(before.chosen.0.saturating_add(1))),
+            limit: (!asked.unset).then_some(limit),
+        };
+        self.order(&Request::Records {
+            network: Some(network.id),
+            request: AdminRequest::Publish(vec![lending::limit_fact(person.as_ref(), value)]),
+        })?;
+        let after = self.limits_since(network.id, value.chosen)?;
+        let unused = person.and_then(|it| self.why_unused(&it, &self.rules().ok()?.rules));
+        let outcome = Outcome::new(NetworkWideLimits::new(&network, after));
+        Ok(outcome.warn(unused).warn(self.outdated_in(network.id)))
+    }
+
+    fn limits_since(&self, network: NetworkId, chosen: Wall) -> Result<NetworkLimits, Error> {
+        for _ in 0..APPLY_POLLS {
+            let limits = self.limits_in(network)?;
+            if limits.chosen >= chosen {
+                return Ok(limits);
+            }
+            std::thread::sleep(APPLY_POLL);
+        }
+        self.limits_in(network)
+    }
+
+    /// A warning if connected computers serve models without knowing network-wide limits.
+    fn outdated_in(&self, network: NetworkId) -> Option<String> {
+        let snapshot = self.snapshot().ok()?.snapshot;
+        let outdated = snapshot.peers().filter(|(id, _, peer)| {
+            let knows = (peer.capabilities.features.iter()).any(|it| &**it == SharedLimit::FEATURE);
+            *id == network && !peer.models.is_empty() && !knows
+        });
+        let names = snapshot.names();
+        let all = Vec::from_iter(outdated.map(|(_, node, _)| names.node(node))).join(", ");
+        (!all.is_empty())
+            .then(|| format!("The limit does not apply on {all} until mesh-node is updated there."))
+    }
+}

@@ -1,0 +1,231 @@
+//! Leaving a network, backups and restores. A backup holds the node's keys, so these routes are only
+//! for a browser of the node's own user on the same computer.
+
+use crate::api::{Listener, Sent, ok};
+use crate::body::Unread;
+use crate::error::ApiError;
+use crate::front::Side;
+use crate::guard;
+use axum::Router;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::{Request, State};
+use axum::http::header;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use http_body_util::BodyExt;
+use hyper::body::Frame;
+use messages::NetworkId;
+use platform::files;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// A backup is sent in pieces of this size, two at a time, whatever its length.
+const PIECE_BYTES: u64 = 256 << 10;
+
+/// What the program that runs a node does for its page. Leaving and restoring need the node
+/// stopped, so the program stops it after the answer, and starts it again. Each call blocks, and
+/// each error is a sentence for the user.
+pub trait Maintenance: std::fmt::Debug + Send + Sync {
+    /// Leaves a network. Returns `codes[]` (name, code) for members who need a new invitation.
+    fn leave(&self, network: NetworkId) -> Result<Value, String>;
+    /// Writes a backup to a new file. Returns what it lacks.
+    fn backup(&self, file: &Path) -> Result<Vec<String>, String>;
+    /// Restores the backup in a file, and deletes that file.
+    fn restore(&self, file: &Path) -> Result<(), String>;
+    /// Why the last leaving or restore has failed after the node had stopped.
+    fn failure(&self) -> Option<String>;
+}
+
+pub(crate) fn routes() -> Router<Listener> {
+    Router::new()
+        .route("/api/leave", post(leave))
+        .route("/api/backup", post(backup))
+        .route("/api/restore", post(restore))
+}
+
+/// `POST /api/session`: whether the browser is a `phone`, whether it `manages`, whether it
+/// `maintains` (may use the routes here), and the last `failure` of those.
+pub(crate) async fn session(State(at): State<Listener>, parts: Parts) -> Response {
+    let maintenance = at.gate.front.config().node.maintenance();
+    let maintains = maintenance.is_some() && check(&at, &parts).await.is_ok();
+    ok(&json!({
+        "phone": at.side == Side::Phone,
+        "manages": guard::is_owner(&at, &parts.headers),
+        "maintains": maintains,
+        "failure": maintenance.filter(|_| maintains).and_then(|(it, _)| it.failure()),
+    }))
+}
+
+async fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
+    // A forwarded port looks like a local browser, so the API key is not enough.
+    let is_in = at.side == Side::Console && guard::is_logged_in(&at.gate.front, &parts.headers);
+    if is_in && guard::is_own_browser(parts).await {
+        return Ok(());
+    }
+    let message = "This works only in a browser on the computer that runs mesh-node.";
+    Err(ApiError::new(403, "not_local", message))
+}
+
+/// Runs a step on a thread. It gets the program, and a new file's path.
+async fn run<T: Send + 'static>(
+    at: &Listener,
+    step: impl FnOnce(&dyn Maintenance, &Path) -> Result<T, String> + Send + 'static,
+) -> Result<T, ApiError> {
+    let turn = Arc::clone(&at.gate.management).try_acquire_owned();
+    let turn =
+        turn.map_err(|_| ApiError::overloaded("mesh-node is busy. Try again in a moment."))?;
+    let front = at.gate.front.clone();
+    let done = spawn_blocking(move || {
+        let _turn = turn;
+        let maintenance = front.config().node.maintenance();
+        let (program, home) = maintenance.ok_or("This program does not offer that on its page.")?;
+        // The node empties this folder at each start.
+        let folder = home.join(platform::home::EXPORTS);
+        files::make_folder(&folder).map_err(not_written)?;
+        step(program, &folder.join(format!("page-{}", front.mint().n)))
+    });
+    let done = done.await.map_err(|_| ApiError::lost())?;
+    done.map_err(|why| ApiError::new(409, "refused", &why))
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+fn not_written(error: io::Error) -> String {
+    format!("The backup could not be written to this computer's disk: {error}")
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Leave {
+    network: String,
+}
+
+async fn leave(
+    State(at): State<Listener>,
+    parts: Parts,
+    Sent(Leave { network }): Sent<Leave>,
+) -> Result<Response, ApiError> {
+    check(&at, &parts).await?;
+    let unknown = |_| ApiError::value("network", "This computer is not in that network.");
+    let network = network.parse().map_err(unknown)?;
+    Ok(ok(&run(&at, move |it, _| it.leave(network)).await?))
+}
+
+/// Deletes a file with secret keys, however its request ends.
+struct Temporary(Option<PathBuf>);
+
+impl Temporary {
+    /// Keeps the file if `take` accepts it.
+    fn hand_over(mut self, take: impl FnOnce(&Path) -> Result<(), String>) -> Result<(), String> {
+        self.0.as_deref().map_or(Ok(()), take)?;
+        self.0 = None;
+        Ok(())
+    }
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        if let Some(path) = &self.0 {
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+/// `POST /api/backup`: the file. The header `x-mesh-left-out` counts the files that it lacks.
+async fn backup(State(at): State<Listener>, parts: Parts) -> Result<Response, ApiError> {
+    check(&at, &parts).await?;
+    let (mut file, length, left_out, temporary) = run(&at, |program, path| {
+        let temporary = Temporary(Some(path.to_owned()));
+        let left_out = program.backup(path)?;
+        let file = File::open(path).map_err(not_written)?;
+        let length = file.metadata().map_err(not_written)?.len();
+        Ok((file, length, left_out, temporary))
+    })
+    .await?;
+    let (sender, pieces) = mpsc::channel(2);
+    spawn_blocking(move || {
+        loop {
+            let mut piece = Vec::new();
+            // After an error the body is shorter than its header says, which the browser notices.
+            let read = (&mut file).take(PIECE_BYTES).read_to_end(&mut piece);
+            if !matches!(read, Ok(1..)) || sender.blocking_send(piece.into()).is_err() {
+                return drop((file, temporary));
+            }
+        }
+    });
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (header::CONTENT_LENGTH, length.to_string()),
+        (header::CACHE_CONTROL, "no-store".to_owned()),
+        (
+            header::HeaderName::from_static("x-mesh-left-out"),
+            left_out.len().to_string(),
+        ),
+    ];
+    Ok((headers, Body::new(Pieces(pieces))).into_response())
+}
+
+struct Pieces(mpsc::Receiver<Bytes>);
+
+impl HttpBody for Pieces {
+    type Data = Bytes;
+    type Error = std::convert::Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        (self.0.poll_recv(cx)).map(|piece| piece.map(|it| Ok(Frame::data(it))))
+    }
+}
+
+/// `POST /api/restore`: the body is a backup. It goes to the disk as it arrives.
+async fn restore(State(at): State<Listener>, request: Request) -> Result<Response, ApiError> {
+    let (parts, mut body) = request.into_parts();
+    check(&at, &parts).await?;
+    let length = body.size_hint().exact();
+    let length = length.ok_or_else(|| ApiError::new(411, "no_length", "Send a Content-Length."))?;
+    let (mut file, temporary) = run(&at, move |_, path| {
+        // The restore writes as much again.
+        let free = path.parent().and_then(|it| files::free_space(it).ok());
+        if free.is_some_and(|free| free / 2 < length) {
+            return Err("There is not enough free disk space to restore this file.".to_owned());
+        }
+        let file = files::open_private(OpenOptions::new().write(true).create_new(true), path);
+        Ok((file.map_err(not_written)?, Temporary(Some(path.to_owned()))))
+    })
+    .await?;
+    let cut = || {
+        ApiError::new(
+            400,
+            "invalid_body",
+            "The file did not arrive whole. Try again.",
+        )
+    };
+    let wait = at.gate.front.config().limits.body_time;
+    while let Some(frame) = timeout(wait, body.frame()).await.map_err(|_| cut())? {
+        let piece = frame.map_err(|_| cut())?.into_data().unwrap_or_default();
+        let written = spawn_blocking(move || file.write_all(&piece).map(|()| file)).await;
+        let written = written.map_err(|_| ApiError::lost())?;
+        file = written.map_err(|error| ApiError::new(507, "not_kept", &not_written(error)))?;
+    }
+    drop(file);
+    if let Some(Unread(unread)) = parts.extensions.get() {
+        unread.store(false, Ordering::Relaxed);
+    }
+    run(&at, move |program, _| {
+        temporary.hand_over(|path| program.restore(path))?;
+        Ok(ok(&json!({ "done": true })))
+    })
+    .await
+}
