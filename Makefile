@@ -134,8 +134,13 @@ household: ## One household's story in Chromium
 	tools/npm/install.sh tools/browser "$(TARGET)/browser"
 	$(call STORY,household)
 
-browser: household ## All stories in Chromium, with nodes that are killed
+browser: household ## All stories in Chromium and one in Firefox, with nodes that are killed
+	@.ci/setup firefox
 	$(MODELS)
+	$(call STORY,manage)
+	$(call STORY,phone)
+	$(call STORY,offers)
+	$(call STORY,firefox)
 	$(call STORY,chat)
 	$(call STORY,inside)
 	$(call STORY,media)

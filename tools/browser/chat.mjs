@@ -32,6 +32,7 @@ function stream(text, finish_reason) {
 
 await inBrowser(async (open, faults) => {
   const nodes = await three();
+  for (const name of "ab") run(name, "config", "set", "name", `computer-${name}`);
   run("c", "prompts", "add", "--name", "Pirate", "--system", "Talk like a pirate.");
   const permissions = ["clipboard-read", "clipboard-write"];
   const page = await open(nodes[2].api.replace("/v1", "/chat"), { permissions });
@@ -58,14 +59,14 @@ await inBrowser(async (open, faults) => {
   reply = null;
   await send("<b>Hello</b>");
   await growing.waitFor();
-  const by = (await state.innerText()).replace(" answers…", "");
+  const by = (await state.innerText()).replace(" is answering…", "");
   const { names } = await (await fetch(`${nodes[2].management}/api/status`)).json();
-  const server = nodes.find(({ node }) => (names[node] ?? node.slice(0, 10)) === by);
+  const server = nodes.find(({ node }) => names[node] === by);
   assert.ok(server && server !== nodes[2], `${by} answers`);
   server.child.kill("SIGKILL");
-  await page.getByText(`took over: ${by} was lost`).waitFor();
+  await page.getByText(`took over from ${by}`).waitFor();
   await answer.locator("footer").waitFor();
-  assert.ok((await answer.locator("footer").innerText()).includes(`by ${by}, then `));
+  assert.ok((await answer.locator("footer").innerText()).includes(`on ${by}, then `));
   assert.equal(await page.locator(".own .raw").innerText(), "<b>Hello</b>", "text stays text");
   assert.equal(await state.innerText(), "");
 
@@ -105,7 +106,7 @@ await inBrowser(async (open, faults) => {
   assert.match(faults.splice(0).join(), /503/);
   reply = (route) => route.fulfill(stream("Then you", "length"));
   await press(page, "Try again");
-  await page.getByText("The answer ran out of room").waitFor();
+  await page.getByText("The answer was cut off").waitFor();
   assert.equal(await box.inputValue(), "");
   reply = (route) => route.fulfill(stream("Then you eat.", "stop"));
   await press(page, "Leave out the oldest messages");
@@ -127,7 +128,7 @@ await inBrowser(async (open, faults) => {
   await page.getByText("Then you eat.").waitFor();
   await press(chats, "Delete How to cook?");
   await press(dialog, "Delete");
-  await page.getByText("No chat has these words.").waitFor();
+  await page.getByText("No chats found.").waitFor();
   assert.equal(await page.locator("article").count(), 0);
 
   // A text that grows looks like the whole one, and no text holds the page up.

@@ -16,7 +16,7 @@ await inBrowser(async (open, faults) => {
   // Who comes through a proxy is not known as the node's own user.
   const extraHTTPHeaders = { "X-Forwarded-For": "192.0.2.1" };
   const page = await open(c.management, { extraHTTPHeaders });
-  await page.getByText("mesh-node console --open").waitFor();
+  await page.getByText("mesh-node open").waitFor();
   assert.equal(await page.getByRole("navigation").count(), 0);
   assert.ok(!(await page.content()).includes(c.node.slice(0, 10)));
   assert.match(faults.splice(0).join(), /401/);
@@ -55,7 +55,7 @@ await inBrowser(async (open, faults) => {
   await look(page, "inside");
 
   await page.getByRole("link", { name: "Computers" }).click();
-  await page.getByRole("row").filter({ hasText: by }).getByText(/\d tokens\/s/).waitFor();
+  await page.getByRole("row").getByText(/\d tokens\/s/).waitFor();
   await page.getByRole("link", { name: "Inside" }).click();
 
   const router = page.locator("#actors tbody tr").filter({ hasText: "router" }).first();

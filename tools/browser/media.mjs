@@ -54,7 +54,7 @@ await inBrowser(async (open) => {
 
   // A dropped document becomes text, and the page says what it lacks.
   await give("drop", "runtime/media/samples/letter.pdf", "application/pdf");
-  await page.getByText("Left out of letter.pdf: the scanned page 2.").waitFor();
+  await page.getByText("Could not read all of letter.pdf.").waitFor();
   assert.match(await page.getByLabel("Attached").textContent(), /under the blue pot/);
   await look(page, "media");
   await press(page, "Remove letter.pdf");
@@ -99,7 +99,7 @@ await inBrowser(async (open) => {
   while (!(await page.evaluate(() => window.hasSpoken))) await page.waitForTimeout(100);
   await press(page, "Done");
   while (!/morning/i.test(await box.inputValue())) {
-    assert.doesNotMatch(await page.getByRole("status").innerText(), /left out|No words/);
+    assert.doesNotMatch(await page.getByRole("status").innerText(), /not attached|No speech/);
     await page.waitForTimeout(100);
   }
 });

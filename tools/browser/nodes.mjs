@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
 import { mkdirSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
@@ -9,21 +10,37 @@ import { createInterface } from "node:readline";
 export const [program, folder] = process.argv.slice(2);
 // The browser's driver is installed there.
 const require = createRequire(`${folder}/`);
-const { chromium } = require("playwright-core");
+const { chromium, firefox } = require("playwright-core");
 
 const home = (name) => ["--home", `${folder}/home-${name}`];
 export const engine = ["--engine", "scripted", "--model", "scripted", "--scripted-rate", "200"];
 
 const children = [];
+process.on("exit", () => children.forEach((child) => child.kill("SIGKILL")));
 
-export async function serve(name, ...more) {
-  rmSync(`${folder}/home-${name}`, { recursive: true, force: true });
-  const ports = ["--api", "127.0.0.1:0", "--console", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
+// The folder of a node's user, where Ollama and LM Studio keep their models.
+export const userOf = (name) => `${folder}/user-${name}`;
+
+export function serve(name, ...more) {
+  for (const path of [home(name)[1], userOf(name)]) rmSync(path, { recursive: true, force: true });
+  return start(name, "127.0.0.1:0", more);
+}
+
+// Kills a node, and starts it again with its page at the same address.
+export async function restart(node) {
+  node.child.kill("SIGKILL");
+  await once(node.child, "exit");
+  Object.assign(node, await start(node.name, new URL(node.management).host, node.more));
+}
+
+async function start(name, page, more) {
+  const ports = ["--api", "127.0.0.1:0", "--console", page, "--listen", "127.0.0.1:0"];
   const child = spawn(program, [...home(name), "serve", ...ports, ...more], {
     stdio: ["ignore", "pipe", "ignore"],
+    env: { ...process.env, HOME: userOf(name) },
   });
   children.push(child);
-  const node = { child };
+  const node = { child, name, more };
   for await (const line of createInterface({ input: child.stdout })) {
     const [what, value] = line.split(" ");
     node[what] = value;
@@ -46,26 +63,47 @@ export async function three() {
   return [first, await serve("b", ...engine, ...joined), await serve("c", ...joined)];
 }
 
+const launchChromium = () =>
+  chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium" });
+
+// This channel drives an unmodified Firefox, by WebDriver BiDi.
+export const launchFirefox = () =>
+  firefox.launch({ channel: "moz-firefox", executablePath: process.env.FIREFOX ?? "/usr/bin/firefox-esr" });
+
+// No error on the page names a command or a flag, or shows an id.
+function watchErrors() {
+  const seen = new Set();
+  setInterval(() => {
+    for (const { textContent: text } of document.querySelectorAll(".fault, dialog p")) {
+      const isJargon = /`|\s--[a-z]|mesh-node (serve|run|join|pull|ticket|invite|config)|\b[a-z2-7]{52}/.test(text);
+      if (isJargon && !seen.has(text)) reportJargon(text);
+      seen.add(text);
+    }
+  }, 50);
+}
+
 // Runs a test whose pages have no faults, and ask no host but their own. It gets a function that
 // opens a page in a browser of its own, and the faults so far.
-export async function inBrowser(test) {
+export async function inBrowser(test, launch = launchChromium) {
   mkdirSync(folder, { recursive: true });
-  const executablePath = process.env.CHROMIUM ?? "/usr/bin/chromium";
-  const browser = await chromium.launch({ executablePath });
+  const browser = await launch();
   const [faults, pages] = [[], []];
   const open = async (address, options = {}) => {
-    const page = await browser.newPage({ viewport: { width: 1100, height: 720 }, ...options });
+    const { beside, ...own } = options;
+    const viewport = { width: 1100, height: 720 };
+    // A page `beside` another one is a second tab of its browser.
+    const context = beside?.context() ?? (await browser.newContext({ viewport, ...own }));
+    const page = await context.newPage();
     pages.push(page);
     page.on("pageerror", (error) => faults.push(error.message));
     page.on("console", (line) => line.type() === "error" && faults.push(line.text()));
-    page.on("response", async (answer) => {
-      if (answer.status() === 409) console.error(answer.request().postData(), await answer.text());
-    });
     const isOwn = (url) => new URL(url).host === new URL(address).host;
     await page.route((url) => !isOwn(url), (route) => {
       faults.push(route.request().url());
       return route.abort();
     });
+    await page.exposeFunction("reportJargon", (text) => faults.push(`jargon: ${text}`));
+    await page.addInitScript(watchErrors);
     page.setDefaultTimeout(30_000);
     await page.goto(address);
     return page;
@@ -92,10 +130,13 @@ export const press = (within, name) => within.getByRole("button", { name, exact:
 export async function look(page, name) {
   await page.evaluate(require("axe-core").source);
   const size = page.viewportSize();
-  for (const [colorScheme, viewport] of [["dark", { width: 375, height: 720 }], ["light", size]]) {
+  const phone = { width: 375, height: 720 };
+  const looks = [["dark", phone], ["light", size]];
+  if (process.env.ALL_LOOKS) looks.unshift(["light", phone], ["dark", size]);
+  for (const [colorScheme, viewport] of looks) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize(viewport);
-    await page.screenshot({ path: `${folder}/${name}-${colorScheme}.png` });
+    await page.screenshot({ path: `${folder}/${name}-${colorScheme}-${viewport.width}.png` });
     const { violations } = await page.evaluate(() => axe.run({ preload: false }));
     assert.deepEqual(violations.map(({ id, nodes }) => `${name}: ${id}: ${nodes[0].html}`), []);
     const isWide = (main) => main.scrollWidth > main.clientWidth;

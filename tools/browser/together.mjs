@@ -3,23 +3,13 @@
 // together.mjs PROGRAM FOLDER: MESH_MODELS names the folder that `make real` fills.
 
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
-import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { createServer } from "node:http";
+import { startHub } from "./hub.mjs";
 import { inBrowser, look, press, run, serve } from "./nodes.mjs";
+import { go } from "./steps.mjs";
 
 const model = readFileSync(`${process.env.MESH_MODELS}/smol.gguf`);
-const lfs = { oid: createHash("sha256").update(model).digest("hex") };
-const files = [{ type: "file", path: "Smol-Q4_1.gguf", size: model.length, lfs }];
-const hub = createServer(({ url }, response) => {
-  if (url.startsWith("/api/")) response.end(JSON.stringify(files));
-  else response.writeHead(200, { "content-length": model.length }).end(model);
-}).unref();
-await once(hub.listen(0, "127.0.0.1"), "listening");
-process.env.HF_ENDPOINT = `http://127.0.0.1:${hub.address().port}`;
-
-const go = (page, name) => page.getByRole("navigation").getByRole("link", { name }).click();
+await startHub({ "org/Smol-GGUF": { files: { "Smol-Q4_1.gguf": model } } });
 
 await inBrowser(async (open) => {
   const nodes = { eve: await serve("eve") };
@@ -30,16 +20,17 @@ await inBrowser(async (open) => {
   for (const name of ["ben", "carla", "dora"]) {
     nodes[name] = await serve(name, ...usual, "--memory", "100MiB");
     run(name, "config", "set", "name", name);
-    pages[name] = await open(nodes[name].management);
+    pages[name] = await open(`${nodes[name].management}/#/computers/${nodes[name].node}`);
     await pages[name].getByRole("switch", { name: "Lend memory" }).click();
     await pages[name].getByRole("switch", { checked: true }).waitFor();
+    await go(pages[name], "Computers");
   }
   run("anna", "config", "set", "name", "anna");
 
   const anna = await open(nodes.anna.management);
   anna.setDefaultTimeout(90_000);
   await go(anna, "Models");
-  await press(anna, "Get a model by name");
+  await press(anna, "Get by name");
   await anna.getByRole("dialog").getByLabel("Model").fill("org/Smol-GGUF");
   await press(anna.getByRole("dialog"), "Get");
   const offer = anna.getByRole("button", { name: /together with \w+, \w+, and \w+/ }).first();
@@ -67,7 +58,7 @@ await inBrowser(async (open) => {
   await pages[second].close();
   nodes[second].child.kill("SIGKILL");
   const spare = Object.keys(pages).find((name) => ![first, second].includes(name));
-  await eve.getByText(`by anna, with ${first}, ${second}, and ${spare}`).waitFor();
+  await eve.getByText(`on anna, with ${first}, ${second}, and ${spare}`).waitFor();
   assert.equal(await eve.getByRole("alert").filter({ hasText: /\w/ }).count(), 0);
   await look(eve, "answer");
   await anna.getByText(`layers on ${spare}`).waitFor();

@@ -24,11 +24,20 @@ const BOTH: &[File] = files![
     "attachments.js",
     "fit.js",
     "chat.js",
+    "chat-list.js",
     "markdown.js",
     "marked.js"
 ];
 const VIEWS: &[File] = files![
+    "welcome.js",
+    "chat-host.js",
     "computers.js",
+    "computer.js",
+    "inventory.js",
+    "phones.js",
+    "maintenance.js",
+    "limits.js",
+    "catalog.js",
     "invitations.js",
     "people.js",
     "models.js",

@@ -1,6 +1,21 @@
 // How a page asks its node. Paths have no slash at their beginning: another server may show the
 // page below a path of its own.
 
+// Safari has these only since iOS 17.4.
+Map.groupBy ??= (all, keyOf) => {
+  const groups = new Map();
+  for (const it of all) {
+    const key = keyOf(it);
+    groups.set(key, groups.get(key) ?? []).get(key).push(it);
+  }
+  return groups;
+};
+Promise.withResolvers ??= () => {
+  const parts = {};
+  parts.promise = new Promise((resolve, reject) => Object.assign(parts, { resolve, reject }));
+  return parts;
+};
+
 export const random = (bytes) =>
   Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) =>
     byte.toString(16).padStart(2, "0"),
@@ -20,11 +35,12 @@ export class Refusal extends Error {
 
 export function silence() {
   if (localStorage.getItem("phone")) {
-    return new Refusal("The computer is off, or your time has ended: scan a new code.", "silent");
+    const why = "Cannot reach the computer. Check that it is on, and that you are on the same Wi-Fi.";
+    return new Refusal(`${why} If that does not help, scan a new code.`, "silent");
   }
   const why = sessionStorage.getItem("guest")
-    ? "There is no answer: this link has ended, or the computer is off."
-    : "The computer does not answer: is mesh-node still running on it?";
+    ? "Cannot reach the computer. It may be off, or this link may have expired."
+    : "Cannot reach mesh-node. Check that it is still running.";
   return new Refusal(why, "silent");
 }
 
@@ -43,14 +59,15 @@ export async function call(path, { body, ...options } = {}) {
   });
   if (response.ok) return response;
   const { error } = await response.json().catch(() => ({}));
+  if (response.status === 401) localStorage.removeItem("guest");
   const isKeyed = response.status === 401 && error?.code !== "login_required";
   if (isKeyed && !sessionStorage.getItem("guest")) {
-    const given = prompt(`${key && "That is not its key. "}This computer wants its API key:`);
-    if (!given) throw new Refusal("Load this page again to enter the API key.", "no_key", 401);
+    const given = prompt(`${key && "That key is wrong. "}Enter this computer’s API key:`);
+    if (!given) throw new Refusal("Reload this page to enter the API key.", "no_key", 401);
     sessionStorage.setItem("key", given.trim());
     return call(path, { body, ...options });
   }
-  const why = error?.message ?? `the computer answers with ${response.status}`;
+  const why = error?.message ?? `The computer reported an error (${response.status}).`;
   throw new Refusal(why, error?.code, response.status, error?.reason);
 }
 

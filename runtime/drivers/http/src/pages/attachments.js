@@ -2,7 +2,7 @@
 // of the message's text, so a kept chat has them in their places.
 
 import { Refusal, ask, call, random } from "./api.js";
-import { button, fill, make } from "./dom.js";
+import { button, fill, make, sentence } from "./dom.js";
 import { beginning, shareThatFits } from "./fit.js";
 
 // The data URLs of pictures, by their keys.
@@ -40,7 +40,7 @@ export function shown(part) {
   const src = pictures.get(part.match(PICTURE)?.[1]);
   // A browser that cannot decode a picture shows this text.
   if (src) return make("img", { class: "file", src, alt: "Your picture" });
-  return make("p", { class: "file quiet", text: "A picture that was not kept" });
+  return make("p", { class: "file quiet", text: "This picture was not saved" });
 }
 
 export const dataUrl = (blob) =>
@@ -56,10 +56,13 @@ const PLAIN_BYTES_MAX = 300_000;
 const [PICTURE_MB_MAX, DOCUMENT_MB_MAX, SOUND_MB_MAX] = [16, 64, 128];
 
 // A large photo is scaled down, which also drops where it was taken.
-async function scaled(file) {
+async function scaled(file, base) {
   const image = await createImageBitmap(file).catch(() => null);
-  const part = image && Math.min(1, SIDE_MAX / Math.max(image.width, image.height));
-  if (!image || (part === 1 && file.size <= PLAIN_BYTES_MAX)) return file;
+  // Only Safari reads HEIC. The node converts it for the others.
+  if (!image) return (await call(`${base}chat/pictures`, { body: limited(file, PICTURE_MB_MAX) })).blob();
+  const part = Math.min(1, SIDE_MAX / Math.max(image.width, image.height));
+  const isCommon = /^image\/(png|jpeg|gif|webp)$/.test(file.type);
+  if (isCommon && part === 1 && file.size <= PLAIN_BYTES_MAX) return file;
   const [width, height] = [image.width, image.height].map((side) => Math.ceil(side * part));
   const canvas = new OffscreenCanvas(width, height);
   const pen = canvas.getContext("2d");
@@ -70,14 +73,19 @@ async function scaled(file) {
 }
 
 function limited(file, most) {
-  if (file.size > most * 2 ** 20) throw new Refusal(`it has more than ${most} MB`);
+  if (file.size > most * 2 ** 20) throw new Refusal(`It is larger than ${most} MB.`);
   return file;
 }
 
 // The files of the message that is being written. `page` has what it needs of the chat: `say`,
-// `write`, `events`, `base`, `model` and `rest`.
+// `write`, `events`, `base`, `model`, `rest`, `canHear` and `changed`.
 export class Tray {
   parts = [];
+  // Recordings that wait for a model that hears them.
+  recordings = [];
+  tried = new WeakSet();
+  // Counts the chats that it has served: a file that is read late belongs to an earlier one.
+  epoch = 0;
   // How many files are being read.
   reading = 0;
   notes = [];
@@ -86,26 +94,54 @@ export class Tray {
 
   constructor(page) {
     this.page = page;
-    const picker = (label, attributes) => {
+    const picker = (label, icon, attributes) => {
       const input = make("input", { type: "file", hidden: true, ...attributes });
       input.onchange = () => (this.take([...input.files]), (input.value = ""));
-      return [input, button(label, () => input.click(), { class: "small" })];
+      return [input, button(label, () => input.click(), { class: `icon ${icon}` })];
     };
     const hasCamera = matchMedia("(pointer: coarse)").matches;
     // Browsers give the microphone to pages of HTTPS and of this computer alone.
     const speak = navigator.mediaDevices
-      ? [button("Speak", (pressed) => this.record(pressed), { class: "small" })]
-      : picker("Recording", { accept: "audio/*", capture: "user" });
+      ? [button("Speak", (pressed) => this.record(pressed), { class: "icon microphone" })]
+      : picker("Speak", "microphone", { accept: "audio/*", capture: "user" });
     this.buttons = [
-      ...picker("Attach", { multiple: true }),
-      ...(hasCamera ? picker("Camera", { accept: "image/*", capture: "environment" }) : []),
+      ...picker("Attach", "clip", { multiple: true }),
+      ...(hasCamera ? picker("Camera", "camera", { accept: "image/*", capture: "environment" }) : []),
       ...speak,
     ];
   }
 
+  // Takes the unsent files of another chat, and returns those that it had.
+  swap({ parts = [], recordings = [] } = {}) {
+    const before = { parts: this.parts, recordings: this.recordings };
+    [this.recordings, this.epoch] = [recordings, this.epoch + 1];
+    this.set(parts);
+    return before;
+  }
+
+  hasPicture() {
+    return this.parts.some((part) => PICTURE.test(part));
+  }
+
+  // A model that hears has come.
+  async transcribeWaiting() {
+    const [waiting, failed] = [this.recordings, []];
+    const files = waiting.filter((it) => !this.tried.has(it));
+    for (const file of files) this.tried.add(file);
+    if (files.length) await this.take(files, failed);
+    // One that has failed stays, so that it can be tried again.
+    for (const file of files.filter((it) => !failed.includes(it))) {
+      if (waiting.includes(file)) waiting.splice(waiting.indexOf(file), 1);
+    }
+    if (files.length) this.set(this.parts);
+    if (!failed.length) return;
+    const again = () => failed.forEach((file) => this.tried.delete(file));
+    this.page.say(`${failed[0].name} could not be transcribed.`, "fault", button("Try again", again));
+  }
+
   set(parts) {
     this.parts = parts;
-    this.element.hidden = !parts.length;
+    this.element.hidden = !parts.length && !this.recordings.length;
     const row = (part, at) => {
       const remove = () => {
         this.set(this.parts.toSpliced(at, 1));
@@ -114,18 +150,32 @@ export class Tray {
       const label = `Remove ${part.match(DOCUMENT)?.[1] ?? "the picture"}`;
       return make("li", {}, [shown(part), button("×", remove, { "aria-label": label })]);
     };
-    fill(this.element, parts.map(row));
+    const waiting = (file) => {
+      const remove = () => {
+        this.recordings = this.recordings.filter((it) => it !== file);
+        this.set(this.parts);
+      };
+      const name = make("p", { class: "file", text: file.name });
+      return make("li", {}, [name, button("×", remove, { "aria-label": `Remove ${file.name}` })]);
+    };
+    fill(this.element, [...parts.map(row), ...this.recordings.map(waiting)]);
+    this.page.changed();
   }
 
-  async take(files) {
+  async take(files, failed = []) {
     this.reading += 1;
     const notes = [];
     let isFault = false;
+    const { epoch } = this;
+    const check = () => {
+      if (epoch !== this.epoch) throw new Refusal("You opened another chat while it was being read.");
+    };
     for (const file of files) {
       this.page.say(`Reading ${file.name}…`);
-      const note = await this.read(file).catch((error) => {
+      const note = await this.read(file, check).catch((error) => {
         isFault = true;
-        return `${file.name} was left out: ${error.message.replace(/\.$/, "")}.`;
+        failed.push(file);
+        return `${file.name} was not attached. ${sentence(error.message)}`;
       });
       notes.push(note);
     }
@@ -164,67 +214,77 @@ export class Tray {
     };
     const names = documents.map(([, name]) => name).join(", ");
     const [is, of] = documents.length > 1 ? ["are", " of each"] : ["is", ""];
-    const fitting = share > 0 ? `${percent}${of} fits` : "this chat leaves no room";
+    const fitting = share > 0 ? `${percent}${of} fits` : "there is no room left in this chat";
     this.page.say(
       `${said} ${names} ${is} too long for ${model.name}: ${fitting}.`.trim(),
       "fault",
-      share > 0 && button("Use the part that fits", () => agree(parts.map(cut), `Kept ${percent}${of}.`)),
+      share > 0 && button("Use the part that fits", () => agree(parts.map(cut), `Using ${percent}${of}.`)),
       button("Keep it whole", () => agree(parts, "")),
     );
     return false;
   }
 
-  // Returns what its sender should know.
-  async read(file) {
+  // Returns what its sender should know. `check` throws once the file is not wanted any more.
+  async read(file, check) {
     // Systems call source code of TypeScript a video, and know no type of some photos.
     const { type, name } = file;
     if (/^image\/(?!svg)/.test(type) || /\.hei[cf]$/i.test(name)) {
       const key = random(8);
-      pictures.set(key, await dataUrl(limited(await scaled(file), PICTURE_MB_MAX)));
+      const url = await dataUrl(limited(await scaled(file, this.page.base()), PICTURE_MB_MAX));
+      check();
+      pictures.set(key, url);
       return this.set([...this.parts, `![picture](${key})`]);
     }
     if (/^(audio|video)\//.test(type) && !/\.m?ts$/i.test(name)) {
-      return this.transcribe(limited(file, SOUND_MB_MAX));
+      limited(file, SOUND_MB_MAX);
+      const canHear = await this.page.canHear();
+      check();
+      if (canHear) return this.transcribe(file, check);
+      if (this.recordings.includes(file)) throw new Refusal("No model hears speech now.");
+      this.recordings.push(file);
+      return this.set(this.parts);
     }
     const body = limited(file, DOCUMENT_MB_MAX);
     const { text, left_out } = await ask(`${this.page.base()}chat/documents`, { body });
+    check();
     const inner = text.trim().replaceAll("</document>", "</ document>");
     const part = `<document name="${name.replace(/["\n]/g, "'")}">\n${inner}\n</document>`;
     this.set([...this.parts, part]);
-    return left_out.length > 0 && `Left out of ${name}: ${left_out.join("; ")}.`;
+    return left_out.length > 0 && `Could not read all of ${name}. Left out: ${left_out.join("; ")}.`;
   }
 
-  async transcribe(file) {
+  async transcribe(file, check) {
     const body = new FormData();
     body.set("stream", "true");
     body.set("file", file);
     const response = await call(`${this.page.base()}v1/audio/transcriptions`, { body });
     let isFirst = true;
     for await (const some of this.page.events(response)) {
+      check();
       for (const { delta, heard, of, error, text } of some) {
         if (error) throw new Refusal(error.message, error.code);
-        if (of) this.page.say(`Listening: ${Math.floor((100 * heard) / of)} %`);
+        if (of) this.page.say(`Transcribing, ${Math.floor((100 * heard) / of)} %`);
         if (delta) this.page.write(delta, isFirst);
         isFirst &&= !delta;
-        if (text !== undefined) return !text && "No words were heard.";
+        if (text !== undefined) return !text && "No speech was found in the recording.";
       }
     }
-    throw new Refusal("the computer stopped before its end");
+    throw new Refusal("The computer stopped before the end of the recording.");
   }
 
   async record(pressed) {
     if (this.recorder) return this.recorder.stop();
     const sound = await navigator.mediaDevices.getUserMedia({ audio: true }).catch(() => {
-      throw new Refusal("There is no microphone, or this page may not use it: attach a recording.");
+      throw new Refusal("This page cannot use a microphone. Allow it in your browser, or attach a recording.");
     });
     this.recorder = new MediaRecorder(sound);
     this.recorder.ondataavailable = ({ data }) => {
       for (const track of sound.getTracks()) track.stop();
       [this.recorder, pressed.textContent] = [null, "Speak"];
-      void this.take([new File([data], "what you said", { type: "audio/webm" })]);
+      void this.take([new File([data], "Your recording", { type: "audio/webm" })]);
     };
     this.recorder.start();
     pressed.textContent = "Done";
-    this.page.say("Speak, then press Done.");
+    this.page.say("Recording. Press Done when you have finished.");
   }
 }

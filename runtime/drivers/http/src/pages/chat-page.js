@@ -3,10 +3,15 @@
 import { enter } from "./chat.js";
 
 // A link for guests brings its key, which does not stay in the address.
+// A bookmark or a new tab finds it again.
 if (location.hash.length > 1) {
-  sessionStorage.setItem("key", location.hash.slice(1));
-  sessionStorage.setItem("guest", "yes");
+  localStorage.setItem("guest", location.hash.slice(1));
   history.replaceState(null, "", location.pathname);
 }
+if (localStorage.getItem("guest")) {
+  sessionStorage.setItem("key", localStorage.getItem("guest"));
+  sessionStorage.setItem("guest", "yes");
+}
+document.querySelector("header").hidden = !sessionStorage.getItem("guest");
 enter(document.querySelector("main"));
 document.querySelector("textarea").focus();

@@ -2,6 +2,7 @@
 
 import { Refusal, ask, call, random, silence } from "./api.js";
 import { Tray, dataUrl, forModel, join, keysOf, pictures, shown, split } from "./attachments.js";
+import { grouped } from "./chat-list.js";
 import * as dom from "./dom.js";
 import { Growing, markdown } from "./markdown.js";
 
@@ -9,19 +10,26 @@ const { actions, button, copyButton, dialog, field, fill, make, sentence } = dom
 
 const fresh = () => ({ id: random(8), turns: [], system: "", stored: [], leftOut: 0 });
 let chat = fresh();
-// What the paths of the node's routes begin with, and what somebody without a model is offered.
-let [base, noModel] = ["", null];
+// What the paths of the node's routes begin with, and `chat-host.js` if the user can get models.
+let [base, host] = ["", null];
+// What was typed or attached in other chats, and not sent. A chat without messages has the key "".
+const drafts = new Map();
 // What ends the answer that is being written, and what is fulfilled once it is kept.
 let running = null;
 // The chat that is about to be shown, if any.
 let opening = null;
 // Guests leave nothing on a node.
 let keeps = false;
+let knowsIfKeeps = false;
+// Other chats that could not be saved yet.
+const unsaved = new Set();
 
 const model = make("select", { "aria-label": "Model" });
 const talk = make("div", { class: "talk", role: "log", "aria-label": "Conversation", tabindex: 0 });
 const state = make("p", { role: "status" });
 const steps = actions();
+// Stays while a model is missing, whatever else is said.
+const need = make("div", { class: "hint download", hidden: true });
 const label = "Your message";
 const text = make("textarea", { rows: 2, "aria-label": label, placeholder: label });
 const write = (more, isFirst) => (text.value += isFirst && text.value ? ` ${more}` : more);
@@ -31,15 +39,19 @@ const tray = new Tray({
   write,
   events,
   base: () => base,
+  canHear: async () => canHear || (await listModels(), canHear),
+  changed: () => void showNeed(),
   model: () => ({ name: model.value, context: contexts.get(model.value) }),
   rest: () => [chat.system, ...chat.turns.slice(chat.leftOut).map((it) => it.content), text.value].join("\n"),
 });
 // The names of the models that take pictures.
 let seeing = [];
+let canHear = false;
+let hasListed = false;
 const sending = button("Send", () => void send(), { class: "main" });
 const stopping = button("Stop", () => (running?.stop.abort(), text.focus()), { hidden: true });
 const search = make("input", { type: "search", "aria-label": "Search chats" });
-const kept = make("ul");
+const kept = make("div");
 const list = make("aside", { "aria-label": "Chats", hidden: true }, [search, kept]);
 const listing = button("Chats", () => showList(listing.ariaExpanded !== "true"), {
   class: "listing",
@@ -54,10 +66,10 @@ const root = make("div", { class: "chat" }, [
     // A model's headings may begin at the third level.
     make("h2", { class: "unseen", text: "Messages" }),
     talk,
-    make("div", { class: "state" }, [state, steps]),
-    tray.element,
-    make("div", { class: "ask" }, [text, sending, stopping]),
-    make("div", { class: "actions attach" }, tray.buttons),
+    make("div", { class: "state" }, [state, steps, need]),
+    make("div", { class: "ask" }, [
+      make("div", { class: "composer" }, [tray.element, text, actions(...tray.buttons, sending, stopping)]),
+    ]),
   ]),
 ]);
 
@@ -106,7 +118,8 @@ function follow(change) {
 
 async function nameOf(node) {
   const known = node && (await ask(`${base}names/${encodeURIComponent(node)}`).catch(() => null));
-  return known?.name ?? node.slice(0, 10);
+  // A computer without a name is known by the beginning of its id.
+  return known?.name && !node.startsWith(known.name) ? known.name.replace("/", "’s ") : "another computer";
 }
 
 const thoughts = (thought) =>
@@ -133,7 +146,9 @@ function article(turn, at, turns) {
 }
 
 function showTurns(turns) {
-  const empty = make("p", { class: "empty", text: "What you ask is answered by your network." });
+  const empty = make("p", { class: "empty", text: "What can I help with?" }, [
+    make("small", { text: "Answers come from the computers in your network." }),
+  ]);
   fill(talk, turns.length ? turns.map(article) : [empty]);
 }
 
@@ -154,7 +169,7 @@ async function stream(of, turns, written, signal) {
   // A screen reader reads it once it is whole.
   const attributes = { "aria-label": "Answer", "aria-busy": true };
   talk.append(make("article", attributes, [thinking, growing.element]));
-  say(`${nodes[0]} answers…`);
+  say(`${nodes[0]} is answering…`);
   let end = null;
   for await (const some of events(response)) {
     let [more, thought] = ["", ""];
@@ -162,13 +177,13 @@ async function stream(of, turns, written, signal) {
       if (helper) helpers.add(await nameOf(helper));
       if (node) {
         nodes.push(await nameOf(node));
-        if (of === chat) say(`${nodes.at(-1)} took over: ${nodes.at(-2)} was lost.`);
+        if (of === chat) say(`${nodes.at(-1)} took over from ${nodes.at(-2)}.`);
       }
       more += choices?.[0]?.delta?.content ?? "";
       thought += choices?.[0]?.delta?.reasoning_content ?? "";
       end = choices?.[0]?.finish_reason ?? end;
     }
-    written.by = `${body.model}, by ${nodes.join(", then ")}`;
+    written.by = `${body.model}, on ${nodes.join(", then ")}`;
     if (helpers.size) written.by += `, with ${new Intl.ListFormat("en").format(helpers)}`;
     written.content += more;
     written.thought += thought;
@@ -200,28 +215,27 @@ function explain({ name, code, reason, message }, turns) {
       chat.leftOut += 2 * Math.ceil(earlier / 2);
       retry();
     };
-    const what = code === "length" ? "The answer ran out of room" : "There is no room to answer";
-    const why = earlier >= 1 ? "this chat is too long for the model" : "ask for less at a time";
+    const what = code === "length" ? "The answer was cut off" : "The model cannot answer";
+    const why = earlier >= 1 ? "This chat is too long" : "Try asking for less at a time";
     const shorter = earlier >= 1 && button("Leave out the oldest messages", shorten);
     const rewrite = chat.turns.length >= turns.length && (() => edit(turns.length - 1));
     const next = [shorter, rewrite && button("Edit the question", rewrite), other];
-    return say(`${what}: ${why}.`, "fault", ...next, button("Begin a new chat", begin));
+    return say(`${what}. ${why}.`, "fault", ...next, button("Start a new chat", begin));
   }
   if (reason === "no_image_input") {
     const take = () => ((model.value = seeing[0]), retry());
     const next = seeing.length > 0 && button(`Ask ${seeing[0]}`, take);
-    const who = next ? "This model sees no" : "No model that is awake sees";
-    return say(`${who} pictures.`, "fault", next);
+    return say("This model cannot read pictures.", "fault", next);
   }
-  const asleep = "No computer that has this model is awake.";
+  const asleep = "No computer that has this model is online.";
   const known = {
     busy: "Every computer that has this model is busy.",
-    loading: "The model is still being loaded.",
+    loading: "The model is still loading. Try again in a moment.",
     no_provider: asleep,
     model_not_found: asleep,
-    peer_failed: "The computer that answered was lost, and no other one could take over.",
+    peer_failed: "The computer that was answering went offline, and no other one could take over.",
   };
-  const why = known[reason ?? code] ?? sentence(message.replace("-per-day", " a day"));
+  const why = known[reason ?? code] ?? sentence(message);
   say(why, "fault", code !== "daily_limit_reached" && again, other);
 }
 
@@ -237,7 +251,7 @@ async function answer(turns) {
   showTurns(turns);
   talk.scrollTop = talk.scrollHeight;
   [sending.hidden, stopping.hidden] = [true, false];
-  say("Waiting for a computer…");
+  say("Finding a computer…");
   const written = { role: "assistant", content: "", by: "", thought: "" };
   const failure = await stream(of, turns, written, running.stop.signal).then(
     (end) => end === "length" && { code: end },
@@ -245,9 +259,8 @@ async function answer(turns) {
   );
   const isNew = turns.at(-1) !== of.turns[turns.length - 1];
   // A part of an answer does not take the place of a whole one: both chats are kept.
-  if (failure && written.content && of.turns.length >= turns.length) {
-    Object.assign(of, { id: random(8), stored: [] });
-  }
+  const isForked = failure && written.content && of.turns.length >= turns.length;
+  if (isForked) Object.assign(of, { id: random(8), stored: [] });
   // A question that was left is there when its chat is opened again.
   const isLeft = of !== chat && of.turns.length < turns.length;
   if (written.content) of.turns = [...turns, written];
@@ -263,6 +276,7 @@ async function answer(turns) {
     follow(() => showTurns(of.turns));
     if (failure) explain(failure, turns);
     else say(of.leftOut ? `The model did not see the first ${of.leftOut} messages.` : "");
+    if (isForked && keeps) state.append(" This version is saved as a new chat.");
   }
   [sending.hidden, stopping.hidden] = [false, true];
   if (written.content || isLeft) await keep(of);
@@ -276,11 +290,14 @@ function clear() {
 }
 
 async function send() {
-  if (!model.value) await listModels();
+  if (!model.value) await listModels().catch((error) => say(sentence(error.message), "fault"));
+  // It may have been continued elsewhere within the last second.
+  if (stopping.hidden && chat.stored.length) await followChanges().catch(() => {});
+  if (tray.hasPicture() && !seeing.length) return say("Your message will stay here until a model can read the picture.");
   if (tray.parts.length && !tray.reading && stopping.hidden && !(await tray.fits())) return;
   const content = join(text.value, tray.parts);
   if (!stopping.hidden || !model.value || !content.trim()) return;
-  if (tray.reading) return say("A file is still being read: send in a moment.");
+  if (tray.reading) return say("A file is still being read. Send your message in a moment.");
   const turns = [...chat.turns, { role: "user", content }];
   clear();
   text.focus();
@@ -289,7 +306,7 @@ async function send() {
 
 function edit(at) {
   const earlier = chat.turns.slice(0, at);
-  const hint = "What follows it in this chat is replaced by the new answer.";
+  const hint = "The new answer replaces everything after this message.";
   const { said: value, parts } = split(chat.turns[at]?.content ?? "");
   const submit = ({ content }) => {
     chat.leftOut = Math.min(chat.leftOut, at);
@@ -301,7 +318,7 @@ function edit(at) {
 
 async function instruct() {
   const { prompts = [] } = keeps ? await ask(`${base}chat/prompts`) : {};
-  const hint = "The model reads this before each message of this chat.";
+  const hint = "The model follows these instructions throughout this chat.";
   const system = field("System prompt", "system", { rows: 8, value: chat.system, hint });
   const options = [["", "None"], ...prompts.map(({ name }, at) => [at, name])];
   const shared = prompts.length > 0 && dom.choice("Shared prompt", "shared", options);
@@ -318,7 +335,7 @@ async function instruct() {
 }
 
 async function keep(of) {
-  of.isUnsaved = true;
+  [of.isUnsaved, of.canRetry] = [true, false];
   if (!keeps || of.isDeleted) return;
   const messages = of.turns.map(({ role, content, by }) => ({ role, content, by }));
   try {
@@ -328,12 +345,16 @@ async function keep(of) {
     of.stored = messages;
     await keepPictures(of);
   } catch (error) {
-    if (error.status !== 409) return say(`This chat is not kept. ${error.message}`, "fault");
+    of.canRetry = error.code === "silent" || error.code === "login_required" || error.status === 503;
+    if (error.status !== 409) return say(`This chat could not be saved. ${sentence(error.message)}`, "fault");
     // It went on in another tab: both are kept.
     Object.assign(of, { id: random(8), stored: [] });
+    if (of === chat) say("This chat was continued elsewhere at the same time. Your version is saved as a new chat.");
     return keep(of);
   }
   of.isUnsaved = false;
+  unsaved.delete(of);
+  if (state.textContent.startsWith("This chat could not be saved")) say("");
   // It is there again after a reload.
   if (of === chat) sessionStorage.setItem("conversation", of.id);
   await listKept();
@@ -370,20 +391,52 @@ async function listKept() {
   const path = words ? `search/${encodeURIComponent(`${words} `)}` : "conversations";
   const { conversations } = await ask(`${base}chat/${path}`).catch(() => ({}));
   if (conversations === undefined || words !== search.value.trim()) return [];
-  keeps = conversations !== null;
+  [keeps, knowsIfKeeps] = [conversations !== null, true];
   list.hidden = listing.hidden = !keeps;
-  const rows = (conversations ?? []).map(({ id, title }) =>
-    make("li", { "data-key": id }, [
-      button(title, () => open(id), { "aria-current": id === chat.id }),
-      button("×", () => forget(id, title), { "aria-label": `Delete ${title}` }),
-    ]),
-  );
-  const none = words ? "No chat has these words." : "Your chats are kept here.";
-  fill(kept, rows.length ? rows : [make("li", { class: "quiet", text: none })]);
+  const groups = grouped(conversations ?? [], chat.id, { open: ({ id }) => open(id), rename, forget });
+  const none = words ? "No chats found." : "Your chats will appear here.";
+  fill(kept, groups.length ? groups : [dom.note(none)]);
   return conversations ?? [];
 }
 
-function forget(id, title) {
+function rename({ id, title }) {
+  const name = field("Title", "title", { required: true, maxlength: 120, value: title });
+  const submit = (body) => call(`${base}chat/conversations/${id}/title`, { body }).then(listKept);
+  dialog("Rename this chat", [name], { action: "Save", submit });
+}
+
+// The node's last change to this browser's chats that the page has followed.
+let revision = null;
+
+// Shows what other tabs and phones have made of the list, and of the open chat.
+async function followChanges() {
+  const latest = (await ask(`${base}chat/revision`)).revision;
+  if (latest === revision || running) return;
+  const [of, { id, stored }] = [chat, chat];
+  const isUntouched = () => of === chat && of.stored === stored && !running && !of.isUnsaved && !of.isDeleted;
+  await listKept();
+  if (stored.length && isUntouched()) {
+    const { conversations } = await ask(`${base}chat/conversations`);
+    const now = conversations.some((it) => it.id === id) && (await ask(`${base}chat/conversations/${id}`));
+    if (now) await fetchPictures(id, now.messages);
+    if (!isUntouched()) return;
+    const said = (turns) => JSON.stringify(turns.map(({ role, content }) => [role, content]));
+    if (!now) {
+      if (text.value || tray.parts.length) drafts.set("", { text: text.value, ...tray.swap() });
+      show(fresh());
+      say("That chat was deleted elsewhere.");
+    } else if (said(now.messages) !== said(stored) || now.system !== of.system) {
+      const turns = now.messages.at(-1)?.role === "user" ? now.messages.slice(0, -1) : now.messages;
+      const leftOut = of.leftOut < turns.length ? of.leftOut : 0;
+      Object.assign(of, { turns, stored: now.messages, system: now.system, leftOut });
+      instructing.classList.toggle("set", Boolean(of.system));
+      follow(() => showTurns(turns));
+    }
+  }
+  revision = latest;
+}
+
+function forget({ id, title }) {
   dom.askFirst("Delete this chat?", title, "Delete", async () => {
     const shown = id === chat.id ? chat : {};
     shown.isDeleted = true;
@@ -399,6 +452,13 @@ function forget(id, title) {
 // Shows a chat: a new one, or one that the node keeps.
 function show(next) {
   running?.stop.abort();
+  const keyOf = (it) => (it.turns.length || (it === chat && running) ? it.id : "");
+  if (chat.isUnsaved && keeps) unsaved.add(chat);
+  revision = null;
+  const draft = drafts.get(keyOf(next));
+  drafts.set(keyOf(chat), { text: text.value, ...tray.swap(draft) });
+  drafts.delete(keyOf(next));
+  text.value = draft?.text ?? "";
   [opening, chat] = [null, next];
   if (chat.turns.length) sessionStorage.setItem("conversation", chat.id);
   else sessionStorage.removeItem("conversation");
@@ -432,33 +492,65 @@ async function begin() {
 }
 
 async function listModels() {
-  const had = model.length;
-  try {
-    const { data } = await ask(`${base}v1/models`);
-    const chosen = model.value || localStorage.getItem("model");
-    const taking = (input) =>
-      data.filter(({ mesh }) => !mesh.embeds && !mesh.reranks && mesh.inputs.includes(input)).map(({ id }) => id);
-    const names = taking("text");
-    seeing = taking("image");
-    contexts = new Map(data.map(({ id, mesh }) => [id, mesh.context]));
-    if (names.join() !== [...model.options].map(({ value }) => value).join()) {
-      model.replaceChildren(...names.map((name) => new Option(name, name, false, name === chosen)));
-    }
-    if (!names.length) say("No computer that is awake has a model.", "fault", noModel);
-    else if (!had && state.className) say("");
-    return true;
-  } catch (error) {
-    say(sentence(error.message), "fault");
-    return error.code !== "no_key";
+  const { data } = await ask(`${base}v1/models`);
+  const taking = (input) =>
+    data.filter(({ mesh }) => !mesh.embeds && !mesh.reranks && mesh.inputs.includes(input)).map(({ id }) => id);
+  const [names, couldSee] = [taking("text"), seeing.length > 0];
+  [seeing, canHear, hasListed] = [taking("image"), taking("audio").length > 0, true];
+  contexts = new Map(data.map(({ id, mesh }) => [id, mesh.context]));
+  // A chat keeps its model while that is away for a moment.
+  const chosen = model.value || localStorage.getItem("model");
+  if (names.length && model.value && chat.turns.length && !names.includes(chosen)) names.unshift(chosen);
+  if (names.join() !== [...model.options].map(({ value }) => value).join()) {
+    model.replaceChildren(...names.map((name) => new Option(name, name, false, name === chosen)));
   }
+  model.classList.toggle("none", !names.length);
+  if (!couldSee && seeing.length && tray.hasPicture()) {
+    model.value = seeing[0];
+    say(`${seeing[0]} can read your picture. Send your message when you are ready.`);
+  }
+  if (canHear && tray.recordings.length) void tray.transcribeWaiting();
+  await showNeed();
 }
 
-// How often a chat without a model looks for one.
-const MODELS_EVERY_MS = 2_000;
+// Says which kind of model is missing, and offers one.
+async function showNeed() {
+  const missing = () => {
+    if (tray.recordings.length && !canHear) return "audio";
+    if (tray.hasPicture() && !seeing.length) return "image";
+    return hasListed && !model.length && "text";
+  };
+  const [input, texts] = [missing(), {
+    audio: "No model that turns speech into text is online. Your recording will wait here.",
+    image: "No model that reads pictures is online. Your picture will wait here.",
+    text: "No computer with a model is online.",
+  }];
+  const asked = input && (input === "text" ? host?.noModel() : host?.offerFor(input));
+  const elsewhere = input !== "text" && { text: "Such a model can be added on the computer, under Models." };
+  const advice = (host ? await asked?.catch?.(() => null) : elsewhere) || {};
+  if (input !== missing()) return;
+  const said = input === "text" ? (advice.text ?? texts.text) : [texts[input], advice.text].filter(Boolean).join(" ");
+  need.hidden = !input;
+  fill(need, input ? [make("span", { text: said }), actions(advice.next)] : []);
+}
 
-async function waitForModels() {
-  const mayAsk = model.length || !root.isConnected || (await listModels());
-  if (mayAsk) setTimeout(waitForModels, MODELS_EVERY_MS);
+// How often the chat looks for new models, and for changes in other tabs.
+const POLL_MS = 1_000;
+// What was said about the last poll that failed.
+let pollFault = null;
+
+async function poll() {
+  try {
+    if (root.isConnected && !document.hidden) await Promise.all([listModels(), keeps && followChanges()]);
+    if (isBegun && !knowsIfKeeps) await listKept();
+    for (const it of new Set([chat, ...unsaved])) if (it.canRetry && !running) await keep(it);
+    if (state.textContent === pollFault) say("");
+  } catch (error) {
+    // The page with the header says the same there.
+    if (!running && !base) say((pollFault = sentence(error.message)), "fault");
+    if (error.code === "no_key") return;
+  }
+  setTimeout(poll, POLL_MS);
 }
 
 text.addEventListener("keydown", (event) => {
@@ -487,29 +579,29 @@ search.addEventListener("input", () => {
   clearTimeout(search.timer);
   search.timer = setTimeout(listKept, 200);
 });
-search.placeholder = "Search";
+search.placeholder = "Search chats";
 model.addEventListener("change", () => localStorage.setItem("model", model.value));
 model.addEventListener("change", async () => {
   if (tray.parts.length && !running && (await tray.fits())) say("");
 });
-model.addEventListener("focus", listModels);
 addEventListener("beforeunload", (event) => {
-  if (running || chat.isUnsaved) event.preventDefault();
+  const isWaiting = tray.parts.length || tray.recordings.length;
+  if (running || chat.isUnsaved || unsaved.size || isWaiting) event.preventDefault();
 });
 
 let isBegun = false;
 
 // Shows the chat in `parent`. It goes on where it was, also while another view is shown.
-export async function enter(parent, routes = "", offer = null) {
-  [base, noModel] = [routes, offer];
+export async function enter(parent, routes = "", manager = null) {
+  [base, host] = [routes, manager];
   parent.append(root);
   talk.scrollTop = talk.scrollHeight;
-  if (isBegun) return listModels();
+  if (isBegun) return Promise.all([listModels(), keeps && followChanges()]).catch(() => {});
   isBegun = true;
   const last = sessionStorage.getItem("conversation");
   showTurns([]);
   showList(false);
-  await waitForModels();
+  await poll();
   const isThere = (await listKept()).some(({ id }) => id === last);
   if (isThere && !chat.turns.length && !running) await open(last);
 }

@@ -2,7 +2,7 @@
 
 import { Refusal, ask } from "./api.js";
 import { fill, make, note, sentence } from "./dom.js";
-import { node, refresh } from "./node.js";
+import { node, refresh, refreshSession, session } from "./node.js";
 
 // A peer that dies is shown within three seconds, of which the node takes most.
 const EVERY_MS = 250;
@@ -20,55 +20,88 @@ function say(text, kind = "quiet") {
   state.className = kind;
 }
 
+// The name of the view in the address, and what follows it. The chat is the first view.
+async function route() {
+  if (!session.manages) return ["chat"];
+  const [, name, rest] = location.hash.split("/");
+  if (name === "welcome" || links.some(({ hash }) => hash === `#/${name}`)) return [name, rest];
+  const first = (await import("./welcome.js")).isNeeded() ? "welcome" : "chat";
+  history.replaceState(null, "", `#/${first}`);
+  return [first];
+}
+
 // A view is a module with `show`, which returns its elements, and with `load` if it needs more than
 // the node's status. The chat keeps its elements itself.
 async function enter() {
-  const link = links.find(({ hash }) => hash === location.hash) ?? links[0];
-  const name = link.hash.slice(2);
-  if (view?.name === name) return;
-  const entered = { ...(await import(`./${name}.js`)), name };
+  const [name, rest] = await route();
+  if (view?.name === name && view.rest === rest && view.manages === session.manages) return;
+  const host = name === "chat" && session.manages ? await import("./chat-host.js") : null;
+  const entered = { ...(await import(`./${name}.js`)), name, rest, manages: session.manages };
   if (view) main.focus();
   view = entered;
+  const link = links.find(({ hash }) => hash === `#/${name}`);
   for (const other of links) other.ariaCurrent = other === link ? "page" : null;
-  document.title = `${link.text} · mesh-node`;
+  const title = link?.text ?? "Welcome";
+  document.title = `${title} · mesh-node`;
   main.className = `in-${name}`;
-  main.replaceChildren(make("h1", { text: link.text, class: view.show ? "" : "unseen" }));
-  view.enter?.(main, "console/", make("a", { href: "#/models", text: "Get a model" }));
+  main.replaceChildren(make("h1", { text: title, class: view.show ? "" : "unseen" }));
+  main.scrollTop = 0;
+  view.enter?.(main, "console/", host);
 }
 
 function showLogin(why) {
   [view, nav.hidden, main.className] = [null, true, ""];
-  main.replaceChildren(make("h1", { text: "Not logged in" }), note(sentence(why), ""));
+  const command = make("code", { text: "mesh-node open" });
+  const how = why.includes("`") && make("p", {}, ["To log in, enter ", command, " in a terminal."]);
+  main.replaceChildren(make("h1", { text: "Not logged in" }), note(sentence(why), ""), how || "");
   say("");
 }
 
+const DEVICES = [
+  [/iPhone/, "iPhone"],
+  // An iPad calls itself a Mac.
+  [/iPad|Macintosh/, navigator.maxTouchPoints > 1 ? "iPad" : "Mac"],
+  [/Android.*Mobile/, "Android phone"],
+  [/Android/, "Android tablet"],
+];
+
 // A link logs a browser in, once. The browser of the node's own user needs none.
 async function logIn(link) {
-  const { key, phone } = await ask("api/login", { body: { link } });
+  const name = DEVICES.find(([pattern]) => pattern.test(navigator.userAgent))?.[1] ?? "Browser";
+  const { key, phone } = await ask("api/login", { body: { link, name } });
   if (phone) localStorage.setItem("phone", "yes");
   localStorage.setItem("login", key);
   sessionStorage.removeItem("key");
+}
+
+// A phone's right to manage comes and goes. That of other browsers does not.
+async function poll() {
+  if (session.phone || !session.manages) await refreshSession();
+  if (session.manages) await refresh();
 }
 
 async function update() {
   timer = null;
   let wait = EVERY_MS;
   try {
-    await refresh().catch(async (error) => {
+    await poll().catch(async (error) => {
       if (error.code !== "login_required") throw error;
       await logIn();
-      await refresh();
+      await poll();
     });
-    nav.hidden = false;
+    nav.hidden = !session.manages;
     await enter();
-    await view.load?.();
-    if (view.show) fill(main, view.show());
-    const { ready, why_not, name } = node.status;
-    say(ready ? name : `Not ready: ${why_not}`, ready ? "quiet" : "fault");
+    await view.load?.(view.rest);
+    if (view.show) fill(main, view.show(view.rest));
+    const { ready = true, why_not, name } = session.manages ? node.status : {};
+    if (ready) say(session.phone ? "Not encrypted" : name.replace("/", "’s "));
+    else if (why_not.startsWith("not running")) say("A part of mesh-node is restarting.", "fault");
+    else say(`Not ready. ${sentence(why_not)}`, "fault");
+    if (!session.manages) wait = SILENT_MS;
   } catch (error) {
     // A login in another tab loads this page again.
     if (error.code === "login_required") return showLogin(error.message);
-    say(sentence(error.message), "fault");
+    if (error.code !== "chat_only") say(sentence(error.message), "fault");
     if (!(error instanceof Refusal)) console.error(error);
     if (error.code === "no_key") return;
     wait = SILENT_MS;

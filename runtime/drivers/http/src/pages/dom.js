@@ -27,6 +27,7 @@ export function fill(parent, children) {
   }
   own.forEach((child, at) => {
     const old = parent.childNodes[at];
+    if (old === child) return;
     if (old?.nodeName === child.nodeName && old.dataset?.key === child.dataset?.key) {
       update(old, child);
     } else {
@@ -60,7 +61,7 @@ export function button(text, act, { of, ...attributes } = {}) {
     try {
       await act(currentTarget);
     } catch (error) {
-      dialog("That did not work", [make("p", { text: sentence(error.message) })]);
+      dialog("Something went wrong", [make("p", { text: sentence(error.message) })]);
     }
     currentTarget.isBusy = false;
   };
@@ -70,6 +71,13 @@ export function button(text, act, { of, ...attributes } = {}) {
 
 export const note = (text, kind = "quiet") => make("p", { text, class: kind });
 export const actions = (...buttons) => make("div", { class: "actions" }, buttons);
+
+// A switch, with a line on what it does.
+export const toggle = (text, isOn, flip, about) =>
+  make("p", { class: "toggle" }, [
+    button(text, flip, { role: "switch", "aria-checked": String(isOn) }),
+    make("small", { text: about }),
+  ]);
 
 // A heading, and what can be done below it.
 export const head = (name, text, ...buttons) =>
@@ -167,8 +175,26 @@ export function shared(link, rows) {
   ]);
 }
 
-export const sentence = (text) =>
-  text.replace(/^\p{Ll}(?=\p{L}*\s)/u, (first) => first.toUpperCase()).replace(/[^.?]$/, "$&.");
+// Daily limits reset at midnight UTC.
+export const midnight = () =>
+  new Date(new Date().setUTCHours(24, 0, 0, 0)).toLocaleTimeString([], { timeStyle: "short" });
+
+// A message of the node, as the page shows it. The command line gets the same text, so advice with
+// a command or a flag stands in a sentence of its own, which is left out here.
+export function sentence(text) {
+  if (text.includes("`HF_TOKEN`")) {
+    return "Hugging Face gives this model only to approved accounts. Choose another one, or see “Get a model” in the manual.";
+  }
+  const parts = text.split(/(?<=[.?;])\s+(?=(?:[^`]*`[^`]*`)*[^`]*$)/);
+  const plain = parts.filter((part) => !/`|(^|\s)--[a-z]/.test(part)).join(" ");
+  return (plain || "That is not possible here.")
+    .replace(/\b[a-z2-7]{52,}\b/g, "another computer")
+    .replace(/(\d+) (request|token)s-per-day/, (_, most, what) => `${count(Number(most), what)} a day`)
+    .replace("midnight UTC", midnight())
+    .replace(/^\p{Ll}(?=\p{L}*[\s,])/u, (first) => first.toUpperCase())
+    .replace(/;$/, "")
+    .replace(/[^.?…]$/, "$&.");
+}
 
 export const count = (number, what) =>
   `${number.toLocaleString()} ${what}${number === 1 ? "" : "s"}`;

@@ -77,7 +77,7 @@ function showMesh({ node, networks, peers }, activity) {
   const away = networks.flatMap((network) => network.unreached);
   // One that is met in several networks is drawn once, as it is reached.
   const all = [
-    ...away.map((peer) => [peer.node, "not reached", "fault"]),
+    ...away.map((peer) => [peer.node, "unreachable", "fault"]),
     ...peers.map((peer) => [peer.node, `${peer.path} ${trip(peer)}`, reach(peer)[1]]),
   ];
   const others = [...new Map(all.map((one) => [one[0], one])).values()].slice(-24);
@@ -100,7 +100,7 @@ function showMesh({ node, networks, peers }, activity) {
   });
   const own = make("g", {}, [
     make("circle", { r: 12 }),
-    make("text", { y: 28, text: `${short(node)} (this node)` }),
+    make("text", { y: 28, text: `${short(node)} (this computer)` }),
   ]);
   const box = { id: "mesh", viewBox: "-300 -150 600 300", "aria-hidden": true };
   const rows = peers.map((peer) => {
@@ -116,13 +116,13 @@ function showMesh({ node, networks, peers }, activity) {
       peer.models.join(", "),
       action("Disconnect", short(peer.node),
         { disconnect: { network: peer.network, node: peer.node } },
-        "The session ends. The two nodes may connect again."),
+        "The connection is closed. The two computers may reconnect."),
     ]);
   });
   const unreached = away.map(({ node, why }) =>
     row(null, [{ text: short(node), title: node, class: "id" },
-      { text: "not reached", class: "fault" }, "none", "", "", "", "", why, ""]));
-  const titles = ["Node", "State", "Path", "Round trip", "Jobs", "Traffic", "Tokens/s", "Models"];
+      { text: "unreachable", class: "fault" }, "none", "", "", "", "", why, ""]));
+  const titles = ["Computer", "State", "Path", "Round trip", "Jobs", "Traffic", "Tokens/s", "Models"];
   const picture = make("svg", box, [...between, ...drawn, own]);
   return [picture, table("peers", titles, [...rows, ...unreached])];
 }
@@ -132,7 +132,7 @@ function showDevices({ devices }, { actors }) {
     const files = device.files.map(({ model, state, text }) => {
       const isHere = !["failed", "unloaded"].includes(state);
       const act = action(isHere ? "Unload" : "Load", model, { load: { model, loaded: !isHere } },
-        "Other models of the device are read again.");
+        isHere ? "Its memory is freed." : "It is read into memory.");
       const about = `${model}: ${state === "loaded" ? text : `${state}, ${text}`} `;
       return make("p", { text: about, class: isHere ? "" : "fault" }, [act]);
     });
@@ -148,7 +148,7 @@ function showDevices({ devices }, { actors }) {
     const said = why ? [make("p", { text: why, class: device.ready ? "" : "fault" })] : [];
     return make("div", { class: "device" }, [state, ...said, ...files]);
   });
-  return all.length ? all : [note("This node serves no model of its own.")];
+  return all.length ? all : [note("This computer has no model of its own.")];
 }
 
 // The parts of a request's time: until a provider has it, until the first text, and the rest.
@@ -176,7 +176,7 @@ function hops(steps, took) {
     const bar = make("rect", { class: "text", x: (1000 * x) / (took || 1),
       width: Math.max(2, (1000 * (end - x)) / (took || 1)), height: 10 });
     return make("div", { class: "hop" }, [
-      make("span", { class: "id", text: step === "computed here" ? "this node" : short(node) }),
+      make("span", { class: "id", text: step === "computed here" ? "this computer" : short(node) }),
       make("svg", BAR, [bar]),
       make("span", { text: `${span(x)} to ${span(end)}` }),
     ]);
@@ -213,10 +213,10 @@ function showRequests({ requests }) {
     const inner = [summary, ...hops(steps, took), make("ol", {}, lines)];
     return make("details", { "data-key": key }, inner);
   });
-  const colours = [["route", "finding a provider"], ["wait", "waiting for the first text"],
+  const colours = [["route", "finding a computer"], ["wait", "waiting for the first text"],
     ["text", "answering"], ["fault", "failed"]];
   const key = colours.flatMap(([kind, text]) => [make("i", { class: kind }), ` ${text} `]);
-  const none = note("No request since this node began, or none that it remembers.");
+  const none = note("No recent requests.");
   return [
     make("p", { id: "key", "aria-hidden": true }, key),
     make("div", { id: "requests" }, all.length ? all : [none]),
@@ -271,11 +271,11 @@ function showActors({ actors }, activity) {
 export function show() {
   const { status, activity, missed } = known;
   const section = (text, parts) => make("section", {}, [make("h2", { text }), ...parts]);
-  const lost = missed ? `; ${missed} steps of requests came too fast for this page` : "";
+  const lost = missed ? `. The page missed ${missed} request steps because they came too fast` : "";
   return [
     make("h1", { text: "Inside" }),
-    note(`Node ${begin(status.node)}, version ${status.version}${lost}`),
-    section("Mesh", showMesh(status, activity)),
+    note(`This computer’s id begins with ${begin(status.node)}. Version ${status.version}${lost}`),
+    section("Connections", showMesh(status, activity)),
     section("Devices", showDevices(status, activity)),
     section("Requests", showRequests(known)),
     section("Actors", showActors(status, activity)),

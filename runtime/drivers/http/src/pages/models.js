@@ -1,131 +1,127 @@
-// The view of the models: those of the network, those on this disk, and those to get.
+// The view of the models: those on this disk, those of the network, and those to get.
 
-import { ask } from "./api.js";
+import * as catalog from "./catalog.js";
 import * as dom from "./dom.js";
-import { nameOf, node, question, read, slow, task } from "./node.js";
+import * as inventory from "./inventory.js";
+import { node, task } from "./node.js";
 import * as together from "./together.js";
 
-const { actions, button, head, make, note, sentence, size, table } = dom;
+const { actions, button, head, make, note, size, table } = dom;
+const { badges, fitsOn, namesOf } = inventory;
 
-let downloads = [];
-// It reads the head of every model's file.
-const fit = slow(60_000, () => question("fit"));
+export const load = () => Promise.all([catalog.load(), inventory.load(), together.load(true)]);
 
-export async function load() {
-  [{ downloads }] = await Promise.all([read("downloads"), together.load(true)]);
-  const loading = fit.load(downloads.filter(({ state }) => state === "done").length);
-  // The rest of the view does not wait for a slow disk.
-  await Promise.race([loading, new Promise((resolve) => setTimeout(resolve, 300))]);
-}
-
-const get = (model, forget = false) => ask("api/downloads", { body: { model, forget } });
+const get = (model) => catalog.here().get(model);
 
 function getByName() {
-  const hint = "As on huggingface.co, such as unsloth/Qwen3.5-4B-GGUF, or the address of its page.";
+  const hint =
+    "A name from huggingface.co, such as unsloth/Qwen3.5-4B-GGUF, or a link to its page.";
   const name = dom.field("Model", "model", { required: true, hint });
-  dom.dialog("Get a model", [name], { action: "Get", submit: ({ model }) => get(model) });
+  dom.dialog("Get a model by name", [name], { action: "Get", submit: ({ model }) => get(model) });
 }
 
-function download({ asked, state, progress, model, why, too_large: large }) {
-  const { done, bytes, seconds_left: left, warning } = progress ?? {};
-  const rest = left < 90 ? `${Math.round(left)} s` : `${Math.round(left / 60)} min`;
-  const texts = {
-    running: bytes ? `${size(done)} of ${size(bytes)}${left ? `, ${rest} left` : ""}` : "Asking…",
-    done: `${model} is on this computer.`,
-    failed: why && sentence(why),
-  };
-  const bar = make("progress", { max: bytes, value: done, "aria-label": asked });
-  const [runs, hasFailed] = [state === "running", state === "failed"];
-  return make("div", { class: "hint download", "data-key": asked }, [
-    make("strong", { text: asked }),
-    runs && bar,
-    make("span", { text: texts[state], class: hasFailed && "fault", role: !runs && "status" }),
-    warning && make("span", { text: warning, role: "status" }),
-    actions(
-      state === "done" && make("a", { href: "#/chat", text: "Chat" }),
-      large && together.offer(large.repository, large.bytes, () => get(asked)),
-      hasFailed && button("Try again", () => get(asked)),
-      button(runs ? "Stop" : "Dismiss", () => get(asked, true), { of: asked }),
-    ),
-  ]);
+function addFile() {
+  const hint = "The full path of a .gguf file on this computer. The file stays where it is.";
+  const path = dom.field("Path", "path", { required: true, hint, spellcheck: "false" });
+  // Windows copies a path with quotes around it.
+  const submit = ({ path }) =>
+    task("load", { model: path.trim().replace(/^(["'])(.*)\1$/, "$2"), loaded: true });
+  dom.dialog("Add a model file", [path], { action: "Add", submit });
 }
 
-function fitInWords({ context, on_gpu }) {
-  if (!context) return "Too large for the free memory";
-  return `Fits the ${on_gpu ? "GPU" : "memory"}, with ${context.toLocaleString()} tokens`;
+function fitHere({ context, on_gpu }) {
+  if (!context) return "Too large for the memory that is free here";
+  return `Runs ${on_gpu ? "on the GPU " : ""}here, with ${context.toLocaleString()} tokens of context`;
 }
 
 const STATES = { loaded: "Loaded", loading: "Loading", failed: "Failed", unloaded: "Not loaded" };
 const COLOURS = { loaded: "good", loading: "slow", failed: "fault", unloaded: "quiet" };
 
-function ownRow(name, kept, { state = "unloaded", text } = {}) {
+export const modelState = (state, text) =>
+  make("span", {}, [
+    make("span", { text: STATES[state], class: `dot ${COLOURS[state]}` }),
+    text && make("small", { text: dom.sentence(text) }),
+  ]);
+
+export const modelName = (name, { bytes, from, abilities } = {}) =>
+  make("span", { text: name }, [
+    make("small", {
+      text: [bytes && size(bytes), from !== "mesh-node" && from].filter(Boolean).join(" · "),
+    }),
+    badges(abilities),
+  ]);
+
+export const confirmDeletion = (name, bytes, where, act) =>
+  dom.askFirst(`Delete ${name}?`, `This frees ${size(bytes)} on ${where}.`, "Delete", act);
+
+function ownRow(name, kept, file) {
+  const served = inventory.all()[node.status.node]?.models.find((it) => it.name === name);
+  // Two files with the same content are one model.
+  const twin = !file && served?.loaded && { state: "loaded", text: "Under another name" };
+  const { state = "unloaded", text } = file ?? (twin || {});
   const loaded = ["failed", "unloaded"].includes(state);
-  const cost = `Its file of ${size(kept?.bytes)} is deleted from this computer.`;
+  const known = kept ?? served;
   const deleting = () =>
-    dom.askFirst(`Delete ${name}?`, cost, "Delete", () => task("delete", { model: name }));
+    confirmDeletion(name, kept.bytes, "this computer", () => task("delete", { model: name }));
   const isTooLarge = kept?.can_split && !kept.context && state !== "loaded";
+  const action = file ? (loaded ? "Load" : "Unload") : "Use";
   return [
     name,
-    make("span", { text: name }, [kept && make("small", { text: size(kept.bytes) })]),
-    make("span", { text: STATES[state], class: `dot ${COLOURS[state]}` }),
+    modelName(name, known),
     // The node's own words say with whom a model that is too large would run.
-    make("span", { text: kept && state === "unloaded" ? fitInWords(kept) : "" }, [make("small", { text })]),
+    modelState(state, text || (kept && fitHere(kept))),
+    known?.bytes ? fitsOn(known.bytes) : "",
     actions(
       together.offer(name, isTooLarge ? kept.bytes : Infinity),
-      button(loaded ? "Load" : "Unload", () => task("load", { model: name, loaded }), { of: name }),
+      !twin && button(action, () => task("load", { model: name, loaded }), { of: name }),
       kept?.from === "mesh-node" && button("Delete", deleting, { of: name }),
     ),
   ];
 }
 
-function here() {
+// The models on this disk, also those of Ollama and LM Studio; nothing if there is none.
+export function ownModels() {
   const byName = (all, name) => new Map(all.map((it) => [it[name], it]));
-  const files = byName(node.status.devices.flatMap((device) => device.files), "model");
-  const kept = byName(fit.value?.models ?? [], "name");
+  const files = byName(
+    node.status.devices.flatMap((device) => device.files),
+    "model",
+  );
+  const kept = byName((catalog.fit.value?.models ?? []).toReversed(), "name");
   const names = [...new Set([...files.keys(), ...kept.keys()])].toSorted();
-  return names.map((name) => ownRow(name, kept.get(name), files.get(name)));
+  const rows = names.map((name) => ownRow(name, kept.get(name), files.get(name)));
+  return rows.length > 0 && table("On this computer", ["Model", "Status", "Memory", ""], rows);
 }
 
-function elsewhere(own) {
-  const all = new Map();
-  for (const { node: id, models } of node.status.peers) {
-    for (const name of models) all.set(name, (all.get(name) ?? new Set()).add(nameOf(id)));
-  }
-  return [...all].toSorted().map(([name, computers]) => {
-    const isHere = own.some(([key]) => key === name);
-    const copy = !isHere && button("Copy here", () => get(name), { of: name });
-    return [name, name, [...computers].join(", "), actions(copy)];
+function otherModels() {
+  const { [node.status.node]: own, ...others } = inventory.all();
+  const all = Object.entries(others).flatMap(([id, { models }]) =>
+    models.map((it) => ({ id, ...it })),
+  );
+  const isShared = (name) => node.status.peers.some(({ models }) => models.includes(name));
+  const rows = [...Map.groupBy(all, ({ name }) => name)].map(([name, copies]) => {
+    const canCopy = isShared(name) && !own?.models.some((it) => it.name === name);
+    const where = make("span", { text: namesOf(copies.map(({ id }) => id)) }, [
+      !isShared(name) && make("small", { text: "Not shared right now" }),
+    ]);
+    const copy = canCopy && button("Copy here", () => get(name), { of: name });
+    const [{ bytes }] = copies;
+    return [name, modelName(name, copies[0]), where, bytes ? fitsOn(bytes) : "", actions(copy)];
   });
-}
-
-function advised({ name, repository, memory_gb, gpu_gb, fits, best }) {
-  const verdict = best ? "The best for this computer" : fits ? "Fits" : "Too large";
-  return [
-    name,
-    name,
-    memory_gb ? `${memory_gb} GB of memory, or a GPU with ${gpu_gb} GB` : "Any computer",
-    make("span", { text: verdict, class: best ? "good" : fits ? "" : "quiet" }),
-    actions(
-      !fits && together.offer(repository, gpu_gb * 1e9, () => get(repository)),
-      button("Get", () => get(repository), { of: name, class: best && "main" }),
-    ),
-  ];
+  rows.sort(([a], [b]) => a.localeCompare(b));
+  return rows.length > 0 && table("On other computers", ["Model", "Where", "Memory", ""], rows);
 }
 
 export function show() {
-  const section = (title, titles, rows, none) =>
-    make("section", {}, [
-      make("h2", { text: title }),
-      rows.length ? table(title, titles, rows) : note(none),
-    ]);
-  const own = here();
-  const good = (fit.value?.advised ?? []).map(advised);
+  const section = (title, content, none) =>
+    make("section", {}, [make("h2", { text: title }), content || note(none)]);
+  const isAlone = inventory.members().every((it) => it.node === node.status.node);
+  const none = "No other computer with a model is online.";
   return [
-    head("h1", "Models", button("Get a model by name", getByName)),
-    make("div", {}, downloads.map(download)),
+    head("h1", "Models", button("Add a file", addFile), button("Get by name", getByName)),
+    catalog.downloadList(catalog.ownDownloads(), catalog.here()),
     together.summary(),
-    section("On this computer", ["Model", "State", "Fit", ""], own, "None yet."),
-    section("On other computers", ["Model", "Where", ""], elsewhere(own), "None that is awake."),
-    section("To get", ["Model", "Needs", "Here", ""], good, fit.fault ?? "Looking…"),
+    section("On this computer", ownModels(), catalog.fit.fault ?? "No models yet."),
+    make("div", {}, [!isAlone && section("On other computers", otherModels(), none)]),
+    catalog.catalog(catalog.here()),
   ];
 }

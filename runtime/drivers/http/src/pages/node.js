@@ -1,6 +1,6 @@
 // What the page knows of its node, and the tasks that it gives it.
 
-import { dialog, note } from "./dom.js";
+import { dialog, note, sentence } from "./dom.js";
 import { ask } from "./api.js";
 
 const REQUESTS_MAX = 100;
@@ -17,7 +17,7 @@ export const read = (path) => ask(`api/${path}`, { signal: AbortSignal.timeout(S
 
 export async function refresh() {
   const status = await read("status");
-  const isSame = status.boot === node.status?.boot;
+  const isSame = status.boot === node.status?.boot && status.node === node.status.node;
   const activity = await read(`activity?after=${isSame ? node.activity.next : 0}`);
   const { requests } = node;
   if (!isSame) requests.clear();
@@ -30,11 +30,18 @@ export async function refresh() {
   Object.assign(node, { status, activity, missed: isSame ? node.missed + activity.missed : 0 });
 }
 
+// What this browser may do, as `/api/session` has it.
+export const session = { phone: false, manages: false, maintains: false, failure: "" };
+export const refreshSession = async () =>
+  Object.assign(session, await ask("api/session", { body: {}, signal: AbortSignal.timeout(STATUS_WAIT_MS) }));
+
 export const nameOf = (id) => node.status.names[id] ?? (id ?? "").slice(0, 10);
+export const wasRemovedFrom = (network) =>
+  /were removed|no longer a member/.test(network.refused ?? "");
 export const titleOf = (network) => network.name || network.label;
 export const meIn = (network) => network.computers.find((it) => it.node === node.status.node);
 export const mayInvite = (network) =>
-  ["owner", "co-owner", "controller"].includes(meIn(network)?.role);
+  !network.refused && ["owner", "co-owner", "controller"].includes(meIn(network)?.role);
 
 // The networks that people care about: one that has this computer alone is none beside others.
 export function networks() {
@@ -69,9 +76,12 @@ let changes = 0;
 export const question = (task, more = {}) => ask("api/tasks", { body: { task, ...more } });
 export async function task(name, more) {
   const answer = await question(name, more).finally(() => (changes += 1));
-  if (answer.warning) dialog("Done, with a warning", [note(answer.warning, "")]);
+  if (answer.warning) dialog("Done, with a warning", [note(sentence(answer.warning), "")]);
   return answer;
 }
+
+// A change by a route of its own.
+export const change = (path, body) => ask(`api/${path}`, { body }).finally(() => (changes += 1));
 
 // Something that costs the node more than its status. It is asked for again after a task, when it
 // is `ms` old, and when `about` is another one.
@@ -86,11 +96,11 @@ export function slow(ms, get) {
       try {
         [known.value, known.fault] = [await get(about), null];
       } catch (error) {
-        known.fault = error.message;
+        known.fault = sentence(error.message);
       }
     },
   };
   return known;
 }
 
-export const rules = slow(10_000, () => question("rules"));
+export const rules = slow(2_000, () => question("rules"));

@@ -1,6 +1,6 @@
 // Running a model together with other computers: the offer, the consent, and who carries what.
 
-import { actions, askFirst, button, dialog, field, make, note, size } from "./dom.js";
+import { actions, askFirst, button, dialog, field, make, note, size, toggle } from "./dom.js";
 import { question, slow, task } from "./node.js";
 
 /** @typedef {{ node: string, name: string, room: number }} Lender */
@@ -59,7 +59,7 @@ function askConsent(model, pool, next) {
   };
   const texts = [
     "These computers can read everything that anyone sends to this model, and its answers. " +
-      "It uses as few of them as it needs, and the others stand by.",
+      "The model uses as few of them as it needs. The others stand by.",
     `Only the network ${pool.name} can use the model.`,
     earlier && earlier !== model ? `This stops ${earlier}.` : "",
   ];
@@ -97,11 +97,33 @@ export function summary() {
     const { model, computers, network } = group;
     const cost = "The model is unloaded, and the other computers get their memory back.";
     const stop = () => askFirst(`Stop ${model}?`, cost, "Stop", () => task("stop_together"));
-    const text = `${model} may use ${list.format(computers)}, in the network ${network}.`;
+    const text = `${model} can run together with ${list.format(computers)}, in the network ${network}.`;
     const parts = [make("span", { text }), actions(button("Stop running together", stop))];
     lines.unshift(make("div", { class: "hint download" }, parts));
   }
   return make("div", {}, lines);
+}
+
+/** @returns {{ name: string, bytes: number }[]} The memory that others' models use here. */
+export const loans = () =>
+  (together()?.helping ?? []).map(({ owner, model, bytes }) => ({
+    name: `${model}, for ${owner}`,
+    bytes,
+  }));
+
+/**
+ * @param {number} bytes
+ * @returns {void}
+ */
+function changeAmount(bytes) {
+  const amount = { type: "number", min: 0.01, step: "any", required: true };
+  const gigabytes = field("Gigabytes", "gb", {
+    ...amount,
+    value: Number((bytes / 1e9).toFixed(2)),
+  });
+  /** @type {(values: Record<string, string>) => Promise<unknown>} */
+  const submit = ({ gb }) => task("lend_memory", { size: String(Math.round(Number(gb) * 1e9)) });
+  dialog("Memory to lend", [gigabytes], { action: "Save", submit });
 }
 
 /** @returns {Element | undefined} */
@@ -112,10 +134,12 @@ export function lendSwitch() {
   const { memory } = known;
   const flip = () => task("lend_memory", { size: memory ? "off" : "on" });
   const text = memory
-    ? `Others can borrow up to ${size(memory)} that this computer does not need.`
-    : "Lets other computers run a part of a large model here.";
-  return make("p", { class: "lend" }, [
-    button("Lend memory", flip, { role: "switch", "aria-checked": String(Boolean(memory)) }),
-    make("span", { class: "quiet", text }),
-  ]);
+    ? `Others can borrow up to ${size(memory)} that this computer is not using.`
+    : "Lets other computers run part of a large model here.";
+  const lending = toggle("Lend memory", Boolean(memory), flip, text);
+  if (memory)
+    lending.lastChild.append(
+      button("Change", () => changeAmount(memory), { of: "the amount", class: "small" }),
+    );
+  return lending;
 }

@@ -1,7 +1,7 @@
 // The view of who has used this computer, and when.
 
 import { button, count, head, make, note, table } from "./dom.js";
-import { node, question, slow } from "./node.js";
+import { meIn, node, question, slow } from "./node.js";
 
 const HOUR_MS = 3_600_000;
 
@@ -36,17 +36,19 @@ function hoursOf(row) {
 
 // The node counts by names in lower case.
 function asWritten(name) {
+  if (node.status.networks.some((it) => name && meIn(it)?.person?.toLowerCase() === name)) return "You";
   const all = node.status.networks.flatMap(({ computers }) => computers.map((it) => it.person));
-  return all.find((person) => person?.toLowerCase() === name) ?? name;
+  const written = all.find((person) => person?.toLowerCase() === name);
+  return written ?? name.replace(/^./, (first) => first.toUpperCase());
 }
 
 // What was used in each hour of the period.
 function hours([from, to]) {
   const all = (usage.value ?? []).flatMap((row) =>
     hoursOf(row).map(([hour, used]) => ({
-      who: row.key ? `Key ${row.key}` : asWritten(row.person ?? ""),
+      who: row.key ? `API key ${row.key}` : asWritten(row.person ?? ""),
       model: row.model,
-      computer: row.computer,
+      computer: row.computer?.replace("/", "’s "),
       ms: Date.parse(row.day) + hour * HOUR_MS,
       requests: used.requests,
       tokens: used.prompt_tokens + used.answer_tokens,
@@ -57,27 +59,53 @@ function hours([from, to]) {
 
 const sum = (all, of) => all.reduce((total, it) => total + it[of], 0);
 
-function chart(all, [from, to], shown) {
+const COLOURS = 8;
+
+// People keep their colours from one period to the next.
+function colourOf(who, all) {
+  const members = node.status.networks.flatMap(({ computers }) => computers.map((it) => it.person));
+  const known = new Set(["You", ...members.filter(Boolean).toSorted(), ...all.map((it) => it.who).toSorted()]);
+  return `c${[...known].indexOf(who) % COLOURS}`;
+}
+
+// A round number for the top of the scale, whose half is round too.
+function scaleFor(most) {
+  const power = 10 ** Math.floor(Math.log10(most));
+  return power * [1, 2, 4, 6, 8, 10].find((factor) => factor * power >= most);
+}
+
+function chart(all, [from, to], shown, colours) {
   const step = to - from > 48 * HOUR_MS ? 24 * HOUR_MS : HOUR_MS;
   const length = Math.round((to - from) / step);
   const place = ({ ms }) => Math.min(length - 1, Math.max(0, Math.floor((ms - from) / step)));
   const bars = Map.groupBy(all, place);
-  const most = Math.max(1, ...[...bars.values()].map((some) => sum(some, "tokens")));
-  const rects = [...bars].map(([x, some]) => {
-    const height = Math.max(2, (100 * sum(some, "tokens")) / most);
-    return make("rect", { x: x + 0.1, width: 0.8, y: 100 - height, height });
+  const top = scaleFor(Math.max(10, ...[...bars.values()].map((some) => sum(some, "tokens"))));
+  const rects = [...bars].flatMap(([x, some]) => {
+    let y = 100;
+    return [...Map.groupBy(some, ({ who }) => who)].map(([who, own]) => {
+      const height = Math.max(1, (100 * sum(own, "tokens")) / top);
+      y -= height;
+      return make("rect", { x: x + 0.1, width: 0.8, y, height, class: colours.get(who) });
+    });
   });
+  const lines = [0, 50, 100].map((y) => make("line", { x2: length, y1: y, y2: y }));
   const box = { viewBox: `0 0 ${length} 100`, preserveAspectRatio: "none", "aria-hidden": true };
-  const marks = [from, (from + to) / 2, to].map((ms) => make("span", { text: shown(ms) }));
-  return make("div", { class: "chart" }, [make("svg", box, rects), make("div", {}, marks)]);
+  const labels = (texts, kind) => make("div", { class: kind }, texts.map((text) => make("span", { text })));
+  return make("figure", { class: "chart" }, [
+    make("figcaption", { text: `Tokens per ${step === HOUR_MS ? "hour" : "day"}` }),
+    labels([top, top / 2, 0].map((it) => it.toLocaleString([], { notation: "compact" })), "scale"),
+    make("svg", box, [...lines, ...rects]),
+    labels([from, (from + to) / 2, to].map(shown), "times"),
+  ]);
 }
 
-function row([who, some], shown) {
+function row([who, some], shown, colours) {
   const list = (of) => [...new Set(some.map((it) => it[of]))].filter(Boolean).join(", ");
   const times = some.map(({ ms }) => ms).toSorted((a, b) => a - b);
   const when = new Set([times[0], times.at(-1) + HOUR_MS].map(shown));
   const numbers = ["requests", "tokens"].map((of) => sum(some, of).toLocaleString());
-  return [who, who, [...when].join(" to "), list("model"), list("computer"), ...numbers];
+  const name = make("span", { text: who, class: `key ${colours.get(who)}` });
+  return [who, name, [...when].join(" to "), list("model"), list("computer"), ...numbers];
 }
 
 export function show() {
@@ -90,13 +118,14 @@ export function show() {
   );
   const people = [...Map.groupBy(all, ({ who }) => who)];
   people.sort(([, a], [, b]) => sum(b, "tokens") - sum(a, "tokens"));
-  const titles = ["Who", "When", "Models", "Other computer", "Requests", "Tokens"];
+  const colours = new Map(people.map(([who]) => [who, colourOf(who, all)]));
+  const titles = ["Who", "When", "Models", "Computers", "Requests", "Tokens"];
   const total = `${count(sum(all, "requests"), "request")}, ${count(sum(all, "tokens"), "token")}.`;
   return [
     head("h1", "Usage", ...choices),
     note(usage.fault ?? total, usage.fault ? "fault" : ""),
-    chart(all, range, shown),
-    people.length > 0 && table("Usage", titles, people.map((it) => row(it, shown))),
-    note("This is what this computer has answered and asked. What was said is never recorded."),
+    chart(all, range, shown, colours),
+    people.length > 0 && table("Usage", titles, people.map((it) => row(it, shown, colours))),
+    note("This counts the requests that this computer answered or sent. It never records what was said."),
   ];
 }

@@ -1,0 +1,193 @@
+// What each computer has and how it is doing, in the words that all views use.
+
+import { make, moment } from "./dom.js";
+import { node, read, rules, slow, wasRemovedFrom } from "./node.js";
+
+/** @typedef {{ pictures: boolean, tools: boolean, speech: boolean, vectors: boolean }} Abilities */
+/**
+ * @typedef {object} Model
+ * @property {string} name
+ * @property {boolean} loaded
+ * @property {number} memory_bytes
+ * @property {number} bytes
+ * @property {Abilities} abilities
+ */
+/**
+ * @typedef {object} Details A connected computer, as `/api/computers` has it.
+ * @property {string} version
+ * @property {string[]} hardware
+ * @property {"paused" | "in_use" | "no_rules" | null} hold
+ * @property {number | null} memory_bytes
+ * @property {number | null} gpu_bytes
+ * @property {number | null} holds_bytes
+ * @property {Model[]} models
+ */
+/**
+ * @typedef {object} Member
+ * @property {string} node
+ * @property {string} name
+ * @property {string | null} person
+ * @property {string | null} computer
+ * @property {string} role
+ * @property {boolean} connected
+ */
+/**
+ * @typedef {object} Network
+ * @property {string} id
+ * @property {string} name
+ * @property {string} label
+ * @property {string} owner
+ * @property {number} members
+ * @property {string | null} refused
+ * @property {Member[]} computers
+ */
+/**
+ * @typedef {object} Status The parts of `/api/status` that views read.
+ * @property {string} node
+ * @property {number} boot
+ * @property {Network[]} networks
+ * @property {{ files: { model: string, state: string }[] }[]} devices
+ * @property {{ id: string, mode: string | null, inputs: string[] }[]} models
+ * @property {{ node: string, phase: string, fresh: boolean, accepting: string, models: string[] }[]} peers
+ */
+
+const details = slow(1_000, async () => (await read("computers")).computers);
+const seen = slow(5_000, async () => (await read("seen")).seen);
+const list = new Intl.ListFormat("en");
+// A community can have hundreds of computers.
+const NAMED_MAX = 4;
+
+/** @returns {Status} */
+export const status = () => /** @type {any} */ (node.status);
+
+/** @returns {Member[]} */
+export const members = () => status().networks.flatMap(({ computers }) => computers);
+
+/** @returns {Promise<unknown>} */
+export function load() {
+  const offline = members().filter((it) => !it.connected).length;
+  const states = status().peers.map((it) => `${it.node}${it.accepting}${it.models}`);
+  return Promise.all([rules.load(null), details.load(states.join()), seen.load(offline)]);
+}
+
+/** @returns {Record<string, Details>} */
+export const all = () => details.value ?? {};
+
+/**
+ * A computer's own name. It has its person's too if that tells it from another one.
+ * @param {string} id
+ * @returns {string}
+ */
+export function titleOf(id) {
+  const member = members().find((it) => it.node === id);
+  if (!member?.computer) return member?.person ? `${member.person}’s computer` : "Another computer";
+  const twins = members().filter((it) => it.node !== id && it.computer === member.computer);
+  if (!twins.length) return member.computer;
+  const isClear = member.person && twins.every((it) => it.person !== member.person);
+  return isClear ? `${member.person}’s ${member.computer}` : member.name;
+}
+
+/**
+ * @param {string[]} ids
+ * @returns {string}
+ */
+export function namesOf(ids) {
+  const names = ids.slice(0, NAMED_MAX).map(titleOf);
+  return list.format(ids.length > NAMED_MAX ? [...names, `${ids.length - NAMED_MAX} more`] : names);
+}
+
+/**
+ * @param {string} id
+ * @returns {[string, string]} Its state in words, and the class of a colour.
+ */
+export function stateOf(id) {
+  if (id === status().node) {
+    /** @type {{ paused?: boolean, when_idle?: boolean, idle_unknown?: boolean }} */
+    const own = rules.value ?? {};
+    if (own.paused) return ["Paused", "slow"];
+    if (own.idle_unknown) return ["Not shared: cannot tell when it is idle", "slow"];
+    return [own.when_idle ? "Online, shared when idle" : "Online", "good"];
+  }
+  const peers = status().peers.filter((it) => it.node === id && it.phase === "active" && it.fresh);
+  if (!peers.length) {
+    /** @type {Record<string, number>} */
+    const times = seen.value ?? {};
+    return [times[id] ? `Offline since ${moment(times[id])}` : "Offline", "quiet"];
+  }
+  const hold = all()[id]?.hold;
+  if (hold === "paused") return ["Paused", "slow"];
+  if (hold === "in_use") return ["In use, shared when idle", "slow"];
+  if (peers.some((it) => it.accepting !== "busy")) return ["Online", "good"];
+  return [peers.some((it) => it.models.length) ? "Busy" : "Not shared", "slow"];
+}
+
+/**
+ * @param {string} id
+ * @returns {Element}
+ */
+export function stateBadge(id) {
+  const [text, kind] = stateOf(id);
+  return make("span", { text, class: `dot ${kind}` });
+}
+
+/**
+ * Why nobody can answer a chat, and whether getting a model is the remedy.
+ * @returns {{ text: string, needsModel: boolean, isRemoved?: boolean }}
+ */
+export function whyNoModel() {
+  const refusing = status().networks.find(wasRemovedFrom);
+  if (refusing) {
+    const text = `You were removed from the network ${refusing.name}.`;
+    return { text, needsModel: false, isRemoved: true };
+  }
+  const [file] = status().devices.flatMap(({ files }) => files);
+  if (file?.state === "loading") return { text: `${file.model} is loading…`, needsModel: false };
+  const held = Object.entries(all()).find(
+    ([id, it]) => id !== status().node && it.models.length > 0 && stateOf(id)[1] === "slow",
+  );
+  if (held) {
+    const state = held[1].hold === "paused" ? "is paused" : "is not shared right now";
+    return { text: `${titleOf(held[0])} has a model, but ${state}.`, needsModel: false };
+  }
+  const isAlone = members().every((it) => it.node === status().node);
+  if (file) return { text: `${file.model} is not loaded.`, needsModel: true };
+  const text = isAlone ? "This computer has no model yet." : "No computer with a model is online.";
+  return { text, needsModel: true };
+}
+
+/**
+ * @param {number} bytes The size of a model's files.
+ * @returns {string[]} The connected computers with room for it, this one first.
+ */
+export function fitting(bytes) {
+  const ids = Object.keys(all()).filter((id) => (all()[id].holds_bytes ?? 0) >= bytes);
+  return ids.toSorted((a, b) => Number(b === status().node) - Number(a === status().node));
+}
+
+/**
+ * @param {number} bytes
+ * @returns {Element}
+ */
+export function fitsOn(bytes) {
+  const ids = fitting(bytes);
+  const text = ids.length ? `Fits on ${namesOf(ids)}` : "Too large for any one computer";
+  return make("span", { text, class: ids.length ? "" : "quiet" });
+}
+
+/** @type {[keyof Abilities, string, string][]} */
+const ABILITIES = [
+  ["pictures", "Pictures", "Answers questions about pictures"],
+  ["tools", "Tools", "Can use the tools of apps and coding agents"],
+  ["speech", "Speech", "Turns speech into text"],
+  ["vectors", "Vectors", "Turns text into vectors, for searching documents"],
+];
+
+/**
+ * @param {Partial<Abilities>} [abilities]
+ * @returns {Element}
+ */
+export function badges(abilities = {}) {
+  const able = ABILITIES.filter(([key]) => abilities[key]);
+  const badge = able.map(([, text, title]) => make("span", { text, title, class: "badge" }));
+  return make("span", { class: "badges" }, badge);
+}

@@ -1,0 +1,133 @@
+// The phones of this computer's user, and the chat link for guests.
+
+import { ask } from "./api.js";
+import {
+  actions,
+  askFirst,
+  button,
+  choice,
+  dialog,
+  make,
+  moment,
+  note,
+  shared,
+  table,
+} from "./dom.js";
+import { change, read, session, slow, task } from "./node.js";
+
+/** @typedef {{ id: number, name: string, used_ms: number, manages_until_ms: number | null }} Phone */
+
+const UNENCRYPTED =
+  "It works only on this local network. The connection is not encrypted, so others on the same Wi-Fi could read it.";
+const TIMES = [
+  ["60", "For an hour"],
+  ["480", "For eight hours"],
+  ["1440", "For a day"],
+];
+
+const state = slow(1_000, () => read("phones"));
+
+/** @returns {{ phones: Phone[], guests_until_ms: number | null }} */
+const known = () => state.value ?? { phones: [], guests_until_ms: null };
+
+/** @returns {Promise<unknown>} */
+export const load = async () => session.phone || state.load(null);
+
+/**
+ * @param {string[]} links
+ * @param {string[]} qr
+ * @returns {unknown[]}
+ */
+const linkParts = ([first, ...others], qr) => [
+  shared(first, qr),
+  others.length > 0 && note(`If that does not work, try: ${others.join(", ")}`),
+];
+
+/** @returns {void} */
+export function add() {
+  /** @type {(values: Record<string, string>) => Promise<void>} */
+  const submit = async ({ minutes }) => {
+    const { links, qr } = await ask("api/phone", { body: { minutes: Number(minutes) || null } });
+    const how = note("Scan this with your phone’s camera. It works once, for five minutes.", "");
+    dialog("Scan with your phone", [how, ...linkParts(links, qr)]);
+  };
+  const about =
+    "Your phone gets your chats, and stays logged in until you remove it or do not use it for 30 days.";
+  const fields = [
+    note(about, ""),
+    note(UNENCRYPTED),
+    choice("Let it also manage this computer", "minutes", [["", "No, only chat"], ...TIMES]),
+  ];
+  dialog("Use on your phone", fields, { action: "Show the code", submit });
+}
+
+/**
+ * @param {Phone} phone
+ * @returns {unknown[]}
+ */
+function row({ id, name: given, used_ms: used, manages_until_ms: until }) {
+  const name = given || "Phone";
+  /** @type {(minutes: number) => Promise<unknown>} */
+  const manage = (minutes) => change("phones", { manage: { id, minutes } });
+  /** @type {(values: Record<string, string>) => Promise<unknown>} */
+  const submit = ({ minutes }) => manage(Number(minutes));
+  const allow = () =>
+    dialog(`Let ${name} manage this computer`, [choice("How long?", "minutes", TIMES)], {
+      action: "Allow",
+      submit,
+    });
+  const remove = () =>
+    askFirst(
+      `Remove ${name}?`,
+      "It is logged out. Your chats stay on this computer.",
+      "Remove",
+      () => change("phones", { remove: { id } }),
+    );
+  return [
+    id,
+    name,
+    until ? `Chat, and manage until ${moment(until)}` : "Chat only",
+    moment(used),
+    actions(
+      until
+        ? button("Chat only", () => manage(0), { of: name })
+        : button("Let it manage", allow, { of: name }),
+      button("Remove", remove, { of: name }),
+    ),
+  ];
+}
+
+/** @returns {Element | false} */
+export function section() {
+  const { phones } = known();
+  if (!phones.length) return false;
+  return make("section", { "data-key": "phones" }, [
+    make("h2", { text: "Your phones" }),
+    table("Your phones", ["Phone", "Access", "Last used", ""], phones.map(row)),
+    note("A phone’s connection is not encrypted."),
+  ]);
+}
+
+/** @returns {string} */
+export function guestLinkState() {
+  const until = known().guests_until_ms;
+  return until ? `Anyone with the chat link, until ${moment(until)}` : "Anyone with a chat link";
+}
+
+/** @returns {void} */
+export function shareChat() {
+  const submit = async () => {
+    const { links, qr } = await task("chat_link", { open: true });
+    dialog("Chat link for guests", linkParts(links, qr));
+  };
+  const end = () => task("chat_link", { open: false }).then(() => box.close());
+  const ending = () => askFirst("End the chat link?", "Guests can no longer chat.", "End", end);
+  const until = known().guests_until_ms;
+  const fields = [
+    note("Guests can chat in a browser for 12 hours, and do nothing else.", ""),
+    note(UNENCRYPTED),
+    until && note(`The current link works until ${moment(until)}. A new link replaces it.`),
+    until && button("End the current link", ending),
+  ];
+  const box = dialog("Share the chat", fields, { action: "Create a link", submit });
+}
