@@ -70,6 +70,9 @@ const launchChromium = () =>
 export const launchFirefox = () =>
   firefox.launch({ channel: "moz-firefox", executablePath: process.env.FIREFOX ?? "/usr/bin/firefox-esr" });
 
+// For a screenshot in Firefox the driver adds the style `body {}`, which the page's policy blocks.
+const DRIVERS_STYLE = "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA=";
+
 // No error on the page names a command or a flag, or shows an id.
 function watchErrors() {
   const seen = new Set();
@@ -95,7 +98,7 @@ export async function inBrowser(test, launch = launchChromium) {
     const context = beside?.context() ?? (await browser.newContext({ viewport, ...own }));
     const page = await context.newPage();
     pages.push(page);
-    page.on("pageerror", (error) => faults.push(error.message));
+    page.on("pageerror", ({ message }) => message.includes(DRIVERS_STYLE) || faults.push(message));
     page.on("console", (line) => line.type() === "error" && faults.push(line.text()));
     const isOwn = (url) => new URL(url).host === new URL(address).host;
     await page.route((url) => !isOwn(url), (route) => {

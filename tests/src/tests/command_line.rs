@@ -330,7 +330,7 @@ fn the_check_says_in_json_what_is_wrong() {
 fn words_that_make_no_sense_are_refused_before_anything_is_done() {
     let node = scripted(&Folder::new(), "0", &[]);
     for (arguments, hint) in [
-        (&["ticket", "revoke", "nonsense"][..], "ticket"),
+        (&["ticket", "revoke", "nonsense"][..], "invitation"),
         (&["ticket", "new", "--expires-in", "soon"], "30m"),
         (&["ticket", "new", "--expires-in", "7"], "30m"),
         (&["ticket", "new", "--expires-in", "ü"], "30m"),
