@@ -25,7 +25,10 @@ async function route() {
   if (!session.manages) return ["chat"];
   const [, name, rest] = location.hash.split("/");
   if (name === "welcome" || links.some(({ hash }) => hash === `#/${name}`)) return [name, rest];
+  const { hash } = location;
   const first = (await import("./welcome.js")).isNeeded() ? "welcome" : "chat";
+  // The user may have chosen a view meanwhile.
+  if (location.hash !== hash) return route();
   history.replaceState(null, "", `#/${first}`);
   return [first];
 }

@@ -29,7 +29,7 @@ export function isNeeded() {
 /** @returns {void} */
 function finish() {
   localStorage.setItem(DONE, status().node);
-  location.replace("#/chat");
+  if (location.hash === "#/welcome") location.replace("#/chat");
 }
 
 /** @returns {Promise<unknown>} */
