@@ -1,5 +1,5 @@
-//! Leaving a network, backups and restores. A backup holds the node's keys, so these routes are only
-//! for a browser of the node's own user on the same computer.
+//! Leaving a network, backups and restores. A backup holds the node's keys, so these routes are
+//! only for a browser of the node's own user on the same computer.
 
 use crate::api::{Listener, Sent, ok};
 use crate::body::Unread;
