@@ -237,6 +237,7 @@ impl Drop for Started {
 #[test]
 fn without_a_command_a_terminal_gets_the_page_and_a_script_gets_the_help_as_root() {
     in_own_network(|| {
+        ip("link set lo up");
         let home = Started(Folder::new());
         let help = run(&home.0, &[]);
         assert!(!help.status.success(), "{help:?}");
