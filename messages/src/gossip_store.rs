@@ -70,6 +70,9 @@ pub enum Setting {
     Accepting(Accepting),
     /// Whether members may copy the models that this node serves. Unless it is set, they may.
     ShareFiles(bool),
+    /// Whether this node's requests for the model `auto` may go to members. Unless it is set, they
+    /// may, except in a community.
+    Auto(bool),
 }
 
 /// Whose prompts and permissions this node uses, besides its own.

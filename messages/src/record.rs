@@ -15,7 +15,7 @@ pub use details::{Abilities, ModelDetails, SplitDetails};
 pub use key::{BadPrefix, Prefix, RecordKey};
 pub use limits::{SharedLimit, SharedUsage};
 pub use lineage::Lineage;
-pub use shared::{SharedPrompt, ToolMode, ToolPermission};
+pub use shared::{PromptTools, SharedPrompt, ToolMode, ToolPermission};
 
 use crate::bounded::Label;
 use crate::limits::NAME_BYTES_MAX;

@@ -42,6 +42,8 @@ pub struct Seed {
     pub options: Options,
     /// Which computer the client wants.
     pub wish: Option<Wish>,
+    /// What the model `auto` may be, if the client has asked for that.
+    pub auto: Option<crate::router::Auto>,
     /// Salts prefix reuse.
     pub tenant: Digest,
     /// How long the client waits for the next token.

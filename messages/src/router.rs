@@ -138,6 +138,8 @@ pub struct Query {
     pub media: Option<MediaKind>,
     /// Which computer the client wants.
     pub wish: Option<Wish>,
+    /// What the model `auto` may be, if the client has asked for that.
+    pub auto: Option<Auto>,
     /// The conversation that it continues.
     pub turn: Turn,
     /// About how many tokens the prompt has.
@@ -165,11 +167,57 @@ impl Query {
             level: JobLevel::Plain,
             media: None,
             wish: None,
+            auto: None,
             turn: Turn::default(),
             prompt: 0,
             answer: None,
             waits_at: None,
         }
+    }
+}
+
+/// A request that leaves the choice of its model to this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Auto {
+    /// The networks whose computers may answer, besides this one.
+    pub networks: Vec<NetworkId>,
+    /// Whether the request offers tools.
+    pub has_tools: bool,
+}
+
+impl Auto {
+    /// What a client writes in place of a model's name.
+    pub const NAME: &str = "auto";
+
+    /// Whether this provider may see the request.
+    #[must_use]
+    pub fn allows(&self, via: Via) -> bool {
+        match via {
+            Via::Local(..) => true,
+            Via::Peer(network, _) => self.networks.contains(&network),
+        }
+    }
+
+    /// How good a model is for the request. The greater one is better.
+    #[must_use]
+    pub fn quality(&self, advert: &ModelAdvert) -> (bool, u64) {
+        let details = &advert.details;
+        // Released nodes and servers behind a node may not tell the number.
+        let billions = |word: &str| {
+            word.strip_suffix(['b', 'B'])?
+                .split('.')
+                .next()?
+                .parse()
+                .ok()
+        };
+        let named: Option<u64> = advert.name.split(['-', '_', ':', ' ']).find_map(billions);
+        let weights = match (details.parameters, named) {
+            (0, Some(billions)) => billions.saturating_mul(1_000_000_000),
+            // Most files have two weights to a byte.
+            (0, None) => details.file_bytes.saturating_mul(2),
+            (known, _) => known,
+        };
+        (self.has_tools && details.calls_tools, weights)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Whole-system tests.
 
+mod agents;
 mod awake;
 mod backup;
 mod bad_input;

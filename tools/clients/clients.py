@@ -65,11 +65,13 @@ I write the file.
 ---
 The file is there.
 </answers>"""
+    # opencode escapes the quotes in its arguments.
+    is_piped = name == "opencode"
     ran = subprocess.run(
-        [*command, task],
+        command if is_piped else [*command, task],
         cwd=project,
-        env=os.environ | {"HOME": str(folder)} | settings,
-        stdin=subprocess.DEVNULL,
+        env=os.environ | {"HOME": str(folder), "PWD": str(project)} | settings,
+        input=task if is_piped else "",
         capture_output=True,
         text=True,
         timeout=120,
@@ -100,6 +102,37 @@ def agents(programs, folder):
     edits_a_file("claude", folder, [programs / "claude", *claude], call, exports)
 
 
+def launched(node, programs, folder):
+    """The same agents and opencode, started by `mesh-node launch` whatever their own settings say."""
+    folder = folder / "launched"
+    (folder / ".claude").mkdir(parents=True)
+    cloud = {"env": {"CLAUDE_CODE_USE_BEDROCK": "1", "ANTHROPIC_BASE_URL": "http://127.0.0.1:9"}}
+    (folder / ".claude/settings.json").write_text(json.dumps(cloud))
+    text, path = "Hello from the mesh\n", lambda name: str(folder / name / "hello.txt")
+    agents = {
+        "codex": (
+            # A setting after the subcommand voids those before it.
+            ["exec", "--skip-git-repo-check", "-c", "sandbox_mode=danger-full-access"],
+            {"name": "exec_command", "arguments": {"cmd": "echo Hello from the mesh > hello.txt"}},
+        ),
+        "claude": (
+            ["--permission-mode", "acceptEdits", "-p"],
+            {"name": "Write", "arguments": {"file_path": path("claude"), "content": text}},
+        ),
+        "opencode": (
+            ["run"],
+            {"name": "write", "arguments": {"filePath": path("opencode"), "content": text}},
+        ),
+    }
+    # The package of each platform has the program, and needs no script at its installation.
+    folders = [programs, *programs.parent.glob("opencode-linux-*/bin"), os.environ["PATH"]]
+    settings = {"PATH": os.pathsep.join(map(str, folders))}
+    for name, (arguments, call) in agents.items():
+        edits_a_file(name, folder, [*node, "launch", name, "--", *arguments], call, settings)
+    for name in [".codex/config.toml", ".claude/settings.json", ".config/opencode/opencode.json"]:
+        assert not (folder / name).exists() or "mesh-node" not in (folder / name).read_text(), name
+
+
 def main():
     """Runs all of them."""
     options = argparse.ArgumentParser(description=__doc__)
@@ -128,7 +161,9 @@ def main():
             for group in options.groups:
                 sdks(group, options.installed / group)
             if "others" in options.groups:
-                agents(options.installed / "others/node_modules/.bin", folder)
+                programs = options.installed / "others/node_modules/.bin"
+                agents(programs, folder)
+                launched([options.program, "--home", other], programs, folder)
         finally:
             for node in nodes:
                 node.terminate()

@@ -209,6 +209,8 @@ impl Admin {
                 Setting::Prompts(policy) => self.settings.prompts = policy,
                 Setting::Accepting(accepting) => self.settings.accepting = accepting,
                 Setting::ShareFiles(is_on) => self.shares_files = is_on,
+                // The gateway reads its row.
+                Setting::Auto(_) => {}
             }
         }
         begins_to_share
@@ -286,6 +288,7 @@ pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<Bytes>
         Setting::Prompts(_) => "prompts",
         Setting::Accepting(_) => "accepting",
         Setting::ShareFiles(_) => "share_files",
+        Setting::Auto(_) => "auto",
     };
     row(Table::Settings, network, name.as_bytes(), Some(setting))
 }

@@ -44,6 +44,7 @@ impl RequestProxy {
             level: self.level(),
             media: self.seed.options.media.kind(),
             wish: self.seed.wish,
+            auto: self.seed.auto.clone(),
             turn: turn(&self.seed),
             prompt: self.length_known().max(self.length_guessed()),
             answer: self.seed.max_tokens,
@@ -346,10 +347,16 @@ impl RequestProxy {
         };
         let (via, has_replied) = (attempt.via, attempt.has_replied());
         let (wait, goes_on) = exclusion_after(loss);
+        // The same device may have another model for `auto`. This one is barred by its context.
+        let may_have_other = loss == Loss::TooShort
+            && self.seed.auto.is_some()
+            && attempt.advert.context <= self.length_known();
         if matches!(loss, Loss::Failed | Loss::Severed | Loss::Silent) {
             self.engine_error = None;
         }
-        self.search.rule_out(now, via, wait);
+        if !may_have_other {
+            self.search.rule_out(now, via, wait);
+        }
         if self.handover.is_underway() {
             return self.fall_back(now, loss, goes_on, out);
         }

@@ -58,7 +58,8 @@ pub(crate) fn choose(
     let via = chosen.via;
     table.remember_choice(via, now);
     let tokens = query.prompt;
-    let reader = Reader { via, tokens };
+    let model = choice.advert.model;
+    let reader = Reader { via, model, tokens };
     table.conversations.remember(query.turn.this, reader);
     Ok(choice)
 }
@@ -230,8 +231,14 @@ fn add(others: &mut Vec<Other>, via: Via, why: WhyNot) {
 }
 
 /// Why a provider of the right model cannot take this request; nothing where it can.
-fn bar(query: &Query, via: Via, report: &Report, advert: &ModelAdvert) -> Option<WhyNot> {
+pub(crate) fn bar(
+    query: &Query,
+    via: Via,
+    report: &Report,
+    advert: &ModelAdvert,
+) -> Option<WhyNot> {
     let is_unwanted = query.wish.is_some_and(|wish| !wish.allows(via.node()));
+    let is_unwanted = is_unwanted || query.auto.as_ref().is_some_and(|it| !it.allows(via));
     let excluded = query.exclude.contains(&via);
     let is_withdrawn = report.standing == Standing::Withdrawn;
     let is_private = report.accepting == Accepting::Busy;
@@ -315,7 +322,8 @@ fn best_of<'a>(
             let full = || provider.is_full(now).then_some(WhyNot::Full);
             let Some(why) = bar(query, *via, &provider.report, advert).or_else(full) else {
                 let mut it = candidate(*via, provider, advert, now, query);
-                it.has_read = reader.filter(|it| it.via == *via).map(|it| it.tokens);
+                let reader = reader.filter(|it| (it.via, it.model) == (*via, advert.model));
+                it.has_read = reader.map(|it| it.tokens);
                 if query.waits_at.is_some_and(|(at, _)| it.is_at(at)) {
                     // It does not wait for itself.
                     it.jobs = it.jobs.saturating_sub(1);
@@ -345,7 +353,12 @@ fn best_of<'a>(
     Err(if is_full {
         let retry_after_ms = RETRY_AFTER_MS;
         NoRoute::Busy { retry_after_ms }
-    } else if unwanted > 0 && unwanted == ranked.left_out && !is_elsewhere && !table.is_part() {
+    } else if query.wish.is_some()
+        && unwanted > 0
+        && unwanted == ranked.left_out
+        && !is_elsewhere
+        && !table.is_part()
+    {
         NoRoute::Unwanted
     } else if ranked.left_out == 0 && !is_elsewhere {
         unknown(table, &meaning, query)
@@ -411,7 +424,10 @@ enum Meaning<'a> {
 
 impl<'a> Meaning<'a> {
     fn of(table: &Table, query: &'a Query) -> Self {
-        let model = query.pinned.or_else(|| table.names.model(&query.model));
+        let model = query.pinned.or_else(|| match &query.auto {
+            Some(auto) => crate::auto::best(table, query, auto),
+            None => table.names.model(&query.model),
+        });
         // Names such as `llama3:8b` look like a family and a mode.
         let by_kin = model.is_none() && query.model.contains(':');
         kernel::sometimes!(by_kin, "router: a model is asked for by family and mode");

@@ -1,5 +1,6 @@
 //! Which provider has read which conversation: it reads only what is new of the next turn.
 
+use messages::ModelId;
 use messages::router::Via;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -16,6 +17,7 @@ pub(crate) struct Conversations {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Reader {
     pub(crate) via: Via,
+    pub(crate) model: ModelId,
     /// About how many tokens that was.
     pub(crate) tokens: u32,
 }

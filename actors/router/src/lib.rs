@@ -13,6 +13,9 @@
 //! this node, then the one with the fewest requests of this node. The load that all nodes read
 //! alike only decides between two that are drawn (`choose.rs`).
 //!
+//! A request for `auto` first gets a model (`auto.rs`), and then a provider like any other. It
+//! never goes to a network that its question does not list, not even after a failure.
+//!
 //! # Inputs
 //! `router::Input`: `Peer` and `PeerGone` from sessions, `Local` from workers, `Offered` from
 //! rosters, `Route` and `Outcome` from requests. After `Down` of a session or a worker nothing is
@@ -77,6 +80,7 @@
 //! The router begins empty. Sessions, workers and rosters see it go down and report again what they
 //! know. Requests ask lost questions again.
 
+mod auto;
 mod choose;
 mod conversations;
 mod gone;
@@ -177,7 +181,8 @@ impl Router {
             && let Some(model) = meant(&self.table, query)
         {
             let is_served = matches!(why, NoRoute::Busy { .. });
-            for network in self.table.networks() {
+            let is_allowed = |it: &_| (query.auto.iter()).all(|auto| auto.networks.contains(it));
+            for network in self.table.networks().into_iter().filter(is_allowed) {
                 let named = self.named.of(now, network, model);
                 let wanted = roster::Input::Wanted {
                     model,

@@ -2,9 +2,11 @@
 
 mod help;
 mod household;
+mod launch;
 
 pub(crate) use help::parse;
 pub(crate) use household::{By, Invite, Keys, LimitCommand, Remove};
+pub(crate) use launch::{Agent, Launch};
 
 use crate::file::{below_home, read_collector};
 use crate::llama::Llama;
@@ -42,6 +44,12 @@ pub(crate) enum Command {
     /// In a terminal, `mesh-node` without a command does the same.
     #[command(after_help = "Example: mesh-node open")]
     Open,
+    /// Start a coding agent with the models of your network.
+    ///
+    /// It must be installed. None of its settings are changed.
+    #[command(after_help = "Examples:\n  mesh-node launch codex\n  \
+                      mesh-node launch claude --print")]
+    Launch(Launch),
     /// Start mesh-node and keep it running until you stop it.
     #[command(after_help = "Examples:\n  mesh-node serve --model builtin\n  \
                       mesh-node serve --join TICKET --api 127.0.0.1:9400")]
@@ -703,6 +711,9 @@ pub(crate) enum Prompts {
         /// Text to put at the start of the user's first message.
         #[arg(long)]
         user: Option<String>,
+        /// The tools that a program should offer with it, separated by commas. '' means none.
+        #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+        tools: Option<Vec<String>>,
         /// The prompt's id [default: a random one].
         #[arg(long)]
         id: Option<String>,
@@ -723,6 +734,9 @@ pub(crate) enum Prompts {
         /// Text to put at the start of the user's first message.
         #[arg(long)]
         user: Option<String>,
+        /// The tools that a program should offer with it, separated by commas. '' means none.
+        #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+        tools: Option<Vec<String>>,
     },
     /// Remove a prompt for everyone who trusts this computer.
     #[command(after_help = "Example: mesh-node prompts remove ID")]
@@ -809,6 +823,8 @@ pub(crate) enum NetworkCommand {
     /// `limited` allows one job at a time on each device. `when-idle` applies to all networks.
     ///
     /// `when-idle on|off`: share this computer only while you are not using it.
+    ///
+    /// `auto on|off`: whether your requests for the model `auto` may go to its members.
     ///
     /// `share-files on|off`: whether members may copy this computer's models.
     ///

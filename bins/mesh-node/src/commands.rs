@@ -12,6 +12,7 @@ mod doctor;
 mod fit;
 mod import;
 mod invite;
+mod launch;
 mod library;
 mod maintenance;
 mod manual;
@@ -64,6 +65,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Devices => devices::show()?,
         Command::Completions { shell } => manual::completions(shell)?,
         Command::ManPages { folder } => manual::pages(&folder)?,
+        Command::Launch(arguments) => launch::run(&home?, &arguments, cli.json)?,
         Command::Open => console::start_and_open(&home?, cli.json)?,
         Command::Serve(arguments) => return serve::run(&home?, &arguments, cli.json),
         Command::Run { model, words } => return run::run(&home?, &model, &words, cli.json),

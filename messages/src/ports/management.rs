@@ -224,6 +224,8 @@ pub enum Request {
     Manage(crate::command::Manage),
     /// Tell the members of a network that this owner leaves it for good.
     Depart(NetworkId),
+    /// The networks to which requests for the model `auto` may go.
+    AutoNetworks,
 }
 
 /// The feature of nodes that know [`Request::Manage`].
@@ -280,6 +282,7 @@ impl Request {
                     Setting::Trusted(_) => "trusted".to_owned(),
                     Setting::Prompts(_) => "prompts".to_owned(),
                     Setting::ShareFiles(_) => "share_files".to_owned(),
+                    Setting::Auto(_) => "auto".to_owned(),
                 });
                 let in_words = format!("sets {}", settings.collect::<Vec<_>>().join(", "));
                 (is_operators.then_some(Role::Operator), in_words)
@@ -310,6 +313,7 @@ impl Request {
             Self::Manage(action) => return (None, action.in_words()),
             Self::At { .. }
             | Self::Depart(_)
+            | Self::AutoNetworks
             | Self::Roster { .. }
             | Self::Rules
             | Self::RulesInForce
@@ -459,6 +463,8 @@ pub enum Response {
     Managed(String),
     /// The asker may not manage this node.
     NotManager,
+    /// Some of this node's networks.
+    Networks(Vec<NetworkId>),
 }
 
 /// A message with its version and length.

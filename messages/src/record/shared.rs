@@ -23,14 +23,50 @@ pub struct SharedPrompt {
     /// The author removes the prompt of this id, also where another author wrote it. Nodes forget a
     /// deletion after a month, and one that kept the prompt could bring it back.
     pub removed: bool,
+    /// The tools that a program should offer with it. Nothing where the record does not say, as
+    /// none of a release up to `859949f6` does.
+    pub tools: Option<PromptTools>,
 }
 
-fields!(SharedPrompt, RECORD_BYTES_MAX, {
-    1 => name,
-    2 => system,
-    3 => user,
-    4 => removed,
-});
+/// The names of a prompt's tools. Agents have some tens, and the text needs room too.
+pub type PromptTools = List<Label<64>, 32>;
+
+impl SharedPrompt {
+    /// The record value. Without tools it has the bytes of earlier releases, so that a prompt that
+    /// filled its record then can still be edited.
+    ///
+    /// # Errors
+    /// [`RecordError::TooLarge`] where the fields together exceed their limit.
+    pub fn encode(&self) -> Result<Bytes, RecordError> {
+        let mut all = vec![
+            field(1, &self.name),
+            field(2, &self.system),
+            field(3, &self.user),
+            field(4, &self.removed),
+        ];
+        all.extend(self.tools.is_some().then(|| field(5, &self.tools)));
+        encode_fields(&all, RECORD_BYTES_MAX)
+    }
+
+    /// Reads a record value field by field: one that cannot be read has its default.
+    ///
+    /// # Errors
+    /// Where the bytes are no list of fields at all, or too many bytes.
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let mut read = Self::default();
+        for Field { tag, body } in &decode_fields(bytes, RECORD_BYTES_MAX)? {
+            match tag {
+                1 => read.name = value(body),
+                2 => read.system = value(body),
+                3 => read.user = value(body),
+                4 => read.removed = value(body),
+                5 => read.tools = value(body),
+                _ => {}
+            }
+        }
+        Ok(read)
+    }
+}
 
 /// What a tool may do. Later variants are stricter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

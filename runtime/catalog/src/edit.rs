@@ -6,7 +6,8 @@ use bytes::Bytes;
 use messages::gossip_store::{Fact, Shared, to_outdo};
 use messages::limits::NAME_BYTES_MAX;
 use messages::{
-    Kind, Label, RecordClass, RecordError, SharedPrompt, Stamp, ToolMode, ToolPermission,
+    Kind, Label, PromptTools, RecordClass, RecordError, SharedPrompt, SignedRecord, Stamp,
+    ToolMode, ToolPermission,
 };
 
 /// Why nothing is changed.
@@ -24,6 +25,9 @@ pub enum EditError {
     /// More than a list may hold.
     #[error("At most {0} commands can be always accepted.")]
     TooMany(usize),
+    /// More tools than a prompt may name.
+    #[error("A prompt can have at most {0} tools.")]
+    TooManyTools(usize),
     /// An edit that changes nothing.
     #[error("Nothing to change. Specify {0}.")]
     Nothing(&'static str),
@@ -100,14 +104,27 @@ pub fn edit_prompt(
     edit: &PromptEdit,
     is_new: bool,
 ) -> Result<Fact, EditError> {
+    edit_prompt_and_tools(shared, which, (edit, None), is_new)
+}
+
+/// The same, and with `tools` it also replaces the prompt's list of tools.
+///
+/// # Errors
+/// [`EditError`].
+pub fn edit_prompt_and_tools(
+    shared: &Shared,
+    which: &str,
+    (edit, tools): (&PromptEdit, Option<&[String]>),
+    is_new: bool,
+) -> Result<Fact, EditError> {
     let mut prompt = match prompt(shared, which) {
         Some(_) if is_new => return Err(EditError::Exists(which.to_owned())),
         None if !is_new => return Err(EditError::NoSuchPrompt(which.to_owned())),
         known => known.map(|row| row.prompt).unwrap_or_default(),
     };
-    if !is_new && *edit == PromptEdit::default() {
+    if !is_new && *edit == PromptEdit::default() && tools.is_none() {
         return Err(EditError::Nothing(
-            "the name, the system prompt or the user prompt",
+            "the name, the system prompt, the user prompt or the tools",
         ));
     }
     if let Some(name) = &edit.name {
@@ -119,8 +136,32 @@ pub fn edit_prompt(
     if let Some(user) = &edit.user {
         prompt.user = label("the user prompt", user)?;
     }
+    if let Some(tools) = tools {
+        prompt.tools = Some(tools_of(tools)?);
+    }
+    // Otherwise the tools of a removed prompt with this id would come back.
+    let is_reused = |it: &SignedRecord| it.record.kind == Kind::PROMPT && *it.record.id == *which;
+    if is_new && shared.records.iter().any(is_reused) {
+        prompt.tools.get_or_insert_default();
+    }
     let which = id("the id", which)?;
     Ok(fact(shared, Kind::PROMPT, which, prompt.encode()?))
+}
+
+/// Names of tools as a record has them: in their order, each once.
+///
+/// # Errors
+/// [`EditError`].
+pub fn tools_of(names: &[String]) -> Result<PromptTools, EditError> {
+    let mut all = Vec::new();
+    for name in names.iter().map(|it| it.trim()).filter(|it| !it.is_empty()) {
+        let name = label("the name of a tool", name)?;
+        if !all.contains(&name) {
+            all.push(name);
+        }
+        PromptTools::try_from(all.clone()).map_err(|_| EditError::TooManyTools(all.len() - 1))?;
+    }
+    Ok(PromptTools::truncated(all))
 }
 
 /// Removes a prompt for all nodes that trust this one, also one of another member.

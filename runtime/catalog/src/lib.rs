@@ -15,7 +15,10 @@ mod prompts;
 #[cfg(test)]
 mod tests;
 
-pub use edit::{EditError, PermissionEdit, PromptEdit, edit_permission, edit_prompt};
+pub use edit::{
+    EditError, PermissionEdit, PromptEdit, edit_permission, edit_prompt, edit_prompt_and_tools,
+    tools_of,
+};
 pub use edit::{remove_prompt, unset_permission};
 pub use permissions::{Decision, Effective, decide, permission, permissions};
 pub use prompts::{PromptRow, prompt, prompts};

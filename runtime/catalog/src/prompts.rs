@@ -3,6 +3,7 @@
 use crate::counted;
 use messages::gossip_store::{PromptPolicy, Shared};
 use messages::{Kind, NodeId, Record, SharedPrompt, Stamp};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// A prompt that is in force.
@@ -29,23 +30,29 @@ pub fn prompts(shared: &Shared) -> Vec<PromptRow> {
         let is_due = record.stamp <= shared.horizon;
         (is_own, is_due, record.stamp, record.author)
     };
-    let mut newest: BTreeMap<&str, &Record> = BTreeMap::new();
+    let mut versions: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
     for record in counted(shared, Kind::PROMPT) {
-        let known = newest.entry(&record.id).or_insert(record);
-        if rank(known) < rank(record) {
-            *known = record;
-        }
+        versions.entry(&record.id).or_default().push(record);
     }
-    let row = |(id, record): (&str, &Record)| {
-        let prompt = SharedPrompt::decode(record.value.as_ref()?).ok()?;
-        (!prompt.removed).then(|| PromptRow {
+    let read = |record: &Record| {
+        let prompt = SharedPrompt::decode(record.value.as_ref()?).ok();
+        prompt.filter(|it| !it.removed)
+    };
+    let row = |(id, mut all): (&str, Vec<&Record>)| {
+        all.sort_by_key(|record| Reverse(rank(record)));
+        let (newest, older) = all.split_first()?;
+        let mut prompt = read(newest)?;
+        // A released node writes no tools when it edits a prompt, so the last ones stay in force.
+        let mut older = older.iter().map_while(|record| read(record));
+        prompt.tools = prompt.tools.or_else(|| older.find_map(|it| it.tools));
+        Some(PromptRow {
             id: id.to_owned(),
-            author: record.author,
-            stamp: record.stamp,
+            author: newest.author,
+            stamp: newest.stamp,
             prompt,
         })
     };
-    newest.into_iter().filter_map(row).collect()
+    versions.into_iter().filter_map(row).collect()
 }
 
 /// The prompt of an id.

@@ -379,3 +379,44 @@ fn what_is_from_the_future_counts_where_nobody_publishes_anything_else() {
     sets(&mut shared, ANN, "shell", ToolMode::Denied, &[]);
     assert_eq!(decide(&shared, "shell", "ls"), Decision::Refuse);
 }
+
+#[test]
+fn a_prompts_tools_outlast_the_edit_of_a_released_node_but_not_a_removal() {
+    let tools = |shared: &Shared| {
+        let all = prompt(shared, "p")
+            .unwrap()
+            .prompt
+            .tools
+            .unwrap_or_default();
+        Vec::from_iter(all.iter().map(ToString::to_string))
+    };
+    let set = |shared: &mut Shared, stamp, names: &[&str], is_new| {
+        let names = Vec::from_iter(names.iter().map(ToString::to_string));
+        let edit = (&named("first"), Some(&names[..]));
+        let fact = edit_prompt_and_tools(&seen_by(shared, ANN), "p", edit, is_new).unwrap();
+        publishes(shared, ANN, stamp, fact);
+    };
+    let edit_as_released = |shared: &mut Shared, stamp| {
+        let mut fact = edit_prompt(&seen_by(shared, BOB), "p", &named("edited"), false).unwrap();
+        let mut known = SharedPrompt::decode(fact.value.as_ref().unwrap()).unwrap();
+        known.tools = None;
+        fact.value = Some(known.encode().unwrap());
+        publishes(shared, BOB, stamp, fact);
+    };
+    let mut shared = shared();
+    set(&mut shared, 1, &["shell", " read_file", "shell", ""], true);
+    edit_as_released(&mut shared, 2);
+    assert_eq!(system_of(&shared, "p").as_deref(), Some("edited"));
+    assert_eq!(tools(&shared), ["shell", "read_file"]);
+    set(&mut shared, 3, &[], false);
+    edit_as_released(&mut shared, 4);
+    assert!(tools(&shared).is_empty());
+
+    set(&mut shared, 5, &["shell"], false);
+    let removal = remove_prompt(&shared, "p").unwrap();
+    publishes(&mut shared, ME, 6, removal);
+    writes(&mut shared, ME, 7, "p", "another one");
+    assert!(tools(&shared).is_empty());
+    let many = Vec::from_iter((0..33).map(|n| format!("tool{n}")));
+    assert_eq!(tools_of(&many), Err(EditError::TooManyTools(32)));
+}

@@ -256,6 +256,18 @@ impl Reader<'_> {
         }
     }
 
+    fn tools(&mut self, prompt: &mut Fields) -> Vec<String> {
+        let mut names = Vec::new();
+        for (at, tool) in prompt.list("tools", &mut self.remarks) {
+            if let Value::String(name) = tool {
+                names.push(name);
+            } else {
+                self.remarks.fault(&at, "a text is wanted");
+            }
+        }
+        names
+    }
+
     /// Reads one prompt. A prompt that cannot become a record is kept as a file.
     fn prompt(&mut self, at: &str, value: Value) {
         let whole = format!("{value:#}\n").into_bytes();
@@ -265,12 +277,20 @@ impl Reader<'_> {
         let mut text = |key| fields.text(key, &mut self.remarks).unwrap_or_default();
         let (id, name) = (text("id"), text("name"));
         let (system, user) = (text("system_prompt"), text("user_prompt"));
+        let tools = fields.has("tools").then(|| self.tools(&mut fields));
         fields.take("updated_at");
         fields.close(&mut self.remarks);
         let name = if name.is_empty() { &id } else { &name };
         let what = format!("prompt {}", short(name));
         let from = self.from(at);
-        match prompt_of(&id, name, &system, &user) {
+        let with = |tools| prompt_of(&id, name, (&system, &user), tools);
+        let mut prompt = with(tools.as_deref());
+        if let (Err(why), Ok(plain)) = (&prompt, with(None)) {
+            let wanted = format!("fewer tools are wanted ({why})");
+            self.remarks.fault(&format!("{at}.tools"), wanted);
+            prompt = Ok(plain);
+        }
+        match prompt {
             Ok(prompt) => {
                 // Several networks may have copies of one prompt.
                 if self.seen.insert(Digest::of("prompt", &[&whole])) {
@@ -335,7 +355,12 @@ impl Reader<'_> {
     }
 }
 
-fn prompt_of(id: &str, name: &str, system: &str, user: &str) -> Result<SharedPrompt, String> {
+fn prompt_of(
+    id: &str,
+    name: &str,
+    (system, user): (&str, &str),
+    tools: Option<&[String]>,
+) -> Result<SharedPrompt, String> {
     if id.is_empty() {
         return Err("it has no id".to_owned());
     }
@@ -349,6 +374,10 @@ fn prompt_of(id: &str, name: &str, system: &str, user: &str) -> Result<SharedPro
         system: system.try_into().map_err(long("its system prompt"))?,
         user: user.try_into().map_err(long("its user prompt"))?,
         removed: false,
+        tools: tools
+            .map(catalog::tools_of)
+            .transpose()
+            .map_err(|why| why.to_string())?,
     };
     prompt
         .encode()

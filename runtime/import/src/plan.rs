@@ -96,9 +96,12 @@ impl Item {
             Step::Set(Setting::Accepting(accepting)) => {
                 Some(format!("the setting accepting {}", accepting.name()))
             }
-            Step::Set(Setting::Trusted(_) | Setting::Prompts(_) | Setting::ShareFiles(_)) => {
-                Some("a setting".to_owned())
-            }
+            Step::Set(
+                Setting::Trusted(_)
+                | Setting::Prompts(_)
+                | Setting::ShareFiles(_)
+                | Setting::Auto(_),
+            ) => Some("a setting".to_owned()),
             Step::Permit(tool, _) => Some(format!("the permission of {tool}")),
             Step::Prompt(id, _) => Some(format!("the prompt {id}")),
             Step::Identity(signer) => Some(format!("this node's identity {}", signer.node())),

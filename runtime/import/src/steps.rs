@@ -5,7 +5,7 @@ use crate::journal::{Journal, unfinished};
 use crate::plan::{Api, Item, Plan, Step, kept};
 use crate::records::{Records, Reply};
 use crate::{ImportError, Terms};
-use catalog::{PermissionEdit, PromptEdit, edit_permission, edit_prompt, prompt};
+use catalog::{PermissionEdit, PromptEdit, edit_permission, edit_prompt_and_tools, prompt};
 use driver_store::{BEGUN, HomeError, KEY_FILE, NodeSigner};
 use kernel::Signer;
 use messages::gossip_store::{AdminRequest, Fact, Setting, Shared};
@@ -243,9 +243,19 @@ impl<D: Disk> Hand<'_, D> {
         let shared = self.records()?.read(Kind::PROMPT)?;
         let mut at = id.to_owned();
         let mut n = 1;
-        while let Some(row) = prompt(&shared, &at) {
-            if row.prompt == *wanted {
-                return Ok(Became::Known(format!("the prompt {at}")));
+        let tools = wanted.tools.as_ref();
+        let tools = tools.map(|all| Vec::from_iter(all.iter().map(ToString::to_string)));
+        while let Some(mut row) = prompt(&shared, &at) {
+            let had = std::mem::replace(&mut row.prompt.tools, wanted.tools.clone());
+            let has_others = had.is_some() && tools.is_some() && had != wanted.tools;
+            if row.prompt == *wanted && !has_others {
+                let aim = format!("the prompt {at}");
+                // A released program has imported it without its tools.
+                let edit = (&PromptEdit::default(), tools.as_deref());
+                return match edit_prompt_and_tools(&shared, &at, edit, false) {
+                    Ok(fact) if had.is_none() => self.publish(fact, aim),
+                    Ok(_) | Err(_) => Ok(Became::Known(aim)),
+                };
             }
             n += 1;
             at = format!("{id}-{n}");
@@ -259,7 +269,7 @@ impl<D: Disk> Hand<'_, D> {
             system: Some(wanted.system.to_string()),
             user: Some(wanted.user.to_string()),
         };
-        match edit_prompt(&shared, &at, &edit, true) {
+        match edit_prompt_and_tools(&shared, &at, (&edit, tools.as_deref()), true) {
             Ok(fact) => self.publish(fact, format!("the prompt {at}")),
             Err(why) => Ok(Became::Left(why.to_string())),
         }

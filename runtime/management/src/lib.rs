@@ -2,6 +2,7 @@
 //! folder in the same way: its networks, keys and grants. Also the driver [`Monitor`].
 
 mod admins;
+mod auto;
 #[cfg(test)]
 mod fixtures;
 mod joining;
@@ -13,6 +14,7 @@ mod peer_links;
 mod sharing;
 
 pub use admins::{Admins, AdminsError};
+pub use auto::auto_networks;
 pub use joining::{JoinError, close_community, learn_tickets, membership_of, opened_by};
 pub use keyring::{KeyError, Keyring, OwnNetwork, key_file};
 pub use monitor::{Monitor, MonitorConfig, Presence};

@@ -43,6 +43,14 @@ impl NodeAccess for LocalAccess {
         driver_llama::convert_picture(&self.engine_command, file)
     }
 
+    fn auto_networks(&self) -> Result<Vec<messages::NetworkId>, String> {
+        match self.ask(&Request::AutoNetworks) {
+            Ok(Response::Networks(all)) => Ok(all),
+            Ok(Response::Refused(why)) => Err(why),
+            Ok(_) | Err(_) => Err("A part of mesh-node is restarting. Try again.".to_owned()),
+        }
+    }
+
     fn local_networks(&self) -> Vec<LocalNetwork> {
         let all = netdev::get_interfaces().into_iter();
         let up = all.filter(|it| it.is_up() && !it.is_loopback());

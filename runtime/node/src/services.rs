@@ -176,6 +176,11 @@ impl Duties for NodeServices {
         crate::managed::run(&self.commands, &self.front, action).map(|json| json.to_string())
     }
 
+    fn auto_networks(&self) -> Result<Vec<NetworkId>, String> {
+        let own = self.networks.config.own.id();
+        management::auto_networks(self.database(), own).map_err(|error| error.to_string())
+    }
+
     fn shares_files(&self, network: NetworkId) -> Result<bool, String> {
         shares_files(self.database(), network).map_err(|error| error.to_string())
     }

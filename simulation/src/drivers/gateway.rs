@@ -145,6 +145,7 @@ impl Ask {
                 ..Options::default()
             },
             wish: None,
+            auto: None,
             tenant: Digest::default(),
             silence: self.silence,
         }

@@ -32,6 +32,21 @@ fn accept(node: &Node, network: &str) {
     out(node, &[of_it, set].concat());
 }
 
+/// The model `auto` stays out of a community until its user chooses that.
+fn check_auto(b: &Node) {
+    let auto = || {
+        post(
+            &b.api,
+            CHAT,
+            &chat(42, 16, false).replace("scripted", "auto"),
+        )
+        .status
+    };
+    assert_eq!(auto(), 404);
+    out(b, &["network", "--network", "friends", "set", "auto", "on"]);
+    assert_eq!(auto(), 200);
+}
+
 #[test]
 fn whom_the_operator_names_is_in_and_who_is_removed_is_out() {
     let relay = Relay::serve(&Folder::new(), 0, &["--community", "friends"]);
@@ -64,6 +79,7 @@ fn whom_the_operator_names_is_in_and_who_is_removed_is_out() {
     accept(&a, joined["network"].as_str().expect("an id"));
     b.wait_for_model("scripted", true);
     assert_eq!(b.answer(42, 16).header("x-mesh-served-by"), Some(&*a.id));
+    check_auto(&b);
 
     // Other programs of a member read who belongs to the community, and what its nodes serve.
     let mut program = Program::connect(&relay, &b);

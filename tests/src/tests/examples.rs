@@ -83,7 +83,8 @@ fn every_command_of_a_relay_in_the_manual_runs() {
 
 /// Commands that do not run here, and why. Those with `…` stand for all that begin so. A test of
 /// the command line parses them.
-const LEFT_OUT: [(&str, &str); 33] = [
+const LEFT_OUT: [(&str, &str); 34] = [
+    ("launch …", "it needs a coding agent"),
     ("open", "it opens a browser"),
     ("admin grant carla …", "it needs a household"),
     ("invite …", "it announces the node on the local network"),

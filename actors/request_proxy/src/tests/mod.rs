@@ -62,6 +62,7 @@ pub(super) fn seed() -> Seed {
         stops: List::new(),
         options: Options::default(),
         wish: None,
+        auto: None,
         tenant: Digest([3; 32]),
         silence: Micros::from_secs(300),
     }

@@ -558,3 +558,19 @@ fn a_queued_job_that_a_pause_refuses_ends_as_busy() {
     rig.wait(900);
     assert_eq!(rig.ended, Some(Err(Failure::Busy { retry_after_ms: 7 })));
 }
+
+#[test]
+fn auto_may_get_a_longer_model_from_the_provider_whose_first_one_was_too_short() {
+    let auto = Some(messages::router::Auto::default());
+    // A provider that refuses less than its advert promises would be chosen again and again.
+    for (context, is_excluded) in [(1 << 30, false), (8, true)] {
+        let auto = auto.clone();
+        let mut rig = Rig::new(Seed { auto, ..seed() });
+        rig.asked(peer(1));
+        let prompt = context + 1;
+        rig.refused(Refusal::ContextExceeded { context, prompt });
+        let query = rig.query.as_ref().unwrap();
+        assert_eq!(query.exclude.contains(&peer(1)), is_excluded);
+        assert!(query.auto.is_some() && query.context_above == context);
+    }
+}

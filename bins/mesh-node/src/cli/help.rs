@@ -19,7 +19,10 @@ const GROUPS: [(&str, &str); 7] = [
         "Sharing this computer",
         "pause resume limit usage keys lend-memory",
     ),
-    ("Chats and prompts", "conversations prompts permissions"),
+    (
+        "Agents, chats and prompts",
+        "launch conversations prompts permissions",
+    ),
     (
         "Setup and backups",
         "serve service config init import backup restore identity state uninstall completions",

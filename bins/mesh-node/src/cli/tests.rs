@@ -21,8 +21,9 @@ fn names(command: &Command) -> String {
 
 #[test]
 fn the_commands_are_those() {
-    let expected = "mesh-node (open serve run pull list ps show rm init import ticket (new list \
-                    revoke) invite join members remove co-owner leave pause resume lend-memory \
+    let expected = "mesh-node (open launch serve run pull list ps show rm init import ticket \
+                    (new list revoke) \
+                    invite join members remove co-owner leave pause resume lend-memory \
                     together limit keys \
                     (new list revoke) usage status console chat-link rewind conversations (list \
                     show delete) admin (grant list revoke) doctor models (find fit unload load) \

@@ -9,8 +9,9 @@ use messages::gossip_store::{AdminRequest, CHANGED, Fact, PromptPolicy, Setting,
 use messages::roster::{self, Choice};
 use messages::{Accepting, Kind, List, NetworkId, NodeId, RelayAccess, ToolMode};
 use node::catalog::{
-    EditError, Effective, PermissionEdit, PromptEdit, decide, edit_permission, edit_prompt,
-    permission, permissions, prompt, prompts, remove_prompt, unset_permission,
+    EditError, Effective, PermissionEdit, PromptEdit, decide, edit_permission,
+    edit_prompt_and_tools, permission, permissions, prompt, prompts, remove_prompt,
+    unset_permission,
 };
 use node::commands::{Client, composed};
 use node::control::{Request, Response};
@@ -90,6 +91,7 @@ pub(super) fn of_prompts(client: &RecordsClient, command: Prompts) -> Result<Out
             name,
             system,
             user,
+            tools,
         } => {
             let id = id.map_or_else(new_id, Ok)?;
             let edit = PromptEdit {
@@ -97,7 +99,8 @@ pub(super) fn of_prompts(client: &RecordsClient, command: Prompts) -> Result<Out
                 system,
                 user,
             };
-            let added = |shared: &Shared| edit_prompt(shared, &id, &edit, true).map(Some);
+            let edit = (&edit, tools.as_deref());
+            let added = |shared: &Shared| edit_prompt_and_tools(shared, &id, edit, true).map(Some);
             client.publish(Kind::PROMPT, added)?;
             Output::new(json!({ "id": id }), [id])
         }
@@ -106,9 +109,12 @@ pub(super) fn of_prompts(client: &RecordsClient, command: Prompts) -> Result<Out
             name,
             system,
             user,
+            tools,
         } => {
             let edit = PromptEdit { name, system, user };
-            let edited = |shared: &Shared| edit_prompt(shared, &id, &edit, false).map(Some);
+            let edit = (&edit, tools.as_deref());
+            let edited =
+                |shared: &Shared| edit_prompt_and_tools(shared, &id, edit, false).map(Some);
             client.publish(Kind::PROMPT, edited)?;
             done("changed")
         }
@@ -141,7 +147,9 @@ pub(super) fn of_prompts(client: &RecordsClient, command: Prompts) -> Result<Out
                 format!("system  {}", row.prompt.system),
                 format!("user    {}", row.prompt.user),
             ];
-            Output::new(prompt_json(&shared, &row), lines)
+            let tools = Vec::from_iter(row.prompt.tools.iter().flatten().map(|it| &**it));
+            let tools = (!tools.is_empty()).then(|| format!("tools   {}", tools.join(", ")));
+            Output::new(prompt_json(&shared, &row), lines.into_iter().chain(tools))
         }
     })
 }
@@ -239,7 +247,14 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
                 format!("accepting   {}{idle}", settings.accepting.name()),
                 format!("share-files {}", word(shares_files)),
             ];
-            let json = settings_json(&shared, Some(shares_files));
+            let mut json = settings_json(&shared, Some(shares_files));
+            // A running node of an earlier release does not know the question.
+            if let Ok(Response::Networks(all)) =
+                answer_of(&client.home, None, &Request::AutoNetworks)
+            {
+                json["auto"] = all.contains(&shared.network).into();
+                lines.push(format!("auto        {}", word(json["auto"] == true)));
+            }
             if let Ok(network) = Client::new(&client.home).network(shared.network) {
                 let invite = network
                     .me
@@ -340,6 +355,8 @@ fn setting_of(client: &RecordsClient, setting: &str, value: &str) -> Result<Sett
         ("auto-gossip", "off") => Setting::AutoGossip(false),
         ("share-files", "on") => Setting::ShareFiles(true),
         ("share-files", "off") => Setting::ShareFiles(false),
+        ("auto", "on") => Setting::Auto(true),
+        ("auto", "off") => Setting::Auto(false),
         ("prompts", "newest") => Setting::Prompts(PromptPolicy::Newest),
         ("prompts", "own") => Setting::Prompts(PromptPolicy::Own),
         ("trusted", "all") => Setting::Trusted(Trusted::All),
@@ -361,7 +378,8 @@ fn setting_of(client: &RecordsClient, setting: &str, value: &str) -> Result<Sett
         _ => bail!(
             "{setting} {value}: use auto-gossip on|off, prompts newest|own, trusted \
              all|none|NODE,…, accepting available|limited|busy|when-idle, when-idle on|off, \
-             share-files on|off, name NAME, members-invite on|off, or relays none|public|URL,…"
+             share-files on|off, auto on|off, name NAME, members-invite on|off, or \
+             relays none|public|URL,…"
         ),
     })
 }

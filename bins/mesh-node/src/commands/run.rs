@@ -152,6 +152,16 @@ fn load(home: &Path, reference: &str) -> Result<String> {
     }
 }
 
+/// The address of the running node's API, and the key in its settings.
+pub(super) fn api_of(home: &Path) -> Result<(String, Option<String>)> {
+    let (about, _) = snapshot_of(home)?;
+    // The node may have been started with a flag that names the key.
+    let (file, flags) = (File::read(home)?.0, crate::flags::of_running(home));
+    let config = file::config(home, &file, &crate::flags::read(&flags))
+        .or_else(|_| file::config(home, &file, &crate::cli::Serve::default()))?;
+    Ok((format!("http://{}", reachable(&about.api)), config.api_key))
+}
+
 /// A conversation in the terminal.
 struct Chat {
     client: Client,
@@ -162,15 +172,13 @@ struct Chat {
 
 impl Chat {
     fn new(home: &Path, model: String) -> Result<Self> {
-        let (about, _) = snapshot_of(home)?;
-        let (config, _) = File::read(home)?;
-        let config = file::config(home, &config, &crate::cli::Serve::default())?;
+        let (url, key) = api_of(home)?;
         node::install_tls();
         Ok(Self {
             // An answer may take as long as it moves, and the first word of a long one takes time.
             client: Client::builder().timeout(None).no_proxy().build()?,
-            url: format!("http://{}/api/chat", reachable(&about.api)),
-            key: config.api_key,
+            url: format!("{url}/api/chat"),
+            key,
             model,
         })
     }

@@ -74,6 +74,10 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn keep_loaded(&self, _model: &str, _time: Duration) {}
     /// Whether members of a network may copy the models of this node.
     fn shares_files(&self, network: NetworkId) -> Result<bool, String>;
+    /// The networks to which requests for the model `auto` may go.
+    fn auto_networks(&self) -> Result<Vec<NetworkId>, String> {
+        Ok(Vec::new())
+    }
     /// Lists, gives or deletes conversations of the chat page.
     fn conversations(&self, what: &Kept) -> Result<Response, String>;
     /// The lines of the node's log from this number on.

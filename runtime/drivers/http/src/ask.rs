@@ -102,6 +102,8 @@ pub(crate) struct Ask {
     pub(crate) asked_picture: Option<String>,
     /// What the answer to a rerank request lists.
     pub(crate) ranking: Ranking,
+    /// What the model `auto` may be, if the client has asked for that.
+    pub(crate) auto: Option<messages::router::Auto>,
 }
 
 impl Shape {
@@ -260,6 +262,7 @@ impl Ask {
             keep_alive: None,
             asked_picture: None,
             ranking: Ranking::default(),
+            auto: None,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::api::{STEPS, WISH, reply};
 use crate::ask::Ask;
+use crate::auto;
 use crate::budget::Room;
 use crate::error::ApiError;
 use crate::in_progress::{Call, Event, Gate};
@@ -62,13 +63,19 @@ pub(crate) async fn run(
     if ask.model.is_empty() {
         ask.model = gate.front.models().any_for(ask.shape)?;
     }
-    ask.model = library::resolve(gate, &ask.model).await?;
-    if let Some(model) = gate
-        .front
-        .models()
-        .taking(&ask.model, ask.options.media.kind())
-    {
-        ask.fit(model)?;
+    if auto::is_asked(&ask) {
+        auto::prepare(gate, &mut ask).await?;
+    } else if auto::is_named(&ask.model) && !auto::is_own_model(gate).await? {
+        return Err(auto::only_chats());
+    } else {
+        ask.model = library::resolve(gate, &ask.model).await?;
+        if let Some(model) = gate
+            .front
+            .models()
+            .taking(&ask.model, ask.options.media.kind())
+        {
+            ask.fit(model)?;
+        }
     }
     let (first, keep_alive) = (arrival.id, ask.keep_alive);
     if keep_alive == Some(0) && ask.max_tokens == Some(0) {
@@ -212,7 +219,8 @@ fn served_by(mut response: Response, provider: Option<Provider>) -> Response {
 
 /// One request for each wanted answer.
 fn each(gate: &Gate, mut ask: Ask) -> Vec<Ask> {
-    if let Some(name) = gate.front.models().corrected(&ask.model) {
+    let corrected = gate.front.models().corrected(&ask.model);
+    if let Some(name) = corrected.filter(|_| ask.auto.is_none()) {
         ask.model = name;
     }
     let (prompts, choices) = (std::mem::take(&mut ask.prompts), ask.choices);
@@ -270,6 +278,7 @@ async fn start(
         stops: ask.stops.clone(),
         options: ask.options.clone(),
         wish,
+        auto: ask.auto.clone(),
         tenant: arrival.tenant,
         silence: Micros(u64::try_from(silence).unwrap_or(u64::MAX)),
     };
@@ -287,6 +296,9 @@ async fn start(
 async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
     let failure = match call.next().await {
         Some(Event::Started { served_by, model }) => {
+            if answer.ask.auto.is_some() {
+                answer.ask.model = model.name.clone();
+            }
             answer.provider = Some((served_by, model));
             return Ok(());
         }
@@ -296,6 +308,9 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
         }
     };
     let error = answer.error(&failure);
+    if answer.ask.auto.is_some() && error.status == 404 {
+        return Err(auto::no_model(&call.gate).await);
+    }
     let (model, now) = (&answer.ask.model, answer.created);
     if matches!(failure, Failure::Busy { .. } | Failure::UnknownModel)
         && let Some(percent) = call.gate.front.models().percent_read(model)

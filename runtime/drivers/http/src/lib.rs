@@ -13,6 +13,7 @@
 mod actor_chats;
 mod api;
 mod ask;
+mod auto;
 mod body;
 mod budget;
 mod commands;

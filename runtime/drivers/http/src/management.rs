@@ -187,6 +187,14 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
         Ok(())
     }
 
+    /// The networks to which requests for the model `auto` may go. It reads the database.
+    ///
+    /// # Errors
+    /// A sentence.
+    fn auto_networks(&self) -> Result<Vec<messages::NetworkId>, String> {
+        Ok(Vec::new())
+    }
+
     /// What this node publishes about its computer.
     fn machine(&self) -> Machine {
         Machine::default()

@@ -215,6 +215,7 @@ fn model_json(advert: &ModelAdvert, since: Wall) -> Value {
         ("embeds", advert.lineage.embeds()),
         ("reranks", advert.lineage.reranks()),
         ("infills", advert.details.infills),
+        ("tools", advert.details.calls_tools),
     ];
     for (name, _) in abilities.into_iter().filter(|(_, has)| *has) {
         about[name] = true.into();
@@ -240,6 +241,9 @@ pub(crate) async fn model(
     uri: Uri,
 ) -> Result<Response, ApiError> {
     let Path(id) = id.map_err(|_| ApiError::unknown_model(uri.path()))?;
+    if crate::auto::is_named(&id) && !crate::auto::is_own_model(&at.gate).await? {
+        return Ok(ok(&crate::auto::describe(&at.gate).await?));
+    }
     let advert = meant(&at.gate, &id).await?;
     Ok(ok(&model_json(&advert, at.gate.front.models().since)))
 }

@@ -13,7 +13,8 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use catalog::{
     Decision, EditError, Effective, PermissionEdit, PromptEdit, PromptRow, decide, edit_permission,
-    edit_prompt, permission, permissions, prompt, prompts, remove_prompt, unset_permission,
+    edit_prompt_and_tools, permission, permissions, prompt, prompts, remove_prompt,
+    unset_permission,
 };
 use messages::gossip_store::{AdminRequest, Fact, PromptPolicy, Setting, Shared, Trusted};
 use messages::observer::Snapshot;
@@ -55,6 +56,7 @@ struct PromptBody {
     name: Option<String>,
     system: Option<String>,
     user: Option<String>,
+    tools: Option<Vec<String>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -78,6 +80,7 @@ struct NetworkBody {
     prompts: Option<PromptPolicy>,
     accepting: Option<Accepting>,
     share_files: Option<bool>,
+    auto: Option<bool>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -120,7 +123,8 @@ async fn add_prompt(
         system: body.system,
         user: body.user,
     };
-    let added = |shared: &Shared| edit_prompt(shared, &id, &edit, true).map(Some);
+    let edit = (&edit, body.tools.as_deref());
+    let added = |shared: &Shared| edit_prompt_and_tools(shared, &id, edit, true).map(Some);
     records.publish(Kind::PROMPT, added).await?;
     let body = json!({ "id": id });
     Ok(reply(201, body.to_string()))
@@ -151,7 +155,8 @@ async fn change_prompt(
         system: body.system,
         user: body.user,
     };
-    let edited = |shared: &Shared| edit_prompt(shared, &id, &edit, false).map(Some);
+    let edit = (&edit, body.tools.as_deref());
+    let edited = |shared: &Shared| edit_prompt_and_tools(shared, &id, edit, false).map(Some);
     records.publish(Kind::PROMPT, edited).await
 }
 
@@ -212,7 +217,12 @@ async fn show_settings(records: Records) -> Result<Response, ApiError> {
     if let Answer::SharesFiles(is_on) = answer {
         shares_files = Some(is_on);
     }
-    Ok(ok(&settings_json(&shared, shares_files)))
+    let mut settings = settings_json(&shared, shares_files);
+    let answer = crate::management::ask(&records.gate, Request::AutoNetworks).await;
+    if let Ok(Answer::Networks(chosen)) = answer {
+        settings["auto"] = chosen.contains(&records.network).into();
+    }
+    Ok(ok(&settings))
 }
 
 async fn change_settings(
@@ -226,6 +236,7 @@ async fn change_settings(
         body.prompts.map(Setting::Prompts),
         body.accepting.map(Setting::Accepting),
         body.share_files.map(Setting::ShareFiles),
+        body.auto.map(Setting::Auto),
     ];
     let changes = changes.into_iter().flatten().collect();
     done(&records.ask(AdminRequest::Set(changes)).await?)?;
@@ -381,6 +392,7 @@ impl From<EditError> for ApiError {
             EditError::Exists(_) => (409, "exists"),
             EditError::TooLong(..)
             | EditError::TooMany(_)
+            | EditError::TooManyTools(_)
             | EditError::Nothing(_)
             | EditError::Empty(_)
             | EditError::Record(_) => (400, "invalid_value"),
@@ -425,6 +437,7 @@ pub fn prompt_json(shared: &Shared, row: &PromptRow) -> Value {
         "name": &*row.prompt.name,
         "system": &*row.prompt.system,
         "user": &*row.prompt.user,
+        "tools": row.prompt.tools.clone().unwrap_or_default(),
         "author": row.author.to_string(),
         "mine": row.author == shared.me,
         "stamp_us": row.stamp.0,

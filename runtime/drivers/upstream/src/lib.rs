@@ -284,11 +284,13 @@ impl Shared {
             if let Some(known) = known {
                 (model.context, model.sees) = (known.context, known.sees);
                 model.infills = known.infills;
+                model.details.calls_tools = known.details.calls_tools;
             }
             if kind == Kind::Ollama && model.sees.is_none() {
                 let abilities = self.abilities_at_ollama(&model.id).await;
                 let has = |it: &str| Some(abilities.as_ref()?.contains(&it.into()));
                 (model.sees, model.infills) = (has("vision"), has("insert"));
+                model.details.calls_tools = has("tools") == Some(true);
             } else if kind == Kind::LlamaCpp && model.infills.is_none() {
                 model.infills = self.infills_at_llama_cpp().await;
             }

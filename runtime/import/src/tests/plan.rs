@@ -113,8 +113,7 @@ fn what_is_wrong_is_named_and_the_rest_survives() {
         "network family-mesh (config.json: ",
     ];
     let after = [
-        "other fields (config.json) left: they have no counterpart here: \
-         cloud_mesh.networks[].prompts[].tools, theme",
+        "other fields (config.json) left: they have no counterpart here: theme",
         "identity (.secrets/identity.json) left: it is damaged: its secret_key",
         "a file (mesh/rosters/office) left: this program does not know the file's format",
     ];
