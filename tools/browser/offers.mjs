@@ -22,7 +22,7 @@ const hub = await startHub({
   "ggerganov/whisper.cpp": { files: { "ggml-small.bin": model("ggml-tiny.bin") } },
 });
 
-await inBrowser(async (open) => {
+await inBrowser(async (open, faults) => {
   const page = await open((await serve("desk", "--model", "builtin")).management);
   page.setDefaultTimeout(120_000);
   await press(page, "Skip for now");
@@ -47,7 +47,13 @@ await inBrowser(async (open) => {
 
   await attach("minute.opus");
   await page.getByText("Your recording will wait here").waitFor();
+  // The recording outlasts a first try that fails.
+  const busy = { status: 503, json: { error: { message: "The model is loading." } } };
+  await page.route("**/audio/transcriptions", (route) => route.fulfill(busy), { times: 1 });
   await page.getByRole("button", { name: /^Get Whisper/ }).click();
+  await page.getByText("minute.opus could not be transcribed").waitFor();
+  assert.match(faults.splice(0).join(), /^[^,]*503[^,]*$/);
+  await press(page, "Try again");
   await page.waitForFunction(() => /morning/i.test(document.querySelector("textarea").value));
 });
 console.log("offers: ok");

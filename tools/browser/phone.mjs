@@ -62,6 +62,18 @@ await inBrowser(async (open, faults) => {
   await press(chats(desk), "Capitals");
   await press(desk, "Remove the picture");
 
+  // A chat that could not be saved is saved later, also after Anna has left it.
+  const saving = "**/chat/conversations/*";
+  await press(desk, "New chat");
+  await desk.route(saving, (it) => (it.request().method() === "PUT" ? it.abort() : it.fallback()));
+  await ask(desk, "Count to three");
+  await desk.getByText("This chat could not be saved").waitFor();
+  await press(chats(desk), "Capitals");
+  await desk.getByText("And of Italy?").waitFor();
+  await desk.unroute(saving);
+  await buttonOf(chats(desk), "Count to three").waitFor();
+  expectFailed(faults, /ERR_FAILED/);
+
   // The phone has Anna's chats, and nothing else.
   await go(desk, "Computers");
   await press(desk, "Use on your phone");
