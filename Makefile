@@ -139,6 +139,7 @@ browser: household ## All stories in Chromium and one in Firefox, with nodes tha
 	$(MODELS)
 	$(call STORY,manage)
 	$(call STORY,phone)
+	$(call STORY,follow)
 	$(call STORY,offers)
 	$(call STORY,firefox)
 	$(call STORY,chat)

@@ -147,7 +147,7 @@ actors! {
         restart_costs: "application actors lose the messages that are on their way",
         ..machine("Exchange", Branch::Node, OF_EXCHANGE)
     };
-    /// An actor of the program that embeds the node, or that program's handle.
+    /// An actor or a driver on the public runtime, or the handle that sends to them.
     App(name: ActorName), "app": app::Input => Profile {
         is_driver: name.is_handle(),
         stops: 0,

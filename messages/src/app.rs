@@ -14,12 +14,24 @@ pub struct Seed {
     pub name: ActorName,
     /// This node.
     pub me: NodeId,
-    /// The only network in which it sends and receives.
+    /// The network in which it sends and receives.
     pub network: NetworkId,
+    /// If it is in all networks instead: those that the node had at its start.
+    pub all_networks: Option<Vec<NetworkId>>,
     /// The name in this node's ticket for that network.
     pub person: Name,
     /// Whether members can send to it. Replies reach it in any case.
     pub is_shared: bool,
+    /// Whether it is a function that may block, and so runs on a thread.
+    pub is_driver: bool,
+}
+
+impl Seed {
+    /// Whether it sends and receives in this network.
+    #[must_use]
+    pub fn is_in(&self, network: NetworkId) -> bool {
+        self.all_networks.is_some() || self.network == network
+    }
 }
 
 /// A message to an application actor.
@@ -46,7 +58,7 @@ pub enum Input {
     CommitFailed(Token),
     /// From the gateway: a model's whole answer to the chat with this id.
     Answer(u64, Result<Text, ModelError>),
-    /// From the observer, to the handle alone.
+    /// From the observer, to the handle and to actors that watch the members.
     Network(Box<NetworkView>),
 }
 

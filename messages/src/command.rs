@@ -138,6 +138,35 @@ pub enum Command {
         /// What to do there.
         action: Manage,
     },
+    /// Read which computers share this user's chats.
+    Linked,
+    /// Link another of the user's computers.
+    Link {
+        /// The code that the other one shows. Without it the answer has a code for the other one.
+        code: Option<String>,
+    },
+    /// End a link.
+    Unlink {
+        /// The computer's name or id. This computer's own ends all of its links.
+        computer: String,
+    },
+    /// Keep a copy of every chat on each linked computer, or end that.
+    Copies {
+        /// Which of the two.
+        on: bool,
+    },
+    /// List the files that are offered, on their way, or have arrived.
+    Transfers,
+    /// Take an offered file.
+    Accept {
+        /// The transfer's id.
+        id: String,
+    },
+    /// Decline an offered file, or stop a transfer.
+    Cancel {
+        /// The transfer's id.
+        id: String,
+    },
 }
 
 /// All that a manager may ask of another computer. Models are given by name, never by a path. This

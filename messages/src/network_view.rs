@@ -42,6 +42,8 @@ pub struct Sharing {
     pub is_open: bool,
     /// The setting `share-files`.
     pub shares_files: bool,
+    /// The setting `auto-gossip`.
+    pub gossips: bool,
 }
 
 impl NetworkView {
@@ -65,6 +67,8 @@ pub enum Follower {
     Handle,
     /// It takes network-wide limits only from owners.
     Lender,
+    /// An application actor that watches the members.
+    App(ActorName),
 }
 
 impl Follower {
@@ -77,6 +81,7 @@ impl Follower {
             Self::Steward => Address::Steward,
             Self::Lender => Address::Lender,
             Self::Handle => Address::App(ActorName::HANDLE),
+            Self::App(name) => Address::App(name),
         }
     }
 
@@ -90,6 +95,7 @@ impl Follower {
             Self::Steward => Message::Steward(steward::Input::Network(view)),
             Self::Lender => Message::Lender(lender::Input::Network(view)),
             Self::Handle => Message::App(ActorName::HANDLE, app::Input::Network(view)),
+            Self::App(name) => Message::App(name, app::Input::Network(view)),
         }
     }
 }

@@ -36,6 +36,7 @@ mod executor;
 mod free;
 mod hostile;
 pub mod marks;
+mod memory_files;
 mod mesh;
 mod models;
 mod network;
@@ -58,6 +59,7 @@ pub use drivers::gateway::{Answer, Ask, State};
 pub use drivers::store::{DiskFault, DiskReport};
 #[cfg(feature = "conformance")]
 pub use free::FreeMesh;
+pub use memory_files::MemoryFiles;
 pub use mesh::{About, ClientId, Graph, Mesh, Mode, Report};
 pub use network::{
     Counts as NetworkCounts, Dependence, Latency, Nat, Obstacle, PathClass, PathModel, Tail,

@@ -1,6 +1,7 @@
 //! What the foundation guarantees, in virtual time.
 
 mod actors;
+mod apps;
 mod clients;
 #[cfg(feature = "conformance")]
 mod conformance;

@@ -28,6 +28,7 @@ mod household;
 mod hub;
 #[cfg(feature = "llama")]
 mod library;
+mod linked;
 mod local;
 #[cfg(feature = "real")]
 mod media;
@@ -47,6 +48,7 @@ mod rules;
 mod sandbox;
 #[cfg(feature = "llama")]
 mod security;
+mod sending;
 mod setup;
 mod shared;
 #[cfg(feature = "llama")]

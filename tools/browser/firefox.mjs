@@ -20,7 +20,7 @@ await inBrowser(async (open) => {
   await press(desk, "Get Tiny-GGUF");
   await desk.getByRole("link", { name: "Open the chat" }).click();
   assert.match(await ask(desk), /on \w+’s desk/);
-  await fillIn(desk, "Rename Reply with exactly one word: PONG", { Title: "A test" }, "Save");
+  await fillIn(desk, "Rename or move Reply with exactly one word: PONG", { Title: "A test" }, "Save");
   await desk.reload();
   await desk.getByRole("button", { name: "A test", exact: true }).waitFor();
   await desk.locator("input[type=file]").first().setInputFiles(HEIC);

@@ -33,7 +33,7 @@ export async function restart(node) {
   Object.assign(node, await start(node.name, new URL(node.management).host, node.more));
 }
 
-async function start(name, page, more) {
+export async function start(name, page, more) {
   const ports = ["--api", "127.0.0.1:0", "--console", page, "--listen", "127.0.0.1:0"];
   const child = spawn(program, [...home(name), "serve", ...ports, ...more], {
     stdio: ["ignore", "pipe", "ignore"],

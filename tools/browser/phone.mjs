@@ -42,7 +42,7 @@ await inBrowser(async (open, faults) => {
   await ask(tab, "And of Italy?");
   await desk.getByText("And of Italy?").waitFor();
   assert.equal(await chats(desk).getByRole("listitem").count(), 1);
-  await fillIn(desk, "Rename What is the capital of France?", { Title: "Capitals" }, "Save");
+  await fillIn(desk, "Rename or move What is the capital of France?", { Title: "Capitals" }, "Save");
   await buttonOf(chats(tab), "Capitals").waitFor();
   await chats(tab).getByRole("heading", { name: "Today" }).waitFor();
   await tab.clock.setFixedTime(Date.now() + 3 * DAY_MS);

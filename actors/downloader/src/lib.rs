@@ -33,7 +33,6 @@ mod download;
 mod hub;
 mod list;
 mod members;
-mod pieces;
 #[cfg(test)]
 mod tests;
 

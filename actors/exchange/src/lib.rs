@@ -13,7 +13,8 @@
 //! # Output
 //! Of two nodes, the one with the smaller id opens the stream. Each side sends its directory first.
 //! A peer is up from the arrival of its directory until the stream ends. The actors of that network
-//! are told of each change.
+//! are told of each change. An actor that is in all networks reaches a node through the first
+//! network in which that node is up.
 //!
 //! | input              | no stream   | stream open | peer up            |
 //! |--------------------|-------------|-------------|--------------------|
@@ -72,6 +73,8 @@ pub struct Exchange {
     ids: (Token, Token),
     local: Local,
     peers: BTreeMap<Session, Peer>,
+    /// The networks that have had a session.
+    networks: BTreeSet<NetworkId>,
     /// When to open a stream again. An entry is void if the peer has one by then.
     reopen: BTreeMap<Session, Mono>,
     /// Actors that have missed a report on a node, and when they get it.
@@ -93,6 +96,7 @@ impl Exchange {
             ids: (Token(0), Token(0)),
             local: Local::new(seed.actors),
             peers: BTreeMap::new(),
+            networks: BTreeSet::new(),
             reopen: BTreeMap::new(),
             untold: Default::default(),
             reset_at: None,
@@ -102,17 +106,29 @@ impl Exchange {
         }
     }
 
+    /// The streams that are up between an actor's networks and a node. It sends on the first.
+    fn streams(&self, name: ActorName, node: NodeId) -> impl Iterator<Item = (Session, &Peer)> {
+        let networks = self.networks.iter().copied();
+        let its = networks.filter(move |network| self.local.is_in(name, *network));
+        let peers = its.filter_map(move |network| self.peers.get_key_value(&(network, node)));
+        peers.filter_map(|(session, peer)| peer.actors().map(|_| (*session, peer)))
+    }
+
+    fn route(&self, name: ActorName, node: NodeId) -> Option<Session> {
+        self.streams(name, node).next().map(|(session, _)| session)
+    }
+
     fn on_attach(&mut self, name: ActorName, incarnation: u64, out: &mut Outbox) {
-        let Some(network) = self.local.network_of(name) else {
+        if !self.local.has(name) {
             return;
-        };
+        }
         out.watch(Address::App(name));
         if self.local.attach(name, incarnation) {
             self.announce(name, out);
         }
-        let up =
-            (self.peers.iter()).filter(|((of, _), it)| *of == network && it.actors().is_some());
-        for node in up.map(|((_, node), _)| *node).chain([self.me]) {
+        let sessions = self.peers.keys().copied();
+        let used = sessions.filter(|session| self.route(name, session.1) == Some(*session));
+        for node in used.map(|(_, node)| node).chain([self.me]) {
             self.report(name, node, out);
         }
         out.tell(Message::App(name, app::Input::Attached(incarnation)));
@@ -123,12 +139,11 @@ impl Exchange {
         for actor in self.local.names() {
             self.report(actor, self.me, out);
         }
-        let Some(network) = self.local.shared_with(name) else {
-            return;
-        };
-        for (session, peer) in self.peers.iter_mut().filter(|((of, _), _)| *of == network) {
-            peer.push_directory(self.local.directory(Some(network)));
-            self.touched.push(*session);
+        for (session @ (network, _), peer) in &mut self.peers {
+            if self.local.is_shared_with(name, *network) {
+                peer.push_directory(self.local.directory(Some(*network)));
+                self.touched.push(*session);
+            }
         }
     }
 
@@ -138,14 +153,14 @@ impl Exchange {
             let (epoch, actors) = (self.ids.0, self.local.directory(None));
             Some(NodeActors { epoch, actors })
         } else {
-            let network = self.local.network_of(name);
-            network.and_then(|network| self.peers.get(&(network, node))?.actors().cloned())
+            let stream = self.streams(name, node).next();
+            stream.and_then(|(_, peer)| peer.actors().cloned())
         };
         out.tell(Message::App(name, app::Input::Node(node, actors)));
     }
 
     fn report_to_all(&self, (network, node): Session, out: &mut Outbox) {
-        let is_in_it = |name: &ActorName| self.local.network_of(*name) == Some(network);
+        let is_in_it = |name: &ActorName| self.local.is_in(*name, network);
         for name in self.local.names().filter(is_in_it) {
             self.report(name, node, out);
         }
@@ -153,25 +168,27 @@ impl Exchange {
 
     /// Passes on a message of one of this node's actors.
     fn send(&mut self, node: NodeId, envelope: Envelope, out: &mut Outbox) {
-        let Some(network) = self.local.network_of(envelope.from) else {
+        if !self.local.has(envelope.from) {
             return;
-        };
+        }
         if node == self.me {
             let person = self.local.person_of(envelope.from);
-            return match self.local.network_of(envelope.to) {
-                Some(_) => self.deliver(node, person, envelope, out),
-                None => self.reject_own(node, &envelope, Rejection::NoActor, out),
+            return match self.local.has(envelope.to) {
+                true => self.deliver(node, person, envelope, out),
+                false => self.reject_own(node, &envelope, Rejection::NoActor, out),
             };
         }
-        let Some(peer) = self.peers.get_mut(&(network, node)) else {
+        let route = self.route(envelope.from, node);
+        let Some((session, peer)) = route.and_then(|it| Some((it, self.peers.get_mut(&it)?)))
+        else {
             return self.reject_own(node, &envelope, Rejection::Unreachable, out);
         };
         match peer.push(envelope) {
             Ok(()) => self.passed += 1,
             Err((envelope, why)) => self.reject_own(node, &envelope, why, out),
         }
-        if self.touched.last() != Some(&(network, node)) {
-            self.touched.push((network, node));
+        if self.touched.last() != Some(&session) {
+            self.touched.push(session);
         }
     }
 
@@ -215,6 +232,7 @@ impl Exchange {
         self.reopen.remove(&session);
         if let Some(admitted) = admitted {
             out.watch(Address::Session(session.0, session.1));
+            self.networks.insert(session.0);
             self.peers.insert(session, Peer::new(admitted));
             self.open(session, out);
         }
@@ -316,14 +334,21 @@ impl Exchange {
             ActorFrame::Envelope(_) if peer.actors().is_none() => return false,
             ActorFrame::Envelope(envelope) => envelope,
         };
+        let person = peer.admitted.person.clone();
+        // The two sides may send through different networks.
+        let is_expected =
+            || (self.streams(envelope.to, session.1)).any(|(_, peer)| peer.expects(&envelope));
         let reaches = match envelope.body {
-            Body::Tell(_) | Body::Ask(..) => self.local.shared_with(envelope.to),
-            Body::Reply(..) | Body::Rejected(..) if peer.expects(&envelope) => Some(session.0),
+            Body::Tell(_) | Body::Ask(..) => self.local.is_shared_with(envelope.to, session.0),
+            Body::Reply(..) | Body::Rejected(..)
+                if self.local.is_in(envelope.to, session.0) && is_expected() =>
+            {
+                true
+            }
             // It answers nothing, or comes from an actor whose end was reported.
             Body::Reply(..) | Body::Rejected(..) => return true,
         };
-        if reaches == Some(session.0) {
-            let person = peer.admitted.person.clone();
+        if reaches {
             self.deliver(session.1, person, envelope, out);
         } else {
             self.reject_peers(session, &envelope, Rejection::NoActor);
@@ -352,8 +377,8 @@ impl Exchange {
             };
             if node == self.me {
                 self.reject_own(node, &envelope, why, out);
-            } else if let Some(network) = self.local.network_of(name) {
-                self.reject_peers((network, node), &envelope, why);
+            } else if let Some(session) = self.route(name, node) {
+                self.reject_peers(session, &envelope, why);
             }
         }
     }

@@ -34,8 +34,12 @@ impl Local {
         self.0.keys().copied()
     }
 
-    pub(crate) fn network_of(&self, name: ActorName) -> Option<NetworkId> {
-        self.0.get(&name).map(|it| it.seed.network)
+    pub(crate) fn has(&self, name: ActorName) -> bool {
+        self.0.contains_key(&name)
+    }
+
+    pub(crate) fn is_in(&self, name: ActorName, network: NetworkId) -> bool {
+        self.0.get(&name).is_some_and(|it| it.seed.is_in(network))
     }
 
     pub(crate) fn person_of(&self, name: ActorName) -> Name {
@@ -43,10 +47,9 @@ impl Local {
         person.unwrap_or_default()
     }
 
-    /// The network whose members may send to an actor.
-    pub(crate) fn shared_with(&self, name: ActorName) -> Option<NetworkId> {
-        let seed = &self.0.get(&name)?.seed;
-        seed.is_shared.then_some(seed.network)
+    /// Whether the members of a network may send to an actor.
+    pub(crate) fn is_shared_with(&self, name: ActorName, network: NetworkId) -> bool {
+        (self.0.get(&name)).is_some_and(|it| it.seed.is_shared && it.seed.is_in(network))
     }
 
     pub(crate) fn is_up(&self, name: ActorName) -> bool {
@@ -55,7 +58,7 @@ impl Local {
 
     /// The running actors that a network may know of, or else all of them.
     pub(crate) fn directory(&self, network: Option<NetworkId>) -> Directory {
-        let is_shown = |name| network.is_none() || self.shared_with(name) == network;
+        let is_shown = |name| network.is_none_or(|it| self.is_shared_with(name, it));
         let shown = self
             .0
             .iter()

@@ -47,6 +47,8 @@ fn started() -> Bench<Exchange> {
         network,
         person: Name::default(),
         is_shared,
+        all_networks: None,
+        is_driver: false,
     };
     let other = NetworkId([8; 32]);
     let actors = [

@@ -83,6 +83,7 @@ impl Admin {
         Sharing {
             is_open: self.settings.accepting != Accepting::Busy,
             shares_files: self.shares_files,
+            gossips: self.settings.auto_gossip,
         }
     }
 

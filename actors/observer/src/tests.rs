@@ -13,6 +13,7 @@ const NOW: Now = Now {
 const KEY: FactKey = FactKey::Device(DeviceId(1));
 const NETWORK: NetworkId = NetworkId([7; 32]);
 const OPEN: Sharing = Sharing {
+    gossips: true,
     is_open: true,
     shares_files: true,
 };

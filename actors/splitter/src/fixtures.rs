@@ -90,6 +90,7 @@ pub(crate) fn network(id: NetworkId, others: &[MemberFact]) -> NetworkView {
             ..Standing::default()
         },
         sharing: Sharing {
+            gossips: true,
             is_open: true,
             shares_files: true,
         },

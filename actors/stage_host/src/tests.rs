@@ -73,6 +73,7 @@ fn view(is_open: bool, has_anna: bool) -> Input {
         },
         standing: Standing::default(),
         sharing: Sharing {
+            gossips: true,
             is_open,
             shares_files: true,
         },

@@ -211,6 +211,7 @@ fn view(own: TicketKey, standing: Standing) -> Input {
         },
         standing,
         sharing: Sharing {
+            gossips: true,
             is_open: true,
             shares_files: true,
         },

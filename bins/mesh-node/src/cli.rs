@@ -1,12 +1,16 @@
 //! The command line.
 
+mod conversations;
 mod help;
 mod household;
 mod launch;
+mod sending;
 
+pub(crate) use conversations::{ConversationsCommand, Selection};
 pub(crate) use help::parse;
 pub(crate) use household::{By, Invite, Keys, LimitCommand, Remove};
 pub(crate) use launch::{Agent, Launch};
+pub(crate) use sending::{Send, TransfersCommand};
 
 use crate::file::{below_home, read_collector};
 use crate::llama::Llama;
@@ -272,9 +276,21 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  mesh-node rewind router --begin\n  \
                       mesh-node rewind router router.steps")]
     Rewind(Rewind),
-    /// List, show or delete conversations saved by the chat page.
+    /// Manage your saved chats, and share them between your computers.
     #[command(subcommand, after_help = "Example: mesh-node conversations list")]
     Conversations(ConversationsCommand),
+    /// Send a file to another member.
+    ///
+    /// The other side sees its name, its size and who sends it, and accepts or declines. The transfer
+    /// continues in the background if you press Ctrl-C, and after a restart of either computer.
+    #[command(after_help = "Example: mesh-node send holiday.zip carla")]
+    Send(Send),
+    /// List, accept or decline files that members send.
+    #[command(after_help = "Examples:\n  mesh-node transfers\n  mesh-node transfers accept ID")]
+    Transfers {
+        #[command(subcommand)]
+        command: Option<TransfersCommand>,
+    },
     /// Choose which computers may view or manage this one.
     ///
     /// They connect with `mesh-node console --node`.
@@ -416,32 +432,6 @@ pub(crate) struct Uninstall {
     /// Also delete your data: key, networks, conversations and settings.
     #[arg(long)]
     pub(crate) data: bool,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum ConversationsCommand {
-    /// List conversations, newest first.
-    #[command(after_help = "Example: mesh-node conversations list --node NODE")]
-    List {
-        /// List those on another computer. It must have given this one the operator role.
-        #[arg(long, value_name = "ID")]
-        node: Option<String>,
-    },
-    /// Show the messages of a conversation.
-    #[command(after_help = "Example: mesh-node conversations show ID")]
-    Show {
-        /// The conversation's id, as shown by `conversations list`.
-        id: String,
-        /// Read it from another computer. It must have given this one the operator role.
-        #[arg(long, value_name = "ID")]
-        node: Option<String>,
-    },
-    /// Delete a conversation from this computer.
-    #[command(after_help = "Example: mesh-node conversations delete ID")]
-    Delete {
-        /// The conversation's id, as shown by `conversations list`.
-        id: String,
-    },
 }
 
 #[derive(Debug, Subcommand)]

@@ -25,6 +25,7 @@ mod remove;
 mod rewind;
 mod rules;
 mod run;
+mod sending;
 mod service;
 mod session;
 mod status;
@@ -107,6 +108,8 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Rewind(arguments) => rewind::run(&home?, &arguments)?,
         Command::Admin(command) => admin::run(&home?, command)?,
         Command::Conversations(command) => conversations::run(&home?, command)?,
+        Command::Send(arguments) => sending::send(&home?, &arguments, cli.json)?,
+        Command::Transfers { command } => sending::run(&home?, command, cli.json)?,
         Command::Doctor => doctor::run(&home?),
         Command::Models { command } => models::run(&home?, command)?,
         Command::Prompts { of, command } => {

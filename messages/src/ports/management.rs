@@ -8,9 +8,10 @@ use crate::limits::{NAME_BYTES_MAX, RELAY_URL_BYTES_MAX, RELAYS_MAX};
 use crate::observer::Snapshot;
 use crate::ports::control::TicketRow;
 use crate::wire::files::{FileAnswer, FileQuestion};
+use crate::wire::latest::actors::Payload;
 use crate::{
-    Address, Conversation, Label, List, Name, NetworkId, NodeId, Relay, TicketKey, Turn, Wall,
-    roster, steward,
+    ActorName, Address, Conversation, Label, List, Name, NetworkId, NodeId, Relay, TicketKey, Turn,
+    Wall, roster, steward,
 };
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -226,6 +227,8 @@ pub enum Request {
     Depart(NetworkId),
     /// The networks to which requests for the model `auto` may go.
     AutoNetworks,
+    /// Ask one of this node's application actors.
+    Actor(ActorName, Payload),
 }
 
 /// The feature of nodes that know [`Request::Manage`].
@@ -314,6 +317,7 @@ impl Request {
             Self::At { .. }
             | Self::Depart(_)
             | Self::AutoNetworks
+            | Self::Actor(..)
             | Self::Roster { .. }
             | Self::Rules
             | Self::RulesInForce
@@ -326,7 +330,7 @@ impl Request {
             | Self::Join { .. }
             | Self::RelaysNew { .. }
             | Self::Rewind { .. }
-            | Self::Conversations(Kept::Delete(_))
+            | Self::Conversations(Kept::Delete(_) | Kept::Overview | Kept::SetFolder(..))
             | Self::Login
             | Self::Want { .. }
             | Self::Library(_)
@@ -350,6 +354,10 @@ pub enum Kept {
     Read(String),
     /// Delete it.
     Delete(String),
+    /// List them with their folders, and with those on the user's other computers.
+    Overview,
+    /// Put the one with this id into a folder. An empty name takes it out.
+    SetFolder(String, String),
 }
 
 /// What to do about the recording of an actor.
@@ -465,6 +473,10 @@ pub enum Response {
     NotManager,
     /// Some of this node's networks.
     Networks(Vec<NetworkId>),
+    /// An application actor's reply.
+    Actor(Payload),
+    /// The answer to [`Kept::Overview`], as JSON, so that later releases can add to it.
+    Overview(String),
 }
 
 /// A message with its version and length.

@@ -3,7 +3,7 @@
 use crate::nodes::{Change, Nodes};
 use crate::payload::{decode, encode};
 use crate::storage::Storage;
-use crate::{Actor, ActorId, ActorRef, Data, Error, Event, Name, Sender};
+use crate::{Actor, ActorId, ActorRef, Data, Error, Event, Members, Name, Sender};
 use kernel::{Deadline, Entropy};
 use messages::ports::gateway;
 use messages::wire::latest::actors::{Body, Envelope, Payload};
@@ -33,6 +33,8 @@ pub struct Context<A: Actor> {
     /// The last id. They begin at random, so a reply to an earlier incarnation matches nothing.
     last_id: u64,
     pub(crate) nodes: Nodes,
+    pub(crate) members: Members,
+    pub(crate) watches_members: bool,
     pub(crate) storage: Storage,
     open: BTreeMap<u64, Open<A::Tag>>,
     /// The entries of `open`, by the time at which they end.
@@ -185,6 +187,17 @@ impl<A: Actor> Context<A> {
         Ok(())
     }
 
+    /// Asks for [`Event::Members`], soon and after each change. Until then none is known.
+    pub const fn watch_members(&mut self) {
+        self.watches_members = true;
+    }
+
+    /// The other computers in its networks.
+    #[must_use]
+    pub const fn members(&self) -> &Members {
+        &self.members
+    }
+
     /// Saves a value under a key. All that one step saves and deletes becomes durable together.
     pub fn save<T: Data>(&mut self, key: &str, value: &T) -> Result<(), Error> {
         self.storage.put(key, encode(SAVED, value)?)
@@ -210,6 +223,8 @@ impl<A: Actor> Context<A> {
 impl<A: Actor> Context<A> {
     pub(crate) fn new(seed: app::Seed, mut entropy: Entropy) -> Self {
         Self {
+            members: Members::new(&seed),
+            watches_members: false,
             seed,
             now: Now::default(),
             last_id: entropy.number() >> 16,

@@ -11,6 +11,7 @@ use messages::app::{Input, Seed};
 use messages::ports::gateway;
 use messages::wire::latest::actors::{Body, Envelope, Payload, Rejection};
 use messages::{Address, Message, Micros, ModelError, Mono, Name, NodeId, Now, Token, exchange};
+use messages::{Follower, observer};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::marker::PhantomData;
@@ -40,6 +41,8 @@ pub(crate) struct Hosted<A: Actor> {
     ctx: Context<A>,
     incarnation: u64,
     is_attached: bool,
+    /// Whether the observer was asked for the members.
+    is_following: bool,
     has_started: bool,
     /// Messages that came before the start, and their bytes.
     early: (VecDeque<(NodeId, Name, Envelope)>, usize),
@@ -59,6 +62,7 @@ impl<A: Actor> Hosted<A> {
             ctx: Context::new(seed, entropy),
             incarnation: 0,
             is_attached: false,
+            is_following: false,
             has_started: false,
             early: Default::default(),
             notices: Vec::new(),
@@ -77,6 +81,13 @@ impl<A: Actor> Hosted<A> {
             incarnation,
         }));
         (self.watched).set(Address::Exchange, self.ctx.now.mono + ATTACH_AGAIN);
+    }
+
+    fn follow(&mut self, out: &mut Outbox) {
+        self.is_following = true;
+        let follower = Follower::App(self.ctx.seed.name);
+        out.watch(Address::Observer);
+        out.tell(Message::Observer(observer::Input::Follow(follower)));
     }
 
     fn take(&mut self, input: Input, out: &mut Outbox) -> Outcome {
@@ -109,6 +120,10 @@ impl<A: Actor> Hosted<A> {
                 }
             }
             Input::CommitFailed(token) => ctx.storage.pass_barrier(token),
+            Input::Network(view) if ctx.watches_members && ctx.seed.is_in(view.id) => {
+                ctx.members.update(*view);
+                ctx.notify(Event::Members);
+            }
             Input::Attached(_) | Input::Network(_) => {}
         }
         self.start_if_ready()
@@ -221,6 +236,10 @@ impl<A: Actor> Hosted<A> {
                     if self.watched.on_down(ctx.now.mono, who, &why) {
                         self.attach(out);
                     }
+                } else if who == Address::Observer {
+                    if self.watched.on_down(ctx.now.mono, who, &why) {
+                        self.follow(out);
+                    }
                 } else if who == Address::Gateway {
                     ctx.fail_all(Kind::Chat, Kind::Interrupted);
                 } else if ctx.storage.deadline().is_some() {
@@ -250,6 +269,8 @@ impl<A: Actor> Hosted<A> {
             }
         } else if let Message::Gateway(gateway::Command::Chat(_, id, _)) = message {
             ctx.fail(id, Kind::Chat, Kind::Interrupted);
+        } else if let Message::Observer(_) = message {
+            (self.watched).set(Address::Observer, ctx.now.mono + ATTACH_AGAIN);
         } else if let Message::Store(_) = message {
             return Err(crate::Failure::new("the store takes no commands"));
         }
@@ -259,6 +280,9 @@ impl<A: Actor> Hosted<A> {
     /// Ends a step: what the actor has done leaves, or waits for the disk.
     fn finish(&mut self, outcome: Outcome, out: &mut Outbox) -> Result<(), Failure> {
         outcome.map_err(|failure| Failure(failure.0))?;
+        if self.ctx.watches_members && !self.is_following {
+            self.follow(out);
+        }
         let ctx = &mut self.ctx;
         if !self.notices.is_empty() {
             let notices = std::mem::take(&mut self.notices);
@@ -312,8 +336,11 @@ impl<A: Actor> Machine for Hosted<A> {
         if (self.ctx.storage.deadline()).is_some_and(|late| late.at <= now.mono) {
             return Err(Failure("the disk has not answered for 30 s".to_owned()));
         }
-        if !self.watched.take_due(now.mono).is_empty() {
-            self.attach(out);
+        for who in self.watched.take_due(now.mono) {
+            match who == Address::Observer {
+                true => self.follow(out),
+                false => self.attach(out),
+            }
         }
         if self.resend_at.take_if(|at| *at <= now.mono).is_some() {
             for (ActorId { node, name: to }, why) in std::mem::take(&mut self.unsent) {

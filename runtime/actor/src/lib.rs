@@ -41,8 +41,11 @@
 //! [`Event::SendFailed`] if one was rejected, or if the receiver or its node went away after it.
 
 mod context;
+mod driver;
 mod error;
+pub mod files;
 mod hosted;
+mod members;
 mod nodes;
 mod payload;
 mod reference;
@@ -50,7 +53,9 @@ mod registry;
 mod storage;
 
 pub use context::{Context, Reply};
+pub use driver::Driver;
 pub use error::{Error, Failure, Outcome};
+pub use members::{Member, Members};
 pub use messages::{ActorName, Chat, InvalidName, ModelError, NetworkId, NodeId};
 pub use reference::{ActorId, ActorRef, Name, Sender};
 pub use registry::{Registration, RegistrationError};
@@ -58,6 +63,7 @@ pub use registry::{Registration, RegistrationError};
 /// What the node and the simulator need to run actors. Programs use none of it.
 #[doc(hidden)]
 pub mod runtime {
+    pub use crate::driver::Function;
     pub use crate::hosted::state_of;
     pub use crate::nodes::{Change, Nodes};
     pub use crate::payload::{decode, encode};
@@ -137,7 +143,7 @@ pub trait Actor: Data {
     }
 }
 
-/// What happens to other actors.
+/// What happens to other actors, and to members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum Event {
@@ -147,4 +153,6 @@ pub enum Event {
     Down(ActorId, Error),
     /// Tells to this actor were lost, or may have been. One event may stand for several.
     SendFailed(ActorId, Error),
+    /// [`Context::members`] may have changed.
+    Members,
 }

@@ -1,7 +1,8 @@
 //! The actors that a program adds to a node.
 
+use crate::driver::Function;
 use crate::hosted::Hosted;
-use crate::{Actor, Name};
+use crate::{Actor, Data, Driver, Name};
 use kernel::{Ctx, DynMachine, Erased};
 use messages::wire::latest::actors::ACTORS_MAX;
 use messages::{ActorName, NetworkId, app, roster};
@@ -17,7 +18,10 @@ type Constructor = dyn Fn(app::Seed, Ctx) -> Box<dyn DynMachine> + Send + Sync;
 pub struct Registration {
     name: ActorName,
     constructor: Arc<Constructor>,
+    /// Builds the function of a driver.
+    function: Option<Arc<dyn Fn() -> Function + Send + Sync>>,
     network: Option<NetworkId>,
+    is_in_all_networks: bool,
     is_shared: bool,
 }
 
@@ -30,9 +34,35 @@ impl Registration {
         Self {
             name: name.untyped(),
             constructor: Arc::new(constructor),
+            function: None,
             network: None,
+            is_in_all_networks: false,
             is_shared: false,
         }
+    }
+
+    /// A driver: a function that may block, for the actors of its own node. It gets one message at
+    /// a time, in order. `new` builds it at the start and after a panic.
+    ///
+    /// The simulator calls it within a step, so give the simulator one that works on memory.
+    pub fn driver<M: Data, R: Data, F: FnMut(M) -> R + Send + 'static>(
+        name: Name<Driver<M, R>>,
+        new: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Self {
+        let (new, simulated) = {
+            let new = Arc::new(new);
+            (Arc::clone(&new), new)
+        };
+        Self {
+            function: Some(Arc::new(move || Driver::erase(new()))),
+            ..Self::new(name, move || Driver::new(simulated()))
+        }
+    }
+
+    /// Puts it into all of the node's networks, also those that are joined later.
+    pub const fn in_all_networks(mut self) -> Self {
+        self.is_in_all_networks = true;
+        self
     }
 
     /// Lets the members of its network send to it, and find it in its group.
@@ -104,8 +134,14 @@ impl Registry {
     ) -> Result<Vec<app::Seed>, RegistrationError> {
         let seed = |it: &Registration| {
             let seed = Self::seed(it.name, networks, it.network.unwrap_or(default))?;
-            let is_shared = it.is_shared;
-            Ok(app::Seed { is_shared, ..seed })
+            let all = || networks.iter().map(|it| it.network).collect();
+            Ok(app::Seed {
+                all_networks: it.is_in_all_networks.then(all),
+                // A driver does not learn who asks.
+                is_shared: it.is_shared && it.function.is_none(),
+                is_driver: it.function.is_some(),
+                ..seed
+            })
         };
         self.0.values().map(seed).collect()
     }
@@ -123,8 +159,16 @@ impl Registry {
             me: roster.me,
             network,
             person: roster.credential.person(),
+            all_networks: None,
             is_shared: false,
+            is_driver: false,
         })
+    }
+
+    /// Builds the function of a registered driver.
+    #[must_use]
+    pub fn function(&self, name: ActorName) -> Option<Function> {
+        Some(self.0.get(&name)?.function.as_ref()?())
     }
 
     /// Builds an incarnation of a registered actor.

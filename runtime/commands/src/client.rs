@@ -3,6 +3,8 @@
 use crate::error::Error;
 use crate::fit::Computer;
 use crate::names::NameKey;
+use actor::runtime::{decode, encode};
+use actor::{Actor, Name};
 use driver_control::{About, LocalClient, Request, Response};
 use driver_store::Home;
 use hub::Places;
@@ -16,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The time between two polls of a command that waits for the node.
-const POLL: Duration = Duration::from_millis(50);
+pub(crate) const POLL: Duration = Duration::from_millis(50);
 
 /// Why a program cannot read or change its configuration, in its own terms.
 pub type ConfigError = Box<dyn std::error::Error + Send + Sync>;
@@ -114,6 +116,19 @@ impl Client {
             Err(error) if error.is_not_running() => Ok(None),
             answer => answer.map(Some),
         }
+    }
+
+    /// Asks one of the running node's application actors.
+    pub fn ask_actor<A: Actor>(
+        &self,
+        name: Name<A>,
+        message: &A::Message,
+    ) -> Result<A::Reply, Error> {
+        let message = encode(A::VERSION, message).map_err(|why| Error::Refused(why.to_string()))?;
+        let Response::Actor(reply) = self.ask(&Request::Actor(name.untyped(), message))? else {
+            return Err(Error::OtherAnswer);
+        };
+        decode(A::VERSION, &reply).map_err(|_| Error::OtherAnswer)
     }
 
     /// Asks for something that is done or refused.

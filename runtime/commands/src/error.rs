@@ -168,6 +168,13 @@ pub enum Error {
     Offline,
 
     #[error(transparent)]
+    Chats(#[from] chats::Error),
+    #[error(transparent)]
+    Transfer(#[from] transfers::Error),
+    #[error("{} has a name that is not valid Unicode. Rename it first.", .0.display())]
+    InvalidPath(PathBuf),
+
+    #[error(transparent)]
     Library(#[from] library::Error),
     #[error("There is no model called {0} on this computer. `mesh-node list` shows the models.")]
     NoModel(String),
@@ -236,8 +243,10 @@ impl Error {
     #[must_use]
     #[expect(clippy::too_many_lines, reason = "an arm for each code")]
     pub fn code(&self) -> &'static str {
+        use chats::Error as Chats;
         use library::Error as Library;
         use steward::Error as Steward;
+        use transfers::Error as Transfer;
         match self {
             Self::Socket(ClientError::NotRunning(_)) => "not_running",
             Self::Local(LocalError::Closed)
@@ -290,6 +299,28 @@ impl Error {
             | Self::MayNotInvite { .. }
             | Self::MayNotRemove { .. } => "not_allowed",
             Self::ListensLocally | Self::Offline | Self::NotConnected(_) => "not_reachable",
+            Self::Chats(why) => match why {
+                Chats::NotFound => "chat_not_found",
+                Chats::HolderOffline | Chats::Offline | Chats::Isolated => "not_reachable",
+                Chats::NotLinked | Chats::NoLinks => "not_linked",
+                Chats::InvalidCode | Chats::OwnCode | Chats::UnknownCode | Chats::WrongCode => {
+                    "code_refused"
+                }
+                Chats::TooManyComputers(_) | Chats::TooManyChats(_) => "too_many",
+                Chats::Busy | Chats::Changed | Chats::Restarting => "busy",
+                Chats::NotAllowed => "not_allowed",
+                Chats::Disk(_) => "storage_error",
+            },
+            Self::Transfer(why) => match why {
+                Transfer::NotFound => "transfer_not_found",
+                Transfer::Ended | Transfer::NotIncoming | Transfer::NotAllowed => "not_allowed",
+                Transfer::NotMember => "member_not_found",
+                Transfer::Unreachable => "not_supported",
+                Transfer::TooMany(_) | Transfer::TooManyOffers => "too_many",
+                Transfer::Restarting => "busy",
+                Transfer::File(_) => "storage_error",
+            },
+            Self::InvalidPath(_) => "invalid_name",
             Self::NotManager(_) => "not_manager",
             Self::CannotBeManaged(_) => "not_supported",
             Self::InvalidSearch(_) => "invalid_search",

@@ -18,6 +18,7 @@ mod fit;
 mod invite;
 mod join;
 mod library;
+mod linked;
 mod manage;
 mod models;
 mod names;
@@ -27,6 +28,7 @@ mod outcome;
 mod remove;
 mod renewal;
 mod rules;
+mod sending;
 mod tickets;
 mod together;
 mod usage;
@@ -37,6 +39,7 @@ pub use error::Error;
 pub use fit::{Advised, Computer, Fits, ModelFit, SearchResults};
 pub use invite::{Code, Invitation, check_code, random_digits};
 pub use join::{Joined, Meeting, check_ticket, community_of, digits_of, refuse_own, ticket_of};
+pub use linked::{LinkCode, Linked, LinkedComputer, Moved};
 pub use manage::{ManagedModel, Managers};
 pub use messages::command::{Command, Invite, Manage, Remove, SetLimit, SetNetworkLimit};
 pub use models::{Deleted, Loaded, ModelRow, Served};
@@ -46,6 +49,7 @@ pub use network_limits::NetworkWideLimits;
 pub use outcome::{Done, Outcome, UNSAVED};
 pub use remove::{Guest, Obstacle, Rejoin, Removable, Removal};
 pub use rules::{LentMemory, Limits, Paused, bytes_of};
+pub use sending::{Receiver, Transfer, Transfers};
 pub use tickets::{TicketInfo, Tickets};
 pub use together::{Agreed, Helping, Lender, Pool, Together};
 pub use usage::{Column, Usage, UsageSum};
@@ -88,6 +92,14 @@ impl Client {
             }
             Command::Managers => self.managers()?.json(),
             Command::Manage { computer, action } => self.manage(computer, action)?,
+            Command::Linked => self.linked()?.json(),
+            Command::Link { code: None } => self.link_code()?.json(),
+            Command::Link { code: Some(code) } => self.link(code)?.json(),
+            Command::Unlink { computer } => self.unlink(computer)?.json(),
+            Command::Copies { on } => self.set_copies(*on)?.json(),
+            Command::Transfers => self.transfers()?.json(),
+            Command::Accept { id } => self.accept_file(id)?.json(),
+            Command::Cancel { id } => self.cancel_transfer(id)?.json(),
             Command::Fit => self.fit()?.json(),
             Command::Load { model, loaded } => self.load(model, *loaded)?.json(),
             Command::Delete { model } => self.delete(model)?.json(),

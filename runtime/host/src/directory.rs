@@ -270,7 +270,8 @@ impl Directory {
     /// for its recording.
     pub fn record(&self, who: Address) -> bool {
         let child = self.board.locked().switchboard.child(who);
-        let Some((child, incarnation)) = child.filter(|_| !who.profile().is_driver) else {
+        let child = child.filter(|(child, _)| child.seed != messages::Seed::Driver);
+        let Some((child, incarnation)) = child else {
             return false;
         };
         if !self.recorder.begin(who) {

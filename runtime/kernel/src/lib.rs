@@ -34,6 +34,7 @@ mod trace;
 mod watched;
 
 pub mod marks;
+pub mod pieces;
 pub mod scripted;
 
 pub use awaited::Awaited;

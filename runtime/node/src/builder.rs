@@ -24,6 +24,7 @@ pub struct Builder {
     console: Option<SocketAddr>,
     network: Option<NetworkId>,
     actors: Vec<Registration>,
+    files: Option<PathBuf>,
 }
 
 impl Node {
@@ -59,6 +60,7 @@ impl Node {
             console: None,
             network: None,
             actors: Vec::new(),
+            files: None,
         }
     }
 }
@@ -94,6 +96,12 @@ impl Builder {
     /// Runs an actor of this program.
     pub fn actor(mut self, actor: Registration) -> Self {
         self.actors.push(actor);
+        self
+    }
+
+    /// Adds the driver [`actor::files::FILES`]. It puts the files that it copies into this folder.
+    pub fn files(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.files = Some(folder.into());
         self
     }
 
@@ -174,7 +182,7 @@ impl Builder {
                 "the node needs a folder: call `.home(…)` on the builder",
             ));
         }
-        let registry = Registry::new(self.actors)?;
+        Registry::new(self.actors.clone())?;
         choose_engine(&mut self.config)?;
         for text in &mut self.config.join {
             let given = text.trim_start_matches('\u{feff}').trim().to_owned();
@@ -184,7 +192,8 @@ impl Builder {
             api: self.api,
             console: self.console,
             network: self.network,
-            registry,
+            actors: self.actors,
+            files: self.files,
         };
         let node = Node::start_embedded(embedding, self.config, self.settings, self.options);
         Handle::of(node.await?).await

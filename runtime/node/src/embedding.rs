@@ -1,11 +1,13 @@
-//! What a node has when another program embeds it.
+//! A node's application actors: those of the program that embeds it, or else its own.
 
 use crate::node::StartError;
+use actor::Registration;
 use actor::runtime::Registry;
 use driver_handle::Messenger;
 use driver_store::random_bytes;
 use messages::{ActorName, NetworkId, Ticket, app, roster};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 /// What the program has asked for.
 #[derive(Debug)]
@@ -13,7 +15,9 @@ pub(crate) struct Embedding {
     pub(crate) api: Option<SocketAddr>,
     pub(crate) console: Option<SocketAddr>,
     pub(crate) network: Option<NetworkId>,
-    pub(crate) registry: Registry,
+    pub(crate) actors: Vec<Registration>,
+    /// The folder for received files, if its actors use `actor::files`.
+    pub(crate) files: Option<PathBuf>,
 }
 
 /// The program's actors and its handle.
@@ -33,7 +37,6 @@ impl Embedding {
         tickets: &[String],
         rosters: &[roster::Seed],
     ) -> Result<Apps, StartError> {
-        let text = |error: &dyn std::fmt::Display| StartError::Config(error.to_string());
         let joined = Vec::from_iter(rosters.iter().map(|it| it.network).filter(|it| *it != own));
         let named = (self.network)
             .or_else(|| Some(Ticket::parse(tickets.last()?).ok()?.grant.grant.network()));
@@ -46,17 +49,33 @@ impl Embedding {
                 return Err(text(&why));
             }
         };
+        Apps::new(self.actors, network, rosters)
+    }
+}
+
+impl Apps {
+    /// These actors, and a handle in this network.
+    pub(crate) fn new(
+        actors: Vec<Registration>,
+        network: NetworkId,
+        rosters: &[roster::Seed],
+    ) -> Result<Self, StartError> {
+        let registry = Registry::new(actors).map_err(|it| text(&it))?;
         let handle = Registry::seed(ActorName::HANDLE, rosters, network);
         let handle =
             handle.map_err(|_| text(&format!("this computer has not joined {network}")))?;
-        let mut seeds = (self.registry.seeds(rosters, network)).map_err(|it| text(&it))?;
+        let mut seeds = registry.seeds(rosters, network).map_err(|it| text(&it))?;
         seeds.push(handle);
         let [a, b, c, d, e, f, g, h, ..] = random_bytes().map_err(|it| text(&it))?;
-        Ok(Apps {
+        Ok(Self {
             network,
-            registry: self.registry,
+            registry,
             seeds,
             messenger: Messenger::new(u64::from_le_bytes([a, b, c, d, e, f, g, h])),
         })
     }
+}
+
+fn text(error: &dyn std::fmt::Display) -> StartError {
+    StartError::Config(error.to_string())
 }

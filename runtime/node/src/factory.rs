@@ -2,7 +2,7 @@
 
 use crate::services::NodeServices;
 use driver_control::{ControlConfig, ControlSocket, LocalListener, Socket};
-use driver_handle::HandleDriver;
+use driver_handle::{BlockingDriver, HandleDriver};
 use driver_http::HttpGateway;
 use driver_idle::IdleProbe;
 use driver_iroh::{IrohConfig, IrohTransport};
@@ -16,7 +16,7 @@ use host::{Driver, DriverFactory, Port};
 use hub::{Fetcher, FetcherConfig};
 use kernel::{Child, Ctx, DynMachine, NewTree};
 use management::{Monitor, MonitorConfig};
-use messages::{Address, DeviceId, app};
+use messages::{ActorName, Address, DeviceId, app};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -46,6 +46,23 @@ impl Factory {
     fn engines(&self) -> Result<Arc<Engines>, &'static str> {
         let engines = self.node.models.as_ref().map(|it| Arc::clone(&it.engines));
         engines.ok_or("this node has no model files")
+    }
+
+    /// A registered driver, or else the handle.
+    fn app_driver(&self, name: ActorName, port: Port) -> Result<Box<dyn Driver>, String> {
+        let apps = self
+            .node
+            .apps
+            .as_ref()
+            .ok_or("this node has no application actors")?;
+        let Some(function) = apps.registry.function(name) else {
+            return Ok(Box::new(HandleDriver::new(
+                apps.messenger.clone(),
+                apps.network,
+                port,
+            )));
+        };
+        Ok(Box::new(BlockingDriver::new(name, function, port)))
     }
 
     fn engine(&self, device: DeviceId, port: Port) -> Result<Box<dyn Driver>, String> {
@@ -112,14 +129,7 @@ impl DriverFactory for Factory {
                 let config = self.fetcher.clone().ok_or("this node downloads nothing")?;
                 Box::new(Fetcher::new(config, port))
             }
-            Address::App(_) => {
-                let apps = node.apps.as_ref().ok_or("no program embeds this node")?;
-                Box::new(HandleDriver::new(
-                    apps.messenger.clone(),
-                    apps.network,
-                    port,
-                ))
-            }
+            Address::App(name) => self.app_driver(name, port)?,
             Address::Stream(_)
             | Address::Exchange
             | Address::Downloader

@@ -7,6 +7,7 @@
 //! reads `config.toml` or a variable of `mesh-node`.
 
 mod builder;
+mod built_in;
 mod config;
 mod embedding;
 mod events;

@@ -1,7 +1,8 @@
 //! Starting and stopping a node.
 
+use crate::built_in;
 use crate::config::{Config, Engine, LlamaSettings, Options, Settings};
-use crate::embedding::Embedding;
+use crate::embedding::{Apps, Embedding};
 use crate::factory::{EngineConfig, Factory};
 use crate::hardware::{host_name, machine_of, megabytes};
 use crate::listen::{everywhere, exactly};
@@ -265,7 +266,8 @@ impl Node {
             home: home.path().to_owned(),
             machine: machine.clone(),
             maintenance: options.maintenance.clone(),
-            control,
+            control: control.clone(),
+            has_apps: purpose == Purpose::Clients && embedding.is_none(),
             commands: commands.clone(),
             clock,
             presence: Arc::clone(&presence),
@@ -303,9 +305,24 @@ impl Node {
         let relays = settings.relays.into_iter().map(|it| it.relay).collect();
         let networks = Networks::new(networks, options.called, relays);
         let own = networks.config.own.id();
-        let apps = embedding.map(|it| it.apps(own, &config.join, &networks.seeds()?));
+        let shares = Arc::default();
+        let files = |received| built_in::files((home.path(), received), &shares, control, clock);
+        let apps = match embedding {
+            Some(mut it) => {
+                it.actors.extend(it.files.take().map(files));
+                Some(it.apps(own, &config.join, &networks.seeds()?)?)
+            }
+            None if purpose == Purpose::Clients => {
+                let usual = || home.path().join(platform::home::RECEIVED);
+                let mut actors = built_in::for_user(&front);
+                actors.push(files(options.received.unwrap_or_else(usual)));
+                Some(Apps::new(actors, own, &networks.seeds()?)?)
+            }
+            None => None,
+        };
         let services = Arc::new(NodeServices {
-            apps: apps.transpose()?,
+            apps,
+            shares,
             me,
             boot,
             machine,
@@ -498,6 +515,7 @@ fn open_home(path: &std::path::Path) -> Result<Home, StartError> {
     }
     // A backup that was interrupted may have left one.
     let _ = std::fs::remove_dir_all(home.path().join(platform::home::EXPORTS));
+    built_in::sweep(home.path());
     Ok(home)
 }
 

@@ -19,6 +19,8 @@ pub(crate) struct LocalAccess {
     pub(crate) machine: Machine,
     pub(crate) maintenance: Option<Arc<dyn Maintenance>>,
     pub(crate) control: LocalClient,
+    /// Whether the node runs the actors for chats and files.
+    pub(crate) has_apps: bool,
     pub(crate) commands: Client,
     pub(crate) clock: Clock,
     pub(crate) presence: Arc<Presence>,
@@ -27,12 +29,41 @@ pub(crate) struct LocalAccess {
     pub(crate) engine_command: Vec<String>,
 }
 
+fn refusal(error: &commands::Error) -> CommandError {
+    CommandError {
+        code: error.code(),
+        message: error.to_string(),
+    }
+}
+
+fn about_chats(error: commands::Error) -> chats::Error {
+    if let commands::Error::Chats(why) = error {
+        return why;
+    }
+    chats::Error::Restarting
+}
+
 impl NodeAccess for LocalAccess {
     fn run(&self, command: &Command) -> Result<serde_json::Value, CommandError> {
-        self.commands.run(command).map_err(|error| CommandError {
-            code: error.code(),
-            message: error.to_string(),
-        })
+        self.commands.run(command).map_err(|error| refusal(&error))
+    }
+
+    fn chats(&self, request: chats::Request) -> Option<Result<chats::Answer, chats::Error>> {
+        (self.has_apps).then(|| self.commands.ask_chats(request).map_err(about_chats))
+    }
+
+    fn fetch_chats(&self, request: chats::Request) -> Result<(), chats::Error> {
+        let progress = self.commands.fetch_chats(request).map_err(about_chats)?;
+        progress.error.map_or(Ok(()), Err)
+    }
+
+    fn uploads(&self) -> Option<PathBuf> {
+        (self.has_apps).then(|| crate::built_in::outgoing(&self.home))
+    }
+
+    fn send_file(&self, file: &Path, to: NodeId) -> Result<serde_json::Value, CommandError> {
+        let sent = self.commands.send_file(file, to);
+        sent.map(|it| it.json()).map_err(|error| refusal(&error))
     }
 
     fn document(&self, file: &[u8], most: usize) -> Result<(String, Vec<String>), String> {

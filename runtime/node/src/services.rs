@@ -3,7 +3,7 @@
 use crate::embedding::Apps;
 use crate::models::Models;
 use data_encoding::HEXLOWER;
-use driver_control::{About, Duties, Kept, NewTicket, Response, Role};
+use driver_control::{About, ActorReply, Duties, Kept, NewTicket, Response, Role};
 use driver_http::{Addresses, ApiKey, Front, Readiness, Whose};
 use driver_store::lending::LendingFiles;
 use driver_store::{Database, random_bytes};
@@ -14,7 +14,8 @@ use messages::activity::{LogLine, Page};
 use messages::catalog_publisher::Machine;
 use messages::ports::management::Secret;
 use messages::wire::files::{FileAnswer, FileQuestion};
-use messages::{DeviceId, Name, NetworkId, NodeId, Relay};
+use messages::wire::latest::actors::Payload;
+use messages::{ActorName, DeviceId, Name, NetworkId, NodeId, Relay};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -39,8 +40,10 @@ pub(crate) struct NodeServices {
     pub(crate) commands: commands::Client,
     /// Nothing where it has no engine for model files.
     pub(crate) models: Option<Models>,
-    /// Nothing unless another program embeds it.
+    /// Nothing for the node of a community.
     pub(crate) apps: Option<Apps>,
+    /// The files that actors have shared with members.
+    pub(crate) shares: Arc<driver_files::Shares>,
 }
 
 impl NodeServices {
@@ -55,6 +58,25 @@ impl NodeServices {
     /// Whether one of its engines computes an answer.
     pub(crate) fn is_computing(&self) -> bool {
         self.models.iter().any(|it| it.engines.are_answering())
+    }
+
+    fn conversations_of(&self, whose: Whose<'_>, what: &Kept) -> Result<Response, String> {
+        let kept = self.front.conversations();
+        let kept = kept.ok_or("This computer does not save conversations.")?;
+        let done = |is_done: bool| is_done.then_some(Response::Done);
+        let found = match what {
+            Kept::List => kept
+                .list(whose)
+                .map(|all| Some(Response::Conversations(all))),
+            Kept::Overview => (kept.overview(whose))
+                .map(|all| Some(Response::Overview(serde_json::json!(all).to_string()))),
+            Kept::Read(id) => kept.open(whose, id).map(|it| it.map(Response::Turns)),
+            Kept::Delete(id) => kept.delete(whose, id).map(done),
+            Kept::SetFolder(id, name) => kept.set_folder(whose, id, name).map(done),
+        };
+        found
+            .map_err(|error| error.to_string())?
+            .ok_or_else(|| UNKNOWN.to_owned())
     }
 
     /// What its stage runner starts from.
@@ -72,6 +94,10 @@ impl driver_iroh::Library for NodeServices {
             engines: self.models.as_ref().map(|it| &*it.engines),
         };
         files.answer(networks, question)
+    }
+
+    fn answer_shared(&self, peer: NodeId, question: FileQuestion) -> Option<FileAnswer> {
+        self.shares.answer(peer, question)
     }
 
     fn is_answering(&self) -> bool {
@@ -186,20 +212,28 @@ impl Duties for NodeServices {
     }
 
     fn conversations(&self, what: &Kept) -> Result<Response, String> {
-        let conversations = self.front.conversations();
-        let conversations = conversations.ok_or("This computer does not save conversations.")?;
-        let failed = |error: std::io::Error| format!("conversations: {error}");
-        let found = match what {
-            Kept::List => Some(Response::Conversations(
-                conversations.list(Whose::All).map_err(failed)?,
-            )),
-            Kept::Read(id) => conversations.read(Whose::All, id).map(Response::Turns),
-            Kept::Delete(id) => {
-                let is_gone = conversations.delete(Whose::All, id).map_err(failed)?;
-                is_gone.then_some(Response::Done)
-            }
-        };
-        found.ok_or_else(|| UNKNOWN.to_owned())
+        self.conversations_of(Whose::All, what)
+    }
+
+    fn conversations_for_operator(&self, what: &Kept) -> Result<Response, String> {
+        self.conversations_of(Whose::BegunHere, what)
+    }
+
+    fn ask_actor(&self, name: ActorName, message: Payload) -> ActorReply<'_> {
+        Box::pin(async move {
+            let apps = self.apps.as_ref();
+            let apps =
+                apps.filter(|apps| apps.seeds.iter().any(|it| it.name == name && !it.is_driver));
+            let messenger = &apps.ok_or("This program does not offer that.")?.messenger;
+            let to = actor::ActorId {
+                node: self.me,
+                name,
+            };
+            let _ = tokio::time::timeout(ATTACH_WAIT, messenger.attached()).await;
+            let reply = messenger.ask_encoded(to, message, ACTOR_WAIT).await;
+            reply
+                .map_err(|_| "A part of mesh-node is restarting. Try again in a moment.".to_owned())
+        })
     }
 
     fn log(&self, cursor: u64) -> Page<LogLine> {
@@ -212,6 +246,11 @@ fn secret() -> Result<String, String> {
     let bytes = random_bytes().map_err(|error| error.to_string())?;
     Ok(HEXLOWER.encode(&bytes[..16]))
 }
+
+/// The wait for the handle to learn of the actors, just after the start.
+const ATTACH_WAIT: Duration = Duration::from_secs(2);
+/// The wait for an application actor, which may ask another computer. A command waits longer.
+const ACTOR_WAIT: Duration = Duration::from_secs(15);
 
 const UNKNOWN: &str = "No conversation has this id. `mesh-node conversations list` shows the ids.";
 

@@ -81,6 +81,25 @@ pub fn sync(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Renames a file, unless the new name is taken.
+///
+/// # Errors
+/// The system's, and [`io::ErrorKind::AlreadyExists`] if the name is taken.
+pub fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
+    #[cfg(any(target_os = "linux", target_os = "macos"))]
+    {
+        use rustix::fs::{CWD, RenameFlags, renameat_with};
+        use rustix::io::Errno;
+        match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+            // Not every file system has the flag.
+            Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => {}
+            result => return Ok(result?),
+        }
+    }
+    File::create_new(to)?;
+    fs::rename(from, to).inspect_err(|_| drop(fs::remove_file(to)))
+}
+
 /// The whole path of a file that exists, in the form that programs take: Windows' own begins with
 /// `\\?\`, which many do not.
 ///

@@ -56,6 +56,12 @@ entries! {
     REPLACED = "replaced", Separate;
     /// Model files: downloads, their list, and the user's own.
     MODELS = "models", Separate;
+    /// The files that members have sent, unless the program names another folder.
+    RECEIVED = "received", Separate;
+    /// Chats of the user's other computers, while they arrive or are open.
+    INCOMING = "incoming", Cache;
+    /// Files that the page has uploaded, until they are sent.
+    OUTGOING = "outgoing", Cache;
     /// Parts of members' models.
     STAGES = "stages", Cache;
     /// Digests of models, and programs for GPUs.

@@ -10,7 +10,7 @@
 //! ├─ splitter     who helps with its split models; its store
 //! ├─ stage-host   the stages that it computes for members; their runner
 //! ├─ steward      changes of membership that take several steps
-//! ├─ exchange     if a program has added actors: their messages; apps: those actors
+//! ├─ exchange     the messages of application actors; apps: those actors and their drivers
 //! ├─ monitor      readiness, when members were last seen, the log about networks
 //! ├─ transport    one endpoint for all networks
 //! ├─ gateway      Router, HTTP server, control socket; requests [dynamic]: RequestProxy
@@ -158,10 +158,12 @@ fn app_children(apps: &[app::Seed]) -> impl Iterator<Item = Child> {
         actors: apps.to_vec(),
     });
     let exchange = exchange.map(|seed| Child::new(Address::Exchange, Seed::Exchange(seed)));
-    let apps = apps.iter().map(|app| match app.name.is_handle() {
-        true => Child::driver(Address::App(app.name)),
-        false => Child::new(Address::App(app.name), Seed::App(app.clone())),
-    });
+    let apps = apps
+        .iter()
+        .map(|app| match app.name.is_handle() || app.is_driver {
+            true => Child::driver(Address::App(app.name)),
+            false => Child::new(Address::App(app.name), Seed::App(app.clone())),
+        });
     exchange.into_iter().chain(apps)
 }
 
@@ -174,7 +176,7 @@ pub fn network_children(
     apps: &[app::Seed],
 ) -> [Child; 3] {
     let network = seed.network;
-    seed.has_actors = apps.iter().any(|app| app.network == network);
+    seed.has_actors = apps.iter().any(|app| app.is_in(network));
     let publisher = Seed::Publisher(catalog_publisher::Seed {
         network,
         devices: devices.to_vec(),

@@ -90,7 +90,10 @@ impl Mesh {
     pub(super) fn app_seeds(&self, node: NodeIndex, networks: &[roster::Seed]) -> Vec<app::Seed> {
         let default = networks.first().map_or(self.network, |it| it.network);
         let seeds = self.world.plan.registry(node).seeds(networks, default);
-        seeds.unwrap_or_else(|error| panic!("node {node}: {error}"))
+        let mut seeds = seeds.unwrap_or_else(|error| panic!("node {node}: {error}"));
+        // The function of a driver runs within a step here.
+        seeds.iter_mut().for_each(|seed| seed.is_driver = false);
+        seeds
     }
 
     /// Checks the test's own invariants, if the last event has changed an application actor.

@@ -31,7 +31,7 @@ impl Mesh {
                 ..seed.clone()
             }];
         }
-        let me = self.id(node);
+        let (me, plan) = (self.id(node), &self.world.plan);
         let seed = |owner: NodeIndex| {
             // A ticket has the address of its issuer.
             let issuer = self.let_in_by(node).unwrap_or(owner);
@@ -57,7 +57,7 @@ impl Mesh {
                 nostr: Some(key_of(me)),
                 revokes_unknown: node == owner && self.is_community(),
                 has_actors: false,
-                computer: match self.world.plan.splits.is_empty() && !self.world.plan.steward {
+                computer: match plan.splits.is_empty() && !plan.steward && plan.actors.is_empty() {
                     true => messages::Name::default(),
                     false => messages::Name::new(&Self::computer_name(node)),
                 },

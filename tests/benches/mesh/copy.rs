@@ -1,5 +1,5 @@
-//! How fast a member copies a model, beside plain iroh streams between two processes. It takes a
-//! mesh-node that has llama.cpp.
+//! How fast a member copies a model or receives a file, beside plain iroh streams between two
+//! processes. It takes a mesh-node that has llama.cpp.
 
 use crate::bare;
 use crate::figures::{aim, median, ratio};
@@ -10,7 +10,7 @@ use iroh::{Endpoint, EndpointAddr, NetReportConfig, RelayMode};
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::Path;
-use system_tests::{Folder, Node, now, out, ticket};
+use system_tests::{Folder, Node, json_of, now, out, ticket, until};
 use tokio::runtime::Runtime;
 
 const ALPN: &[u8] = b"plain";
@@ -37,7 +37,7 @@ pub(crate) fn measure() -> Result<()> {
         let begun = now();
         work().map(|()| megabytes / begun.elapsed().as_secs_f64())
     };
-    let [mut plain, mut files, mut pulled] = [const { Vec::new() }; 3];
+    let [mut plain, mut files, mut pulled, mut sent] = [const { Vec::new() }; 4];
     for _ in 0..ROUNDS {
         plain.push(rate(&|| runtime.block_on(receive(&at, None)))?);
         files.push(rate(&|| runtime.block_on(receive(&at, Some(&copy))))?);
@@ -48,6 +48,12 @@ pub(crate) fn measure() -> Result<()> {
             Ok(())
         })?);
         out(&friend, &["rm", "large"]);
+        let id = offer(&serving, &model, &asking)?;
+        sent.push(rate(&|| {
+            out(&friend, &["transfers", "accept", &id]);
+            Ok(())
+        })?);
+        fs::remove_file(friend.path().join("received/large.gguf"))?;
     }
     println!("## A copy of {megabytes:.0} MB\n");
     println!("| how | MB/s | `pull` ÷ this |");
@@ -59,6 +65,7 @@ pub(crate) fn measure() -> Result<()> {
             &files,
         ),
         ("`mesh-node pull`, from its start to its end", &pulled),
+        ("`mesh-node transfers accept`, likewise", &sent),
     ] {
         let (rate, ratio) = (median(rates), ratio(&pulled, rates));
         println!("| {how} | {rate:.0} | {ratio:.2} |");
@@ -72,8 +79,22 @@ pub(crate) fn measure() -> Result<()> {
         "0.8 of a plain stream of the file",
         ratio(&pulled, &files) >= 0.8,
     );
+    let of_plain = ratio(&sent, &files);
+    aim(
+        &format!("a sent file has 0.8 of that stream ({of_plain:.2})"),
+        of_plain >= 0.8,
+    );
     println!();
     Ok(())
+}
+
+/// Offers a file, and returns the id under which it has arrived.
+fn offer(from: &Node, file: &Path, to: &Node) -> Result<String> {
+    let path = file.to_str().context("a path")?;
+    out(from, &["send", path, &to.id, "--no-wait"]);
+    let newest = || json_of(to, &["transfers"])["transfers"][0].take();
+    until("the offer arrives", || newest()["state"] == "offered");
+    Ok(newest()["id"].as_str().context("an id")?.to_owned())
 }
 
 /// The built-in model with bytes behind its end. Nobody loads it.

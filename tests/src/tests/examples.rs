@@ -83,7 +83,14 @@ fn every_command_of_a_relay_in_the_manual_runs() {
 
 /// Commands that do not run here, and why. Those with `…` stand for all that begin so. A test of
 /// the command line parses them.
-const LEFT_OUT: [(&str, &str); 34] = [
+const LEFT_OUT: [(&str, &str); 41] = [
+    ("conversations link CODE", "it needs a second computer"),
+    ("conversations pull …", "it needs a second computer"),
+    ("conversations push …", "it needs a second computer"),
+    ("conversations unlink …", "it needs a second computer"),
+    ("send …", "it needs a second computer"),
+    ("transfers accept ID", "it needs a second computer"),
+    ("transfers decline ID", "it needs a second computer"),
     ("launch …", "it needs a coding agent"),
     ("open", "it opens a browser"),
     ("admin grant carla …", "it needs a household"),

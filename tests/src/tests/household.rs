@@ -39,6 +39,17 @@ pub(super) fn joined(computer: &str, link: &str) -> Node {
     node
 }
 
+/// Kills a node, and returns what starts it again. It keeps its port, as a node on a user's computer
+/// does: its peers may be too new for it to have saved their addresses.
+pub(super) fn power_cut(node: &mut Node) -> impl FnOnce() -> Node + use<> {
+    let (home, address) = (
+        node.home.clone(),
+        node.status()["networks"][0]["addrs"][0].take(),
+    );
+    node.kill();
+    move || Node::serve(&home, &["--listen", address.as_str().expect("an address")])
+}
+
 /// Waits until a node's list of members has a computer in this role.
 pub(super) fn wait_for_role(node: &Node, name: &str, role: &str) {
     until(&format!("{name} is {role}"), || {

@@ -3,8 +3,8 @@
 use super::transfer::Transfer;
 use super::{Download, Job, Step};
 use crate::members::{Group, Survey};
-use crate::pieces::QUESTION_WAIT;
 use kernel::Outbox;
+use kernel::pieces::QUESTION_WAIT;
 use messages::downloader::{Failure, Providers, Wanted};
 use messages::ports::fetcher::{MEMBERS_FOLDER, Plan, Resolved};
 use messages::wire::files::{FileQuestion, model_name};

@@ -3,7 +3,7 @@
 use super::Job;
 use crate::hub::Retries;
 use crate::members::Group;
-use crate::pieces::{Pieces, Source};
+use kernel::pieces::{Pieces, Source};
 use kernel::sometimes;
 use messages::downloader::{Failure, MemberAnswer, Progress, Question};
 use messages::ports::fetcher::{Disconnect, Operation, Outcome, Plan};

@@ -20,8 +20,8 @@ const GROUPS: [(&str, &str); 7] = [
         "pause resume limit usage keys lend-memory",
     ),
     (
-        "Agents, chats and prompts",
-        "launch conversations prompts permissions",
+        "Agents, chats, files and prompts",
+        "launch conversations send transfers prompts permissions",
     ),
     (
         "Setup and backups",

@@ -26,7 +26,9 @@ fn the_commands_are_those() {
                     invite join members remove co-owner leave pause resume lend-memory \
                     together limit keys \
                     (new list revoke) usage status console chat-link rewind conversations (list \
-                    show delete) admin (grant list revoke) doctor models (find fit unload load) \
+                    show delete folder link unlink computers copies pull push) send transfers \
+                    (accept decline) admin (grant list revoke) doctor \
+                    models (find fit unload load) \
                     devices prompts (add edit remove list show) permissions (show set check) \
                     network (add show set) stop service (install status uninstall) uninstall \
                     config (check show set unset) identity (show nostr export import) backup \

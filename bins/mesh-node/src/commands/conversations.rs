@@ -1,25 +1,57 @@
-//! `mesh-node conversations`: what the chat page of a node keeps.
+//! `mesh-node conversations`: the chats that the page has saved, and the computers that share them.
 
-use super::answer_of;
-use super::node_of;
-use crate::cli::ConversationsCommand;
+use super::{answer_of, client, node_of, other_answer};
+use crate::cli::{ConversationsCommand, Selection};
 use crate::print::Output;
-use anyhow::Result;
-use messages::Speaker;
+use anyhow::{Result, bail};
+use messages::{NodeId, Speaker};
+use node::commands::{Error, Linked, Outcome, composed};
 use node::control::{Kept, Request, Response};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::Path;
 
 pub(super) fn run(home: &Path, command: ConversationsCommand) -> Result<Output> {
-    let (node, what) = match command {
-        ConversationsCommand::List { node } => (node, Kept::List),
-        ConversationsCommand::Show { id, node } => (node, Kept::Read(id)),
-        ConversationsCommand::Delete { id } => (None, Kept::Delete(id)),
-    };
-    let node = node
-        .as_deref()
-        .map(|node| node_of(home, node))
-        .transpose()?;
+    let id_of = |text: String| text.trim().to_lowercase();
+    let client = client(home);
+    Ok(match command {
+        ConversationsCommand::List { node: None } => list(home)?,
+        ConversationsCommand::List { node } => ask(home, node, Kept::List)?,
+        ConversationsCommand::Show { id, node } => ask(home, node, Kept::Read(id_of(id)))?,
+        ConversationsCommand::Delete { id } => ask(home, None, Kept::Delete(id_of(id)))?,
+        ConversationsCommand::Folder { id, name } => {
+            let name = composed(&name.unwrap_or_default());
+            client.order(&Request::Conversations(Kept::SetFolder(id_of(id), name)))?;
+            Output::new(json!({ "done": true }), ["Done."])
+        }
+        ConversationsCommand::Link { code } if code.is_empty() => {
+            let made = client.link_code()?;
+            let command = format!("  mesh-node conversations link {}", made.value.code);
+            let how = "Run this on your other computer. The code works once, for ten minutes.";
+            let warning = "Do not give it to anyone else: that computer gets all of your chats.";
+            Output::of(&made, [how, &command, warning])
+        }
+        ConversationsCommand::Link { code } => computers(&client.link(&code.concat())?),
+        ConversationsCommand::Unlink { computer } => computers(&client.unlink(&computer)?),
+        ConversationsCommand::Computers => computers(&client.linked()?),
+        ConversationsCommand::Copies { are_kept } => computers(&client.set_copies(are_kept)?),
+        ConversationsCommand::Pull(selection) => move_to(home, selection, None)?,
+        ConversationsCommand::Push { selection, to } => {
+            let to = match (to, &client.linked()?.value.computers[..]) {
+                (Some(text), _) => client.linked_computer(&text)?,
+                (None, [only]) => only.id,
+                (None, []) => client.linked_computer("")?,
+                (None, several) => {
+                    let names = Vec::from_iter(several.iter().map(|it| &*it.name)).join(", ");
+                    bail!("Choose a computer with `--to`: {names}.")
+                }
+            };
+            move_to(home, selection, Some(to))?
+        }
+    })
+}
+
+fn ask(home: &Path, node: Option<String>, what: Kept) -> Result<Output> {
+    let node = node.map(|node| node_of(home, &node)).transpose()?;
     let answer = answer_of(home, node, &Request::Conversations(what))?;
     if let Response::Conversations(list) = &answer {
         let lines = list.iter().map(|it| format!("{} {}", it.id, it.title));
@@ -38,4 +70,102 @@ pub(super) fn run(home: &Path, command: ConversationsCommand) -> Result<Output> 
         lines.push("");
     }
     Ok(Output::new(json!({ "messages": turns }), lines))
+}
+
+fn overview(home: &Path) -> Result<Vec<Value>> {
+    let Response::Overview(json) = client(home).ask(&Request::Conversations(Kept::Overview))?
+    else {
+        return Err(other_answer());
+    };
+    Ok(serde_json::from_str(&json)?)
+}
+
+fn list(home: &Path) -> Result<Output> {
+    let all = match overview(home) {
+        // A node of an earlier release knows only the plain list.
+        Err(why) if matches!(why.downcast_ref(), Some(Error::Refused(_))) => {
+            return ask(home, None, Kept::List);
+        }
+        all => all?,
+    };
+    let names = client(home).snapshot()?.snapshot.names();
+    let line = |entry: &Value| {
+        let text = |key: &str| entry[key].as_str();
+        let place = text("computer").and_then(|id| id.parse().ok());
+        let notes = [
+            text("folder").map(|name| format!("in {name}")),
+            text("branch_of").map(|id| format!("branch of {id}")),
+            place.map(|node| format!("on {}", names.node(node))),
+        ];
+        let notes = Vec::from_iter(notes.into_iter().flatten()).join(", ");
+        let line = [text("id"), text("title")]
+            .map(Option::unwrap_or_default)
+            .join(" ");
+        if notes.is_empty() {
+            line
+        } else {
+            format!("{line} ({notes})")
+        }
+    };
+    let lines = Vec::from_iter(all.iter().map(line));
+    Ok(Output::new(json!({ "conversations": all }), lines))
+}
+
+fn computers(linked: &Outcome<Linked>) -> Output {
+    let Linked {
+        computers,
+        copies,
+        missing,
+        fault,
+    } = &linked.value;
+    if computers.is_empty() {
+        let none = "No other computer has your chats. `mesh-node conversations link` links one.";
+        return Output::of(linked, [none]);
+    }
+    let mut lines = vec!["Your chats are shared with:".to_owned()];
+    lines.extend(computers.iter().map(|it| match it.state {
+        "isolated" => format!("  {} (paused, because auto-gossip is off)", it.name),
+        state => format!("  {} ({state})", it.name),
+    }));
+    lines.push(match (copies, missing) {
+        (true, 0) => "Each computer keeps a copy of every chat.".to_owned(),
+        (true, _) => format!("Each computer keeps a copy of every chat. Still to copy: {missing}."),
+        (false, _) => "A chat opens only while the computer that has it is online. `mesh-node \
+                       conversations copies on` keeps copies everywhere."
+            .to_owned(),
+    });
+    lines.extend(fault.clone());
+    Output::of(linked, lines)
+}
+
+fn move_to(home: &Path, selection: Selection, to: Option<NodeId>) -> Result<Output> {
+    let Selection {
+        mut ids, folder, ..
+    } = selection;
+    if ids.is_empty() {
+        let wanted = folder
+            .as_ref()
+            .map(|name| composed(name.trim()).to_lowercase());
+        let is_meant = |entry: &&Value| {
+            let own = entry["folder"].as_str().map(str::to_lowercase);
+            entry["own"] == true && (wanted.is_none() || own == wanted)
+        };
+        let all = overview(home)?;
+        ids = (all.iter().filter(is_meant))
+            .filter_map(|it| Some(it["id"].as_str()?.to_owned()))
+            .collect();
+        if let Some(name) = folder.filter(|_| ids.is_empty()) {
+            bail!("There is no folder called {name}.");
+        }
+    }
+    let moved = client(home).move_chats(&ids, to)?;
+    let place = match to {
+        Some(node) => client(home).snapshot()?.snapshot.names().node(node),
+        None => "this computer".to_owned(),
+    };
+    let (count, all) = (moved.value.moved, moved.value.moved + moved.value.failed);
+    let mut output = Output::of(&moved, [format!("Moved {count} of {all} to {place}.")]);
+    output.faults.extend(moved.value.reason);
+    output.is_failure = count < all;
+    Ok(output)
 }

@@ -38,6 +38,8 @@ fn started() -> Bench<Hosted<Log>> {
         me: NodeId([2; 32]),
         network: NetworkId([7; 32]),
         person: Name::default(),
+        all_networks: None,
+        is_driver: false,
         is_shared: true,
     };
     let mut hosted = Hosted::new(Log::default(), seed, Entropy::from_number(1));

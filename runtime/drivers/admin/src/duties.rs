@@ -3,13 +3,17 @@
 use kernel::Child;
 use messages::activity::{LogLine, Page};
 use messages::ports::management::{About, Kept, Response, Role, Secret};
-use messages::{Name, NetworkId, NodeId};
+use messages::wire::latest::actors::Payload;
+use messages::{ActorName, Name, NetworkId, NodeId};
 use std::fmt;
 use std::pin::Pin;
 use std::time::Duration;
 
 /// The ticket that a community's relay may give.
 pub type NewTicket<'a> = Pin<Box<dyn Future<Output = Option<String>> + Send + 'a>>;
+
+/// An application actor's reply, or a sentence on why there is none.
+pub type ActorReply<'a> = Pin<Box<dyn Future<Output = Result<Payload, String>> + Send + 'a>>;
 
 /// What the socket cannot do by messages. Each error is a sentence for the user.
 pub trait Duties: fmt::Debug + Send + Sync {
@@ -80,6 +84,15 @@ pub trait Duties: fmt::Debug + Send + Sync {
     }
     /// Lists, gives or deletes conversations of the chat page.
     fn conversations(&self, what: &Kept) -> Result<Response, String>;
+    /// The same for an operator, who does not see those that came from the user's other computers.
+    fn conversations_for_operator(&self, what: &Kept) -> Result<Response, String> {
+        self.conversations(what)
+    }
+    /// Asks one of the node's application actors.
+    fn ask_actor(&self, _name: ActorName, _message: Payload) -> ActorReply<'_> {
+        let why = "This program does not offer that.".to_owned();
+        Box::pin(std::future::ready(Err(why)))
+    }
     /// The lines of the node's log from this number on.
     fn log(&self, cursor: u64) -> Page<LogLine>;
 }

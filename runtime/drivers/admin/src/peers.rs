@@ -18,10 +18,7 @@ impl Handler {
                 Response::NotManager
             }
             Some(mut request) => match self.may_ask(peer, &mut request).await {
-                Ok(()) => {
-                    let who = format!("node {}", peer.short());
-                    without_values(self.carry_out(request, &who).await)
-                }
+                Ok(()) => without_values(self.carry_out_for(peer, request).await),
                 Err(why) => Response::Refused(why),
             },
             None => Response::Refused(OTHER_RELEASE.to_owned()),
@@ -30,6 +27,15 @@ impl Handler {
         let response = response.into();
         let answer = Transport::Answer { ask, response };
         self.port.tell(Message::Transport(answer));
+    }
+
+    async fn carry_out_for(&self, peer: NodeId, request: Request) -> Response {
+        if let Request::Conversations(what) = request {
+            let answer = self.blocking(move |it| it.conversations_for_operator(&what));
+            return answer.await.unwrap_or_else(Response::Refused);
+        }
+        let who = format!("node {}", peer.short());
+        self.carry_out(request, &who).await
     }
 
     /// Checks a request, and replaces the model that it loads by that model's exact name.

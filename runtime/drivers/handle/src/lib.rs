@@ -3,11 +3,15 @@
 //!
 //! To the exchange it is an application actor that is not shared. [`Messenger`] outlives the
 //! driver's incarnations; asks that are open when one ends fail.
+//!
+//! [`BlockingDriver`] runs the drivers that a program has registered.
 
+mod blocking;
 mod driver;
 #[cfg(test)]
 mod tests;
 
+pub use blocking::BlockingDriver;
 pub use driver::HandleDriver;
 
 use actor::runtime::{Change, Nodes, decode, encode};
@@ -113,7 +117,17 @@ impl Messenger {
         message: &A::Message,
         timeout: Duration,
     ) -> Result<A::Reply, Error> {
-        let message = encode(A::VERSION, message)?;
+        let reply = self.ask_encoded(to.id(), encode(A::VERSION, message)?, timeout);
+        decode(A::VERSION, &reply.await?)
+    }
+
+    /// The same for a message that another process has encoded.
+    pub async fn ask_encoded(
+        &self,
+        to: ActorId,
+        message: Payload,
+        timeout: Duration,
+    ) -> Result<Payload, Error> {
         let (sender, reply) = oneshot::channel();
         let _open = {
             let mut state = self.0.state.locked();
@@ -122,13 +136,13 @@ impl Messenger {
             }
             state.last_id += 1;
             let id = state.last_id;
-            state.send(to.id(), Body::Ask(id, message))?;
-            state.asks.insert(id, (to.id(), sender));
+            state.send(to, Body::Ask(id, message))?;
+            state.asks.insert(id, (to, sender));
             OpenAsk(self, id)
         };
         let reply = tokio::time::timeout(timeout, reply).await;
         let reply = reply.map_err(|_| Error::Timeout)?;
-        decode(A::VERSION, &reply.map_err(|_| Error::NodeLost)??)
+        reply.map_err(|_| Error::NodeLost)?
     }
 
     /// The actors of this name that can be reached now.

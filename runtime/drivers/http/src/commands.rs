@@ -33,7 +33,11 @@ pub(crate) async fn run(
         return Err(refused("too_long", &why));
     }
     // A phone's right to manage is short, so it cannot give a lasting one.
-    if at.side == Side::Phone && matches!(command, Command::AllowManaging { allowed: true, .. }) {
+    let is_lasting = matches!(
+        command,
+        Command::AllowManaging { allowed: true, .. } | Command::Link { .. }
+    );
+    if at.side == Side::Phone && is_lasting {
         let why = "Turn this on in a browser on the computer itself.";
         return Err(refused("not_local", why));
     }

@@ -131,7 +131,8 @@ impl Front {
     ) -> Self {
         let traces = Mutex::new(Entropy::from_seed(config.seed));
         let conversations = config.conversations.clone();
-        let conversations = conversations.map(|folder| Arc::new(Conversations::new(folder)));
+        let conversations = conversations
+            .map(|it| Arc::new(Conversations::new(it).linked(Arc::clone(&config.node))));
         Self(Arc::new(Shared {
             keys: Mutex::new(config.keys.clone()),
             ports: VisitorPorts::read(&*config.node, config.me),

@@ -47,6 +47,7 @@ mod socket;
 mod sse;
 mod status;
 mod tabs;
+mod uploads;
 mod visitor_ports;
 mod visitors;
 
@@ -55,7 +56,7 @@ mod tests;
 
 pub use commands::CommandError;
 pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits, Readiness};
-pub use conversations::{Conversations, Whose};
+pub use conversations::{Conversations, Entry, Whose};
 pub use downloads::{downloads_json, progress_json};
 pub use front::{Addresses, Front};
 pub use local::{ChatStream, Delta, Done};

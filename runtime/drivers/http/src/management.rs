@@ -195,6 +195,36 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Asks the actor that knows the owner's other computers. Nothing if the node has none.
+    fn chats(&self, _request: chats::Request) -> Option<Result<chats::Answer, chats::Error>> {
+        None
+    }
+
+    /// Has that actor open or move chats, and waits for the end.
+    ///
+    /// # Errors
+    /// Why one of them has not arrived.
+    fn fetch_chats(&self, _request: chats::Request) -> Result<(), chats::Error> {
+        Err(chats::Error::NoLinks)
+    }
+
+    /// The folder for files that the page uploads. Nothing if the node sends no files.
+    fn uploads(&self) -> Option<std::path::PathBuf> {
+        None
+    }
+
+    /// Offers such a file to a computer, which is given by its id.
+    ///
+    /// # Errors
+    /// Why it was not offered.
+    fn send_file(&self, _file: &Path, _to: NodeId) -> Result<serde_json::Value, CommandError> {
+        let (code, message) = (
+            "not_supported",
+            "This program does not send files.".to_owned(),
+        );
+        Err(CommandError { code, message })
+    }
+
     /// What this node publishes about its computer.
     fn machine(&self) -> Machine {
         Machine::default()

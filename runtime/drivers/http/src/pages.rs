@@ -35,6 +35,8 @@ const VIEWS: &[File] = files![
     "computer.js",
     "inventory.js",
     "phones.js",
+    "linked.js",
+    "files.js",
     "maintenance.js",
     "limits.js",
     "catalog.js",

@@ -10,7 +10,7 @@ use crate::links::log_in;
 use crate::models::{model, models};
 use crate::{
     body, commands, computers, conversations, documents, downloads, guard, maintenance, management,
-    ollama, pages, phones, records,
+    ollama, pages, phones, records, uploads,
 };
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
@@ -144,6 +144,7 @@ fn owners() -> Router<Listener> {
         .route("/api/seen", get(management::seen))
         .route("/api/actions", post(management::act))
         .route("/api/tasks", post(commands::run))
+        .route("/api/files/{computer}/{name}", post(uploads::send))
         .route(
             "/api/downloads",
             get(downloads::list).post(downloads::change),

@@ -1,4 +1,4 @@
-//! The files of models, which members copy from each other.
+//! The files that members copy from each other: models, and what one has sent to another.
 //!
 //! Two nodes have one connection for them in each direction, which ends with their last session, or
 //! when nobody has asked for a while. Each question has a stream.
@@ -247,10 +247,6 @@ impl Shared {
     ) -> Option<()> {
         let question = timeout(QUESTION_WAIT, receive.read_to_end(QUESTION_BYTES_MAX));
         let question = read_whole(&question.await.ok()?.ok()?)?;
-        if matches!(question, FileQuestion::Piece(_)) && sent.begun.set(()).is_ok() {
-            tracing::info!(target: "node::files", "{} is copying a model from this \
-                 computer", peer.short());
-        }
         let _awake = platform::sleep::stay_awake();
         // A piece at a time while this node answers, and a pause of three times as long after it.
         let turn = if library.is_answering() {
@@ -260,13 +256,23 @@ impl Shared {
         };
         let begun = Instant::now();
         let (reader, networks) = (Arc::clone(library), self.links().that_admit(peer));
-        let answer = spawn_blocking(move || reader.answer(&networks, question));
-        let mut chunks = answer.await.ok()?.into_chunks();
+        let answer = spawn_blocking(move || match reader.answer_shared(peer, question) {
+            Some(answer) => (answer, false),
+            None => (reader.answer(&networks, question), true),
+        });
+        let (answer, is_model) = answer.await.ok()?;
+        if is_model && matches!(answer, FileAnswer::Piece(_)) && sent.begun.set(()).is_ok() {
+            let peer = peer.short();
+            tracing::info!(target: "node::files", "{peer} is copying a model from this computer");
+        }
+        let mut chunks = answer.into_chunks();
         let bytes: usize = chunks.iter().map(Bytes::len).sum();
         let written = timeout(ANSWER_WAIT, send.write_all_chunks(&mut chunks));
         written.await.ok()?.ok()?;
         send.finish().ok()?;
-        sent.bytes.add(u64::try_from(bytes).unwrap_or(u64::MAX));
+        if is_model {
+            sent.bytes.add(u64::try_from(bytes).unwrap_or(u64::MAX));
+        }
         if turn.is_some() {
             // The peer has all of it.
             let _ = timeout(ANSWER_WAIT, send.stopped()).await;

@@ -41,8 +41,9 @@
 //! the lender in batches, and asks the member to move the answer while the owner lends nothing.
 //!
 //! # Files
-//! An admitted peer may connect with the ALPN of files, and copy the models that this node serves.
-//! Both kinds of connections end with the last session of the two nodes.
+//! An admitted peer may connect with the ALPN of files, and copy the models that this node serves
+//! and the files that were shared with it. Both kinds of connections end with the last session of
+//! the two nodes.
 //!
 //! # Stages
 //! An admitted peer may connect with the ALPN of stages, to have this node compute a part of its
@@ -86,7 +87,7 @@ mod upkeep;
 mod tests;
 
 use messages::wire::files::{FileAnswer, FileQuestion};
-use messages::{NetworkId, Relay};
+use messages::{NetworkId, NodeId, Relay};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
@@ -104,6 +105,10 @@ pub use shared::SavedState;
 pub trait Library: fmt::Debug + Send + Sync {
     /// Answers a peer that these networks have admitted. It may take as long as a disk does.
     fn answer(&self, networks: &[NetworkId], question: FileQuestion) -> FileAnswer;
+    /// Answers a question about a file that was shared with this peer. Nothing if it is about none.
+    fn answer_shared(&self, _peer: NodeId, _question: FileQuestion) -> Option<FileAnswer> {
+        None
+    }
     /// Whether this node computes answers: they go before files.
     fn is_answering(&self) -> bool;
 }

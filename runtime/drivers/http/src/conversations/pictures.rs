@@ -20,7 +20,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The page scales pictures down, but for those that its browser cannot decode.
-const PICTURE_BYTES_MAX: usize = 16 << 20;
+pub(super) const PICTURE_BYTES_MAX: usize = 16 << 20;
 
 impl Conversations {
     /// Deletes the pictures of a conversation's file that none of these turns names. Returns the
@@ -56,7 +56,7 @@ impl Conversations {
 
     /// Stores a picture in the share of its conversation. `None` if the conversation does not name
     /// it.
-    fn write_picture(
+    pub(super) fn write_picture(
         &self,
         client: &Client,
         (id, key): (&str, &str),
@@ -85,7 +85,7 @@ impl Conversations {
 }
 
 /// What the names of a conversation's pictures begin with.
-fn beginning(conversation: &Path) -> String {
+pub(super) fn beginning(conversation: &Path) -> String {
     format!("{}-", stem_of(conversation))
 }
 
@@ -94,7 +94,7 @@ fn names(turns: &[Turn], key: &str) -> bool {
     turns.iter().any(|turn| turn.content.contains(&line))
 }
 
-const FOLDER: &str = "pictures";
+pub(super) const FOLDER: &str = "pictures";
 
 type Named = Result<extract::Path<(String, String)>, PathRejection>;
 
@@ -106,7 +106,8 @@ async fn read(own: Own, named: Named) -> Result<Response, ApiError> {
     let (id, key) = named.map_err(|_| absent())?.0;
     let read = own.wait_for(move |kept, client| {
         let path = kept.picture(&client.browser, &id, &key);
-        Ok(path.and_then(|path| fs::read(path).ok()))
+        let own = path.and_then(|path| fs::read(path).ok());
+        Ok(own.or_else(|| kept.fetched_picture(&client.browser, &id, &key)))
     });
     // Whatever its bytes are, no browser takes them for a page.
     let headers = [
@@ -124,7 +125,11 @@ async fn keep(
 ) -> Result<Response, ApiError> {
     let (id, key) = named.map_err(|_| absent())?.0;
     let (bytes, _room) = body::read(request, &at, Holds::File(PICTURE_BYTES_MAX)).await?;
-    let written = own.wait_for(move |kept, client| kept.write_picture(client, (&id, &key), &bytes));
+    let written = own.wait_for(move |kept, client| {
+        let written = kept.write_picture(client, (&id, &key), &bytes)?;
+        kept.report(Whose::Browser(&client.browser), &id);
+        Ok(written)
+    });
     written.await?.ok_or_else(absent)?.map_err(no_room)?;
     Ok(ok(&serde_json::json!({ "kept": true })))
 }

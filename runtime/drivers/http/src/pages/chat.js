@@ -2,7 +2,7 @@
 
 import { Refusal, ask, call, random, silence } from "./api.js";
 import { Tray, dataUrl, forModel, join, keysOf, pictures, shown, split } from "./attachments.js";
-import { grouped } from "./chat-list.js";
+import { grouped, organize } from "./chat-list.js";
 import * as dom from "./dom.js";
 import { Growing, markdown } from "./markdown.js";
 
@@ -21,6 +21,8 @@ let opening = null;
 // Guests leave nothing on a node.
 let keeps = false;
 let knowsIfKeeps = false;
+// The whole list, and the user's linked computers.
+let saved = { conversations: [], computers: [], copies: false };
 // Other chats that could not be saved yet.
 const unsaved = new Set();
 
@@ -260,7 +262,7 @@ async function answer(turns) {
   const isNew = turns.at(-1) !== of.turns[turns.length - 1];
   // A part of an answer does not take the place of a whole one: both chats are kept.
   const isForked = failure && written.content && of.turns.length >= turns.length;
-  if (isForked) Object.assign(of, { id: random(8), stored: [] });
+  if (isForked) Object.assign(of, { id: random(8), stored: [], branchOf: of.id });
   // A question that was left is there when its chat is opened again.
   const isLeft = of !== chat && of.turns.length < turns.length;
   if (written.content) of.turns = [...turns, written];
@@ -339,7 +341,7 @@ async function keep(of) {
   if (!keeps || of.isDeleted) return;
   const messages = of.turns.map(({ role, content, by }) => ({ role, content, by }));
   try {
-    const body = { messages, system: of.system, replaces: of.stored };
+    const body = { messages, system: of.system, replaces: of.stored, branch_of: of.branchOf };
     await call(`${base}chat/conversations/${of.id}`, { method: "PUT", body });
     // The node takes the pictures that a kept chat names.
     of.stored = messages;
@@ -347,9 +349,21 @@ async function keep(of) {
   } catch (error) {
     of.canRetry = error.code === "silent" || error.code === "login_required" || error.status === 503;
     if (error.status !== 409) return say(`This chat could not be saved. ${sentence(error.message)}`, "fault");
+    if (error.reason === "deleted") {
+      // What was deleted stays so. The new messages are kept, from their question on.
+      const isNew = ({ content }, at) => content !== of.stored[at]?.content;
+      const first = of.turns.findIndex(isNew);
+      const from = of.turns.findLastIndex(({ role }, at) => role === "user" && at <= first);
+      Object.assign(of, { ...fresh(), turns: from < 0 ? [] : of.turns.slice(from), branchOf: undefined });
+      if (of === chat) showTurns(of.turns);
+      if (of === chat) say(`This chat was deleted elsewhere.${from < 0 ? "" : " Your new messages are saved as a new chat."}`);
+      if (from < 0) return void ((of.isUnsaved = false), unsaved.delete(of));
+      return keep(of);
+    }
     // It went on in another tab: both are kept.
-    Object.assign(of, { id: random(8), stored: [] });
-    if (of === chat) say("This chat was continued elsewhere at the same time. Your version is saved as a new chat.");
+    Object.assign(of, { id: random(8), stored: [], branchOf: of.id });
+    const why = error.reason ? "is on a computer that is offline" : "was continued elsewhere at the same time";
+    if (of === chat) say(`This chat ${why}. Your version is saved as a new chat.`);
     return keep(of);
   }
   of.isUnsaved = false;
@@ -389,20 +403,20 @@ async function listKept() {
   const words = search.value.trim();
   // A path takes no dots alone.
   const path = words ? `search/${encodeURIComponent(`${words} `)}` : "conversations";
-  const { conversations } = await ask(`${base}chat/${path}`).catch(() => ({}));
+  const answer = await ask(`${base}chat/${path}`).catch(() => ({}));
+  const { conversations } = answer;
   if (conversations === undefined || words !== search.value.trim()) return [];
+  if (answer.computers) saved = answer;
   [keeps, knowsIfKeeps] = [conversations !== null, true];
   list.hidden = listing.hidden = !keeps;
-  const groups = grouped(conversations ?? [], chat.id, { open: ({ id }) => open(id), rename, forget });
+  const groups = grouped(conversations ?? [], saved.computers, chat.id, { open: ({ id }) => open(id), rename, forget });
   const none = words ? "No chats found." : "Your chats will appear here.";
   fill(kept, groups.length ? groups : [dom.note(none)]);
   return conversations ?? [];
 }
 
-function rename({ id, title }) {
-  const name = field("Title", "title", { required: true, maxlength: 120, value: title });
-  const submit = (body) => call(`${base}chat/conversations/${id}/title`, { body }).then(listKept);
-  dialog("Rename this chat", [name], { action: "Save", submit });
+function rename(it) {
+  organize(it, saved, (what, body) => call(`${base}chat/conversations/${it.id}/${what}`, { body }).then(listKept));
 }
 
 // The node's last change to this browser's chats that the page has followed.
@@ -417,7 +431,9 @@ async function followChanges() {
   await listKept();
   if (stored.length && isUntouched()) {
     const { conversations } = await ask(`${base}chat/conversations`);
-    const now = conversations.some((it) => it.id === id) && (await ask(`${base}chat/conversations/${id}`));
+    // A chat whose computer has gone offline stays on the screen as it is.
+    const unless = (error) => (error.code === "unavailable" ? { messages: stored, system: of.system } : Promise.reject(error));
+    const now = conversations.some((it) => it.id === id) && (await ask(`${base}chat/conversations/${id}`).catch(unless));
     if (now) await fetchPictures(id, now.messages);
     if (!isUntouched()) return;
     const said = (turns) => JSON.stringify(turns.map(({ role, content }) => [role, content]));
@@ -431,13 +447,18 @@ async function followChanges() {
       Object.assign(of, { turns, stored: now.messages, system: now.system, leftOut });
       instructing.classList.toggle("set", Boolean(of.system));
       follow(() => showTurns(turns));
+      const isOther = said(now.messages.slice(0, stored.length)) !== said(stored);
+      if (isOther && conversations.some((it) => it.branch_of === id)) {
+        say("This chat was also continued on another computer. Your version is in the list as a branch.");
+      }
     }
   }
   revision = latest;
 }
 
 function forget({ id, title }) {
-  dom.askFirst("Delete this chat?", title, "Delete", async () => {
+  const question = saved.computers.length ? "Delete this chat from all of your computers?" : "Delete this chat?";
+  dom.askFirst(question, title, "Delete", async () => {
     const shown = id === chat.id ? chat : {};
     shown.isDeleted = true;
     if (shown === chat) running?.stop.abort();
@@ -603,5 +624,5 @@ export async function enter(parent, routes = "", manager = null) {
   showList(false);
   await poll();
   const isThere = (await listKept()).some(({ id }) => id === last);
-  if (isThere && !chat.turns.length && !running) await open(last);
+  if (isThere && !chat.turns.length && !running) await open(last).catch((error) => say(sentence(error.message), "fault"));
 }

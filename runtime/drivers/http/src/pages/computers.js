@@ -4,6 +4,7 @@ import * as computer from "./computer.js";
 import { actions, button, dialog, field, head, make, sentence, table } from "./dom.js";
 import * as inventory from "./inventory.js";
 import { canInvite, invite, join, removable, removeButton } from "./invitations.js";
+import * as linked from "./linked.js";
 import { leaveButton } from "./maintenance.js";
 import { meIn, networks, node, session, speed, task, titleOf, wasRemovedFrom } from "./node.js";
 import * as phones from "./phones.js";
@@ -15,6 +16,7 @@ export const load = (id) =>
     together.load(false),
     removable.load(inventory.members().length),
     id ? computer.load(id) : phones.load(),
+    !id && linked.load(),
   ]);
 
 function row(network, member) {
@@ -87,6 +89,7 @@ export function show(id) {
     head("h1", "Computers", phone, button("Join a network", join), adding),
     make("div", {}, [nextStep(), together.summary()]),
     ...networks().map(section),
+    linked.section(),
     phones.section(),
   ];
 }

@@ -2,6 +2,7 @@
 
 import { Refusal, ask } from "./api.js";
 import { fill, make, note, sentence } from "./dom.js";
+import * as files from "./files.js";
 import { node, refresh, refreshSession, session } from "./node.js";
 
 // A peer that dies is shown within three seconds, of which the node takes most.
@@ -80,7 +81,11 @@ async function logIn(link) {
 // A phone's right to manage comes and goes. That of other browsers does not.
 async function poll() {
   if (session.phone || !session.manages) await refreshSession();
-  if (session.manages) await refresh();
+  if (session.manages) await Promise.all([refresh(), files.load()]);
+  // An offer is seen from every view.
+  const link = links.find(({ hash }) => hash === "#/files");
+  if (files.offers()) link.dataset.count = files.offers();
+  else delete link.dataset.count;
 }
 
 async function update() {

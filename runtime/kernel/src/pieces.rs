@@ -1,10 +1,10 @@
-//! Which piece of a file is asked of which member.
+//! Which piece of a file is asked of which member: for models, and for files that members send.
 //!
 //! Each piece is compared with the digest that one of the members has named for it, so that pieces
 //! of different members fit together. Whether the whole is the right model is known at its end.
 
+use crate::sometimes;
 use bytes::Bytes;
-use kernel::sometimes;
 use messages::downloader::MemberAnswer;
 use messages::ports::fetcher::Operation;
 use messages::wire::files::{FileQuestion, PIECE_BYTES, PieceId};
@@ -25,12 +25,12 @@ const PAUSE: Micros = Micros::from_secs(1);
 /// A piece takes less unless the line is slow, or its owner's answers go first.
 const SLOW: Micros = Micros::from_secs(3);
 /// The transport gives a question up after 13 s, unless it crashes.
-pub(crate) const QUESTION_WAIT: Micros = Micros::from_secs(20);
+pub const QUESTION_WAIT: Micros = Micros::from_secs(20);
 const PIECE: u64 = PIECE_BYTES as u64;
 
 /// The transfer of one file.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Pieces {
+pub struct Pieces {
     /// The file, and its next piece to write.
     next: PieceId,
     count: u32,
@@ -65,16 +65,21 @@ struct Open {
 }
 
 /// A file that members have.
-pub(crate) struct Source<'a> {
-    pub(crate) model: ModelId,
-    pub(crate) file: usize,
-    pub(crate) bytes: u64,
-    pub(crate) nodes: &'a [NodeId],
+#[derive(Debug)]
+pub struct Source<'a> {
+    /// The model's id, or the key under which the file is shared.
+    pub model: ModelId,
+    /// The index of the file among the model's.
+    pub file: usize,
+    /// Its length.
+    pub bytes: u64,
+    /// The members.
+    pub nodes: &'a [NodeId],
 }
 
 impl Pieces {
     /// The transfer of what follows these bytes. Nothing if the file is too large to be asked for.
-    pub(crate) fn new(source: &Source<'_>, done: u64) -> Option<Self> {
+    pub fn new(source: &Source<'_>, done: u64) -> Option<Self> {
         let piece = u32::try_from(done / PIECE).ok()?;
         let member = |node: &NodeId| Member {
             node: *node,
@@ -101,27 +106,29 @@ impl Pieces {
     }
 
     /// The number of pieces in memory.
-    pub(crate) fn held(&self) -> usize {
+    pub fn held(&self) -> usize {
         self.ready.len() + self.writing as usize
     }
 
     /// Whether no member is left, and all that they gave is written.
-    pub(crate) fn is_exhausted(&self) -> bool {
+    pub fn is_exhausted(&self) -> bool {
         self.members.is_empty() && self.writing == 0
     }
 
     /// Whether a piece has differed from its digest. Either may have been the wrong one.
-    pub(crate) const fn do_differ(&self) -> bool {
+    pub const fn do_differ(&self) -> bool {
         self.do_differ
     }
 
-    pub(crate) fn due(&self) -> Option<Mono> {
+    /// When [`Self::ask`] has something to do without an answer.
+    pub fn due(&self) -> Option<Mono> {
         let late = self.open.iter().map(|open| open.since + QUESTION_WAIT);
         late.chain(self.members.iter().filter_map(|it| it.paused_until))
             .min()
     }
 
-    pub(crate) fn on_answer(
+    /// Takes the answer to a question of [`Self::ask`].
+    pub fn on_answer(
         &mut self,
         now: Mono,
         peer: NodeId,
@@ -191,7 +198,7 @@ impl Pieces {
     }
 
     /// The operation that writes the next piece.
-    pub(crate) fn take(&mut self) -> Option<Operation> {
+    pub fn take(&mut self) -> Option<Operation> {
         let piece = self.next.piece;
         let bytes = self.ready.remove(&piece)?;
         self.digests.remove(&piece);
@@ -201,7 +208,7 @@ impl Pieces {
     }
 
     /// The fetcher has written a piece, and the file has `done` of its `bytes`.
-    pub(crate) fn on_written(&mut self, done: u64, bytes: u64) {
+    pub fn on_written(&mut self, done: u64, bytes: u64) {
         self.writing = self.writing.saturating_sub(1);
         let expected = u64::from(self.next.piece - self.writing) * PIECE;
         // The piece was too short, and so were the digests that it was checked with.
@@ -213,7 +220,7 @@ impl Pieces {
     }
 
     /// Gives up late questions, and returns new ones.
-    pub(crate) fn ask(&mut self, now: Mono) -> Vec<(NodeId, FileQuestion)> {
+    pub fn ask(&mut self, now: Mono) -> Vec<(NodeId, FileQuestion)> {
         let is_late = |open: &Open| open.since + QUESTION_WAIT <= now;
         while let Some(at) = self.open.iter().position(is_late) {
             let late = self.open.remove(at);

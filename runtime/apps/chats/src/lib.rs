@@ -1,0 +1,245 @@
+//! Chats: one list of a person's chats on all of that person's computers.
+//!
+//! It uses only the public runtime. A driver has the files ([`store`]).
+//!
+//! # Role
+//! Each linked computer has a record of every chat: its title, its newest version, and where that
+//! lies. A computer numbers the changes of its records, and the others ask for those after their
+//! cursors. A worker makes the files agree with the records, one operation at a time.
+//!
+//! | part     | job                                             |
+//! |----------|-------------------------------------------------|
+//! | `group`  | which computers are linked                      |
+//! | `sync`   | what they ask and answer each other             |
+//! | `catalog`| the records, and the versions on this disk      |
+//! | `plan`   | the next step for one chat                      |
+//! | `worker` | takes those steps; `fetch` gets a chat's parts  |
+//! | `jobs`   | what a user is waiting for                      |
+//!
+//! # Invariants
+//! Nothing about a chat goes to a computer that is not linked, or that `auto-gossip` isolates. A copy
+//! is deleted only after the computer on which the chat lies has confirmed that it has that version
+//! or a later one. A version that does not lead to the newest one becomes a branch. A tombstone is
+//! final.
+//!
+//! # After restart
+//! It reads all files again before it answers for any. Jobs and the code are lost. Without a link
+//! it reads and saves nothing.
+
+mod api;
+mod catalog;
+mod fetch;
+mod group;
+mod jobs;
+mod plan;
+mod record;
+pub mod store;
+mod sync;
+mod user;
+mod version;
+mod worker;
+
+pub use api::{
+    Answer, ChatId, Error, Job, Location, Message, Progress, Question, Reach, Request, Response,
+    Row, Status,
+};
+pub use jobs::MOVED_MAX;
+
+use actor::{Actor, Context, Event, Name, NodeId, Outcome, Registration, Reply, Sender};
+use catalog::Catalog;
+use group::{Code, Group};
+use jobs::Jobs;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use sync::Peer;
+use worker::Worker;
+
+/// The actor's name.
+pub const CHATS: Name<Chats> = Name::new("chats");
+
+/// How often linked computers compare cursors, and failed steps are tried again. It covers lost
+/// announcements, and changes that reach a computer through a third one.
+const TICK: Duration = Duration::from_secs(30);
+/// Changes within this time share one announcement.
+const ANNOUNCE_AFTER: Duration = Duration::from_millis(100);
+/// The wait for another computer: a chunk over a slow line. It is shorter than a command's wait.
+const PEER_WAIT: Duration = Duration::from_secs(12);
+
+const GROUP: &str = "group";
+
+type Ctx = Context<Chats>;
+type Answered = Result<Answer, Error>;
+type Asker = Sender<Answered>;
+
+/// The actor.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Chats {
+    group: Group,
+    /// The group as it is on the disk.
+    saved: Group,
+    code: Option<Code>,
+    /// The linked computers that can be reached and are not isolated here.
+    peers: BTreeMap<NodeId, Peer>,
+    catalog: Catalog,
+    worker: Worker,
+    jobs: Jobs,
+    /// Asks that wait for the driver or another computer.
+    relayed: usize,
+    is_ticking: bool,
+    is_announcing: bool,
+    /// Counts changes that leave the records as they are.
+    revision: u64,
+    announcements: u64,
+    received: u64,
+}
+
+/// What the actor waits for.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Tag(Awaited);
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Awaited {
+    Tick,
+    Announcement,
+    /// The worker's one open ask.
+    Work,
+    Sync(NodeId),
+    /// The reply of the computer that has shown a code.
+    Link(Asker),
+    /// Another computer's reply, which goes to the user as it is.
+    Forward(Asker),
+    /// The driver's reply for another computer about this chat, and the record that goes with it.
+    Serve(Asker, ChatId, Option<record::Record>),
+}
+
+impl Chats {
+    /// The actor, for all of a node's networks. It needs the driver [`store::STORE`].
+    pub fn registration() -> Registration {
+        let registration = Registration::new(CHATS, Self::default);
+        registration.shared().in_all_networks()
+    }
+
+    fn is_linked(&self, me: NodeId) -> bool {
+        self.group.others(me).next().is_some()
+    }
+
+    /// Follows a change of the links, the members, or who is connected.
+    fn regroup(&mut self, ctx: &mut Ctx) -> Outcome {
+        let me = ctx.node();
+        self.group.follow(me, ctx.members());
+        if self.group != self.saved {
+            ctx.save(GROUP, &self.group)?;
+            self.saved = self.group.clone();
+            self.catalog.unsettle_all();
+            self.revision += 1;
+        }
+        if !self.is_linked(me) {
+            self.worker.rescan();
+        } else if !std::mem::replace(&mut self.is_ticking, true) {
+            ctx.after(TICK, Tag(Awaited::Tick))?;
+        }
+        self.update_peers(ctx)
+    }
+
+    /// Ends each step.
+    fn settle(&mut self, ctx: &mut Ctx) -> Outcome {
+        self.work(ctx)?;
+        if self.catalog.has_news && !std::mem::replace(&mut self.is_announcing, true) {
+            ctx.after(ANNOUNCE_AFTER, Tag(Awaited::Announcement))?;
+        }
+        Ok(())
+    }
+}
+
+impl Actor for Chats {
+    type Message = Message;
+    type Reply = Answered;
+    type Tag = Tag;
+
+    fn start(&mut self, ctx: &mut Ctx) -> Outcome {
+        self.saved = ctx.load(GROUP)?.unwrap_or_default();
+        self.group = self.saved.clone();
+        self.catalog = Catalog::load(ctx)?;
+        self.catalog.unsettle_all();
+        self.revision = ctx.random() >> 32;
+        ctx.watch_members();
+        ctx.watch_group(CHATS)?;
+        self.regroup(ctx)?;
+        self.settle(ctx)
+    }
+
+    fn handle(&mut self, ctx: &mut Ctx, from: Asker, message: Message) -> Outcome {
+        let answer = match message {
+            Message::User(request) if from.node() == ctx.node() => {
+                self.on_request(ctx, &from, request)?
+            }
+            Message::User(_) => Some(Err(Error::NotAllowed)),
+            Message::Peer(Question(ask)) => self.on_question(ctx, &from, ask)?,
+        };
+        if let Some(answer) = answer {
+            ctx.reply(&from, &answer)?;
+        }
+        self.settle(ctx)
+    }
+
+    fn on_timer(&mut self, ctx: &mut Ctx, Tag(tag): Tag) -> Outcome {
+        if matches!(tag, Awaited::Announcement) {
+            self.announce(ctx)?;
+        } else {
+            self.is_ticking = false;
+            self.worker.retry(&mut self.catalog);
+            self.regroup(ctx)?;
+            for peer in Vec::from_iter(self.peers.keys().copied()) {
+                self.sync(ctx, peer)?;
+            }
+        }
+        self.settle(ctx)
+    }
+
+    fn on_reply(&mut self, ctx: &mut Ctx, Tag(tag): Tag, reply: Reply) -> Outcome {
+        let (asker, answer) = match tag {
+            Awaited::Tick | Awaited::Announcement => return Ok(()),
+            Awaited::Work => return self.on_worked(ctx, &reply).and_then(|()| self.settle(ctx)),
+            Awaited::Sync(peer) => {
+                return self
+                    .on_synced(ctx, peer, &reply)
+                    .and_then(|()| self.settle(ctx));
+            }
+            Awaited::Link(user) => (user, self.on_linked(ctx, &reply)?),
+            Awaited::Forward(user) => (user, reply.read::<Self>().unwrap_or(Err(Error::Offline))),
+            Awaited::Serve(peer, id, record) if self.peers.contains_key(&peer.node()) => {
+                let answer = sync::served(&reply, record);
+                // The page's report of a write may have been lost.
+                if answer == Err(Error::Changed) {
+                    self.worker.inspect(id);
+                }
+                (peer, answer)
+            }
+            Awaited::Serve(peer, ..) => (peer, Err(Error::NotLinked)),
+        };
+        self.relayed -= 1;
+        ctx.reply(&asker, &answer)?;
+        self.settle(ctx)
+    }
+
+    fn on_event(&mut self, ctx: &mut Ctx, event: Event) -> Outcome {
+        if let Event::Down(actor, _) = event {
+            // It may be up again already, and have missed something.
+            self.revision += u64::from(self.peers.remove(&actor.node).is_some());
+        }
+        self.regroup(ctx)?;
+        self.settle(ctx)
+    }
+
+    fn facts(&self) -> Vec<(&'static str, String)> {
+        vec![
+            ("computers online", self.peers.len().to_string()),
+            ("records", self.catalog.len().to_string()),
+            ("chats here", self.catalog.held_ids().count().to_string()),
+            ("unsettled", self.worker.backlog(&self.catalog).to_string()),
+            ("announcements", self.announcements.to_string()),
+            ("records received", self.received.to_string()),
+        ]
+    }
+}

@@ -1,0 +1,303 @@
+//! What linked computers ask and answer each other.
+
+use crate::api::{Ask, Tell};
+use crate::group::Shared;
+use crate::jobs::Purpose;
+use crate::record::Record;
+use crate::store::{Done, Fault, Operation, STORE, Store};
+use crate::{
+    Answer, Answered, Asker, Awaited, CHATS, Chats, Ctx, Error, Message, NodeId, PEER_WAIT,
+};
+use crate::{Question, Response, Tag};
+use actor::{Failure, Outcome, Reply};
+use serde::{Deserialize, Serialize};
+use std::collections::btree_map::Entry;
+
+/// Asks that may wait for the driver or another computer. Each computer has one or two open.
+const RELAYED_MAX: usize = 64;
+
+const CURSOR: &str = "cursor/";
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Peer {
+    is_syncing: bool,
+    /// Whether it may have changes that the open ask does not bring.
+    has_news: bool,
+    /// Whether it has refused the last ask. It is asked again when it shows that it is ready.
+    has_refused: bool,
+    /// Whether that was because of its `auto-gossip`.
+    pub(crate) is_isolated: bool,
+}
+
+fn cursor_key(peer: NodeId) -> String {
+    format!("{CURSOR}{peer}")
+}
+
+fn tell(tell: Tell) -> Answered {
+    Ok(Answer::Peer(Response(tell)))
+}
+
+/// Passes the driver's reply on to the computer that has asked.
+pub(crate) fn served(reply: &Reply, record: Option<Record>) -> Answered {
+    match (reply.read::<Store>(), record) {
+        (Ok(Ok(Done::Parts(parts))), Some(record)) => tell(Tell::Manifest(record, parts)),
+        (Ok(Ok(Done::Bytes(bytes))), _) => tell(Tell::Bytes(bytes)),
+        (Ok(Err(Fault::Changed)), _) => Err(Error::Changed),
+        (Ok(Err(Fault::Disk(why))), _) => Err(Error::Disk(why)),
+        (Ok(Ok(_)) | Err(_), _) => Err(Error::Restarting),
+    }
+}
+
+impl Chats {
+    pub(crate) fn update_peers(&mut self, ctx: &mut Ctx) -> Outcome {
+        let is_open = |node: &NodeId| ctx.members().get(*node).is_some_and(|it| !it.is_isolated);
+        let open = Vec::from_iter(self.group.others(ctx.node()).filter(is_open));
+        let up = if open.is_empty() {
+            Vec::new()
+        } else {
+            ctx.group(CHATS)
+        };
+        let now = Vec::from_iter(
+            open.into_iter()
+                .filter(|node| up.contains(&CHATS.at(*node))),
+        );
+        self.revision += self
+            .peers
+            .extract_if(.., |node, _| !now.contains(node))
+            .count() as u64;
+        for node in now {
+            if let Entry::Vacant(place) = self.peers.entry(node) {
+                place.insert(Peer::default());
+                self.revision += 1;
+                self.worker.retry(&mut self.catalog);
+                self.sync(ctx, node)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn announce(&mut self, ctx: &mut Ctx) -> Outcome {
+        (self.is_announcing, self.catalog.has_news) = (false, false);
+        self.announcements += 1;
+        for peer in self.peers.keys() {
+            ctx.tell(CHATS.at(*peer), &Message::Peer(Question(Ask::News)))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn sync(&mut self, ctx: &mut Ctx, node: NodeId) -> Outcome {
+        let Some(peer) = self.peers.get_mut(&node) else {
+            return Ok(());
+        };
+        peer.has_news = std::mem::replace(&mut peer.is_syncing, true);
+        if !peer.has_news {
+            let after = ctx.load(&cursor_key(node))?.unwrap_or(0);
+            let latest = self.catalog.latest();
+            let question = Message::Peer(Question(Ask::Sync { after, latest }));
+            ctx.ask(
+                CHATS.at(node),
+                &question,
+                PEER_WAIT,
+                Tag(Awaited::Sync(node)),
+            )?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn on_synced(&mut self, ctx: &mut Ctx, node: NodeId, reply: &Reply) -> Outcome {
+        let (me, reply) = (ctx.node(), reply.read::<Self>());
+        let Some(peer) = self.peers.get_mut(&node) else {
+            return Ok(());
+        };
+        let is_isolated = reply == Ok(Err(Error::Isolated));
+        self.revision += u64::from(is_isolated != peer.is_isolated);
+        let mut is_behind = peer.has_news;
+        *peer = Peer {
+            has_refused: matches!(reply, Ok(Err(_))),
+            is_isolated,
+            ..Peer::default()
+        };
+        let Ok(Ok(Answer::Peer(Response(told)))) = reply else {
+            return if is_behind {
+                self.sync(ctx, node)
+            } else {
+                Ok(())
+            };
+        };
+        if let Tell::Unlinked { count, is_for_all } = told {
+            self.group.on_ended((me, node), count, is_for_all);
+            self.peers
+                .entry(node)
+                .and_modify(|it| it.has_refused = true);
+        } else if let Tell::Changes {
+            group,
+            records,
+            cursor,
+            has_more,
+        } = told
+        {
+            self.group.merge(me, node, &group);
+            self.received += records.len() as u64;
+            for (id, record) in &records {
+                self.catalog.merge(ctx, *id, record)?;
+            }
+            if ctx.load(&cursor_key(node))? != Some(cursor) {
+                ctx.save(&cursor_key(node), &cursor)?;
+            }
+            is_behind |= has_more;
+        }
+        self.regroup(ctx)?;
+        if is_behind {
+            self.sync(ctx, node)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Asks another computer on behalf of the user.
+    pub(crate) fn relay(
+        &mut self,
+        ctx: &mut Ctx,
+        to: NodeId,
+        ask: Ask,
+        awaited: Awaited,
+    ) -> Result<Option<Answered>, Failure> {
+        if self.relayed >= RELAYED_MAX {
+            return Ok(Some(Err(Error::Busy)));
+        }
+        self.relayed += 1;
+        ctx.ask(
+            CHATS.at(to),
+            &Message::Peer(Question(ask)),
+            PEER_WAIT,
+            Tag(awaited),
+        )?;
+        Ok(None)
+    }
+
+    /// Asks the driver on behalf of another computer.
+    fn serve(
+        &mut self,
+        ctx: &mut Ctx,
+        operation: &Operation,
+        awaited: Awaited,
+    ) -> Result<Option<Answered>, Failure> {
+        if self.relayed >= RELAYED_MAX {
+            return Ok(Some(Err(Error::Busy)));
+        }
+        self.relayed += 1;
+        ctx.ask(STORE.at(ctx.node()), operation, PEER_WAIT, Tag(awaited))?;
+        Ok(None)
+    }
+
+    /// Links a computer that has proved itself by a code.
+    pub(crate) fn join(
+        &mut self,
+        ctx: &mut Ctx,
+        peer: NodeId,
+        theirs: &Shared,
+        confirms: bool,
+    ) -> Outcome {
+        if !self.is_linked(ctx.node()) {
+            self.catalog.forget_others(ctx);
+            self.worker.rescan();
+        }
+        // Either side may have forgotten records that the other's cursor has passed.
+        let cursors = ctx.keys().filter(|key| key.starts_with(CURSOR));
+        for key in Vec::from_iter(cursors.map(str::to_owned)) {
+            ctx.delete(&key);
+        }
+        self.group.link((ctx.node(), peer), theirs, confirms);
+        self.catalog.has_news = true;
+        self.regroup(ctx)
+    }
+
+    fn on_link(
+        &mut self,
+        ctx: &mut Ctx,
+        peer: NodeId,
+        secret: &str,
+        theirs: &Shared,
+    ) -> Result<Answered, Failure> {
+        let (me, now) = (ctx.node(), ctx.uptime());
+        if !(self.code.as_mut()).is_some_and(|code| code.redeem(peer, secret, now)) {
+            return Ok(Err(Error::WrongCode));
+        }
+        if ctx.members().get(peer).is_some_and(|it| it.is_isolated) {
+            return Ok(Err(Error::Isolated));
+        }
+        if let Err(why) = self.group.check_room(me, peer, theirs) {
+            return Ok(Err(why));
+        }
+        self.join(ctx, peer, theirs, true)?;
+        Ok(tell(Tell::Linked(self.group.export(me))))
+    }
+
+    /// The one gate for what other computers ask. Returns nothing if the answer comes later.
+    pub(crate) fn on_question(
+        &mut self,
+        ctx: &mut Ctx,
+        from: &Asker,
+        ask: Ask,
+    ) -> Result<Option<Answered>, Failure> {
+        let (me, node) = (ctx.node(), from.node());
+        if let Ask::Link { secret, group } = &ask {
+            return self.on_link(ctx, node, secret, group).map(Some);
+        }
+        let Some(peer) = self.peers.get(&node) else {
+            return Ok(Some(match self.group.ended(node) {
+                Some((count, is_for_all)) => tell(Tell::Unlinked { count, is_for_all }),
+                None if self.group.is_own(node)
+                    && self.reach(ctx, node) == crate::Reach::Isolated =>
+                {
+                    Err(Error::Isolated)
+                }
+                None => Err(Error::NotLinked),
+            }));
+        };
+        let record = |live: &crate::record::Live| Record::Live(live.clone().into());
+        Ok(Some(match ask {
+            Ask::Link { .. } => Err(Error::WrongCode),
+            Ask::News => self.sync(ctx, node).map(|()| Ok(Answer::Done))?,
+            Ask::Sync { after, latest } => {
+                let is_known = ctx.load(&cursor_key(node))?.unwrap_or(0) == latest;
+                if peer.has_refused || !is_known && !peer.is_syncing {
+                    self.sync(ctx, node)?;
+                }
+                let (group, (records, cursor, has_more)) =
+                    (self.group.export(me), self.catalog.page(after));
+                tell(Tell::Changes {
+                    group,
+                    records,
+                    cursor,
+                    has_more,
+                })
+            }
+            Ask::Manifest(_) | Ask::Confirm(_) if !self.worker.is_scanned() => {
+                Err(Error::Restarting)
+            }
+            Ask::Manifest(id) => match self.catalog.current(id) {
+                Some(live) => {
+                    let awaited = Awaited::Serve(from.clone(), id, Some(record(live)));
+                    return self.serve(ctx, &Operation::Parts(id, live.head.digest), awaited);
+                }
+                None => Err(Error::NotFound),
+            },
+            Ask::Read(id, part, offset) => {
+                let awaited = Awaited::Serve(from.clone(), id, None);
+                return self.serve(ctx, &Operation::Read(id, part, offset), awaited);
+            }
+            Ask::Confirm(id) => {
+                let here = self
+                    .catalog
+                    .current(id)
+                    .filter(|it| it.head.place.value == me);
+                here.map_or(Err(Error::NotFound), |live| {
+                    tell(Tell::Confirmed(record(live)))
+                })
+            }
+            Ask::Pull(ids) => self.jobs.add(ctx, ids, Purpose::Move, Some(node)),
+            Ask::Progress(job) => self.jobs.progress(job),
+        }))
+    }
+}

@@ -1,0 +1,361 @@
+//! Makes the files agree with the records. It has one ask open at most, so nothing changes a file
+//! between a decision and its operation but the page, which the digests guard against.
+
+use crate::api::{Ask, Tell};
+use crate::catalog::Catalog;
+use crate::fetch::Fetch;
+use crate::jobs::Purpose;
+use crate::plan::{Plan, Wish, plan};
+use crate::store::{Done, Fault, Operation, STORE, Store};
+use crate::{Answer, Awaited, CHATS, ChatId, Chats, Ctx, Error, Message, NodeId, PEER_WAIT};
+use crate::{Question, Response, Tag};
+use actor::{Outcome, Reply};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The wait for the driver: the largest chats on a slow disk.
+const DISK_WAIT: Duration = Duration::from_secs(120);
+/// Changed chats that are remembered one by one. Beyond it all are read again.
+const CHANGED_MAX: usize = 4_096;
+/// Attempts at a chat that keeps changing, while a user waits for it.
+const RESTARTS_MAX: u8 = 3;
+
+/// What the open ask is about.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Task {
+    /// The chats after this id.
+    Scan(Option<ChatId>),
+    /// An operation whose reply is about the file `target`, for the sake of the chat `id`.
+    Disk {
+        id: ChatId,
+        target: ChatId,
+    },
+    Release(ChatId),
+    Fetch(Box<Fetch>),
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Worker {
+    task: Option<Task>,
+    /// Whether all files have been read. If not, the scan continues after `scanned`.
+    is_scanned: bool,
+    scanned: Option<ChatId>,
+    /// Chats that the page has written.
+    changed: BTreeSet<ChatId>,
+    /// Chats whose last step has failed. They wait for the next tick, or for a computer to return.
+    parked: BTreeSet<ChatId>,
+    /// Whether the driver has failed. All work waits then.
+    is_paused: bool,
+    /// Chats of which the driver may have a copy for reading.
+    pub(crate) opened: BTreeSet<ChatId>,
+    fault: Option<String>,
+}
+
+impl Worker {
+    pub(crate) fn rescan(&mut self) {
+        (self.is_scanned, self.scanned) = (false, None);
+        self.changed.clear();
+    }
+
+    pub(crate) fn inspect(&mut self, id: ChatId) {
+        self.is_paused = false;
+        self.changed.insert(id);
+        if self.changed.len() > CHANGED_MAX {
+            self.rescan();
+        }
+    }
+
+    /// Whether the catalog can be trusted about the files.
+    pub(crate) const fn is_scanned(&self) -> bool {
+        self.is_scanned
+    }
+
+    pub(crate) fn retry(&mut self, catalog: &mut Catalog) {
+        self.is_paused = false;
+        catalog.unsettled.append(&mut self.parked);
+    }
+
+    pub(crate) fn backlog(&self, catalog: &Catalog) -> usize {
+        catalog.unsettled.len()
+            + self.changed.len()
+            + self.parked.len()
+            + usize::from(self.task.is_some())
+    }
+
+    pub(crate) fn fault(&self) -> Option<String> {
+        self.fault.clone()
+    }
+
+    pub(crate) fn ask_disk(&mut self, ctx: &mut Ctx, operation: &Operation, task: Task) -> Outcome {
+        self.task = Some(task);
+        Ok(ctx.ask(
+            STORE.at(ctx.node()),
+            operation,
+            DISK_WAIT,
+            Tag(Awaited::Work),
+        )?)
+    }
+
+    pub(crate) fn ask_peer(
+        &mut self,
+        ctx: &mut Ctx,
+        peer: NodeId,
+        ask: Ask,
+        task: Task,
+    ) -> Outcome {
+        self.task = Some(task);
+        let question = Message::Peer(Question(ask));
+        Ok(ctx.ask(CHATS.at(peer), &question, PEER_WAIT, Tag(Awaited::Work))?)
+    }
+
+    /// The driver may have done anything, so all files are read again.
+    pub(crate) fn on_lost(&mut self) {
+        self.rescan();
+        self.is_paused = true;
+    }
+}
+
+impl Chats {
+    /// Takes steps until one has to wait.
+    pub(crate) fn work(&mut self, ctx: &mut Ctx) -> Outcome {
+        while self.worker.task.is_none() {
+            let doomed = (self.catalog.doomed()).find(|id| !self.worker.parked.contains(id));
+            if self.worker.is_paused || doomed.is_none() && !self.is_linked(ctx.node()) {
+                self.fail_jobs();
+                break;
+            }
+            if let Some(id) = doomed {
+                self.operate(ctx, id, &Operation::Remove(id, None))?;
+            } else if !self.worker.is_scanned {
+                let after = self.worker.scanned;
+                (self.worker).ask_disk(ctx, &Operation::Scan(after), Task::Scan(after))?;
+            } else if let Some(id) = self.worker.changed.pop_first() {
+                self.operate(ctx, id, &Operation::Inspect(id))?;
+            } else if self.jobs.next().is_some() {
+                self.work_on_job(ctx)?;
+            } else if let Some(id) = self.catalog.unsettled.pop_first() {
+                let plan = self.plan(ctx, id);
+                self.carry_out(ctx, id, plan)?;
+            } else {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn fail_jobs(&mut self) {
+        while let Some(mut job) =
+            (self.jobs.next().map(|it| it.id)).and_then(|id| self.jobs.take(id))
+        {
+            for _ in std::mem::take(&mut job.waiting).union(&std::mem::take(&mut job.arrived)) {
+                job.fail(self.worker.fault().map_or(Error::Restarting, Error::Disk));
+            }
+            self.jobs.end(&job);
+        }
+    }
+
+    fn plan(&self, ctx: &Ctx, id: ChatId) -> Plan {
+        let me = ctx.node();
+        let place = self.catalog.live(id).map(|live| live.head.place.value);
+        let wish = Wish {
+            me,
+            wants_copy: self.group.shared.copies.value || self.jobs.is_moving(id),
+            is_place_own: place.is_some_and(|place| place == me || self.group.is_own(place)),
+        };
+        let plan = plan(&self.catalog, id, wish);
+        let is_deleted = place.is_none() && self.catalog.record(id).is_some();
+        if plan == Plan::Nothing && is_deleted && self.worker.opened.contains(&id) {
+            return Plan::Disk(Operation::Close(id));
+        }
+        plan
+    }
+
+    fn carry_out(&mut self, ctx: &mut Ctx, id: ChatId, plan: Plan) -> Outcome {
+        match plan {
+            Plan::Nothing => Ok(()),
+            Plan::Adopt(version) => self.catalog.adopt(ctx, id, version),
+            Plan::Claim => self.catalog.claim(ctx, id).map(drop),
+            Plan::Disk(operation) => self.operate(ctx, id, &operation),
+            Plan::Fetch => self.fetch(ctx, id, None),
+            Plan::Release(place) if self.peers.contains_key(&place) => {
+                (self.worker).ask_peer(ctx, place, Ask::Confirm(id), Task::Release(id))
+            }
+            Plan::Release(_) => {
+                self.worker.parked.insert(id);
+                Ok(())
+            }
+        }
+    }
+
+    fn operate(&mut self, ctx: &mut Ctx, id: ChatId, operation: &Operation) -> Outcome {
+        let mut target = id;
+        if let Operation::Fork {
+            to, digest, skip, ..
+        } = *operation
+        {
+            target = to;
+            if let Some(held) = self.catalog.held(id).filter(|_| skip == 0) {
+                self.catalog
+                    .expect(ctx, (to, digest, held.version.clone()))?;
+            }
+        } else if let Operation::Remove(..) | Operation::Close(_) = operation {
+            self.worker.opened.remove(&id);
+        }
+        (self.worker).ask_disk(ctx, operation, Task::Disk { id, target })
+    }
+
+    fn work_on_job(&mut self, ctx: &mut Ctx) -> Outcome {
+        let Some((job, source, first)) =
+            (self.jobs.next()).map(|it| (it.id, it.source, it.waiting.first().copied()))
+        else {
+            return Ok(());
+        };
+        let Some(id) = first else {
+            return self.end_job(ctx, job);
+        };
+        let is_new = source.is_some() && self.catalog.record(id).is_none();
+        if self.catalog.current(id).is_some() {
+            return self.finish(id, Some(job), Ok(()));
+        }
+        if self.catalog.live(id).is_none() && !is_new {
+            return self.finish(id, Some(job), Err(Error::NotFound));
+        }
+        match self.plan(ctx, id) {
+            // The file here is a branch, and has to make room first.
+            Plan::Disk(operation @ (Operation::Fork { .. } | Operation::Remove(..))) => {
+                match self.worker.parked.contains(&id) {
+                    true => self.finish(
+                        id,
+                        Some(job),
+                        Err(self.worker.fault().map_or(Error::Changed, Error::Disk)),
+                    ),
+                    false => self.operate(ctx, id, &operation),
+                }
+            }
+            Plan::Disk(_)
+            | Plan::Nothing
+            | Plan::Adopt(_)
+            | Plan::Claim
+            | Plan::Fetch
+            | Plan::Release(_) => self.fetch(ctx, id, Some(job)),
+        }
+    }
+
+    fn end_job(&mut self, ctx: &mut Ctx, id: u64) -> Outcome {
+        let Some(mut job) = self.jobs.take(id) else {
+            return Ok(());
+        };
+        if job.purpose == Purpose::Move {
+            for id in job.arrived.clone() {
+                if !self.catalog.claim(ctx, id)? {
+                    job.arrived.remove(&id);
+                    job.fail(Error::Changed);
+                    self.catalog.unsettled.insert(id);
+                }
+            }
+        }
+        self.jobs.end(&job);
+        Ok(())
+    }
+
+    /// Ends an attempt at a chat, for a job or for the copies.
+    pub(crate) fn finish(
+        &mut self,
+        id: ChatId,
+        job: Option<u64>,
+        result: Result<(), Error>,
+    ) -> Outcome {
+        match &result {
+            Ok(()) => self.worker.fault = None,
+            Err(Error::Disk(why)) => self.worker.fault = Some(why.clone()),
+            Err(_) => {}
+        }
+        match job.and_then(|job| self.jobs.get_mut(job)) {
+            Some(job) if result == Err(Error::Changed) && job.restarts < RESTARTS_MAX => {
+                job.restarts += 1
+            }
+            Some(job) => job.finish(id, result),
+            None if result.is_err() => drop(self.worker.parked.insert(id)),
+            None => {}
+        }
+        Ok(())
+    }
+
+    pub(crate) fn on_worked(&mut self, ctx: &mut Ctx, reply: &Reply) -> Outcome {
+        let (id, target) = match self.worker.task.take() {
+            None => return Ok(()),
+            Some(Task::Scan(after)) => return self.on_scanned(ctx, after, reply),
+            Some(Task::Release(id)) => return self.on_confirmed(ctx, id, reply),
+            Some(Task::Fetch(fetch)) => return self.on_fetched(ctx, *fetch, reply),
+            Some(Task::Disk { id, target }) => (id, target),
+        };
+        match reply.read::<Store>() {
+            Ok(Ok(Done::File(file))) => {
+                self.catalog.unsettled.insert(id);
+                self.catalog.observe(ctx, target, file.as_ref())?;
+                // A fork is finished at once. Its copy may be deleted or released in the next step.
+                if let Some(held) = self
+                    .catalog
+                    .held(id)
+                    .filter(|_| target != id && file.is_some())
+                {
+                    return self.operate(ctx, id, &Operation::Remove(id, Some(held.digest)));
+                }
+                return Ok(());
+            }
+            Ok(Err(Fault::Changed)) => {
+                self.worker.changed.extend([id, target]);
+                return Ok(());
+            }
+            Ok(Err(Fault::Disk(why))) => return self.finish(id, None, Err(Error::Disk(why))),
+            Ok(Ok(_)) | Err(_) => self.worker.on_lost(),
+        }
+        Ok(())
+    }
+
+    fn on_scanned(&mut self, ctx: &mut Ctx, after: Option<ChatId>, reply: &Reply) -> Outcome {
+        let reply = reply.read::<Store>();
+        let Ok(Ok(Done::Scanned(files, next))) = reply else {
+            if let Ok(Err(Fault::Disk(why))) = reply {
+                self.worker.fault = Some(why);
+            }
+            self.worker.on_lost();
+            return Ok(());
+        };
+        let is_covered = |id: &ChatId| Some(*id) > after && next.is_none_or(|next| *id <= next);
+        let held = self.catalog.held_ids().filter(is_covered);
+        for id in Vec::from_iter(held.filter(|id| files.iter().all(|(of, _)| of != id))) {
+            self.catalog.observe(ctx, id, None)?;
+        }
+        for (id, file) in &files {
+            self.catalog.observe(ctx, *id, Some(file))?;
+        }
+        // The scan may have begun again meanwhile.
+        if self.worker.scanned == after {
+            (self.worker.is_scanned, self.worker.scanned) = (next.is_none(), next);
+        }
+        Ok(())
+    }
+
+    fn on_confirmed(&mut self, ctx: &mut Ctx, id: ChatId, reply: &Reply) -> Outcome {
+        let place = reply.from().node;
+        let told = reply
+            .read::<Self>()
+            .ok()
+            .filter(|_| self.peers.contains_key(&place));
+        let Some(Ok(Answer::Peer(Response(Tell::Confirmed(record))))) = told else {
+            return self.finish(id, None, Err(Error::Offline));
+        };
+        self.catalog.merge(ctx, id, &record)?;
+        // Only what that computer has confirmed counts, not what this one has heard since.
+        let heads = record.live().zip(self.catalog.live(id));
+        let is_confirmed = heads.is_some_and(|(theirs, known)| theirs.head == known.head);
+        match self.catalog.held(id).map(|held| held.digest) {
+            Some(digest) if is_confirmed && self.plan(ctx, id) == Plan::Release(place) => {
+                self.operate(ctx, id, &Operation::Remove(id, Some(digest)))
+            }
+            Some(_) | None => self.finish(id, None, Err(Error::Changed)),
+        }
+    }
+}

@@ -1,0 +1,139 @@
+// The view of the files that members send each other.
+
+import { ask } from "./api.js";
+import {
+  actions,
+  button,
+  choice,
+  copyButton,
+  dialog,
+  field,
+  head,
+  make,
+  note,
+  sentence,
+  size,
+  table,
+} from "./dom.js";
+import { nameOf, node, slow, task } from "./node.js";
+
+/**
+ * @typedef {object} Transfer
+ * @property {string} id
+ * @property {boolean} incoming
+ * @property {string} computer
+ * @property {string} name
+ * @property {number} bytes
+ * @property {number} done
+ * @property {string} state
+ * @property {string | null} reason
+ * @property {string | null} path
+ */
+/** @typedef {{ node: string, connected: boolean }} Member */
+
+/** @type {Record<string, string>} */
+const ENDS = { done: "Sent", declined: "Declined", cancelled: "Cancelled", failed: "Failed" };
+
+const state = slow(700, () => ask("api/tasks", { body: { task: "transfers" } }));
+
+/** @returns {Transfer[]} */
+const all = () => state.value?.transfers ?? [];
+
+/** @returns {Promise<unknown>} */
+export const load = () => state.load(null);
+
+/** @returns {number} The offers that wait for this user's answer. */
+export const offers = () => all().filter((it) => it.incoming && it.state === "offered").length;
+
+/** @type {(bytes: number) => string} */
+const length = (bytes) => (bytes < 1e3 ? `${bytes} bytes` : size(bytes));
+
+/** @type {(name: string) => string} */
+const spoken = (name) => name.replace("/", "’s ");
+
+/** @returns {string[][]} The other members' computers: ids and names. */
+function receivers() {
+  /** @type {Member[]} */
+  const members = node.status.networks.flatMap((/** @type {any} */ it) => it.computers);
+  const online = new Set(members.filter((it) => it.connected).map((it) => it.node));
+  const ids = new Set(members.map((it) => it.node).filter((id) => id !== node.status.node));
+  return [...ids]
+    .map((id) => [id, spoken(nameOf(id)) + (online.has(id) ? "" : " (offline)")])
+    .sort(([, a], [, b]) => a.localeCompare(b));
+}
+
+/** @returns {void} */
+function send() {
+  const preparing = make("p", { role: "status", class: "quiet" });
+  const to = choice("To", "to", [["", "Choose a computer"], ...receivers()]);
+  to.querySelector("select")?.setAttribute("required", "");
+  const fields = [field("File", "file", { type: "file", required: true }), to, preparing];
+  /** @type {(values: { file: File, to: string }) => Promise<void>} */
+  const submit = async ({ file, to }) => {
+    preparing.textContent = "Preparing the file. Keep this page open.";
+    // A large file takes longer than the usual wait.
+    const sent = ask(`api/files/${to}/${encodeURIComponent(file.name)}`, {
+      body: file,
+      signal: null,
+    });
+    await sent.finally(() => (preparing.textContent = ""));
+  };
+  dialog("Send a file", fields, { action: "Send", submit });
+}
+
+/**
+ * @param {Transfer} transfer
+ * @returns {Element}
+ */
+function status({ incoming, name, bytes, done, state, reason, path }) {
+  const why = reason && make("small", { text: sentence(reason) });
+  if (state === "accepted") {
+    const bar = make("progress", { max: bytes || 1, value: done, "aria-label": name });
+    return make("span", {}, [
+      bar,
+      make("small", { text: `${length(done)} of ${length(bytes)}` }),
+      why,
+    ]);
+  }
+  if (path)
+    return make("span", { text: "Received" }, [make("small", { text: path, class: "path" })]);
+  const waiting = incoming ? "Waiting for your answer" : "Waiting for an answer";
+  return make("span", { text: ENDS[state] ?? waiting }, [why]);
+}
+
+/**
+ * @param {Transfer} transfer
+ * @returns {unknown[]}
+ */
+function row(transfer) {
+  const { id, incoming, computer, name, bytes, state, path } = transfer;
+  const isOffer = incoming && state === "offered";
+  const stop = button(isOffer ? "Decline" : "Cancel", () => task("cancel", { id }), { of: name });
+  return [
+    id,
+    name,
+    length(bytes),
+    `${incoming ? "From" : "To"} ${spoken(computer)}`,
+    status(transfer),
+    actions(
+      isOffer && button("Accept", () => task("accept", { id }), { of: name, class: "main" }),
+      !ENDS[state] && stop,
+      path && copyButton(path, `the path of ${name}`),
+    ),
+  ];
+}
+
+/** @returns {unknown[]} */
+export function show() {
+  const canSend = receivers().length > 0;
+  const none = canSend
+    ? "Files go straight from one computer to another. Nothing is saved until the other side accepts."
+    : "You can send files once another computer has joined your network.";
+  return [
+    head("h1", "Files", canSend && button("Send a file", send, { class: "main" })),
+    state.fault && note(state.fault, "fault"),
+    all().length
+      ? table("Files", ["File", "Size", "Computer", "Status", ""], all().map(row))
+      : note(none),
+  ];
+}

@@ -1,0 +1,97 @@
+// The computers that share this user's chats.
+
+import {
+  actions,
+  askFirst,
+  button,
+  copyButton,
+  dialog,
+  field,
+  head,
+  make,
+  note,
+  table,
+  toggle,
+} from "./dom.js";
+import { networks, question, session, slow, task } from "./node.js";
+
+/** @typedef {{ id: string, name: string, state: "online" | "offline" | "isolated" }} Computer */
+/** @typedef {{ computers: Computer[], copies: boolean, missing: number, fault: string | null }} Linked */
+
+const STATES = { online: "Online", offline: "Offline", isolated: "Paused: auto-gossip is off" };
+
+const state = slow(1_000, () => question("linked"));
+
+/** @returns {Promise<unknown>} */
+export const load = () => state.load(null);
+
+/** @returns {Promise<void>} */
+async function showCode() {
+  const { code } = await task("link", {});
+  dialog("Link your other computer", [
+    note("On your other computer, choose “Enter a code” under Computers, and enter this:", ""),
+    make("p", { class: "link-code" }, [make("code", { text: code }), copyButton(code, "the code")]),
+    note(
+      "It works once, for ten minutes. Do not give it to anyone else: that computer gets all of your chats.",
+    ),
+  ]);
+}
+
+/** @returns {void} */
+function enterCode() {
+  const hint = "Choose “Show a code” on your other computer.";
+  const attributes = { required: true, autocomplete: "off", spellcheck: "false", hint };
+  const fields = [
+    field("Code", "code", attributes),
+    note("Never enter a code from someone else. Their computer would get all of your chats."),
+  ];
+  /** @type {(values: Record<string, string>) => Promise<unknown>} */
+  const submit = ({ code }) => task("link", { code });
+  dialog("Link your other computer", fields, { action: "Link", submit });
+}
+
+/**
+ * @param {Computer} computer
+ * @returns {unknown[]}
+ */
+function row({ id, name, state }) {
+  const title = name.replace("/", "’s ");
+  const cost = "It keeps the chats that are on it, and they leave your list. It gets no new ones.";
+  const unlink = () =>
+    askFirst(`Unlink ${title}?`, cost, "Unlink", () => task("unlink", { computer: id }));
+  return [id, title, STATES[state], actions(button("Unlink", unlink, { of: title }))];
+}
+
+/** @returns {Element | false} */
+export function section() {
+  /** @type {Linked | null} */
+  const linked = state.value;
+  const isAlone = networks().every(({ members }) => members < 2);
+  if (!linked || (isAlone && !linked.computers.length)) return false;
+  const { computers, copies, missing, fault } = linked;
+  const buttons = session.phone
+    ? []
+    : [button("Show a code", showCode), button("Enter a code", enterCode)];
+  const about = copies
+    ? "You can continue any chat while the others are off."
+    : "Without copies, a chat opens only while the computer that has it is online.";
+  const rest = missing ? ` Still to copy: ${missing}. ${fault ?? ""}` : "";
+  return make("section", { "data-key": "linked" }, [
+    head("h2", "Computers with your chats", ...buttons),
+    ...(computers.length
+      ? [
+          table("Computers with your chats", ["Computer", "Status", ""], computers.map(row)),
+          toggle(
+            "Keep copies on all of them",
+            copies,
+            () => task("copies", { on: !copies }),
+            about + rest,
+          ),
+        ]
+      : [
+          note(
+            "Link your own computers to have the same chats on each. Other members never see them.",
+          ),
+        ]),
+  ]);
+}

@@ -1,0 +1,106 @@
+//! Files that the page sends to members. A browser does not reveal a file's path, so the node keeps
+//! a copy until the transfer has ended.
+
+use crate::api::{Listener, ok};
+use crate::body::Unread;
+use crate::error::ApiError;
+use axum::body::HttpBody;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{self, Request, State};
+use axum::response::Response;
+use http_body_util::BodyExt;
+use platform::files;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// What an upload must leave free, for the node's database and the user's chats.
+const DISK_RESERVE: u64 = 64 << 20;
+
+/// Deletes an upload's folder, unless the file was offered.
+struct Upload(Option<PathBuf>);
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if let Some(folder) = &self.0 {
+            let _ = fs::remove_dir_all(folder);
+        }
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+fn not_written(error: io::Error) -> ApiError {
+    let why = format!("The file could not be prepared for sending: {error}");
+    ApiError::new(507, "not_kept", &why)
+}
+
+/// `POST /api/files/{computer}/{name}`: the body is the file. The answer is that of `send`.
+pub(crate) async fn send(
+    State(at): State<Listener>,
+    named: Result<extract::Path<(String, String)>, PathRejection>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let (to, name) = named
+        .map_err(|_| ApiError::value("path", "The file's name must be UTF-8."))?
+        .0;
+    let to = to
+        .parse()
+        .map_err(|_| ApiError::value("path", "Use the computer's full id."))?;
+    let (parts, mut body) = request.into_parts();
+    let length = body.size_hint().exact();
+    let length = length.ok_or_else(|| ApiError::new(411, "no_length", "Send a Content-Length."))?;
+    let node = Arc::clone(&at.gate.front.config().node);
+    let none = || ApiError::new(409, "refused", "This program does not send files.");
+    let folder = node
+        .uploads()
+        .ok_or_else(none)?
+        .join(format!("{:016x}", at.gate.front.random()));
+    let (path, mut upload) = (
+        folder.join(actor::files::safe_name(&name)),
+        Upload(Some(folder.clone())),
+    );
+    let target = path.clone();
+    let created = spawn_blocking(move || {
+        files::make_folder(&folder)?;
+        if files::free_space(&folder).is_ok_and(|it| it < length.saturating_add(DISK_RESERVE)) {
+            return Err(io::Error::other("there is not enough free disk space"));
+        }
+        files::open_private(OpenOptions::new().write(true).create_new(true), &target)
+    });
+    let mut file = created
+        .await
+        .map_err(|_| ApiError::lost())?
+        .map_err(not_written)?;
+    let cut = || {
+        ApiError::new(
+            400,
+            "invalid_body",
+            "The file did not arrive whole. Try again.",
+        )
+    };
+    let wait = at.gate.front.config().limits.body_time;
+    while let Some(frame) = timeout(wait, body.frame()).await.map_err(|_| cut())? {
+        let piece = frame.map_err(|_| cut())?.into_data().unwrap_or_default();
+        let written = spawn_blocking(move || file.write_all(&piece).map(|()| file)).await;
+        file = written
+            .map_err(|_| ApiError::lost())?
+            .map_err(not_written)?;
+    }
+    if let Some(Unread(unread)) = parts.extensions.get() {
+        unread.store(false, Ordering::Relaxed);
+    }
+    let sent = spawn_blocking(move || {
+        file.sync_all().map_err(not_written)?;
+        drop(file);
+        let sent = node.send_file(&path, to);
+        let sent =
+            sent.map_err(|why| ApiError::new(409, "refused", &why.message).because(why.code))?;
+        upload.0.take();
+        Ok(ok(&sent))
+    });
+    sent.await.map_err(|_| ApiError::lost())?
+}

@@ -1,0 +1,80 @@
+//! The application actors and drivers that come with a node. They use the same runtime as those of a
+//! program that embeds one.
+
+use actor::Registration;
+use actor::files::FILES;
+use chats::Chats;
+use chats::store::STORE;
+use driver_control::{LocalClient, Request, Response};
+use driver_files::{Files, FilesConfig, Shares};
+use driver_http::Front;
+use host::Clock;
+use messages::wire::files::FileAnswer;
+use messages::{Label, NodeId};
+use platform::home::{INCOMING, OUTGOING};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use transfers::Transfers;
+
+/// No transfer lasts so long. An older upload was cut off before it was offered.
+const UPLOAD_LASTS: Duration = Duration::from_secs(15 * 86_400);
+
+/// The driver of `actor::files`.
+pub(crate) fn files(
+    (home, received): (&Path, PathBuf),
+    shares: &Arc<Shares>,
+    control: LocalClient,
+    clock: Clock,
+) -> Registration {
+    let fetch = move |node: NodeId, question| {
+        let why = match control.ask(&Request::Fetch { node, question }) {
+            Ok(Response::File(answer)) => return answer,
+            Ok(Response::Refused(why)) => why,
+            Ok(_) | Err(_) => "this computer is busy".to_owned(),
+        };
+        FileAnswer::Refused(Label::truncated(&why))
+    };
+    let config = FilesConfig {
+        received,
+        uploads: outgoing(home),
+        shares: Arc::clone(shares),
+        fetch: Arc::new(fetch),
+        clock,
+    };
+    Registration::driver(FILES, move || {
+        let mut files = Files::new(config.clone());
+        move |request| files.handle(request)
+    })
+}
+
+/// The folder for the page's uploads, as the paths of sent files begin.
+pub(crate) fn outgoing(home: &Path) -> PathBuf {
+    let folder = home.join(OUTGOING);
+    std::path::absolute(&folder).unwrap_or(folder)
+}
+
+/// The actors for a user's chats and files.
+pub(crate) fn for_user(front: &Front) -> Vec<Registration> {
+    let mut all = vec![Transfers::registration()];
+    if let Some(kept) = front.conversations().cloned() {
+        all.push(Chats::registration());
+        all.push(Registration::driver(STORE, move || {
+            let kept = Arc::clone(&kept);
+            move |operation| kept.operate(operation)
+        }));
+    }
+    all
+}
+
+/// Deletes what an earlier run has left of other computers' chats, and of the page's uploads.
+pub(crate) fn sweep(home: &Path) {
+    let _ = fs::remove_dir_all(home.join(INCOMING));
+    for upload in fs::read_dir(outgoing(home)).into_iter().flatten().flatten() {
+        let modified = upload.metadata().and_then(|it| it.modified()).ok();
+        if modified.and_then(|at| at.elapsed().ok()) > Some(UPLOAD_LASTS) {
+            let _ = fs::remove_dir_all(upload.path());
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The driver `actor::files::FILES` for simulated nodes. Its files are in memory.
+
+use crate::Mesh;
+use crate::event::NodeIndex;
+use actor::files::{Error, FILES, Key, Remote, Reply, Request, Source, numbered, safe_name};
+use actor::{NodeId, Registration};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Bytes that one [`Request::Copy`] brings, so that a small file takes many steps.
+const STEP_BYTES: usize = 1_000;
+
+/// The disks of all nodes of a mesh. They outlast a node's crash, and its shares do not.
+///
+/// A copy takes no packets: it proceeds while the other node's driver runs and shares the file.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryFiles(Arc<Mutex<BTreeMap<NodeIndex, Disk>>>);
+
+#[derive(Debug, Default)]
+struct Disk {
+    id: Option<NodeId>,
+    /// Each with the number of its writes.
+    files: BTreeMap<String, (Vec<u8>, u64)>,
+    parts: BTreeMap<Remote, Vec<u8>>,
+    kept: BTreeMap<Remote, String>,
+    shares: BTreeMap<Key, (NodeId, Source)>,
+    copied: usize,
+}
+
+impl Disk {
+    fn inspect(&self, path: &str) -> Result<Source, Error> {
+        let absent = || Error::Disk(format!("{path} cannot be read."));
+        let (content, writes) = self.files.get(path).ok_or_else(absent)?;
+        Ok(Source {
+            path: path.to_owned(),
+            bytes: content.len() as u64,
+            modified: *writes,
+        })
+    }
+
+    fn keep(&mut self, remote: Remote, name: &str) -> Result<Reply, Error> {
+        if let Some(content) = self.parts.remove(&remote) {
+            let name = safe_name(name);
+            let mut paths = numbered(&name).map(|it| format!("received/{it}"));
+            let path = paths
+                .find(|it| !self.files.contains_key(it))
+                .unwrap_or_default();
+            self.files.insert(path.clone(), (content, 0));
+            self.kept.insert(remote, path);
+        }
+        let kept = self.kept.get(&remote).cloned().map(Reply::Kept);
+        kept.ok_or_else(|| Error::Disk("The received file is gone.".to_owned()))
+    }
+}
+
+/// One incarnation of a node's driver.
+struct Running(MemoryFiles, NodeIndex);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.disks().entry(self.1).or_default().shares.clear();
+    }
+}
+
+impl MemoryFiles {
+    fn disks(&self) -> MutexGuard<'_, BTreeMap<NodeIndex, Disk>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The driver of one node.
+    pub fn driver(&self, node: NodeIndex) -> Registration {
+        let all = self.clone();
+        Registration::driver(FILES, move || {
+            let running = Running(all.clone(), node);
+            move |request| running.handle(request)
+        })
+    }
+
+    /// Writes a file on a node. Other nodes can copy only from a node that has been given one.
+    pub fn write(&self, mesh: &Mesh, node: NodeIndex, path: &str, content: &[u8]) {
+        let mut disks = self.disks();
+        let disk = disks.entry(node).or_default();
+        disk.id = Some(mesh.id(node));
+        let file = disk.files.entry(path.to_owned()).or_default();
+        *file = (content.to_vec(), file.1 + 1);
+    }
+
+    /// A node's files. Those that it has copied are in the folder `received`.
+    #[must_use]
+    pub fn files(&self, node: NodeIndex) -> BTreeMap<String, Vec<u8>> {
+        let mut disks = self.disks();
+        let files = disks.entry(node).or_default().files.iter();
+        files
+            .map(|(path, (content, _))| (path.clone(), content.clone()))
+            .collect()
+    }
+
+    /// The bytes of a node's unfinished copies, and all bytes that it has ever copied.
+    #[must_use]
+    pub fn copied(&self, node: NodeIndex) -> (usize, usize) {
+        let mut disks = self.disks();
+        let disk = disks.entry(node).or_default();
+        (disk.parts.values().map(Vec::len).sum(), disk.copied)
+    }
+
+    /// The members with which a node shares a file.
+    #[must_use]
+    pub fn shared_with(&self, node: NodeIndex) -> Vec<NodeId> {
+        let mut disks = self.disks();
+        disks
+            .entry(node)
+            .or_default()
+            .shares
+            .values()
+            .map(|(to, _)| *to)
+            .collect()
+    }
+}
+
+impl Running {
+    fn handle(&self, request: Request) -> Result<Reply, Error> {
+        let mut disks = self.0.disks();
+        let disk = disks.entry(self.1).or_default();
+        match request {
+            Request::Inspect(path) => return disk.inspect(&path).map(Reply::Source),
+            Request::Share(_, source, _) if disk.inspect(&source.path).as_ref() != Ok(&source) => {
+                return Err(Error::Changed);
+            }
+            Request::Share(key, source, to) => drop(disk.shares.insert(key, (to, source))),
+            Request::Unshare(key, _) => drop(disk.shares.remove(&key)),
+            Request::Keep(remote, name) => return disk.keep(remote, &name),
+            Request::Discard(remote) => drop(disk.parts.remove(&remote)),
+            Request::Copy(remote) => {
+                let done = disk.parts.entry(remote).or_default().len();
+                if done as u64 == remote.bytes {
+                    return Ok(Reply::Copied);
+                }
+                let sender = disks.values().find(|it| it.id == Some(remote.node));
+                let next = sender.and_then(|sender| {
+                    let (_, source) = sender.shares.get(&remote.key)?;
+                    let (content, writes) = sender.files.get(&source.path)?;
+                    let rest = content.get(done..).filter(|_| *writes == source.modified)?;
+                    rest.chunks(STEP_BYTES).next().map(<[u8]>::to_vec)
+                });
+                let next = next.ok_or_else(|| Error::Interrupted("it is not shared".to_owned()))?;
+                let disk = disks.entry(self.1).or_default();
+                disk.copied += next.len();
+                disk.parts.entry(remote).or_default().extend(&next);
+                return Ok(Reply::Copying((done + next.len()) as u64));
+            }
+        }
+        Ok(Reply::Done)
+    }
+}

@@ -1,0 +1,158 @@
+//! Crashes at every step of a move, and seeded runs of everything at once.
+
+use super::chats::{CHAT, Home};
+use crate::{Mesh, millis, secs};
+use chats::{Answer, CHATS, ChatId, Location, Request};
+use kernel::Entropy;
+use messages::Address;
+use std::collections::BTreeSet;
+
+#[test]
+fn a_crash_at_any_step_of_a_move_loses_no_chat_and_doubles_none() {
+    let text = "a chat of several chunks";
+    for (victim, is_node) in [(0, true), (1, true), (0, false), (1, false)] {
+        let mut crashes = 0;
+        for effects in 0.. {
+            let mut home = Home::of(Mesh::seed(effects).nodes(2).untraced(), 2);
+            home.say(0, CHAT, text);
+            home.settle();
+            let chats = Address::App(CHATS.untyped());
+            match is_node {
+                true => home.mesh.kill_after_effects(victim, effects),
+                false => home
+                    .mesh
+                    .kill_actor_after_effects(victim, effects, Some(chats)),
+            }
+            home.try_ask(1, Request::Pull(vec![CHAT]));
+            home.mesh
+                .run_until(millis(500), |it| it.actor(victim, CHATS).is_none());
+            let has_crashed =
+                home.mesh.actor(victim, CHATS).is_none() || !home.mesh.crashes().is_empty();
+            home.mesh.disarm();
+            assert!(
+                home.texts(0).len() + home.texts(1).len() > 0,
+                "{victim} {effects}"
+            );
+            home.mesh.start(victim);
+            home.heal();
+            assert_eq!(
+                [home.texts(0), home.texts(1)].concat(),
+                [text],
+                "{victim} {effects}"
+            );
+            if !has_crashed && effects > 10 {
+                assert_eq!(home.texts(1), [text]);
+                break;
+            }
+            crashes += 1;
+        }
+        assert!(crashes > 20, "only {crashes} steps");
+    }
+}
+
+struct Run {
+    home: Home,
+    entropy: Entropy,
+    said: BTreeSet<String>,
+    deleted: BTreeSet<ChatId>,
+    /// What was in a chat, on any disk, when it was deleted.
+    at_risk: BTreeSet<String>,
+}
+
+const COMPUTERS: usize = 3;
+
+impl Run {
+    fn below(&mut self, end: usize) -> usize {
+        usize::try_from(self.entropy.number() % end as u64).unwrap()
+    }
+
+    fn step(&mut self, step: usize) {
+        let (node, other) = (self.below(COMPUTERS), self.below(COMPUTERS));
+        let files = self
+            .home
+            .disks
+            .iter()
+            .flat_map(|it| it.files().saved.clone().into_keys());
+        let ids = Vec::from_iter(files.chain([ChatId(step as u64)]));
+        let (id, choice) = (ids[self.below(ids.len())], self.below(16));
+        let (effects, wait) = (self.below(40) as u64, [0, 20, 300, 25_000][self.below(4)]);
+        let home = &mut self.home;
+        let is_here = home.disks[node].files().saved.contains_key(&id) || id == ChatId(step as u64);
+        match choice {
+            0..6 if is_here => {
+                let location = home.try_ask(node, Request::Locate(id));
+                let is_there =
+                    home.disks[node].files().saved.contains_key(&id) || id == ChatId(step as u64);
+                if is_there && location == Some(Ok(Answer::Location(Location::Here))) {
+                    self.said.insert(format!("m{step}"));
+                    home.say(node, id, &format!("m{step}"));
+                }
+            }
+            0..8 => drop(home.try_ask(node, Request::Pull(vec![id]))),
+            8 => drop(home.try_ask(node, Request::Move(ids, home.mesh.id(other)))),
+            9 => drop(home.try_ask(node, Request::Copies(effects % 2 == 0))),
+            10 if is_here && effects % 2 == 0 => {
+                let all = home
+                    .disks
+                    .iter()
+                    .filter_map(|it| it.files().saved.get(&id).cloned());
+                self.at_risk.extend(all.flat_map(|it| it.turns));
+                if home.try_ask(node, Request::Delete(id)) == Some(Ok(Answer::Done)) {
+                    self.deleted.insert(id);
+                }
+            }
+            11 if node != other => home.mesh.cut(&[node], &[other]),
+            12 => home.mesh.kill_after_effects(node, effects),
+            13 => home.mesh.kill_actor_after_effects(
+                node,
+                effects,
+                Some(Address::App(CHATS.untyped())),
+            ),
+            _ => {
+                home.mesh.heal();
+                (0..COMPUTERS).for_each(|it| home.mesh.start(it));
+            }
+        }
+        home.mesh.run_for(millis(wait));
+    }
+}
+
+#[test]
+fn whatever_happens_no_message_is_lost_and_all_computers_agree() {
+    for seed in 0..40 {
+        let mut run = Run {
+            home: Home::new(seed, COMPUTERS),
+            entropy: Entropy::from_number(seed),
+            said: BTreeSet::new(),
+            deleted: BTreeSet::new(),
+            at_risk: BTreeSet::new(),
+        };
+        (0..60).for_each(|step| run.step(step));
+        let home = &mut run.home;
+        home.mesh.disarm();
+        (0..COMPUTERS).for_each(|it| home.mesh.start(it));
+        home.heal();
+        home.ask(0, Request::Copies(true)).unwrap();
+        home.mesh.run_for(secs(100));
+        let files = home.disks[0].files().saved.clone();
+        for node in 1..COMPUTERS {
+            assert_eq!(home.texts(node), home.texts(0), "seed {seed}");
+        }
+        let kept = BTreeSet::from_iter(files.values().flat_map(|it| it.turns.clone()));
+        let lost = run
+            .said
+            .iter()
+            .filter(|it| !kept.contains(*it) && !run.at_risk.contains(*it));
+        assert_eq!(Vec::from_iter(lost), [""; 0], "seed {seed}");
+        assert!(
+            run.deleted.iter().all(|id| !files.contains_key(id)),
+            "seed {seed}"
+        );
+        home.ask(0, Request::Copies(false)).unwrap();
+        home.heal();
+        let copies = (0..COMPUTERS).flat_map(|it| home.texts(it));
+        assert_eq!(copies.count(), files.len(), "seed {seed}");
+        assert_eq!(home.texts(COMPUTERS), [""; 0]);
+        assert_eq!(home.mesh.violations(), [], "seed {seed}");
+    }
+}

@@ -1,0 +1,517 @@
+//! One person's chats on several computers. The last node belongs to somebody else.
+
+use super::chat_disk::Disk;
+use super::{User, fact, try_ask};
+use crate::tests::met;
+use crate::{Mesh, MeshBuilder, millis, secs};
+use chats::{Answer, CHATS, ChatId, Chats, Error, Location, Message, Progress, Reach, Request};
+use std::collections::BTreeMap;
+
+pub(super) const CHAT: ChatId = ChatId(1);
+
+pub(super) struct Home {
+    pub(super) mesh: Mesh,
+    pub(super) disks: Vec<Disk>,
+}
+
+impl Home {
+    /// Links the first `linked` nodes, each to the one before it.
+    pub(super) fn of(mut builder: MeshBuilder, linked: usize) -> Self {
+        let disks = Vec::from_iter((0..builder.nodes).map(|_| Disk::default()));
+        for (node, disk) in disks.iter().enumerate() {
+            for it in [
+                Chats::registration(),
+                disk.driver(),
+                User::<Chats>::registration(),
+            ] {
+                builder = builder.actor([node], it);
+            }
+        }
+        let mesh = met(builder);
+        let mut home = Self { mesh, disks };
+        (1..linked).for_each(|node| home.link(node - 1, node));
+        home
+    }
+
+    pub(super) fn new(seed: u64, linked: usize) -> Self {
+        Self::of(Mesh::seed(seed).nodes(linked + 1), linked)
+    }
+
+    pub(super) fn try_ask(
+        &mut self,
+        node: usize,
+        request: Request,
+    ) -> Option<Result<Answer, Error>> {
+        let to = CHATS.at(self.mesh.id(node));
+        try_ask(&mut self.mesh, node, to, Message::User(request))
+    }
+
+    pub(super) fn ask(&mut self, node: usize, request: Request) -> Result<Answer, Error> {
+        self.try_ask(node, request).unwrap()
+    }
+
+    fn code(&mut self, node: usize) -> String {
+        let Ok(Answer::Code(code)) = self.ask(node, Request::Code) else {
+            panic!()
+        };
+        code
+    }
+
+    fn link(&mut self, shows: usize, enters: usize) {
+        let code = self.code(shows);
+        assert_eq!(self.ask(enters, Request::Link(code)), Ok(Answer::Done));
+        self.mesh.run_for(secs(1));
+    }
+
+    fn computers(&mut self, node: usize) -> Vec<(usize, Reach)> {
+        let Ok(Answer::Status(status)) = self.ask(node, Request::Status) else {
+            panic!()
+        };
+        let all = status.computers.iter();
+        let mut all = Vec::from_iter(all.map(|(id, it)| (self.mesh.index(*id).unwrap(), *it)));
+        all.sort_by_key(|(node, _)| *node);
+        all
+    }
+
+    /// Adds a message, as the page does with a chat that is here.
+    pub(super) fn say(&mut self, node: usize, id: ChatId, text: &str) {
+        (self.disks[node].files().saved.entry(id).or_default().turns).push(text.to_owned());
+        self.try_ask(node, Request::Changed(id));
+    }
+
+    pub(super) fn run(&mut self, node: usize, request: Request) -> Option<Result<Progress, Error>> {
+        let job = match self.try_ask(node, request)? {
+            Ok(Answer::Started(job)) => job,
+            other => return Some(Err(other.unwrap_err())),
+        };
+        loop {
+            match self.try_ask(node, Request::Progress(job))? {
+                Ok(Answer::Progress(it)) if it.has_ended => return Some(Ok(it)),
+                Ok(_) => self.mesh.run_for(millis(50)),
+                Err(why) => return Some(Err(why)),
+            }
+        }
+    }
+
+    fn error(&mut self, node: usize, request: Request) -> Option<Error> {
+        (self.run(node, request).unwrap()).map_or_else(Some, |it| it.error)
+    }
+
+    /// The text of each chat on a disk.
+    pub(super) fn texts(&self, node: usize) -> Vec<String> {
+        let files = self.disks[node].files();
+        let mut all = Vec::from_iter(files.saved.values().map(|it| it.turns.join(" ")));
+        all.sort();
+        all
+    }
+
+    /// The chats in a node's list that lie elsewhere: their titles and places.
+    fn listed(&self, node: usize) -> BTreeMap<String, usize> {
+        let rows = self
+            .mesh
+            .actor(node, CHATS)
+            .unwrap()
+            .rows(self.mesh.id(node), None);
+        rows.into_iter()
+            .map(|it| (it.title, self.mesh.index(it.place).unwrap()))
+            .collect()
+    }
+
+    fn fact(&self, node: usize, name: &str) -> u64 {
+        fact(&self.mesh, node, CHATS, name)
+    }
+
+    pub(super) fn settle(&mut self) {
+        self.mesh.run_for(secs(2));
+    }
+
+    /// Long enough for computers to meet again, and for two ticks.
+    pub(super) fn heal(&mut self) {
+        self.mesh.heal();
+        self.mesh.run_for(secs(100));
+    }
+
+    fn part(&mut self, one: &[usize], two: &[usize]) {
+        self.mesh.cut(one, two);
+        self.mesh.run_for(secs(20));
+    }
+}
+
+fn on(title: &str, node: usize) -> BTreeMap<String, usize> {
+    BTreeMap::from([(title.to_owned(), node)])
+}
+
+#[test]
+fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_lies() {
+    let mut home = Home::new(1, 3);
+    assert_eq!(home.computers(0), [(1, Reach::Online), (2, Reach::Online)]);
+    home.say(0, CHAT, "How long do eggs boil?");
+    home.settle();
+    assert_eq!(
+        [home.listed(1), home.listed(2)],
+        [(); 2].map(|()| on("How long do eggs boil?", 0))
+    );
+    assert_eq!(home.error(2, Request::Open(CHAT)), None);
+    assert_eq!(
+        home.disks[2].files().opened[&CHAT].turns,
+        ["How long do eggs boil?"]
+    );
+    assert_eq!((home.texts(0).len(), home.texts(2).len()), (1, 0));
+
+    home.ask(2, Request::Rename(CHAT, "Eggs".to_owned()))
+        .unwrap();
+    home.ask(1, Request::SetFolder(CHAT, "Food".to_owned()))
+        .unwrap();
+    home.settle();
+    let label = home.disks[0].files().saved[&CHAT].label.clone();
+    assert_eq!(
+        (label.title.as_deref(), &*label.folder),
+        (Some("Eggs"), "Food")
+    );
+
+    home.mesh.kill(0);
+    home.mesh.run_for(secs(20));
+    assert_eq!(home.listed(1), on("Eggs", 0));
+    assert_eq!(
+        home.error(1, Request::Open(CHAT)),
+        Some(Error::HolderOffline)
+    );
+    home.ask(1, Request::Delete(CHAT)).unwrap();
+    home.settle();
+    assert!(home.listed(2).is_empty() && home.disks[2].files().opened.is_empty());
+    home.mesh.start(0);
+    home.heal();
+    assert_eq!(home.texts(0), [""; 0]);
+    assert_eq!(
+        (home.fact(3, "records"), home.disks[3].files().operations),
+        (0, 0)
+    );
+    home.mesh.assert_clean();
+}
+
+#[test]
+fn only_a_code_links_a_computer_and_others_get_no_answer() {
+    let mut home = Home::new(2, 2);
+    home.say(0, CHAT, "secret");
+    let (code, target) = (home.code(0), CHATS.at(home.mesh.id(0)));
+    let guess = format!("{}aaaa", &code[..code.len() - 4]);
+    assert_eq!(home.ask(2, Request::Link(guess)), Err(Error::WrongCode));
+    assert_eq!(home.ask(0, Request::Link(code)), Err(Error::OwnCode));
+    for request in [Request::List(None), Request::Code, Request::Delete(CHAT)] {
+        let reply = try_ask(&mut home.mesh, 2, target, Message::User(request));
+        assert_eq!(reply, Some(Err(Error::NotAllowed)));
+    }
+    let to = home.mesh.id(2);
+    assert_eq!(
+        home.error(0, Request::Move(vec![CHAT], to)),
+        Some(Error::NotLinked)
+    );
+    home.heal();
+    assert_eq!((home.fact(2, "records"), home.computers(2)), (0, vec![]));
+}
+
+#[test]
+fn moving_twenty_chats_is_one_announcement_in_either_direction() {
+    let mut home = Home::new(3, 3);
+    let ids = Vec::from_iter((0..20).map(ChatId));
+    ids.iter()
+        .for_each(|id| home.say(0, *id, &format!("chat {id}")));
+    home.settle();
+    let (texts, first) = (home.texts(0), home.mesh.id(0));
+    for (request, from, to) in [
+        (Request::Pull(ids.clone()), 0, 1),
+        (Request::Move(ids, first), 1, 0),
+    ] {
+        let count = |home: &Home| (0..3).map(|it| home.fact(it, "announcements")).sum::<u64>();
+        let before = count(&home);
+        assert_eq!(home.run(1, request).unwrap().unwrap().arrived, 20);
+        home.heal();
+        assert_eq!(count(&home) - before, 1);
+        assert_eq!((home.texts(to), home.texts(from)), (texts.clone(), vec![]));
+        assert_eq!(Vec::from_iter(home.listed(2).into_values()), [to; 20]);
+    }
+    home.mesh.assert_clean();
+}
+
+#[test]
+fn a_computer_that_joins_late_or_returns_gets_the_difference() {
+    let mut home = Home::of(Mesh::seed(4).nodes(2), 1);
+    (0..1_000).for_each(|id| {
+        home.disks[0]
+            .files()
+            .saved
+            .entry(ChatId(id))
+            .or_default()
+            .turns
+            .push("old".into())
+    });
+    home.link(0, 1);
+    home.heal();
+    assert_eq!(
+        (home.fact(1, "records"), home.fact(1, "records received")),
+        (1_000, 1_000)
+    );
+    home.mesh.kill(1);
+    (0..3).for_each(|id| home.say(0, ChatId(id), "new"));
+    home.mesh.start(1);
+    home.heal();
+    assert_eq!(home.fact(1, "records received"), 3);
+}
+
+#[test]
+fn with_copies_a_chat_continues_while_its_computer_is_off() {
+    let mut home = Home::new(5, 3);
+    home.say(0, CHAT, "one");
+    home.ask(1, Request::Copies(true)).unwrap();
+    home.settle();
+    home.mesh.kill(0);
+    home.say(1, CHAT, "two");
+    home.mesh.start(0);
+    home.heal();
+    assert_eq!([0, 1, 2].map(|it| home.texts(it)), [["one two"]; 3]);
+
+    // A copy goes only once the computer on which the chat lies has confirmed it.
+    home.mesh.kill(1);
+    home.ask(0, Request::Copies(false)).unwrap();
+    home.heal();
+    assert_eq!([0, 2].map(|it| home.texts(it)), [["one two"]; 2]);
+    home.mesh.start(1);
+    home.heal();
+    assert_eq!([0, 1, 2].map(|it| home.texts(it).len()), [0, 1, 0]);
+    home.mesh.assert_clean();
+}
+
+#[test]
+fn two_continuations_made_apart_are_both_kept_as_branches() {
+    let mut home = Home::new(6, 3);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(0, CHAT, "root");
+    home.settle();
+    home.part(&[0], &[1, 2]);
+    home.say(0, CHAT, "left");
+    home.say(1, CHAT, "right");
+    home.settle();
+    home.heal();
+    for node in 0..3 {
+        assert_eq!(home.texts(node), ["root left", "root right"]);
+        let files = home.disks[node].files().saved.clone();
+        assert_eq!(
+            files
+                .values()
+                .filter(|it| it.branch_of == Some(CHAT))
+                .count(),
+            1
+        );
+    }
+    home.mesh.assert_clean();
+}
+
+#[test]
+fn deleted_messages_stay_deleted_and_those_added_meanwhile_are_kept() {
+    let mut home = Home::new(7, 3);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(0, CHAT, "secret");
+    home.settle();
+    let backup = home.disks[2].files().saved.clone();
+    home.part(&[0], &[1, 2]);
+    home.ask(0, Request::Delete(CHAT)).unwrap();
+    home.say(1, CHAT, "later");
+    home.heal();
+    assert_eq!([0, 1, 2].map(|it| home.texts(it)), [["later"]; 3]);
+    assert_eq!(
+        home.ask(2, Request::Locate(CHAT)),
+        Ok(Answer::Location(Location::Deleted))
+    );
+    home.mesh.kill(2);
+    home.disks[2].files().saved.extend(backup);
+    home.mesh.start(2);
+    home.heal();
+    assert_eq!([0, 1, 2].map(|it| home.texts(it)), [["later"]; 3]);
+}
+
+#[test]
+fn a_computer_that_is_set_back_loses_nothing_and_deletes_nothing() {
+    let mut home = Home::new(8, 2);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(1, CHAT, "one");
+    home.settle();
+    home.mesh.copy(1);
+    let backup = home.disks[1].files().saved.clone();
+    home.say(1, CHAT, "two");
+    home.say(1, ChatId(2), "other");
+    home.settle();
+    home.mesh.kill(1);
+    home.mesh.restore(1);
+    home.disks[1].files().saved = backup;
+    home.mesh.cut(&[0], &[1]);
+    home.mesh.start(1);
+    home.settle();
+    home.say(1, CHAT, "again");
+    home.heal();
+    assert_eq!(
+        [0, 1].map(|it| home.texts(it)),
+        [["one again", "one two", "other"]; 2]
+    );
+}
+
+#[test]
+fn a_full_disk_leaves_the_chat_where_it_lies() {
+    let mut home = Home::new(9, 2);
+    home.say(0, CHAT, "one");
+    home.disks[1].files().is_full = true;
+    let (to, full) = (home.mesh.id(1), Error::Disk("The disk is full.".to_owned()));
+    assert_eq!(home.error(0, Request::Move(vec![CHAT], to)), Some(full));
+    home.heal();
+    assert_eq!((home.texts(0).len(), home.listed(1)), (1, on("one", 0)));
+}
+
+#[test]
+fn auto_gossip_off_isolates_both_ways() {
+    let mut home = Home::new(10, 2);
+    home.say(0, CHAT, "before");
+    home.settle();
+    home.mesh.share(1, false);
+    home.settle();
+    home.say(0, ChatId(2), "from zero");
+    home.say(1, ChatId(3), "from one");
+    home.heal();
+    assert_eq!((home.listed(0).len(), home.listed(1)), (0, on("before", 0)));
+    assert_eq!(
+        [home.computers(0), home.computers(1)],
+        [[(1, Reach::Isolated)], [(0, Reach::Isolated)]]
+    );
+    let to = home.mesh.id(1);
+    assert_eq!(
+        home.error(0, Request::Move(vec![CHAT], to)),
+        Some(Error::Isolated)
+    );
+    assert_eq!(home.error(1, Request::Open(CHAT)), Some(Error::Isolated));
+    home.mesh.share(1, true);
+    home.settle();
+    assert_eq!(
+        (home.listed(0), home.listed(1).len()),
+        (on("from one", 1), 2)
+    );
+}
+
+#[test]
+fn an_unlinked_computer_learns_nothing_more_and_tells_the_next_person_nothing() {
+    let mut home = Home::new(11, 3);
+    home.say(0, CHAT, "before");
+    home.settle();
+    let laptop = home.mesh.id(2);
+    home.ask(1, Request::Unlink(laptop)).unwrap();
+    home.settle();
+    home.say(0, ChatId(2), "after");
+    home.heal();
+    assert_eq!(
+        (home.computers(0), home.computers(2)),
+        (vec![(1, Reach::Online)], vec![])
+    );
+    assert_eq!((home.fact(2, "records"), home.listed(2).len()), (1, 0));
+    home.link(3, 2);
+    home.heal();
+    assert_eq!(
+        (home.computers(3), home.fact(3, "records")),
+        (vec![(2, Reach::Online)], 0)
+    );
+
+    let me = home.mesh.id(1);
+    home.ask(1, Request::Unlink(me)).unwrap();
+    home.settle();
+    assert_eq!([home.computers(0), home.computers(1)], [[], []]);
+    home.link(1, 0);
+    assert_eq!(home.listed(1).len(), 2);
+}
+
+#[test]
+fn a_computer_that_is_removed_from_the_network_is_not_linked_when_it_is_invited_again() {
+    let mut builder = Mesh::seed(12).nodes(3);
+    builder.steward = true;
+    let mut home = Home::of(builder, 3);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(2, CHAT, "from the laptop");
+    home.settle();
+    home.mesh.remove(2, &[]);
+    home.heal();
+    assert_eq!(home.computers(0), [(1, Reach::Online)]);
+    home.mesh.kill(2);
+    home.mesh.forget(2);
+    home.mesh.start(2);
+    home.say(0, ChatId(2), "after");
+    home.heal();
+    assert!(home.mesh.is_active(2, 0));
+    assert_eq!(home.computers(1), [(0, Reach::Online)]);
+    assert_eq!(home.texts(2), ["from the laptop"]);
+    assert_eq!(home.texts(1), ["after", "from the laptop"]);
+}
+
+#[test]
+fn a_computer_that_was_off_learns_that_another_was_removed_and_invited_again() {
+    let mut builder = Mesh::seed(14).nodes(3);
+    builder.steward = true;
+    let mut home = Home::of(builder, 3);
+    home.mesh.run_for(secs(30));
+    home.mesh.kill(1);
+    home.mesh.remove(2, &[]);
+    home.heal();
+    home.mesh.kill(2);
+    home.mesh.forget(2);
+    home.mesh.start(2);
+    home.heal();
+    home.mesh.start(1);
+    home.heal();
+    home.say(0, CHAT, "after");
+    home.heal();
+    assert!(home.mesh.is_active(2, 1));
+    assert_eq!(home.computers(1), [(0, Reach::Online)]);
+    assert_eq!(home.fact(2, "records"), 0);
+}
+
+#[test]
+fn an_unlinked_computer_cannot_use_its_code_again() {
+    let mut home = Home::new(15, 1);
+    let (code, wrong) = (home.code(0), home.mesh.id(1));
+    home.ask(1, Request::Link(code.clone())).unwrap();
+    home.ask(0, Request::Unlink(wrong)).unwrap();
+    assert_eq!(home.ask(1, Request::Link(code)), Err(Error::WrongCode));
+}
+
+#[test]
+fn a_copy_that_is_far_behind_does_not_bring_a_deleted_chat_back() {
+    let mut home = Home::new(16, 3);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(0, CHAT, "first");
+    home.settle();
+    home.mesh.kill(2);
+    for turn in 1..=40 {
+        home.say(turn % 2, CHAT, "more");
+        home.settle();
+    }
+    home.ask(0, Request::Delete(CHAT)).unwrap();
+    home.mesh.start(2);
+    home.heal();
+    assert_eq!([0, 1, 2].map(|it| home.texts(it).len()), [0; 3]);
+}
+
+#[test]
+fn a_write_that_was_not_reported_is_found_when_another_computer_asks() {
+    let mut home = Home::new(17, 2);
+    home.say(0, CHAT, "one");
+    home.settle();
+    let two = "two".to_owned();
+    (home.disks[0].files().saved.entry(CHAT).or_default().turns).push(two);
+    assert_eq!(home.error(1, Request::Pull(vec![CHAT])), None);
+    assert_eq!(home.texts(1), ["one two"]);
+}
+
+#[test]
+fn chats_travel_through_whichever_networks_two_computers_share() {
+    let mut builder = Mesh::seed(13).nodes(3);
+    builder.networks = vec![vec![0, 1], vec![2, 1], vec![1, 0]];
+    let mut home = Home::of(builder, 3);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(0, CHAT, "far");
+    home.heal();
+    assert_eq!([0, 1, 2].map(|it| home.texts(it)), [["far"]; 3]);
+}

@@ -1,0 +1,262 @@
+//! Files that node 1 sends to node 0.
+
+use super::{User, fact, try_ask};
+use crate::tests::met;
+use crate::{MemoryFiles, Mesh, millis, secs};
+use actor::files::Key;
+use messages::Address;
+use transfers::{Answer, Error, Message, OFFERS_PER_SENDER_MAX, Request, Row, State};
+use transfers::{TRANSFERS, TransferId, Transfers};
+
+const PATH: &str = "/home/ben/holiday.zip";
+const RECEIVED: &str = "received/holiday.zip";
+
+struct Pair {
+    mesh: Mesh,
+    files: MemoryFiles,
+    content: Vec<u8>,
+}
+
+impl Pair {
+    fn new(seed: u64, bytes: usize) -> Self {
+        let (mut builder, files) = (Mesh::seed(seed).nodes(3), MemoryFiles::default());
+        builder.steward = true;
+        for node in 0..3 {
+            for it in [
+                Transfers::registration(),
+                files.driver(node),
+                User::<Transfers>::registration(),
+            ] {
+                builder = builder.actor([node], it);
+            }
+        }
+        let (mesh, content) = (met(builder), Vec::from_iter((0..=250).cycle().take(bytes)));
+        files.write(&mesh, 1, PATH, &content);
+        Self {
+            mesh,
+            files,
+            content,
+        }
+    }
+
+    fn ask(&mut self, node: usize, request: Request) -> Result<Answer, Error> {
+        let to = TRANSFERS.at(self.mesh.id(node));
+        try_ask(&mut self.mesh, node, to, Message::User(request)).unwrap()
+    }
+
+    fn rows(&self, node: usize) -> Vec<Row> {
+        self.mesh.actor(node, TRANSFERS).unwrap().rows()
+    }
+
+    /// Returns the transfer's id at the sender.
+    fn send(&mut self) -> TransferId {
+        let request = Request::Send(PATH.to_owned(), self.mesh.id(0));
+        let Ok(Answer::Started(id)) = self.ask(1, request) else {
+            panic!()
+        };
+        self.mesh.run_for(millis(100));
+        id
+    }
+
+    fn accept(&mut self) {
+        let id = self.rows(0)[0].id;
+        assert_eq!(self.ask(0, Request::Accept(id)), Ok(Answer::Done));
+    }
+
+    fn begin(&mut self) -> TransferId {
+        let id = self.send();
+        self.accept();
+        self.mesh.run_for(secs(1));
+        assert!(self.files.copied(0).0 > 0);
+        id
+    }
+
+    /// The states at the receiver and the sender, once nothing is left behind.
+    #[track_caller]
+    fn ends(&mut self) -> [State; 2] {
+        self.mesh.run_for(secs(90));
+        assert_eq!(
+            (self.files.copied(0).0, self.files.shared_with(1)),
+            (0, vec![])
+        );
+        [0, 1].map(|node| self.rows(node)[0].state.clone())
+    }
+
+    #[track_caller]
+    fn has_arrived_once(&mut self) {
+        assert_eq!(self.ends(), [State::Done, State::Done]);
+        assert!(self.files.files(0) == [(RECEIVED.to_owned(), self.content.clone())].into());
+        assert_eq!(
+            self.files.copied(0).1,
+            self.content.len(),
+            "nothing is copied twice"
+        );
+    }
+}
+
+#[test]
+fn nothing_is_written_or_shared_before_the_receiver_accepts() {
+    let mut pair = Pair::new(1, 10_000);
+    pair.send();
+    pair.mesh.run_for(secs(600));
+    let offer = pair.rows(0).remove(0);
+    assert_eq!(
+        (&*offer.name, offer.bytes, offer.peer),
+        ("holiday.zip", 10_000, pair.mesh.id(1))
+    );
+    assert_eq!(fact(&pair.mesh, 0, TRANSFERS, "bytes saved"), 0);
+    assert_eq!(
+        (
+            pair.files.copied(0),
+            pair.files.shared_with(1),
+            pair.rows(2)
+        ),
+        ((0, 0), vec![], vec![])
+    );
+    let (to, accept) = (
+        TRANSFERS.at(pair.mesh.id(0)),
+        Message::User(Request::Accept(offer.id)),
+    );
+    assert_eq!(
+        try_ask(&mut pair.mesh, 1, to, accept),
+        Some(Err(Error::NotAllowed))
+    );
+    pair.accept();
+    pair.has_arrived_once();
+    assert_eq!(pair.rows(0)[0].path.as_deref(), Some(RECEIVED));
+    pair.mesh.assert_clean();
+}
+
+#[test]
+fn an_offer_waits_for_a_receiver_that_is_off_and_lapses_without_its_sender() {
+    let mut pair = Pair::new(2, 0);
+    pair.mesh.kill(0);
+    pair.send();
+    pair.mesh.run_for(secs(60));
+    assert!(pair.rows(1)[0].obstacle.is_some());
+    pair.mesh.start(0);
+    pair.mesh.run_for(secs(30));
+    assert_eq!(pair.rows(0).len(), 1);
+    pair.mesh.kill(1);
+    pair.mesh.run_for(secs(30));
+    assert_eq!(pair.rows(0), []);
+    pair.mesh.start(1);
+    pair.mesh.run_for(secs(30));
+    pair.accept();
+    pair.has_arrived_once();
+}
+
+#[test]
+fn a_file_arrives_once_after_both_sides_were_killed() {
+    let mut pair = Pair::new(3, 200_000);
+    pair.begin();
+    for node in [1, 0] {
+        let before = pair.files.copied(0).0;
+        assert!(
+            pair.mesh
+                .run_until(secs(90), |_| pair.files.copied(0).0 > before + 5_000)
+        );
+        pair.mesh.kill(node);
+        pair.mesh.run_for(secs(30));
+        pair.mesh.start(node);
+    }
+    pair.has_arrived_once();
+}
+
+#[test]
+fn a_crash_at_any_step_loses_no_file_and_doubles_none() {
+    for (victim, is_node) in [(0, true), (1, true), (0, false), (1, false)] {
+        for effects in 0..70 {
+            let mut pair = Pair::new(effects, 1_500);
+            pair.send();
+            pair.accept();
+            let actor = Some(Address::App(TRANSFERS.untyped()));
+            match is_node {
+                true => pair.mesh.kill_after_effects(victim, effects),
+                false => pair.mesh.kill_actor_after_effects(victim, effects, actor),
+            }
+            pair.mesh.run_for(secs(1));
+            pair.mesh.disarm();
+            pair.mesh.start(victim);
+            pair.has_arrived_once();
+        }
+    }
+}
+
+#[test]
+fn either_side_can_stop_and_nothing_is_left() {
+    let mut pair = Pair::new(4, 200_000);
+    pair.send();
+    let id = pair.rows(0)[0].id;
+    pair.ask(0, Request::Cancel(id)).unwrap();
+    pair.mesh.kill(0);
+    pair.mesh.start(0);
+    assert_eq!(pair.ends(), [State::Declined, State::Declined]);
+    assert_eq!(pair.ask(0, Request::Accept(id)), Err(Error::Ended));
+
+    let withdrawn = pair.send();
+    pair.ask(1, Request::Cancel(withdrawn)).unwrap();
+    pair.mesh.run_for(secs(1));
+    assert_eq!(pair.rows(0).len(), 1);
+    for node in [0, 1] {
+        pair.begin();
+        let id = pair.rows(node)[0].id;
+        pair.ask(node, Request::Cancel(id)).unwrap();
+        assert_eq!(pair.ends(), [State::Cancelled, State::Cancelled]);
+    }
+    assert!(pair.files.files(0).is_empty());
+}
+
+#[test]
+fn a_file_that_changes_on_its_way_fails_on_both_sides() {
+    let mut pair = Pair::new(5, 200_000);
+    pair.begin();
+    pair.files.write(&pair.mesh, 1, PATH, &pair.content);
+    for state in pair.ends() {
+        assert!(
+            matches!(&state, State::Failed(why) if why.contains("changed")),
+            "{state:?}"
+        );
+    }
+}
+
+#[test]
+fn a_removal_ends_a_transfer() {
+    let mut pair = Pair::new(6, 2_000_000);
+    pair.begin();
+    pair.mesh.remove(1, &[]);
+    pair.mesh.run_for(secs(2));
+    assert_eq!(pair.files.copied(0).0, 0);
+    for state in pair.ends() {
+        assert!(
+            matches!(&state, State::Failed(why) if why.contains("network")),
+            "{state:?}"
+        );
+    }
+}
+
+#[test]
+fn each_sender_has_few_offers_and_holds_up_no_other() {
+    let mut pair = Pair::new(7, 10);
+    let to = TRANSFERS.at(pair.mesh.id(0));
+    let flood = |pair: &mut Pair, first: u64| {
+        let offers = (first..first + 40).map(|number| Message::Offer {
+            key: Key([number; 4]),
+            name: "../../.profile".to_owned(),
+            bytes: u64::MAX,
+        });
+        offers
+            .filter(|it| try_ask(&mut pair.mesh, 2, to, it.clone()).unwrap().is_ok())
+            .count()
+    };
+    assert_eq!(flood(&mut pair, 0), OFFERS_PER_SENDER_MAX);
+    for row in pair.rows(0) {
+        assert_eq!(row.name, "profile");
+        pair.ask(0, Request::Cancel(row.id)).unwrap();
+    }
+    assert_eq!(flood(&mut pair, 100), 0, "declined offers still count");
+    pair.mesh.run_for(secs(2));
+    pair.send();
+    pair.accept();
+    pair.has_arrived_once();
+}

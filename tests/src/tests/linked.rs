@@ -1,0 +1,173 @@
+//! A person's chats on that person's computers, and on nobody else's.
+
+use super::household::{anna, joined, link, power_cut};
+use super::rules::Client;
+use crate::{Node, json_of, out, refused_with, until};
+use serde_json::{Value, json};
+use std::path::Path;
+
+const ID: &str = "00000000000000a1";
+const PICTURE: &str = "0123456789abcdef";
+const SECRET: &str = "my diary";
+
+fn path(rest: &str) -> String {
+    format!("/console/chat/conversations/{ID}{rest}")
+}
+
+/// A question and its answer for each text.
+fn body(texts: &[&str]) -> String {
+    let turn = |role, content| json!({ "role": role, "content": content });
+    let turns = texts
+        .iter()
+        .flat_map(|it| [turn("user", *it), turn("assistant", "Yes.")]);
+    json!({ "messages": Vec::from_iter(turns) }).to_string()
+}
+
+fn listed(node: &Node) -> Vec<Value> {
+    let mut list = json_of(node, &["conversations", "list"]);
+    serde_json::from_value(list["conversations"].take()).unwrap()
+}
+
+fn link_chats(shows: &Node, enters: &Node) {
+    let code = json_of(shows, &["conversations", "link"]);
+    out(
+        enters,
+        &[
+            "conversations",
+            "link",
+            &code["code"].as_str().unwrap().to_uppercase(),
+        ],
+    );
+}
+
+fn has_text(folder: &Path, text: &str) -> bool {
+    let has = |bytes: Vec<u8>| bytes.windows(text.len()).any(|it| it == text.as_bytes());
+    let mut entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.any(|it| has_text(&it.path(), text) || std::fs::read(it.path()).is_ok_and(has))
+}
+
+#[test]
+fn a_chat_continues_on_a_second_computer_while_the_first_is_off_and_nobody_else_sees_it() {
+    let mut tower = anna();
+    let laptop = joined("laptop", &link(&tower, "anna"));
+    // Anybody who may invite can write any name.
+    let impostor = joined("desk", &link(&tower, "anna"));
+    let first = format!("{SECRET} ![picture]({PICTURE})");
+    let (here, there) = (Client::page(&tower), Client::page(&laptop));
+    assert_eq!(here.send("PUT", &path(""), &body(&[&first])).status, 200);
+    let picture = path(&format!("/pictures/{PICTURE}"));
+    assert_eq!(
+        here.send("PUT", &picture, &"png".repeat(100_000)).status,
+        200
+    );
+    assert_eq!(
+        Client::new(&tower.api, "any")
+            .store("", 2, "another browser")
+            .status,
+        200
+    );
+    assert_eq!(
+        Client::with_key(&tower, "editor", &[])
+            .store("", 3, "a key")
+            .status,
+        200
+    );
+
+    refused_with(
+        &laptop,
+        &["conversations", "pull", ID],
+        "No other computer is linked",
+    );
+    link_chats(&tower, &laptop);
+    until("the laptop lists it", || listed(&laptop).len() == 1);
+    assert_eq!(listed(&laptop)[0]["computer"], tower.id);
+    assert!(there.send("GET", &path(""), "").text().contains(SECRET));
+    assert_eq!(there.send("GET", &picture, "").text().len(), 300_000);
+    assert!(
+        !has_text(&laptop.home.path().join("conversations"), SECRET),
+        "it has not moved"
+    );
+
+    out(&laptop, &["conversations", "copies", "on"]);
+    until("it is copied", || listed(&laptop)[0]["computer"].is_null());
+    let start_tower = power_cut(&mut tower);
+    assert_eq!(
+        there
+            .send("PUT", &path(""), &body(&[&first, "and then"]))
+            .status,
+        200
+    );
+    assert_eq!(there.send("GET", &picture, "").text().len(), 300_000);
+    let tower = start_tower();
+    until("the tower has the rest", || {
+        out(&tower, &["conversations", "show", ID]).contains("and then")
+    });
+
+    assert_eq!(listed(&impostor), [Value::Null; 0]);
+    assert!(!has_text(impostor.home.path(), SECRET));
+    for text in ["another browser", "a key"] {
+        assert!(!has_text(laptop.home.path(), text), "{text}");
+    }
+    out(&laptop, &["conversations", "delete", ID]);
+    until("it is gone everywhere", || {
+        [&tower, &laptop]
+            .iter()
+            .all(|it| !has_text(&it.home.path().join("conversations"), SECRET))
+    });
+    let again = there.send("PUT", &path(""), &body(&[&first]));
+    assert!(again.status == 409 && again.text().contains("was deleted"));
+}
+
+#[test]
+fn chats_move_with_their_folders_and_an_operator_sees_only_those_begun_there() {
+    let tower = anna();
+    let mut laptop = joined("laptop", &link(&tower, "anna"));
+    let operator = joined("desk", &link(&tower, "ben"));
+    out(
+        &tower,
+        &["admin", "grant", &operator.id, "--role", "operator"],
+    );
+    link_chats(&laptop, &tower);
+    let (here, there) = (Client::page(&tower), Client::page(&laptop));
+    assert_eq!(there.send("PUT", &path(""), &body(&[SECRET])).status, 200);
+    assert_eq!(there.store("/console", 2, "second").status, 200);
+    assert_eq!(here.store("/console", 3, "begun here").status, 200);
+    until("the tower lists all", || listed(&tower).len() == 3);
+    out(&tower, &["conversations", "folder", ID, "Größe"]);
+    until("the folder is at the chat", || {
+        out(&laptop, &["conversations", "list"]).contains("(in Größe)")
+    });
+
+    let moved = out(&laptop, &["conversations", "push", "--folder", "GRÖßE"]);
+    assert!(moved.contains("Moved 1 of 1 to anna/tower"), "{moved}");
+    until("the source is deleted", || {
+        !has_text(&laptop.home.path().join("conversations"), SECRET)
+    });
+    let seen = out(&operator, &["conversations", "list", "--node", &tower.id]);
+    assert_eq!(seen.trim(), "0000000000000003 begun here");
+    refused_with(
+        &operator,
+        &["conversations", "show", ID, "--node", &tower.id],
+        "No conversation",
+    );
+
+    // Continuing a chat brings it along.
+    assert_eq!(
+        there
+            .send("PUT", &path(""), &body(&[SECRET, "more"]))
+            .status,
+        200
+    );
+    until("it has left the tower", || {
+        !has_text(&tower.home.path().join("conversations"), SECRET)
+    });
+    assert_eq!(listed(&laptop)[0]["folder"], "Größe");
+    laptop.kill();
+    until("the laptop is offline", || {
+        out(&tower, &["conversations", "computers"]).contains("offline")
+    });
+    refused_with(&tower, &["conversations", "show", ID], "offline");
+    refused_with(&tower, &["conversations", "pull", "--all"], "offline");
+    out(&tower, &["conversations", "unlink", "laptop"]);
+    assert_eq!(listed(&tower).len(), 1);
+}

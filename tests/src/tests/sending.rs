@@ -1,0 +1,138 @@
+//! Files that one member sends to another.
+
+use super::household::{anna, joined, link, power_cut};
+use super::rules::Client;
+use crate::{Folder, Node, command, finish, json_of, out, refused_with, until};
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn newest(node: &Node) -> Value {
+    json_of(node, &["transfers"])["transfers"][0].take()
+}
+
+/// Waits for an offer, and returns its id.
+fn offer(node: &Node) -> String {
+    let find = || {
+        let list = json_of(node, &["transfers"]);
+        let found = list["transfers"]
+            .as_array()?
+            .iter()
+            .find(|it| it["state"] == "offered")?;
+        Some(found["id"].as_str()?.to_owned())
+    };
+    until("an offer arrives", || find().is_some());
+    find().unwrap()
+}
+
+/// A file in which no two pieces are equal.
+fn write(folder: &Folder, name: &str, mebibytes: u32) -> PathBuf {
+    let path = folder.path().join(name);
+    let pieces = Vec::from_iter((0..mebibytes).map(|it| it.to_le_bytes().repeat(1 << 18)));
+    fs::write(&path, pieces.concat()).unwrap();
+    path
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+#[test]
+fn a_file_arrives_whole_after_both_sides_were_killed() {
+    let mut anna = anna();
+    let mut ben = joined("laptop", &link(&anna, "ben"));
+    let (own, received) = (Folder::new(), ben.home.path().join("received"));
+    let file = write(&own, "Urlaub ü.zip", 400);
+    out(&anna, &["send", text(&file), "Ben", "--no-wait"]);
+    let id = offer(&ben);
+    let listed = out(&ben, &["transfers"]);
+    assert!(
+        listed.contains("Urlaub ü.zip (420 MB) from anna/tower"),
+        "{listed}"
+    );
+    assert!(!received.exists(), "nothing is written before the answer");
+
+    out(&ben, &["transfers", "accept", &id, "--no-wait"]);
+    let written = || {
+        let parts = fs::read_dir(&received).into_iter().flatten().flatten();
+        parts
+            .filter_map(|it| Some(it.metadata().ok()?.len()))
+            .sum::<u64>()
+    };
+    for victim in [&mut anna, &mut ben] {
+        let before = written();
+        until("it makes progress", || written() > before + (16 << 20));
+        let start = power_cut(victim);
+        assert!(written() < 400 << 20, "it was killed too late");
+        *victim = start();
+    }
+    let said = out(&ben, &["transfers", "accept", &id]);
+    let arrived = received.join("Urlaub ü.zip");
+    assert!(said.contains(text(&arrived)), "{said}");
+    assert!(fs::read(arrived).unwrap() == fs::read(file).unwrap());
+    assert_eq!(fs::read_dir(&received).unwrap().count(), 1);
+    until("the sender knows", || newest(&anna)["state"] == "done");
+}
+
+#[test]
+fn the_sender_chooses_the_computer_and_hears_of_a_refusal_or_a_removal() {
+    let anna = anna();
+    let invitation = link(&anna, "ben");
+    let [laptop, _desk] = ["laptop", "desk"].map(|it| joined(it, &invitation));
+    let own = Folder::new();
+    let file = write(&own, "a.bin", 1);
+    refused_with(&anna, &["send", text(&file), "ben"], "ben/desk, ben/laptop");
+    refused_with(&anna, &["send", text(&file), "carla"], "no name or id");
+    refused_with(&anna, &["send", text(own.path()), "laptop"], "is a folder");
+    refused_with(
+        &anna,
+        &["send", "absent.txt", "laptop"],
+        "absent.txt cannot be read",
+    );
+    let ended = |end: &dyn Fn(&str)| {
+        std::thread::scope(|scope| {
+            let sending =
+                scope.spawn(|| finish(&mut command(&anna.home, &["send", text(&file), "laptop"])));
+            end(&offer(&laptop));
+            String::from_utf8(sending.join().unwrap().stderr).unwrap()
+        })
+    };
+    let said = ended(&|id| drop(out(&laptop, &["transfers", "decline", id])));
+    assert!(said.contains("Declined."), "{said}");
+    let said = ended(&|_| drop(out(&anna, &["remove", "ben"])));
+    assert!(said.contains("no longer in the same network"), "{said}");
+    assert!(!laptop.home.path().join("received").exists());
+}
+
+#[test]
+fn the_page_sends_a_file_that_replaces_nothing_and_leaves_no_copy() {
+    let anna = anna();
+    let ben = joined("laptop", &link(&anna, "ben"));
+    let received = ben.home.path().join("received");
+    fs::create_dir(&received).unwrap();
+    fs::write(received.join("state.redb"), "mine").unwrap();
+    let path = format!("/api/files/{}/..%2F..%2Fstate.redb", ben.id);
+    assert_eq!(
+        Client::new(&anna.console, "none")
+            .send("POST", &path, "x")
+            .status,
+        401
+    );
+    let page = Client::page(&anna);
+    assert_eq!(
+        page.send("POST", &path.replace(&ben.id, &anna.id), "x")
+            .status,
+        409
+    );
+    assert_eq!(page.send("POST", &path, "theirs").status, 200);
+    out(&ben, &["transfers", "accept", &offer(&ben)]);
+    let read = |name| fs::read_to_string(received.join(name)).unwrap();
+    assert_eq!(
+        [read("state.redb"), read("state (2).redb")],
+        ["mine", "theirs"]
+    );
+    let uploads = anna.home.path().join("outgoing");
+    until("the upload is deleted", || {
+        fs::read_dir(&uploads).unwrap().count() == 0
+    });
+}

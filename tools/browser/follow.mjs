@@ -1,0 +1,100 @@
+// Chats follow their user to a second computer, and a file goes to a friend.
+//
+// follow.mjs PROGRAM FOLDER: pictures of the page stay in the folder.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { engine, folder, inBrowser, look, press, run, serve, start } from "./nodes.mjs";
+import { ask, buttonOf, expectFailed, fillIn, go, gone, row } from "./steps.mjs";
+
+const OFFLINE = /ERR_CONNECTION|ERR_EMPTY_RESPONSE|50[03]|40[19]/;
+
+await inBrowser(async (open, faults) => {
+  const first = await serve("desk", ...engine);
+  run("desk", "config", "set", "person", "Anna");
+  const join = async (name, person) => {
+    const node = await serve(name, ...engine);
+    run(name, "join", JSON.parse(run("desk", "--json", "invite", person)).link);
+    return node;
+  };
+  const nodes = [first, await join("laptop", "Anna"), await join("mac", "Ben")];
+  for (const { name } of nodes) run(name, "config", "set", "name", name);
+  const [desk, laptop, mac] = await Promise.all(nodes.map((it) => open(`${it.management}#/chat`)));
+  const chats = (page) => page.getByRole("complementary", { name: "Chats" });
+  const chat = (page, hasText) => chats(page).getByRole("listitem").filter({ hasText });
+
+  await ask(desk, "How long do eggs boil?");
+  await Promise.all([desk, laptop].map((it) => go(it, "Computers")));
+  await press(desk, "Show a code");
+  const code = await desk.getByRole("dialog").locator("code").innerText();
+  await look(desk, "link-code");
+  await press(desk, "Close");
+  await fillIn(laptop, "Enter a code", { Code: code }, "Link");
+  await laptop.getByRole("button", { name: "Unlink Anna’s desk" }).scrollIntoViewIfNeeded();
+  await look(laptop, "linked");
+
+  // It opens from where it lies, and moves by its dialog.
+  await go(laptop, "Chat");
+  await chat(laptop, "On desk").getByRole("button").first().click();
+  await laptop.getByRole("log").getByText("How long do eggs boil?").waitFor();
+  await look(laptop, "chat-elsewhere");
+  await press(laptop, "Rename or move How long do eggs boil?");
+  await laptop.getByLabel("Folder").fill("Cooking");
+  await laptop.getByLabel("Keep it on").selectOption({ label: "This computer" });
+  await look(laptop, "chat-move");
+  await press(laptop, "Save");
+  await go(desk, "Chat");
+  await chats(desk)
+    .getByRole("group")
+    .filter({ hasText: "Cooking" })
+    .getByText("On laptop")
+    .waitFor();
+
+  // With copies, both continue it while the other is off, and both versions stay.
+  await go(laptop, "Computers");
+  await laptop.getByRole("switch", { name: "Keep copies on all of them" }).click();
+  await gone(chat(desk, "On laptop"));
+  await go(laptop, "Chat");
+  const stop = async (node) => (node.child.kill("SIGKILL"), await once(node.child, "exit"));
+  const resume = async (node) =>
+    Object.assign(node, await start(node.name, new URL(node.management).host, node.more));
+  run("laptop", "network", "set", "auto-gossip", "off");
+  await stop(first);
+  await ask(laptop, "And soft ones?");
+  await resume(first);
+  await desk.reload();
+  await desk.getByRole("log").getByText("How long do eggs boil?").waitFor();
+  await ask(desk, "And duck eggs?");
+  run("laptop", "network", "set", "auto-gossip", "on");
+  await Promise.all([desk, laptop].map((it) => chat(it, "Branch").waitFor()));
+  const said = [];
+  for (const item of await chat(laptop, "eggs").all()) {
+    await item.getByRole("button").first().click();
+    await item.locator("[aria-current=true]").waitFor();
+    said.push(
+      await laptop.getByRole("article", { name: "You" }).last().locator(".raw").innerText(),
+    );
+  }
+  assert.deepEqual(said.sort(), ["And duck eggs?", "And soft ones?"]);
+  await look(laptop, "branches");
+  await chats(mac).getByText("Your chats will appear here.").waitFor();
+
+  // Ben sees the offer from any view.
+  await go(desk, "Files");
+  await press(desk, "Send a file");
+  const buffer = Buffer.alloc(3_000_000, "holiday");
+  await desk
+    .getByLabel("File", { exact: true })
+    .setInputFiles({ name: "<b>ü.zip", mimeType: "application/zip", buffer });
+  await desk.getByRole("dialog").getByRole("combobox").selectOption({ label: "Ben’s mac" });
+  await press(desk.getByRole("dialog"), "Send");
+  await mac.locator("nav a[data-count='1']").click();
+  await row(mac, /_b_ü\.zip.*3 MB.*From Anna’s desk/).waitFor();
+  await look(mac, "file-offer");
+  await buttonOf(mac, "Accept _b_ü.zip").click();
+  await Promise.all([row(mac, "Received").waitFor(), row(desk, "Sent").waitFor()]);
+  assert.ok(readFileSync(`${folder}/home-mac/received/_b_ü.zip`).equals(buffer));
+  await look(mac, "file-received");
+  expectFailed(faults, OFFLINE);
+});
