@@ -21,7 +21,8 @@ LEAN := --workspace --no-default-features --features simulation/conformance
 # Where the models are that some tests take.
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export MESH_MODELS := $(TARGET)/models
-MEDIA := tools/models/media/fetch.sh "$(MESH_MODELS)/media"
+MEDIA := tools/models/media/fetch.sh "$(MESH_MODELS)/media" && \
+  tools/models/speakers.sh "$(MESH_MODELS)/speakers"
 MODELS := tools/models/fetch.sh "$(MESH_MODELS)" && $(MEDIA) && \
   tools/models/tasks/fetch.sh "$(MESH_MODELS)/tasks"
 # Long runs are worth a build of their own.

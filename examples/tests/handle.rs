@@ -283,3 +283,27 @@ async fn the_last_ticket_chooses_the_network_and_a_dropped_handle_ends_its_event
     let ended = async { while events.next().await.is_some() {} };
     tokio::time::timeout(PATIENCE, ended).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_driver_keeps_its_state_until_it_panics() {
+    const SUM: Name<node::actor::Driver<u64, u64>> = Name::new("sum");
+    let driver = Registration::driver(SUM, || {
+        let mut sum = 0;
+        move |more: u64| {
+            assert_ne!(more, 0);
+            sum += more;
+            sum
+        }
+    });
+    let folder = Folder::new("driver");
+    let node = builder(&folder, "desk").actor(driver).start().await;
+    let node = node.unwrap();
+    let to = SUM.at(node.id());
+    node.wait_for(to, PATIENCE).await.unwrap();
+    assert_eq!(node.ask(to, &2, PATIENCE).await, Ok(2));
+    assert_eq!(node.ask(to, &3, PATIENCE).await, Ok(5));
+    assert_eq!(node.ask(to, &0, PATIENCE).await, Err(Error::ActorEnded));
+    node.wait_for(to, PATIENCE).await.unwrap();
+    assert_eq!(node.ask(to, &4, PATIENCE).await, Ok(4));
+    node.stop().await;
+}

@@ -51,6 +51,8 @@ mod security;
 mod sending;
 mod setup;
 mod shared;
+#[cfg(feature = "real")]
+mod speakers;
 #[cfg(feature = "llama")]
 mod split;
 mod stop;

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { engine, folder, inBrowser, look, press, run, serve, start } from "./nodes.mjs";
-import { ask, buttonOf, expectFailed, fillIn, go, gone, row } from "./steps.mjs";
+import { ask, buttonOf, expectFailed, fillIn, go, gone, row, say } from "./steps.mjs";
 
 const OFFLINE = /ERR_CONNECTION|ERR_EMPTY_RESPONSE|50[03]|40[19]/;
 
@@ -79,6 +79,17 @@ await inBrowser(async (open, faults) => {
   assert.deepEqual(said.sort(), ["And duck eggs?", "And soft ones?"]);
   await look(laptop, "branches");
   await chats(mac).getByText("Your chats will appear here.").waitFor();
+
+  // A chat that is deleted during an answer keeps only the new messages.
+  const id = await laptop.evaluate(() => sessionStorage.getItem("conversation"));
+  await laptop.route("**/chat/completions", (route) => {
+    run("laptop", "conversations", "delete", id);
+    return route.continue();
+  });
+  await say(laptop, "And pancakes?");
+  await laptop.getByText("This chat was deleted elsewhere.").waitFor();
+  await chat(desk, "And pancakes?").waitFor();
+  assert.equal(await laptop.getByRole("article", { name: "You" }).count(), 1);
 
   // Ben sees the offer from any view.
   await go(desk, "Files");

@@ -3,8 +3,8 @@
 // media.mjs PROGRAM FOLDER: MESH_MODELS names the folder that `make real` fills.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { inBrowser, look, press, run, serve } from "./nodes.mjs";
+import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
+import { folder, inBrowser, look, press, run, serve } from "./nodes.mjs";
 
 const path = (name) => new URL(`../../${name}`, import.meta.url).pathname;
 const model = (name) => ["--model", `${process.env.MESH_MODELS}/media/${name}`];
@@ -79,6 +79,22 @@ await inBrowser(async (open) => {
   await tooLong.waitFor();
   await press(page, "Remove PROTOCOL.md");
   await tooLong.waitFor({ state: "hidden" });
+
+  // A recorded talk comes with its speakers, once a computer can tell them apart.
+  const wheel = "Resemblyzer-0.1.4-py3-none-any.whl";
+  mkdirSync(`${folder}/home-d/models`, { recursive: true });
+  copyFileSync(`${process.env.MESH_MODELS}/speakers/${wheel}`, `${folder}/home-d/models/${wheel}`);
+  run("d", "pull", "speakers");
+  const listed = async () => (await fetch(`${client.api}/models`)).text();
+  while (!(await listed()).includes("diarize")) await page.waitForTimeout(100);
+  await page.reload();
+  await page.getByLabel("Model").locator("option").waitFor({ state: "attached" });
+  await give("drop", "tests/samples/talk.opus", "audio/ogg");
+  await page.getByText(/^Transcribing, [1-9]/).waitFor();
+  await page.getByText(/^Transcribing/).waitFor({ state: "hidden" });
+  assert.match(await box.inputValue(), /^Speaker A: .+\nSpeaker B: .+\nSpeaker C: /);
+  await look(page, "speakers");
+  await box.fill("");
 
   // What the microphone hears is the next message. Here it hears a recording.
   await page.evaluate(

@@ -174,6 +174,7 @@ impl Catalog {
         let hearing = llms.iter().filter(|model| model.lineage.hears());
         Capabilities {
             asr: List::truncated(hearing.map(|model| model.name.clone())),
+            diarize: llms.iter().any(|model| model.lineage.diarizes),
             llms: List::truncated(llms),
             inputs: List::truncated(inputs.into_iter().map(Label::truncated)),
             outputs: text(),
@@ -193,7 +194,6 @@ impl Catalog {
             relays,
             nostr,
             paces: List::truncated(paces.into_iter().filter(|_| is_measured)),
-            ..Capabilities::default()
         }
     }
 

@@ -44,6 +44,7 @@ struct Variant {
     lacks_details: bool,
     compute: Digest,
     sees: bool,
+    diarizes: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -100,11 +101,11 @@ impl Names {
     }
 
     /// Each model by the name that means it, in order, with the longest context that a provider has
-    /// for it, and with sight if one has that: such requests go there. If there are too many, some
-    /// that only peers serve are left out, first those that do not keep their plain name.
+    /// for it, and with sight or diarization if one has that: such requests go there. If there are
+    /// too many, some that only peers serve are left out, first those without their plain name.
     pub(crate) fn models(&self) -> List<ModelAdvert, LISTED_MAX> {
         let mut last: Option<(&Name, ModelId)> = None;
-        let mut listed: Vec<(Place, bool, &ModelAdvert, (u32, bool))> = Vec::new();
+        let mut listed: Vec<(Place, bool, &ModelAdvert, _)> = Vec::new();
         // Programs wait in the list for a model, and then ask at once.
         let there = self.listed.iter();
         let there = there.filter(|(_, (advert, _))| !advert.compute.is_coming());
@@ -116,10 +117,11 @@ impl Names {
                     *place,
                     is_further,
                     advert,
-                    (advert.context, advert.lineage.sees),
+                    (advert.context, advert.lineage.sees, advert.lineage.diarizes),
                 ));
-            } else if let Some((.., known, (context, sees))) = listed.last_mut() {
+            } else if let Some((.., known, (context, sees, diarizes))) = listed.last_mut() {
                 *sees |= advert.lineage.sees;
+                *diarizes |= advert.lineage.diarizes;
                 *context = advert.context.max(*context);
                 // Some provider has it in memory.
                 if !known.compute.is_loaded() && advert.compute.is_loaded() {
@@ -132,12 +134,13 @@ impl Names {
             listed.sort_by_key(|(place, is_further, ..)| (*place, *is_further));
             listed.truncate(LISTED_MAX);
         }
-        let named = |(.., advert, (context, sees)): (_, _, &ModelAdvert, _)| ModelAdvert {
-            name: self.of(advert),
-            lineage: advert.lineage.clone().seeing(sees),
-            context,
-            ..advert.clone()
-        };
+        let named =
+            |(.., advert, (context, sees, diarizes)): (_, _, &ModelAdvert, _)| ModelAdvert {
+                name: self.of(advert),
+                lineage: advert.lineage.clone().seeing(sees).diarizing(diarizes),
+                context,
+                ..advert.clone()
+            };
         let mut models: Vec<ModelAdvert> = listed.into_iter().map(named).collect();
         models.sort_by(|one, other| one.name.cmp(&other.name));
         // Two long names of one model may be cut to the same one.
@@ -202,6 +205,7 @@ fn rank(place: Place, advert: &ModelAdvert) -> Rank {
         lacks_details: !advert.details.are_known(),
         compute: advert.compute.digest,
         sees: advert.lineage.sees,
+        diarizes: advert.lineage.diarizes,
     };
     (advert.name.clone(), advert.model, place, variant)
 }

@@ -81,7 +81,8 @@ pub(crate) enum Command {
     Pull {
         /// A member's model, by the name that `status` shows, or a model on huggingface.co:
         /// ORG/NAME or the address of its page. Add :QUANT to choose a quantisation; the default is
-        /// the best one that fits this computer.
+        /// the best one that fits this computer. `speakers` is the model that tells speakers apart,
+        /// from PyPI.
         #[arg(value_name = "NAME")]
         model: String,
     },
@@ -281,8 +282,9 @@ pub(crate) enum Command {
     Conversations(ConversationsCommand),
     /// Send a file to another member.
     ///
-    /// The other side sees its name, its size and who sends it, and accepts or declines. The transfer
-    /// continues in the background if you press Ctrl-C, and after a restart of either computer.
+    /// The other side sees its name, its size and who sends it, and accepts or declines. The
+    /// transfer continues in the background if you press Ctrl-C, and after a restart of either
+    /// computer.
     #[command(after_help = "Example: mesh-node send holiday.zip carla")]
     Send(Send),
     /// List, accept or decline files that members send.

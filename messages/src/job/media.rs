@@ -19,6 +19,17 @@ pub enum MediaKind {
     Picture,
     /// A recording of speech.
     Sound,
+    /// A recording whose speakers are to be told apart. Earlier releases cannot read this, and
+    /// advertise no model that takes it.
+    Speakers,
+}
+
+impl MediaKind {
+    /// Whether it is a recording.
+    #[must_use]
+    pub const fn is_sound(self) -> bool {
+        matches!(self, Self::Sound | Self::Speakers)
+    }
 }
 
 /// One file, as its sender has it.

@@ -23,6 +23,8 @@ pub struct Segment {
     pub text: String,
     /// The words of the text in their order, if their times were asked for.
     pub words: Vec<Word>,
+    /// Who says it, if that was asked for: 0 is the first person who speaks.
+    pub speaker: Option<u8>,
 }
 
 /// One word of a segment.
@@ -54,7 +56,7 @@ impl Segment {
     /// Reads a line without its end.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
-        let mut fields = line.splitn(8, '\t');
+        let mut fields = line.splitn(9, '\t');
         Some(Self {
             start: fields.next()?.parse().ok()?,
             end: fields.next()?.parse().ok()?,
@@ -66,6 +68,7 @@ impl Segment {
             words: (fields.next().unwrap_or_default().split_whitespace())
                 .map(Word::parse)
                 .collect::<Option<_>>()?,
+            speaker: fields.next().map(str::parse).transpose().ok()?,
         })
     }
 
@@ -92,6 +95,10 @@ impl fmt::Display for Segment {
             let separator = if index == 0 { '\t' } else { ' ' };
             write!(f, "{separator}{bytes},{start},{end}")?;
         }
+        if let Some(speaker) = self.speaker {
+            let no_words = if self.words.is_empty() { "\t" } else { "" };
+            write!(f, "{no_words}\t{speaker}")?;
+        }
         writeln!(f)
     }
 }
@@ -108,6 +115,15 @@ mod tests {
         let text = " Grüß\nGott".to_owned();
         assert_eq!(Segment { text, ..read }.to_string(), format!("{line}\n"));
         assert_eq!(Segment::parse("0\t250\t6000\tgerman"), None);
+    }
+
+    #[test]
+    fn a_speaker_comes_last_with_or_without_words() {
+        for words in ["", "3,10,90"] {
+            let line = format!("0\t250\t6000\tgerman\t-310\t20\t Ja\t{words}\t2");
+            let read = Segment::parse(&line).unwrap();
+            assert_eq!((read.speaker, read.to_string()), (Some(2), line + "\n"));
+        }
     }
 
     #[test]

@@ -43,7 +43,7 @@ impl Demand {
         let (tokens, sound) = match options.media.kind() {
             None => ((text + answer).min(context), 0),
             Some(MediaKind::Picture) => (context, 0),
-            Some(MediaKind::Sound) => {
+            Some(MediaKind::Sound | MediaKind::Speakers) => {
                 let sound = options.media.length() as u64 / SOUND_BYTES;
                 (answer + sound, sound)
             }

@@ -164,8 +164,8 @@ impl Capabilities {
         let models = self.llms.iter();
         let (loaded, resting): (Vec<&ModelAdvert>, Vec<_>) =
             models.partition(|model| model.compute.is_loaded());
-        // Released nodes compare modes, so sight has a field of its own.
-        let kin = |model: &&ModelAdvert| model.lineage.clone().seeing(false);
+        // Released nodes compare modes, so sight and diarization have fields of their own.
+        let kin = |model: &&ModelAdvert| model.lineage.clone().seeing(false).diarizing(false);
         let lineage: Vec<Lineage> = loaded.iter().map(kin).collect();
         let sees = loaded.iter().chain(&resting).map(|of| of.lineage.sees);
         let sees: Vec<bool> = sees.collect();
@@ -227,6 +227,9 @@ impl Capabilities {
         fields.extend((!splits.is_empty()).then(|| field(22, &splits)));
         fields.extend((self.condition != Condition::default()).then(|| field(23, &self.condition)));
         fields.extend(tools.contains(&true).then(|| field(24, &tools)));
+        let diarizing = self.llms.iter().filter(|of| of.lineage.diarizes);
+        let diarizing = Vec::from_iter(diarizing.map(|of| of.model));
+        fields.extend((!diarizing.is_empty()).then(|| field(25, &diarizing)));
         encode_fields(&fields, CAPABILITIES_BYTES_MAX)
     }
 
@@ -264,6 +267,7 @@ impl Capabilities {
                 22 => models.splits = value(body),
                 23 => read.condition = value(body),
                 24 => models.tools = value(body),
+                25 => models.diarizing = value(body),
                 _ => {}
             }
         }
@@ -286,6 +290,7 @@ struct ModelFields {
     percents: List<u8, MODELS_MAX>,
     sees: List<bool, MODELS_MAX>,
     tools: List<bool, MODELS_MAX>,
+    diarizing: List<ModelId, MODELS_MAX>,
     details: List<ModelDetails, MODELS_MAX>,
     splits: List<(ModelId, SplitDetails), MODELS_MAX>,
 }
@@ -300,6 +305,7 @@ impl ModelFields {
             percents,
             sees,
             tools,
+            diarizing,
             details,
             splits,
         } = self;
@@ -337,6 +343,9 @@ impl ModelFields {
         }
         if tools.len() == all.len() {
             (all.iter_mut().zip(tools)).for_each(|(model, it)| model.details.calls_tools = it);
+        }
+        for model in &mut all {
+            model.lineage.diarizes = diarizing.contains(&model.model);
         }
         for (id, split) in splits {
             let its = all.iter_mut().filter(|model| model.model == id);

@@ -16,32 +16,42 @@ pub struct Lineage {
     pub mode: Label<LINEAGE_BYTES_MAX>,
     /// Whether it takes pictures at this provider.
     pub sees: bool,
+    /// Whether it tells speakers apart at this provider.
+    pub diarizes: bool,
 }
 
-/// The released form, which has two texts: a mode ends with [`SEES`] if the model does.
+/// The released form, which has two texts: a mode ends with [`SEES`] or [`DIARIZES`] if the model
+/// does. None does both.
 #[derive(Serialize, Deserialize)]
 struct Written(Label<LINEAGE_BYTES_MAX>, Label<LINEAGE_BYTES_MAX>);
 
 /// No mode has a slash of its own.
 const SEES: &str = "/image";
+const DIARIZES: &str = "/speakers";
 
 impl From<Lineage> for Written {
-    fn from(Lineage { family, mode, sees }: Lineage) -> Self {
-        if !sees {
-            return Self(family, mode);
-        }
-        let mode = &mode[..mode.floor_char_boundary(LINEAGE_BYTES_MAX - SEES.len())];
-        Self(family, Label::truncated(&format!("{mode}{SEES}")))
+    fn from(lineage: Lineage) -> Self {
+        let suffix = match (lineage.sees, lineage.diarizes) {
+            (true, _) => SEES,
+            (false, true) => DIARIZES,
+            (false, false) => return Self(lineage.family, lineage.mode),
+        };
+        let mode = &lineage.mode;
+        let mode = &mode[..mode.floor_char_boundary(LINEAGE_BYTES_MAX - suffix.len())];
+        let mode = Label::truncated(&format!("{mode}{suffix}"));
+        Self(lineage.family, mode)
     }
 }
 
 impl From<Written> for Lineage {
     fn from(Written(family, mode): Written) -> Self {
-        let seeing = mode.strip_suffix(SEES).map(Label::truncated);
+        let [seeing, diarizing] =
+            [SEES, DIARIZES].map(|suffix| mode.strip_suffix(suffix).map(Label::truncated));
         Self {
             family,
             sees: seeing.is_some(),
-            mode: seeing.unwrap_or(mode),
+            diarizes: diarizing.is_some(),
+            mode: seeing.or(diarizing).unwrap_or(mode),
         }
     }
 }
@@ -61,6 +71,7 @@ impl Lineage {
             family: plain(family),
             mode: plain(mode),
             sees: false,
+            diarizes: false,
         }
     }
 
@@ -68,6 +79,12 @@ impl Lineage {
     #[must_use]
     pub fn seeing(self, sees: bool) -> Self {
         Self { sees, ..self }
+    }
+
+    /// The same for a model that tells speakers apart, or does not.
+    #[must_use]
+    pub fn diarizing(self, diarizes: bool) -> Self {
+        Self { diarizes, ..self }
     }
 
     /// Whether a model of such lineage turns speech into text, and does nothing else.
@@ -82,6 +99,7 @@ impl Lineage {
         match kind {
             MediaKind::Picture => self.sees,
             MediaKind::Sound => self.hears(),
+            MediaKind::Speakers => self.diarizes,
         }
     }
 

@@ -376,6 +376,25 @@ fn sight_reaches_members_and_consoles_and_changes_no_mode_for_released_nodes() {
 }
 
 #[test]
+fn diarization_reaches_members_and_changes_no_mode_for_released_nodes() {
+    let model = |n, diarizes| ModelAdvert {
+        lineage: Lineage::new("whisper", Lineage::TRANSCRIPTION).diarizing(diarizes),
+        ..advert(n)
+    };
+    let mut llms = [model(1, false), model(2, true)];
+    llms[1].model = ModelId([9; 32]);
+    let all = Capabilities {
+        llms: List::truncated(llms.clone()),
+        ..Capabilities::default()
+    };
+    let value = all.encode().unwrap();
+    assert_eq!(Capabilities::decode(&value).unwrap(), all);
+    assert!(!value.windows(8).any(|bytes| bytes == b"speakers"));
+    let told = postcard::to_stdvec(&llms[1]).unwrap();
+    assert_eq!(crate::read_whole(&told).as_ref(), Some(&llms[1]));
+}
+
+#[test]
 fn details_reach_members_with_their_own_model_and_leave_a_status_as_it_was_released() {
     let model = |n, compute, file_bytes| ModelAdvert {
         compute,

@@ -2,8 +2,8 @@
 //!
 //! Messages between actors are too small and too slow for that. One actor shares a file with one
 //! member under a random key, and tells the key to an actor there. That actor has its own driver
-//! copy the file. The bytes take the connection of model copies: in verified pieces, and with pauses
-//! while the sender computes answers.
+//! copy the file. The bytes take the connection of model copies: in verified pieces, and with
+//! pauses while the sender computes answers.
 //!
 //! The driver remembers nothing but the copied bytes. After a restart, share and copy again.
 

@@ -75,8 +75,8 @@ impl Members {
         found
     }
 
-    /// Whether a node is in none of the networks: it was removed, or has not been heard of. This is
-    /// false while a network is loading, and if one has more members than are listed.
+    /// Whether a node is in none of the networks, as after a removal, or has not been heard of.
+    /// This is false while a network is loading, and if one has more members than are listed.
     #[must_use]
     pub fn lacks(&self, node: NodeId) -> bool {
         let has_all = self.awaited.iter().all(|it| self.views.contains_key(it));

@@ -70,6 +70,8 @@ pub struct Hub {
     token: Option<String>,
     /// Whether the hub has rejected the token: it is not sent again.
     is_token_rejected: AtomicBool,
+    /// Whether it is a plain server of files, without the hub's revisions and accounts.
+    is_plain: bool,
     client: Client,
 }
 
@@ -115,7 +117,20 @@ impl Hub {
             client: client.map_err(|error| HubError::Odd(reason(&error)))?,
             token: token.filter(|token| !token.trim().is_empty()),
             is_token_rejected: AtomicBool::new(false),
+            is_plain: false,
             endpoint,
+        })
+    }
+
+    /// A client of another server, which gets no token. Its folders stand for repositories.
+    pub(crate) fn plain(server: &str) -> Result<Self, HubError> {
+        let client = Self::new(Settings {
+            endpoint: Some(server.to_owned()),
+            ..Settings::default()
+        })?;
+        Ok(Self {
+            is_plain: true,
+            ..client
         })
     }
 
@@ -159,7 +174,8 @@ impl Hub {
         let mut url = Url::parse(&self.endpoint).map_err(|why| HubError::Odd(why.to_string()))?;
         if let Ok(mut parts) = url.path_segments_mut() {
             parts.pop_if_empty().extend(repo.split('/'));
-            parts.extend(["resolve", "main"]).extend(path.split('/'));
+            let revision = ["resolve", "main"].into_iter().filter(|_| !self.is_plain);
+            parts.extend(revision).extend(path.split('/'));
         }
         // The bytes are counted, so nobody may pack them.
         let asked = self.client.get(url).header(ACCEPT_ENCODING, "identity");
@@ -216,6 +232,11 @@ impl Hub {
         let page = format!("{}/{repo}", self.endpoint);
         Err(match answer.status() {
             status if status.is_success() => return Ok(answer),
+            status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND)
+                if self.is_plain =>
+            {
+                HubError::Unknown(format!("{} returned {status}", answer.url()))
+            }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 let words = answer.text().unwrap_or_default();
                 let words: String = words.chars().take(WORDS_MAX).collect();

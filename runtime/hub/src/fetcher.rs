@@ -36,6 +36,8 @@ pub struct FetcherConfig {
     pub home: PathBuf,
     /// The user's hub.
     pub hub: Settings,
+    /// Where the speaker model comes from.
+    pub speakers: crate::SpeakersSource,
     /// Where other programs keep their models.
     pub places: Places,
     /// The settings with which a model will be served: they decide which file fits.

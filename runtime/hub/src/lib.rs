@@ -21,6 +21,7 @@ mod listing;
 mod local_models;
 mod part;
 mod search;
+mod speakers;
 mod standalone;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ pub use local_models::{LocalModel, LocalModels, Owner, Places};
 pub use messages::model_name::{HubName, Pick};
 pub use part::is_busy;
 pub use search::{Download, Found};
+pub use speakers::{SPEAKERS, SpeakersSource};
 pub use standalone::{Members, pull};
 
 /// A size as users read it.

@@ -211,6 +211,39 @@ fn digest_for_nodes() -> messages::Digest {
 }
 
 #[test]
+fn the_speaker_model_comes_from_its_own_server_once_and_without_the_token() {
+    let (server, folder) = (repository(1_000_000, digest()), Folder::new("speakers"));
+    let config = |sha256| FetcherConfig {
+        home: folder.0.clone(),
+        hub: server.settings(Some("secret")),
+        speakers: crate::SpeakersSource {
+            server: format!("http://127.0.0.1:{}", server.port),
+            bytes: content().len() as u64,
+            sha256,
+        },
+        ..FetcherConfig::default()
+    };
+    let get = |sha256| pull(config(sha256), "Speakers", Arc::new(Nobody), &mut |_| {});
+    assert!(get("00".repeat(32)).is_err());
+    assert_eq!(driver_llama::speaker_model(&folder.0), None);
+    let model = get(digest()).unwrap();
+    assert_eq!(model.name, "speakers");
+    assert!(fs::read(driver_llama::speaker_model(&folder.0).unwrap()).unwrap() == content());
+    let asked = server.asked();
+    assert!(asked.iter().all(|it| !it.has_token));
+    assert!(
+        asked[0]
+            .path
+            .ends_with("7e/Resemblyzer-0.1.4-py3-none-any.whl")
+    );
+    assert!(get(digest()).is_ok() && server.asked().len() == asked.len());
+    assert_eq!(LocalModels::look(&folder.0, &Places::default()).models, []);
+    fs::write(model.path, "cut off").unwrap();
+    let why = get(digest()).unwrap_err().to_string();
+    assert!(why.contains("is damaged. Delete it"), "{why}");
+}
+
+#[test]
 fn a_download_goes_on_after_each_cut_and_the_token_stays_with_the_hub() {
     let (server, folder) = (repository(1_000_000, digest()), Folder::new("cut"));
     folder.put("token", "secret\n");

@@ -1,5 +1,5 @@
-//! The application actors and drivers that come with a node. They use the same runtime as those of a
-//! program that embeds one.
+//! The application actors and drivers that come with a node. They use the same runtime as those of
+//! a program that embeds one.
 
 use actor::Registration;
 use actor::files::FILES;

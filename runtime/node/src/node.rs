@@ -123,6 +123,7 @@ impl Purpose {
         let config = hub::FetcherConfig {
             home: home.path().to_owned(),
             hub: options.hub.clone(),
+            speakers: hub::SpeakersSource::default(),
             places: options.places.clone(),
             llama: llama.clone(),
             engine_command: config.engine_command.clone(),

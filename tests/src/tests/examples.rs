@@ -83,7 +83,8 @@ fn every_command_of_a_relay_in_the_manual_runs() {
 
 /// Commands that do not run here, and why. Those with `…` stand for all that begin so. A test of
 /// the command line parses them.
-const LEFT_OUT: [(&str, &str); 41] = [
+const LEFT_OUT: [(&str, &str); 42] = [
+    ("conversations copies on", "it needs a second computer"),
     ("conversations link CODE", "it needs a second computer"),
     ("conversations pull …", "it needs a second computer"),
     ("conversations push …", "it needs a second computer"),

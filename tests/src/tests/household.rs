@@ -39,8 +39,8 @@ pub(super) fn joined(computer: &str, link: &str) -> Node {
     node
 }
 
-/// Kills a node, and returns what starts it again. It keeps its port, as a node on a user's computer
-/// does: its peers may be too new for it to have saved their addresses.
+/// Kills a node, and returns what starts it again. It keeps its port, as a node on a user's
+/// computer does: its peers may be too new for it to have saved their addresses.
 pub(super) fn power_cut(node: &mut Node) -> impl FnOnce() -> Node + use<> {
     let (home, address) = (
         node.home.clone(),

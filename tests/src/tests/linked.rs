@@ -68,7 +68,7 @@ fn a_chat_continues_on_a_second_computer_while_the_first_is_off_and_nobody_else_
     );
     assert_eq!(
         Client::with_key(&tower, "editor", &[])
-            .store("", 3, "a key")
+            .store("", 3, "asked by an editor")
             .status,
         200
     );
@@ -105,7 +105,7 @@ fn a_chat_continues_on_a_second_computer_while_the_first_is_off_and_nobody_else_
 
     assert_eq!(listed(&impostor), [Value::Null; 0]);
     assert!(!has_text(impostor.home.path(), SECRET));
-    for text in ["another browser", "a key"] {
+    for text in ["another browser", "asked by an editor"] {
         assert!(!has_text(laptop.home.path(), text), "{text}");
     }
     out(&laptop, &["conversations", "delete", ID]);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 
-fn sample(name: &str) -> Vec<u8> {
+pub(super) fn sample(name: &str) -> Vec<u8> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folders = ["samples", "../runtime/media/samples"].into_iter();
     let mut files = folders.map(|folder| fs::read(root.join(folder).join(name)));
@@ -28,7 +28,7 @@ fn provider(client: &Node, model: &Path, more: &[&str]) -> Node {
 }
 
 /// Waits until these peers have their model in memory, and have told the client of it.
-fn wait_until_loaded<'a>(client: &Node, providers: impl IntoIterator<Item = &'a Node>) {
+pub(super) fn wait_until_loaded<'a>(client: &Node, providers: impl IntoIterator<Item = &'a Node>) {
     for provider in providers {
         provider.wait_for("a loaded model", |it| it["models"][0]["loaded"] == true);
         client.wait_for("the peer's model", |status| {

@@ -241,6 +241,22 @@ fn a_picture_goes_to_who_sees_it() {
     assert_eq!(chosen.unwrap_err(), NoRoute::NoneLeft);
 }
 
+#[test]
+fn a_request_for_speakers_goes_to_who_tells_them_apart() {
+    let mut able = advert("m", 1, "cpu");
+    able.lineage.diarizes = true;
+    let far = PeerState {
+        load: load(3, 0),
+        ..peer(2, &[able])
+    };
+    let mut rig = knowing([peer(1, &[advert("m", 1, "cpu")]), far]);
+    let chosen = rig.route(Query {
+        media: Some(messages::MediaKind::Speakers),
+        ..query(1, "m")
+    });
+    assert_eq!(chosen.unwrap().via, peer_via(2));
+}
+
 fn not_member() -> NoRoute {
     NoRoute::NotMember(Label::truncated("friends"))
 }

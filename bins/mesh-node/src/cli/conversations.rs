@@ -60,8 +60,8 @@ pub(crate) enum ConversationsCommand {
     #[command(after_help = "Example: mesh-node conversations copies on")]
     Copies {
         /// With `off`, each chat stays only on the computer where it was last continued or moved.
-        #[arg(value_name = "on|off", action = ArgAction::Set, value_parser = BoolishValueParser::new(),
-              hide_possible_values = true)]
+        #[arg(value_name = "on|off", action = ArgAction::Set, hide_possible_values = true,
+              value_parser = BoolishValueParser::new())]
         are_kept: bool,
     },
     /// Move conversations from your linked computers to this one.

@@ -36,7 +36,8 @@ impl Form {
 pub(super) fn run(home: &Path, named: &str, as_json: bool) -> Result<Output> {
     let session = Session::open(home)?;
     // Only a running node reaches members. The hub is reached without one.
-    if HubName::parse(named, &endpoint()).is_none() {
+    let is_speakers = named.trim().eq_ignore_ascii_case(hub::SPEAKERS);
+    if HubName::parse(named, &endpoint()).is_none() && !is_speakers {
         session.start_node()?;
     }
     let Downloaded { name, path } = pull(home, named, Form::new(as_json))?;
@@ -45,6 +46,11 @@ pub(super) fn run(home: &Path, named: &str, as_json: bool) -> Result<Output> {
         // One line, after those of the progress.
         print::line(&json!({ "model": name, "path": path }).to_string());
         return Ok(Output::default());
+    }
+    if is_speakers {
+        let line = "The speaker model is downloaded. This computer's Whisper models can now tell \
+                    speakers apart.";
+        return Ok(Output::new(json!(null), [line.to_owned()]));
     }
     let example = match name.starts_with("whisper-") {
         true => "select Speak in the chat at `mesh-node console --open`".to_owned(),
@@ -60,6 +66,7 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<Downloaded> {
     let config = FetcherConfig {
         home: home.to_owned(),
         hub: hub_settings(),
+        speakers: hub::SpeakersSource::default(),
         places: places(),
         llama: file.llama.settings(&file.llama),
         engine_command: file::engine_command()?,

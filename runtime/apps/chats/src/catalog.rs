@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// The 2,000 chats of each of 16 computers, and tombstones. Beyond it the oldest tombstone goes. The
-/// largest records then take two thirds of what an actor may save.
+/// The 2,000 chats of each of 16 computers, and tombstones. Beyond it the oldest tombstone goes.
+/// The largest records then take two thirds of what an actor may save.
 const RECORDS_MAX: usize = 40_000;
 /// Bytes of records in one message.
 const PAGE_BYTES: usize = 128 << 10;
@@ -225,7 +225,8 @@ impl Catalog {
         }
     }
 
-    /// Forgets the chats of computers that were linked earlier, so that new ones do not learn of them.
+    /// Forgets the chats of computers that were linked earlier, so that new ones do not learn of
+    /// them.
     pub(crate) fn forget_others(&mut self, ctx: &mut Ctx) {
         let live = self.live_after(None).map(|(id, _)| id);
         for id in Vec::from_iter(live.filter(|id| self.current(*id).is_none())) {

@@ -1,8 +1,9 @@
 //! Which computers are the user's own.
 //!
 //! Two computers are linked by a code that one shows and the other is given. Its first part is the
-//! beginning of the first computer's id, which proves that one. Its second part is a secret that goes
-//! only there, which proves the other. Linked computers share their lists, so a third needs one code.
+//! beginning of the first computer's id, which proves that one. Its second part is a secret that
+//! goes only there, which proves the other. Linked computers share their lists, so a third needs
+//! one code.
 
 use crate::record::Register;
 use crate::{Error, NodeId};
@@ -67,7 +68,7 @@ impl Group {
         !is_removed && count > self.dropped.get(&node).copied().unwrap_or(0)
     }
 
-    /// A computer that has been removed from the network does not count while it is gone.
+    /// A linked computer does not count while it is in none of the networks.
     pub(crate) fn is_own(&self, node: NodeId) -> bool {
         self.has_link(node) && !self.seen.get(&node).is_some_and(|it| it.is_absent)
     }
@@ -118,8 +119,8 @@ impl Group {
             .ok_or(Error::TooManyComputers(COMPUTERS_MAX))
     }
 
-    /// Links a computer that has proved itself by a code, and all that are linked to it. The one that
-    /// has shown the code `confirms`: it gives both a count above every earlier removal.
+    /// Links a computer that has proved itself by a code, and all that are linked to it. The one
+    /// that has shown the code `confirms`: it gives both a count above every earlier removal.
     pub(crate) fn link(&mut self, (me, peer): (NodeId, NodeId), theirs: &Shared, confirms: bool) {
         let mut theirs = theirs.clone();
         for node in [me, peer] {
@@ -173,7 +174,7 @@ impl Group {
         }
     }
 
-    /// Ends the link of a computer that was removed from the network and has a new invitation: it
+    /// Ends the link of a computer that returns to the network with a new invitation: it
     /// may have another user. A ticket that is only renewed keeps its name, and leaves no gap.
     pub(crate) fn follow(&mut self, me: NodeId, members: &Members) {
         let all = self.shared.standings.keys().copied();

@@ -17,10 +17,10 @@
 //! | `jobs`   | what a user is waiting for                      |
 //!
 //! # Invariants
-//! Nothing about a chat goes to a computer that is not linked, or that `auto-gossip` isolates. A copy
-//! is deleted only after the computer on which the chat lies has confirmed that it has that version
-//! or a later one. A version that does not lead to the newest one becomes a branch. A tombstone is
-//! final.
+//! Nothing about a chat goes to a computer that is not linked, or that `auto-gossip` isolates. A
+//! copy is deleted only after the computer on which the chat lies has confirmed that it has that
+//! version or a later one. A version that does not lead to the newest one becomes a branch. A
+//! tombstone is final.
 //!
 //! # After restart
 //! It reads all files again before it answers for any. Jobs and the code are lost. Without a link

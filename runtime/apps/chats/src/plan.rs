@@ -11,7 +11,7 @@ pub(crate) enum Plan {
     Nothing,
     /// The file has the newest content under another version.
     Adopt(Version),
-    /// Its place is no longer one of the user's computers.
+    /// Its place is not one of the user's computers.
     Claim,
     Disk(Operation),
     /// Fetch the newest version.

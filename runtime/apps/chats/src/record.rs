@@ -97,7 +97,8 @@ impl Live {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Record {
     Live(Box<Live>),
-    /// A tombstone: the versions that their user has seen and deleted. It has no text, and is final.
+    /// A tombstone: the versions that their user has seen and deleted. It has no text, and is
+    /// final.
     Deleted(Vec<Version>),
 }
 

@@ -95,7 +95,8 @@ pub enum Operation {
     Finish(ChatId, Digest, Option<Install>),
     /// Give a chat this label: [`Done::File`].
     Relabel(ChatId, Label),
-    /// Copy a chat to a new id, without its first `skip` messages. [`Done::File`] is about the copy.
+    /// Copy a chat to a new id, without its first `skip` messages. [`Done::File`] is about the
+    /// copy.
     Fork {
         /// The chat.
         from: ChatId,

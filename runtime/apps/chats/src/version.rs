@@ -56,7 +56,7 @@ impl Version {
         other.has(self.tip())
     }
 
-    /// Whether `other` no longer remembers the time of this version.
+    /// Whether this version lies before all that `other` remembers.
     pub(crate) fn is_forgotten_by(&self, other: &Self) -> bool {
         let is_earlier = |oldest: &Run| self.tip().depth < oldest.depth;
         let has_common = |own: &Run| other.0.iter().any(|it| it.id == own.id);

@@ -145,7 +145,7 @@ impl Copier {
         self.file.sync_all().map_err(not_written)
     }
 
-    /// Publishes the progress, and fails if the copy is no longer wanted.
+    /// Publishes the progress, and fails if nobody waits for the copy.
     fn report(&self, done: u64) -> Result<(), Error> {
         let mut state = self.state.locked();
         state.done = done;

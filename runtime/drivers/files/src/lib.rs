@@ -23,8 +23,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, fs, io};
 
-/// Copies at once. Each holds up to 24 MiB and has seven questions open at the control driver, which
-/// takes 32 requests.
+/// Copies at once. Each holds up to 24 MiB and has seven questions open at the control driver,
+/// which takes 32 requests.
 const JOBS_MAX: usize = 3;
 /// Copies whose verified length is remembered, so that they continue without reading it again.
 const VERIFIED_MAX: usize = 256;

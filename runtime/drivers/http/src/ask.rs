@@ -67,6 +67,7 @@ pub(crate) enum TranscriptForm {
     Srt,
     Vtt,
     VerboseJson,
+    DiarizedJson,
 }
 
 /// A completion request.
@@ -344,6 +345,13 @@ impl Ask {
         let (name, media) = (&*model.name, &mut self.options.media);
         if media.kind().is_none_or(|kind| model.lineage.takes(kind)) {
             return Ok(());
+        }
+        if matches!(self.shape, Shape::Transcript(_)) && model.lineage.hears() {
+            let message = format!(
+                "No computer with {name} can tell speakers apart. Run `mesh-node pull speakers` on \
+                 one that has {name}."
+            );
+            return Err(ApiError::value("model", &message).because("no_diarization"));
         }
         if matches!(self.shape, Shape::Transcript(_)) {
             let message =

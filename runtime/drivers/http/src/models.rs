@@ -133,10 +133,12 @@ impl Models {
     pub(crate) fn for_speech(
         &self,
         id: &str,
+        kind: Option<MediaKind>,
         now: Wall,
     ) -> Result<Label<NAME_BYTES_MAX>, ApiError> {
         let id = Label::truncated(id);
-        let is_any = ["", "whisper", "whisper-1"].contains(&&*id) || id.ends_with("-transcribe");
+        let is_any = ["", "whisper", "whisper-1"].contains(&&*id)
+            || id.trim_end_matches("-diarize").ends_with("-transcribe");
         if !is_any || self.find(&id).is_some() {
             return Ok(id);
         }
@@ -147,8 +149,10 @@ impl Models {
             .coming
             .iter()
             .chain(self.just_gone(now).map(|(it, _)| it));
-        let found = served.min_by_key(|it| !it.compute.is_loaded());
-        let found = found.into_iter().chain(away).find(hears);
+        let takes = |it: &ModelAdvert| kind.is_some_and(|kind| it.lineage.takes(kind));
+        let found = served.min_by_key(|it| (!takes(it), !it.compute.is_loaded()));
+        let found = found.into_iter().chain(away).filter(hears);
+        let found = found.min_by_key(|it| !takes(it));
         found.map(|it| it.name.clone()).ok_or_else(|| {
             let message = "No connected computer has a speech model. Download one with `mesh-node \
                            pull ggerganov/whisper.cpp`.";
@@ -215,6 +219,7 @@ fn model_json(advert: &ModelAdvert, since: Wall) -> Value {
         ("embeds", advert.lineage.embeds()),
         ("reranks", advert.lineage.reranks()),
         ("infills", advert.details.infills),
+        ("diarize", advert.lineage.diarizes),
         ("tools", advert.details.calls_tools),
     ];
     for (name, _) in abilities.into_iter().filter(|(_, has)| *has) {
@@ -305,6 +310,19 @@ mod tests {
     }
 
     #[test]
+    fn any_model_for_speakers_is_one_that_tells_them_apart() {
+        let both = [("plain", false), ("with", true)].map(|(name, diarizes)| {
+            let lineage = Lineage::new("whisper", Lineage::TRANSCRIPTION).diarizing(diarizes);
+            advert(name, lineage, Compute::NOT_LOADED)
+        });
+        let models = Models::default().next(both.to_vec(), Wall(1));
+        let (name, kind) = ("gpt-4o-transcribe-diarize", Some(MediaKind::Speakers));
+        assert_eq!(&*models.for_speech(name, kind, Wall(1)).unwrap(), "with");
+        let left = models.next(both[..1].to_vec(), Wall(1));
+        assert_eq!(&*left.for_speech(name, kind, Wall(2)).unwrap(), "with");
+    }
+
+    #[test]
     fn any_model_for_speech_is_also_one_that_loads_or_has_just_left() {
         let lineage = Lineage::new("whisper", Lineage::TRANSCRIPTION);
         let with = |compute| vec![advert("whisper-tiny", lineage.clone(), compute)];
@@ -312,8 +330,11 @@ mod tests {
         let served = loading.next(with(Compute::NOT_LOADED), Wall(1));
         let left = served.next(Vec::new(), Wall(1));
         for models in [&loading, &served, &left] {
-            assert_eq!(&*models.for_speech("", Wall(2)).unwrap(), "whisper-tiny");
+            assert_eq!(
+                &*models.for_speech("", None, Wall(2)).unwrap(),
+                "whisper-tiny"
+            );
         }
-        assert!(left.for_speech("", Wall(1 + GONE.0)).is_err());
+        assert!(left.for_speech("", None, Wall(1 + GONE.0)).is_err());
     }
 }

@@ -167,7 +167,9 @@ impl Answer {
             return None;
         };
         match form {
-            TranscriptForm::Json | TranscriptForm::VerboseJson => None,
+            TranscriptForm::Json | TranscriptForm::VerboseJson | TranscriptForm::DiarizedJson => {
+                None
+            }
             TranscriptForm::Text | TranscriptForm::Srt => Some("text/plain; charset=utf-8"),
             TranscriptForm::Vtt => Some("text/vtt; charset=utf-8"),
         }

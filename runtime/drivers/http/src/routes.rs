@@ -211,11 +211,11 @@ fn transcribe(translates: bool) -> MethodRouter<Listener> {
         let form;
         (form, arrival.room) = body::read(request, &at, Holds::File(most)).await?;
         let mut ask = Ask::transcript(&kind, form, translates).await?;
-        ask.model = at
-            .gate
-            .front
-            .models()
-            .for_speech(&ask.model, arrival.at.wall)?;
+        ask.model = at.gate.front.models().for_speech(
+            &ask.model,
+            ask.options.media.kind(),
+            arrival.at.wall,
+        )?;
         completion::run(&at.gate, arrival, ask).await
     };
     post(run)

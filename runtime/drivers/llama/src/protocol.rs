@@ -103,6 +103,8 @@ pub(crate) struct ModelSetup {
     pub(crate) hears: bool,
     /// The file with which it sees.
     pub(crate) projector: Option<String>,
+    /// The file with which it tells speakers apart.
+    pub(crate) speakers: Option<String>,
     /// The numbers in one head's key, and in its value.
     pub(crate) head_lengths: (u32, u32),
     pub(crate) speculation: Speculation,
@@ -136,7 +138,7 @@ impl ModelSetup {
     pub(crate) fn files(&self) -> Vec<String> {
         let draft = self.draft.iter().flat_map(|draft| &draft.path);
         let all = self.parts.iter().chain(&self.projector).chain(draft);
-        all.cloned().collect()
+        all.chain(&self.speakers).cloned().collect()
     }
 }
 
@@ -185,6 +187,8 @@ pub(crate) struct Placed {
     pub(crate) memory: Option<(u64, u64)>,
     /// Whether its projector is loaded.
     pub(crate) sees: bool,
+    /// Whether its speaker model is loaded.
+    pub(crate) diarizes: bool,
 }
 
 /// A message from the child.

@@ -121,9 +121,12 @@ impl Driver for ModelStore {
                 self.engines.epoch.fetch_add(1, Ordering::SeqCst);
                 self.run(token, Engines::open)
             }
-            Operation::Scan => self.run(token, |engines| Outcome::Scanned {
-                files: home_files(engines.files.home()),
-                changed: engines.changed(),
+            Operation::Scan => self.run(token, |engines| {
+                engines.look_for_speaker_model();
+                Outcome::Scanned {
+                    files: home_files(engines.files.home()),
+                    changed: engines.changed(),
+                }
             }),
             Operation::Inspect(reference) => self.run(token, move |engines| {
                 Outcome::Read(engines.files.inspect(&reference))

@@ -247,7 +247,10 @@ impl Job {
             fs::remove_dir_all(&folder).map_err(|error| on_disk(&folder, &error))?;
             return Ok(Outcome::Damaged);
         }
-        let name = model_name(&file.path);
+        let name = match &*file.path {
+            driver_llama::SPEAKERS_FILE => crate::SPEAKERS.to_owned(),
+            path => model_name(path),
+        };
         Ok(Outcome::Complete(Downloaded { name, path }))
     }
 }

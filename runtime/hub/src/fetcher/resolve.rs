@@ -5,7 +5,7 @@ use crate::choice::{Precision, choose};
 use crate::client::{Hub, HubError};
 use crate::listing::{Variant, by_quant, draft, projector, variants};
 use crate::part::bytes_at;
-use crate::{LocalModel, LocalModels, Owner, gigabytes};
+use crate::{LocalModel, LocalModels, Owner, SPEAKERS, gigabytes};
 use driver_llama::plan::{Capacity, LlamaSettings, can_split};
 use driver_llama::{CONTEXT_USUAL, gguf, is_draft, locate, read_group};
 use messages::downloader::{Downloaded, Failure};
@@ -24,6 +24,9 @@ pub(super) fn resolve(
     asked: &str,
     client: &mut Option<Hub>,
 ) -> Result<Resolved, Failure> {
+    if asked.trim().eq_ignore_ascii_case(SPEAKERS) {
+        return speakers(config, client);
+    }
     let Some(model) = HubName::parse(asked, config.hub.endpoint()) else {
         return on_disk(config, asked);
     };
@@ -64,6 +67,19 @@ pub(super) fn resolve(
     };
     let note = hub.is_token_rejected().then(|| TOKEN_REJECTED.to_owned());
     Ok(Resolved::Hub(Box::new(plan), note))
+}
+
+fn speakers(config: &FetcherConfig, client: &mut Option<Hub>) -> Result<Resolved, Failure> {
+    if let Some(path) = driver_llama::speaker_model(&config.home) {
+        if !config.speakers.is_at(&path) {
+            let why = format!("{} is damaged. Delete it, and try again", path.display());
+            return Err(Failure::Disk(why));
+        }
+        let (name, path) = (SPEAKERS.to_owned(), path.display().to_string());
+        return Ok(Resolved::OnDisk(Downloaded { name, path }));
+    }
+    *client = Some(Hub::plain(&config.speakers.server).map_err(of_hub)?);
+    Ok(Resolved::Hub(Box::new(config.speakers.plan()), None))
 }
 
 /// Whether an engine can use an MTP file. Others would take gigabytes for nothing.

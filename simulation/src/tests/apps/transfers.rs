@@ -8,7 +8,7 @@ use messages::Address;
 use transfers::{Answer, Error, Message, OFFERS_PER_SENDER_MAX, Request, Row, State};
 use transfers::{TRANSFERS, TransferId, Transfers};
 
-const PATH: &str = "/home/ben/holiday.zip";
+const PATH: &str = "/photos/holiday.zip";
 const RECEIVED: &str = "received/holiday.zip";
 
 struct Pair {
@@ -259,4 +259,23 @@ fn each_sender_has_few_offers_and_holds_up_no_other() {
     pair.send();
     pair.accept();
     pair.has_arrived_once();
+}
+
+#[test]
+fn a_transfer_that_outlasts_many_later_ones_is_still_listed() {
+    let mut pair = Pair::new(20, 10);
+    let first = pair.send();
+    for _ in 0..70 {
+        pair.mesh.run_for(secs(1));
+        pair.send();
+        pair.accept();
+        pair.mesh.run_for(secs(3));
+    }
+    let oldest = pair.rows(0).pop().unwrap();
+    assert_eq!(pair.ask(0, Request::Accept(oldest.id)), Ok(Answer::Done));
+    pair.mesh.run_for(secs(10));
+    for (node, id) in [(0, oldest.id), (1, first)] {
+        let row = pair.rows(node).into_iter().find(|it| it.id == id);
+        assert_eq!(row.map(|it| it.state), Some(State::Done));
+    }
 }

@@ -21,27 +21,26 @@ impl Ask {
         let (file, fields) = read_form(content_type, body).await?;
         let field = |name: &str| fields.get(name).map_or("", String::as_str);
         let word = |name: &str| field(name).to_ascii_lowercase();
-        let form = match &*word("response_format") {
-            "" | "json" => TranscriptForm::Json,
-            "text" => TranscriptForm::Text,
-            "srt" => TranscriptForm::Srt,
-            "vtt" => TranscriptForm::Vtt,
-            "verbose_json" => TranscriptForm::VerboseJson,
-            _ => {
-                return Err(wrong(
-                    "response_format",
-                    "json, text, srt, vtt or verbose_json",
-                ));
-            }
+        let form = form_named(&word("response_format"))?;
+        let flag = |name: &str| match &*word(name) {
+            "" | "false" | "0" => Ok(false),
+            "true" | "1" => Ok(true),
+            _ => Err(wrong(name, "true or false")),
+        };
+        if let Some(name) = fields.keys().find(|it| it.starts_with("known_speaker_")) {
+            let message = "Known speakers are not supported. Speakers are labelled A, B and so on, \
+                           in the order in which they first speak.";
+            return Err(ApiError::value(name, message));
+        }
+        let kind = if flag("diarize")? || form == TranscriptForm::DiarizedJson {
+            MediaKind::Speakers
+        } else {
+            MediaKind::Sound
         };
         let model =
             Label::try_from(field("model")).map_err(|_| wrong("model", "a model's name"))?;
         let mut ask = Self::plain(Shape::Transcript(form), model);
-        ask.stream = match &*word("stream") {
-            "" | "false" | "0" => false,
-            "true" | "1" => true,
-            _ => return Err(wrong("stream", "true or false")),
-        };
+        ask.stream = flag("stream")?;
         let temperature = match field("temperature") {
             "" => Some(0.0),
             text => text.parse().ok().filter(|it| (0.0..=1.0).contains(it)),
@@ -60,11 +59,26 @@ impl Ask {
         ask.options.media = Media {
             language: language.map_err(|_| wrong("language", "a code such as en or de"))?,
             translates,
-            ..Media::of([Attachment::new(MediaKind::Sound, file)])
+            ..Media::of([Attachment::new(kind, file)])
         };
         ask.ask_for(Prompt::Raw(Text::from(field("prompt"))))?;
         Ok(ask)
     }
+}
+
+fn form_named(name: &str) -> Result<TranscriptForm, ApiError> {
+    Ok(match name {
+        "" | "json" => TranscriptForm::Json,
+        "text" => TranscriptForm::Text,
+        "srt" => TranscriptForm::Srt,
+        "vtt" => TranscriptForm::Vtt,
+        "verbose_json" => TranscriptForm::VerboseJson,
+        "diarized_json" => TranscriptForm::DiarizedJson,
+        _ => {
+            let all = "json, text, srt, vtt, verbose_json or diarized_json";
+            return Err(wrong("response_format", all));
+        }
+    })
 }
 
 /// Whether a list of granularities has words. Some clients write it as JSON.

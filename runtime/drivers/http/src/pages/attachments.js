@@ -77,8 +77,28 @@ function limited(file, most) {
   return file;
 }
 
+const DICTATION = "Your recording";
+
+// Writes what people say into the message. Names appear once a second person speaks.
+function turnWriter(page) {
+  let last = null;
+  let alone = "";
+  return (speaker, words) => {
+    if (!last || speaker === last) {
+      const more = last ? words : words.trimStart();
+      page.write(more, !last);
+      if (alone !== null) alone += more;
+    } else {
+      if (alone !== null) page.rewrite(alone, `Speaker ${last}: ${alone}`);
+      alone = null;
+      page.write(`\nSpeaker ${speaker}: ${words.trimStart()}`);
+    }
+    last = speaker;
+  };
+}
+
 // The files of the message that is being written. `page` has what it needs of the chat: `say`,
-// `write`, `events`, `base`, `model`, `rest`, `canHear` and `changed`.
+// `write`, `rewrite`, `events`, `base`, `model`, `rest`, `canHear`, `canDiarize` and `changed`.
 export class Tray {
   parts = [];
   // Recordings that wait for a model that hears them.
@@ -257,14 +277,31 @@ export class Tray {
     const body = new FormData();
     body.set("stream", "true");
     body.set("file", file);
-    const response = await call(`${this.page.base()}v1/audio/transcriptions`, { body });
+    // Dictation has one speaker.
+    let hasSpeakers = this.page.canDiarize() && file.name !== DICTATION;
+    const begin = () => {
+      body.set("response_format", hasSpeakers ? "diarized_json" : "json");
+      return call(`${this.page.base()}v1/audio/transcriptions`, { body });
+    };
+    // The only computer that tells speakers apart may have left.
+    const response = await begin().catch((error) => {
+      if (!hasSpeakers) throw error;
+      hasSpeakers = false;
+      return begin();
+    });
+    const addTurn = turnWriter(this.page);
     let isFirst = true;
     for await (const some of this.page.events(response)) {
       check();
-      for (const { delta, heard, of, error, text } of some) {
+      for (const { delta, heard, of, error, text, speaker } of some) {
         if (error) throw new Refusal(error.message, error.code);
-        if (of) this.page.say(`Transcribing, ${Math.floor((100 * heard) / of)} %`);
-        if (delta) this.page.write(delta, isFirst);
+        if (of && hasSpeakers && !heard) this.page.say("Telling the speakers apart…");
+        else if (of) this.page.say(`Transcribing, ${Math.floor((100 * heard) / of)} %`);
+        if (speaker) {
+          addTurn(speaker, text);
+          continue;
+        }
+        if (delta && !hasSpeakers) this.page.write(delta, isFirst);
         isFirst &&= !delta;
         if (text !== undefined) return !text && "No speech was found in the recording.";
       }
@@ -281,7 +318,7 @@ export class Tray {
     this.recorder.ondataavailable = ({ data }) => {
       for (const track of sound.getTracks()) track.stop();
       [this.recorder, pressed.textContent] = [null, "Speak"];
-      void this.take([new File([data], "Your recording", { type: "audio/webm" })]);
+      void this.take([new File([data], DICTATION, { type: "audio/webm" })]);
     };
     this.recorder.start();
     pressed.textContent = "Done";

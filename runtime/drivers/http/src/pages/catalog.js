@@ -46,6 +46,14 @@ export const SPEECH = {
   abilities: { speech: true },
 };
 
+/** @type {Suggestion} */
+const SPEAKERS = {
+  name: "Speaker labels for Whisper",
+  repository: "speakers",
+  bytes: 16e6,
+  abilities: { speech: true },
+};
+
 // It reads the head of every model's file.
 export const fit = slow(60_000, () => question("fit"));
 /** @type {Download[]} */
@@ -256,7 +264,7 @@ function searchForm() {
  */
 export function catalog(target, ...more) {
   const { words, found, fault } = search;
-  let [state, cards] = [fault, suggestionCards([...suggestions(), SPEECH], target)];
+  let [state, cards] = [fault, suggestionCards([...suggestions(), SPEECH, SPEAKERS], target)];
   if (words) {
     cards = make(
       "ul",

@@ -39,6 +39,11 @@ let contexts = new Map();
 const tray = new Tray({
   say,
   write,
+  rewrite: (before, after) => {
+    const at = text.value.lastIndexOf(before);
+    if (at >= 0) text.value = text.value.slice(0, at) + after + text.value.slice(at + before.length);
+  },
+  canDiarize: () => canDiarize,
   events,
   base: () => base,
   canHear: async () => canHear || (await listModels(), canHear),
@@ -49,6 +54,7 @@ const tray = new Tray({
 // The names of the models that take pictures.
 let seeing = [];
 let canHear = false;
+let canDiarize = false;
 let hasListed = false;
 const sending = button("Send", () => void send(), { class: "main" });
 const stopping = button("Stop", () => (running?.stop.abort(), text.focus()), { hidden: true });
@@ -518,6 +524,7 @@ async function listModels() {
     data.filter(({ mesh }) => !mesh.embeds && !mesh.reranks && mesh.inputs.includes(input)).map(({ id }) => id);
   const [names, couldSee] = [taking("text"), seeing.length > 0];
   [seeing, canHear, hasListed] = [taking("image"), taking("audio").length > 0, true];
+  canDiarize = data.some(({ mesh }) => mesh.diarize);
   contexts = new Map(data.map(({ id, mesh }) => [id, mesh.context]));
   // A chat keeps its model while that is away for a moment.
   const chosen = model.value || localStorage.getItem("model");

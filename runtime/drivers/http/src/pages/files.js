@@ -34,6 +34,7 @@ import { nameOf, node, slow, task } from "./node.js";
 /** @type {Record<string, string>} */
 const ENDS = { done: "Sent", declined: "Declined", cancelled: "Cancelled", failed: "Failed" };
 
+/** @type {{ value: any, fault?: string, load: (about: null) => Promise<void> }} */
 const state = slow(700, () => ask("api/tasks", { body: { task: "transfers" } }));
 
 /** @returns {Transfer[]} */
@@ -53,10 +54,11 @@ const spoken = (name) => name.replace("/", "’s ");
 
 /** @returns {string[][]} The other members' computers: ids and names. */
 function receivers() {
+  const status = /** @type {any} */ (node.status);
   /** @type {Member[]} */
-  const members = node.status.networks.flatMap((/** @type {any} */ it) => it.computers);
+  const members = status.networks.flatMap((/** @type {any} */ it) => it.computers);
   const online = new Set(members.filter((it) => it.connected).map((it) => it.node));
-  const ids = new Set(members.map((it) => it.node).filter((id) => id !== node.status.node));
+  const ids = new Set(members.map((it) => it.node).filter((id) => id !== status.node));
   return [...ids]
     .map((id) => [id, spoken(nameOf(id)) + (online.has(id) ? "" : " (offline)")])
     .sort(([, a], [, b]) => a.localeCompare(b));

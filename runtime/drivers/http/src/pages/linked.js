@@ -64,9 +64,8 @@ function row({ id, name, state }) {
 
 /** @returns {Element | false} */
 export function section() {
-  /** @type {Linked | null} */
-  const linked = state.value;
-  const isAlone = networks().every(({ members }) => members < 2);
+  const linked = /** @type {Linked | null} */ (state.value);
+  const isAlone = networks().every((/** @type {{ members: number }} */ it) => it.members < 2);
   if (!linked || (isAlone && !linked.computers.length)) return false;
   const { computers, copies, missing, fault } = linked;
   const buttons = session.phone

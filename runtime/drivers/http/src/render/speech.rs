@@ -23,6 +23,8 @@ struct Writer {
     form: TranscriptForm,
     text: String,
     count: usize,
+    /// Who said the last segment.
+    speaker: Option<char>,
 }
 
 impl Writer {
@@ -33,7 +35,12 @@ impl Writer {
             ""
         };
         let (text, count) = (text.to_owned(), 0);
-        Self { form, text, count }
+        Self {
+            form,
+            text,
+            count,
+            speaker: None,
+        }
     }
 
     /// Adds a segment that has words. Returns what it adds to the text.
@@ -45,32 +52,50 @@ impl Writer {
                 .join(" --> ")
         };
         let words = segment.text.trim();
+        let speaker = speaker(segment);
+        let is_new = std::mem::replace(&mut self.speaker, speaker) != speaker;
         let more = match self.form {
             TranscriptForm::Srt => {
-                format!(
-                    "{}\n{}\n{}\n\n",
-                    self.count,
-                    times(','),
-                    words.replace("-->", "->")
-                )
+                let who = speaker
+                    .map(|it| format!("Speaker {it}: "))
+                    .unwrap_or_default();
+                let words = words.replace("-->", "->");
+                format!("{}\n{}\n{who}{words}\n\n", self.count, times(','))
             }
             TranscriptForm::Vtt => {
+                let who = speaker
+                    .map(|it| format!("<v Speaker {it}>"))
+                    .unwrap_or_default();
                 let words = words.replace('&', "&amp;").replace('<', "&lt;");
-                format!("{}\n{}\n\n", times('.'), words.replace('>', "&gt;"))
+                format!("{}\n{who}{}\n\n", times('.'), words.replace('>', "&gt;"))
             }
-            TranscriptForm::Json | TranscriptForm::Text | TranscriptForm::VerboseJson => {
-                let is_first = self.count == 1;
-                if is_first {
-                    words
-                } else {
-                    segment.text.trim_end()
-                }
-                .to_owned()
-            }
+            TranscriptForm::Json
+            | TranscriptForm::Text
+            | TranscriptForm::VerboseJson
+            | TranscriptForm::DiarizedJson => match (speaker.filter(|_| is_new), self.count) {
+                (Some(who), 1) => format!("{who}: {words}"),
+                (Some(who), _) => format!("\n{who}: {words}"),
+                (None, 1) => words.to_owned(),
+                (None, _) => segment.text.trim_end().to_owned(),
+            },
         };
         self.text.push_str(&more);
         more
     }
+}
+
+/// As in OpenAI's API, speakers are `A`, `B` and so on.
+fn speaker(segment: &Segment) -> Option<char> {
+    ('A'..='Z').nth(segment.speaker?.into())
+}
+
+/// A segment of `diarized_json`, which is also an event of its stream.
+fn diarized(index: usize, segment: &Segment) -> Value {
+    json!({
+        "type": "transcript.text.segment", "id": format!("seg_{index}"),
+        "start": seconds(segment.start), "end": seconds(segment.end),
+        "text": segment.text, "speaker": speaker(segment),
+    })
 }
 
 /// Hundredths of a second, as subtitles write them.
@@ -98,33 +123,45 @@ pub(super) fn whole(completed: &Completed, form: TranscriptForm) -> String {
     let mut writer = Writer::new(form);
     said.clone().for_each(|segment| drop(writer.add(segment)));
     let (text, usage) = (writer.text, usage(completed.ending));
+    let (ask, last) = (&completed.answer.ask, all.last());
+    let duration = last.map_or_else(|| usage["seconds"].clone(), |it| seconds(it.of).into());
+    let task = if ask.options.media.translates {
+        "translate"
+    } else {
+        "transcribe"
+    };
     let mut body = match form {
         TranscriptForm::Srt | TranscriptForm::Vtt => return text,
         TranscriptForm::Text => return text + "\n",
         TranscriptForm::Json => json!({ "text": text, "usage": usage }),
         TranscriptForm::VerboseJson => {
-            let ask = &completed.answer.ask;
             let segments = said.enumerate().map(|(id, it)| {
-                json!({
+                let mut segment = json!({
                     "id": id, "seek": it.start, "start": seconds(it.start), "end": seconds(it.end),
                     "text": it.text, "tokens": [], "compression_ratio": 1.0,
                     "temperature": f64::from(ask.temperature_e6) / 1e6,
                     "avg_logprob": f64::from(it.logprob_e3) / 1e3,
                     "no_speech_prob": f64::from(it.no_speech_e3) / 1e3,
-                })
+                });
+                if let Some(speaker) = speaker(it) {
+                    segment["speaker"] = json!(speaker);
+                }
+                segment
             });
-            let last = all.last();
-            let duration =
-                last.map_or_else(|| usage["seconds"].clone(), |it| seconds(it.of).into());
             json!({
-                "task": if ask.options.media.translates { "translate" } else { "transcribe" },
-                "language": last.map_or("", |it| &it.language),
-                "duration": duration,
+                "task": task, "language": last.map_or("", |it| &it.language), "duration": duration,
+                "text": text, "segments": segments.collect::<Vec<_>>(), "usage": usage,
+            })
+        }
+        TranscriptForm::DiarizedJson => {
+            let segments = said.enumerate().map(|(index, it)| diarized(index, it));
+            json!({
+                "task": task, "duration": duration,
                 "text": text, "segments": segments.collect::<Vec<_>>(), "usage": usage,
             })
         }
     };
-    if completed.answer.ask.options.output == Output::Words {
+    if ask.options.output == Output::Words {
         body["words"] = all.iter().flat_map(words).collect();
     }
     body.to_string()
@@ -176,7 +213,14 @@ impl Events for Stream {
                 if !segment.words.is_empty() {
                     event["words"] = words(&segment).collect();
                 }
-                write_event(&event, out);
+                let whole = (self.writer.form == TranscriptForm::DiarizedJson)
+                    .then(|| diarized(self.writer.count - 1, &segment));
+                if let Some(whole) = &whole {
+                    event["segment_id"] = whole["id"].clone();
+                }
+                for event in std::iter::once(event).chain(whole) {
+                    write_event(&event, out);
+                }
             }
         }
         self.begun.drain(..ended);

@@ -187,6 +187,8 @@ async fn a_wrong_form_names_its_field() {
         ("response_format", "xml"),
         ("temperature", "2"),
         ("stream", "perhaps"),
+        ("diarize", "perhaps"),
+        ("known_speaker_names[]", "Ann"),
     ] {
         let refused = transcribe(&stage, &[("file", "sound"), wrong]).await;
         assert_eq!(
@@ -247,4 +249,41 @@ async fn the_times_of_words_come_whichever_granularity_is_named_last() {
             400
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn speakers_come_in_each_form() {
+    let mut stage = Stage::new().await;
+    let said = (
+        "prompt",
+        "say 0\t100\t400\tenglish\t0\t0\t Hello.\t\t0\n|100\t200\t400\tenglish\t0\t0\t Who?\t\t0\n|\
+         250\t400\t400\tenglish\t0\t0\t Me.\t\t1\n|-",
+    );
+    let ask = async |form, more| {
+        let fields = [("file", "sound"), ("response_format", form), said, more];
+        transcribe(&stage, &fields).await
+    };
+    let last = json!({
+        "type": "transcript.text.segment", "id": "seg_2", "start": 2.5, "end": 4.0,
+        "text": " Me.", "speaker": "B",
+    });
+    let whole = json!({
+        "task": "transcribe", "duration": 4.0, "text": "A: Hello. Who?\nB: Me.",
+        "segments": [{ "speaker": "A" }, { "speaker": "A" }, last],
+    });
+    let model = ("model", "gpt-4o-transcribe-diarize");
+    assert!(has(&ask("diarized_json", model).await.json(), &whole));
+    let streamed = ask("diarized_json", ("stream", "true")).await.body;
+    assert!(streamed.contains(&format!("data: {last}\n")), "{streamed}");
+    for (form, expected) in [
+        ("srt", "00:00:04,000\nSpeaker B: Me.\n"),
+        ("vtt", "00:00:04.000\n<v Speaker B>Me.\n"),
+        ("text", "Who?\nB: Me.\n"),
+        ("verbose_json", "\"speaker\":\"B\""),
+    ] {
+        let body = ask(form, ("diarize", "true")).await.body;
+        assert!(body.contains(expected), "{body}");
+    }
+    let kind = stage.next_job().await.options.media.kind();
+    assert_eq!(kind, Some(messages::MediaKind::Speakers));
 }

@@ -146,6 +146,7 @@ impl Driver for ProbeEngine {
                 let mut models = ["builtin", "scripted", "org/quant"].map(advert);
                 models[0].lineage.sees = true;
                 models[2].lineage.mode = Label::truncated(messages::Lineage::TRANSCRIPTION);
+                models[2].lineage.diarizes = true;
                 let models = List::truncated(models);
                 self.tell(Event::Ready { models });
             }

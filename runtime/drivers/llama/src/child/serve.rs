@@ -180,7 +180,7 @@ impl Engine {
             }
         };
         model.takes(&job)?;
-        if job.options.media.kind() == Some(MediaKind::Sound) {
+        if job.options.media.kind().is_some_and(MediaKind::is_sound) {
             return Err(unsupported(NO_SPEECH));
         }
         if !matches!(job.prompt, Prompt::Chat(_)) {

@@ -3,10 +3,14 @@
 //!
 //! Each token of the answer is the line of one [`Segment`]. Its id says where that ends, and in
 //! which language, so another provider goes on from the last id alone.
+//!
+//! If speakers are wanted, a first pass finds the turns of the whole recording. Ids then name the
+//! speakers too, so that another provider keeps their labels.
 
 use super::heartbeat::Heartbeat;
 use super::model::{failed, unsupported};
 use super::serve::Input;
+use super::speakers::Speakers;
 use super::whisper::{Language, Manner, Whisper, Window};
 use super::words::{place_words, split_at_words};
 use crate::protocol::{ModelSetup, Setup};
@@ -18,6 +22,7 @@ use std::collections::VecDeque;
 use std::ffi::CString;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel};
 use std::sync::{Arc, Weak};
+use voices::{Diarizer, Encoder};
 
 /// Takes the jobs of one model. A job that nobody holds any more is dropped.
 pub(super) type Listener = Sender<Weak<Job>>;
@@ -34,7 +39,7 @@ pub(super) enum Heard {
 
 /// Loads a model, lets it hear a window as a test, and starts its thread.
 pub(super) fn listen(
-    setup: &ModelSetup,
+    (setup, encoder): (&ModelSetup, Option<Encoder>),
     all: &Setup,
     heartbeat: &Arc<Heartbeat>,
     inputs: &SyncSender<Input>,
@@ -49,13 +54,13 @@ pub(super) fn listen(
     let (listener, jobs) = channel();
     let (heartbeat, inputs) = (Arc::clone(heartbeat), inputs.clone());
     super::thread("speech", move || {
-        hear_all(&mut whisper, &jobs, &heartbeat, &inputs);
+        hear_all((&mut whisper, encoder.as_ref()), &jobs, &heartbeat, &inputs);
     })?;
     Ok(listener)
 }
 
 fn hear_all(
-    whisper: &mut Whisper,
+    (whisper, encoder): (&mut Whisper, Option<&Encoder>),
     jobs: &Receiver<Weak<Job>>,
     heartbeat: &Heartbeat,
     inputs: &SyncSender<Input>,
@@ -83,7 +88,10 @@ fn hear_all(
             && let Some(job) = held.upgrade()
         {
             let hear = |samples: &[f32], manner: &Manner| whisper.hear(samples, manner);
-            let drawn = heartbeat.during(|| transcript.next(hear));
+            let drawn = heartbeat.during(|| match transcript.first_pass.take() {
+                Some(pass) => transcript.find_speakers(pass, encoder),
+                None => transcript.next(hear),
+            });
             let drawn = drawn.unwrap_or_else(|why| vec![Drawn::Failed(why)]);
             if matches!(drawn.last(), Some(Drawn::Token(_))) {
                 turns.push_back((held, transcript));
@@ -102,13 +110,28 @@ struct Transcript {
     /// The time of the first of `samples`.
     at: u32,
     samples: Vec<f32>,
+    wants_words: bool,
+    first_pass: Option<FirstPass>,
+    /// The result of the first pass.
+    speakers: Option<Speakers>,
+}
+
+/// The search for a recording's speakers.
+#[derive(Debug)]
+struct FirstPass {
+    recording: Recording,
+    /// What was decoded beyond the last window.
+    samples: Vec<f32>,
+    diarizer: Diarizer,
+    /// The end and the speaker of each line that the client has.
+    given: Vec<(u32, Option<u8>)>,
 }
 
 impl Transcript {
     fn new(job: &Job, knows_only_english: bool) -> Result<Self, Refusal> {
         let media = &job.options.media;
         let file = media.files.first();
-        let file = file.filter(|_| media.kind() == Some(MediaKind::Sound));
+        let file = file.filter(|_| media.kind().is_some_and(MediaKind::is_sound));
         let (Some(file), Prompt::Raw(hint)) = (file, &job.prompt) else {
             return Err(unsupported(ONLY_SPEECH));
         };
@@ -127,6 +150,18 @@ impl Transcript {
         // The model reads the end of a long hint.
         let hint = &hint.0[hint.0.len().saturating_sub(HINT_BYTES_MAX)..];
         let hint = String::from_utf8_lossy(hint).replace('\0', " ");
+        let wants_words = job.options.output == Output::Words;
+        let first_pass = match media.kind() {
+            Some(MediaKind::Speakers) => Some(FirstPass {
+                recording: Recording::open(file.bytes()).map_err(unsupported)?,
+                samples: Vec::new(),
+                diarizer: Diarizer::default(),
+                given: Vec::from_iter(
+                    (job.resume.iter()).map(|id| (place_of(*id).0, speaker_of(*id))),
+                ),
+            }),
+            Some(MediaKind::Sound | MediaKind::Picture) | None => None,
+        };
         let mut transcript = Self {
             recording,
             manner: Manner {
@@ -134,11 +169,14 @@ impl Transcript {
                 translates: media.translates,
                 hint: CString::new(hint).unwrap_or_default(),
                 temperature: (job.sampling.temperature_e6 as f32 / 1e6).min(1.0),
-                times_words: job.options.output == Output::Words,
+                times_words: wants_words || first_pass.is_some(),
             },
             length,
             at: 0,
             samples: Vec::new(),
+            wants_words,
+            first_pass,
+            speakers: None,
         };
         // Seeking is not exact in all formats, and decoding takes a thousandth of the time.
         while transcript.at < from.min(LENGTH_MAX) {
@@ -160,6 +198,30 @@ impl Transcript {
         let count = self.samples.len().min(time as usize * SAMPLES);
         self.samples.drain(..count);
         self.at += time;
+    }
+
+    /// Reads the voices of the next window. Its token shows the client that the work goes on.
+    fn find_speakers(
+        &mut self,
+        mut pass: FirstPass,
+        encoder: Option<&Encoder>,
+    ) -> Result<Vec<Drawn>, Refusal> {
+        // Its advert was out of date, and another provider may have the speaker model.
+        let encoder = encoder.ok_or(Refusal::NoModel)?;
+        let wanted = WINDOW as usize * SAMPLES;
+        let read = pass.recording.read(&mut pass.samples, wanted);
+        let goes_on = read.map_err(unsupported)?;
+        let beyond = pass.samples.split_off(wanted.min(pass.samples.len()));
+        pass.diarizer.push(encoder, &pass.samples);
+        pass.samples = beyond;
+        if pass.diarizer.time_read() > LENGTH_MAX {
+            return Err(unsupported(TOO_LONG));
+        } else if goes_on || !pass.samples.is_empty() {
+            self.first_pass = Some(pass);
+        } else {
+            self.speakers = Some(Speakers::new(pass.diarizer.turns(), &pass.given));
+        }
+        Ok(vec![self.progress()])
     }
 
     /// Hears the next window. The result ends with a token unless the answer is over.
@@ -190,11 +252,7 @@ impl Transcript {
             (segment.start, segment.end) = (self.at + start, self.at + heard);
             if !["", "[BLANK_AUDIO]"].contains(&segment.text.trim()) {
                 place_words(&mut segment, self.at);
-                let lines = if segment.words.is_empty() {
-                    in_lines(&segment).collect()
-                } else {
-                    split_at_words(&segment, TEXT_BYTES_MAX)
-                };
+                let lines = self.lines(segment);
                 drawn.extend(lines.into_iter().map(|line| self.token(line)));
             }
         }
@@ -208,12 +266,31 @@ impl Transcript {
         } else {
             heard.max(STEP_MIN)
         });
-        drawn.push(self.token(Segment {
+        drawn.push(self.progress());
+        Ok(drawn)
+    }
+
+    fn lines(&mut self, whole: Segment) -> Vec<Segment> {
+        let parts = match &mut self.speakers {
+            Some(speakers) => speakers.divide(&whole),
+            None => vec![whole],
+        };
+        let lines = parts.into_iter().flat_map(|mut part| {
+            if self.wants_words && !part.words.is_empty() {
+                return split_at_words(&part, TEXT_BYTES_MAX);
+            }
+            part.words.clear();
+            in_lines(&part).collect()
+        });
+        lines.collect()
+    }
+
+    fn progress(&self) -> Drawn {
+        self.token(Segment {
             start: self.at,
             end: self.at,
             ..Segment::default()
-        }));
-        Ok(drawn)
+        })
     }
 
     fn token(&self, segment: Segment) -> Drawn {
@@ -224,7 +301,7 @@ impl Transcript {
             ..segment
         };
         Drawn::Token(TokenPiece {
-            id: id_of(segment.end, language),
+            id: id_of(segment.end, language, segment.speaker),
             bytes: segment.to_string().into(),
         })
     }
@@ -247,15 +324,21 @@ fn in_lines(whole: &Segment) -> impl Iterator<Item = Segment> {
     })
 }
 
-/// The highest byte is the language's number and 1, or 0 while that is unknown.
-fn id_of(end: u32, language: Option<Language>) -> TokenId {
-    let language = language.map_or(0, |it| u32::from(it.number()) + 1);
-    TokenId(language << 24 | end)
+/// The end takes the lowest 21 bits. The language's number plus 1 takes bits 24 to 30, and the
+/// speaker's the four that are left, which are 0 in the ids of earlier releases.
+fn id_of(end: u32, language: Option<Language>, speaker: Option<u8>) -> TokenId {
+    let [language, speaker] =
+        [language.map(Language::number), speaker].map(|it| it.map_or(0, |it| u32::from(it) + 1));
+    TokenId((speaker >> 3) << 31 | language << 24 | (speaker & 7) << 21 | end)
 }
 
 fn place_of(TokenId(id): TokenId) -> (u32, Option<Language>) {
-    let number = id.to_be_bytes()[0].checked_sub(1);
-    (id & 0xff_ffff, number.and_then(Language::numbered))
+    let number = (id.to_be_bytes()[0] & 0x7f).checked_sub(1);
+    (id & 0x1f_ffff, number.and_then(Language::numbered))
+}
+
+fn speaker_of(TokenId(id): TokenId) -> Option<u8> {
+    (((id >> 31) << 3 | (id >> 21) & 7) as u8).checked_sub(1)
 }
 
 /// Samples in a hundredth of a second.
@@ -271,7 +354,7 @@ const _: () = assert!(LENGTH_MAX / 100 * (Segment::TOKENS_PER_SECOND + 2) < TOKE
 const SILENT: f32 = 0.001;
 /// Whisper reads 224 tokens of a hint.
 const HINT_BYTES_MAX: usize = 2_048;
-/// The rest of a line has five numbers and a language.
+/// The rest of a line has six numbers and a language.
 const TEXT_BYTES_MAX: usize = TOKEN_BYTES_MAX - 96;
 const ONLY_SPEECH: &str =
     "this model only transcribes speech. Send a recording to /v1/audio/transcriptions";

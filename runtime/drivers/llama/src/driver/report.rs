@@ -138,6 +138,7 @@ impl Models {
                     let mut all =
                         model.adverts(placed.room.context, compute(model, placed), placed.sees);
                     for advert in &mut all {
+                        advert.lineage.diarizes = placed.diarizes;
                         add_memory(&mut advert.details, config, model, *placed);
                         let helpers = self.helper().iter().map(|it| it.node);
                         advert.details.split.helpers = List::truncated(helpers);
@@ -301,7 +302,12 @@ pub(super) fn place(
     let memory = placed.memory.map(in_use).unwrap_or_default();
     let is_whole = context >= longest && (config.gpus.is_empty() || layers >= all);
     if model.header.hears() {
-        return (true, format!("{at}, transcribes speech{memory}"));
+        let speakers = match (placed.diarizes, model.speakers.is_some()) {
+            (true, _) => ", tells speakers apart",
+            (false, true) => ", cannot tell speakers apart: see the log",
+            (false, false) => "",
+        };
+        return (true, format!("{at}, transcribes speech{speakers}{memory}"));
     }
     let sight = match (placed.sees, model.projector.is_some()) {
         (true, _) => ", sees pictures",

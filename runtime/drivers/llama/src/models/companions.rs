@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-/// Whether a file is a projector, an importance matrix or a draft model.
+/// Whether a file is a projector, an importance matrix, a draft model or the speaker model.
 #[must_use]
 pub fn is_companion(path: &Path) -> bool {
     let name = lower_name(path);
-    name.contains("mmproj") || name.contains("imatrix") || is_draft(path)
+    let is_speakers = name.eq_ignore_ascii_case(super::SPEAKERS_FILE);
+    is_speakers || name.contains("mmproj") || name.contains("imatrix") || is_draft(path)
 }
 
 /// Whether a file is a draft model, which proposes tokens for a larger one. `MTP` elsewhere in a

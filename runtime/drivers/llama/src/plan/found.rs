@@ -1,5 +1,6 @@
 //! The models that a node is to serve, as they were found on the disk.
 
+use crate::models::SpeakerModel;
 use crate::{Checked, ModelFile, Unserved};
 use messages::ModelId;
 use messages::library::Inventory;
@@ -77,6 +78,13 @@ impl Found {
 
     fn is_on_demand(&self, id: ModelId) -> bool {
         self.on_demand.contains(&id)
+    }
+
+    /// Gives each model that transcribes speech this speaker model.
+    pub(crate) fn set_speakers(&mut self, file: Option<&SpeakerModel>) {
+        for model in self.models.iter_mut().filter(|it| it.header.hears()) {
+            model.speakers = file.cloned();
+        }
     }
 
     pub(crate) fn retain(&mut self, such: impl Fn(&ModelFile) -> bool) {

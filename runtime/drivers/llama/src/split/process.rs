@@ -87,6 +87,7 @@ impl StageProcess {
             purpose: crate::protocol::Purpose::Generate,
             hears: false,
             projector: None,
+            speakers: None,
             speculation: Speculation::Off,
             head_lengths: (0, 0),
             snapshots: 0,

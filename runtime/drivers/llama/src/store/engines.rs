@@ -6,6 +6,7 @@ pub use splits::read_group;
 
 use super::files::Files;
 use super::{EnginesConfig, SaveLines};
+use crate::models::SpeakerModel;
 use crate::plan::{Capacity, Found, LlamaSettings, Tuner, engines, helpers_of};
 use crate::{Checked, DiskCache, KeepLoaded, LlamaConfig, ModelFile, Unloaded};
 use host::Locked;
@@ -86,6 +87,8 @@ struct Planned {
     /// What the status says besides about the models of these names.
     advice: BTreeMap<String, String>,
     group: Option<Group>,
+    /// The speaker model of the home.
+    speakers: Option<SpeakerModel>,
     engines: Vec<LlamaConfig>,
 }
 
@@ -147,6 +150,7 @@ impl Engines {
             inventory,
             files,
             group: read_group(&all.home),
+            speakers: SpeakerModel::of(&all.home),
             ..Planned::default()
         };
         planned.engines = all.engines_for(&planned, count + all.splits.len() + 1)?;
@@ -159,6 +163,7 @@ impl Engines {
         let is_unchecked = planned.inventory.files().any(|file| !file.is_checked);
         found.checked = is_unchecked.then(|| self.checked.clone());
         found.advice.clone_from(&planned.advice);
+        found.set_speakers(planned.speakers.as_ref());
         self.tuner.apply(&mut found);
         found
     }
@@ -216,6 +221,16 @@ impl Engines {
         files.into_iter().map(|(reference, _)| reference).collect()
     }
 
+    /// Restarts the engines for speech if the speaker model has come, changed or gone.
+    pub(super) fn look_for_speaker_model(&self) {
+        let found = SpeakerModel::of(&self.home);
+        let mut planned = self.planned.locked();
+        if planned.speakers != found {
+            planned.speakers = found;
+            self.plan_again(&mut planned);
+        }
+    }
+
     /// Where the digest of a reference counts its progress.
     pub(super) fn progress_of(&self, reference: &str) -> Checked {
         let planned = self.planned.locked();
@@ -254,6 +269,7 @@ impl Engines {
             inventory,
             advice: planned.advice.clone(),
             group: planned.group.clone(),
+            speakers: planned.speakers.clone(),
             engines: Vec::new(),
         };
         let found = self.found(&next);

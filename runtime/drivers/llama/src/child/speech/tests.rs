@@ -106,3 +106,15 @@ fn what_a_model_cannot_hear_is_refused_with_the_reason() {
     job.options.media = Media::default();
     assert_eq!(why(&job, false), unsupported(ONLY_SPEECH));
 }
+
+#[test]
+fn an_id_holds_its_end_its_language_and_any_speaker() {
+    let language = Language::named("cantonese");
+    for speaker in (0..voices::SPEAKERS_MAX as u8).map(Some).chain([None]) {
+        let id = id_of(LENGTH_MAX + WINDOW, language, speaker);
+        assert_eq!(place_of(id), (LENGTH_MAX + WINDOW, language));
+        assert_eq!(speaker_of(id), speaker);
+    }
+    let released = id_of(250, Some(Language::ENGLISH), None);
+    assert_eq!(released, TokenId(0x100_0000 + 250));
+}

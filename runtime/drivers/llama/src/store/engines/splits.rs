@@ -135,7 +135,7 @@ impl Engines {
         is_new
     }
 
-    fn plan_again(&self, planned: &mut Planned) {
+    pub(super) fn plan_again(&self, planned: &mut Planned) {
         // The same models were planned before.
         if let Ok(engines) = self.engines_for(planned, planned.engines.len()) {
             planned.hand_over(engines);
