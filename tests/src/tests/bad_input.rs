@@ -71,6 +71,9 @@ fn an_expired_ticket_is_refused() {
     refused_with(&home, &["join", &longer.to_string()], "signature");
     // A running node is unchanged, and can still join with a good ticket.
     let b = Node::serve(&home, &[]);
+    b.wait_for("its network's settings", |it| {
+        it["networks"][0]["accepting"].is_string()
+    });
     let networks = b.status()["networks"].take();
     assert_eq!(refused(&b, &["join", expired]), line);
     assert_eq!(b.status()["networks"], networks);
