@@ -398,14 +398,19 @@ impl Transport {
             return;
         };
         let peer = entry.peer;
-        if !entry.carried.contains_key(&network) {
-            ctx.tell(entry.up(link, network));
-        }
-        let carried = entry.carried.entry(network).or_default();
         let frame = match frame {
             OnWire::Frame(frame, _) => Ok(Some(*frame)),
             OnWire::Bytes(bytes) => decode::<ControlFrame>(&bytes),
         };
+        if !entry.carried.contains_key(&network) {
+            // A real session has a stream of its own, so its late frames begin no other session.
+            let is_late = !matches!(frame, Ok(Some(ControlFrame::Hello(_))));
+            if is_late && !entry.carried.is_empty() {
+                return;
+            }
+            ctx.tell(entry.up(link, network));
+        }
+        let carried = entry.carried.entry(network).or_default();
         let input = match frame {
             Ok(Some(frame)) if carried.session_speaks => Session::Frame { link, frame },
             Ok(Some(frame)) if carried.waiting.len() < WAITING_MAX => {
