@@ -34,7 +34,7 @@ await inBrowser(async (open, faults) => {
   await laptop.getByRole("button", { name: "Unlink Anna’s desk" }).scrollIntoViewIfNeeded();
   await look(laptop, "linked");
 
-  // It opens from where it lies, and moves by its dialog.
+  // It opens from the other computer, and moves by its dialog.
   await go(laptop, "Chat");
   await chat(laptop, "On desk").getByRole("button").first().click();
   await laptop.getByRole("log").getByText("How long do eggs boil?").waitFor();

@@ -1,9 +1,9 @@
 //! The members of an actor's networks, as the observer has reported them.
 
 use messages::limits::NAMED_MAX;
-use messages::{Digest, NetworkId, NetworkView, NodeId, app};
+use messages::{Digest, MemberFact, NetworkId, NetworkView, NodeId, app};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Another computer in an actor's networks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub struct Member {
     pub is_isolated: bool,
     /// A number for each of its memberships. A new ticket gives a new number.
     pub memberships: BTreeSet<u64>,
+    /// The same for this node, in the networks that the two have in common.
+    pub own_memberships: BTreeSet<u64>,
 }
 
 /// The other computers in an actor's networks, connected or not.
@@ -25,6 +27,23 @@ pub struct Members {
     views: BTreeMap<NetworkId, NetworkView>,
     /// The networks that must have reported before a node counts as absent.
     awaited: BTreeSet<NetworkId>,
+    /// The nodes that have most recently left a network, at most one full list of them.
+    departed: VecDeque<NodeId>,
+}
+
+/// A network that has refused this node has no members for it.
+const fn is_joined(view: &NetworkView) -> bool {
+    !view.standing.is_refused || view.standing.has_sessions
+}
+
+/// Whether a view lists all members of its network.
+fn is_complete(view: &NetworkView) -> bool {
+    view.members.members.len() + view.members.departed.len() < NAMED_MAX
+}
+
+fn ids_in(view: &NetworkView) -> BTreeSet<NodeId> {
+    let others = view.others().iter().filter(|_| is_joined(view));
+    others.map(|member| member.node).collect()
 }
 
 impl Members {
@@ -33,24 +52,31 @@ impl Members {
         Self {
             views: BTreeMap::new(),
             awaited: all.chain([seed.network]).collect(),
+            departed: VecDeque::new(),
         }
     }
 
     pub(crate) fn update(&mut self, view: NetworkView) {
+        let present = ids_in(&view);
+        self.departed.retain(|node| !present.contains(node));
+        if let Some(before) = self.views.get(&view.id)
+            && (is_complete(&view) || !is_joined(&view))
+        {
+            self.departed.extend(ids_in(before).difference(&present));
+            let excess = self.departed.len().saturating_sub(NAMED_MAX);
+            self.departed.drain(..excess);
+        }
         self.views.insert(view.id, view);
     }
 
-    /// A network that has refused this node has no members for it.
     fn joined(&self) -> impl Iterator<Item = &NetworkView> {
-        let views = self.views.values();
-        views.filter(|view| !view.standing.is_refused || view.standing.has_sessions)
+        self.views.values().filter(|view| is_joined(view))
     }
 
     /// The ids of all that are known: up to 1,023 of each network, the connected ones first.
     #[must_use]
     pub fn ids(&self) -> BTreeSet<NodeId> {
-        let all = self.joined().flat_map(NetworkView::others);
-        all.map(|member| member.node).collect()
+        self.views.values().flat_map(ids_in).collect()
     }
 
     /// The member with this id, if it is known.
@@ -66,23 +92,88 @@ impl Members {
                 computer: fact.computer.to_string(),
                 is_isolated: true,
                 memberships: BTreeSet::new(),
+                own_memberships: BTreeSet::new(),
             });
             member.is_isolated &= !view.sharing.gossips;
-            let basis = postcard::to_stdvec(&fact.basis).unwrap_or_default();
-            let membership = Digest::of("mesh-node membership", &[&view.id.0, &basis]);
-            member.memberships.insert(membership.short());
+            let number = |fact: &MemberFact| {
+                let basis = postcard::to_stdvec(&fact.basis).unwrap_or_default();
+                Digest::of("mesh-node membership", &[&view.id.0, &basis]).short()
+            };
+            member.memberships.insert(number(fact));
+            (member.own_memberships).extend(view.members.members.first().map(number));
         }
         found
     }
 
     /// Whether a node is in none of the networks, as after a removal, or has not been heard of.
-    /// This is false while a network is loading, and if one has more members than are listed.
+    /// This is false while a network is loading. If a network has more members than are listed,
+    /// it is true only of a node that was seen to leave another one.
     #[must_use]
     pub fn lacks(&self, node: NodeId) -> bool {
         let has_all = self.awaited.iter().all(|it| self.views.contains_key(it));
-        let is_whole = |view: &NetworkView| {
-            view.members.members.len() + view.members.departed.len() < NAMED_MAX
+        let is_certain = self.joined().all(is_complete) || self.departed.contains(&node);
+        has_all && is_certain && self.get(node).is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use messages::{Basis, List, MembersFact, Name, Rank, Sharing, Standing};
+    use std::ops::Range;
+
+    fn node(number: usize) -> NodeId {
+        NodeId(Digest::of("node", &[&number.to_le_bytes()]).0)
+    }
+
+    fn view(network: u8, others: Range<usize>) -> NetworkView {
+        let member = |number| MemberFact {
+            node: node(number),
+            person: Name::default(),
+            computer: Name::default(),
+            rank: Rank::Member,
+            basis: Basis::default(),
+            expires: None,
+            is_here: false,
         };
-        has_all && self.joined().all(is_whole) && self.get(node).is_none()
+        NetworkView {
+            id: NetworkId([network; 32]),
+            all: Vec::new(),
+            members: MembersFact {
+                members: List::truncated([0].into_iter().chain(others).map(member)),
+                ..MembersFact::default()
+            },
+            standing: Standing::default(),
+            sharing: Sharing {
+                is_open: true,
+                shares_files: true,
+                gossips: true,
+            },
+        }
+    }
+
+    #[test]
+    fn a_removal_is_noticed_beside_a_network_that_is_too_large_to_list() {
+        let mut members = Members::default();
+        members.update(view(1, 1..3));
+        members.update(view(2, 100..5_000));
+        members.update(view(1, 1..2));
+        members.update(view(2, 101..5_000));
+        let lacks = [1, 2, 3, 100].map(|it| members.lacks(node(it)));
+        assert_eq!(lacks, [false, true, false, false]);
+
+        members.update(view(2, 2..5_000));
+        members.update(view(2, 101..5_000));
+        assert!(!members.lacks(node(2)), "it has been seen in the large one");
+    }
+
+    #[test]
+    fn only_the_latest_departures_are_remembered() {
+        let mut members = Members::default();
+        for round in 0..10 {
+            members.update(view(1, 1 + round * 500..501 + round * 500));
+        }
+        assert_eq!(members.departed.len(), NAMED_MAX);
+        assert!(members.departed.contains(&node(4_500)));
     }
 }

@@ -301,7 +301,7 @@ impl Error {
             Self::ListensLocally | Self::Offline | Self::NotConnected(_) => "not_reachable",
             Self::Chats(why) => match why {
                 Chats::NotFound => "chat_not_found",
-                Chats::HolderOffline | Chats::Offline | Chats::Isolated => "not_reachable",
+                Chats::SourceOffline | Chats::Offline | Chats::Isolated => "not_reachable",
                 Chats::NotLinked | Chats::NoLinks => "not_linked",
                 Chats::InvalidCode | Chats::OwnCode | Chats::UnknownCode | Chats::WrongCode => {
                     "code_refused"

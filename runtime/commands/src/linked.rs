@@ -47,7 +47,7 @@ pub struct LinkCode {
 /// The result of a move.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Moved {
-    /// Chats that lie on the target now.
+    /// Chats that are on the target now.
     pub moved: u32,
     /// Chats that have stayed where they were.
     pub failed: u32,

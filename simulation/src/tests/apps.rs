@@ -2,6 +2,7 @@
 
 mod chat_disk;
 mod chat_faults;
+mod chat_links;
 mod chats;
 mod transfers;
 

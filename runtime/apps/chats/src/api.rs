@@ -63,7 +63,7 @@ pub enum Request {
     Rename(ChatId, String),
     /// Put a chat into a folder.
     SetFolder(ChatId, String),
-    /// Fetch a chat for reading, and leave it where it lies: [`Answer::Started`].
+    /// Fetch a chat for reading, and leave it where it is: [`Answer::Started`].
     Open(ChatId),
     /// Move chats to this computer or a linked one: [`Answer::Started`].
     Move(Vec<ChatId>, NodeId),
@@ -91,8 +91,8 @@ pub(crate) enum Ask {
         secret: String,
         group: Shared,
     },
-    /// An announcement: the sender has changes.
-    News,
+    /// The sender has changes.
+    Announce,
     /// The records that have changed since the cursor `after`. `latest` is the asker's own number.
     Sync {
         after: u64,
@@ -101,7 +101,7 @@ pub(crate) enum Ask {
     /// The record of a chat whose newest version is on this disk, and its parts.
     Manifest(ChatId),
     Read(ChatId, Part, u32),
-    /// The record of a chat whose newest version is on this disk and lies here.
+    /// The record of a chat whose newest version is on this disk, and is kept here.
     Confirm(ChatId),
     /// Move these chats here.
     Pull(Vec<ChatId>),
@@ -192,7 +192,7 @@ pub struct Row {
     pub updated: u64,
     /// The chat from which it has branched off.
     pub branch_of: Option<ChatId>,
-    /// Where it lies.
+    /// Where it is kept.
     pub place: NodeId,
 }
 
@@ -230,7 +230,7 @@ pub enum Error {
     #[error("This chat was not found.")]
     NotFound,
     #[error("The computer that has this chat is offline.")]
-    HolderOffline,
+    SourceOffline,
     #[error("That computer is offline.")]
     Offline,
     #[error("That computer is not linked to this one.")]

@@ -49,7 +49,7 @@ pub(crate) struct Catalog {
     /// Chats whose file may not be what their record asks for.
     pub(crate) unsettled: BTreeSet<ChatId>,
     /// Whether this computer has changed a record since its last announcement.
-    pub(crate) has_news: bool,
+    pub(crate) has_updates: bool,
 }
 
 impl Catalog {
@@ -160,7 +160,7 @@ impl Catalog {
             };
             self.forget(ctx, tombstone);
         }
-        // By the clock, so that changes after a restore still lie beyond the others' cursors.
+        // By the clock, so that changes after a restore are still beyond the others' cursors.
         let now = u64::try_from(ctx.unix_time().as_micros()).unwrap_or(0);
         self.latest = now.max(self.latest + 1);
         let entry = (self.latest, record);
@@ -175,7 +175,7 @@ impl Catalog {
 
     /// Takes a change that was made on this computer.
     fn publish(&mut self, ctx: &mut Ctx, id: ChatId, record: &Record) -> Outcome {
-        self.has_news |= self.merge(ctx, id, record)?;
+        self.has_updates |= self.merge(ctx, id, record)?;
         Ok(())
     }
 
@@ -218,7 +218,7 @@ impl Catalog {
         self.doomed.iter().copied()
     }
 
-    fn forget(&mut self, ctx: &mut Ctx, id: ChatId) {
+    pub(crate) fn forget(&mut self, ctx: &mut Ctx, id: ChatId) {
         if let Some((number, _)) = self.records.remove(&id) {
             self.changes.remove(&number);
             ctx.delete(&format!("{RECORD}{id}"));

@@ -42,7 +42,7 @@ impl Chats {
             error: if is_isolated {
                 Error::Isolated
             } else {
-                Error::HolderOffline
+                Error::SourceOffline
             },
             head: None,
             parts: Parts::new(),

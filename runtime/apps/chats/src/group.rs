@@ -16,6 +16,9 @@ use std::time::Duration;
 pub(crate) const COMPUTERS_MAX: usize = 16;
 /// Computers that are remembered, the unlinked ones too. Further ones are not taken.
 const STANDINGS_MAX: usize = 1_024;
+/// What a removal adds to a count. A link adds one, so links that were made without knowing of the
+/// removal do not undo it.
+const REMOVAL_STEP: u64 = 1 << 16;
 /// Time enough to walk to the other computer.
 const CODE_LASTS: Duration = Duration::from_secs(600);
 /// Wrong secrets that one computer may try, and all together. There are 2^30 secrets.
@@ -32,6 +35,8 @@ const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 struct Standing {
     count: u64,
     is_removed: bool,
+    /// The computer that it was linked to by a code.
+    sponsor: Option<NodeId>,
 }
 
 /// What linked computers agree on.
@@ -46,6 +51,7 @@ pub(crate) struct Shared {
 struct Seen {
     person: String,
     memberships: BTreeSet<u64>,
+    own_memberships: BTreeSet<u64>,
     is_absent: bool,
 }
 
@@ -64,8 +70,14 @@ impl Group {
     }
 
     pub(crate) fn has_link(&self, node: NodeId) -> bool {
-        let Standing { count, is_removed } = self.standing(node);
-        !is_removed && count > self.dropped.get(&node).copied().unwrap_or(0)
+        let standing = self.standing(node);
+        !standing.is_removed && standing.count > self.dropped.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Whether any link is left, even to a computer that is absent.
+    pub(crate) fn has_links(&self, me: NodeId) -> bool {
+        let mut all = self.shared.standings.keys();
+        all.any(|node| *node != me && self.has_link(*node))
     }
 
     /// A linked computer does not count while it is in none of the networks.
@@ -89,6 +101,7 @@ impl Group {
     /// Takes what a linked computer has exported.
     pub(crate) fn merge(&mut self, me: NodeId, from: NodeId, theirs: &Shared) {
         self.shared.copies.merge(&theirs.copies);
+        let suspects = self.sponsored_by_removed(theirs);
         for (node, standing) in &theirs.standings {
             let has_room = self.shared.standings.len() < STANDINGS_MAX
                 && (standing.is_removed || self.others(me).count() < 2 * COMPUTERS_MAX);
@@ -99,9 +112,30 @@ impl Group {
                 *own = (*own).max(*standing);
             }
         }
+        for node in suspects {
+            if self.has_link(node) {
+                self.remove(node);
+            }
+        }
         if self.standing(me).is_removed {
             self.leave(me);
         }
+    }
+
+    /// The unknown computers whose link goes back to a removed one. Its next user may have made it.
+    fn sponsored_by_removed(&self, theirs: &Shared) -> Vec<NodeId> {
+        let is_unknown = |node: &NodeId| !self.shared.standings.contains_key(node);
+        let sponsor = |node: &NodeId| {
+            let standing = theirs.standings.get(node).filter(|_| is_unknown(node));
+            standing?.sponsor
+        };
+        let is_suspect = |node: &NodeId| {
+            // The first two computers have sponsored each other.
+            let mut chain = std::iter::successors(sponsor(node), sponsor).take(COMPUTERS_MAX);
+            chain.any(|it| self.standing(it).is_removed)
+        };
+        let all = theirs.standings.keys().copied();
+        all.filter(is_suspect).collect()
     }
 
     /// Checks that two groups together are not too many.
@@ -120,16 +154,24 @@ impl Group {
     }
 
     /// Links a computer that has proved itself by a code, and all that are linked to it. The one
-    /// that has shown the code `confirms`: it gives both a count above every earlier removal.
+    /// that has shown the code `confirms`: it raises the counts above every earlier removal.
     pub(crate) fn link(&mut self, (me, peer): (NodeId, NodeId), theirs: &Shared, confirms: bool) {
         let mut theirs = theirs.clone();
-        for node in [me, peer] {
-            let told = theirs.standings.remove(&node).unwrap_or_default().count;
-            let count = told
-                .max(self.standing(node).count)
-                .saturating_add(confirms.into());
-            let is_removed = false;
-            (self.shared.standings).insert(node, Standing { count, is_removed });
+        let have_met =
+            self.shared.standings.contains_key(&peer) || theirs.standings.contains_key(&me);
+        let mut others = theirs.standings.iter().filter(|(node, _)| **node != peer);
+        let has_links = [self.has_links(me), others.any(|(_, it)| !it.is_removed)];
+        for (side, node, other) in [(0, me, peer), (1, peer, me)] {
+            let told = theirs.standings.remove(&node).unwrap_or_default();
+            let mut standing = told.max(self.standing(node));
+            // A higher count would hide that a computer which is off has ended its link.
+            let adds_newcomer = !have_met && has_links[side] && !has_links[1 - side];
+            if confirms && !adds_newcomer {
+                standing.count = standing.count.saturating_add(1);
+                standing.sponsor = Some(other);
+            }
+            standing.is_removed = false;
+            self.shared.standings.insert(node, standing);
         }
         for node in theirs.standings.keys().chain([&peer]) {
             self.dropped.remove(node);
@@ -140,9 +182,9 @@ impl Group {
 
     /// Ends a computer's link for all.
     pub(crate) fn remove(&mut self, node: NodeId) {
-        let count = self.standing(node).count.saturating_add(1);
-        let is_removed = true;
-        (self.shared.standings).insert(node, Standing { count, is_removed });
+        let standing = self.shared.standings.entry(node).or_default();
+        standing.count = standing.count.saturating_add(REMOVAL_STEP);
+        standing.is_removed = true;
     }
 
     /// Ends all links of this computer. Each of the others learns that when it next asks.
@@ -169,13 +211,14 @@ impl Group {
         if count >= self.standing(me).count {
             match is_for_all {
                 true => self.leave(me),
-                false => self.drop_link(peer),
+                // Computers that it has never met would otherwise keep it.
+                false => self.remove(peer),
             }
         }
     }
 
-    /// Ends the link of a computer that returns to the network with a new invitation: it
-    /// may have another user. A ticket that is only renewed keeps its name, and leaves no gap.
+    /// Ends the link of a computer, this one too, that returns with a new invitation: it may
+    /// have another user. A ticket that is only renewed keeps its name, and leaves no gap.
     pub(crate) fn follow(&mut self, me: NodeId, members: &Members) {
         let all = self.shared.standings.keys().copied();
         let linked = Vec::from_iter(all.filter(|node| *node != me && self.has_link(*node)));
@@ -190,15 +233,22 @@ impl Group {
             let now = Seen {
                 person: member.person,
                 memberships: member.memberships,
+                own_memberships: member.own_memberships,
                 is_absent: false,
             };
             let is_new = |before: &Seen| {
                 let has_new_ticket = before.memberships.is_disjoint(&now.memberships);
                 has_new_ticket && (before.is_absent || before.person != now.person)
             };
+            let was_invited_again = |before: &Seen| {
+                before.is_absent && before.own_memberships.is_disjoint(&now.own_memberships)
+            };
             if self.seen.get(&node).is_some_and(is_new) {
                 // A computer that was off has seen no gap, and has to be told.
                 self.remove(node);
+            } else if self.seen.get(&node).is_some_and(was_invited_again) {
+                // The others may all have been off.
+                self.drop_link(node);
             } else {
                 self.seen.insert(node, now);
             }
@@ -305,7 +355,7 @@ mod tests {
         assert_eq!(Vec::from_iter(at_b.others(b)), [a, c]);
         at_a.remove(c);
         let mut forged = at_c.export(c);
-        forged.standings.get_mut(&c).unwrap().count = 99;
+        forged.standings.get_mut(&c).unwrap().count = 99 * REMOVAL_STEP;
         at_b.merge(b, c, &forged);
         at_b.merge(b, a, &at_a.export(a));
         let (count, is_for_all) = at_b.ended(c).unwrap();

@@ -13,7 +13,7 @@ const ENDED_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Purpose {
-    /// The chat is read, and stays where it lies.
+    /// The chat is read, and stays where it is.
     Open,
     Move,
 }

@@ -4,7 +4,7 @@
 //!
 //! # Role
 //! Each linked computer has a record of every chat: its title, its newest version, and where that
-//! lies. A computer numbers the changes of its records, and the others ask for those after their
+//! is kept. A computer numbers the changes of its records, and the others ask for those after their
 //! cursors. A worker makes the files agree with the records, one operation at a time.
 //!
 //! | part     | job                                             |
@@ -18,7 +18,7 @@
 //!
 //! # Invariants
 //! Nothing about a chat goes to a computer that is not linked, or that `auto-gossip` isolates. A
-//! copy is deleted only after the computer on which the chat lies has confirmed that it has that
+//! copy is deleted only after the computer that keeps the chat has confirmed that it has that
 //! version or a later one. A version that does not lead to the newest one becomes a branch. A
 //! tombstone is final.
 //!
@@ -131,6 +131,7 @@ impl Chats {
         if self.group != self.saved {
             ctx.save(GROUP, &self.group)?;
             self.saved = self.group.clone();
+            self.worker.claimed.clear();
             self.catalog.unsettle_all();
             self.revision += 1;
         }
@@ -145,7 +146,7 @@ impl Chats {
     /// Ends each step.
     fn settle(&mut self, ctx: &mut Ctx) -> Outcome {
         self.work(ctx)?;
-        if self.catalog.has_news && !std::mem::replace(&mut self.is_announcing, true) {
+        if self.catalog.has_updates && !std::mem::replace(&mut self.is_announcing, true) {
             ctx.after(ANNOUNCE_AFTER, Tag(Awaited::Announcement))?;
         }
         Ok(())

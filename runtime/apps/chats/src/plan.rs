@@ -22,17 +22,18 @@ pub(crate) enum Plan {
 
 /// What the plan depends on besides the catalog.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wish {
+pub(crate) struct Inputs {
     pub(crate) me: NodeId,
-    /// Whether this computer is to have the chat, wherever it lies.
+    /// Whether this computer is to have the chat, wherever it is kept.
     pub(crate) wants_copy: bool,
     pub(crate) is_place_own: bool,
+    pub(crate) may_claim: bool,
 }
 
-pub(crate) fn plan(catalog: &Catalog, id: ChatId, wish: Wish) -> Plan {
+pub(crate) fn plan(catalog: &Catalog, id: ChatId, inputs: Inputs) -> Plan {
     match (catalog.record(id), catalog.held(id)) {
-        (Some(Record::Live(live)), Some(held)) => of_held(catalog, id, live, held, wish),
-        (Some(Record::Live(live)), None) if wants(live, wish) => Plan::Fetch,
+        (Some(Record::Live(live)), Some(held)) => of_held(catalog, id, live, held, inputs),
+        (Some(Record::Live(live)), None) if wants(live, inputs) => Plan::Fetch,
         (Some(Record::Deleted(deleted)), Some(held)) => {
             Plan::Disk(of_deleted(catalog, id, deleted, held))
         }
@@ -41,11 +42,11 @@ pub(crate) fn plan(catalog: &Catalog, id: ChatId, wish: Wish) -> Plan {
 }
 
 /// A place that has lost its file, as after a restore, looks for it on the other computers.
-fn wants(live: &Live, wish: Wish) -> bool {
-    wish.wants_copy || live.head.place.value == wish.me
+fn wants(live: &Live, inputs: Inputs) -> bool {
+    inputs.wants_copy || live.head.place.value == inputs.me
 }
 
-fn of_held(catalog: &Catalog, id: ChatId, live: &Live, held: &Held, wish: Wish) -> Plan {
+fn of_held(catalog: &Catalog, id: ChatId, live: &Live, held: &Held, inputs: Inputs) -> Plan {
     let head = &live.head;
     let is_current = held.digest == head.digest;
     let is_behind = held.version.leads_to(&head.version) && held.version != head.version;
@@ -54,11 +55,11 @@ fn of_held(catalog: &Catalog, id: ChatId, live: &Live, held: &Held, wish: Wish) 
     } else if !is_current && !is_behind {
         let branch = derived(id, held.version.fork_from(&head.version));
         Plan::Disk(branch_off(catalog, id, branch, held))
-    } else if !wants(live, wish) && wish.is_place_own {
+    } else if !wants(live, inputs) && inputs.is_place_own {
         Plan::Release(head.place.value)
-    } else if !is_current && wants(live, wish) {
+    } else if !is_current && wants(live, inputs) {
         Plan::Fetch
-    } else if is_current && !wish.is_place_own {
+    } else if is_current && !inputs.is_place_own && inputs.may_claim {
         Plan::Claim
     } else if held.label != live.label() {
         Plan::Disk(Operation::Relabel(id, live.label()))

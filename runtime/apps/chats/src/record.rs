@@ -37,7 +37,7 @@ pub(crate) struct Head {
     /// The beginning of its first question.
     pub(crate) title: String,
     pub(crate) updated: u64,
-    /// Where it lies. A computer names only itself, and only while it has this version on its disk.
+    /// Where it is kept. A computer names only itself, and only while it has this version on disk.
     pub(crate) place: Register<NodeId>,
 }
 

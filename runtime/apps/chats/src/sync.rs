@@ -22,7 +22,7 @@ const CURSOR: &str = "cursor/";
 pub(crate) struct Peer {
     is_syncing: bool,
     /// Whether it may have changes that the open ask does not bring.
-    has_news: bool,
+    has_updates: bool,
     /// Whether it has refused the last ask. It is asked again when it shows that it is ready.
     has_refused: bool,
     /// Whether that was because of its `auto-gossip`.
@@ -77,10 +77,10 @@ impl Chats {
     }
 
     pub(crate) fn announce(&mut self, ctx: &mut Ctx) -> Outcome {
-        (self.is_announcing, self.catalog.has_news) = (false, false);
+        (self.is_announcing, self.catalog.has_updates) = (false, false);
         self.announcements += 1;
         for peer in self.peers.keys() {
-            ctx.tell(CHATS.at(*peer), &Message::Peer(Question(Ask::News)))?;
+            ctx.tell(CHATS.at(*peer), &Message::Peer(Question(Ask::Announce)))?;
         }
         Ok(())
     }
@@ -89,8 +89,8 @@ impl Chats {
         let Some(peer) = self.peers.get_mut(&node) else {
             return Ok(());
         };
-        peer.has_news = std::mem::replace(&mut peer.is_syncing, true);
-        if !peer.has_news {
+        peer.has_updates = std::mem::replace(&mut peer.is_syncing, true);
+        if !peer.has_updates {
             let after = ctx.load(&cursor_key(node))?.unwrap_or(0);
             let latest = self.catalog.latest();
             let question = Message::Peer(Question(Ask::Sync { after, latest }));
@@ -111,7 +111,7 @@ impl Chats {
         };
         let is_isolated = reply == Ok(Err(Error::Isolated));
         self.revision += u64::from(is_isolated != peer.is_isolated);
-        let mut is_behind = peer.has_news;
+        let mut is_behind = peer.has_updates;
         *peer = Peer {
             has_refused: matches!(reply, Ok(Err(_))),
             is_isolated,
@@ -208,7 +208,7 @@ impl Chats {
             ctx.delete(&key);
         }
         self.group.link((ctx.node(), peer), theirs, confirms);
-        self.catalog.has_news = true;
+        self.catalog.has_updates = true;
         self.regroup(ctx)
     }
 
@@ -258,7 +258,7 @@ impl Chats {
         let record = |live: &crate::record::Live| Record::Live(live.clone().into());
         Ok(Some(match ask {
             Ask::Link { .. } => Err(Error::WrongCode),
-            Ask::News => self.sync(ctx, node).map(|()| Ok(Answer::Done))?,
+            Ask::Announce => self.sync(ctx, node).map(|()| Ok(Answer::Done))?,
             Ask::Sync { after, latest } => {
                 let is_known = ctx.load(&cursor_key(node))?.unwrap_or(0) == latest;
                 if peer.has_refused || !is_known && !peer.is_syncing {

@@ -36,7 +36,7 @@ impl Chats {
             Request::Unlink(node) => self.unlink(ctx, node).map(done)?,
             Request::Copies(are_kept) => {
                 self.group.shared.copies.set(are_kept);
-                self.catalog.has_news = true;
+                self.catalog.has_updates = true;
                 self.regroup(ctx).map(done)?
             }
             Request::List(after) => Ok(Answer::Rows(self.rows(me, after))),
@@ -47,10 +47,16 @@ impl Chats {
                 }
                 Ok(Answer::Done)
             }
-            Request::Delete(id) if self.is_linked(me) || self.catalog.record(id).is_some() => {
+            Request::Delete(id) if self.group.has_links(me) => {
                 self.catalog.delete(ctx, id).map(done)?
             }
-            Request::Delete(_) => Ok(Answer::Done),
+            Request::Delete(id) => {
+                // A tombstone would delete the other computers' copies after the next link.
+                if self.catalog.live(id).is_some() {
+                    self.catalog.forget(ctx, id);
+                }
+                Ok(Answer::Done)
+            }
             Request::Rename(id, _) | Request::SetFolder(id, _)
                 if self.catalog.live(id).is_none() =>
             {
@@ -140,7 +146,7 @@ impl Chats {
         self.code = None;
         // They ask at once, and so learn of it.
         for peer in self.peers.keys() {
-            ctx.tell(CHATS.at(*peer), &Message::Peer(Question(Ask::News)))?;
+            ctx.tell(CHATS.at(*peer), &Message::Peer(Question(Ask::Announce)))?;
         }
         match node == ctx.node() {
             true => self.group.leave(node),

@@ -56,7 +56,7 @@ impl Version {
         other.has(self.tip())
     }
 
-    /// Whether this version lies before all that `other` remembers.
+    /// Whether this version is older than all that `other` remembers.
     pub(crate) fn is_forgotten_by(&self, other: &Self) -> bool {
         let is_earlier = |oldest: &Run| self.tip().depth < oldest.depth;
         let has_common = |own: &Run| other.0.iter().any(|it| it.id == own.id);
@@ -71,7 +71,9 @@ impl Version {
             let theirs = other.0.iter().find(|it| it.id == own.id)?;
             Some(*own.min(theirs))
         });
-        ends.max().map_or(0, |run| run.turns)
+        // A file from before the link, as in a backup, has one edit and no history.
+        let unrelated = (self.tip().depth == 1).then(|| other.tip());
+        ends.max().or(unrelated).map_or(0, |run| run.turns)
     }
 
     /// The id of the run in which it has left the path to `other`. Later edits of either do not

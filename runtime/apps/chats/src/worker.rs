@@ -5,7 +5,7 @@ use crate::api::{Ask, Tell};
 use crate::catalog::Catalog;
 use crate::fetch::Fetch;
 use crate::jobs::Purpose;
-use crate::plan::{Plan, Wish, plan};
+use crate::plan::{Inputs, Plan, plan};
 use crate::store::{Done, Fault, Operation, STORE, Store};
 use crate::{Answer, Awaited, CHATS, ChatId, Chats, Ctx, Error, Message, NodeId, PEER_WAIT};
 use crate::{Question, Response, Tag};
@@ -49,6 +49,9 @@ pub(crate) struct Worker {
     is_paused: bool,
     /// Chats of which the driver may have a copy for reading.
     pub(crate) opened: BTreeSet<ChatId>,
+    /// Chats that were claimed since the links last changed. Two computers that are linked only
+    /// through a third would otherwise claim them from each other forever.
+    pub(crate) claimed: BTreeSet<ChatId>,
     fault: Option<String>,
 }
 
@@ -158,12 +161,13 @@ impl Chats {
     fn plan(&self, ctx: &Ctx, id: ChatId) -> Plan {
         let me = ctx.node();
         let place = self.catalog.live(id).map(|live| live.head.place.value);
-        let wish = Wish {
+        let inputs = Inputs {
             me,
             wants_copy: self.group.shared.copies.value || self.jobs.is_moving(id),
             is_place_own: place.is_some_and(|place| place == me || self.group.is_own(place)),
+            may_claim: !self.worker.claimed.contains(&id),
         };
-        let plan = plan(&self.catalog, id, wish);
+        let plan = plan(&self.catalog, id, inputs);
         let is_deleted = place.is_none() && self.catalog.record(id).is_some();
         if plan == Plan::Nothing && is_deleted && self.worker.opened.contains(&id) {
             return Plan::Disk(Operation::Close(id));
@@ -175,7 +179,10 @@ impl Chats {
         match plan {
             Plan::Nothing => Ok(()),
             Plan::Adopt(version) => self.catalog.adopt(ctx, id, version),
-            Plan::Claim => self.catalog.claim(ctx, id).map(drop),
+            Plan::Claim => {
+                self.worker.claimed.insert(id);
+                self.catalog.claim(ctx, id).map(drop)
+            }
             Plan::Disk(operation) => self.operate(ctx, id, &operation),
             Plan::Fetch => self.fetch(ctx, id, None),
             Plan::Release(place) if self.peers.contains_key(&place) => {

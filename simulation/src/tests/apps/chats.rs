@@ -50,20 +50,20 @@ impl Home {
         self.try_ask(node, request).unwrap()
     }
 
-    fn code(&mut self, node: usize) -> String {
+    pub(super) fn code(&mut self, node: usize) -> String {
         let Ok(Answer::Code(code)) = self.ask(node, Request::Code) else {
             panic!()
         };
         code
     }
 
-    fn link(&mut self, shows: usize, enters: usize) {
+    pub(super) fn link(&mut self, shows: usize, enters: usize) {
         let code = self.code(shows);
         assert_eq!(self.ask(enters, Request::Link(code)), Ok(Answer::Done));
         self.mesh.run_for(secs(1));
     }
 
-    fn computers(&mut self, node: usize) -> Vec<(usize, Reach)> {
+    pub(super) fn computers(&mut self, node: usize) -> Vec<(usize, Reach)> {
         let Ok(Answer::Status(status)) = self.ask(node, Request::Status) else {
             panic!()
         };
@@ -93,7 +93,7 @@ impl Home {
         }
     }
 
-    fn error(&mut self, node: usize, request: Request) -> Option<Error> {
+    pub(super) fn error(&mut self, node: usize, request: Request) -> Option<Error> {
         (self.run(node, request).unwrap()).map_or_else(Some, |it| it.error)
     }
 
@@ -105,8 +105,8 @@ impl Home {
         all
     }
 
-    /// The chats in a node's list that lie elsewhere: their titles and places.
-    fn listed(&self, node: usize) -> BTreeMap<String, usize> {
+    /// The chats in a node's list that are kept elsewhere: their titles and places.
+    pub(super) fn listed(&self, node: usize) -> BTreeMap<String, usize> {
         let rows = self
             .mesh
             .actor(node, CHATS)
@@ -117,7 +117,7 @@ impl Home {
             .collect()
     }
 
-    fn fact(&self, node: usize, name: &str) -> u64 {
+    pub(super) fn fact(&self, node: usize, name: &str) -> u64 {
         fact(&self.mesh, node, CHATS, name)
     }
 
@@ -142,7 +142,7 @@ fn on(title: &str, node: usize) -> BTreeMap<String, usize> {
 }
 
 #[test]
-fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_lies() {
+fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_is_kept() {
     let mut home = Home::new(1, 3);
     assert_eq!(home.computers(0), [(1, Reach::Online), (2, Reach::Online)]);
     home.say(0, CHAT, "How long do eggs boil?");
@@ -174,7 +174,7 @@ fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_lies() {
     assert_eq!(home.listed(1), on("Eggs", 0));
     assert_eq!(
         home.error(1, Request::Open(CHAT)),
-        Some(Error::HolderOffline)
+        Some(Error::SourceOffline)
     );
     home.ask(1, Request::Delete(CHAT)).unwrap();
     home.settle();
@@ -187,27 +187,6 @@ fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_lies() {
         (0, 0)
     );
     home.mesh.assert_clean();
-}
-
-#[test]
-fn only_a_code_links_a_computer_and_others_get_no_answer() {
-    let mut home = Home::new(2, 2);
-    home.say(0, CHAT, "secret");
-    let (code, target) = (home.code(0), CHATS.at(home.mesh.id(0)));
-    let guess = format!("{}aaaa", &code[..code.len() - 4]);
-    assert_eq!(home.ask(2, Request::Link(guess)), Err(Error::WrongCode));
-    assert_eq!(home.ask(0, Request::Link(code)), Err(Error::OwnCode));
-    for request in [Request::List(None), Request::Code, Request::Delete(CHAT)] {
-        let reply = try_ask(&mut home.mesh, 2, target, Message::User(request));
-        assert_eq!(reply, Some(Err(Error::NotAllowed)));
-    }
-    let to = home.mesh.id(2);
-    assert_eq!(
-        home.error(0, Request::Move(vec![CHAT], to)),
-        Some(Error::NotLinked)
-    );
-    home.heal();
-    assert_eq!((home.fact(2, "records"), home.computers(2)), (0, vec![]));
 }
 
 #[test]
@@ -270,7 +249,7 @@ fn with_copies_a_chat_continues_while_its_computer_is_off() {
     home.heal();
     assert_eq!([0, 1, 2].map(|it| home.texts(it)), [["one two"]; 3]);
 
-    // A copy goes only once the computer on which the chat lies has confirmed it.
+    // A copy goes only once the computer that keeps the chat has confirmed it.
     home.mesh.kill(1);
     home.ask(0, Request::Copies(false)).unwrap();
     home.heal();
@@ -355,7 +334,7 @@ fn a_computer_that_is_set_back_loses_nothing_and_deletes_nothing() {
 }
 
 #[test]
-fn a_full_disk_leaves_the_chat_where_it_lies() {
+fn a_full_disk_leaves_the_chat_where_it_is() {
     let mut home = Home::new(9, 2);
     home.say(0, CHAT, "one");
     home.disks[1].files().is_full = true;
@@ -395,94 +374,13 @@ fn auto_gossip_off_isolates_both_ways() {
 }
 
 #[test]
-fn an_unlinked_computer_learns_nothing_more_and_tells_the_next_person_nothing() {
-    let mut home = Home::new(11, 3);
-    home.say(0, CHAT, "before");
-    home.settle();
-    let laptop = home.mesh.id(2);
-    home.ask(1, Request::Unlink(laptop)).unwrap();
-    home.settle();
-    home.say(0, ChatId(2), "after");
-    home.heal();
-    assert_eq!(
-        (home.computers(0), home.computers(2)),
-        (vec![(1, Reach::Online)], vec![])
-    );
-    assert_eq!((home.fact(2, "records"), home.listed(2).len()), (1, 0));
-    home.link(3, 2);
-    home.heal();
-    assert_eq!(
-        (home.computers(3), home.fact(3, "records")),
-        (vec![(2, Reach::Online)], 0)
-    );
-
-    let me = home.mesh.id(1);
-    home.ask(1, Request::Unlink(me)).unwrap();
-    home.settle();
-    assert_eq!([home.computers(0), home.computers(1)], [[], []]);
-    home.link(1, 0);
-    assert_eq!(home.listed(1).len(), 2);
-}
-
-#[test]
-fn a_computer_that_is_removed_from_the_network_is_not_linked_when_it_is_invited_again() {
-    let mut builder = Mesh::seed(12).nodes(3);
-    builder.steward = true;
-    let mut home = Home::of(builder, 3);
-    home.ask(0, Request::Copies(true)).unwrap();
-    home.say(2, CHAT, "from the laptop");
-    home.settle();
-    home.mesh.remove(2, &[]);
-    home.heal();
-    assert_eq!(home.computers(0), [(1, Reach::Online)]);
-    home.mesh.kill(2);
-    home.mesh.forget(2);
-    home.mesh.start(2);
-    home.say(0, ChatId(2), "after");
-    home.heal();
-    assert!(home.mesh.is_active(2, 0));
-    assert_eq!(home.computers(1), [(0, Reach::Online)]);
-    assert_eq!(home.texts(2), ["from the laptop"]);
-    assert_eq!(home.texts(1), ["after", "from the laptop"]);
-}
-
-#[test]
-fn a_computer_that_was_off_learns_that_another_was_removed_and_invited_again() {
-    let mut builder = Mesh::seed(14).nodes(3);
-    builder.steward = true;
-    let mut home = Home::of(builder, 3);
-    home.mesh.run_for(secs(30));
-    home.mesh.kill(1);
-    home.mesh.remove(2, &[]);
-    home.heal();
-    home.mesh.kill(2);
-    home.mesh.forget(2);
-    home.mesh.start(2);
-    home.heal();
-    home.mesh.start(1);
-    home.heal();
-    home.say(0, CHAT, "after");
-    home.heal();
-    assert!(home.mesh.is_active(2, 1));
-    assert_eq!(home.computers(1), [(0, Reach::Online)]);
-    assert_eq!(home.fact(2, "records"), 0);
-}
-
-#[test]
-fn an_unlinked_computer_cannot_use_its_code_again() {
-    let mut home = Home::new(15, 1);
-    let (code, wrong) = (home.code(0), home.mesh.id(1));
-    home.ask(1, Request::Link(code.clone())).unwrap();
-    home.ask(0, Request::Unlink(wrong)).unwrap();
-    assert_eq!(home.ask(1, Request::Link(code)), Err(Error::WrongCode));
-}
-
-#[test]
 fn a_copy_that_is_far_behind_does_not_bring_a_deleted_chat_back() {
     let mut home = Home::new(16, 3);
     home.ask(0, Request::Copies(true)).unwrap();
-    home.say(0, CHAT, "first");
-    home.settle();
+    for text in ["first", "second"] {
+        home.say(0, CHAT, text);
+        home.settle();
+    }
     home.mesh.kill(2);
     for turn in 1..=40 {
         home.say(turn % 2, CHAT, "more");

@@ -19,9 +19,13 @@ struct Pair {
 
 impl Pair {
     fn new(seed: u64, bytes: usize) -> Self {
-        let (mut builder, files) = (Mesh::seed(seed).nodes(3), MemoryFiles::default());
+        Self::among(3, seed, bytes)
+    }
+
+    fn among(nodes: usize, seed: u64, bytes: usize) -> Self {
+        let (mut builder, files) = (Mesh::seed(seed).nodes(nodes), MemoryFiles::default());
         builder.steward = true;
-        for node in 0..3 {
+        for node in 0..nodes {
             for it in [
                 Transfers::registration(),
                 files.driver(node),
@@ -46,6 +50,18 @@ impl Pair {
 
     fn rows(&self, node: usize) -> Vec<Row> {
         self.mesh.actor(node, TRANSFERS).unwrap().rows()
+    }
+
+    /// Makes 40 offers from a node. Returns how many were taken.
+    fn flood(&mut self, from: usize, first: u64) -> usize {
+        let to = TRANSFERS.at(self.mesh.id(0));
+        let offers = (first..first + 40).map(|number| Message::Offer {
+            key: Key([number; 4]),
+            name: "../../.profile".to_owned(),
+            bytes: u64::MAX,
+        });
+        let replies = offers.map(|it| try_ask(&mut self.mesh, from, to, it).unwrap());
+        replies.filter(Result::is_ok).count()
     }
 
     /// Returns the transfer's id at the sender.
@@ -238,23 +254,12 @@ fn a_removal_ends_a_transfer() {
 #[test]
 fn each_sender_has_few_offers_and_holds_up_no_other() {
     let mut pair = Pair::new(7, 10);
-    let to = TRANSFERS.at(pair.mesh.id(0));
-    let flood = |pair: &mut Pair, first: u64| {
-        let offers = (first..first + 40).map(|number| Message::Offer {
-            key: Key([number; 4]),
-            name: "../../.profile".to_owned(),
-            bytes: u64::MAX,
-        });
-        offers
-            .filter(|it| try_ask(&mut pair.mesh, 2, to, it.clone()).unwrap().is_ok())
-            .count()
-    };
-    assert_eq!(flood(&mut pair, 0), OFFERS_PER_SENDER_MAX);
+    assert_eq!(pair.flood(2, 0), OFFERS_PER_SENDER_MAX);
     for row in pair.rows(0) {
         assert_eq!(row.name, "profile");
         pair.ask(0, Request::Cancel(row.id)).unwrap();
     }
-    assert_eq!(flood(&mut pair, 100), 0, "declined offers still count");
+    assert_eq!(pair.flood(2, 100), 0, "declined offers still count");
     pair.mesh.run_for(secs(2));
     pair.send();
     pair.accept();
@@ -278,4 +283,25 @@ fn a_transfer_that_outlasts_many_later_ones_is_still_listed() {
         let row = pair.rows(node).into_iter().find(|it| it.id == id);
         assert_eq!(row.map(|it| it.state), Some(State::Done));
     }
+}
+
+#[test]
+fn all_senders_together_have_a_limit_of_offers() {
+    let mut pair = Pair::among(10, 21, 10);
+    let taken = Vec::from_iter((1..10).map(|from| pair.flood(from, 0)));
+    assert_eq!(taken, [&[OFFERS_PER_SENDER_MAX; 8][..], &[0]].concat());
+}
+
+#[test]
+fn an_offer_that_gets_no_answer_fails_after_two_weeks() {
+    let mut pair = Pair::new(22, 10);
+    pair.mesh.kill(0);
+    pair.send();
+    let mut after = |days: i64| {
+        pair.mesh.jump_clock(1, days * 86_400_000_000);
+        pair.mesh.run_for(secs(60));
+        pair.rows(1).remove(0).state
+    };
+    assert_eq!(after(13), State::Offered);
+    assert!(matches!(after(2), State::Failed(why) if why.contains("14 days")));
 }

@@ -157,8 +157,6 @@ impl Conversations {
                     return Err(Failed::Changed);
                 }
                 self.remove(&mut shares, OWN, &id.to_string())?;
-                // A crash may have left its pictures behind.
-                self.keep_pictures(&self.own_path(id, Part::Text), &[])?;
                 self.close(id).map(|()| id)?
             }
             Operation::Close(id) => self.close(id).map(|()| id)?,
@@ -203,6 +201,9 @@ impl Conversations {
     }
 
     fn scan(&self, after: Option<ChatId>) -> Result<Done, Failed> {
+        if after.is_none() {
+            self.delete_orphaned_pictures();
+        }
         let (owner, files) = (name_of(OWNER), self.files()?.into_iter());
         let own = files.filter(|(browser, _)| *browser == owner);
         let mut ids = Vec::from_iter(
@@ -216,6 +217,21 @@ impl Conversations {
             ids.iter().take(SCAN_MAX).filter_map(summary).collect(),
             next,
         ))
+    }
+
+    /// A crash during a move or a deletion can leave pictures without their text.
+    fn delete_orphaned_pictures(&self) {
+        let (_writing, owner) = (self.writing.locked(), name_of(OWNER));
+        for picture in self.pictures() {
+            let name = picture.file_name().to_string_lossy().into_owned();
+            if let [browser, id, key] = Vec::from_iter(name.split('-'))[..]
+                && (browser == owner && is_id(id) && is_id(key))
+                && matches!(self.path(browser, id).try_exists(), Ok(false))
+            {
+                // The next scan tries again.
+                let _ = fs::remove_file(picture.path());
+            }
+        }
     }
 
     fn parts(&self, id: ChatId, digest: Digest) -> Result<Done, Failed> {
@@ -501,7 +517,20 @@ mod tests {
     }
 
     #[test]
-    fn pictures_are_deleted_only_after_their_text() {
+    fn a_chat_that_changes_on_its_way_is_not_kept() {
+        let ((one, from), (two, to)) = (home("changes"), home("notices"));
+        let (id, announced) = (ID.parse().unwrap(), write(&from, "One").digest);
+        send(&from, &to, write(&from, "Two").digest);
+        let finished = to.operate(Operation::Finish(id, announced, None));
+        assert_eq!(finished, Err(Fault::Changed));
+        assert_eq!(fs::read_dir(to.incoming()).unwrap().count(), 0);
+        for home in [one, two] {
+            fs::remove_dir_all(home).unwrap();
+        }
+    }
+
+    #[test]
+    fn pictures_are_deleted_only_after_their_text_and_also_after_a_crash() {
         let (home, kept) = home("removed");
         write(&kept, &format!("![picture]({KEY})"));
         let id = ID.parse().unwrap();
@@ -510,9 +539,10 @@ mod tests {
         fs::remove_file(&text).unwrap();
         fs::create_dir(&text).unwrap();
         assert!(kept.operate(Operation::Remove(id, None)).is_err());
+        kept.operate(Operation::Scan(None)).unwrap();
         assert_eq!(kept.pictures().count(), 1);
         fs::remove_dir(&text).unwrap();
-        kept.operate(Operation::Remove(id, None)).unwrap();
+        kept.operate(Operation::Scan(None)).unwrap();
         assert_eq!(kept.pictures().count(), 0);
         fs::remove_dir_all(home).unwrap();
     }

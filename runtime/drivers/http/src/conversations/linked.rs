@@ -1,5 +1,5 @@
-//! The owner's conversations, wherever they lie. The actor `chats` knows the linked computers. The
-//! conversations of other browsers and of keys never reach it.
+//! The owner's conversations, on any linked computer. The actor `chats` knows where each one is.
+//! The conversations of other browsers and of keys never reach it.
 
 use super::{Body, Client, Conversations, Entry, Head, OWNER, Own, Whose, Written};
 use super::{decode, is_id, known, newest_first};
@@ -134,7 +134,7 @@ impl Conversations {
             .filter(|_| location != Location::Deleted)
     }
 
-    /// Writes a conversation. One that lies on another computer moves here first.
+    /// Writes a conversation. One that is on another computer moves here first.
     pub(super) fn save(
         &self,
         client: &Client,
@@ -161,7 +161,7 @@ impl Conversations {
         written
     }
 
-    /// Deletes a conversation, the owner's on all linked computers. Says whether there was one.
+    /// Deletes a conversation, the owner's on all linked computers. Returns whether it existed.
     ///
     /// # Errors
     /// The file cannot be removed, or the deletion cannot be recorded.
@@ -178,7 +178,7 @@ impl Conversations {
         Ok(is_removed || linked.is_some())
     }
 
-    /// Has a new title or folder reach the other computers. Says whether there is such a chat.
+    /// Sends a new title or folder to the other computers. Returns whether the chat exists.
     pub(super) fn relabel(
         &self,
         whose: Whose<'_>,

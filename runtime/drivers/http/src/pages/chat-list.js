@@ -9,7 +9,7 @@ import { button, choice, dialog, field, make, note } from "./dom.js";
  * @property {number} updated In microseconds.
  * @property {string} [folder]
  * @property {string} [branch_of] The chat of which it is another version.
- * @property {string} [computer] Where it lies, unless it is on this computer.
+ * @property {string} [computer] Where it is kept, unless it is on this computer.
  */
 /** @typedef {{ id: string, name: string, state: string }} Computer */
 /** @typedef {{ conversations: Chat[], computers: Computer[], copies: boolean }} Listing */
@@ -118,7 +118,7 @@ export function grouped(chats, computers, current, { open, rename, forget }) {
 }
 
 /**
- * The dialog for a chat's title, its folder, and the computer on which it lies.
+ * The dialog for a chat's title, its folder, and the computer that keeps it.
  * @param {Chat} chat
  * @param {Listing} listing
  * @param {(what: string, body: object) => Promise<unknown>} change

@@ -1,0 +1,312 @@
+//! Which computers are one person's own, and how that ends.
+
+use super::chats::{CHAT, Home};
+use super::try_ask;
+use crate::{Mesh, secs};
+use chats::{Answer, CHATS, ChatId, Error, Message, Reach, Request};
+
+#[test]
+fn only_a_code_links_a_computer_and_others_get_no_answer() {
+    let mut home = Home::new(2, 2);
+    home.say(0, CHAT, "secret");
+    let (code, target) = (home.code(0), CHATS.at(home.mesh.id(0)));
+    let guess = format!("{}aaaa", &code[..code.len() - 4]);
+    assert_eq!(home.ask(2, Request::Link(guess)), Err(Error::WrongCode));
+    assert_eq!(home.ask(0, Request::Link(code)), Err(Error::OwnCode));
+    for request in [Request::List(None), Request::Code, Request::Delete(CHAT)] {
+        let reply = try_ask(&mut home.mesh, 2, target, Message::User(request));
+        assert_eq!(reply, Some(Err(Error::NotAllowed)));
+    }
+    let to = home.mesh.id(2);
+    assert_eq!(
+        home.error(0, Request::Move(vec![CHAT], to)),
+        Some(Error::NotLinked)
+    );
+    home.heal();
+    assert_eq!((home.fact(2, "records"), home.computers(2)), (0, vec![]));
+}
+
+#[test]
+fn a_member_that_asks_like_a_linked_computer_is_refused() {
+    let mut home = Home::new(19, 2);
+    home.say(0, CHAT, "secret");
+    home.settle();
+    let target = CHATS.at(home.mesh.id(0));
+    // `Sync`, `Manifest`, `Read`, `Confirm` and `Pull`, as another program would encode them.
+    let questions: [&[u8]; 5] = [&[2, 0, 0], &[3, 1], &[4, 1, 0, 0], &[5, 1], &[6, 1, 1]];
+    for bytes in questions {
+        let question = Message::Peer(messages::read_whole(bytes).unwrap());
+        let [linked, other] =
+            [1, 2].map(|node| try_ask(&mut home.mesh, node, target, question.clone()).unwrap());
+        assert!(linked.is_ok(), "{question:?}: {linked:?}");
+        assert_eq!(other, Err(Error::NotLinked), "{question:?}");
+    }
+}
+
+#[test]
+fn an_unlinked_computer_learns_nothing_more_and_tells_the_next_person_nothing() {
+    let mut home = Home::new(11, 3);
+    home.say(0, CHAT, "before");
+    home.settle();
+    let laptop = home.mesh.id(2);
+    home.ask(1, Request::Unlink(laptop)).unwrap();
+    home.settle();
+    home.say(0, ChatId(2), "after");
+    home.heal();
+    assert_eq!(
+        (home.computers(0), home.computers(2)),
+        (vec![(1, Reach::Online)], vec![])
+    );
+    assert_eq!((home.fact(2, "records"), home.listed(2).len()), (1, 0));
+    home.link(3, 2);
+    home.heal();
+    assert_eq!(
+        (home.computers(3), home.fact(3, "records")),
+        (vec![(2, Reach::Online)], 0)
+    );
+
+    let me = home.mesh.id(1);
+    home.ask(1, Request::Unlink(me)).unwrap();
+    home.settle();
+    assert_eq!([home.computers(0), home.computers(1)], [[], []]);
+    home.link(1, 0);
+    assert_eq!(home.listed(1).len(), 2);
+}
+
+#[test]
+fn a_computer_that_is_removed_from_the_network_is_not_linked_when_it_is_invited_again() {
+    let mut builder = Mesh::seed(12).nodes(3);
+    builder.steward = true;
+    let mut home = Home::of(builder, 3);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(2, CHAT, "from the laptop");
+    home.settle();
+    home.mesh.remove(2, &[]);
+    home.heal();
+    assert_eq!(home.computers(0), [(1, Reach::Online)]);
+    home.mesh.kill(2);
+    home.mesh.forget(2);
+    home.mesh.start(2);
+    home.say(0, ChatId(2), "after");
+    home.heal();
+    assert!(home.mesh.is_active(2, 0));
+    assert_eq!(home.computers(1), [(0, Reach::Online)]);
+    assert_eq!(home.texts(2), ["from the laptop"]);
+    assert_eq!(home.texts(1), ["after", "from the laptop"]);
+}
+
+#[test]
+fn a_computer_that_was_off_learns_that_another_was_removed_and_invited_again() {
+    let mut builder = Mesh::seed(14).nodes(3);
+    builder.steward = true;
+    let mut home = Home::of(builder, 3);
+    home.mesh.run_for(secs(30));
+    home.mesh.kill(1);
+    home.mesh.remove(2, &[]);
+    home.heal();
+    home.mesh.kill(2);
+    home.mesh.forget(2);
+    home.mesh.start(2);
+    home.heal();
+    home.mesh.start(1);
+    home.heal();
+    home.say(0, CHAT, "after");
+    home.heal();
+    assert!(home.mesh.is_active(2, 1));
+    assert_eq!(home.computers(1), [(0, Reach::Online)]);
+    assert_eq!(home.fact(2, "records"), 0);
+}
+
+#[test]
+fn a_computer_that_has_left_the_network_can_be_unlinked() {
+    let mut builder = Mesh::seed(18).nodes(3);
+    builder.steward = true;
+    let mut home = Home::of(builder, 3);
+    let laptop = home.mesh.id(2);
+    home.mesh.remove(2, &[]);
+    home.heal();
+    assert_eq!(home.ask(0, Request::Unlink(laptop)), Ok(Answer::Done));
+    home.heal();
+    assert_eq!(home.ask(1, Request::Unlink(laptop)), Err(Error::NotLinked));
+    assert_eq!(home.computers(1), [(0, Reach::Online)]);
+}
+
+#[test]
+fn an_unlinked_computer_cannot_use_its_code_again() {
+    let mut home = Home::new(15, 1);
+    let (code, wrong) = (home.code(0), home.mesh.id(1));
+    home.ask(1, Request::Link(code.clone())).unwrap();
+    home.ask(0, Request::Unlink(wrong)).unwrap();
+    assert_eq!(home.ask(1, Request::Link(code)), Err(Error::WrongCode));
+}
+
+#[test]
+fn a_new_invitation_ends_a_link_although_the_other_computer_was_off_throughout() {
+    let mut builder = Mesh::seed(20).nodes(3);
+    builder.steward = true;
+    let mut home = Home::of(builder, 1);
+    home.link(1, 2);
+    home.mesh.run_for(secs(30));
+    home.mesh.kill(1);
+    home.mesh.remove(2, &[]);
+    home.heal();
+    home.mesh.kill(2);
+    home.mesh.forget(2);
+    home.mesh.start(2);
+    home.heal();
+    // It meets the computer with the new ticket before it hears of the removal.
+    home.mesh.cut(&[0], &[1]);
+    home.mesh.start(1);
+    home.mesh.run_for(secs(60));
+    assert!(home.mesh.is_active(2, 1));
+    home.say(1, CHAT, "after");
+    home.heal();
+    assert!(home.mesh.is_active(2, 1));
+    assert_eq!((home.computers(1), home.fact(2, "records")), (vec![], 0));
+}
+
+#[test]
+fn a_removal_from_one_of_two_shared_networks_keeps_the_link_and_causes_no_storm() {
+    for seed in 24..32 {
+        let mut builder = Mesh::seed(seed).nodes(3);
+        (builder.networks, builder.steward) = (vec![vec![0, 2], vec![1, 0, 2]], true);
+        let mut home = Home::of(builder, 3);
+        home.mesh.remove(2, &[]);
+        home.mesh.run_for(secs(10));
+        home.mesh.count_packets(2, 0);
+        home.mesh.run_for(secs(5));
+        let packets = home.mesh.counted_packets(2, 0);
+        assert!(packets < 100, "seed {seed}: {packets} packets");
+        assert!(!home.mesh.is_active(0, 2));
+        assert_eq!(home.computers(0), [(1, Reach::Online), (2, Reach::Online)]);
+    }
+}
+
+#[test]
+fn a_ticket_in_another_name_ends_a_link() {
+    let mut builder = Mesh::seed(28).nodes(3);
+    builder.steward = true;
+    let mut home = Home::of(builder, 2);
+    // The simulated owner gives those whom it keeps a ticket in another name.
+    home.mesh.remove(2, &[1]);
+    home.heal();
+    assert!(home.mesh.is_active(0, 1));
+    assert_eq!([home.computers(0), home.computers(1)], [[], []]);
+}
+
+#[test]
+fn a_computer_that_has_unlinked_itself_stays_unlinked_when_a_new_one_is_added() {
+    for (shows, enters) in [(0, 2), (2, 0)] {
+        let mut home = Home::new(21, 2);
+        home.mesh.kill(0);
+        let old = home.mesh.id(1);
+        home.ask(1, Request::Unlink(old)).unwrap();
+        home.mesh.kill(1);
+        home.mesh.start(0);
+        home.heal();
+        home.link(shows, enters);
+        home.mesh.start(1);
+        home.heal();
+        assert_eq!(home.computers(0), [(2, Reach::Online)]);
+        assert_eq!(home.computers(2), [(0, Reach::Online)]);
+    }
+}
+
+#[test]
+fn links_that_were_made_without_knowing_of_a_removal_do_not_undo_it() {
+    let mut home = Home::new(22, 3);
+    home.mesh.kill(0);
+    for _ in 0..3 {
+        home.link(1, 2);
+    }
+    [1, 2].into_iter().for_each(|it| home.mesh.kill(it));
+    home.mesh.start(0);
+    home.settle();
+    let laptop = home.mesh.id(2);
+    home.ask(0, Request::Unlink(laptop)).unwrap();
+    [1, 2].into_iter().for_each(|it| home.mesh.start(it));
+    home.heal();
+    assert_eq!(home.computers(0), [(1, Reach::Online)]);
+    assert_eq!(home.computers(1), [(0, Reach::Online)]);
+}
+
+#[test]
+fn computers_that_an_unlinked_one_has_added_meanwhile_are_unlinked_too() {
+    let mut home = Home::of(Mesh::seed(23).nodes(5), 3);
+    [1, 2].into_iter().for_each(|it| home.mesh.kill(it));
+    let laptop = home.mesh.id(2);
+    home.ask(0, Request::Unlink(laptop)).unwrap();
+    home.mesh.kill(0);
+    [1, 2].into_iter().for_each(|it| home.mesh.start(it));
+    home.heal();
+    home.link(2, 3);
+    home.link(4, 3);
+    home.heal();
+    assert_eq!(home.computers(1).len(), 4);
+    home.mesh.start(0);
+    home.heal();
+    home.say(0, CHAT, "after");
+    home.heal();
+    assert_eq!(home.computers(0), [(1, Reach::Online)]);
+    assert_eq!(home.computers(1), [(0, Reach::Online)]);
+    assert_eq!([2, 3, 4].map(|it| home.fact(it, "records")), [0; 3]);
+}
+
+#[test]
+fn a_computer_outlasts_the_one_through_which_it_was_linked() {
+    let mut home = Home::new(24, 3);
+    let middle = home.mesh.id(1);
+    home.ask(0, Request::Unlink(middle)).unwrap();
+    home.link(0, 3);
+    home.heal();
+    assert_eq!(home.computers(3), [(0, Reach::Online), (2, Reach::Online)]);
+}
+
+#[test]
+fn a_chat_that_is_deleted_on_an_unlinked_computer_stays_on_the_others() {
+    let mut home = Home::new(25, 2);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(0, CHAT, "mine");
+    home.settle();
+    let laptop = home.mesh.id(1);
+    home.ask(0, Request::Unlink(laptop)).unwrap();
+    home.settle();
+    home.ask(1, Request::Delete(CHAT)).unwrap();
+    home.disks[1].files().saved.clear();
+    home.link(0, 1);
+    home.heal();
+    assert_eq!([0, 1].map(|it| home.texts(it)), [["mine"]; 2]);
+}
+
+#[test]
+fn a_backup_from_before_the_link_does_not_bring_a_deleted_chat_back() {
+    let mut home = Home::new(26, 2);
+    home.say(0, CHAT, "secret");
+    let backup = home.disks[0].files().saved.clone();
+    home.say(0, CHAT, "more");
+    home.settle();
+    home.ask(0, Request::Delete(CHAT)).unwrap();
+    home.settle();
+    home.disks[2].files().saved = backup;
+    home.link(2, 1);
+    home.heal();
+    assert_eq!([0, 1, 2].map(|it| home.texts(it).len()), [0; 3]);
+}
+
+#[test]
+fn computers_that_are_linked_only_through_a_third_come_to_rest() {
+    let mut builder = Mesh::seed(27).nodes(3);
+    (builder.networks, builder.steward) = (vec![vec![0, 1], vec![1, 2], vec![2, 0]], true);
+    let mut home = Home::of(builder, 3);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(0, CHAT, "one");
+    home.settle();
+    home.mesh.look_at(2);
+    home.mesh.remove(0, &[]);
+    home.heal();
+    home.heal();
+    assert_eq!([0, 1, 2].map(|it| home.computers(it).len()), [1, 2, 1]);
+    let before = home.fact(1, "records received");
+    home.heal();
+    assert_eq!(home.fact(1, "records received"), before);
+}
