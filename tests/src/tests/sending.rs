@@ -2,7 +2,8 @@
 
 use super::household::{anna, joined, link, power_cut};
 use super::rules::Client;
-use crate::{Folder, Node, command, finish, json_of, out, refused_with, until};
+use crate::request_with_all;
+use crate::{Folder, Node, command, finish, json_of, out, refused_with, serving, ticket, until};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ fn newest(node: &Node) -> Value {
 }
 
 /// Waits for an offer, and returns its id.
-fn offer(node: &Node) -> String {
+fn offer(node: &impl AsRef<Path>) -> String {
     let find = || {
         let list = json_of(node, &["transfers"]);
         let found = list["transfers"]
@@ -124,6 +125,12 @@ fn the_page_sends_a_file_that_replaces_nothing_and_leaves_no_copy() {
             .status,
         409
     );
+    let headers = [
+        ("authorization", &*page.bearer),
+        ("content-encoding", "gzip"),
+    ];
+    let compressed = request_with_all(&anna.console, ("POST", &path), &headers, "x");
+    assert_eq!(compressed.status, 415);
     assert_eq!(page.send("POST", &path, "theirs").status, 200);
     out(&ben, &["transfers", "accept", &offer(&ben)]);
     let read = |name| fs::read_to_string(received.join(name)).unwrap();
@@ -135,4 +142,19 @@ fn the_page_sends_a_file_that_replaces_nothing_and_leaves_no_copy() {
     until("the upload is deleted", || {
         fs::read_dir(&uploads).unwrap().count() == 0
     });
+}
+
+#[test]
+fn a_node_in_its_usual_folder_saves_files_among_the_downloads() {
+    let (anna, user) = (anna(), Folder::new());
+    let (home, downloads) = (user.path().join("mesh-node"), user.path().join("Downloads"));
+    fs::create_dir(&downloads).unwrap();
+    let mut serve = serving(&home, &["--join", &ticket(&anna)]);
+    serve.envs(["HOME", "XDG_DATA_HOME"].map(|name| (name, user.path())));
+    let ben = Node::start(&user, &mut serve);
+    anna.wait_for_peers(1);
+    let file = write(&user, "a.bin", 1);
+    out(&anna, &["send", text(&file), &ben.id, "--no-wait"]);
+    out(&home, &["transfers", "accept", &offer(&home)]);
+    assert!(fs::read(downloads.join("mesh-node/a.bin")).unwrap() == fs::read(file).unwrap());
 }

@@ -4,13 +4,17 @@ use crate::api::Listener;
 use crate::budget::{Claim, Room};
 use crate::completion::Arrival;
 use crate::error::ApiError;
-use axum::body::{Bytes, HttpBody};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{FromRequest, Request};
-use axum::http::header::{self, HeaderValue};
+use axum::http::header::{self, HeaderMap, HeaderValue};
+use axum::http::request::Parts;
 use http_body_util::BodyExt;
+use std::fs::File;
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::time::{Instant, timeout_at};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// Whether a part of the request's body is still to come.
 #[derive(Clone, Debug)]
@@ -87,12 +91,7 @@ pub(crate) async fn read(
         Holds::Pictures => limits.pictures_bytes,
         Holds::File(most) => most,
     };
-    let plain = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"identity");
-    let mut encodings = request.headers().get_all(header::CONTENT_ENCODING).iter();
-    if !encodings.all(plain) {
-        let message = "Send the body uncompressed, without a Content-Encoding.";
-        return Err(ApiError::new(415, "unsupported_encoding", message));
-    }
+    check_uncompressed(request.headers())?;
     let unread = request.extensions().get::<Unread>().cloned();
     let arrival = request.extensions().get::<Arrival>();
     let is_owner = arrival.is_some_and(|it| it.account == lending::Account::Owner);
@@ -134,6 +133,44 @@ pub(crate) async fn read(
         unread.store(false, Ordering::Relaxed);
     }
     Ok((whole.into(), claim.into()))
+}
+
+fn check_uncompressed(headers: &HeaderMap) -> Result<(), ApiError> {
+    let plain = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"identity");
+    if headers.get_all(header::CONTENT_ENCODING).iter().all(plain) {
+        return Ok(());
+    }
+    let message = "Send the body uncompressed, without a Content-Encoding.";
+    Err(ApiError::new(415, "unsupported_encoding", message))
+}
+
+/// The length of a body that is to go to the disk.
+pub(crate) fn file_length(parts: &Parts, body: &Body) -> Result<u64, ApiError> {
+    check_uncompressed(&parts.headers)?;
+    let length = body.size_hint().exact();
+    length.ok_or_else(|| ApiError::new(411, "no_length", "Send a Content-Length."))
+}
+
+/// Writes a body to a file as it arrives, so it takes nothing from the budget.
+pub(crate) async fn write_to(
+    mut file: File,
+    (parts, mut body): (Parts, Body),
+    at: &Listener,
+    not_written: impl Fn(io::Error) -> ApiError,
+) -> Result<File, ApiError> {
+    let message = "The file did not arrive whole. Try again.";
+    let cut = || ApiError::new(400, "invalid_body", message);
+    let wait = at.gate.front.config().limits.body_time;
+    while let Some(frame) = timeout(wait, body.frame()).await.map_err(|_| cut())? {
+        let piece = frame.map_err(|_| cut())?.into_data().unwrap_or_default();
+        let written = spawn_blocking(move || file.write_all(&piece).map(|()| file)).await;
+        let written = written.map_err(|_| ApiError::lost())?;
+        file = written.map_err(&not_written)?;
+    }
+    if let Some(Unread(unread)) = parts.extensions.get() {
+        unread.store(false, Ordering::Relaxed);
+    }
+    Ok(file)
 }
 
 /// Some programs on Windows begin every text with a byte-order mark.

@@ -2,7 +2,7 @@
 //! only for a browser of the node's own user on the same computer.
 
 use crate::api::{Listener, Sent, ok};
-use crate::body::Unread;
+use crate::body;
 use crate::error::ApiError;
 use crate::front::Side;
 use crate::guard;
@@ -13,22 +13,19 @@ use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use http_body_util::BodyExt;
 use hyper::body::Frame;
 use messages::NetworkId;
 use platform::files;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 /// A backup is sent in pieces of this size, two at a time, whatever its length.
 const PIECE_BYTES: u64 = 256 << 10;
@@ -191,11 +188,10 @@ impl HttpBody for Pieces {
 
 /// `POST /api/restore`: the body is a backup. It goes to the disk as it arrives.
 async fn restore(State(at): State<Listener>, request: Request) -> Result<Response, ApiError> {
-    let (parts, mut body) = request.into_parts();
+    let (parts, body) = request.into_parts();
     check(&at, &parts).await?;
-    let length = body.size_hint().exact();
-    let length = length.ok_or_else(|| ApiError::new(411, "no_length", "Send a Content-Length."))?;
-    let (mut file, temporary) = run(&at, move |_, path| {
+    let length = body::file_length(&parts, &body)?;
+    let (file, temporary) = run(&at, move |_, path| {
         // The restore writes as much again.
         let free = path.parent().and_then(|it| files::free_space(it).ok());
         if free.is_some_and(|free| free / 2 < length) {
@@ -205,24 +201,8 @@ async fn restore(State(at): State<Listener>, request: Request) -> Result<Respons
         Ok((file.map_err(not_written)?, Temporary(Some(path.to_owned()))))
     })
     .await?;
-    let cut = || {
-        ApiError::new(
-            400,
-            "invalid_body",
-            "The file did not arrive whole. Try again.",
-        )
-    };
-    let wait = at.gate.front.config().limits.body_time;
-    while let Some(frame) = timeout(wait, body.frame()).await.map_err(|_| cut())? {
-        let piece = frame.map_err(|_| cut())?.into_data().unwrap_or_default();
-        let written = spawn_blocking(move || file.write_all(&piece).map(|()| file)).await;
-        let written = written.map_err(|_| ApiError::lost())?;
-        file = written.map_err(|error| ApiError::new(507, "not_kept", &not_written(error)))?;
-    }
-    drop(file);
-    if let Some(Unread(unread)) = parts.extensions.get() {
-        unread.store(false, Ordering::Relaxed);
-    }
+    let not_kept = |error| ApiError::new(507, "not_kept", &not_written(error));
+    drop(body::write_to(file, (parts, body), &at, not_kept).await?);
     run(&at, move |program, _| {
         temporary.hand_over(|path| program.restore(path))?;
         Ok(ok(&json!({ "done": true })))

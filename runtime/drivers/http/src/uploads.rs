@@ -2,21 +2,17 @@
 //! a copy until the transfer has ended.
 
 use crate::api::{Listener, ok};
-use crate::body::Unread;
+use crate::body;
 use crate::error::ApiError;
-use axum::body::HttpBody;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{self, Request, State};
 use axum::response::Response;
-use http_body_util::BodyExt;
 use platform::files;
 use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 /// What an upload must leave free, for the node's database and the user's chats.
 const DISK_RESERVE: u64 = 64 << 20;
@@ -50,9 +46,8 @@ pub(crate) async fn send(
     let to = to
         .parse()
         .map_err(|_| ApiError::value("path", "Use the computer's full id."))?;
-    let (parts, mut body) = request.into_parts();
-    let length = body.size_hint().exact();
-    let length = length.ok_or_else(|| ApiError::new(411, "no_length", "Send a Content-Length."))?;
+    let (parts, body) = request.into_parts();
+    let length = body::file_length(&parts, &body)?;
     let node = Arc::clone(&at.gate.front.config().node);
     let none = || ApiError::new(409, "refused", "This program does not send files.");
     let folder = node
@@ -71,28 +66,11 @@ pub(crate) async fn send(
         }
         files::open_private(OpenOptions::new().write(true).create_new(true), &target)
     });
-    let mut file = created
+    let file = created
         .await
         .map_err(|_| ApiError::lost())?
         .map_err(not_written)?;
-    let cut = || {
-        ApiError::new(
-            400,
-            "invalid_body",
-            "The file did not arrive whole. Try again.",
-        )
-    };
-    let wait = at.gate.front.config().limits.body_time;
-    while let Some(frame) = timeout(wait, body.frame()).await.map_err(|_| cut())? {
-        let piece = frame.map_err(|_| cut())?.into_data().unwrap_or_default();
-        let written = spawn_blocking(move || file.write_all(&piece).map(|()| file)).await;
-        file = written
-            .map_err(|_| ApiError::lost())?
-            .map_err(not_written)?;
-    }
-    if let Some(Unread(unread)) = parts.extensions.get() {
-        unread.store(false, Ordering::Relaxed);
-    }
+    let file = body::write_to(file, (parts, body), &at, not_written).await?;
     let sent = spawn_blocking(move || {
         file.sync_all().map_err(not_written)?;
         drop(file);
