@@ -24,6 +24,7 @@ fn auto_names_the_model_that_answered_and_keeps_out_of_a_network_that_is_off() {
         assert_eq!(reply.json()["model"], "scripted", "{}", reply.text());
         assert_eq!(reply.header("x-mesh-served-by"), Some(&*anna.id));
     }
+    assert_ne!(out(&ben, &["run", "Auto", "Hello"]).trim(), "");
     let described = get(&ben.api, "/v1/models/auto").json();
     assert_eq!(described["mesh"]["models"][0]["id"], "scripted");
     let vectors = post(

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use hub::HubName;
 use messages::model_name::{is_spelling_of, with_id};
 use messages::observer::ModelState;
+use messages::router::Auto;
 use node::control::Request;
 use reqwest::blocking::Client;
 use serde_json::{Value, json};
@@ -66,7 +67,11 @@ fn question(words: &[String]) -> Result<Option<String>> {
 fn serves(home: &Path, named: &str) -> Result<bool> {
     let (_, snapshot) = snapshot_of(home)?;
     let mut models = snapshot.models();
-    Ok(models.any(|model| is_spelling_of(named, &model.name)))
+    Ok(models.any(|model| is_auto(named) || is_spelling_of(named, &model.name)))
+}
+
+fn is_auto(named: &str) -> bool {
+    is_spelling_of(named, Auto::NAME)
 }
 
 /// The reference of a model on this disk, which is downloaded if the hub may have it; nothing for a
@@ -95,6 +100,8 @@ fn of_member(home: &Path, named: &str) -> Result<String> {
         }
         sleep(LOOK);
     }
+    let none = "No model is available. Run `mesh-node open` to get one.";
+    ensure!(!is_auto(named), none);
     Err(unknown(named, Form::Text))
 }
 
