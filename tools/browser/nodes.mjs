@@ -144,6 +144,9 @@ export async function look(page, name) {
     assert.deepEqual(violations.map(({ id, nodes }) => `${name}: ${id}: ${nodes[0].html}`), []);
     const isWide = (main) => main.scrollWidth > main.clientWidth;
     assert.ok(!(await page.locator("main").evaluate(isWide)), `${name} is wider than the screen`);
+    for (const tabs of await page.locator("header nav").all()) {
+      assert.ok(!(await tabs.evaluate(isWide)), `${name} hides a tab`);
+    }
   }
 }
 

@@ -92,6 +92,8 @@ export async function load() {
  * @returns {string}
  */
 export function progressOf({ state, progress, model, why }) {
+  if (state === "done" && model === SPEAKERS.repository)
+    return "Whisper models on this computer can now tell speakers apart.";
   if (state === "done") return `${model} is ready.`;
   if (state === "failed") return sentence(why ?? "");
   if (!progress?.bytes) return "Starting…";
