@@ -28,6 +28,9 @@ from serving import nodes, until_ready
 from sklearn.cluster import KMeans
 from talks import FLITE, PIPER, RATE, Turn, errors, recorded, synthetic, talk
 
+# Current PyTorch reads the checkpoint in Resemblyzer's package only with this setting.
+os.environ["TORCH_FORCE_NO_WEIGHTS_ONLY_LOAD"] = "1"
+
 PORTS = (19430, 19431)
 TALKS = 4
 SECONDS = 90

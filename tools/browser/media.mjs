@@ -9,7 +9,7 @@ import { folder, inBrowser, look, press, run, serve } from "./nodes.mjs";
 const path = (name) => new URL(`../../${name}`, import.meta.url).pathname;
 const model = (name) => ["--model", `${process.env.MESH_MODELS}/media/${name}`];
 
-await inBrowser(async (open) => {
+await inBrowser(async (open, faults) => {
   const client = await serve("c");
   const joined = ["--join", run("c", "ticket", "new").trim(), ...model("quick/smolvlm.gguf")];
   const providers = [await serve("a", ...joined), await serve("b", ...joined)];
@@ -79,6 +79,22 @@ await inBrowser(async (open) => {
   await tooLong.waitFor();
   await press(page, "Remove PROTOCOL.md");
   await tooLong.waitFor({ state: "hidden" });
+
+  // The page's list still has a computer that tells speakers apart. The words come without them.
+  await page.route("**/v1/models", async (route) => {
+    const json = await (await route.fetch()).json();
+    for (const { id, mesh } of json.data) mesh.diarize = id.startsWith("whisper");
+    return route.fulfill({ json });
+  });
+  await page.reload();
+  await page.getByLabel("Model").locator("option").waitFor({ state: "attached" });
+  await give("drop", "tests/samples/minute.opus", "audio/ogg");
+  await page.getByText(/^Transcribing, [1-9]/).waitFor();
+  await page.getByText(/^Transcribing/).waitFor({ state: "hidden" });
+  assert.match(await box.inputValue(), /morning.*listening/is);
+  assert.match(faults.splice(0).join(), /^[^,]*status of 400[^,]*$/);
+  await page.unroute("**/v1/models");
+  await box.fill("");
 
   // A recorded talk comes with its speakers, once a computer can tell them apart.
   const wheel = "Resemblyzer-0.1.4-py3-none-any.whl";

@@ -87,6 +87,13 @@ impl Encoder {
         })
     }
 
+    /// The unit vector of the voice in these samples, at 16 kHz.
+    #[must_use]
+    pub fn voice_of(&self, samples: &[f32]) -> Vec<f32> {
+        let (mel, _) = self.spectrum.of(samples);
+        self.embed(&[mel]).into_iter().collect()
+    }
+
     /// A unit vector for each spectrogram.
     pub(crate) fn embed(&self, inputs: &[Array2<f32>]) -> Array2<f32> {
         // With the longest first, those that still have frames are the first rows of each step.

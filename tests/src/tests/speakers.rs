@@ -46,6 +46,22 @@ fn assert_speakers(segments: &[(f64, f64, String)]) {
 }
 
 #[test]
+fn the_speaker_model_computes_the_vector_that_its_makers_code_does() {
+    let encoder = voices::Encoder::read(std::io::Cursor::new(speaker_model())).unwrap();
+    // The buzz of `voice.py`.
+    let buzz = (0..25_600).map(|at| f64::from(at) / 16e3).map(|time| {
+        let saw = (time * 40.0f64.mul_add(time, 110.0)).fract() - 0.5;
+        (saw * (7.0 * time).sin().abs() / 4.0) as f32
+    });
+    let found = encoder.voice_of(&Vec::from_iter(buzz));
+    let expected: Vec<f32> = serde_json::from_slice(&sample("voice.json")).unwrap();
+    assert_eq!(found.len(), expected.len());
+    for (found, expected) in found.iter().zip(expected) {
+        assert!((found - expected).abs() < 1e-3, "{found}, not {expected}");
+    }
+}
+
+#[test]
 fn a_talk_of_three_has_its_speakers_once_the_model_is_there() {
     let (client, home) = (Node::serve(&Folder::new(), &[]), Folder::new());
     let (server, talk) = (provider(&client, &home), sample("talk.opus"));
@@ -111,5 +127,11 @@ fn speakers_keep_their_labels_when_their_server_dies() {
     assert_speakers(&Vec::from_iter(answer.text.split("\n\n").filter_map(cue)));
     providers[1 - served].wait_for("the answer's end", |status| {
         status["devices"][0]["finished"] == 1
+    });
+
+    put_model(providers[2].home.path(), &model);
+    out(&providers[2], &["pull", "speakers"]);
+    providers[2].wait_for("the repaired speaker model", |it| {
+        it["devices"].to_string().contains("tells speakers apart")
     });
 }

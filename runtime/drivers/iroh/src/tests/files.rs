@@ -18,6 +18,8 @@ use std::time::Duration;
 struct Offered {
     asked: Mutex<Vec<(Vec<NetworkId>, FileQuestion)>>,
     is_answering: AtomicBool,
+    /// Whether the file was sent to the peer. Otherwise it is a model.
+    is_shared: AtomicBool,
     /// Questions that are answered now, and the most that were at any time.
     now: AtomicUsize,
     most: AtomicUsize,
@@ -31,6 +33,11 @@ impl Library for Offered {
         std::thread::sleep(Duration::from_millis(20));
         self.now.fetch_sub(1, Ordering::Relaxed);
         FileAnswer::Piece(vec![7; 1 << 20].into())
+    }
+
+    fn answer_shared(&self, _: NodeId, question: FileQuestion) -> Option<FileAnswer> {
+        let is_shared = self.is_shared.load(Ordering::Relaxed);
+        is_shared.then(|| self.answer(&[], question))
     }
 
     fn is_answering(&self) -> bool {
@@ -118,15 +125,20 @@ async fn nobody_else_gets_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_the_node_answers_it_gives_one_piece_at_a_time() {
+async fn while_the_node_answers_it_gives_one_piece_at_a_time_of_a_model_or_a_sent_file() {
     let (mut a, mut b, offered) = asking().await;
     pair(&mut a, &mut b).await;
     offered.is_answering.store(true, Ordering::Relaxed);
-    for piece in 0..4 {
-        ask(&a, b.id, piece);
+    for is_shared in [false, true] {
+        offered.is_shared.store(is_shared, Ordering::Relaxed);
+        for piece in 0..4 {
+            ask(&a, b.id, piece);
+        }
+        for _ in 0..4 {
+            assert!(matches!(answer(&mut a).await, Answer::File(_)));
+        }
+        let asked = std::mem::take(&mut *offered.asked.locked());
+        assert!(asked.iter().all(|(of, _)| of.is_empty() == is_shared));
+        assert_eq!((asked.len(), offered.most.load(Ordering::Relaxed)), (4, 1));
     }
-    for _ in 0..4 {
-        answer(&mut a).await;
-    }
-    assert_eq!(offered.most.load(Ordering::Relaxed), 1);
 }
