@@ -246,7 +246,7 @@ SPEED = "$(TARGET)/speed/bin/python" tools/bench/speed.py --node "$(TARGET)/rele
 
 speed:
 	cargo build --locked --release -p mesh-node
-	cargo bench --locked -q -p system-tests --bench mesh -- copy
+	cargo bench --locked -q -p system-tests --bench mesh -- copy send
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	python3 -m venv "$(TARGET)/speed"
 	"$(TARGET)/speed/bin/python" -m pip install --quiet xllamacpp==2026.10.11549

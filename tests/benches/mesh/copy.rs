@@ -1,5 +1,5 @@
 //! How fast a member copies a model or receives a file, beside plain iroh streams between two
-//! processes. It takes a mesh-node that has llama.cpp.
+//! processes.
 
 use crate::bare;
 use crate::figures::{aim, median, ratio};
@@ -10,6 +10,7 @@ use iroh::{Endpoint, EndpointAddr, NetReportConfig, RelayMode};
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::Path;
+use std::time::Duration;
 use system_tests::{Folder, Node, json_of, now, out, ticket, until};
 use tokio::runtime::Runtime;
 
@@ -20,70 +21,80 @@ const CHUNKS: usize = 1_024;
 const ROUNDS: usize = 5;
 const BUILTIN: &[u8] = include_bytes!("../../../runtime/drivers/llama/model/builtin.gguf");
 
-pub(crate) fn measure() -> Result<()> {
+/// It takes a mesh-node that has llama.cpp.
+pub(crate) fn of_model() -> Result<()> {
     let (home, friend) = (Folder::new(), Folder::new());
     let folder = home.path().join("models/hub/org/large");
     fs::create_dir_all(&folder)?;
     let model = folder.join("large.gguf");
     write_model(&model)?;
-    let megabytes = fs::metadata(&model)?.len() as f64 / 1e6;
     let serving = Node::serve(&home, &[]);
     let asking = Node::serve(&friend, &["--join", &ticket(&serving)]);
     asking.wait_for_model("large", true);
-    let (_sender, at) = bare::run(&["plain-sender", &model.display().to_string()])?;
-    let runtime = Runtime::new()?;
-    let copy = friend.path().join("copy");
-    let rate = |work: &dyn Fn() -> Result<()>| {
+    compare(&model, "pull", || {
         let begun = now();
-        work().map(|()| megabytes / begun.elapsed().as_secs_f64())
-    };
-    let [mut plain, mut files, mut pulled, mut sent] = [const { Vec::new() }; 4];
-    for _ in 0..ROUNDS {
-        plain.push(rate(&|| runtime.block_on(receive(&at, None)))?);
-        files.push(rate(&|| runtime.block_on(receive(&at, Some(&copy))))?);
-        fs::remove_file(&copy)?;
-        pulled.push(rate(&|| {
-            let said = out(&friend, &["pull", "large"]);
-            ensure!(said.contains("large is downloaded"), "{said}");
-            Ok(())
-        })?);
+        let said = out(&friend, &["pull", "large"]);
+        let took = begun.elapsed();
+        ensure!(said.contains("large is downloaded"), "{said}");
         out(&friend, &["rm", "large"]);
-        let id = offer(&serving, &model, &asking)?;
-        sent.push(rate(&|| {
-            out(&friend, &["transfers", "accept", &id]);
-            Ok(())
-        })?);
-        fs::remove_file(friend.path().join("received/large.gguf"))?;
+        Ok(took)
+    })
+}
+
+pub(crate) fn of_sent_file() -> Result<()> {
+    let (own, sender) = (Folder::new(), Node::serve(&Folder::new(), &[]));
+    let file = own.path().join("large");
+    write_model(&file)?;
+    let receiver = Node::serve(&Folder::new(), &["--join", &ticket(&sender)]);
+    sender.wait_for_peers(1);
+    compare(&file, "transfers accept", || {
+        let id = offer(&sender, &file, &receiver)?;
+        let begun = now();
+        out(&receiver, &["transfers", "accept", &id]);
+        let took = begun.elapsed();
+        fs::remove_file(receiver.home.path().join("received/large"))?;
+        Ok(took)
+    })
+}
+
+/// `copy` runs the command once, and returns how long that took.
+fn compare(file: &Path, command: &str, copy: impl Fn() -> Result<Duration>) -> Result<()> {
+    let megabytes = fs::metadata(file)?.len() as f64 / 1e6;
+    let (_sender, at) = bare::run(&["plain-sender", &file.display().to_string()])?;
+    let (runtime, folder) = (Runtime::new()?, Folder::new());
+    let stream = |target: Option<&Path>| {
+        let begun = now();
+        let received = runtime.block_on(receive(&at, target));
+        received.map(|()| megabytes / begun.elapsed().as_secs_f64())
+    };
+    let target = folder.path().join("copy");
+    let [mut plain, mut files, mut own] = [const { Vec::new() }; 3];
+    for _ in 0..ROUNDS {
+        plain.push(stream(None)?);
+        files.push(stream(Some(&target))?);
+        fs::remove_file(&target)?;
+        own.push(megabytes / copy()?.as_secs_f64());
     }
     println!("## A copy of {megabytes:.0} MB\n");
-    println!("| how | MB/s | `pull` ÷ this |");
+    println!("| how | MB/s | `{command}` ÷ this |");
     println!("|---|---|---|");
+    let whole = format!("`mesh-node {command}`, from its start to its end");
     for (how, rates) in [
         ("a plain stream from memory, which nobody keeps", &plain),
         (
             "a plain stream from the file to the disk, unchecked",
             &files,
         ),
-        ("`mesh-node pull`, from its start to its end", &pulled),
-        ("`mesh-node transfers accept`, likewise", &sent),
+        (&whole, &own),
     ] {
-        let (rate, ratio) = (median(rates), ratio(&pulled, rates));
+        let (rate, ratio) = (median(rates), ratio(&own, rates));
         println!("| {how} | {rate:.0} | {ratio:.2} |");
     }
     println!();
-    aim(
-        "0.8 of a plain stream from memory",
-        ratio(&pulled, &plain) >= 0.8,
-    );
-    aim(
-        "0.8 of a plain stream of the file",
-        ratio(&pulled, &files) >= 0.8,
-    );
-    let of_plain = ratio(&sent, &files);
-    aim(
-        &format!("a sent file has 0.8 of that stream ({of_plain:.2})"),
-        of_plain >= 0.8,
-    );
+    for (source, rates) in [("from memory", &plain), ("of the file", &files)] {
+        let target = format!("0.8 of a plain stream {source}");
+        aim(&target, ratio(&own, rates) >= 0.8);
+    }
     println!();
     Ok(())
 }

@@ -57,11 +57,13 @@ fn all(parts: &[&str]) -> Result<()> {
             "memory" => memory::measure()?,
             "records" => records::measure()?,
             "pool" => pool::measure()?,
-            "copy" => copy::measure()?,
+            "copy" => copy::of_model()?,
+            "send" => copy::of_sent_file()?,
             "actors" => actors::measure()?,
             other => {
                 bail!(
-                    "no part {other}: messages, rates, latency, memory, records, pool, copy, actors"
+                    "no part {other}: messages, rates, latency, memory, records, pool, copy, \
+                     send, actors"
                 )
             }
         }
