@@ -1,7 +1,7 @@
 //! What the actor is asked, by its user and by the user's other computers, and what it replies.
 
 use crate::NodeId;
-use crate::group::Shared;
+use crate::group::{Ended, Shared};
 use crate::record::Record;
 use crate::store::{Part, Parts};
 use bytes::Bytes;
@@ -115,11 +115,7 @@ pub struct Response(pub(crate) Tell);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Tell {
     Linked(Shared),
-    /// The asker's link was ended at this count: for all computers, or for the one that answers.
-    Unlinked {
-        count: u64,
-        is_for_all: bool,
-    },
+    Unlinked(Ended),
     Changes {
         group: Shared,
         records: Vec<(ChatId, Record)>,

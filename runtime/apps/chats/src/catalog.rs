@@ -19,6 +19,7 @@ const RECORD: &str = "record/";
 const HELD: &str = "held/";
 const DOOMED: &str = "doomed/";
 const EXPECTED: &str = "expected";
+const SHARED: &str = "shared";
 
 /// A chat's file on this disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,8 @@ pub(crate) struct Catalog {
     records: BTreeMap<ChatId, (u64, Record)>,
     changes: BTreeMap<u64, ChatId>,
     latest: u64,
+    /// The tombstones up to this number have gone to a linked computer.
+    shared: u64,
     held: BTreeMap<ChatId, Held>,
     /// Chats that were deleted here, and whose files may still exist.
     doomed: BTreeSet<ChatId>,
@@ -57,6 +60,7 @@ impl Catalog {
         let mut catalog = Self {
             incarnation: ctx.random(),
             expected: ctx.load(EXPECTED)?,
+            shared: ctx.load(SHARED)?.unwrap_or(0),
             ..Self::default()
         };
         for key in ctx.keys() {
@@ -139,6 +143,32 @@ impl Catalog {
             (cursor, bytes) = (*number, bytes + self.record(*id).map_or(0, Record::weight));
         }
         (page, self.latest, false)
+    }
+
+    /// Notes that a page, which ends at `cursor`, goes to a linked computer.
+    pub(crate) fn mark_shared(
+        &mut self,
+        ctx: &mut Ctx,
+        page: &[(ChatId, Record)],
+        cursor: u64,
+    ) -> Outcome {
+        if cursor > self.shared && page.iter().any(|(_, it)| it.live().is_none()) {
+            self.shared = cursor;
+            ctx.save(SHARED, &cursor)?;
+        }
+        Ok(())
+    }
+
+    /// For a computer that has left, or learns of its own removal. What it deleted alone must stay
+    /// on the others, also after the next link.
+    pub(crate) fn forget_unshared_deletions(&mut self, ctx: &mut Ctx) {
+        let later = (self.changes).range((Bound::Excluded(self.shared), Bound::Unbounded));
+        let deleted = later
+            .map(|(_, id)| *id)
+            .filter(|id| self.live(*id).is_none());
+        for id in Vec::from_iter(deleted) {
+            self.forget(ctx, id);
+        }
     }
 
     /// Takes a record. Returns whether anything has changed.

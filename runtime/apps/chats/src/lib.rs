@@ -9,7 +9,7 @@
 //!
 //! | part     | job                                             |
 //! |----------|-------------------------------------------------|
-//! | `group`  | which computers are linked                      |
+//! | `group`  | which computers are linked; `code` links them   |
 //! | `sync`   | what they ask and answer each other             |
 //! | `catalog`| the records, and the versions on this disk      |
 //! | `plan`   | the next step for one chat                      |
@@ -20,7 +20,7 @@
 //! Nothing about a chat goes to a computer that is not linked, or that `auto-gossip` isolates. A
 //! copy is deleted only after the computer that keeps the chat has confirmed that it has that
 //! version or a later one. A version that does not lead to the newest one becomes a branch. A
-//! tombstone is final.
+//! tombstone is final once a linked computer has it.
 //!
 //! # After restart
 //! It reads all files again before it answers for any. Jobs and the code are lost. Without a link
@@ -28,6 +28,7 @@
 
 mod api;
 mod catalog;
+mod code;
 mod fetch;
 mod group;
 mod jobs;
@@ -47,7 +48,8 @@ pub use jobs::MOVED_MAX;
 
 use actor::{Actor, Context, Event, Name, NodeId, Outcome, Registration, Reply, Sender};
 use catalog::Catalog;
-use group::{Code, Group};
+use code::Code;
+use group::Group;
 use jobs::Jobs;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -127,7 +129,9 @@ impl Chats {
     /// Follows a change of the links, the members, or who is connected.
     fn regroup(&mut self, ctx: &mut Ctx) -> Outcome {
         let me = ctx.node();
-        self.group.follow(me, ctx.members());
+        if self.group.follow(me, ctx.members()) {
+            self.catalog.forget_unshared_deletions(ctx);
+        }
         if self.group != self.saved {
             ctx.save(GROUP, &self.group)?;
             self.saved = self.group.clone();

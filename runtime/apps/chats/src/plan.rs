@@ -18,6 +18,9 @@ pub(crate) enum Plan {
     Fetch,
     /// Delete this copy once that computer has confirmed that it has the chat.
     Release(NodeId),
+    /// It began on that computer and is kept there. That one was unlinked, and may delete it
+    /// without a tombstone. The record of a chat from elsewhere stays, to outrank older ones.
+    Forget(NodeId),
 }
 
 /// What the plan depends on besides the catalog.
@@ -27,12 +30,18 @@ pub(crate) struct Inputs {
     /// Whether this computer is to have the chat, wherever it is kept.
     pub(crate) wants_copy: bool,
     pub(crate) is_place_own: bool,
+    pub(crate) is_place_unlinked: bool,
     pub(crate) may_claim: bool,
 }
 
 pub(crate) fn plan(catalog: &Catalog, id: ChatId, inputs: Inputs) -> Plan {
     match (catalog.record(id), catalog.held(id)) {
         (Some(Record::Live(live)), Some(held)) => of_held(catalog, id, live, held, inputs),
+        (Some(Record::Live(live)), None)
+            if inputs.is_place_unlinked && live.origin == live.head.place.value =>
+        {
+            Plan::Forget(live.head.place.value)
+        }
         (Some(Record::Live(live)), None) if wants(live, inputs) => Plan::Fetch,
         (Some(Record::Deleted(deleted)), Some(held)) => {
             Plan::Disk(of_deleted(catalog, id, deleted, held))

@@ -29,7 +29,7 @@ pub(crate) struct Peer {
     pub(crate) is_isolated: bool,
 }
 
-fn cursor_key(peer: NodeId) -> String {
+pub(crate) fn cursor_key(peer: NodeId) -> String {
     format!("{CURSOR}{peer}")
 }
 
@@ -124,8 +124,10 @@ impl Chats {
                 Ok(())
             };
         };
-        if let Tell::Unlinked { count, is_for_all } = told {
-            self.group.on_ended((me, node), count, is_for_all);
+        if let Tell::Unlinked(ended) = told {
+            if self.group.on_ended(me, node, ended) {
+                self.catalog.forget_unshared_deletions(ctx);
+            }
             self.peers
                 .entry(node)
                 .and_modify(|it| it.has_refused = true);
@@ -246,7 +248,7 @@ impl Chats {
         }
         let Some(peer) = self.peers.get(&node) else {
             return Ok(Some(match self.group.ended(node) {
-                Some((count, is_for_all)) => tell(Tell::Unlinked { count, is_for_all }),
+                Some(ended) => tell(Tell::Unlinked(ended)),
                 None if self.group.is_own(node)
                     && self.reach(ctx, node) == crate::Reach::Isolated =>
                 {
@@ -266,6 +268,7 @@ impl Chats {
                 }
                 let (group, (records, cursor, has_more)) =
                     (self.group.export(me), self.catalog.page(after));
+                self.catalog.mark_shared(ctx, &records, cursor)?;
                 tell(Tell::Changes {
                     group,
                     records,

@@ -1,7 +1,7 @@
 //! The requests of this computer's user.
 
 use crate::api::{Ask, Tell};
-use crate::group::Code;
+use crate::code::Code;
 use crate::jobs::Purpose;
 use crate::record::Record;
 use crate::{
@@ -148,9 +148,11 @@ impl Chats {
         for peer in self.peers.keys() {
             ctx.tell(CHATS.at(*peer), &Message::Peer(Question(Ask::Announce)))?;
         }
-        match node == ctx.node() {
-            true => self.group.leave(node),
-            false => self.group.remove(node),
+        if node == ctx.node() {
+            self.group.leave(node);
+            self.catalog.forget_unshared_deletions(ctx);
+        } else {
+            self.group.unlink(node, ctx.unix_time());
         }
         self.regroup(ctx)
     }

@@ -7,6 +7,7 @@ use crate::fetch::Fetch;
 use crate::jobs::Purpose;
 use crate::plan::{Inputs, Plan, plan};
 use crate::store::{Done, Fault, Operation, STORE, Store};
+use crate::sync::cursor_key;
 use crate::{Answer, Awaited, CHATS, ChatId, Chats, Ctx, Error, Message, NodeId, PEER_WAIT};
 use crate::{Question, Response, Tag};
 use actor::{Outcome, Reply};
@@ -165,6 +166,7 @@ impl Chats {
             me,
             wants_copy: self.group.shared.copies.value || self.jobs.is_moving(id),
             is_place_own: place.is_some_and(|place| place == me || self.group.is_own(place)),
+            is_place_unlinked: place.is_some_and(|it| it != me && self.group.ended(it).is_some()),
             may_claim: !self.worker.claimed.contains(&id),
         };
         let plan = plan(&self.catalog, id, inputs);
@@ -185,6 +187,12 @@ impl Chats {
             }
             Plan::Disk(operation) => self.operate(ctx, id, &operation),
             Plan::Fetch => self.fetch(ctx, id, None),
+            Plan::Forget(place) => {
+                self.catalog.forget(ctx, id);
+                // If it is linked again, it has to list its chats from the beginning.
+                ctx.delete(&cursor_key(place));
+                Ok(())
+            }
             Plan::Release(place) if self.peers.contains_key(&place) => {
                 (self.worker).ask_peer(ctx, place, Ask::Confirm(id), Task::Release(id))
             }
@@ -245,6 +253,7 @@ impl Chats {
             | Plan::Adopt(_)
             | Plan::Claim
             | Plan::Fetch
+            | Plan::Forget(_)
             | Plan::Release(_) => self.fetch(ctx, id, Some(job)),
         }
     }

@@ -3,7 +3,28 @@
 use super::chats::{CHAT, Home};
 use super::try_ask;
 use crate::{Mesh, secs};
-use chats::{Answer, CHATS, ChatId, Error, Message, Reach, Request};
+use chats::{Answer, CHATS, ChatId, Error, Location, Message, Reach, Request};
+
+impl Home {
+    /// Turns these computers on and the others off, and lets them meet.
+    fn only(&mut self, on: &[usize]) {
+        let off = (0..self.disks.len()).filter(|it| !on.contains(it));
+        off.for_each(|it| self.mesh.kill(it));
+        on.iter().for_each(|it| self.mesh.start(*it));
+        self.heal();
+    }
+
+    fn unlink(&mut self, at: usize, node: usize) {
+        let node = self.mesh.id(node);
+        self.ask(at, Request::Unlink(node)).unwrap();
+        self.settle();
+    }
+
+    fn delete(&mut self, at: usize, id: ChatId) {
+        self.ask(at, Request::Delete(id)).unwrap();
+        self.settle();
+    }
+}
 
 #[test]
 fn only_a_code_links_a_computer_and_others_get_no_answer() {
@@ -232,24 +253,167 @@ fn links_that_were_made_without_knowing_of_a_removal_do_not_undo_it() {
 
 #[test]
 fn computers_that_an_unlinked_one_has_added_meanwhile_are_unlinked_too() {
-    let mut home = Home::of(Mesh::seed(23).nodes(5), 3);
-    [1, 2].into_iter().for_each(|it| home.mesh.kill(it));
-    let laptop = home.mesh.id(2);
-    home.ask(0, Request::Unlink(laptop)).unwrap();
-    home.mesh.kill(0);
-    [1, 2].into_iter().for_each(|it| home.mesh.start(it));
-    home.heal();
-    home.link(2, 3);
-    home.link(4, 3);
-    home.heal();
-    assert_eq!(home.computers(1).len(), 4);
-    home.mesh.start(0);
-    home.heal();
-    home.say(0, CHAT, "after");
-    home.heal();
+    let orders: [&[(usize, usize)]; 3] = [
+        &[(2, 3), (4, 3)],
+        &[(2, 3), (4, 3), (4, 3)],
+        &[(4, 3), (2, 3)],
+    ];
+    for links in orders {
+        let mut home = Home::of(Mesh::seed(23).nodes(5), 3);
+        home.only(&[0]);
+        home.unlink(0, 2);
+        home.only(&[1, 2, 3, 4]);
+        links
+            .iter()
+            .for_each(|(shows, enters)| home.link(*shows, *enters));
+        home.heal();
+        assert_eq!(home.computers(1).len(), 4);
+        home.mesh.start(0);
+        home.heal();
+        home.say(0, CHAT, "after");
+        home.heal();
+        assert_eq!(home.computers(0), [(1, Reach::Online)], "{links:?}");
+        assert_eq!(home.computers(1), [(0, Reach::Online)]);
+        assert_eq!([2, 3, 4].map(|it| home.fact(it, "records")), [0; 3]);
+    }
+}
+
+#[test]
+fn an_unlink_outweighs_an_earlier_unlink_and_link_that_it_has_not_heard_of() {
+    let mut home = Home::new(29, 3);
+    home.only(&[0, 2]);
+    home.unlink(0, 2);
+    home.link(0, 2);
+    home.only(&[1]);
+    home.unlink(1, 2);
+    home.only(&[0, 1, 2]);
     assert_eq!(home.computers(0), [(1, Reach::Online)]);
     assert_eq!(home.computers(1), [(0, Reach::Online)]);
-    assert_eq!([2, 3, 4].map(|it| home.fact(it, "records")), [0; 3]);
+}
+
+#[test]
+fn a_computer_unlinks_itself_although_the_others_have_renewed_their_link() {
+    let mut home = Home::new(30, 3);
+    home.only(&[0, 2]);
+    home.link(0, 2);
+    home.only(&[1]);
+    home.unlink(1, 1);
+    home.only(&[0, 1, 2]);
+    assert_eq!(home.computers(0), [(2, Reach::Online)]);
+    assert_eq!(home.computers(2), [(0, Reach::Online)]);
+}
+
+#[test]
+fn a_computer_that_was_linked_again_can_add_another_while_a_third_is_off() {
+    let mut home = Home::new(31, 3);
+    home.unlink(0, 2);
+    home.only(&[0, 2, 3]);
+    home.link(0, 2);
+    home.link(2, 3);
+    home.only(&[0, 1, 2, 3]);
+    assert_eq!([0, 1, 2, 3].map(|it| home.computers(it).len()), [3; 4]);
+}
+
+#[test]
+fn deletions_on_a_computer_that_has_not_heard_of_its_removal_stay_there() {
+    for is_out_of_network in [false, true] {
+        let mut builder = Mesh::seed(32).nodes(2);
+        builder.steward = true;
+        let mut home = Home::of(builder, 2);
+        home.ask(0, Request::Copies(true)).unwrap();
+        home.say(0, CHAT, "mine");
+        home.say(0, ChatId(2), "deleted in time");
+        home.settle();
+        home.delete(1, ChatId(2));
+        if is_out_of_network {
+            home.mesh.remove(1, &[]);
+            home.heal();
+        } else {
+            home.only(&[0]);
+            home.unlink(0, 1);
+            home.only(&[1]);
+        }
+        home.delete(1, CHAT);
+        assert_eq!(home.texts(1), [""; 0]);
+        home.mesh.kill(1);
+        if is_out_of_network {
+            home.mesh.forget(1);
+        }
+        home.only(&[0, 1]);
+        let location = home.ask(1, Request::Locate(ChatId(2)));
+        assert_eq!(location, Ok(Answer::Location(Location::Deleted)));
+        home.link(0, 1);
+        home.heal();
+        assert_eq!([0, 1].map(|it| home.texts(it)), [["mine"]; 2]);
+    }
+}
+
+#[test]
+fn a_computer_that_is_linked_again_lists_only_the_chats_that_it_still_has() {
+    let mut home = Home::new(33, 3);
+    home.say(2, CHAT, "deleted");
+    home.say(2, ChatId(2), "kept");
+    home.settle();
+    home.unlink(0, 2);
+    home.delete(2, CHAT);
+    home.disks[2].files().saved.remove(&CHAT);
+    home.link(0, 2);
+    home.heal();
+    for node in [0, 1] {
+        assert_eq!(Vec::from_iter(home.listed(node).into_keys()), ["kept"]);
+    }
+    assert_eq!(home.fact(2, "unsettled"), 0);
+}
+
+#[test]
+fn a_computer_that_has_left_is_linked_again_through_a_third() {
+    let mut home = Home::new(34, 2);
+    home.only(&[1, 2]);
+    home.unlink(1, 1);
+    home.link(1, 2);
+    home.only(&[0, 2]);
+    home.link(0, 2);
+    home.only(&[0, 1]);
+    home.only(&[0, 1, 2]);
+    assert_eq!([0, 1, 2].map(|it| home.computers(it).len()), [2; 3]);
+}
+
+#[test]
+fn a_code_from_a_linked_computer_outweighs_one_from_an_unlinked_one() {
+    let mut home = Home::new(35, 3);
+    home.unlink(0, 2);
+    home.link(2, 3);
+    home.link(0, 3);
+    home.heal();
+    assert_eq!(home.computers(1), [(0, Reach::Online), (3, Reach::Online)]);
+}
+
+#[test]
+fn a_computer_that_was_off_does_not_list_a_chat_that_has_left_with_an_unlinked_one() {
+    let mut home = Home::new(36, 3);
+    home.say(0, CHAT, "moved");
+    home.settle();
+    home.only(&[0, 2]);
+    assert_eq!(home.error(2, Request::Pull(vec![CHAT])), None);
+    home.settle();
+    home.unlink(0, 2);
+    home.only(&[0, 1]);
+    assert_eq!((home.texts(0).len(), home.listed(1).len()), (0, 0));
+}
+
+#[test]
+fn a_computer_that_deletes_its_copies_and_then_leaves_deletes_no_others() {
+    let mut home = Home::new(37, 2);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.say(0, CHAT, "mine");
+    home.settle();
+    home.only(&[1]);
+    home.delete(1, CHAT);
+    home.unlink(1, 1);
+    home.only(&[0, 1]);
+    home.link(0, 1);
+    home.heal();
+    assert_eq!([0, 1].map(|it| home.texts(it)), [["mine"]; 2]);
 }
 
 #[test]
