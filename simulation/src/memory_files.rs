@@ -85,6 +85,15 @@ impl MemoryFiles {
         *file = (content.to_vec(), file.1 + 1);
     }
 
+    /// Moves a file on a node, if it is there. It stays the same file.
+    pub fn rename(&self, node: NodeIndex, from: &str, to: &str) {
+        let mut disks = self.disks();
+        let files = &mut disks.entry(node).or_default().files;
+        if let Some(file) = files.remove(from) {
+            files.insert(to.to_owned(), file);
+        }
+    }
+
     /// A node's files. Those that it has copied are in the folder `received`.
     #[must_use]
     pub fn files(&self, node: NodeIndex) -> BTreeMap<String, Vec<u8>> {
@@ -123,6 +132,9 @@ impl Running {
         let disk = disks.entry(self.1).or_default();
         match request {
             Request::Inspect(path) => return disk.inspect(&path).map(Reply::Source),
+            Request::Share(_, source, _) if !disk.files.contains_key(&source.path) => {
+                return Err(Error::Interrupted("the file cannot be read".to_owned()));
+            }
             Request::Share(_, source, _) if disk.inspect(&source.path).as_ref() != Ok(&source) => {
                 return Err(Error::Changed);
             }

@@ -91,10 +91,10 @@ pub enum Reply {
 /// Why a request has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
-    /// The file differs from its [`Source`], or is gone.
+    /// The file differs from its [`Source`].
     #[error("The file was changed or moved after it was offered.")]
     Changed,
-    /// The member has stopped sending. Another [`Request::Copy`] continues.
+    /// The member has stopped sending, or the file to share is missing. Asking again may work.
     #[error("The transfer was interrupted: {0}.")]
     Interrupted(String),
     /// A sentence about this computer's disk.

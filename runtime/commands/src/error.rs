@@ -318,7 +318,7 @@ impl Error {
                 Transfer::Unreachable => "not_supported",
                 Transfer::TooMany(_) | Transfer::TooManyOffers => "too_many",
                 Transfer::Restarting => "busy",
-                Transfer::File(_) => "storage_error",
+                Transfer::File(_) | Transfer::Missing => "storage_error",
             },
             Self::InvalidPath(_) => "invalid_name",
             Self::NotManager(_) => "not_manager",

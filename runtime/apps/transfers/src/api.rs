@@ -148,6 +148,8 @@ pub enum Error {
     NotAllowed,
     #[error("A part of mesh-node is restarting. Try again in a moment.")]
     Restarting,
+    #[error("The sender's file was moved, or its disk is not connected.")]
+    Missing,
     #[error(transparent)]
     File(#[from] actor::files::Error),
 }

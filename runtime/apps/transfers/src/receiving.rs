@@ -37,7 +37,8 @@ impl Transfers {
         }
         let counts = |it: &&Transfer| {
             let is_declined = it.is_incoming() && it.saved.state == State::Declined;
-            it.is_undecided() || is_declined && now < it.heard + DECLINED_COUNTS
+            let is_recent = !it.heard.is_zero() && now < it.heard + DECLINED_COUNTS;
+            it.is_undecided() || is_declined && is_recent
         };
         let open = Vec::from_iter(self.all.values().filter(counts).map(|it| it.saved.peer));
         let own = open.iter().filter(|of| **of == peer).count();
@@ -140,6 +141,7 @@ impl Transfers {
             }
             // Only this side can know that a file has arrived.
             Ok(Ok(Answer::State(..))) => self.end(ctx, id, State::Cancelled),
+            Ok(Err(Error::Missing)) => self.interrupt(ctx, id, &Error::Missing.to_string()),
             Ok(_) | Err(_) => self.interrupt(ctx, id, OFFLINE),
         }
     }

@@ -12,6 +12,8 @@ use std::time::Duration;
 const OFFER_EVERY: Duration = Duration::from_secs(3);
 /// How often the progress is asked for.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+/// A file may be missing for so long: a computer starts before its disks and shares are mounted.
+const MISSING_MAX: Duration = Duration::from_secs(600);
 
 type FromDisk = Result<Result<files::Reply, files::Error>, actor::Error>;
 
@@ -69,7 +71,8 @@ impl Transfers {
                 return self.end(ctx, id, reported(state));
             }
             Ok(Ok(Answer::State(state, done))) => {
-                (it.done, it.obstacle) = (done, None);
+                it.done = done;
+                it.obstacle = it.missing_since.map(|_| Error::Missing.to_string());
                 let is_open = state == State::Offered;
                 it.wait(ctx, id, if is_open { OFFER_EVERY } else { PROGRESS_EVERY })?;
                 let state = if is_open { state } else { State::Accepted };
@@ -112,9 +115,19 @@ impl Transfers {
         reply: FromDisk,
     ) -> Outcome {
         let is_shared = matches!(reply, Ok(Ok(_)));
-        self.all.entry(id).and_modify(|it| it.is_sharing = false);
-        if let Ok(Err(why)) = reply {
-            self.end(ctx, id, State::Failed(cut(&why.to_string())))?;
+        let is_missing = matches!(reply, Ok(Err(files::Error::Interrupted(_))));
+        let now = ctx.uptime();
+        let missing_since = self.all.get_mut(&id).and_then(|it| {
+            it.is_sharing = false;
+            it.missing_since = is_missing.then(|| it.missing_since.unwrap_or(now));
+            it.missing_since
+        });
+        let failure = match missing_since {
+            Some(since) => (now >= since + MISSING_MAX).then(|| Error::Missing.to_string()),
+            None => reply.ok().and_then(Result::err).map(|why| why.to_string()),
+        };
+        if let Some(why) = failure {
+            self.end(ctx, id, State::Failed(cut(&why)))?;
         }
         let answer = match self.all.get(&id).map(|it| it.saved.state.clone()) {
             Some(state) if state.has_ended() => Ok(Answer::State(state, 0)),
@@ -123,6 +136,7 @@ impl Transfers {
                 self.advance(ctx, id).map(|()| Ok(Answer::Done))?
             }
             Some(_) if is_shared => Ok(Answer::Done),
+            Some(_) if is_missing => Err(Error::Missing),
             Some(_) | None => Err(Error::Restarting),
         };
         Ok(ctx.reply(receiver, &answer)?)

@@ -33,8 +33,10 @@ pub(crate) struct Transfer {
     pub(crate) saved: Saved,
     pub(crate) done: u64,
     pub(crate) obstacle: Option<String>,
-    /// When it was last offered, or when it ended.
+    /// When it was last offered, or when it ended. Zero if that was before this incarnation.
     pub(crate) heard: Duration,
+    /// Since when the file to send cannot be read.
+    pub(crate) missing_since: Option<Duration>,
     /// When its open timers end.
     pub(crate) timers: BTreeSet<Duration>,
     /// Failed attempts in a row that have copied nothing.
@@ -56,6 +58,7 @@ impl Transfer {
             done: 0,
             obstacle: None,
             heard: now,
+            missing_since: None,
             timers: BTreeSet::new(),
             failures: 0,
             is_withdrawn: false,

@@ -20,7 +20,9 @@ pub struct Shares(Mutex<BTreeMap<ModelId, (NodeId, Source)>>);
 
 impl Shares {
     pub(crate) fn add(&self, key: Key, source: Source, to: NodeId) -> Result<(), Error> {
-        if inspect(&source.path).as_ref() != Ok(&source) {
+        // The reason names the path, which the receiver is not to see.
+        let missing = |_| Error::Interrupted("the file cannot be read".to_owned());
+        if inspect(&source.path).map_err(missing)? != source {
             return Err(Error::Changed);
         }
         let mut all = self.0.locked();

@@ -147,7 +147,12 @@ fn only_one_member_reads_a_file_and_only_while_it_is_shared_and_unchanged() {
     fs::write(&pair.source.path, "something else").unwrap();
     assert!(matches!(pair.piece(RECEIVER), Some(FileAnswer::Refused(_))));
     let again = Request::Share(KEY, pair.source.clone(), RECEIVER);
-    assert_eq!(pair.sender.handle(again), Err(Error::Changed));
+    assert_eq!(pair.sender.handle(again.clone()), Err(Error::Changed));
+    fs::remove_file(&pair.source.path).unwrap();
+    assert!(matches!(
+        pair.sender.handle(again),
+        Err(Error::Interrupted(_))
+    ));
     (pair
         .sender
         .handle(Request::Unshare(KEY, pair.source.clone())))

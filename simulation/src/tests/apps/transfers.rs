@@ -237,6 +237,48 @@ fn a_file_that_changes_on_its_way_fails_on_both_sides() {
 }
 
 #[test]
+fn a_missing_file_is_waited_for_during_ten_minutes() {
+    let mut pair = Pair::new(23, 200_000);
+    pair.begin();
+    pair.mesh.kill(1);
+    pair.files.rename(1, PATH, "/unmounted");
+    pair.mesh.start(1);
+    pair.mesh.run_for(secs(300));
+    for node in [0, 1] {
+        assert_eq!(
+            pair.rows(node)[0].obstacle,
+            Some(Error::Missing.to_string())
+        );
+    }
+    pair.files.rename(1, "/unmounted", PATH);
+    pair.has_arrived_once();
+
+    pair.begin();
+    pair.files.rename(1, PATH, "/moved");
+    pair.mesh.run_for(secs(600));
+    for state in pair.ends() {
+        assert!(
+            matches!(&state, State::Failed(why) if why.contains("moved")),
+            "{state:?}"
+        );
+    }
+}
+
+#[test]
+fn offers_that_were_declined_long_ago_do_not_count_after_a_restart() {
+    let mut pair = Pair::new(24, 10);
+    pair.flood(2, 0);
+    for row in pair.rows(0) {
+        pair.ask(0, Request::Cancel(row.id)).unwrap();
+    }
+    pair.mesh.run_for(secs(600));
+    pair.mesh.kill(0);
+    pair.mesh.start(0);
+    pair.mesh.run_for(secs(30));
+    assert_eq!(pair.flood(2, 100), OFFERS_PER_SENDER_MAX);
+}
+
+#[test]
 fn a_removal_ends_a_transfer() {
     let mut pair = Pair::new(6, 2_000_000);
     pair.begin();
