@@ -93,13 +93,24 @@ await inBrowser(async (open, faults) => {
 
   // Ben sees the offer from any view.
   await go(desk, "Files");
-  await press(desk, "Send a file");
   const buffer = Buffer.alloc(3_000_000, "holiday");
-  await desk
-    .getByLabel("File", { exact: true })
-    .setInputFiles({ name: "<b>ü.zip", mimeType: "application/zip", buffer });
-  await desk.getByRole("dialog").getByRole("combobox").selectOption({ label: "Ben’s mac" });
-  await press(desk.getByRole("dialog"), "Send");
+  const send = async (name) => {
+    await press(desk, "Send a file");
+    await desk
+      .getByLabel("File", { exact: true })
+      .setInputFiles({ name, mimeType: "application/zip", buffer });
+    await desk.getByRole("dialog").getByRole("combobox").selectOption({ label: "Ben’s mac" });
+    await press(desk.getByRole("dialog"), "Send");
+  };
+  // Cancel stops an upload. The route holds it back, as a large file would.
+  await desk.route("**/wrong.zip", () => {});
+  await send("wrong.zip");
+  await desk.getByText("Preparing the file").waitFor();
+  await Promise.all([
+    desk.waitForEvent("requestfailed", (it) => it.url().endsWith("wrong.zip")),
+    press(desk.getByRole("dialog"), "Cancel"),
+  ]);
+  await send("<b>ü.zip");
   await mac.locator("nav a[data-count='1']").click();
   await row(mac, /_b_ü\.zip.*3 MB.*From Anna’s desk/).waitFor();
   await look(mac, "file-offer");

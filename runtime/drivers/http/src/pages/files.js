@@ -70,17 +70,19 @@ function send() {
   const to = choice("To", "to", [["", "Choose a computer"], ...receivers()]);
   to.querySelector("select")?.setAttribute("required", "");
   const fields = [field("File", "file", { type: "file", required: true }), to, preparing];
+  const upload = new AbortController();
   /** @type {(values: { file: File, to: string }) => Promise<void>} */
   const submit = async ({ file, to }) => {
     preparing.textContent = "Preparing the file. Keep this page open.";
-    // A large file takes longer than the usual wait.
+    // A large file takes longer than the usual wait, so only the user stops it.
     const sent = ask(`api/files/${to}/${encodeURIComponent(file.name)}`, {
       body: file,
-      signal: null,
+      signal: upload.signal,
     });
     await sent.finally(() => (preparing.textContent = ""));
   };
-  dialog("Send a file", fields, { action: "Send", submit });
+  const box = dialog("Send a file", fields, { action: "Send", submit });
+  box.addEventListener("close", () => upload.abort());
 }
 
 /**
