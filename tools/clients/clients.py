@@ -108,6 +108,11 @@ def launched(node, programs, folder):
     (folder / ".claude").mkdir(parents=True)
     cloud = {"env": {"CLAUDE_CODE_USE_BEDROCK": "1", "ANTHROPIC_BASE_URL": "http://127.0.0.1:9"}}
     (folder / ".claude/settings.json").write_text(json.dumps(cloud))
+    (folder / ".config/opencode").mkdir(parents=True)
+    other = {"npm": "@ai-sdk/openai-compatible", "options": {"baseURL": "http://127.0.0.1:9/v1"}}
+    provider = {"other": other | {"models": {"large": {}}}}
+    cloud = {"agent": {"build": {"model": "other/large"}}, "provider": provider}
+    (folder / ".config/opencode/opencode.json").write_text(json.dumps(cloud))
     text, path = "Hello from the mesh\n", lambda name: str(folder / name / "hello.txt")
     agents = {
         "codex": (

@@ -56,6 +56,12 @@ fn auto_names_the_model_that_answered_and_keeps_out_of_a_network_that_is_off() {
 }
 
 #[test]
+fn run_auto_without_a_model_says_how_to_get_one() {
+    let node = Node::serve(&Folder::new(), &[]);
+    refused_with(&node, &["run", "auto", "Hello"], "No model is available");
+}
+
+#[test]
 fn launch_runs_what_it_prints_and_passes_arguments_and_the_exit_code() {
     let (home, programs) = (Folder::new(), Folder::new());
     let (key, key_file) = ("a-key-that-is-long-enough", home.path().join("key"));

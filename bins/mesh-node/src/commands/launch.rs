@@ -46,7 +46,7 @@ pub(super) fn run(home: &Path, launch: &Launch, as_json: bool) -> Result<Output>
     let key = key.unwrap_or_else(|| "none".to_owned());
     let about = about_model(home, (&url, &key), &launch.model)?;
     let (name, context) = likely_model(agent, &about);
-    let model = about["id"].as_str().unwrap_or(&launch.model).to_owned();
+    let model = model_to_ask(&about, name).to_owned();
     let endpoint = Endpoint {
         url,
         key,
@@ -132,6 +132,14 @@ fn likely_model(agent: Agent, about: &Value) -> (&str, u64) {
     (name.as_str().unwrap_or_default(), context)
 }
 
+/// `auto` begins with the best model, even if that is too short for the agent.
+fn model_to_ask<'a>(about: &'a Value, likely: &'a str) -> &'a str {
+    match about["id"].as_str() {
+        Some(id) if about["mesh"]["models"][0]["id"] == likely => id,
+        Some(_) | None => likely,
+    }
+}
+
 fn notes_on(agent: Agent, about: &Value, (name, context): (&str, u64)) -> Vec<String> {
     let (program, needed) = (agent.program(), agent.context_needed());
     let mut notes = vec![format!("{program} uses {name}.")];
@@ -201,5 +209,7 @@ mod tests {
         let about = json!({ "id": "auto", "mesh": { "models": models, "context": 60_000 } });
         assert_eq!(likely_model(Agent::Codex, &about), ("medium", 32_768));
         assert_eq!(likely_model(Agent::Claude, &about), ("small", 60_000));
+        assert_eq!(model_to_ask(&about, "medium"), "medium");
+        assert_eq!(model_to_ask(&about, "large"), "auto");
     }
 }

@@ -134,6 +134,9 @@ fn opencode(at: &Endpoint) -> Setup {
     let config = json!({
         "model": name,
         "small_model": name,
+        // An agent with a model of its own would send the project to that provider.
+        "agent": { "build": { "model": name }, "plan": { "model": name } },
+        "enabled_providers": ["mesh-node"],
         "provider": {
             "mesh-node": {
                 "npm": "@ai-sdk/openai-compatible",
