@@ -84,7 +84,11 @@ impl Client {
     /// Removes a person or a computer. Those who stay get new tickets first.
     pub fn remove(&self, asked: &Remove) -> Result<Outcome<Removal>, Error> {
         let network = self.meant_network(asked.network.as_deref())?;
-        let issued = self.ticket_rows(Some(network.id))?;
+        // A computer that may not invite has no list. The plan then says who can remove.
+        let issued = match network.me.rank >= Rank::Controller {
+            true => self.ticket_rows(Some(network.id))?,
+            false => Vec::new(),
+        };
         let persons = network.others().iter().map(|it| it.person.clone());
         let invited = issued.iter().filter(|it| !it.revoked);
         let persons = persons.chain(invited.map(|it| Name::new(&it.name)));

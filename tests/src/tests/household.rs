@@ -220,6 +220,7 @@ fn a_co_owner_keeps_to_the_choice_that_members_do_not_invite() {
     let ben = joined("pc", &link(&anna, "ben"));
     wait_for_role(&ben, "anna/tower", "owner");
     refused_with(&ben, &["invite", "dora"], "Ask anna/tower");
+    refused_with(&ben, &["remove", "anna"], "anna cannot be removed");
     out(&anna, &["co-owner", "ben", "--yes"]);
     assert_eq!(json_of(&ben, &["invite", "dora"])["may_invite"], false);
 }
