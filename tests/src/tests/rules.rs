@@ -333,11 +333,11 @@ fn sixteen_requests_of_63_mib_at_once_leave_a_node_with_1_gib_running() {
     let (folder, limit) = (Folder::new(), format!("--data={}", 1_536 << 20));
     let serve = serving(&folder, &["--engine", "scripted", "--model", "scripted"]);
     let mut node = Node::start(&folder, &mut within(&["prlimit", &limit], &serve));
-    let url = format!("data:image/png;base64,{}", "A".repeat(63 << 20));
-    let picture = json!({ "type": "image_url", "image_url": { "url": url } });
+    let picture = json!({ "type": "image_url", "image_url": { "url": "data:image/png;base64,*" } });
     let body =
         json!({ "model": "scripted", "messages": [{ "role": "user", "content": [picture] }] });
-    let body = body.to_string();
+    // In a debug build, serde would take seconds to write so long a string.
+    let body = body.to_string().replace('*', &"A".repeat(63 << 20));
     let send = || try_request(&node.api, "POST", CHAT, &body).ok();
     at_once(16, send);
     let alone = send().expect("an answer");
