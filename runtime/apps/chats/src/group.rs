@@ -313,6 +313,22 @@ mod tests {
     const NODES: [NodeId; 3] = [NodeId([1; 32]), NodeId([2; 32]), NodeId([3; 32])];
 
     #[test]
+    fn sponsors_are_bounded_and_end_with_a_removal() {
+        let [a, b, c] = NODES;
+        let mut group = Group::default();
+        for number in 10..50 {
+            group.link((c, NodeId([number; 32])), &Shared::default(), true);
+        }
+        assert_eq!(group.standing(c).sponsors.len(), COMPUTERS_MAX);
+        let mut forged = group.export(c);
+        forged.standings.get_mut(&c).unwrap().sponsors.insert(b);
+        let mut other = Group::default();
+        other.merge(a, b, &forged);
+        assert!(!other.has_link(c));
+        assert!(group.remove(c).sponsors.is_empty());
+    }
+
+    #[test]
     fn a_removed_computer_cannot_outbid_its_removal_but_can_be_linked_again() {
         let [a, b, c] = NODES;
         let [mut at_a, mut at_b, mut at_c] = [(); 3].map(|()| Group::default());

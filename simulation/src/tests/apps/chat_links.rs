@@ -417,6 +417,32 @@ fn a_computer_that_deletes_its_copies_and_then_leaves_deletes_no_others() {
 }
 
 #[test]
+fn an_unlinked_computer_remembers_the_deletions_that_it_has_shared() {
+    let mut home = Home::new(38, 2);
+    home.say(1, CHAT, "secret");
+    home.settle();
+    home.delete(1, CHAT);
+    home.unlink(0, 1);
+    assert_eq!(home.computers(1), []);
+    let location = home.ask(1, Request::Locate(CHAT));
+    assert_eq!(location, Ok(Answer::Location(Location::Deleted)));
+}
+
+#[test]
+fn a_computer_that_is_linked_again_sends_its_whole_list_to_each_of_the_others() {
+    let mut home = Home::new(39, 3);
+    home.say(2, CHAT, "kept");
+    home.settle();
+    home.unlink(0, 2);
+    let code = home.code(2);
+    home.ask(0, Request::Link(code)).unwrap();
+    home.only(&[0, 1]);
+    assert!(home.listed(0).is_empty(), "it went off before it was asked");
+    home.only(&[1, 2]);
+    assert_eq!(Vec::from_iter(home.listed(1).into_keys()), ["kept"]);
+}
+
+#[test]
 fn a_computer_outlasts_the_one_through_which_it_was_linked() {
     let mut home = Home::new(24, 3);
     let middle = home.mesh.id(1);
