@@ -150,6 +150,9 @@ pub struct PeerFact {
     /// Released programs decode this type, so this does not cross the control socket.
     #[serde(skip)]
     pub inventory: Box<Inventory>,
+    /// Whether it has read this node's own record. This does not cross the control socket either.
+    #[serde(skip)]
+    pub is_introduced: bool,
 }
 
 /// What a computer has, whether or not it lends it at the moment.

@@ -75,6 +75,7 @@ impl PeerSession {
             path,
             streams: self.streams.count(),
             dropped: self.dropped,
+            is_introduced: self.live.is_introduced(),
         };
         if let Some(fact) = self.report.fact(now, status, &self.peer) {
             let (key, fact) = (FactKey::Peer(network, peer), Box::new(Fact::Peer(fact)));

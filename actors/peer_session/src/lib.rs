@@ -466,6 +466,9 @@ impl PeerSession {
         self.update_exchange(out);
         if self.is_active() {
             self.live.refresh(now.mono);
+            if self.live.is_receipt_ping_due() {
+                self.ping(now.mono, out);
+            }
         }
         let Some(who) = self.leave.completed(now.mono, self.streams.count() > 0) else {
             return self.report(now.mono, out);
@@ -545,7 +548,13 @@ impl Machine for PeerSession {
                 traffic,
             } => self.links.on_path(link, path, traffic),
             Input::Verdict(verdict) => self.on_verdict(now, verdict, out),
-            Input::Introduce(entries) => self.pass_on(ControlFrame::Introductions(entries), out),
+            Input::Introduce(entries) => {
+                let me = self.seed.me;
+                if entries.iter().any(|it| it.record.record.author == me) {
+                    self.live.await_receipt();
+                }
+                self.pass_on(ControlFrame::Introductions(entries), out);
+            }
             Input::Revoke(record) => self.pass_on(ControlFrame::Revoke(record), out),
             Input::Renew(credential) => self.pass_on(ControlFrame::Renew(credential), out),
             Input::Credential(credential) => actions = self.on_credential(now.mono, *credential),

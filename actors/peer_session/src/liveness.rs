@@ -37,6 +37,18 @@ pub(crate) struct Liveness {
     /// The ping that shows after a sleep whether the peer is still there, and until when its answer
     /// is awaited.
     wake_probe: Option<(u64, Mono)>,
+    receipt: Receipt,
+}
+
+/// Whether the peer has read this node's own record, which carries its name. Frames arrive in
+/// order, so the answer to a later ping proves it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Receipt {
+    #[default]
+    Unsent,
+    /// The record was sent before any ping with this number.
+    Awaited(u64),
+    Confirmed,
 }
 
 /// Nothing was heard after a ping.
@@ -66,6 +78,27 @@ impl Liveness {
         self.asked = None;
         self.stale = None;
         self.wake_probe = None;
+        // The record may have been lost with an earlier link.
+        if !self.is_introduced() {
+            self.receipt = Receipt::Unsent;
+        }
+    }
+
+    /// This node's own record is sent now. Only the first one needs a receipt.
+    pub(crate) const fn await_receipt(&mut self) {
+        if matches!(self.receipt, Receipt::Unsent) {
+            self.receipt = Receipt::Awaited(self.ping + 1);
+        }
+    }
+
+    /// Whether to ping for the receipt now. An open ping must be answered first.
+    pub(crate) fn is_receipt_ping_due(&self) -> bool {
+        self.pong == self.ping && self.receipt == Receipt::Awaited(self.ping + 1)
+    }
+
+    /// Whether the peer has read this node's own record.
+    pub(crate) const fn is_introduced(&self) -> bool {
+        matches!(self.receipt, Receipt::Confirmed)
     }
 
     pub(crate) const fn heard(&mut self, now: Mono) {
@@ -102,6 +135,9 @@ impl Liveness {
             self.pong = number;
             self.answered = now;
             self.wake_probe = self.wake_probe.filter(|(asked, _)| *asked > number);
+            if matches!(self.receipt, Receipt::Awaited(first) if first <= number) {
+                self.receipt = Receipt::Confirmed;
+            }
         }
     }
 

@@ -156,6 +156,7 @@ pub(crate) struct Status {
     pub(crate) path: PathInfo,
     pub(crate) streams: usize,
     pub(crate) dropped: u64,
+    pub(crate) is_introduced: bool,
 }
 
 /// The last reports, and when they were sent.
@@ -235,6 +236,7 @@ impl Report {
         let accepting = peer.capabilities.accepting.under(peer.load);
         let urgent = self.fact.what.is_some_and(|(last, edition, _)| {
             (last.phase, last.fresh, edition) != (of.phase, of.fresh, self.shown_edition)
+                || last.is_introduced != of.is_introduced
         });
         let key = (of, self.shown_edition, accepting);
         let is_due = self.fact.is_due(now, key, urgent, FACT_PAUSE);
@@ -248,6 +250,7 @@ impl Report {
             streams: u32::try_from(of.streams).unwrap_or(u32::MAX),
             dropped: of.dropped,
             inventory: peer.inventory(),
+            is_introduced: of.is_introduced,
         })
     }
 

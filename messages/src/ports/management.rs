@@ -229,6 +229,8 @@ pub enum Request {
     AutoNetworks,
     /// Ask one of this node's application actors.
     Actor(ActorName, Payload),
+    /// The networks that have active peers, all of which have received this node's name.
+    Introduced,
 }
 
 /// The feature of nodes that know [`Request::Manage`].
@@ -317,6 +319,7 @@ impl Request {
             Self::At { .. }
             | Self::Depart(_)
             | Self::AutoNetworks
+            | Self::Introduced
             | Self::Actor(..)
             | Self::Roster { .. }
             | Self::Rules

@@ -19,6 +19,8 @@ use std::time::Duration;
 const MEETING: Duration = Duration::from_secs(8);
 /// The first member introduces the others, and those are dialled.
 const OFFERS: Duration = Duration::from_secs(2);
+/// This node publishes its first record within two seconds. A write and a round trip follow.
+const INTRODUCTION: Duration = Duration::from_secs(4);
 
 /// A membership that is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -117,7 +119,14 @@ impl Client {
         joined.is_some_and(|all| all.is_ok_and(|all| all.iter().any(|it| it.network() == network)))
     }
 
-    /// Waits until the running node has met the members of a network, for ten seconds at most.
+    /// Whether a connected member has yet to receive this computer's name. A running node of an
+    /// earlier release refuses the request, so there is nothing to wait for.
+    fn is_introducing(&self, id: NetworkId) -> bool {
+        let answer = self.ask(&Request::Introduced);
+        matches!(answer, Ok(Response::Networks(done)) if !done.contains(&id))
+    }
+
+    /// Waits until the running node has met the members of a network, for 14 seconds at most.
     pub fn meet(&self, id: NetworkId) -> Result<Meeting, Error> {
         let models_in = |snapshot: &Snapshot| {
             let peers = snapshot.peers().filter(|(of, ..)| *of == id);
@@ -134,6 +143,9 @@ impl Client {
                 let mut facts = it.members();
                 let is_named = facts.any(|(of, fact)| of == id && !fact.name.is_empty());
                 (is_named && !models_in(it).is_empty()).then_some(())
+            })?;
+            self.wait(INTRODUCTION, |_, _| {
+                (!self.is_introducing(id)).then_some(())
             })?;
         }
         let (network, snapshot) = (self.network(id)?, self.snapshot()?.snapshot);

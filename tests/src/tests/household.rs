@@ -82,6 +82,19 @@ pub(super) fn requests(node: impl AsRef<std::path::Path>, by: &str, value: &str)
 }
 
 #[test]
+fn the_inviter_knows_a_computers_name_when_join_returns() {
+    let anna = anna();
+    let invitation = link(&anna, "ben");
+    let _computers = ["laptop", "desk", "mac"].map(|computer| {
+        let node = Node::serve(&home(None, computer), &[]);
+        out(&node, &["join", &invitation]);
+        let members = json_of(&anna, &["members"]).to_string();
+        assert!(members.contains(&format!("ben/{computer}")), "{members}");
+        node
+    });
+}
+
+#[test]
 fn a_household_invites_lends_by_its_rules_and_outlives_its_owner() {
     let mut anna = anna();
     let ben = scripted(&home(None, "pc"), "0", &[]);

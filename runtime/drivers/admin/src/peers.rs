@@ -8,6 +8,7 @@ use messages::ports::management::{
 };
 use messages::ports::transport::Command as Transport;
 use messages::{Message, NetworkId, NodeId, Signature, SignedRecord};
+use std::collections::BTreeMap;
 
 impl Handler {
     /// Answers a question of a peer, as far as this node's owner has granted it.
@@ -93,6 +94,20 @@ impl Handler {
             return Some(*network);
         }
         None
+    }
+
+    /// The networks that have active peers, all of which have received this node's name.
+    pub(crate) async fn introduced(&self) -> Result<Response, String> {
+        let answer = self.status().await?;
+        let Response::Status(_, snapshot) = answer else {
+            return Ok(answer);
+        };
+        let mut networks: BTreeMap<NetworkId, bool> = BTreeMap::new();
+        for (network, _, peer) in snapshot.peers().filter(|(.., it)| it.is_active()) {
+            *networks.entry(network).or_insert(true) &= peer.is_introduced;
+        }
+        networks.retain(|_, is_introduced| *is_introduced);
+        Ok(Response::Networks(networks.into_keys().collect()))
     }
 
     /// Asks another node.

@@ -52,3 +52,18 @@ fn the_machine_has_slept_if_the_wall_clock_gains_five_seconds_at_once() {
     });
     assert_eq!(slept, [false, false, true, false]);
 }
+
+#[test]
+fn only_a_ping_sent_after_the_own_record_confirms_it() {
+    let mut live = Liveness::default();
+    assert_eq!(live.ping(ms(0), false), 1);
+    live.await_receipt();
+    assert!(!live.is_receipt_ping_due());
+    live.pong(ms(1), 1);
+    assert!(live.is_receipt_ping_due() && !live.is_introduced());
+    assert_eq!(live.ping(ms(1), false), 2);
+    assert!(!live.is_receipt_ping_due());
+    live.pong(ms(2), 2);
+    live.await_receipt();
+    assert!(live.is_introduced() && !live.is_receipt_ping_due());
+}

@@ -58,6 +58,7 @@ fn a_router_without_room_is_told_again_after_the_hold() {
 fn users_see_a_model_of_this_network_once_the_router_knows_it() {
     let (mut report, mut peer) = (Report::default(), Advertised::default());
     let status = Status {
+        is_introduced: false,
         phase: Phase::Active,
         fresh: true,
         path: Default::default(),

@@ -113,6 +113,7 @@ const NETWORK: NetworkId = NetworkId([3; 32]);
 fn peer_fact(phase: &str) -> PeerFact {
     PeerFact {
         inventory: Box::default(),
+        is_introduced: true,
         phase: Label::truncated(phase),
         fresh: true,
         path: PathInfo {
