@@ -355,12 +355,21 @@ impl Roster {
             self.tell_publisher_names(step);
         }
         let community = Some(Name::new(&self.node.seed.name)).filter(|name| !name.is_empty());
+        let issued = members.iter().filter(|it| it.is_here).filter_map(|it| {
+            let joined = self.members.credential(it.node)?.joined()?;
+            Some((it.node, joined.grant.grant.issued))
+        });
+        let issued = issued.collect();
+        let revoked = self.gate.revoked().after(None);
+        let revoked = revoked.map(|(ticket, signed)| (ticket, Wall(signed.record.stamp.0)));
         let fact = MembersFact {
             name: community.unwrap_or_else(|| self.naming.title().name.clone()),
             members_invite: self.members_invite(),
             relays: self.relays.carriers(),
             members: List::truncated(members),
             departed: self.naming.departed().to_vec(),
+            issued,
+            revoked: revoked.collect(),
         };
         let (key, fact) = (FactKey::Members(step.network), Fact::Members(fact).into());
         step.tell(Message::Observer(observer::Input::Fact(key, fact)));

@@ -52,6 +52,9 @@ impl Client {
         let mut admins = Admins::read(&self.home)?;
         admins.set_manager(node, is_allowed);
         if is_allowed {
+            if let Ok(status) = self.snapshot() {
+                admins.bind(&status.snapshot);
+            }
             admins.write(&self.home)?;
         } else {
             admins.write_revocation(&self.home)?;

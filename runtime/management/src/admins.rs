@@ -1,8 +1,10 @@
 //! The nodes that may look into this one: a file in the home, read at each question.
 
+use crate::grants::{Membership, Reports, State, member_of, review};
 use driver_control::Role;
 use driver_store::replace;
 use messages::NodeId;
+use messages::observer::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -13,11 +15,16 @@ const FILE: &str = platform::home::ADMINS;
 const ADMINS_MAX: usize = 256;
 const HEAD: &str = "# Computers with access to this one: `viewer`, `operator` or `manager`.\n";
 const MANAGER: &str = "manager";
+/// Precedes a grant's memberships on its line. Earlier releases read them as a comment.
+const BOUND: &str = " # memberships: ";
+
+/// The memberships that each grant ends with, by its node and the name of its role.
+type Bindings = BTreeMap<(NodeId, &'static str), Vec<Membership>>;
 
 /// The nodes that may look into one, and what they may do there. Then those that may manage it,
 /// which is independent of that: a manager alone sees neither activity nor chats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Admins(BTreeMap<NodeId, Role>, BTreeSet<NodeId>);
+pub struct Admins(BTreeMap<NodeId, Role>, BTreeSet<NodeId>, Bindings);
 
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +66,8 @@ impl Admins {
         };
         let mut admins = Self::default();
         for (at, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+            let held = line.split_once(BOUND).map_or("[]", |(_, held)| held);
+            let held = serde_json::from_str::<Vec<Membership>>(held).ok();
             let line = line.split('#').next().unwrap_or_default();
             let mut words = line.split_whitespace();
             let (Some(node), role) = (words.next(), words.next()) else {
@@ -66,10 +75,14 @@ impl Admins {
             };
             let word = role.filter(|_| words.next().is_none());
             let node = node.to_lowercase().parse::<NodeId>().ok();
-            match (node, word.and_then(role_of), word) {
-                (Some(node), Some(role), _) => admins.grant(node, role),
-                (Some(node), None, Some(word)) if word.eq_ignore_ascii_case(MANAGER) => {
+            match (node.zip(held), word.and_then(role_of), word) {
+                (Some((node, held)), Some(role), _) => {
+                    admins.grant(node, role);
+                    admins.set_memberships(node, name_of(role), held);
+                }
+                (Some((node, held)), None, Some(word)) if word.eq_ignore_ascii_case(MANAGER) => {
                     admins.set_manager(node, true);
+                    admins.set_memberships(node, MANAGER, held);
                 }
                 _ => return Err(AdminsError::Line { path, line: at + 1 }),
             }
@@ -108,8 +121,44 @@ impl Admins {
     }
 
     fn lines(&self) -> String {
-        let line = |(node, role)| format!("{node} {role}\n");
+        let line = |(node, role): (NodeId, &'static str)| match self.2.get(&(node, role)) {
+            Some(held) => format!("{node} {role}{BOUND}{}\n", serde_json::json!(held)),
+            None => format!("{node} {role}\n"),
+        };
         self.iter().map(line).collect()
+    }
+
+    fn set_memberships(&mut self, node: NodeId, role: &'static str, held: Vec<Membership>) {
+        if !held.is_empty() {
+            self.2.insert((node, role), held);
+        }
+    }
+
+    /// Binds new grants to the memberships that their computers have now.
+    pub fn bind(&mut self, snapshot: &Snapshot) {
+        let unbound = Vec::from_iter(self.iter().filter(|it| !self.2.contains_key(it)));
+        for (node, role) in unbound {
+            let held = snapshot.members().filter_map(|(network, fact)| {
+                member_of(fact, node).map(|it| (network, it.person.clone(), it.basis))
+            });
+            self.set_memberships(node, role, held.collect());
+        }
+    }
+
+    /// The grants whose state `keeps` accepts, with their memberships brought up to date.
+    pub(crate) fn reviewed(&self, reports: &Reports, keeps: fn(State) -> bool) -> Self {
+        let mut next = Self::default();
+        for (node, name) in self.iter() {
+            let mut held = self.2.get(&(node, name)).cloned().unwrap_or_default();
+            if keeps(review(node, &mut held, reports)) {
+                match role_of(name) {
+                    Some(role) => next.grant(node, role),
+                    None => next.set_manager(node, true),
+                }
+                next.set_memberships(node, name, held);
+            }
+        }
+        next
     }
 
     /// What was granted and revoked since an earlier state, a line each.
@@ -146,7 +195,9 @@ impl Admins {
 
     /// Lets a node look in.
     pub fn grant(&mut self, node: NodeId, role: Role) {
-        self.0.insert(node, role);
+        if let Some(before) = self.0.insert(node, role) {
+            self.2.remove(&(node, name_of(before)));
+        }
     }
 
     /// Whether a node may get, load and delete models here, and pause this node.
@@ -157,6 +208,7 @@ impl Admins {
 
     /// Allows that, or ends it.
     pub fn set_manager(&mut self, node: NodeId, is_allowed: bool) {
+        self.2.remove(&(node, MANAGER));
         if is_allowed {
             self.1.insert(node);
         } else {
@@ -171,6 +223,7 @@ impl Admins {
 
     /// Ends all access of a node. Says whether it had any.
     pub fn revoke(&mut self, node: NodeId) -> bool {
+        self.2.retain(|(of, _), _| *of != node);
         self.0.remove(&node).is_some() | self.1.remove(&node)
     }
 

@@ -300,6 +300,7 @@ impl Node {
                 .chain([networks.own.id()])
                 .collect(),
             listens: Arc::default(),
+            grants: Arc::default(),
             presence,
             log: settings.log.clone(),
         };
@@ -322,6 +323,7 @@ impl Node {
             None => None,
         };
         let services = Arc::new(NodeServices {
+            grants: Arc::clone(&monitor.grants),
             apps,
             shares,
             me,

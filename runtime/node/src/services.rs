@@ -9,7 +9,7 @@ use driver_store::lending::LendingFiles;
 use driver_store::{Database, random_bytes};
 use host::{Clock, LogTail};
 use kernel::Child;
-use management::{Admins, Called, Networks, SharedFiles, shares_files};
+use management::{Called, Grants, Networks, SharedFiles, shares_files};
 use messages::activity::{LogLine, Page};
 use messages::catalog_publisher::Machine;
 use messages::ports::management::Secret;
@@ -30,6 +30,7 @@ pub(crate) struct NodeServices {
     pub(crate) machine: Machine,
     pub(crate) devices: Vec<DeviceId>,
     pub(crate) networks: Networks,
+    pub(crate) grants: Arc<Grants>,
     pub(crate) lending: LendingFiles,
     pub(crate) ready: Readiness,
     pub(crate) clock: Clock,
@@ -187,14 +188,15 @@ impl Duties for NodeServices {
     }
 
     fn role_of(&self, peer: NodeId) -> Option<Role> {
-        let admins = Admins::read(&self.home);
+        let admins = self.grants.in_force(&self.home);
         // A file that cannot be read lets nobody in.
         let admins = admins.inspect_err(|error| tracing::warn!("{error}"));
         admins.ok()?.role(peer)
     }
 
     fn is_manager(&self, peer: NodeId) -> bool {
-        let admins = Admins::read(&self.home).inspect_err(|error| tracing::warn!("{error}"));
+        let admins = self.grants.in_force(&self.home);
+        let admins = admins.inspect_err(|error| tracing::warn!("{error}"));
         admins.is_ok_and(|it| it.is_manager(peer))
     }
 

@@ -1,6 +1,8 @@
 //! What the page relies on: managers, network-wide limits, phones, and the first start.
 
-use super::household::{anna, ask, home, is_served, joined, link, wait_for_role};
+use super::household::{
+    anna, ask, home, is_served, joined, link, power_cut, wait_for_refusal, wait_for_role,
+};
 use super::rules::Client;
 use super::{build_lan, in_own_network, ip};
 use crate::{
@@ -54,6 +56,44 @@ fn a_manager_pauses_but_names_no_path_and_loses_its_right_at_once() {
     let resume = json!({ "pause": false });
     assert_eq!(reason(manage(&page, &anna, &resume)), "not_manager");
     assert_ne!(ask(&ben).status, 200);
+}
+
+#[test]
+fn a_removal_ends_grants_and_a_renewal_keeps_them_also_on_a_computer_that_was_off() {
+    let anna = anna();
+    let for_ben = link(&anna, "ben");
+    let [laptop, desk] = ["laptop", "desk"].map(|it| joined(it, &for_ben));
+    let mut carla = joined("mac", &link(&anna, "carla"));
+    for host in [&anna, &carla] {
+        for name in ["ben/laptop", "ben/desk"] {
+            wait_for_role(host, name, "controller");
+            for role in ["operator", "manager"] {
+                out(host, &["admin", "grant", name, "--role", role]);
+            }
+        }
+    }
+    let start = power_cut(&mut carla);
+    // The desk shares the laptop's ticket, so it gets a new one.
+    out(&anna, &["remove", "ben/laptop"]);
+    wait_for_refusal(&laptop);
+    out(&laptop, &["join", &link(&anna, "ben")]);
+    let carla = start();
+    let pages = [&laptop, &desk].map(Client::page);
+    for host in [&anna, &carla] {
+        let look = ["console", "--json", "--once", "--node", &host.id];
+        let show = |page: &Client| manage(page, host, &json!("show"));
+        until("the laptop is not a manager", || {
+            show(&pages[0]).json()["error"]["reason"] == "not_manager"
+        });
+        refused_with(&laptop, &look, "mesh-node admin grant");
+        until("the desk is a manager", || show(&pages[1]).status == 200);
+        out(&desk, &look);
+        until("the laptop's grants are deleted", || {
+            !out(host, &["admin", "list"]).contains(&laptop.id)
+        });
+        out(host, &["admin", "grant", &laptop.id]);
+        out(&laptop, &look);
+    }
 }
 
 #[test]

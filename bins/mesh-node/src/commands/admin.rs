@@ -37,6 +37,9 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
                 RoleName::Operator => admins.grant(node, Role::Operator),
                 RoleName::Manager => admins.set_manager(node, true),
             }
+            if let Ok((_, snapshot)) = snapshot_of(home) {
+                admins.bind(&snapshot);
+            }
             ("granted", node)
         }
         Admin::Revoke { node } => {
