@@ -132,6 +132,7 @@ def launched(node, programs, folder):
     # The package of each platform has the program, and needs no script at its installation.
     folders = [programs, *programs.parent.glob("opencode-linux-*/bin"), os.environ["PATH"]]
     settings = {"PATH": os.pathsep.join(map(str, folders))}
+    settings |= dict.fromkeys(["http_proxy", "HTTP_PROXY", "ALL_PROXY"], "http://127.0.0.1:9")
     for name, (arguments, call) in agents.items():
         edits_a_file(name, folder, [*node, "launch", name, "--", *arguments], call, settings)
     for name in [".codex/config.toml", ".claude/settings.json", ".config/opencode/opencode.json"]:

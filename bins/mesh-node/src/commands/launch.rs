@@ -1,6 +1,7 @@
 //! `mesh-node launch`: starts a coding agent with the models of the network.
 
 mod agents;
+mod no_proxy;
 
 use super::client;
 use super::run::api_of;
@@ -48,6 +49,7 @@ pub(super) fn run(home: &Path, launch: &Launch, as_json: bool) -> Result<Output>
     let (name, context) = likely_model(agent, &about);
     let model = model_to_ask(&about, name).to_owned();
     let endpoint = Endpoint {
+        no_proxy: no_proxy::variables(agent, &url),
         url,
         key,
         model,

@@ -12,6 +12,8 @@ pub(super) struct Endpoint {
     pub(super) model: String,
     /// No agent asks for it, and each one assumes a hosted model's.
     pub(super) context: u64,
+    /// The variables that exempt it from the user's proxy.
+    pub(super) no_proxy: [(&'static str, String); 2],
 }
 
 /// How an agent is started.
@@ -55,6 +57,7 @@ impl Agent {
         };
         let (before, after) = own.split_at(place);
         setup.arguments = [before, &setup.arguments, after].concat();
+        setup.variables.extend(at.no_proxy.clone());
         setup
     }
 }
@@ -117,6 +120,7 @@ fn claude(at: &Endpoint) -> Setup {
     let env = Map::from_iter(
         variables
             .iter()
+            .chain(&at.no_proxy)
             .map(|(name, it)| ((*name).to_owned(), json!(it))),
     );
     let settings = json!({ "env": env }).to_string();
