@@ -29,9 +29,19 @@ impl Backlog {
 
     /// Keeps a message until `at`. The older ones wait as long.
     pub(crate) fn keep(&mut self, input: roster::Input, at: Mono) {
-        if self.unsent.len() == UNSENT_MAX {
+        // Revocations have room of their own: a restarting roster can return all of them at once.
+        let is_revocation = |it: &roster::Input| matches!(it, roster::Input::Revoked { .. });
+        let is_alike = |it: &roster::Input| is_revocation(it) == is_revocation(&input);
+        let most = if is_revocation(&input) {
+            REVOKED_KEPT
+        } else {
+            UNSENT_MAX
+        };
+        if self.unsent.iter().filter(|it| is_alike(it)).count() == most
+            && let Some(oldest) = self.unsent.iter().position(is_alike)
+        {
             kernel::sometimes!(true, "session: too much waits for the roster");
-            self.unsent.pop_front();
+            self.unsent.remove(oldest);
         }
         self.unsent.push_back(input);
         self.unsent_at = Some(at);
@@ -68,7 +78,10 @@ impl Backlog {
     pub(crate) fn invariants(&self) {
         let (unsent, is_due) = (self.unsent.len(), self.unsent_at.is_some());
         assert!(self.revoked.len() <= REVOKED_KEPT, "too many revocations");
-        assert!(unsent <= UNSENT_MAX, "too much waits for the roster");
+        assert!(
+            unsent <= UNSENT_MAX + REVOKED_KEPT,
+            "too much waits for the roster"
+        );
         assert_eq!(unsent > 0, is_due, "unsent without a deadline");
     }
 }

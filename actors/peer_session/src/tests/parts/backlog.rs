@@ -11,15 +11,17 @@ fn revoked(n: u8) -> Input {
 }
 
 #[test]
-fn the_newest_sixteen_returned_messages_are_sent_again_once() {
+fn the_newest_sixty_four_returned_revocations_are_sent_again_once() {
     let mut backlog = Backlog::default();
-    for n in 0..20 {
+    for n in 0..68 {
         backlog.on_returned(ms(0), revoked(n), Busy);
     }
+    let active = Input::Active { peer: PEER };
+    backlog.on_returned(ms(0), active.clone(), Busy);
     assert_eq!(backlog.take_due(ms(199)), []);
     assert_eq!(
         backlog.take_due(ms(200)),
-        Vec::from_iter((4..20).map(revoked))
+        Vec::from_iter((4..68).map(revoked).chain([active]))
     );
     assert_eq!(backlog.deadline(), None);
 }
