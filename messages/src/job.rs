@@ -7,8 +7,8 @@ mod segment;
 
 pub use infill::{Infill, SourceFile};
 pub use media::{Attachment, Media, MediaKind, OtherBytes, Passage};
-pub(crate) use options::OptionFields;
 pub use options::{Form, JobLevel, Options, Output};
+pub(crate) use options::{OptionFields, bounded};
 pub use segment::{Segment, Word};
 
 use crate::bounded::{Label, List, TooLong};
@@ -116,6 +116,12 @@ impl Prompt {
         }
     }
 
+    /// How many tokens it is likely to have: in most languages, one for four bytes.
+    #[must_use]
+    pub fn estimated_tokens(&self) -> u32 {
+        u32::try_from(self.len() / 4).unwrap_or(u32::MAX)
+    }
+
     /// Whether it holds no text at all.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -166,7 +172,8 @@ pub struct Job {
     pub resume: List<TokenId, TOKENS_MAX>,
     /// The prompt digest that the first provider reported; absent on the first attempt.
     pub expect: Option<Digest>,
-    /// Salts prefix reuse: jobs of different tenants share no cache.
+    /// Salts prefix reuse: jobs of different tenants share no cache. The provider's session binds
+    /// it to the peer that asks.
     pub tenant: Digest,
     /// Further options of the answer.
     pub options: Options,

@@ -21,6 +21,8 @@ pub const TOKENS_MAX: usize = 131_072;
 pub const BATCH_TOKENS_MAX: usize = 256;
 /// Bytes of one token: the longest in published vocabularies is under 300.
 pub const TOKEN_BYTES_MAX: usize = 1024;
+/// Bytes of one piece of a tool call's preview: seconds of the fastest engine's output.
+pub const PREVIEW_BYTES_MAX: usize = 16 * 1024;
 /// Stop strings of one request: OpenAI's API allows 4; a few clients send more.
 pub const STOPS_MAX: usize = 16;
 /// Bytes of one stop string.

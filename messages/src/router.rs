@@ -5,10 +5,11 @@ use crate::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
 use crate::wire::latest::{Load, Room};
 use crate::{
     Accepting, Class, Coalesce, Compute, DeviceId, JobLevel, MediaKind, Micros, ModelAdvert,
-    ModelId, NetworkId, NodeId, Paces, RequestId,
+    ModelId, NetworkId, NodeId, Pace, Paces, RequestId,
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 
 /// Providers that one request may rule out: more failures than this end it.
@@ -149,6 +150,31 @@ pub struct Query {
     /// Where the job waits for a slot, and for how long already: only a provider that has one free
     /// is worth a move.
     pub waits_at: Option<(Via, Micros)>,
+    /// Set if a provider is reading the prompt. The router then answers only if another one would
+    /// finish clearly sooner.
+    pub prefill: Option<Prefill>,
+}
+
+/// How fast a prompt is being read, by the asker's clock.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prefill {
+    /// The provider that reads it.
+    pub at: Via,
+    /// The positions that it has yet to read.
+    pub unread: Range<u32>,
+    /// Its microseconds for a unit of [`Self::work`].
+    pub pace: u64,
+    /// The same for providers that this request has left. It overrides what they advertise.
+    pub earlier: List<(NodeId, u64), EXCLUDED_MAX>,
+}
+
+impl Prefill {
+    /// The work of reading these positions. It grows as steeply as for the smallest models, so a
+    /// provider that is deep in a prompt does not look slower than its equal at the start of one.
+    #[must_use]
+    pub fn work(positions: Range<u32>) -> u64 {
+        Pace::work(positions, 1_024)
+    }
 }
 
 impl Query {
@@ -172,6 +198,7 @@ impl Query {
             prompt: 0,
             answer: None,
             waits_at: None,
+            prefill: None,
         }
     }
 }

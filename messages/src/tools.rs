@@ -33,3 +33,7 @@ pub const CALL_CLOSE: &str = "</tool_call>";
 pub const RESULT_OPEN: &str = "<tool_response>";
 /// After the result of a call.
 pub const RESULT_CLOSE: &str = "</tool_response>";
+
+/// A call is streamed once it has so many bytes. A shorter one takes a few seconds at most, and can
+/// still become text if it turns out to be malformed.
+pub const STREAMED_FROM: usize = 128;

@@ -39,6 +39,8 @@ pub struct MeshBuilder {
     pub(crate) step: Micros,
     /// The time of a decode step of these nodes, and what each further answer adds to it.
     pub(crate) speeds: BTreeMap<NodeIndex, (Micros, Micros)>,
+    /// The time that these nodes need for the first token of a prompt.
+    pub(crate) prefill: BTreeMap<NodeIndex, Micros>,
     pub(crate) net: Plan,
     pub(crate) shuffled: bool,
     pub(crate) absent: Vec<NodeIndex>,
@@ -264,6 +266,7 @@ impl MeshBuilder {
                     model: *model,
                     step_us: step.0,
                     further_us: further.0,
+                    token_us: self.prefill.get(&index).map_or(0, |it| it.0),
                     ..Device::default()
                 });
                 let engines = engines.collect();
@@ -298,7 +301,7 @@ impl MeshBuilder {
             world.trace.entries = Trace::off();
         }
         if world.plan.checked {
-            let checks = Checks::new(ids, world.plan.networks.len() > 1);
+            let checks = Checks::new(ids, &world.plan);
             world.trace.checks = Some(Box::new(checks));
         }
         let mut mesh = Mesh {

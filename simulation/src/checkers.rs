@@ -17,6 +17,7 @@ mod single_writer;
 mod splits;
 mod supervision;
 mod unbroken;
+mod wasted_work;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -24,6 +25,7 @@ pub(crate) mod tests;
 pub(crate) use agreement::parts_of;
 pub(crate) use unbroken::Unbroken;
 
+use crate::MeshBuilder;
 use crate::event::{NodeIndex, Time};
 use crate::world::World;
 use kernel::{Effect, Incarnation, Mail, Now, TraceEvent};
@@ -98,6 +100,8 @@ pub(crate) enum Seen<'a> {
     Moved,
     /// Some fault begins or ends, here or on a path of this node.
     Disturbed,
+    /// A scenario applies a fault of any kind.
+    Fault,
 }
 
 impl Seen<'_> {
@@ -184,7 +188,7 @@ pub(crate) struct Checks {
 impl Checks {
     /// Every checker, for a world of these nodes. With several networks the agreement checker is
     /// left out: it knows which nodes must meet only where all share one network.
-    pub(crate) fn new(ids: impl IntoIterator<Item = NodeId>, has_several: bool) -> Self {
+    pub(crate) fn new(ids: impl IntoIterator<Item = NodeId>, plan: &MeshBuilder) -> Self {
         let mut checkers: Vec<(_, Box<dyn Checker>)> = vec![
             (
                 "single writer",
@@ -203,7 +207,11 @@ impl Checks {
             ("splits", Box::<splits::Splits>::default()),
             ("supervision", Box::<supervision::Supervision>::default()),
         ];
-        if !has_several {
+        if !plan.prefill.is_empty() {
+            let checker = wasted_work::WastedWork::new(plan.prefill.clone());
+            checkers.push(("wasted work", Box::new(checker)));
+        }
+        if plan.networks.len() <= 1 {
             checkers.push(("agreement", Box::<agreement::Agreement>::default()));
         }
         Self {

@@ -156,6 +156,18 @@ impl Mesh {
         }
     }
 
+    /// Makes a node's engines report that they are loading their models again.
+    pub(crate) fn report_loading(&mut self, node: NodeIndex) {
+        self.unload(node);
+        for (id, device) in (0..).zip(self.world.nodes[node].engines.clone()) {
+            let mut advert = device.model.advert();
+            advert.compute = messages::Compute::coming(0);
+            let models = List::truncated([advert]);
+            let input = inference_worker::Input::Engine(Event::Loading { models });
+            self.tell(node, Message::Worker(messages::DeviceId(id), input));
+        }
+    }
+
     /// Makes a node leave as the real one does when it stops: new work is refused, running answers
     /// have ten seconds to end, and then its process ends gracefully.
     pub fn drain(&mut self, node: NodeIndex) {

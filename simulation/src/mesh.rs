@@ -113,6 +113,7 @@ impl Mesh {
             second: Vec::new(),
             expires: BTreeMap::new(),
             step: Micros::from_millis(20),
+            prefill: BTreeMap::new(),
             speeds: BTreeMap::new(),
             net: Plan::new(PathModel::new(Latency::new(
                 Micros::from_millis(2),

@@ -8,6 +8,7 @@
 //! What was drawn is a [`Scenario`], which repeats the run without a draw.
 
 pub mod bench;
+mod conversations;
 mod downloads;
 mod faults;
 mod lending;

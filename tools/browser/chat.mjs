@@ -131,6 +131,12 @@ await inBrowser(async (open, faults) => {
   await page.getByText("No chats found.").waitFor();
   assert.equal(await page.locator("article").count(), 0);
 
+  // A long prompt shows how far it has been read.
+  await send(`${"word ".repeat(500)}<answers>\n<reads 1000>Done.\n</answers>`);
+  await page.getByText(/^Reading, \d+ %, about \d+ s left$/).waitFor();
+  await answer.locator("footer").waitFor();
+  assert.equal(await state.innerText(), "");
+
   // A text that grows looks like the whole one, and no text holds the page up.
   const { whole, grown, lengths } = await page.evaluate(async (text) => {
     const { Growing, markdown } = await import("./chat/markdown.js");

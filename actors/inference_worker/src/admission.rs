@@ -8,7 +8,7 @@ use messages::inference_worker::Sink;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::Command;
 use messages::request_proxy::Flow;
-use messages::wire::latest::{Beacon, JobReply, Load, Refused, Waits};
+use messages::wire::latest::{Beacon, JobReply, Load, Progress, Refused, Waits};
 use messages::{
     Address, EndReason, Job, JobId, Label, Message, ModelId, NetworkId, NodeId, Now, Refusal,
     router,
@@ -269,6 +269,10 @@ impl InferenceWorker {
             self.reply(now, id, beacon, out);
             if waits {
                 self.reply(now, id, JobReply::Waits(Waits { attempt }), out);
+            }
+            if let Some(tokens) = self.jobs.get_mut(&id).and_then(|it| it.progress.take()) {
+                let progress = Progress { attempt, tokens };
+                self.reply(now, id, JobReply::Progress(progress), out);
             }
         }
     }

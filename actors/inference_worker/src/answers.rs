@@ -6,12 +6,12 @@ use crate::engine::{Models, Phase};
 use crate::jobs::{Entry, Stage};
 use crate::watched::RETURNED_WAIT;
 use kernel::{Outbox, ReturnReason};
-use messages::limits::REASON_BYTES_MAX;
+use messages::limits::{PREVIEW_BYTES_MAX, REASON_BYTES_MAX};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
-use messages::wire::latest::{Accepted, JobReply, Reused, UsageReport};
+use messages::wire::latest::{Accepted, JobReply, Preview, Reused, UsageReport};
 use messages::{
-    Address, Digest, EndReason, JobId, Label, List, Mono, Now, Refusal, TokenBatch, TokenPiece,
-    Usage,
+    Address, Digest, EndReason, JobId, Label, List, Mono, Now, Refusal, Text, TokenBatch,
+    TokenPiece, Usage,
 };
 
 impl InferenceWorker {
@@ -40,8 +40,9 @@ impl InferenceWorker {
             Event::Reused { job, tokens } => {
                 if self.is_at(job, Stage::Running) {
                     if let Some(entry) = self.jobs.get_mut(&job) {
-                        // Another job may have read them meanwhile, or a disk.
-                        entry.drawn = None;
+                        // Another job may have read them meanwhile, or a disk. But nearly every
+                        // prompt reuses the first few tokens of its template.
+                        entry.drawn.take_if(|_| tokens > entry.read / 8);
                     }
                     let attempt = job.attempt;
                     let reused = Reused { attempt, tokens };
@@ -49,6 +50,8 @@ impl InferenceWorker {
                 }
             }
             Event::Usage { job, usage } => self.on_usage(now, job, usage, out),
+            Event::Progress { job, tokens } => self.on_progress(now, job, tokens),
+            Event::Preview { job, text } => self.on_preview(now, job, text, out),
             Event::Rejected { job, why } => {
                 kernel::sometimes!(true, "worker: the engine rejects a job");
                 self.engine.began(now.mono);
@@ -171,12 +174,43 @@ impl InferenceWorker {
         }
     }
 
+    /// Progress goes out with the next beacon, so a short prompt costs no extra reply.
+    fn on_progress(&mut self, now: Now, id: JobId, tokens: u32) {
+        self.engine.advanced(now.mono);
+        if let Some(entry) = self.followed(id) {
+            entry.progress = Some(tokens);
+        }
+    }
+
+    fn on_preview(&mut self, now: Now, id: JobId, text: Text, out: &mut Outbox) {
+        let Some(entry) = self.followed(id) else {
+            return;
+        };
+        let (attempt, offset) = (id.attempt, entry.previewed);
+        entry.previewed = offset.saturating_add(count(text.len()));
+        if text.len() <= PREVIEW_BYTES_MAX {
+            let preview = Preview {
+                attempt,
+                offset,
+                text,
+            };
+            self.reply(now, id, JobReply::Preview(preview), out);
+        }
+    }
+
+    /// A running job whose sink reads reports of its progress.
+    fn followed(&mut self, id: JobId) -> Option<&mut Entry> {
+        let entry = self.jobs.get_mut(&id);
+        entry.filter(|entry| entry.stage == Stage::Running && entry.reads_progress)
+    }
+
     fn on_token(&mut self, now: Now, id: JobId, piece: TokenPiece, out: &mut Outbox) {
         let Some(entry) = self.jobs.get_mut(&id) else {
             return;
         };
         let first = entry.position;
         entry.position += 1;
+        entry.progress = None;
         let whole = entry.position >= entry.end_at;
         let tokens = List::truncated([piece]);
         let batch = TokenBatch {

@@ -104,6 +104,12 @@ impl Engine {
         }
     }
 
+    /// The engine has done a part of the work that it owes.
+    pub(crate) const fn advanced(&mut self, now: Mono) {
+        self.answered(now);
+        self.stepping = now;
+    }
+
     /// The engine changed phase: it answers nothing that was asked before.
     pub(crate) fn enter(&mut self, phase: Phase) {
         if !matches!(phase, Phase::Ready(_)) {

@@ -34,6 +34,12 @@ pub(crate) struct Entry {
     pub(crate) is_text: bool,
     /// Whether its sink knows the reply `Usage`.
     pub(crate) reads_usage: bool,
+    /// Whether its sink knows the replies `Progress` and `Preview`.
+    pub(crate) reads_progress: bool,
+    /// The prompt tokens read so far, until the next beacon reports them.
+    pub(crate) progress: Option<u32>,
+    /// The bytes of a tool call that were sent as a preview.
+    pub(crate) previewed: u32,
     /// When its prompt began to be read, and then when it drew its last token; nothing after a
     /// pause.
     pub(crate) drawn: Option<Mono>,
@@ -72,6 +78,9 @@ impl Entry {
             sent: now,
             is_text: job.options.output == Output::Text,
             reads_usage: !matches!(sink, Sink::Stream(_)) || job.options.peer_reads_usage,
+            reads_progress: !matches!(sink, Sink::Stream(_)) || job.options.peer_reads_progress,
+            progress: None,
+            previewed: 0,
             drawn: None,
             read: 0,
             full: None,

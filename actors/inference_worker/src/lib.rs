@@ -14,11 +14,11 @@
 //! # Output
 //! The sink gets, in this order: `Accepted`, perhaps `Reused`, `Tokens` without gaps from position
 //! `resume.len()`, `Beacon` at most 400 ms after the last reply, with `Waits` after it while the
-//! job has no slot, then once `End` or `Refused`. An engine's `Usage` is passed on to a sink that
-//! knows it. A job of no tokens ends after `Accepted`. The engine gets `Attach`, `Begin`, `Step`
-//! (one at a time) and `End`. Router, publishers and observer get what the device serves and how
-//! busy it is. The router also hears of members whose jobs wait or are refused, which the tables
-//! leave out.
+//! job has no slot, then once `End` or `Refused`. An engine's `Usage` and `Preview` are passed on
+//! to a sink that knows them, and so is its latest `Progress`, after the next beacon. A job of no
+//! tokens ends after `Accepted`. The engine gets `Attach`, `Begin`, `Step` (one at a time) and
+//! `End`. Router, publishers and observer get what the device serves and how busy it is. The router
+//! also hears of members whose jobs wait or are refused, which the tables leave out.
 //!
 //! A job waits for its slot (queued), for the engine to read its prompt (beginning), or for its
 //! next token (running). In the tables, each output is a message: `begin`, `step`, `end`, `attach`
@@ -95,6 +95,7 @@
 //! | engine failed    | failed local later attach     | failed local later attach     |
 //! | reused           | reused                        | reused                        |
 //! | usage            | usage                         | usage                         |
+//! | preview          | preview                       | preview                       |
 //! | rejected         | unsupported end local         | unsupported end local         |
 //! | drew a token     | tokens step                   | tokens step                   |
 //! | drew nothing yet | step                          | step                          |

@@ -265,6 +265,7 @@ const fn own_hello(boot: u64, answers: bool) -> Hello {
         features: Hello::OPTIONS
             | Hello::TREE
             | Hello::TASKS
+            | Hello::PROGRESS
             | if answers { Hello::ANSWER } else { 0 },
         boot,
     }

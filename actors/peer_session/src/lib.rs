@@ -93,10 +93,10 @@ use messages::limits::JOBS_PER_PEER_MAX;
 use messages::peer_session::{Ended, Input, LinkLoss, Seed, Verdict};
 use messages::ports::{stream, transport};
 use messages::request_proxy::{self, NotOpened};
-use messages::wire::latest::{ControlFrame, Deny, Load};
+use messages::wire::latest::{ControlFrame, Deny, Hello, Load};
 use messages::{
-    Address, Credential, Job, JobLevel, Label, LinkId, Message, Mono, NetworkId, Now, Refusal,
-    StreamId, Wall, roster, router,
+    Address, Credential, Digest, Job, JobLevel, Label, LinkId, Message, Mono, NetworkId, Now,
+    Refusal, StreamId, Wall, roster, router,
 };
 use report::{Advertised, Report};
 use serde::{Deserialize, Serialize};
@@ -348,6 +348,9 @@ impl PeerSession {
             }
             Ok(device) => {
                 job.options.peer_reads_usage = gate.level >= JobLevel::Tasks;
+                job.options.peer_reads_progress = self.links.handshake().peer_has(Hello::PROGRESS);
+                // A peer that named another computer's tenant could probe its cached prompts.
+                job.tenant = Digest::of("mesh-node tenant of a peer", &[&origin.0, &job.tenant.0]);
                 let (sink, limited) = (Sink::Stream(stream), self.streams.is_limited());
                 let network = Some(self.seed.network);
                 let job = inference_worker::Input::Job {

@@ -1,6 +1,7 @@
 //! One attempt at one provider: how long its tokens usually keep the request waiting, and its
 //! deadlines.
 
+use crate::reading::Reading;
 use crate::search::SEARCH_MAX;
 use kernel::{Deadline, Outbox};
 use messages::inference_worker::{self, Sink};
@@ -34,6 +35,10 @@ pub(crate) struct Attempt {
     due: Mono,
     /// When it is suspected for lack of a token, even if its engine advances.
     dry: Mono,
+    /// How long it may take to accept the job, although its engine advances.
+    accept_wait: Micros,
+    /// The most that a long prompt is waited for, which leaves the time to try another provider.
+    wait_max: Micros,
     /// Whether the provider has sent `Waits`: the job has no slot, or is asked to give it up.
     pub(crate) has_no_slot: bool,
     /// Set when the stream is gone: until then, its earlier messages may still arrive.
@@ -43,6 +48,10 @@ pub(crate) struct Attempt {
     /// alternate between two slow providers until its attempts are spent.
     slack: u64,
     has_media: bool,
+    /// From `Accepted` until the first token.
+    pub(crate) reading: Option<Reading>,
+    /// The tokens that the provider had to read, once it has answered with one.
+    context: u32,
 }
 
 /// What the provider has replied.
@@ -64,12 +73,13 @@ impl Attempt {
         via: Via,
         advert: ModelAdvert,
         job: Box<Job>,
-        suspicions: u32,
+        (suspicions, patience): (u32, Micros),
         out: &mut Outbox,
     ) -> Self {
         let (request, number) = (job.id.request, job.id.attempt);
         let has_media = job.options.media.kind().is_some();
         let bytes = job.prompt.len() + job.options.media.length();
+        let tokens = job.prompt.estimated_tokens();
         let is_long = bytes > LONG_BYTES && matches!(via, Via::Peer(..));
         let first_wait = if is_long { LONG_WAIT } else { REPLY_WAIT };
         match via {
@@ -94,6 +104,12 @@ impl Attempt {
             "request: a provider gets the most time"
         );
         let slack = 1 << doublings;
+        let wait_max = Micros(patience.0 / 2);
+        // A node in front of an upstream server accepts a job only once its prompt is read.
+        let unread = if advert.compute.resumable { 0 } else { tokens };
+        let accept_wait = QUEUE_WAIT
+            .times(slack)
+            .max(messages::Pace::slowest(0..unread).min(wait_max));
         Self {
             number,
             via,
@@ -105,23 +121,32 @@ impl Attempt {
             steps: None,
             progress: now,
             due: now + first_wait,
-            dry: now + QUEUE_WAIT.times(slack),
+            dry: now + accept_wait,
+            accept_wait,
+            wait_max,
             has_no_slot: false,
             closing: None,
             pace: Pace::default(),
             slack,
             has_media,
+            reading: None,
+            context: 0,
         }
     }
 
-    /// How long the provider may have no token for the job, although its engine advances.
-    const fn token_wait(&self) -> Micros {
+    /// How long the provider may have no token for the job and report no progress, although its
+    /// engine advances. Released nodes and upstream servers never report any.
+    fn token_wait(&self) -> Micros {
         let wait = if self.has_media {
             MEDIA_WAIT
         } else {
             TOKEN_WAIT
         };
-        wait.times(self.slack)
+        let for_length = match &self.reading {
+            Some(reading) => messages::Pace::slowest(reading.unread()),
+            None => REREAD_WAIT.times(self.context.into()),
+        };
+        wait.times(self.slack).max(for_length.min(self.wait_max))
     }
 
     /// The stream to a remote provider is open: the provider's time to reply starts now. Returns
@@ -143,7 +168,7 @@ impl Attempt {
             *sending = Some(now + SENDING_WAIT);
             self.progress = now;
             self.due = now + SENDING_WAIT;
-            self.dry = now + QUEUE_WAIT.times(self.slack);
+            self.dry = now + self.accept_wait;
         }
     }
 
@@ -163,11 +188,29 @@ impl Attempt {
     }
 
     /// The provider accepted the job: this is a promise, not progress.
-    pub(crate) fn accept(&mut self, now: Mono, compute: Compute) {
+    pub(crate) fn accept(&mut self, now: Mono, compute: Compute, tokens: u32) {
+        self.reading = Some(Reading::new(now, tokens));
         self.reply = Reply::Accepted(compute);
         self.has_no_slot = false;
         self.put_off(now);
         self.dry = now + self.token_wait();
+    }
+
+    /// The provider has read so many tokens. Returns whether that is progress.
+    pub(crate) fn reads(&mut self, now: Mono, tokens: u32) -> bool {
+        let has_risen = (self.reading.as_mut()).is_some_and(|it| it.report(now, tokens));
+        if has_risen {
+            self.progress = now;
+            self.put_off(now);
+            self.dry = now + self.token_wait();
+        }
+        has_risen
+    }
+
+    /// The job is in a queue, where so many of its tokens may be cached. A free slot elsewhere is
+    /// the router's to offer; another queue is not worth reading them again.
+    pub(crate) fn stay_queued(&mut self, tokens: u32) {
+        self.dry = self.dry.max(self.begun + REREAD_WAIT.times(tokens.into()));
     }
 
     /// The job runs, or waits. Returns true if that ends a suspicion: the engine has advanced since
@@ -188,6 +231,9 @@ impl Attempt {
 
     pub(crate) fn tokens(&mut self, now: Mono) {
         self.mark_replied();
+        if let Some(reading) = self.reading.take() {
+            self.context = reading.unread().end;
+        }
         self.pace.arrive(now);
         self.progress = now;
         self.due = now + self.gap_max();
@@ -294,7 +340,12 @@ impl Attempt {
     }
 
     fn gap_max(&self) -> Micros {
-        self.pace.gap_max().times(self.slack).min(SILENCE_MAX)
+        let gap = self.pace.gap_max().times(self.slack).min(SILENCE_MAX);
+        // A move costs a long conversation minutes, so a beacon gets the time to prevent it.
+        match self.context >= LONG_TOKENS {
+            true => gap.max(GAP_UNKNOWN),
+            false => gap,
+        }
     }
 }
 
@@ -363,6 +414,8 @@ impl Pace {
 const REPLY_WAIT: Micros = Micros::from_secs(1);
 /// Size of a prompt above which a slow path may need longer than a provider has to reply.
 const LONG_BYTES: usize = 16 * 1024;
+/// A context that another provider needs seconds to read, or far longer.
+const LONG_TOKENS: u32 = 1_024;
 /// How long the first `Sending` of such a prompt may take: pings queue behind it.
 const LONG_WAIT: Micros = Micros::from_secs(2);
 /// The same for each later `Sending`: a packet that a full queue dropped is sent again once the
@@ -373,7 +426,7 @@ const SENDING_WAIT: Micros = Micros::from_secs(5);
 const SILENCE_MAX: Micros = Micros::from_secs(10);
 /// How long the first token may take once the job was accepted, and each next one, before the
 /// search for another provider starts although the engine advances: it may read another client's
-/// long prompt.
+/// long prompt. A long prompt of its own extends this.
 const TOKEN_WAIT: Micros = Micros::from_secs(10);
 /// The same for a job with pictures or sound: a processor takes a minute for a large photo, or for
 /// half a minute of speech with a large model. Another provider would begin again.
@@ -382,6 +435,9 @@ const MEDIA_WAIT: Micros = Micros::from_secs(120);
 /// that moves to another provider loses its place, so this is a multiple of the time an answer
 /// takes.
 const QUEUE_WAIT: Micros = Micros::from_secs(60);
+/// How long a conversation waits at a working provider for each token that another one would have
+/// to read again. A split model that replaces a helper takes about as long on processors.
+const REREAD_WAIT: Micros = Micros::from_millis(20);
 /// How long messages of a stream may still arrive after it is gone, on a loaded node.
 pub(crate) const CLOSING_WAIT: Micros = Micros::from_millis(50);
 /// [`Attempt::slack`] grows at most sixteenfold: [`SILENCE_MAX`] bounds it anyway.

@@ -3,8 +3,10 @@
 use crate::search::Question;
 use crate::{Phase, RequestProxy};
 use kernel::Outbox;
-use messages::ports::gateway;
+use messages::limits::PROMPT_BYTES_MAX;
+use messages::ports::gateway::{self, Interim};
 use messages::request_proxy::Flow;
+use messages::wire::latest::Preview;
 use messages::{Message, Mono, Text};
 use serde::{Deserialize, Serialize};
 
@@ -21,9 +23,17 @@ pub(crate) struct Delivery {
     /// Whether a piece is on its way.
     travels: bool,
     pub(crate) waiting: String,
+    /// The bytes of a tool call's preview that have arrived, and those that wait for the gateway.
+    previewed: usize,
+    preview: Vec<u8>,
 }
 
 impl Delivery {
+    /// Takes no more of the preview, which may have a gap.
+    pub(crate) fn end_preview(&mut self) {
+        (self.previewed, self.preview) = (usize::MAX, Vec::new());
+    }
+
     pub(crate) fn invariants(&self) {
         let is_idle = self.waiting.is_empty();
         assert!(self.travels || is_idle, "text waits for nothing");
@@ -56,6 +66,34 @@ impl RequestProxy {
         }));
     }
 
+    /// Sends news that is no text, or skips it if the gateway is behind.
+    pub(crate) fn deliver_interim(&mut self, interim: Interim, out: &mut Outbox) {
+        if !std::mem::replace(&mut self.delivery.travels, true) {
+            let command = gateway::Command::Interim(self.seed.request, interim);
+            out.tell(Message::Gateway(command));
+        }
+    }
+
+    /// A provider that resumes an answer sends the preview from its start.
+    pub(crate) fn on_preview(&mut self, preview: &Preview, out: &mut Outbox) {
+        let known = self.delivery.previewed.checked_sub(preview.offset as usize);
+        let new = known.and_then(|known| preview.text.0.get(known..));
+        // A stop string may cut the call, and a longer call would not fit into the next prompt.
+        let is_wanted = self.seed.stops.is_empty() && self.delivery.previewed < PROMPT_BYTES_MAX;
+        if let Some(new) = new.filter(|_| is_wanted && !self.log.is_empty()) {
+            self.delivery.previewed += new.len();
+            self.delivery.preview.extend_from_slice(new);
+            self.deliver_preview(out);
+        }
+    }
+
+    fn deliver_preview(&mut self, out: &mut Outbox) {
+        if !self.delivery.travels && !self.delivery.preview.is_empty() {
+            let text = Text(std::mem::take(&mut self.delivery.preview).into());
+            self.deliver_interim(Interim::Preview(text), out);
+        }
+    }
+
     pub(crate) fn on_client(&mut self, now: Mono, flow: Flow, out: &mut Outbox) {
         self.slow = matches!(flow, Flow::Full);
         self.regulate(now, out);
@@ -65,6 +103,7 @@ impl RequestProxy {
     pub(crate) fn on_taken(&mut self, now: Mono, out: &mut Outbox) {
         self.delivery.travels = false;
         self.deliver_all(out);
+        self.deliver_preview(out);
         self.regulate(now, out);
     }
 

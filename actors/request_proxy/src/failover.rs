@@ -23,11 +23,12 @@ impl RequestProxy {
         let suspected = self.phase.attempt().map(|attempt| attempt.via);
         let query = self.query(now, suspected);
         out.tell(Message::Router(router::Input::Route(Box::new(query))));
+        self.is_reviewing = false;
         self.phase.ask(Question::asked(now));
     }
 
     /// Asks for a provider other than the suspected one.
-    fn query(&self, now: Mono, suspected: Option<Via>) -> Query {
+    pub(crate) fn query(&self, now: Mono, suspected: Option<Via>) -> Query {
         let resumable = !self.log.is_empty();
         let first = self.first.as_ref();
         Query {
@@ -46,9 +47,10 @@ impl RequestProxy {
             wish: self.seed.wish,
             auto: self.seed.auto.clone(),
             turn: turn(&self.seed),
-            prompt: self.length_known().max(self.length_guessed()),
+            prompt: self.length_known().max(self.seed.prompt.estimated_tokens()),
             answer: self.seed.max_tokens,
             waits_at: None,
+            prefill: None,
         }
     }
 
@@ -62,6 +64,7 @@ impl RequestProxy {
             // A running answer does not wait in a queue.
             return self.fall_back(now, Loss::Queued, true, out);
         }
+        let tokens = self.seed.prompt.estimated_tokens();
         let Phase::Serving(attempt, None) = &mut self.phase else {
             return;
         };
@@ -74,6 +77,7 @@ impl RequestProxy {
             }
             return;
         }
+        attempt.stay_queued(tokens);
         let waits_at = Some((via, waited));
         let query = Query {
             waits_at,
@@ -82,8 +86,8 @@ impl RequestProxy {
         out.tell(Message::Router(router::Input::Route(Box::new(query))));
     }
 
-    /// Moves a job that waits, or is asked to move, to a provider with a free slot. Its place in
-    /// the queue costs no attempt.
+    /// Moves a job that waits, is asked to move or is read slowly, to a provider with a free slot.
+    /// Its place in the queue costs no attempt.
     fn leave_queue(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
         if !self.will_do(now, &choice) {
             return;
@@ -95,6 +99,8 @@ impl RequestProxy {
             self.counted -= 1;
             self.end_attempt(Outcome::Lost(Loss::Queued), true, out);
             self.begin(now, choice, out);
+        } else if std::mem::take(&mut self.is_reviewing) {
+            self.move_to_faster(now, choice, out);
         }
     }
 
@@ -103,11 +109,6 @@ impl RequestProxy {
         let counted = self.prompt_tokens().saturating_add(self.log.len());
         let refused = self.exceeded.map_or(0, |(context, _)| context);
         counted.max(refused)
-    }
-
-    /// How many tokens its text is likely to have.
-    fn length_guessed(&self) -> u32 {
-        u32::try_from(self.seed.prompt.len() / BYTES_PER_TOKEN).unwrap_or(u32::MAX)
     }
 
     /// Handles the router's answer. An answer to a dropped question is late, and is ignored.
@@ -482,7 +483,8 @@ impl RequestProxy {
         self.counted += 1;
         let span = self.entropy.number();
         let job = Box::new(self.job(&choice, span));
-        let attempt = Attempt::begin(now, choice.via, choice.advert, job, self.suspicions, out);
+        let waits = (self.suspicions, self.seed.silence);
+        let attempt = Attempt::begin(now, choice.via, choice.advert, job, waits, out);
         if self.full {
             attempt.flow(Flow::Full, out);
         }
@@ -605,6 +607,9 @@ impl RequestProxy {
             }
         } else if let Message::Gateway(gateway::Command::Delta { .. }) = message {
             self.fail(Failure::Internal, out);
+        } else if let Message::Gateway(gateway::Command::Interim(..)) = message {
+            self.delivery.end_preview();
+            self.on_taken(now, out);
         }
     }
 }
@@ -668,7 +673,5 @@ const UNANSWERED_MAX: u32 = EXCLUDED_MAX as u32;
 /// How long a request may make no progress, however many providers are left: three stalled
 /// providers are left in less, even with the time that each suspicion doubles.
 const STALL_MAX: Micros = Micros::from_secs(30);
-/// Of text in a token, in most languages.
-const BYTES_PER_TOKEN: usize = 4;
 /// How long a client is told to wait when an actor had no room and named no time.
 pub(crate) const RETRY_AFTER_MS: u32 = 1_000;

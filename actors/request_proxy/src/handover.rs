@@ -1,4 +1,5 @@
-//! Moves a running answer away from a provider whose owner needs the computer.
+//! Moves a running answer away from a provider whose owner needs the computer, or that reads its
+//! prompt too slowly.
 //!
 //! The answer leaves only once another provider has accepted it. Until then the first provider
 //! stands by: it keeps computing, and its replies are held back, so that the new provider resumes
@@ -36,6 +37,14 @@ impl Handover {
         self.standby.is_some()
     }
 
+    /// Why the standby is being left.
+    pub(crate) fn reason(&self) -> Loss {
+        match (self.standby.as_ref()).is_some_and(|it| it.attempt.is_asked_to_move()) {
+            true => Loss::Leaving,
+            false => Loss::Overdue,
+        }
+    }
+
     pub(crate) fn stands_by(&self, attempt: u32) -> bool {
         (self.standby.as_ref()).is_some_and(|it| it.attempt.number == attempt)
     }
@@ -60,8 +69,12 @@ impl RequestProxy {
     /// Whether the current provider has asked to be relieved, and another one may be tried now.
     pub(crate) fn may_hand_over(&self, now: Mono) -> bool {
         let is_asked = matches!(&self.phase, Phase::Serving(it, None) if it.is_asked_to_move());
+        is_asked && self.may_try_another(now)
+    }
+
+    pub(crate) fn may_try_another(&self, now: Mono) -> bool {
         let has_tries = self.handover.failures < FAILURES_MAX && self.counted < ATTEMPTS_MAX;
-        is_asked && has_tries && self.may_move() && !self.full && now >= self.handover.not_before
+        has_tries && self.may_move() && !self.full && now >= self.handover.not_before
     }
 
     /// Asks another provider, while the current one stands by.
@@ -95,6 +108,8 @@ impl RequestProxy {
             | JobReply::Beacon(_)
             | JobReply::Reused(_)
             | JobReply::Usage(_)
+            | JobReply::Progress(_)
+            | JobReply::Preview(_)
             | JobReply::Waits(_)
             | JobReply::Limited(_) => {}
         }

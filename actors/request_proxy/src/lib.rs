@@ -19,7 +19,8 @@
 //!
 //! A `Delta` waits until the one before it is `Taken`, and carries all text that arrived meanwhile.
 //! At the end of the answer the waiting text is sent at once. So a slow gateway has at most two of
-//! each request in its mailbox.
+//! each request in its mailbox. An `Interim` (the progress of a long prompt, or the preview of a
+//! tool call) takes the place of a `Delta` while there is no text.
 //!
 //! *Routing*: there is no provider, and the router is asked. *Opening*: a provider was asked and
 //! has not replied. *Streaming*: it has replied. *Suspecting*: it is overdue; the router is asked
@@ -76,10 +77,10 @@
 //! while there are fewer than [`router::EXCLUDED_MAX`] attempts in all, nor one that was left in a
 //! provider's queue for another with a free slot.
 //!
-//! Progress is a new token, or a Beacon whose steps grew since another of the same attempt; no
-//! other reply is progress. An answer may take as long as its tokens come; a request that waits
-//! for the next one longer than its client does ends. Each of these cases ends the request, or
-//! moves it to another provider, sooner:
+//! Progress is a new token, a `Progress` that rose and is within the prompt, or a Beacon whose
+//! steps grew since another of the same attempt. An answer may take as long as one of the first two
+//! keeps coming; a request that waits for them longer than its client does ends. Each of these
+//! cases ends the request, or moves it to another provider, sooner:
 //!
 //! - Resets, crashes, ends and refusals, before or after Accepted: 16 such attempts, and 3 s from
 //!   the first time that no provider is left to ask. Only a token restarts the 3 s. A job that only
@@ -90,10 +91,12 @@
 //!   is no other, the limit is 10 s for the attempt and 13 s with the search and all later
 //!   attempts.
 //! - The same at one provider after the other: 30 s without progress.
-//! - Beacons that grow but never a token: another provider after 10 s, doubled with each suspicion,
-//!   or 60 s before Accepted (a queue, a long prompt). Where there is no other, the
-//!   client's patience, because nothing distinguishes a dishonest provider from an honest one with
-//!   a long prompt.
+//! - A prompt that is read slowly or not at all, by this node's clock: another provider, as soon as
+//!   the router expects one to finish in half the time (`progress.rs`).
+//! - Beacons that grow but neither a token nor a `Progress`: another provider after 10 s, or 60 s
+//!   before Accepted, doubled with each suspicion. A long prompt gets the time that a slow computer
+//!   needs for its unread part; in a queue and between tokens, 20 ms for each of its tokens. Where
+//!   there is no other provider, the client's patience.
 //! - An occasional token: what the pace allows, at most 10 s without a Beacon that grows; with such
 //!   Beacons, the limits above. Tokens without text count against `max_tokens`, and the
 //!   provider's context.
@@ -129,6 +132,8 @@ mod failover;
 mod handover;
 mod limits;
 mod log;
+mod progress;
+mod reading;
 mod replies;
 mod search;
 mod text;
@@ -143,7 +148,7 @@ use messages::limits::REASON_BYTES_MAX;
 use messages::ports::{gateway, stream};
 use messages::request_proxy::{Failure, GaveUp, Input, Seed};
 use messages::wire::latest::Accepted;
-use messages::{Address, EndReason, Label, Message, ModelAdvert, Mono, Now, Usage, router};
+use messages::{Address, EndReason, Label, Message, ModelAdvert, Mono, NodeId, Now, Usage, router};
 use router::{Loss, Outcome};
 use search::{ProviderSearch, Question, Why};
 use serde::{Deserialize, Serialize};
@@ -190,6 +195,10 @@ pub struct RequestProxy {
     exceeded: Option<(u32, u32)>,
     limits: Limits,
     handover: Handover,
+    /// Whether the last question to the router was for a faster provider.
+    is_reviewing: bool,
+    /// The pace of each provider that was found too slow. The limits of handovers bound them.
+    outpaced: Vec<(NodeId, u64)>,
     /// Whether the answer ended because the provider's context is full: it is complete unless
     /// another provider has room for more.
     filled: bool,
@@ -272,6 +281,8 @@ impl RequestProxy {
             exceeded: None,
             limits: Limits::default(),
             handover: Handover::default(),
+            is_reviewing: false,
+            outpaced: Vec::new(),
             filled: false,
             quiet: Mono::default(),
             delivery: Delivery::default(),

@@ -14,15 +14,30 @@ impl RequestProxy {
         match reply {
             JobReply::Accepted(accepted) => self.on_accepted(now, accepted, out),
             JobReply::Tokens(batch) => self.on_tokens(now, &batch, out),
-            JobReply::Beacon(beacon) => self.on_beacon(now, beacon.steps),
+            JobReply::Beacon(beacon) => {
+                self.on_beacon(now, beacon.steps);
+                self.review(now, out);
+            }
+            JobReply::Progress(progress) => self.on_progress(now, progress.tokens, out),
+            JobReply::Preview(preview) => self.on_preview(&preview, out),
             JobReply::End(end) => self.on_end(now, end, out),
             JobReply::Refused(refused) => self.on_refusal(now, refused.why, out),
-            // What a later provider of the same answer has read before saves its client nothing.
-            JobReply::Reused(reused) if self.log.is_empty() => self.reused = reused.tokens,
-            JobReply::Reused(_) => {}
+            JobReply::Reused(reused) => self.on_reused(reused.tokens),
             JobReply::Usage(report) => self.reported = Some(report.usage),
             JobReply::Waits(_) => self.on_waits(now, out),
             JobReply::Limited(limited) => self.on_limited(now, limited.limit, out),
+        }
+    }
+
+    fn on_reused(&mut self, tokens: u32) {
+        // What a later provider of the same answer has read before saves its client nothing.
+        if self.log.is_empty() {
+            self.reused = tokens;
+        }
+        if let Phase::Serving(attempt, _) = &mut self.phase
+            && let Some(reading) = &mut attempt.reading
+        {
+            reading.skip_cached();
         }
     }
 
@@ -40,6 +55,7 @@ impl RequestProxy {
     }
 
     fn on_accepted(&mut self, now: Mono, accepted: Accepted, out: &mut Outbox) {
+        let tokens = self.tokens_to_read(accepted.prompt_tokens);
         let Phase::Serving(attempt, question) = &mut self.phase else {
             return;
         };
@@ -55,7 +71,7 @@ impl RequestProxy {
         if !agrees && !self.log.is_empty() {
             return self.lose(now, Loss::Rejected, out);
         }
-        attempt.accept(now, accepted.compute);
+        attempt.accept(now, accepted.compute, tokens);
         self.reported = None;
         // The search's time keeps running, because the provider may do no more.
         *question = None;
@@ -75,7 +91,7 @@ impl RequestProxy {
             self.reused = 0;
         }
         self.search.note(Why::Lost);
-        self.release_standby(Loss::Leaving, out);
+        self.release_standby(self.handover.reason(), out);
     }
 
     fn on_tokens(&mut self, now: Mono, batch: &TokenBatch, out: &mut Outbox) {

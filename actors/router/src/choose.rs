@@ -5,7 +5,7 @@ use crate::names::Standing;
 use crate::table::{Provider, Report, Table};
 use kernel::Entropy;
 use messages::router::{
-    Because, Choice, Contact, NoRoute, OTHERS_MAX, Other, Query, Via, Why, WhyNot,
+    Because, Choice, Contact, NoRoute, OTHERS_MAX, Other, Prefill, Query, Via, Why, WhyNot,
 };
 use messages::{Accepting, Compute, Micros, ModelAdvert, ModelId, Mono, Pace};
 use std::cmp::Ordering;
@@ -148,6 +148,36 @@ impl Candidate<'_> {
         let load = if self.loaded { 0 } else { USUAL_LOADING };
         let all = [self.rtt, one, wait, load].into_iter();
         all.fold(0, u64::saturating_add)
+    }
+
+    /// Whether it would answer in half the time of the provider that is reading the prompt, whose
+    /// advertised pace is `rival`. Estimates are rough, and a move throws work away.
+    fn overtakes(&self, prefill: &Prefill, rival: Option<Pace>, query: &Query) -> bool {
+        let advertised = self
+            .pace
+            .map(|it| u64::from(it.prompt))
+            .filter(|it| *it > 0);
+        let seen = prefill.earlier.iter().rfind(|it| it.0 == self.via.node());
+        let pace = seen
+            .map(|it| it.1)
+            .or(advertised)
+            .unwrap_or(UNMEASURED_PROMPT);
+        // A provider that this request has left did not have the conversation cached after all.
+        let cached = self.has_read.filter(|_| seen.is_none());
+        let work = Prefill::work(cached.unwrap_or(0)..prefill.unread.end);
+        let reading = pace.saturating_mul(work).saturating_mul(self.jobs + 1);
+        let left = (prefill.pace).saturating_mul(Prefill::work(prefill.unread.clone()));
+        let answer = query.answer.unwrap_or(USUAL_ANSWER).min(USUAL_ANSWER);
+        let (own, rivals) = self.pace.zip(rival).unwrap_or_default();
+        let start = if self.loaded {
+            USUAL_MOVE
+        } else {
+            USUAL_LOADING
+        };
+        let moved = [start, reading, own.time_of(0, answer, self.jobs)];
+        let stayed = left.saturating_add(rivals.time_of(0, answer, 0));
+        let is_free = self.jobs < self.slots && !self.is_at(prefill.at);
+        is_free && moved.into_iter().fold(0, u64::saturating_add) < stayed / 2
     }
 
     /// The order, and what decides it: why this one would be chosen, and why it would not be.
@@ -340,6 +370,11 @@ fn best_of<'a>(
     }
     kernel::sometimes!(is_full, "router: a provider is full");
     count_others(&mut fit);
+    if let Some(prefill) = &query.prefill {
+        let rival = table.providers.get(&prefill.at).zip(query.pinned);
+        let rival = rival.and_then(|(provider, model)| provider.pace(model));
+        fit.retain(|it| it.overtakes(prefill, rival, query));
+    }
     compare_times(&mut fit, query);
     fit.into_iter().for_each(|candidate| ranked.add(candidate));
     if !ranked.best.is_empty() {
@@ -474,11 +509,17 @@ fn compare_times(fit: &mut [Candidate<'_>], query: &Query) {
     let Some(fastest) = fastest else {
         return;
     };
+    let reader = fit.iter().find_map(|it| it.has_read.zip(it.pace));
     // One that nobody has measured counts as fast, so that it gets requests and is.
     for it in &mut *fit {
         let mut pace = it.pace.unwrap_or(fastest);
         if pace.prompt == 0 {
             pace.prompt = fastest.prompt;
+        }
+        // A long conversation has slowed its provider's answers, and would slow any other's too.
+        if let Some((tokens, slowed)) = reader {
+            let at_length = pace.answer.saturating_mul(1 + tokens / WRITING_DOUBLES);
+            pace.answer = slowed.answer.clamp(pace.answer, at_length);
         }
         it.time = it.expect(pace, query);
         // Nobody knows how long the answers before it are. It may wait as long again.
@@ -542,6 +583,13 @@ const SHARED_FROM: u64 = 32;
 const USUAL_ANSWER: u32 = 256;
 /// How long a model takes from a disk into memory: some gigabytes.
 const USUAL_LOADING: u64 = 15_000_000;
+/// How long a long prompt takes to reach another provider and be turned into tokens there.
+const USUAL_MOVE: u64 = 2_000_000;
+/// Microseconds for a prompt token at a provider that nobody has measured. It may be as slow as the
+/// current one, so it takes over only from one that reads fewer than two tokens a second.
+const UNMEASURED_PROMPT: u64 = 250_000;
+/// The context at which a processor writes half as fast, with a small model.
+const WRITING_DOUBLES: u32 = 1_024;
 /// Nobody notices so many microseconds.
 const UNNOTICED: u64 = 20_000;
 /// A pool with more nodes that ask at the same moment is rare, and a wrong guess costs little.

@@ -23,7 +23,8 @@
 //!
 //! # Output
 //! `Proxy::Routed` for each question, exactly one; `Gateway::Models` and the Models fact when the
-//! list of models changes, before the answers of the same step.
+//! list of models changes, before the answers of the same step. A question about a prompt that is
+//! being read is the exception: it gets an answer only if a provider would finish clearly sooner.
 //!
 //! A router is *gathering* for the first 500 ms of its incarnation, while sessions and workers
 //! resend what it knew, and *routing* after that. In the table, "models" stands for both messages
@@ -155,6 +156,10 @@ impl Router {
     fn choose_for(&mut self, now: Mono, query: Query, out: &mut Outbox) {
         let mut others = Vec::new();
         let verdict = choose(&mut self.table, &mut self.entropy, now, &query, &mut others);
+        if verdict.is_err() && query.prefill.is_some() {
+            // The request has a provider, and is not waiting for an answer.
+            return;
+        }
         let waits = verdict.is_err() && self.is_gathering(now);
         kernel::sometimes!(
             waits && self.waiting.len() >= WAITING_MAX,

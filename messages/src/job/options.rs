@@ -36,6 +36,8 @@ pub struct Options {
     /// Whether the asking peer has announced that it reads the reply `Usage`. The provider's
     /// session sets this; no frame carries it.
     pub peer_reads_usage: bool,
+    /// The same for the replies `Progress` and `Preview`.
+    pub peer_reads_progress: bool,
 }
 
 /// Which jobs a node takes. Each level includes those before it.
@@ -84,6 +86,8 @@ pub(crate) struct OptionFields {
     media: Media,
     #[serde(skip)]
     peer_reads_usage: bool,
+    #[serde(skip)]
+    peer_reads_progress: bool,
 }
 
 /// What an answer consists of. It is always text, so that another provider can resume it.
@@ -130,7 +134,9 @@ pub enum Form {
     },
 }
 
-fn bounded<'de, D: Deserializer<'de>, const MAX: usize>(deserializer: D) -> Result<Text, D::Error> {
+pub(crate) fn bounded<'de, D: Deserializer<'de>, const MAX: usize>(
+    deserializer: D,
+) -> Result<Text, D::Error> {
     let text = Text::deserialize(deserializer)?;
     TooLong::check(text.len(), MAX).map_err(D::Error::custom)?;
     Ok(text)

@@ -2,7 +2,9 @@
 
 use crate::bounded::{Label, List};
 use crate::limits::{MODELS_MAX, REASON_BYTES_MAX};
-use crate::{Digest, EndReason, Job, JobId, ModelAdvert, NetworkId, Refusal, TokenPiece, Usage};
+use crate::{
+    Digest, EndReason, Job, JobId, ModelAdvert, NetworkId, Refusal, Text, TokenPiece, Usage,
+};
 use serde::{Deserialize, Serialize};
 
 /// A command to an engine.
@@ -35,7 +37,7 @@ pub enum Event {
         /// Why, for users.
         why: Label<REASON_BYTES_MAX>,
     },
-    /// A job's prompt was read: it may be stepped.
+    /// A job's prompt was turned into tokens: it may be stepped.
     Began {
         /// The job.
         job: JobId,
@@ -90,6 +92,20 @@ pub enum Event {
     /// Before Failed: the model that waits for helpers, with the reason in its details, or that
     /// none does any more. The next Ready or Loading replaces it too.
     Waiting(Option<Box<ModelAdvert>>),
+    /// Between Began and a job's first token: how much of its prompt has been read.
+    Progress {
+        /// The job.
+        job: JobId,
+        /// Tokens read so far, including cached and resumed ones.
+        tokens: u32,
+    },
+    /// More of a tool call that the job's tokens hold back until it is complete.
+    Preview {
+        /// The job.
+        job: JobId,
+        /// The next bytes of the call's JSON, at most [`crate::limits::PREVIEW_BYTES_MAX`].
+        text: Text,
+    },
 }
 
 /// One job's part of a step.

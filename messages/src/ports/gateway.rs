@@ -5,8 +5,8 @@ use crate::limits::LISTED_MAX;
 use crate::ports::control::Answer;
 use crate::request_proxy::Failure;
 use crate::{
-    ActorName, Chat, Class, Coalesce, EndReason, ModelAdvert, NodeId, QueryId, RequestId, Text,
-    Usage,
+    ActorName, Chat, Class, Coalesce, EndReason, Micros, ModelAdvert, NodeId, QueryId, RequestId,
+    Text, Usage,
 };
 use serde::{Deserialize, Serialize};
 
@@ -85,6 +85,22 @@ pub enum Command {
     Chat(ActorName, u64, Box<Chat>),
     /// From an application actor: it has given that chat up.
     CancelChat(ActorName, u64),
+    /// News for a client that waits for text. It is answered by `Taken`, like a Delta.
+    Interim(RequestId, Interim),
+}
+
+/// What happens while an answer has no new text. The answer is complete without it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Interim {
+    /// The provider is reading the prompt.
+    Reading {
+        /// How much of it has been read.
+        percent: u8,
+        /// The estimated time for the rest.
+        left: Option<Micros>,
+    },
+    /// More of the JSON of a tool call that later text will contain.
+    Preview(Text),
 }
 
 /// The digest of each API key that has a name.
@@ -130,7 +146,10 @@ impl Command {
     #[must_use]
     pub fn class(&self) -> Class {
         match self {
-            Self::Delta { text, .. } => Class::Data(text.len() + 64),
+            Self::Delta { text, .. } | Self::Interim(_, Interim::Preview(text)) => {
+                Class::Data(text.len() + 64)
+            }
+            Self::Interim(_, Interim::Reading { .. }) => Class::Data(64),
             Self::Models(_) => Class::Coalesce(Coalesce::Models),
             Self::Chat(.., chat) => Class::Data(chat.weight()),
             Self::CancelChat(..)

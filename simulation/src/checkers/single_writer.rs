@@ -363,6 +363,7 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
     match command {
         Command::Started { request, .. }
         | Command::Moved { request, .. }
+        | Command::Interim(request, _)
         | Command::Delta { request, .. }
         | Command::Finished { request, .. }
         | Command::Failed { request, .. } => who == Address::Proxy(*request),

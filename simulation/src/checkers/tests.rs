@@ -12,6 +12,7 @@ pub(crate) mod plant;
 mod removals;
 mod splits;
 mod supervision;
+mod wasted_work;
 pub(crate) mod wiring;
 
 use crate::{Mesh, MeshBuilder, secs};

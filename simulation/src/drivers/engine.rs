@@ -3,6 +3,7 @@
 //! It fails as engines do: it accepts commands without an answer, stalls for a while, reads prompts
 //! slowly, or loses its process and has to load again.
 
+pub(crate) mod prefill;
 mod split;
 
 use super::DriverOut;
@@ -16,7 +17,7 @@ use messages::{
     inference_worker,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Time between two progress reports of an engine that reads a long prompt: one chunk of it.
 const CHUNK_US: u64 = 250_000;
@@ -58,6 +59,8 @@ pub(crate) struct Device {
     /// What each further job adds to a step.
     pub(crate) further_us: u64,
     pub(crate) prefill_us: u64,
+    /// The time for a prompt's first token. With 0, no cost depends on the context.
+    pub(crate) token_us: u64,
     pub(crate) other_tokens: bool,
     pub(crate) no_token_ids: bool,
     pub(crate) sees: bool,
@@ -93,6 +96,8 @@ pub(crate) struct Engine {
     /// The number of completed chunks and steps.
     chunks: u64,
     jobs: BTreeMap<JobId, Progress>,
+    /// The prompts that it has read.
+    cached: BTreeSet<Digest>,
     stall: Option<Stall>,
     split: Option<split::Split>,
     /// Whether it accepts commands without an answer.
@@ -117,6 +122,8 @@ enum Work {
     Step(Vec<JobId>),
     /// A prompt that is being read, and the time that this still takes.
     Read(Box<Job>, u64),
+    /// A part of a long step.
+    Beacon,
     /// The end of a stall.
     Resume,
     /// A split model waits for its helper.
@@ -131,6 +138,7 @@ struct Progress {
     position: u32,
     /// The position at which the text ends.
     end: u32,
+    prefill: prefill::Prefill,
 }
 
 impl Engine {
@@ -162,10 +170,7 @@ impl Engine {
             }
             Command::Split(run, update) => self.on_update(run, update, out),
             Command::Begin(job) => self.begin(job, out),
-            Command::Step(jobs) => {
-                let further = self.device.further_us * (jobs.len() as u64).saturating_sub(1);
-                self.later(self.device.step_us + further, Work::Step(jobs), out);
-            }
+            Command::Step(jobs) => self.step(jobs, out),
             Command::End(job) => {
                 self.jobs.remove(&job);
             }
@@ -263,12 +268,20 @@ impl Engine {
             Work::Beat => self.beat(out),
             Work::Split => self.ensure_run(out),
             Work::Read(job, left) => self.read(job, left, out),
+            Work::Beacon => self.beacon(out),
             Work::Resume => {}
         }
     }
 
+    fn beacon(&mut self, out: &mut DriverOut) {
+        self.chunks += 1;
+        let steps = self.chunks;
+        self.event(Event::Beacon { steps }, out);
+    }
+
     fn finish_step(&mut self, jobs: Vec<JobId>, out: &mut DriverOut) {
         self.chunks += 1;
+        self.report_prefills(out);
         let stepped = jobs.into_iter().map(|job| self.draw(job)).collect();
         self.event(Event::Stepped(stepped), out);
     }
@@ -288,6 +301,7 @@ impl Engine {
         // Of a job that ended while the step ran, the worker ignores what is reported.
         let progress = self.jobs.get_mut(&job);
         let drawn = match progress.filter(|progress| progress.position < progress.end) {
+            Some(progress) if !progress.prefill.is_done() => Drawn::Later,
             Some(progress) => {
                 let token = scripted::token(progress.seed, progress.position);
                 progress.position += 1;
@@ -315,6 +329,7 @@ impl Engine {
         // An engine that is not fit to go on with an answer goes on with a wrong text.
         let seed = self.device.model.seed(job.sampling.seed);
         let progress = Progress {
+            prefill: prefill::Prefill::default(),
             seed: match self.device.other_tokens && !job.resume.is_empty() {
                 true => !seed,
                 false => seed,
@@ -340,9 +355,7 @@ impl Engine {
             return;
         }
         if left > 0 {
-            self.chunks += 1;
-            let steps = self.chunks;
-            self.event(Event::Beacon { steps }, out);
+            self.beacon(out);
             let chunk = left.min(CHUNK_US);
             return self.later(chunk, Work::Read(job, left - chunk), out);
         }
@@ -356,6 +369,7 @@ impl Engine {
             prompt_tokens,
         };
         self.event(began, out);
+        self.begin_prefill(&job, out);
     }
 
     fn event(&self, event: Event, out: &mut DriverOut) {

@@ -77,6 +77,13 @@ impl Ask {
         self
     }
 
+    /// Pads the conversation's first question to this many bytes, as a pasted document does.
+    pub(crate) fn document(mut self, bytes: usize) -> Self {
+        let first = self.said.first_mut().unwrap_or(&mut self.prompt);
+        first.push_str(&"x".repeat(bytes.saturating_sub(first.len())));
+        self
+    }
+
     /// Sets another model.
     pub fn model(mut self, model: &str) -> Self {
         model.clone_into(&mut self.model);
@@ -298,6 +305,9 @@ impl Gateway {
             }
             // Clients ask which provider began.
             Command::Moved { .. } => {}
+            Command::Interim(request, _) => {
+                out.tell(Address::Gateway, Message::Proxy(request, Input::Taken));
+            }
             Command::Delta {
                 request,
                 offset,

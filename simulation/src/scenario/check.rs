@@ -80,6 +80,7 @@ impl File {
         let single = single.chain(mesh.expires.iter().map(|of| of.node));
         let single = single.chain(mesh.clock.iter().map(|of| of.node));
         let single = single.chain(mesh.access.iter().map(|of| of.node));
+        let single = single.chain(mesh.prefill.iter().map(|of| of.node));
         let mut all = groups.flatten().copied().chain(single);
         all.try_for_each(|node| self.node(node))
     }
@@ -185,9 +186,11 @@ impl File {
         // Each question repeats all that was said before.
         let all = part.count.saturating_mul(turns * turns);
         at_most("count` times `turns` times `turns", all, MANY)?;
-        ensure(turns == 1 || part.prompt.is_none(), || {
-            "a conversation has questions of its own: leave out `prompt`".to_owned()
-        })?;
+        at_most("turn", part.turn.unwrap_or(0).into(), MANY)?;
+        ensure(
+            part.turn.is_none() || turns == 1 && part.text.is_some(),
+            || "`turn` needs `text`, and cannot be combined with `turns`".to_owned(),
+        )?;
         self.node(part.node)
     }
 
@@ -213,6 +216,7 @@ impl File {
             | Fault::Wedge(node)
             | Fault::Unwedge(node)
             | Fault::Unload(node)
+            | Fault::Loading(node)
             | Fault::Revoke(node)
             | Fault::Drain(node)
             | Fault::Rebind(node)
@@ -291,7 +295,10 @@ impl File {
         let comes_later = |other: &ExpectPart| !other.always && !is_timed(other);
         let is_last = !is_timed(part) || !others.any(comes_later);
         let decides = |fault: &Fault| {
-            let is_known = matches!(fault, Fault::Unload(_) | Fault::RelayRefuses(_));
+            let is_known = matches!(
+                fault,
+                Fault::Unload(_) | Fault::Loading(_) | Fault::RelayRefuses(_)
+            );
             is_known || matches!(fault, Fault::Accepting { .. } | Fault::Share { .. })
         };
         let mut faults = self.fault.iter().map(|fault| &fault.get_ref().what);

@@ -3,6 +3,7 @@
 use super::file::fault::{Actor, Bytes, Fall, Fault, Fill, PathPart, Publish, Streams};
 use super::run::{Asked, Run};
 use super::values::{Span, Who};
+use crate::checkers::Seen;
 use crate::hostile::Forged;
 use crate::{ClientId, DiskFault, EngineFault, Mesh};
 use kernel::Entropy;
@@ -17,6 +18,7 @@ impl Run<'_> {
     #[expect(clippy::too_many_lines, reason = "an arm for each fault")]
     pub(crate) fn strike(&mut self, fault: &Fault) -> bool {
         self.remember(fault);
+        self.mesh.world.show(0, &Seen::Fault);
         match fault {
             Fault::Kill(node) => self.on(node, Mesh::is_up, Mesh::kill),
             Fault::Close(node) => self.on(node, Mesh::is_up, Mesh::close),
@@ -27,6 +29,7 @@ impl Run<'_> {
             Fault::Wedge(node) => self.wedge(node, true),
             Fault::Unwedge(node) => self.wedge(node, false),
             Fault::Unload(node) => self.on(node, has_engine, Mesh::unload),
+            Fault::Loading(node) => self.on(node, has_engine, Mesh::report_loading),
             Fault::Revoke(node) => self.revoke(node),
             Fault::Remove { node, keeps } => self.remove(node, keeps),
             Fault::Busy { node, late } => self.busy(node, *late),

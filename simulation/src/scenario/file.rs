@@ -126,6 +126,10 @@ pub(crate) struct MeshPart {
     pub(crate) first_release: Vec<usize>,
     /// The time that an engine needs for a token.
     pub(crate) step: Option<Span>,
+    /// The nodes whose engines take time for prompts, cache conversations, and slow down as the
+    /// context grows. By default prompts take no time.
+    #[serde(default)]
+    pub(crate) prefill: Vec<PrefillPart>,
     /// The least delay of each path.
     pub(crate) latency: Option<Span>,
     /// The greatest extra delay of each path.
@@ -189,6 +193,17 @@ pub(crate) struct MeshPart {
     pub(crate) nostr: Option<Span>,
     /// The delay from the relay of a community to every node. It takes the place of `nostr`.
     pub(crate) community: Option<Span>,
+}
+
+/// How fast a node reads prompts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PrefillPart {
+    /// The node's number.
+    pub(crate) node: usize,
+    /// The time for a prompt's first token: `"7ms"` for Granite 3.1 1B on two cores. Each 3,500
+    /// tokens of context add as much again, and each 1,000 add `step` to a token of the answer.
+    pub(crate) token: Span,
 }
 
 /// A node whose model is split.
@@ -422,7 +437,8 @@ pub(crate) struct AskPart {
     pub(crate) top_k: u32,
     /// Bytes of a picture that comes with the prompt.
     pub(crate) picture: Option<usize>,
-    /// Bytes of the prompt. By default the prompt is one word.
+    /// Bytes of the prompt, or of a conversation's first question. Four bytes are a token. By
+    /// default the prompt is one word.
     pub(crate) prompt: Option<usize>,
     /// The model to ask for. The default is `scripted`.
     pub(crate) model: Option<String>,
@@ -433,6 +449,8 @@ pub(crate) struct AskPart {
     /// Each request begins a conversation of so many questions. The default is 1.
     #[serde(default = "one_turn")]
     pub(crate) turns: u32,
+    /// The request is this question, from 0 on, of the conversation that `text` identifies.
+    pub(crate) turn: Option<u32>,
     /// The time from an answer to the next question.
     #[serde(default)]
     pub(crate) pause: Span,
@@ -459,6 +477,7 @@ impl AskPart {
             text: None,
             within: None,
             turns: one_turn(),
+            turn: None,
             pause: Span(Micros(0)),
         }
     }

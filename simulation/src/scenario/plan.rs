@@ -237,6 +237,11 @@ impl Plan {
                 },
             );
         }
+        builder.prefill = part
+            .prefill
+            .iter()
+            .map(|it| (it.node, it.token.0))
+            .collect();
         builder.steward = part.steward;
         builder.shuffled = part.shuffled;
         builder.one_ticket = part.one_ticket;

@@ -348,8 +348,11 @@ impl<'a> Run<'a> {
         if let Some(bytes) = part.prompt {
             ask = ask.prompt_bytes(bytes);
         }
-        if part.turns > 1 {
-            ask = ask.turn(nth, turn);
+        let place = (part.turns > 1).then_some((nth, turn));
+        if let Some((conversation, turn)) = part.text.zip(part.turn).or(place) {
+            ask = ask
+                .turn(conversation, turn)
+                .document(part.prompt.unwrap_or(0));
         }
         if let Some(model) = &part.model {
             ask = ask.model(model);

@@ -31,10 +31,8 @@ impl Measurement {
 pub const MEASUREMENTS: [Measurement; 25] = [
     short("start-10", || start(10, secs(60))),
     short("failover", failover),
-    short("degree6-50", || crowd(crowded(50), secs(10), secs(120))),
-    short("degree6-50-bare", || {
-        crowd(crowded(50).bare(), secs(10), secs(120))
-    }),
+    short("degree6-50", || fifty(|builder| builder)),
+    short("degree6-50-bare", || fifty(MeshBuilder::bare)),
     short("start-50", || start(50, secs(20))),
     short("late-join", late_join),
     short("catch-up-10", || catch_up(10)),
@@ -87,6 +85,8 @@ const fn short(name: &'static str, run: fn() -> (Figures, Report)) -> Measuremen
 
 /// The seed of every scenario.
 const SEED: u64 = 7;
+/// The number of seeds whose median is taken, from that one on.
+const SEEDS: u64 = 9;
 /// With these watermarks a mesh of any measured size is a full one.
 const FULL: Neighbourhood = match Neighbourhood::new(200, 800) {
     Ok(neighbourhood) => neighbourhood,
@@ -162,6 +162,28 @@ fn crowd(builder: MeshBuilder, arrive: Micros, idle: Micros) -> (Figures, Report
     ]);
     figures.extend(killed(&mut mesh, nodes - 1, KILLS, None));
     (figures, mesh.report())
+}
+
+/// The medians of several crowds of fifty. Which nodes become neighbours is chance, so any change
+/// of timing can move one seed's figures by more than the tolerance.
+fn fifty(with: fn(MeshBuilder) -> MeshBuilder) -> (Figures, Report) {
+    let run = |seed| {
+        let builder = Mesh::seed(seed).nodes(50).degree(6).one_ticket();
+        crowd(with(builder), secs(10), secs(120))
+    };
+    let (mut figures, mut report) = run(SEED);
+    let others = Vec::from_iter((1..SEEDS).map(|n| run(SEED + n)));
+    for (name, figure) in &mut figures {
+        *figure = middle(&mut Vec::from_iter(
+            others.iter().map(|it| it.0[name]).chain([*figure]),
+        ));
+    }
+    for (_, other) in others {
+        report.time_us += other.time_us;
+        report.events += other.events;
+        report.steps += other.steps;
+    }
+    (figures, report)
 }
 
 /// Nodes with the neighbourhood that a node has by default.

@@ -1,5 +1,6 @@
 //! The plan that a seed draws.
 
+use super::conversations::Conversation;
 use super::faults::{Mix, drift, skew};
 use crate::builder::section;
 use crate::event::NodeIndex;
@@ -183,6 +184,7 @@ impl Plan {
             steward: self.has_steward(),
             absent: self.late.clone(),
             step: Some(Span(self.step)),
+            prefill: Conversation::draw(self).map_or_else(Vec::new, |it| it.prefill(self)),
             latency: Some(Span(base)),
             jitter: Some(Span(jitter)),
             shuffled: self.shuffled,

@@ -1,5 +1,6 @@
 //! A seed's run, from its first event until its core has recovered.
 
+use super::conversations::Conversation;
 use super::downloads::Downloaders;
 use super::lending::Owners;
 use super::library::Collectors;
@@ -58,6 +59,10 @@ impl Plan {
         }
         let mut helpers = Helpers::new(&mut stage);
         stage.wait(MEETING);
+        let mut conversation = Conversation::draw(self);
+        if let Some(conversation) = &mut conversation {
+            conversation.begin(&mut stage);
+        }
         let mut faults = section(self.seed, "faults");
         let mut clients = section(self.seed, "clients");
         let mut records = section(self.seed, "records");
@@ -68,6 +73,9 @@ impl Plan {
         let mut downloaders = Downloaders::new(self.seed);
         let mut removals = Removals::new(self.seed);
         for _ in 0..self.rounds {
+            if let Some(conversation) = &mut conversation {
+                conversation.ask(&mut stage);
+            }
             self.arrivals(&mut stage, &mut clients);
             self.publications(&mut stage, &mut records, often);
             owners.strike(&mut stage);

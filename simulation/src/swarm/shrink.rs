@@ -283,6 +283,7 @@ fn without_last(file: &mut File) {
         group.retain(|node| *node != gone);
     }
     mesh.access.retain(|line| line.node != gone);
+    mesh.prefill.retain(|it| it.node != gone);
     mesh.expires.retain(|it| it.node != gone);
     mesh.nat.retain(|nat| !nat.before.is_empty());
     mesh.clock.retain(|clock| clock.node != gone);

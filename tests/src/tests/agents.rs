@@ -2,8 +2,8 @@
 
 use super::household::{anna, joined, link};
 use crate::{
-    CHAT, Folder, Node, Reply, command, finish, get, json_of, out, post, refused_with, scripted,
-    until, why_failed,
+    CHAT, Folder, Node, Reply, command, finish, get, json_of, out, pair, post, refused_with,
+    scripted, until, why_failed, within,
 };
 use serde_json::json;
 use std::fs;
@@ -118,4 +118,43 @@ fn a_prompts_tools_reach_members_and_stay_through_an_edit_of_its_text() {
     assert_eq!(of(&anna)["tools"], json!(["shell", "read_file"]));
     out(&ben, &["prompts", "edit", "p", "--tools", ""]);
     until("it has none", || of(&anna)["tools"] == json!([]));
+}
+
+#[test]
+fn launch_exempts_the_node_from_a_proxy_and_keeps_the_users_exceptions() {
+    let (node, claude) = (scripted(&Folder::new(), "0", &[]), Folder::new());
+    let settings = json!({ "env": { "NO_PROXY": "wiki" } }).to_string();
+    fs::write(claude.path().join("settings.json"), settings).unwrap();
+    for (agent, own) in [("codex", "git"), ("opencode", "git"), ("claude", "wiki")] {
+        let mut launch = command(&node, &["launch", agent, "--model", "scripted", "--print"]);
+        launch.env("NO_PROXY", "git").env_remove("no_proxy");
+        let printed = finish(launch.env("CLAUDE_CONFIG_DIR", claude.path())).stdout;
+        let printed = String::from_utf8(printed).unwrap();
+        for name in ["no_proxy", "NO_PROXY"] {
+            assert!(
+                printed.contains(&format!("{name}='{own},127.0.0.1'")),
+                "{printed}"
+            );
+            let setting = format!(r#""{name}":"{own},127.0.0.1""#);
+            assert_eq!(printed.contains(&setting), agent == "claude", "{printed}");
+        }
+    }
+}
+
+#[test]
+fn the_progress_of_a_prompt_on_another_computer_reaches_the_page_and_run() {
+    let (_provider, asker) = pair("20");
+    let question = "word ".repeat(1_000) + "<answers>\n<reads 100>Done.\n</answers>";
+    let messages = [json!({ "role": "user", "content": question })];
+    let body = json!({ "model": "scripted", "messages": messages, "stream": true });
+    let events = post(&asker.api, CHAT, &body.to_string()).text();
+    assert!(
+        events.contains("\n: status Reading, ") && events.contains(" s left\n"),
+        "{events}"
+    );
+    let run = command(&asker, &["run", "scripted", &question]);
+    let terminal = ["python3", "-c", "import pty, sys; pty.spawn(sys.argv[1:])"];
+    let shown = String::from_utf8(finish(&mut within(&terminal, &run)).stdout).unwrap();
+    assert!(shown.contains("\r\u{1b}[KReading, "), "{shown:?}");
+    assert!(shown.contains(" s left\r\u{1b}[KDone."), "{shown:?}");
 }

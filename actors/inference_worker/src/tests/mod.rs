@@ -100,6 +100,7 @@ impl Bench {
     pub(crate) fn job(&mut self, id: JobId, sink: Sink) -> Vec<String> {
         let mut job = job(id);
         job.options.peer_reads_usage = true;
+        job.options.peer_reads_progress = true;
         self.ask(job, sink)
     }
 
@@ -243,6 +244,8 @@ fn reply_line(sink: &str, reply: &JobReply) -> String {
         JobReply::Reused(reused) => format!("reused {sink} {}", reused.tokens),
         JobReply::Waits(_) => format!("waits {sink}"),
         JobReply::Usage(report) => format!("usage {sink} {}", report.usage.prompt),
+        JobReply::Progress(progress) => format!("progress {sink} {}", progress.tokens),
+        JobReply::Preview(preview) => format!("preview {sink} {}", preview.offset),
         JobReply::Limited(_) => panic!("no worker counts days"),
         JobReply::End(end) => {
             let reason = match end.reason {

@@ -74,6 +74,8 @@ fn see(consumer: &mut Consumer, reply: &JobReply) -> bool {
         | JobReply::Refused(_)
         | JobReply::Reused(_)
         | JobReply::Usage(_)
+        | JobReply::Progress(_)
+        | JobReply::Preview(_)
         | JobReply::Waits(_) => {}
     }
     consumer.over = reply.is_last();

@@ -121,7 +121,7 @@ fn deadlines_say_why() {
 #[test]
 fn a_devices_pace_is_that_of_the_tokens_that_it_computed_itself() {
     let one = id('a', 1, 1);
-    let measured = |output, is_reused| {
+    let measured = |output, tokens| {
         let mut bench = Bench::ready(4, 4, 9);
         let mut job = resumed(one, 100);
         job.options.output = output;
@@ -129,11 +129,8 @@ fn a_devices_pace_is_that_of_the_tokens_that_it_computed_itself() {
         // Its model is loaded first.
         bench.later(9_000);
         bench.began(one);
-        if is_reused {
-            bench.engine(Event::Reused {
-                job: one,
-                tokens: 90,
-            });
+        if tokens > 0 {
+            bench.engine(Event::Reused { job: one, tokens });
         }
         bench.later(510);
         bench.drew(&[one]);
@@ -147,9 +144,10 @@ fn a_devices_pace_is_that_of_the_tokens_that_it_computed_itself() {
         told.first()
             .map(|(_, pace)| (millis(pace.prompt), millis(pace.answer)))
     };
-    assert_eq!(measured(Output::Text, false), Some((5, 20)));
-    assert_eq!(measured(Output::Text, true), Some((0, 20)));
-    assert_eq!(measured(Output::Tokens, false), None);
+    assert_eq!(measured(Output::Text, 0), Some((5, 20)));
+    assert_eq!(measured(Output::Text, 3), Some((5, 20)));
+    assert_eq!(measured(Output::Text, 90), Some((0, 20)));
+    assert_eq!(measured(Output::Tokens, 0), None);
 }
 
 #[test]
@@ -180,5 +178,28 @@ fn a_peer_gets_the_counts_of_a_server_only_if_it_has_announced_that_it_reads_the
         let usage = messages::Usage::default();
         let sent = bench.engine(Event::Usage { job: one, usage });
         assert_eq!(sent.iter().any(|it| it.starts_with("usage")), reads);
+    }
+}
+
+#[test]
+fn previews_and_the_latest_progress_go_only_to_a_peer_that_reads_them() {
+    let one = id('a', 1, 1);
+    for reads in [false, true] {
+        let (mut bench, mut job) = (Bench::ready(4, 4, 9), resumed(one, 0));
+        job.options.peer_reads_progress = reads;
+        bench.ask(job, stream(1));
+        bench.began(one);
+        let mut sent = Vec::new();
+        for tokens in [100, 200] {
+            sent.extend(bench.engine(Event::Progress { job: one, tokens }));
+            sent.extend(bench.engine(Event::Preview {
+                job: one,
+                text: "abc".into(),
+            }));
+        }
+        sent.extend(bench.wait(2_000));
+        let sent = only(sent, &["progress", "preview"]);
+        let numbers = Vec::from_iter(sent.iter().filter_map(|it| it.rsplit(' ').next()));
+        assert_eq!(numbers.join(" "), if reads { "0 3 200" } else { "" });
     }
 }

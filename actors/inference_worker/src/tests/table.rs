@@ -26,6 +26,8 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Engine(Event::Began { .. }) => ["began", "began otherwise"],
     Input::Engine(Event::Reused { .. }) => ["reused"],
     Input::Engine(Event::Usage { .. }) => ["usage"],
+    Input::Engine(Event::Progress { .. }) => ["progress"],
+    Input::Engine(Event::Preview { .. }) => ["preview"],
     Input::Engine(Event::Rejected { .. }) => ["rejected"],
     Input::Engine(Event::Stepped(_)) => [
         "drew a token", "drew nothing yet", "drew the end", "could not draw",
@@ -143,6 +145,7 @@ fn subject_job(sink: Sink) -> Input {
         ..job(SUBJECT)
     };
     job.options.peer_reads_usage = true;
+    job.options.peer_reads_progress = true;
     Input::Job {
         network: None,
         sink,
@@ -200,6 +203,11 @@ fn give(bench: &mut Bench, input: &str, sink: Sink) -> Vec<String> {
         "began" => bench.began(job),
         "began otherwise" => bench.engine(began(job, Digest([8; 32]))),
         "reused" => bench.engine(Event::Reused { job, tokens: 1 }),
+        "progress" => bench.engine(Event::Progress { job, tokens: 1 }),
+        "preview" => bench.engine(Event::Preview {
+            job,
+            text: "{".into(),
+        }),
         "usage" => bench.engine(Event::Usage {
             job,
             usage: messages::Usage::default(),

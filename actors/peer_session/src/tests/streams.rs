@@ -64,6 +64,30 @@ fn a_peer_of_the_first_release_is_sent_no_options() {
     assert_eq!(sent(&mut bench, &needed), Ok(needed));
 }
 
+#[test]
+fn a_peer_cannot_forge_the_tenant_of_another_computer() {
+    let served_as = |peer: NodeId, tenant: Digest| {
+        let mut bench = Fixture::in_phase(Phase::Active);
+        bench.on.actor.seed.peer = peer;
+        let (stream, link, mut job) = (StreamId(1), LINK, job(peer, 1));
+        job.tenant = tenant;
+        bench.tell(Input::Inbound { stream, link, job });
+        let mut jobs = kernel::told!(
+            &bench.did,
+            Message::Worker(_, inference_worker::Input::Job { job, .. }) => job.tenant
+        );
+        jobs.next().unwrap()
+    };
+    let (named, forger) = (Digest([1; 32]), NodeId([5; 32]));
+    let own = served_as(PEER, named);
+    assert_eq!(served_as(PEER, named), own);
+    assert_ne!(served_as(PEER, Digest([2; 32])), own, "its keys stay apart");
+    for forged in [named, own] {
+        // A tenant of the provider itself reaches its engine unchanged.
+        assert!(![named, own].contains(&served_as(forger, forged)));
+    }
+}
+
 fn is_busy(why: Option<Refusal>) -> bool {
     matches!(why, Some(Refusal::Busy { .. }))
 }

@@ -6,6 +6,7 @@ mod flow;
 mod handover;
 mod log;
 mod page;
+mod progress;
 mod resume;
 mod search;
 mod text;
@@ -20,7 +21,7 @@ use messages::ports::{gateway, stream};
 use messages::request_proxy::{Failure, Flow, GaveUp, Input, Seed};
 use messages::router::{Because, Choice, Input as ToRouter, NoRoute, Outcome, Query, Via, Why};
 use messages::wire::latest::{
-    Accepted, Beacon, End, JobReply, Refused, Reused, UsageReport, Waits,
+    Accepted, Beacon, End, JobReply, Preview, Progress, Refused, Reused, UsageReport, Waits,
 };
 use messages::{
     Address, Compute, DeviceId, Digest, EndReason, Job, Label, List, Message, Micros, NetworkId,
@@ -105,6 +106,7 @@ pub(super) struct Rig {
     pub(super) on: kernel::Bench<RequestProxy>,
     /// What the client read.
     pub(super) text: String,
+    pub(super) interims: Vec<gateway::Interim>,
     /// Whether the response began.
     pub(super) begun: bool,
     pub(super) ended: Option<Ended>,
@@ -150,6 +152,7 @@ impl Rig {
         Self {
             on: kernel::Bench { actor, now },
             text: String::new(),
+            interims: Vec::new(),
             begun: false,
             ended: None,
             stopped: false,
@@ -287,6 +290,20 @@ impl Rig {
         self.reply(JobReply::Beacon(Beacon { attempt, steps }))
     }
 
+    pub(super) fn progress(&mut self, tokens: u32) -> Vec<Effect> {
+        let attempt = self.attempt();
+        self.reply(JobReply::Progress(Progress { attempt, tokens }))
+    }
+
+    pub(super) fn preview(&mut self, offset: u32, text: &str) -> Vec<Effect> {
+        let (attempt, text) = (self.attempt(), text.into());
+        self.reply(JobReply::Preview(Preview {
+            attempt,
+            offset,
+            text,
+        }))
+    }
+
     /// The provider did not have to read so many tokens of the prompt.
     pub(super) fn reused(&mut self, tokens: u32) -> Vec<Effect> {
         let attempt = self.attempt();
@@ -378,7 +395,9 @@ impl Rig {
         for effect in &effects {
             self.watch_effect(effect);
         }
-        let spoke = effects.iter().any(|effect| name(effect) == Some("text"));
+        let spoke = effects
+            .iter()
+            .any(|effect| matches!(name(effect), Some("text" | "interim")));
         if spoke && !self.behind {
             assert_eq!(self.on.tell(Input::Taken), []);
         }
@@ -423,6 +442,10 @@ impl Rig {
                 self.begun = true;
             }
             gateway::Command::Moved { .. } => assert!(self.begun, "it moves and has not begun"),
+            gateway::Command::Interim(_, interim) => {
+                assert!(self.begun, "news before the response began");
+                self.interims.push(interim.clone());
+            }
             gateway::Command::Delta { offset, text, .. } => {
                 assert!(self.begun, "text before the response began");
                 assert_eq!(*offset, self.text.len() as u64, "a hole or an overlap");
@@ -488,6 +511,7 @@ fn name_of_message(message: &Message) -> Option<&'static str> {
             Some("begin")
         }
         Message::Gateway(gateway::Command::Delta { .. }) => Some("text"),
+        Message::Gateway(gateway::Command::Interim(..)) => Some("interim"),
         Message::Gateway(gateway::Command::Finished { .. }) => Some("end"),
         Message::Gateway(gateway::Command::Failed { .. }) => Some("fail"),
         other => panic!("not a message of the page: {other:?}"),

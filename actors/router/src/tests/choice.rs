@@ -922,3 +922,58 @@ fn a_client_gets_the_computer_that_it_wants_or_none() {
         assert!(none.parse::<Wish>().is_err(), "{none:?}");
     }
 }
+
+#[test]
+fn a_prompt_that_is_being_read_moves_only_if_it_would_finish_in_half_the_time() {
+    let (idle, unmeasured) = (paced(2, 20, 0, load(0, 0)), peer(2, &m()));
+    for (other, read, pace, seen, moves) in [
+        (&idle, 0, 1_000, None, false),
+        (&idle, 0, 2_000, None, false),
+        (&idle, 0, 3_000, None, true),
+        (&idle, 9_000, 3_000, None, false),
+        // It was slower for this request than it claims to be.
+        (&idle, 0, 3_000, Some(2_000), false),
+        (&paced(2, 20, 0, load(1, 0)), 0, 3_000, None, false),
+        (&paced(2, 500, 0, load(0, 0)), 0, 3_000, None, false),
+        (&unmeasured, 0, 400_000, None, false),
+        (&unmeasured, 0, 600_000, None, true),
+    ] {
+        let mut rig = knowing([paced(1, 20, 0, load(1, 0)), other.clone()]);
+        let prefill = messages::router::Prefill {
+            at: peer_via(1),
+            unread: read..12_000,
+            pace,
+            earlier: List::truncated(seen.map(|pace| (node(2), pace))),
+        };
+        let effects = rig.ask(Query {
+            prefill: Some(prefill),
+            pinned: Some(m()[0].model),
+            ..query(1, "m")
+        });
+        assert_eq!(effects.len(), usize::from(moves), "{read} {pace} {other:?}");
+    }
+}
+
+#[test]
+fn a_later_turn_does_not_return_to_a_provider_that_had_lost_its_cache() {
+    let mut rig = knowing([paced(1, 20, 0, load(0, 0))]);
+    let turn = |before, this| Query {
+        turn: Turn { before, this },
+        prompt: 12_000,
+        ..query(1, "m")
+    };
+    rig.route(turn(None, Some(1))).unwrap();
+    let prefill = messages::router::Prefill {
+        at: peer_via(2),
+        unread: 1_000..12_100,
+        pace: 1_000,
+        earlier: List::truncated([(node(1), 5_000)]),
+    };
+    assert_eq!(
+        rig.ask(Query {
+            prefill: Some(prefill),
+            ..turn(Some(1), Some(2))
+        }),
+        []
+    );
+}

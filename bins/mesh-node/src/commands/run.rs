@@ -247,6 +247,7 @@ impl Chat {
         };
         let answer = request.send().context("mesh-node is not responding")?;
         let (mut said, mut is_thinking) = (String::new(), false);
+        let mut status = StatusLine::default();
         for line in BufReader::new(answer).lines() {
             let line: Value =
                 serde_json::from_str(&line?).context("Could not read the answer from mesh-node")?;
@@ -259,6 +260,14 @@ impl Chat {
             let message = &line["message"];
             let thought = message["thinking"].as_str().unwrap_or_default();
             let content = message["content"].as_str().unwrap_or_default();
+            if let Some(text) = line["mesh"]["status"].as_str() {
+                // A status in the middle of an answer would overwrite its last line.
+                if said.is_empty() && !is_thinking {
+                    status.show(text);
+                }
+            } else if !thought.is_empty() || !content.is_empty() || line["done"] == true {
+                status.show("");
+            }
             if !thought.is_empty() {
                 is_thinking = true;
                 print_reasoning(thought);
@@ -274,6 +283,27 @@ impl Chat {
         print::piece("\n");
         messages.push(json!({ "role": "assistant", "content": said }));
         Ok(())
+    }
+}
+
+/// A line of the terminal that is rewritten in place, and erased in the end.
+#[derive(Default)]
+struct StatusLine {
+    is_shown: bool,
+}
+
+impl StatusLine {
+    fn show(&mut self, text: &str) {
+        let was_shown = std::mem::replace(&mut self.is_shown, !text.is_empty());
+        if (was_shown || self.is_shown) && io::stderr().is_terminal() {
+            let _ = write!(io::stderr(), "\r\u{1b}[K{text}");
+        }
+    }
+}
+
+impl Drop for StatusLine {
+    fn drop(&mut self) {
+        self.show("");
     }
 }
 

@@ -39,6 +39,8 @@ impl Hello {
     pub const TASKS: u64 = 8;
     /// The sender has application actors in this network, and takes an actor stream.
     pub const ACTORS: u64 = 16;
+    /// The sender reads the replies `Progress` and `Preview`.
+    pub const PROGRESS: u64 = 32;
 
     /// The highest version that both know, or nothing.
     #[must_use]

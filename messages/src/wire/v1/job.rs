@@ -2,11 +2,11 @@
 //! the stream: no frame can overtake it.
 
 use super::frame::frames;
-use crate::job::{OptionFields, bounded_prompt};
-use crate::limits::{JOB_FRAME_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
+use crate::job::{OptionFields, bounded, bounded_prompt};
+use crate::limits::{JOB_FRAME_BYTES_MAX, PREVIEW_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
 use crate::{
     Compute, DailyLimit, Digest, EndReason, Job, JobId, List, Media, ModelId, Options, Prompt,
-    Refusal, Sampling, TokenBatch, TokenId, TraceContext, Usage, Wall,
+    Refusal, Sampling, Text, TokenBatch, TokenId, TraceContext, Usage, Wall,
 };
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -108,6 +108,28 @@ pub struct Reused {
     pub tokens: u32,
 }
 
+/// How much of this job's prompt the provider has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The attempt.
+    pub attempt: u32,
+    /// Tokens read so far, including cached and resumed ones.
+    pub tokens: u32,
+}
+
+/// Part of a tool call that the provider holds back until it is complete. The answer's tokens bring
+/// the whole call later, so any provider can resume the answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Preview {
+    /// The attempt.
+    pub attempt: u32,
+    /// Bytes of the call that this attempt has sent before.
+    pub offset: u32,
+    /// More of the call's JSON, in whole characters.
+    #[serde(deserialize_with = "bounded::<_, PREVIEW_BYTES_MAX>")]
+    pub text: Text,
+}
+
 /// What the server behind a provider has counted. It replaces the provider's estimates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageReport {
@@ -192,6 +214,10 @@ pub enum JobReply {
     Limited(Limited),
     /// Before the last token or the end, for peers that announce [`super::control::Hello::TASKS`].
     Usage(UsageReport),
+    /// After a beacon, for peers that announce [`super::control::Hello::PROGRESS`].
+    Progress(Progress),
+    /// Between tokens, for the same peers.
+    Preview(Preview),
 }
 
 impl JobReply {
@@ -208,6 +234,8 @@ impl JobReply {
             Self::Waits(waits) => waits.attempt,
             Self::Limited(limited) => limited.attempt,
             Self::Usage(report) => report.attempt,
+            Self::Progress(progress) => progress.attempt,
+            Self::Preview(preview) => preview.attempt,
         }
     }
 
@@ -230,6 +258,7 @@ impl JobReply {
                         .map(|token| 16 + token.bytes.len())
                         .sum::<usize>()
             }
+            Self::Preview(preview) => REPLY_BYTES + preview.text.len(),
             Self::Accepted(_)
             | Self::Beacon(_)
             | Self::End(_)
@@ -237,6 +266,7 @@ impl JobReply {
             | Self::Reused(_)
             | Self::Waits(_)
             | Self::Usage(_)
+            | Self::Progress(_)
             | Self::Limited(_) => REPLY_BYTES,
         }
     }
@@ -258,4 +288,6 @@ frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
     7 => Waits(Waits),
     8 => Limited(Limited),
     9 => Usage(UsageReport),
+    10 => Progress(Progress),
+    11 => Preview(Preview),
 });

@@ -17,7 +17,7 @@ use axum::response::Response;
 use messages::model_name::is_spelling_of;
 use messages::request_proxy::{Failure, Seed};
 use messages::router::{BadWish, Wish};
-use messages::{Digest, Micros, Now, Prompt, RequestId, TraceContext};
+use messages::{Digest, Micros, Now, Pace, Prompt, RequestId, TraceContext};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -28,6 +28,8 @@ use tokio::time::timeout;
 const SHORTENED_MAX: usize = 4;
 /// How long the head of a stream waits for a provider. Later errors are a part of the stream.
 const HEAD_WAIT: Duration = Duration::from_secs(15);
+/// The longest wait for a prompt without a report of progress: a night.
+const READING_MAX: Micros = Micros::from_secs(8 * 3_600);
 /// Bytes of an answer that is sent whole: far above the text of the longest context.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
@@ -263,6 +265,9 @@ async fn start(
     let mut ask = ask.clone();
     // The answer keeps the rest for as long as its client reads.
     let prompt = ask.prompts.pop().ok_or_else(ApiError::lost)?;
+    // Released nodes and upstream servers read without reporting progress. Two may have to try.
+    let reading = Pace::slowest(0..prompt.estimated_tokens()).times(2);
+    let silence = silence.max(reading.min(READING_MAX).0.into());
     let seed = Seed {
         request,
         trace: arrival.trace.under(request.span()),
@@ -303,9 +308,14 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
             return Ok(());
         }
         Some(Event::Failed(failure)) => failure,
-        Some(Event::Moved(_) | Event::Helped(_) | Event::Text(_) | Event::Finished(_)) | None => {
-            Failure::Internal
-        }
+        Some(
+            Event::Moved(_)
+            | Event::Interim(_)
+            | Event::Helped(_)
+            | Event::Text(_)
+            | Event::Finished(_),
+        )
+        | None => Failure::Internal,
     };
     let error = answer.error(&failure);
     if answer.ask.auto.is_some() && error.status == 404 {
@@ -344,7 +354,7 @@ async fn read(mut call: Call, mut answer: Answer) -> Result<Completed, ApiError>
     let mut text: Vec<u8> = Vec::new();
     while let Some(event) = call.next().await {
         match event {
-            Event::Started { .. } | Event::Moved(_) => {}
+            Event::Started { .. } | Event::Moved(_) | Event::Interim(_) => {}
             Event::Helped(last) => {
                 if let Some((_, model)) = &mut answer.provider {
                     let all = &mut model.details.split.helpers;

@@ -67,14 +67,14 @@ pub struct HttpLimits {
     pub head_time: Duration,
     /// For each `body_bytes` of a body, from the end of the head on: as much over a slow line.
     pub body_time: Duration,
-    /// From one token to the next, while the provider's engine works: a computer without a GPU
-    /// reads the longest prompts for most of an hour.
+    /// Without a token or progress in the prompt, while the provider's engine works: the request
+    /// may be queued behind a long one. A long prompt of its own extends it.
     pub silence_time: Duration,
     /// How long a client may take nothing of what is written to it: as long as a worker waits for
     /// a full consumer.
     pub stall_time: Duration,
-    /// Silence on an open event stream after which a comment is sent: half the shortest time-out
-    /// that clients are set to while they read.
+    /// Silence on an open event stream after which an empty event is sent: half the shortest
+    /// time-out that clients are set to while they read.
     pub keep_alive: Duration,
     /// Connections per listener: half the descriptors of a usual process, for each of two
     /// listeners a quarter.

@@ -17,7 +17,7 @@ use lending::{Account, Demand, Used};
 use messages::lender::{self, Verdict};
 use messages::observer::Snapshot;
 use messages::ports::control::Answer;
-use messages::ports::gateway::{Command, Place};
+use messages::ports::gateway::{Command, Interim, Place};
 use messages::request_proxy::{Failure, Flow, Input, Seed};
 use messages::{Address, Message, ModelAdvert, Mono, NodeId, Output, QueryId, RequestId};
 use platform::sleep::{Awake, stay_awake};
@@ -184,6 +184,7 @@ impl Gate {
                 self.name_helpers(request);
                 self.last(request, Event::Finished(ending));
             }
+            Command::Interim(request, interim) => self.interim(request, interim),
             Command::Failed { request, why } => self.last(request, Event::Failed(why)),
             Command::Models(models) => {
                 let now = self.port.now().wall;
@@ -334,6 +335,13 @@ impl Gate {
         }
     }
 
+    fn interim(&self, id: RequestId, interim: Interim) {
+        if let Some(queue) = self.queue(id) {
+            queue.interim(interim);
+            self.port.tell(Message::Proxy(id, Input::Taken));
+        }
+    }
+
     /// Ends a request whose answer the client cannot get completely: both are told.
     fn break_off(&self, id: RequestId, why: Failure) {
         self.last(id, Event::Failed(why));
@@ -444,6 +452,7 @@ pub(crate) enum Event {
     Moved(NodeId),
     /// Before the end: the helpers that its model has now.
     Helped(Vec<NodeId>),
+    Interim(Interim),
     Text(Bytes),
     Finished(Ending),
     /// There is no answer, or no more of it.
@@ -460,6 +469,8 @@ struct Inner {
     /// Bytes of text so far, taken ones included.
     taken: u64,
     full: bool,
+    /// Whether the client was too slow for news. It gets none after that gap.
+    skips_interims: bool,
     waker: Option<Waker>,
 }
 
@@ -494,6 +505,14 @@ impl ClientQueue {
         }
         add(inner, Event::Text(text));
         Ok(())
+    }
+
+    fn interim(&self, interim: Interim) {
+        let mut inner = self.0.locked();
+        inner.skips_interims |= inner.events.len() * EVENT_BYTES > HIGH_BYTES;
+        if !inner.skips_interims {
+            add(inner, Event::Interim(interim));
+        }
     }
 
     /// Adds an event that is no text.

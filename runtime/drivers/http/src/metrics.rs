@@ -113,6 +113,7 @@ impl Metrics {
             Some(
                 Event::Started { .. }
                 | Event::Moved(_)
+                | Event::Interim(_)
                 | Event::Helped(_)
                 | Event::Text(_)
                 | Event::Failed(_),

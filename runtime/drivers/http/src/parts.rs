@@ -7,6 +7,7 @@
 //! (see [`crate::ask`]). Some write the JSON alone, as their whole answer. Anything that is no call
 //! of an offered tool stays text.
 
+mod streamed;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +20,7 @@ use serde::de::Error;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::borrow::Cow;
+use streamed::Streamed;
 
 /// The names of the tools that a client offers, and whether the model may call each.
 pub(crate) type Offered = Vec<(String, bool)>;
@@ -33,6 +35,12 @@ const INNER_MAX: u32 = 64;
 pub(crate) enum Part<'a> {
     Thoughts(Cow<'a, str>),
     Text(Cow<'a, str>),
+    /// More of the arguments of the next call.
+    Arguments {
+        name: &'a str,
+        more: &'a str,
+    },
+    /// A whole call, including the arguments that came before.
     Call(Call),
 }
 
@@ -59,6 +67,10 @@ pub(crate) struct Reader {
     inner: u32,
     /// Whether there was text before the calls: text after them begins on a new line.
     has_text: bool,
+    /// Set if long calls are passed on while they are written.
+    streamed: Option<Streamed>,
+    /// The beginning of a call that the provider holds back.
+    preview: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,6 +106,7 @@ impl Whole {
         match part {
             Part::Thoughts(thoughts) => self.thoughts.push_str(&thoughts),
             Part::Text(text) => self.text.push_str(&text),
+            Part::Arguments { .. } => {}
             Part::Call(call) => self.calls.push(call),
         }
     }
@@ -107,6 +120,47 @@ impl Reader {
         }
     }
 
+    /// A reader that emits [`Part::Arguments`].
+    pub(crate) fn streaming(tools: Offered) -> Self {
+        Self {
+            streamed: Some(Streamed::default()),
+            ..Self::new(tools)
+        }
+    }
+
+    /// Whether a call that was partly emitted has turned out to be malformed. No part follows.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.streamed.as_ref().is_some_and(|it| it.is_broken)
+    }
+
+    /// Reads more of a call that later text will bring whole.
+    pub(crate) fn preview(&mut self, text: &str, emit: &mut dyn FnMut(Part<'_>)) {
+        self.preview.push_str(text);
+        // Otherwise something else comes first, or the call has overtaken its preview.
+        let is_next = matches!(
+            self.place,
+            Place::Begin | Place::Thought | Place::Start | Place::Text
+        ) && self.held.trim().is_empty();
+        if let Some(streamed) = self.streamed.as_mut().filter(|_| is_next) {
+            streamed.advance(&self.preview, &self.tools, emit);
+        }
+    }
+
+    /// Runs `read`, and emits those of its parts that fit a partly emitted call.
+    fn checked(
+        &mut self,
+        emit: &mut dyn FnMut(Part<'_>),
+        read: impl FnOnce(&mut Self, &mut dyn FnMut(Part<'_>)),
+    ) {
+        let mut streamed = self.streamed.take();
+        read(self, &mut |part| {
+            if streamed.as_mut().is_none_or(|it| it.allows(&part)) {
+                emit(part);
+            }
+        });
+        self.streamed = streamed;
+    }
+
     /// Reads the next piece and emits the parts that it adds.
     pub(crate) fn feed(&mut self, text: &str, emit: &mut dyn FnMut(Part<'_>)) {
         if self.place == Place::Text && self.tools.is_empty() {
@@ -117,11 +171,27 @@ impl Reader {
             return;
         }
         self.held.push_str(text);
-        while self.step(emit) {}
+        self.checked(emit, |reader, emit| while reader.step(emit) {});
+        // Bare JSON is a call only if nothing follows it, which is known at the end.
+        if let Some(streamed) = self.streamed.as_mut().filter(|_| self.place == Place::Call) {
+            streamed.advance(&self.held, &self.tools, emit);
+        }
     }
 
     /// Emits the parts that were held back, at the end of the answer.
     pub(crate) fn finish(&mut self, why: EndReason, emit: &mut dyn FnMut(Part<'_>)) {
+        let is_open = self.streamed.as_ref().is_some_and(Streamed::is_open);
+        if is_open && self.place != Place::Call {
+            // These are the blanks before a call of which only the preview came.
+            self.held.clear();
+        }
+        self.checked(emit, |reader, emit| reader.flush(why, emit));
+        if let Some(streamed) = &mut self.streamed {
+            streamed.is_broken |= streamed.is_open() && why != EndReason::Length;
+        }
+    }
+
+    fn flush(&mut self, why: EndReason, emit: &mut dyn FnMut(Part<'_>)) {
         if self.place == Place::Begin && !self.held.is_empty() {
             self.place = Place::Start;
             while self.step(emit) {}
@@ -313,6 +383,14 @@ struct Written<'a> {
 }
 
 impl Call {
+    /// A call whose arguments are yet to come.
+    pub(crate) fn named(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            arguments: String::new(),
+        }
+    }
+
     /// Reads a text that consists of calls of these tools alone.
     fn read(text: &str, tools: &[(String, bool)]) -> serde_json::Result<Vec<Self>> {
         let written = serde_json::Deserializer::from_str(text).into_iter::<Written<'_>>();

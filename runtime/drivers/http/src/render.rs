@@ -14,7 +14,6 @@ pub(crate) use ollama::date;
 use crate::ask::{Ask, Shape, TranscriptForm};
 use crate::error::ApiError;
 use crate::parts::{Part, Reader, Whole};
-use bytes::Bytes;
 use messages::ports::gateway::Resumption;
 use messages::request_proxy::Failure;
 use messages::{EndReason, Micros, ModelAdvert, NodeId, Usage, Wall};
@@ -94,13 +93,14 @@ pub(crate) trait Events: Debug + Send {
     fn end_of_all(&self, _usage: Usage, _out: &mut Vec<u8>) {}
 
     /// Writes the error of an answer that ends early.
-    fn error(&mut self, failure: &Failure, out: &mut Vec<u8>);
+    fn error(&mut self, error: &ApiError, out: &mut Vec<u8>);
 
-    /// The bytes that keep clients and proxies from closing an idle connection.
-    fn keep_alive(&self) -> Bytes {
-        // Without an empty line: some clients take text that ends with one for an event.
-        Bytes::from_static(b": keep-alive\n")
-    }
+    /// Writes what a waiting user is shown, where clients skip what they do not know.
+    fn status(&mut self, _status: &str, _out: &mut Vec<u8>) {}
+
+    /// Writes an event that adds nothing to the answer. Agents give up on a stream that has only
+    /// comments or pings.
+    fn keep_alive(&mut self, out: &mut Vec<u8>);
 }
 
 impl Completed {
@@ -183,6 +183,21 @@ impl Answer {
         }
     }
 
+    /// The reader of its stream. Ollama's API has only whole calls, and a stop string may cut one.
+    pub(crate) fn reader(&self) -> Reader {
+        let Ask {
+            shape,
+            tools,
+            stops,
+            ..
+        } = &self.ask;
+        match matches!(shape, Shape::Chat | Shape::Responses | Shape::Messages) && stops.is_empty()
+        {
+            true => Reader::streaming(tools.clone()),
+            false => Reader::new(tools.clone()),
+        }
+    }
+
     pub(crate) fn events(self) -> Box<dyn Events> {
         match self.ask.shape {
             Shape::Chat
@@ -196,7 +211,7 @@ impl Answer {
             Shape::Responses => Box::new(responses::Stream::new(self)),
             Shape::Messages | Shape::Count => Box::new(anthropic::Stream::new(self)),
             Shape::OllamaChat | Shape::OllamaText => Box::new(ollama::Stream(self)),
-            Shape::Transcript(form) => Box::new(speech::Stream::new(self, form)),
+            Shape::Transcript(form) => Box::new(speech::Stream::new(form)),
         }
     }
 
@@ -207,6 +222,17 @@ impl Answer {
             index => format!("call_{}_{index}_{at}", self.key),
         }
     }
+}
+
+/// The status line of the page and of `mesh-node run` while a prompt is read.
+pub(crate) fn reading(percent: u8, left: Option<Micros>) -> String {
+    let left = match left.map(|it| it.0.div_ceil(1_000_000)) {
+        None | Some(0) => return format!("Reading, {percent} %"),
+        Some(secs @ ..=90) => format!("{} s", secs.next_multiple_of(5)),
+        Some(secs @ ..=7_200) => format!("{} min", secs.div_ceil(60)),
+        Some(secs) => format!("{} h", (secs + 1_800) / 3_600),
+    };
+    format!("Reading, {percent} %, about {left} left")
 }
 
 /// Marks an answer that several providers generated, and that none alone would have given.

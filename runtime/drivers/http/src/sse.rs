@@ -1,13 +1,15 @@
 //! Answers that are sent as a stream: a request may have several, which come in one.
 
+use crate::error::ApiError;
 use crate::in_progress::{Call, Event};
 use crate::parts::Reader;
-use crate::render::{Answer, Events};
+use crate::render::{Answer, Events, reading};
 use axum::body::{Body, HttpBody};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use hyper::body::Frame;
 use messages::Usage;
+use messages::ports::gateway::Interim;
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
@@ -25,6 +27,8 @@ pub(crate) const PART_BYTES: usize = 16 << 10;
 pub(crate) struct Writer {
     reader: Reader,
     events: Box<dyn Events>,
+    /// The model and the field of the prompt, which errors name.
+    about: (String, &'static str),
     /// The tokens of an answer that has all of its text.
     pub(crate) usage: Option<Usage>,
 }
@@ -46,7 +50,11 @@ pub(crate) struct EventStream {
 impl Writer {
     pub(crate) fn new(answer: Answer) -> Self {
         Self {
-            reader: Reader::new(answer.ask.tools.clone()),
+            reader: answer.reader(),
+            about: (
+                answer.ask.model.to_string(),
+                answer.ask.shape.prompt_param(),
+            ),
             events: answer.events(),
             usage: None,
         }
@@ -64,16 +72,30 @@ impl Writer {
                 Event::Moved(to) => events.moved(to, out),
                 Event::Helped(helpers) => events.helped(&helpers, out),
                 Event::Text(text) => events.text(&String::from_utf8_lossy(&text), reader, out),
+                Event::Interim(Interim::Reading { percent, left }) => {
+                    events.status(&reading(percent, left), out)
+                }
+                Event::Interim(Interim::Preview(text)) => {
+                    let text = String::from_utf8_lossy(&text.0);
+                    reader.preview(&text, &mut |part| events.part(part, out));
+                }
                 Event::Finished(ending) => {
                     reader.finish(ending.reason, &mut |part| events.part(part, out));
-                    events.end(ending, out);
-                    self.usage = Some(ending.usage);
-                    return true;
+                    if !reader.is_broken() {
+                        events.end(ending, out);
+                        self.usage = Some(ending.usage);
+                        return true;
+                    }
                 }
                 Event::Failed(failure) => {
-                    events.error(&failure, out);
+                    events.error(&ApiError::of(&failure, &self.about.0, self.about.1), out);
                     return true;
                 }
+            }
+            if reader.is_broken() {
+                let message = "The model wrote an invalid tool call. Try again.";
+                events.error(&ApiError::new(502, "invalid_tool_call", message), out);
+                return true;
             }
         }
         false
@@ -118,14 +140,15 @@ impl EventStream {
             if self.writer.write(&mut call.waiting, &mut out) {
                 self.call = None;
             }
-            if !out.is_empty() {
+            // Clients do not count comments.
+            if out.first().is_some_and(|byte| *byte != b':') {
                 self.last = Instant::now();
             }
         }
         Poll::Ready(Some(out.into()))
     }
 
-    /// Sends a comment now and then, which keeps proxies from closing a silent connection.
+    /// Sends an empty event now and then, so that neither clients nor proxies give up.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         while self.tick.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
@@ -133,7 +156,9 @@ impl EventStream {
             self.last = if is_due { now } else { self.last };
             self.tick.as_mut().reset(self.last + self.keep_alive);
             if is_due {
-                return Poll::Ready(Some(self.writer.events.keep_alive()));
+                let mut out = Vec::new();
+                self.writer.events.keep_alive(&mut out);
+                return Poll::Ready(Some(out.into()));
             }
         }
         Poll::Pending

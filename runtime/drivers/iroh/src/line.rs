@@ -71,6 +71,8 @@ impl JobLine {
             | JobReply::Beacon(_)
             | JobReply::Reused(_)
             | JobReply::Usage(_)
+            | JobReply::Progress(_)
+            | JobReply::Preview(_)
             | JobReply::Waits(_)
             | JobReply::Limited(_) => {}
         }

@@ -1,4 +1,4 @@
-//! The caches of conversations, while their models are not in memory.
+//! The caches of conversations that have no room in memory, or whose models have left it.
 //!
 //! Each state is in a file that has no name, under a key of its own that only this process has. So
 //! nothing of it outlasts the node, however that ends, and there is no format to keep.
@@ -18,15 +18,15 @@ use std::sync::{Arc, Mutex};
 /// Some long conversations of a large model. Writing more would hold up the next model.
 const BYTES_USUAL: u64 = 4 << 30;
 /// Each state keeps a file open.
-const STATES_MAX: usize = 64;
+pub(crate) const STATES_MAX: usize = 64;
 /// What stays free on the disk, for the node's own data and for other programs.
 const DISK_SPARE: u64 = 2 << 30;
 
 /// The model that a state belongs to. Another device computes other numbers.
 pub(crate) type Owner = (DeviceId, ModelId);
 
-/// The states that unloaded models have left. All engines of a node share it. The default one keeps
-/// nothing.
+/// The states that models have evicted or left. All engines of a node share it. The default one
+/// keeps nothing.
 #[derive(Clone, Debug, Default)]
 pub struct DiskCache(Arc<Mutex<Shelf>>);
 
@@ -42,13 +42,14 @@ struct Shelf {
 #[derive(Debug)]
 struct Entry {
     id: u64,
+    key: u64,
     owner: Owner,
     saved: Saved,
     /// Nothing while it is written.
     file: Option<SealedReader>,
 }
 
-/// The states of one process that ends, the one that was used last first. Dropping it forgets a
+/// States that a process sends together, the one that was used last first. Dropping it forgets a
 /// state that is not complete.
 #[derive(Debug)]
 pub(crate) struct Export {
@@ -82,17 +83,17 @@ impl DiskCache {
         own.map(|it| it.saved.bytes).sum()
     }
 
-    /// The states of a model, each with its number.
-    pub(crate) fn list(&self, owner: Owner) -> Vec<(u64, Saved)> {
+    /// The states of a model, the oldest first.
+    pub(crate) fn list(&self, owner: Owner) -> Vec<Saved> {
         let shelf = self.0.locked();
         let own = (shelf.entries.iter()).filter(|it| it.owner == owner && it.file.is_some());
-        own.map(|it| (it.id, it.saved.clone())).collect()
+        own.map(|it| it.saved.clone()).collect()
     }
 
     /// Takes a state out: its model has it in memory from now on.
-    pub(crate) fn take(&self, owner: Owner, id: u64) -> Option<SealedReader> {
+    pub(crate) fn take(&self, owner: Owner, key: u64) -> Option<SealedReader> {
         let mut shelf = self.0.locked();
-        let at = (shelf.entries.iter()).position(|it| it.owner == owner && it.id == id)?;
+        let at = (shelf.entries.iter()).position(|it| it.owner == owner && it.key == key)?;
         shelf.entries.remove(at).file
     }
 
@@ -126,9 +127,10 @@ impl Shelf {
     fn reserve(&mut self, owner: Owner, saved: Saved, newer: &[u64]) -> Option<u64> {
         let mut left: Vec<&Entry> = self.entries.iter().collect();
         loop {
-            let mut held: BTreeMap<Digest, u64> = BTreeMap::from([(saved.tenant, saved.bytes)]);
+            let mut held: BTreeMap<Digest, u64> =
+                BTreeMap::from([(saved.outline.tenant, saved.bytes)]);
             for entry in &left {
-                let bytes = held.entry(entry.saved.tenant).or_default();
+                let bytes = held.entry(entry.saved.outline.tenant).or_default();
                 *bytes = bytes.saturating_add(entry.saved.bytes);
             }
             let all = held.values().copied().fold(0, u64::saturating_add);
@@ -137,7 +139,7 @@ impl Shelf {
             }
             let most = held.values().max();
             let may_go =
-                |it: &&Entry| held.get(&it.saved.tenant) == most && !newer.contains(&it.id);
+                |it: &&Entry| held.get(&it.saved.outline.tenant) == most && !newer.contains(&it.id);
             left.remove(left.iter().position(may_go)?);
         }
         let left: Vec<u64> = left.iter().map(|it| it.id).collect();
@@ -146,6 +148,7 @@ impl Shelf {
         let at = self.entries.iter().position(|it| newer.contains(&it.id));
         let entry = Entry {
             id: self.last_id,
+            key: saved.key(),
             owner,
             saved,
             file: None,

@@ -45,23 +45,43 @@ pub(crate) enum ToChild {
     Shares(bool),
     /// It may run one computation.
     Turn,
-    /// The disk has this state of a conversation, under this number.
-    OnDisk(u64, Saved),
-    /// A part of the state with this number. An empty one ends it, even if parts are missing.
-    State(u64, Bytes),
-    /// The last frame: end all jobs, and send at most so many bytes of states.
-    Export(u64),
+    /// The disk has this state of a conversation.
+    OnDisk(Saved),
+    /// A part of the state that it has asked for. An empty one ends it, even if parts are missing.
+    State(Bytes),
+    /// The last frame: end all jobs, and send the states of conversations.
+    Export,
+}
+
+/// What decides whether a conversation is of use to a prompt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Outline {
+    pub(crate) tenant: Digest,
+    pub(crate) tokens: Vec<i32>,
+    /// How many of them were its last prompt.
+    pub(crate) prompt: usize,
+    /// The fewest of them that it can be cut back to without a checkpoint.
+    pub(crate) floor: usize,
 }
 
 /// What is known of a conversation's state without reading it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Saved {
-    pub(crate) tenant: Digest,
-    pub(crate) tokens: Vec<i32>,
+    pub(crate) outline: Outline,
+    /// The tokens and bytes of each checkpoint. They follow the state, and count in `bytes`.
+    pub(crate) checkpoints: Vec<(usize, usize)>,
     pub(crate) bytes: u64,
     /// The type of its cache, and the layers that GPUs have computed. It is of use only to a
     /// process with the same.
     pub(crate) layout: (CacheType, u32),
+}
+
+impl Saved {
+    /// Its name. Both sides derive it, so a child can ask for a state that is still being written.
+    pub(crate) fn key(&self) -> u64 {
+        let encoded = postcard::to_extend(self, Vec::new()).unwrap_or_default();
+        Digest::of("mesh-node saved state", &[&encoded]).short()
+    }
 }
 
 /// The frames of a file.
@@ -79,6 +99,8 @@ pub(crate) struct Setup {
     pub(crate) gpus: Vec<String>,
     /// The folder in which a GPU's driver keeps what it has compiled.
     pub(crate) cache: Option<String>,
+    /// The bytes that the parent's disk has for conversations.
+    pub(crate) disk_cache: u64,
     /// All files that it may read.
     pub(crate) files: Vec<String>,
     /// Whether the user has turned the sandbox off.
@@ -96,7 +118,7 @@ pub(crate) struct ModelSetup {
     pub(crate) run: Run,
     /// Bytes that stay free on each GPU.
     pub(crate) spare: u64,
-    /// Bytes for the states of ended jobs.
+    /// Bytes for checkpoints, and for conversations that have left the context.
     pub(crate) state_cache: u64,
     pub(crate) purpose: Purpose,
     /// Whether it turns speech into text.
@@ -226,9 +248,9 @@ pub(crate) enum FromChild {
     WantsTurn,
     /// It has used its turn.
     TurnOver,
-    /// It needs the state with this number from the disk.
+    /// It needs the state with this key from the disk.
     Fetch(u64),
-    /// After Export: a state begins.
+    /// A state for the disk begins.
     Saved(Saved),
     /// A part of that state.
     State(Bytes),

@@ -19,6 +19,7 @@ use messages::{
     inference_worker,
 };
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -54,6 +55,8 @@ struct Script {
     position: u32,
     prompt_tokens: u32,
     max_tokens: Option<u32>,
+    /// The steps that its prompt still takes.
+    reading: Range<u32>,
 }
 
 impl ScriptedEngine {
@@ -99,7 +102,7 @@ impl ScriptedEngine {
     fn begin(&mut self, job: &Job) -> Event {
         let (digest, prompt_tokens) = prompt(&job.prompt);
         let full = self.jobs.len() >= usize::try_from(self.config.slots).unwrap_or(usize::MAX);
-        let text = play::answer(&job.prompt);
+        let mut text = play::answer(&job.prompt);
         let why = if job.model != model() {
             Some(Refusal::NoModel)
         } else if prompt_tokens >= CONTEXT_TOKENS {
@@ -120,6 +123,7 @@ impl ScriptedEngine {
             return Event::Rejected { job: job.id, why };
         }
         let script = Script {
+            reading: 0..text.as_mut().and_then(play::take_reading).unwrap_or(0),
             text,
             seed: job.sampling.seed,
             position: u32::try_from(job.resume.len()).unwrap_or(u32::MAX),
@@ -137,6 +141,11 @@ impl ScriptedEngine {
     fn step(&mut self, jobs: &[JobId]) {
         let now = self.port.now().mono;
         let due = self.pace.next(now);
+        for &job in jobs {
+            if let Some(tokens) = self.jobs.get(&job).and_then(Script::progress) {
+                self.tell(Event::Progress { job, tokens });
+            }
+        }
         let stepped = jobs
             .iter()
             .map(|id| Stepped {
@@ -184,7 +193,17 @@ impl Driver for ScriptedEngine {
 }
 
 impl Script {
+    /// How much of its prompt is read, unless all of it is.
+    fn progress(&self) -> Option<u32> {
+        let Range { start, end } = self.reading;
+        let read = (start < end).then(|| u64::from(self.prompt_tokens) * u64::from(start))?;
+        u32::try_from(read / u64::from(end)).ok()
+    }
+
     fn draw(&mut self) -> Drawn {
+        if self.reading.next().is_some() {
+            return Drawn::Later;
+        }
         let context_end = CONTEXT_TOKENS.saturating_sub(self.prompt_tokens);
         if self.position >= self.max_tokens.unwrap_or(u32::MAX).min(context_end) {
             return Drawn::End(EndReason::Length);

@@ -8,6 +8,8 @@
 //! What the next one says, once there are results.
 //! </answers>
 //! ```
+//!
+//! An answer that begins with `<reads 500>` spends that many steps on its prompt first.
 
 use bytes::Bytes;
 use messages::{Prompt, Role, Text, TokenId, TokenPiece};
@@ -40,6 +42,15 @@ pub(crate) fn answer(prompt: &Prompt) -> Option<Bytes> {
         given += usize::from(role == Role::Assistant);
     }
     None
+}
+
+/// Takes `<reads N>` off the start of an answer, and returns the number.
+pub(crate) fn take_reading(answer: &mut Bytes) -> Option<u32> {
+    let text = std::str::from_utf8(answer).ok()?;
+    let (steps, rest) = text.strip_prefix("<reads ")?.split_once('>')?;
+    let steps = steps.parse().ok()?;
+    *answer = answer.slice_ref(rest.as_bytes());
+    Some(steps)
 }
 
 /// The token at a position; nothing after the end of the text.

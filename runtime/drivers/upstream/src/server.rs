@@ -259,7 +259,8 @@ const KEY_FLAG: &str = "--upstream-key-file";
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// How long a list of models takes.
 pub(crate) const LIST_MAX: Duration = Duration::from_secs(5);
-/// A large model is loaded from a slow disk, and Ollama says nothing while it writes a tool call.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(600);
+/// A server says nothing while it reads a prompt or has the job in its queue, and Ollama also while
+/// it writes a tool call. The asking node decides how long that may take; this is its longest wait.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(8 * 3_600);
 /// Bytes of a list of models, or of a vector.
 const ANSWER_MAX: usize = 8 << 20;

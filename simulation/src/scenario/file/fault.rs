@@ -56,6 +56,8 @@ pub(crate) enum Fault {
     Unwedge(Who),
     /// The engine stops serving its model.
     Unload(Who),
+    /// The engine reports that it is loading its model again, until it restarts.
+    Loading(Who),
     /// An actor or driver crashes.
     KillActor { node: Who, actor: Actor },
     /// The mailboxes of an actor or driver have no room for one more message.

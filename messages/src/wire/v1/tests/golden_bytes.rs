@@ -215,7 +215,7 @@ pub(super) const REQUESTS: [Golden; 3] = [
 ];
 
 /// Job replies.
-pub(super) const REPLIES: [Golden; 17] = [
+pub(super) const REPLIES: [Golden; 19] = [
     (
         "accepted",
         "460000000100010808080808080808080808080808080808080808080808080808080808080808ac0207\
@@ -237,4 +237,6 @@ pub(super) const REPLIES: [Golden; 17] = [
     ("reused", "05000000060001ac02"),
     ("waits", "03000000070001"),
     ("usage", "07000000090001ac020702"),
+    ("progress", "050000000a0001ac02"),
+    ("preview", "090000000b000102046e616d65"),
 ];

@@ -132,7 +132,7 @@ fn kinds_of_a_later_version_are_skipped_whatever_their_body() {
         for kind in [0, 4, 5, 99, u16::MAX] {
             assert_eq!(JobRequest::decode_body(kind, body), Ok(None));
         }
-        for kind in [0, 10, 11, 99, u16::MAX] {
+        for kind in [0, 12, 13, 99, u16::MAX] {
             assert_eq!(JobReply::decode_body(kind, body), Ok(None));
         }
     }

@@ -5,7 +5,7 @@ pub(super) mod gossip;
 use crate::tests::{delegated, grant, joined};
 use crate::wire::latest::{
     Accepted, Beacon, ControlFrame, Deny, End, Hello, Introduction, JobReply, JobRequest, Load,
-    Refused, Reused, Room, UsageReport, Waits,
+    Preview, Progress, Refused, Reused, Room, UsageReport, Waits,
 };
 use crate::{
     ChatMessage, Compute, Credential, Digest, EndReason, Form, Job, JobId, Kind, Label, List,
@@ -140,6 +140,7 @@ pub(super) fn requests() -> [JobRequest; 3] {
         options: Options {
             media: crate::Media::default(),
             peer_reads_usage: false,
+            peer_reads_progress: false,
             output: Output::Scores(5),
             form: Form::Calls {
                 tools: Text::from("[]"),
@@ -223,5 +224,14 @@ pub(super) fn replies() -> Vec<JobReply> {
         cached: 2,
     };
     replies.push(JobReply::Usage(UsageReport { attempt, usage }));
+    replies.push(JobReply::Progress(Progress {
+        attempt,
+        tokens: 300,
+    }));
+    replies.push(JobReply::Preview(Preview {
+        attempt,
+        offset: 2,
+        text: "name".into(),
+    }));
     replies
 }

@@ -95,6 +95,7 @@ function say(what, kind = "", ...next) {
 // Another computer goes on with the answer.
 const MOVED = ": served by ";
 const HELPED = ": helped by ";
+const STATUS = ": status ";
 
 // The events of an answer, as many at a time as have arrived.
 async function* events(response) {
@@ -111,6 +112,7 @@ async function* events(response) {
       if (line.startsWith("data: {")) return JSON.parse(line.slice(6));
       const [, heard, of] = line.match(/^: heard (\S+) of (\S+) s$/) ?? [];
       if (of) return { heard: Number(heard), of: Number(of) };
+      if (line.startsWith(STATUS)) return { status: line.slice(STATUS.length) };
       if (line.startsWith(HELPED)) return { helper: line.slice(HELPED.length) };
       return line.startsWith(MOVED) ? { node: line.slice(MOVED.length) } : [];
     });
@@ -178,10 +180,12 @@ async function stream(of, turns, written, signal) {
   const attributes = { "aria-label": "Answer", "aria-busy": true };
   talk.append(make("article", attributes, [thinking, growing.element]));
   say(`${nodes[0]} is answering…`);
-  let end = null;
+  let [end, isReading] = [null, false];
   for await (const some of events(response)) {
     let [more, thought] = ["", ""];
-    for (const { node, helper, choices } of some) {
+    for (const { node, helper, status, choices } of some) {
+      if (status && of === chat && status !== state.textContent) say(status);
+      isReading ||= Boolean(status);
       if (helper) helpers.add(await nameOf(helper));
       if (node) {
         nodes.push(await nameOf(node));
@@ -190,6 +194,10 @@ async function stream(of, turns, written, signal) {
       more += choices?.[0]?.delta?.content ?? "";
       thought += choices?.[0]?.delta?.reasoning_content ?? "";
       end = choices?.[0]?.finish_reason ?? end;
+    }
+    if (isReading && (more || thought)) {
+      isReading = false;
+      if (of === chat) say(`${nodes.at(-1)} is answering…`);
     }
     written.by = `${body.model}, on ${nodes.join(", then ")}`;
     if (helpers.size) written.by += `, with ${new Intl.ListFormat("en").format(helpers)}`;

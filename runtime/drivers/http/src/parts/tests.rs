@@ -14,6 +14,7 @@ fn read(text: &str, length: usize) -> (String, String) {
             thoughts.push_str(&text);
         }
         Part::Text(text) => rest.push_str(&text),
+        Part::Arguments { .. } => panic!("this reader does not stream"),
         Part::Call(call) => rest += &format!("{}({})", call.name, call.arguments),
     };
     let characters: Vec<char> = text.chars().collect();
@@ -176,5 +177,68 @@ fn a_long_call_is_read_in_time_that_grows_with_it() {
         }
         reader.feed(&format!("{end}</tool_call>"), &mut emit);
         assert_eq!(count, 1);
+    }
+}
+
+/// The streamed arguments and the whole calls of an answer that comes a character at a time after
+/// this preview, and whether it is broken.
+fn stream(preview: &str, text: &str, why: EndReason) -> (String, usize, bool) {
+    let (mut reader, mut sent, mut calls) = (Reader::streaming(reader().tools), String::new(), 0);
+    let mut emit = |part: Part<'_>| match part {
+        Part::Arguments { more, .. } => sent.push_str(more),
+        Part::Call(_) => calls += 1,
+        Part::Text(_) | Part::Thoughts(_) => {}
+    };
+    reader.preview(preview, &mut emit);
+    for character in text.chars() {
+        reader.feed(&character.to_string(), &mut emit);
+    }
+    reader.finish(why, &mut emit);
+    (sent, calls, reader.is_broken())
+}
+
+fn long_call() -> (String, String) {
+    let open = format!(
+        r#"{{"a": {{"b": 1}}, "c": "{}""#,
+        r#"ä}\"\\ </tool_call>"#.repeat(12)
+    );
+    (format!(r#"{{"name": "put", "arguments": {open}}}}}"#), open)
+}
+
+#[test]
+fn streamed_arguments_are_never_valid_json_before_the_call_is_whole() {
+    let (call, open) = long_call();
+    let text = format!("<tool_call>{call}</tool_call>");
+    assert_eq!(
+        stream("", &text.repeat(2), EndReason::Stop),
+        (open.repeat(2), 2, false)
+    );
+    for (cut, _) in call.char_indices() {
+        let text = format!("<tool_call>{}", &call[..cut]);
+        for why in [EndReason::Length, EndReason::Stop] {
+            let (sent, calls, is_broken) = stream("", &text, why);
+            assert!(open.starts_with(&sent) && calls == 0, "{text}");
+            assert_eq!(is_broken, !sent.is_empty() && why == EndReason::Stop);
+        }
+    }
+    let unknown = text.replace("put", "other");
+    assert_eq!(
+        stream("", &unknown, EndReason::Stop),
+        (String::new(), 0, false)
+    );
+}
+
+#[test]
+fn a_preview_counts_only_if_the_same_call_follows() {
+    let (call, open) = long_call();
+    let text = format!("\n<tool_call>\n{call}\n</tool_call>");
+    for (text, why, calls, is_broken) in [
+        (text.clone(), EndReason::Stop, 1, false),
+        (text.replace("put", "get"), EndReason::Stop, 0, true),
+        (text.replace('1', "2"), EndReason::Stop, 0, true),
+        (String::new(), EndReason::Stop, 0, true),
+        ("\n".to_owned(), EndReason::Length, 0, false),
+    ] {
+        assert_eq!(stream(&call, &text, why), (open.clone(), calls, is_broken));
     }
 }

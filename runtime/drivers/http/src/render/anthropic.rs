@@ -1,11 +1,13 @@
 //! Messages of Anthropic's API.
 
 use super::{Answer, Completed, Ending, Events, write_event};
+use crate::error::ApiError;
 use crate::parts::{Call, Part};
-use bytes::Bytes;
-use messages::request_proxy::Failure;
 use messages::{EndReason, Usage};
 use serde_json::{Value, json};
+
+/// Claude Code does not count pings, so one keep-alive of so many is an empty delta: every 15 s.
+const DELTA_EVERY: u64 = 3;
 
 pub(super) fn whole(completed: &Completed) -> Value {
     let (answer, parts) = (&completed.answer, completed.parts());
@@ -86,6 +88,9 @@ pub(super) struct Stream {
     open: Option<Kind>,
     closed: usize,
     calls: usize,
+    /// The bytes that were sent of an unfinished call's arguments.
+    sent: usize,
+    keep_alives: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,19 +118,20 @@ impl Events for Stream {
                 self.open(Kind::Text, || json!({ "type": "text", "text": "" }), out);
                 self.delta(&json!({ "type": "text_delta", "text": text }), out);
             }
+            Part::Arguments { name, more } => self.arguments(name, more, out),
             Part::Call(call) => {
+                self.arguments(&call.name, &call.arguments[self.sent..], out);
+                (self.calls, self.sent) = (self.calls + 1, 0);
                 self.close(out);
-                let block = called(&self.answer, self.calls, &call, json!({}));
-                self.calls += 1;
-                self.open(Kind::Call, || block, out);
-                let delta = json!({ "type": "input_json_delta", "partial_json": call.arguments });
-                self.delta(&delta, out);
             }
         }
     }
 
     fn end(&mut self, ending: Ending, out: &mut Vec<u8>) {
-        self.close(out);
+        // Clients run a call when its block ends, so that of a cut call stays open.
+        if self.open != Some(Kind::Call) {
+            self.close(out);
+        }
         let mut delta = json!({});
         set_reason(&mut delta, &self.answer, ending, self.calls > 0);
         let event = json!({
@@ -137,12 +143,27 @@ impl Events for Stream {
         write_event(&json!({ "type": "message_stop" }), out);
     }
 
-    fn error(&mut self, failure: &Failure, out: &mut Vec<u8>) {
-        write_event(&self.answer.error(failure).of_anthropic(), out);
+    fn error(&mut self, error: &ApiError, out: &mut Vec<u8>) {
+        write_event(&error.of_anthropic(), out);
     }
 
-    fn keep_alive(&self) -> Bytes {
-        Bytes::from_static(b"event: ping\ndata: {\"type\":\"ping\"}\n\n")
+    fn keep_alive(&mut self, out: &mut Vec<u8>) {
+        self.keep_alives += 1;
+        match self.open {
+            _ if !self.keep_alives.is_multiple_of(DELTA_EVERY) => {
+                write_event(&json!({ "type": "ping" }), out)
+            }
+            Some(Kind::Thoughts) => self.part(Part::Thoughts("".into()), out),
+            Some(Kind::Text) => self.part(Part::Text("".into()), out),
+            Some(Kind::Call) => self.arguments("", "", out),
+            // An empty block would become a part of the message.
+            None => {
+                let delta = json!({ "stop_reason": null, "stop_sequence": null });
+                let usage = json!({ "output_tokens": 0 });
+                let event = json!({ "type": "message_delta", "delta": delta, "usage": usage });
+                write_event(&event, out);
+            }
+        }
     }
 }
 
@@ -153,6 +174,8 @@ impl Stream {
             open: None,
             closed: 0,
             calls: 0,
+            sent: 0,
+            keep_alives: 0,
         }
     }
 
@@ -168,6 +191,18 @@ impl Stream {
             "content_block": block(),
         });
         write_event(&event, out);
+    }
+
+    fn arguments(&mut self, name: &str, more: &str, out: &mut Vec<u8>) {
+        if self.open != Some(Kind::Call) {
+            let block = called(&self.answer, self.calls, &Call::named(name), json!({}));
+            self.open(Kind::Call, || block, out);
+        }
+        self.sent += more.len();
+        self.delta(
+            &json!({ "type": "input_json_delta", "partial_json": more }),
+            out,
+        );
     }
 
     fn delta(&self, delta: &Value, out: &mut Vec<u8>) {

@@ -1,8 +1,8 @@
 //! Answers of `/infill`, as llama.cpp's server writes them.
 
 use super::{Answer, Completed, Ending, Events};
+use crate::error::ApiError;
 use crate::parts::{Part, Reader};
-use messages::request_proxy::Failure;
 use messages::{EndReason, Micros};
 use serde_json::{Value, json};
 
@@ -62,8 +62,12 @@ impl Events for Stream {
         write_data(&last(&self.0, "", ending), out);
     }
 
-    fn error(&mut self, failure: &Failure, out: &mut Vec<u8>) {
-        write_data(&self.0.error(failure).object(), out);
+    fn keep_alive(&mut self, out: &mut Vec<u8>) {
+        self.text("", &mut Reader::default(), out);
+    }
+
+    fn error(&mut self, error: &ApiError, out: &mut Vec<u8>) {
+        write_data(&error.object(), out);
     }
 }
 

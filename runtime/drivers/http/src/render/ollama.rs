@@ -2,9 +2,8 @@
 
 use super::{Answer, Completed, Ending, Events};
 use crate::ask::Shape;
+use crate::error::ApiError;
 use crate::parts::{Call, Part, Whole};
-use bytes::Bytes;
-use messages::request_proxy::Failure;
 use messages::{EndReason, Micros, Wall};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
@@ -104,15 +103,18 @@ impl Events for Stream {
         write_line(&last(&self.0, &Whole::default(), ending), out);
     }
 
-    fn error(&mut self, failure: &Failure, out: &mut Vec<u8>) {
-        write_line(&self.0.error(failure).of_ollama(), out);
+    fn error(&mut self, error: &ApiError, out: &mut Vec<u8>) {
+        write_line(&error.of_ollama(), out);
     }
 
-    fn keep_alive(&self) -> Bytes {
-        // Every line is a part of the answer: this one adds nothing.
-        let mut out = Vec::new();
-        write_line(&line(&self.0, self.0.created, &Whole::default()), &mut out);
-        out.into()
+    fn status(&mut self, status: &str, out: &mut Vec<u8>) {
+        let mut line = line(&self.0, self.0.created, &Whole::default());
+        line["mesh"] = json!({ "status": status });
+        write_line(&line, out);
+    }
+
+    fn keep_alive(&mut self, out: &mut Vec<u8>) {
+        write_line(&line(&self.0, self.0.created, &Whole::default()), out);
     }
 }
 

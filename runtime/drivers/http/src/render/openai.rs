@@ -3,10 +3,10 @@
 
 use super::{Answer, Completed, Ending, Events, quoted, resumption};
 use crate::ask::Shape;
+use crate::error::ApiError;
 use crate::parts::{Call, Part, Reader, Whole};
 use crate::sse::total;
 use data_encoding::BASE64;
-use messages::request_proxy::Failure;
 use messages::{EndReason, NodeId, Output, Usage};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -102,6 +102,8 @@ pub(super) struct Stream {
     /// A chunk's text up to the list of choices, which all chunks share.
     before: String,
     calls: usize,
+    /// The bytes that were sent of an unfinished call's arguments.
+    sent: Option<usize>,
     lines: Lines,
     /// Tokens that no chunk has reported yet, and where their text begins.
     scored: Vec<(String, Scored)>,
@@ -110,7 +112,7 @@ pub(super) struct Stream {
 
 impl Events for Stream {
     fn moved(&mut self, to: NodeId, out: &mut Vec<u8>) {
-        // A comment; without an empty line, like the one that keeps connections open.
+        // Without an empty line: some clients take a comment that ends with one for an event.
         out.extend_from_slice(format!(": served by {to}\n").as_bytes());
     }
 
@@ -120,6 +122,14 @@ impl Events for Stream {
                 .iter()
                 .flat_map(|it| format!(": helped by {it}\n").into_bytes()),
         );
+    }
+
+    fn status(&mut self, status: &str, out: &mut Vec<u8>) {
+        out.extend_from_slice(format!(": status {status}\n").as_bytes());
+    }
+
+    fn keep_alive(&mut self, out: &mut Vec<u8>) {
+        self.choice(out, self.nothing(), None, None);
     }
 
     fn begin(&mut self, out: &mut Vec<u8>) {
@@ -144,21 +154,20 @@ impl Events for Stream {
         let (field, value) = match &part {
             Part::Thoughts(text) => ("reasoning_content", quoted(text)),
             Part::Text(text) => ("content", quoted(text)),
+            Part::Arguments { name, more } => ("tool_calls", self.arguments(name, more)),
             Part::Call(call) => {
-                let mut called = called(&self.answer, self.calls, call);
-                called["index"] = self.calls.into();
-                self.calls += 1;
-                ("tool_calls", json!([called]).to_string())
+                let rest = self.arguments(&call.name, &call.arguments[self.sent.unwrap_or(0)..]);
+                (self.calls, self.sent) = (self.calls + 1, None);
+                ("tool_calls", rest)
             }
         };
         self.choice(out, &format!("{{\"{field}\":{value}}}"), None, None);
     }
 
     fn end(&mut self, ending: Ending, out: &mut Vec<u8>) {
-        let nothing = if is_text(&self.answer) { "\"\"" } else { "{}" };
         let mesh = resumption(ending.resumption);
         let reason = reason(ending.reason, self.calls > 0);
-        self.choice(out, nothing, Some(reason), mesh.as_ref());
+        self.choice(out, self.nothing(), Some(reason), mesh.as_ref());
         if self.answer.ask.choices == 1 {
             self.finish(ending.usage, mesh.as_ref(), out);
         }
@@ -169,8 +178,8 @@ impl Events for Stream {
     }
 
     /// The stream ends without its end mark.
-    fn error(&mut self, failure: &Failure, out: &mut Vec<u8>) {
-        let error = self.answer.error(failure).object();
+    fn error(&mut self, error: &ApiError, out: &mut Vec<u8>) {
+        let error = error.object();
         out.extend_from_slice(format!("data: {error}\n\n").as_bytes());
     }
 }
@@ -193,10 +202,28 @@ impl Stream {
             answer,
             before,
             calls: 0,
+            sent: None,
             lines: Lines::default(),
             scored: Vec::new(),
             offset: 0,
         }
+    }
+
+    /// The content of a chunk that has none.
+    fn nothing(&self) -> &'static str {
+        if is_text(&self.answer) { "\"\"" } else { "{}" }
+    }
+
+    /// The next piece of a call. Only the first one names it.
+    fn arguments(&mut self, name: &str, more: &str) -> String {
+        let mut piece = match self.sent {
+            Some(_) => json!({}),
+            None => called(&self.answer, self.calls, &Call::named(name)),
+        };
+        piece["index"] = self.calls.into();
+        piece["function"]["arguments"] = more.into();
+        *self.sent.get_or_insert(0) += more.len();
+        json!([piece]).to_string()
     }
 
     fn add(&mut self, text: &str, reader: &mut Reader, out: &mut Vec<u8>) {

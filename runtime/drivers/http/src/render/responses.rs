@@ -1,8 +1,8 @@
 //! Responses of OpenAI's newer API.
 
 use super::{Answer, Completed, Ending, Events, write_event};
+use crate::error::ApiError;
 use crate::parts::{Call, Part};
-use messages::request_proxy::Failure;
 use messages::{EndReason, Usage};
 use serde_json::{Value, json};
 
@@ -140,6 +140,8 @@ pub(super) struct Stream {
     done: Vec<Value>,
     open: Option<(Kind, String)>,
     calls: usize,
+    /// The bytes that were sent of an unfinished call's arguments.
+    sent: Option<usize>,
     events: u64,
 }
 
@@ -155,6 +157,7 @@ impl Events for Stream {
         match part {
             Part::Thoughts(text) => self.text(Kind::Thoughts, &text, out),
             Part::Text(text) => self.text(Kind::Text, &text, out),
+            Part::Arguments { name, more } => self.arguments(name, more, out),
             Part::Call(call) => self.call(&call, out),
         }
     }
@@ -168,8 +171,12 @@ impl Events for Stream {
         self.event(&name, json!({ "response": response }), out);
     }
 
-    fn error(&mut self, failure: &Failure, out: &mut Vec<u8>) {
-        let error = self.answer.error(failure);
+    fn keep_alive(&mut self, out: &mut Vec<u8>) {
+        // OpenAI's library for JavaScript fails at `ping`, and at a second `response.in_progress`.
+        self.event("keepalive", json!({}), out);
+    }
+
+    fn error(&mut self, error: &ApiError, out: &mut Vec<u8>) {
         let output = std::mem::take(&mut self.done);
         let mut response = response(&self.answer, output, None);
         response["status"] = "failed".into();
@@ -185,6 +192,7 @@ impl Stream {
             done: Vec::new(),
             open: None,
             calls: 0,
+            sent: None,
             events: 0,
         }
     }
@@ -249,20 +257,30 @@ impl Stream {
         self.item_done(item, out);
     }
 
-    fn call(&mut self, call: &Call, out: &mut Vec<u8>) {
+    /// Writes the next piece of a call. If the call is cut, its item is never done.
+    fn arguments(&mut self, name: &str, more: &str, out: &mut Vec<u8>) {
         self.close("completed", out);
-        let (at, number) = (self.done.len(), self.calls);
-        self.calls += 1;
-        let done = called(&self.answer, at, number, call);
-        let (id, mut begun) = (&done["id"], done.clone());
-        (begun["arguments"], begun["status"]) = ("".into(), "in_progress".into());
-        let event = json!({ "output_index": at, "item": begun });
-        self.event("response.output_item.added", event, out);
-        for (name, field) in [("delta", "delta"), ("done", "arguments")] {
-            let event = json!({ "item_id": id, "output_index": at, field: call.arguments });
-            let name = format!("response.function_call_arguments.{name}");
-            self.event(&name, event, out);
+        let at = self.done.len();
+        if self.sent.is_none() {
+            let mut begun = called(&self.answer, at, self.calls, &Call::named(name));
+            begun["status"] = "in_progress".into();
+            let event = json!({ "output_index": at, "item": begun });
+            self.event("response.output_item.added", event, out);
         }
+        *self.sent.get_or_insert(0) += more.len();
+        let id = item_id(&self.answer, "fc", at);
+        let event = json!({ "item_id": id, "output_index": at, "delta": more });
+        self.event("response.function_call_arguments.delta", event, out);
+    }
+
+    fn call(&mut self, call: &Call, out: &mut Vec<u8>) {
+        self.arguments(&call.name, &call.arguments[self.sent.unwrap_or(0)..], out);
+        let at = self.done.len();
+        let done = called(&self.answer, at, self.calls, call);
+        (self.calls, self.sent) = (self.calls + 1, None);
+        let event =
+            json!({ "item_id": done["id"], "output_index": at, "arguments": call.arguments });
+        self.event("response.function_call_arguments.done", event, out);
         self.item_done(done, out);
     }
 

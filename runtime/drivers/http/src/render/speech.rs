@@ -1,9 +1,9 @@
 //! The words of a recording, in the forms of OpenAI's API.
 
-use super::{Answer, Completed, Ending, Events, write_event};
+use super::{Completed, Ending, Events, write_event};
 use crate::ask::TranscriptForm;
+use crate::error::ApiError;
 use crate::parts::{Part, Reader};
-use messages::request_proxy::Failure;
 use messages::{NodeId, Output, Segment};
 use serde_json::{Value, json};
 
@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 /// progress, which clients skip.
 #[derive(Debug)]
 pub(super) struct Stream {
-    answer: Answer,
     writer: Writer,
     /// A line without its end.
     begun: String,
@@ -180,9 +179,8 @@ fn words(segment: &Segment) -> impl Iterator<Item = Value> {
 const PUNCTUATION: &str = ".,;:!?\"()[]«»“”„¿¡…。，、！？：；「」،؟।";
 
 impl Stream {
-    pub(super) fn new(answer: Answer, form: TranscriptForm) -> Self {
+    pub(super) fn new(form: TranscriptForm) -> Self {
         Self {
-            answer,
             writer: Writer::new(form),
             begun: String::new(),
         }
@@ -240,8 +238,12 @@ impl Events for Stream {
         );
     }
 
-    fn error(&mut self, failure: &Failure, out: &mut Vec<u8>) {
-        let mut event = self.answer.error(failure).object();
+    fn keep_alive(&mut self, out: &mut Vec<u8>) {
+        write_event(&delta_event(""), out);
+    }
+
+    fn error(&mut self, error: &ApiError, out: &mut Vec<u8>) {
+        let mut event = error.object();
         event["type"] = "error".into();
         write_event(&event, out);
     }

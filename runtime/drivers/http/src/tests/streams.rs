@@ -143,19 +143,30 @@ async fn silence_on_an_open_stream_is_broken_in_the_words_of_the_api() {
     assert_eq!(client.head().await.status, 200);
     assert!(client.text().await.contains("assistant"));
     for _ in 0..3 {
-        assert_eq!(client.text().await, ": keep-alive\n");
+        assert!(client.text().await.contains("\"delta\":{},"));
     }
     stage.delta(request, 0, "x");
     loop {
         let chunk = client.text().await;
-        if chunk != ": keep-alive\n" {
+        if !chunk.contains("\"delta\":{},") {
             assert!(chunk.contains("\"content\":\"x\""), "{chunk}");
             break;
         }
     }
     let mut client = stage.ask("/v1/messages", &body).await;
     assert_eq!(client.head().await.status, 200);
-    for event in ["event: message_start", "event: ping"] {
+    for event in [
+        "event: message_start",
+        "event: ping",
+        "event: ping",
+        "event: message_delta",
+    ] {
+        assert!(client.text().await.starts_with(event));
+    }
+    let input = json!({ "model": "scripted", "input": "hold", "stream": true });
+    let mut client = stage.ask("/v1/responses", &input).await;
+    assert_eq!(client.head().await.status, 200);
+    for event in ["event: response.created", "event: keepalive"] {
         assert!(client.text().await.starts_with(event));
     }
     // Ollama's clients read each line as a part of the answer.

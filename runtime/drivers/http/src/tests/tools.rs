@@ -5,6 +5,7 @@ use super::probes::said;
 use super::{CHAT, Stage, script};
 use crate::ask::Ask;
 use crate::routes::COMPLETIONS;
+use messages::ports::gateway::{Command, Interim, Resumption};
 use messages::{Form, Output, Role};
 use serde_json::{Value, json};
 
@@ -375,4 +376,47 @@ fn places(value: &Value) -> Vec<String> {
         all.extend(places(value).iter().map(|place| format!("/{name}{place}")));
     }
     all
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_call_arrives_while_it_is_written_and_is_done_only_if_it_is_whole() {
+    let mut stage = Stage::new().await;
+    let open = format!("{{\"city\": \"{}\"", "x".repeat(200));
+    let begun = format!("{{\"name\": \"weather\", \"arguments\": {open}");
+    let apis = [
+        (
+            "/choices/0/delta/tool_calls/0/function/arguments",
+            "reason\":\"tool_calls",
+        ),
+        ("/delta", "response.output_item.done"),
+        ("/delta/partial_json", "content_block_stop"),
+    ];
+    for ((path, mut body), (place, done)) in questions("silent").into_iter().zip(apis) {
+        body["stream"] = true.into();
+        for is_whole in [true, false] {
+            let mut client = stage.ask(path, &body).await;
+            let request = stage.started().await;
+            stage.tell(Command::Interim(
+                request,
+                Interim::Preview(begun.as_str().into()),
+            ));
+            let (head, mut seen) = (client.head().await, String::new());
+            while !seen.contains("xxx") {
+                seen += &client.text().await;
+            }
+            let text = format!("<tool_call>{begun}{}", if is_whole { "}}" } else { "}" });
+            stage.delta(request, 0, &text);
+            stage.finish(request, text.len() as u64, Resumption::default());
+            seen += &client.rest(head, false).await.body;
+            let events = seen
+                .lines()
+                .filter_map(|it| it.strip_prefix("data: ")?.parse().ok());
+            let pieces =
+                events.filter_map(|it: Value| Some(it.pointer(place)?.as_str()?.to_owned()));
+            let end = if is_whole { "}" } else { "" };
+            assert_eq!(pieces.collect::<String>(), format!("{open}{end}"), "{seen}");
+            assert_eq!(seen.contains(done), is_whole, "{seen}");
+            assert_eq!(seen.contains("invalid tool call"), !is_whole, "{seen}");
+        }
+    }
 }

@@ -4,6 +4,7 @@
 //! call is held back, from its first mark until the end of the answer, because llama.cpp parses an
 //! answer as a whole.
 
+use super::preview::Preview;
 use super::reader::find;
 use messages::tools::{CALL_CLOSE, CALL_OPEN};
 use serde::Deserialize;
@@ -54,6 +55,7 @@ pub(super) struct Calls {
     /// Whether the text that is held back names a tool.
     named: bool,
     scan: Scan,
+    pub(super) preview: Preview,
 }
 
 /// The position of a scan in the JSON of calls.
@@ -120,6 +122,11 @@ impl Calls {
             (0..text.len()).find(may_begin).unwrap_or(text.len())
         });
         seen(self.held.drain(..keep))
+    }
+
+    /// Whether a call has been held back for so long that its client should get a preview.
+    pub(super) const fn is_long(&self) -> bool {
+        self.begun && self.held.len() >= messages::tools::STREAMED_FROM
     }
 
     /// Releases text that turns out not to be a call: a call names its tool near its beginning.

@@ -82,8 +82,14 @@ pub(super) struct Running {
     /// A computation reads its prompt no further than this number of tokens: there another prompt
     /// differs, which waits to copy what is read.
     pub(super) lends_at: usize,
+    /// The numbers of tokens at which its sequence gets a checkpoint, in order.
+    pub(super) checkpoints: Vec<usize>,
+    /// The tokens of its prompt that another job has read so far, while it waits to copy them.
+    pub(super) read_for_it: usize,
+    /// The last progress that was reported.
+    reported: Option<usize>,
     pub(super) text_kind: TextKind,
-    /// The number of the state that is read from the disk for it.
+    /// The key of the state on its way from the disk that it waits for.
     pub(super) awaits: Option<u64>,
     /// Results that no step has taken yet.
     pub(super) drawn: VecDeque<Drawn>,
@@ -130,6 +136,9 @@ impl Running {
             asked: false,
             waits: false,
             lends_at: usize::MAX,
+            checkpoints: Vec::new(),
+            read_for_it: 0,
+            reported: None,
             text_kind: TextKind::new(job.sampling),
             awaits: None,
             drawn: VecDeque::new(),
@@ -170,6 +179,13 @@ impl Running {
         let count = self.pictures.whole(count);
         let is_kept = change(self.pictures.position(count)) > 0;
         self.read = if is_kept { count } else { 0 };
+    }
+
+    /// How much of its prompt is read, if that is news and more of it is left.
+    pub(super) fn take_progress(&mut self) -> Option<u32> {
+        let read = self.read.max(self.read_for_it);
+        let is_reading = self.over.is_none() && self.awaits.is_none() && !self.is_decoding();
+        (is_reading && self.reported.replace(read) != Some(read)).then(|| narrow(read))
     }
 
     /// Whether only the last token is unread.

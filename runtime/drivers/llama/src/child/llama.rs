@@ -6,6 +6,8 @@
 //!
 //! Sequences are measured in positions. Each token has one, except those of some models' pictures.
 
+mod rewind;
+
 use super::heartbeat::Heartbeat;
 use super::native;
 use super::partner::{self, Helpers, Partner};
@@ -16,6 +18,7 @@ use crate::config::rooms::Tried;
 use crate::gguf::{CacheType, window_of};
 use crate::protocol::{ModelSetup, Placed, Purpose, Setup, StageSetup};
 use crate::sampling::{Draw, sample};
+use bytes::Bytes;
 use llama_cpp_2::context::LlamaContext;
 use llama_cpp_2::context::params::{KvCacheType, LlamaContextParams, LlamaPoolingType};
 use llama_cpp_2::llama_backend::LlamaBackend;
@@ -72,7 +75,7 @@ pub(super) struct Weights {
 /// The state of a sequence, which can be restored.
 #[derive(Debug)]
 pub(super) struct State {
-    cells: Vec<u8>,
+    cells: Bytes,
     /// Its tokens, if a helper has the other part of it.
     tokens: Option<Saved>,
 }
@@ -82,14 +85,14 @@ impl State {
         self.cells.len() + self.tokens.as_ref().map_or(0, Saved::bytes)
     }
 
-    pub(super) const fn of_bytes(cells: Vec<u8>) -> Self {
-        let tokens = None;
+    pub(super) fn of_bytes(cells: Vec<u8>) -> Self {
+        let (cells, tokens) = (cells.into(), None);
         Self { cells, tokens }
     }
 
     /// Nothing if a helper has a part of it.
-    pub(super) fn into_bytes(self) -> Option<Vec<u8>> {
-        self.tokens.is_none().then_some(self.cells)
+    pub(super) fn as_bytes(&self) -> Option<&Bytes> {
+        self.tokens.is_none().then_some(&self.cells)
     }
 }
 
@@ -411,11 +414,6 @@ impl Llama {
             .is_none_or(|window| self.length(slot) < window.size)
     }
 
-    /// Whether a running sequence surely has all that the token behind its first `count` sees.
-    pub(super) fn lends(&self, slot: usize, count: usize) -> bool {
-        self.length(slot) == count || self.is_whole(slot)
-    }
-
     /// Copies the first `count` tokens of another sequence into a sequence. Returns the number of
     /// tokens that it has then.
     pub(super) fn copy(&mut self, from: usize, to: usize, count: usize) -> usize {
@@ -439,7 +437,10 @@ impl Llama {
             .partner
             .as_mut()
             .map(|it| it.mirror.save(partner::slot(slot)));
-        Some(State { cells, tokens })
+        Some(State {
+            cells: cells.into(),
+            tokens,
+        })
     }
 
     /// Restores the state of another sequence, and keeps the first `keep` tokens of it. Returns the

@@ -11,10 +11,9 @@ use super::overlap::{self, Pieces};
 use super::plan::{self, Pace, Parts};
 use super::prompt::Tokenizer;
 use super::reader::{self, Next};
+use super::sequences::Sequences;
 use super::speculation::{Guesses, Speculator};
-use super::state_cache::common;
-use super::states::States;
-use crate::protocol::{ModelSetup, Placed, Purpose, Setup};
+use crate::protocol::{FromChild, ModelSetup, Placed, Purpose, Setup};
 use crate::sampling::{Draw, scores};
 use data_encoding::BASE64;
 use messages::limits::TOKEN_BYTES_MAX;
@@ -33,10 +32,7 @@ pub(super) struct Model {
     llama: Llama,
     /// Extracts tool calls from answers.
     chat: Arc<Chat>,
-    /// The number of sequences.
-    slots: usize,
-    /// The states of read prompts and ended jobs.
-    pub(super) states: States,
+    pub(super) sequences: Sequences,
     /// Nothing if it does not guess.
     speculator: Option<Speculator>,
     pace: Pace,
@@ -75,16 +71,14 @@ impl Model {
         }
         let chunk = usize::try_from(all.chunk).unwrap_or(1).max(1);
         let exact = setup.run.exact.then_some(chunk.min(EXACT_CHUNK));
-        let layout = (llama.placed.room.cache_type, llama.placed.layers);
-        let states = States::new(setup.state_cache, exact.unwrap_or(1), llama.cuts, layout);
+        let sequences = Sequences::new(&llama, setup, all, exact);
         let speculator = Speculator::new(&mut llama, setup, all);
         Ok(Self {
             tokenizer: Arc::new(tokenizer),
             vocabulary,
-            slots: wide(setup.run.slots),
             llama,
             chat: Arc::clone(chat),
-            states,
+            sequences,
             speculator,
             pace: Pace::unknown(),
             exact,
@@ -134,10 +128,9 @@ impl Model {
         if self.tokenizer.purpose.pools() {
             return self.pool(jobs);
         }
-        self.start(jobs);
-        for job in jobs.iter_mut() {
-            let checkpoint = self.checkpoint(job).filter(|at| job.read < *at);
-            job.lends_at = job.lends_at.min(checkpoint.unwrap_or(usize::MAX));
+        self.sequences.assign(&mut self.llama, jobs);
+        if self.llama.partner.is_some() || jobs.iter().any(|job| job.picture().is_some()) {
+            self.sequences.reserve(&mut self.llama, jobs);
         }
         if !std::mem::take(&mut self.has_looked) && self.look(jobs, turn) {
             return true;
@@ -193,9 +186,7 @@ impl Model {
             Ok(()) => {
                 let job = &mut *jobs[at];
                 (job.read, job.served) = (read + tokens, turn);
-                if self.checkpoint(job) == Some(job.read) {
-                    self.store(job, job.read);
-                }
+                self.sequences.on_read(&mut self.llama, job);
             }
             Err(fault) => {
                 jobs[at].set_read(read, |positions| self.llama.keep(slot, positions));
@@ -272,79 +263,6 @@ impl Model {
         slots.any(|slot| partner.ahead(slot) > 0)
     }
 
-    /// Assigns a sequence to each job that has none. If another job is reading the same beginning,
-    /// the job waits, and copies it when it is complete. Tenants share nothing: otherwise the time
-    /// of an answer would reveal to one tenant what another has asked.
-    fn start(&mut self, jobs: &mut [&mut Running]) {
-        jobs.iter_mut().for_each(|job| job.lends_at = usize::MAX);
-        for at in 0..jobs.len() {
-            let awaits = jobs[at].awaits.is_some_and(|id| self.states.is_coming(id));
-            if jobs[at].slot.is_some() || jobs[at].pending() == 0 || awaits {
-                continue;
-            }
-            if let Some((same, other)) = self.read_by_another(jobs, at) {
-                // With a sliding window, a sequence that has read more may lack what is copied.
-                if self.llama.window.is_some() {
-                    jobs[other].lends_at = jobs[other].lends_at.min(same);
-                }
-                continue;
-            }
-            let me = &jobs[at];
-            let is_free = |slot: &usize| jobs.iter().all(|job| job.slot != Some(*slot));
-            let Some(slot) = (0..self.slots).find(is_free) else {
-                return;
-            };
-            // The last token is always read, because the next one is drawn from its logits.
-            let prompt = &me.tokens[..me.prompt.saturating_sub(1)];
-            let shares = self.llama.shares;
-            let lenders = jobs.iter().filter(|job| shares && job.tenant == me.tenant);
-            let same = |job: &Running| me.pictures.whole(common(&job.tokens[..job.read], prompt));
-            let lent = lenders
-                .filter_map(|job| Some((same(job), job.slot?)))
-                .filter(|(count, from)| self.llama.lends(*from, me.pictures.position(*count)));
-            let (lent, from) = lent.max().unwrap_or_default();
-            // An ended job of the same conversation may have read more of it.
-            if let Some(id) = self.states.fetch(me.tenant, prompt, lent) {
-                jobs[at].awaits = Some(id);
-                continue;
-            }
-            let kept = self.states.in_memory.find(me.tenant, prompt, lent);
-            let job = &mut *jobs[at];
-            job.read = 0;
-            if let Some((state, length)) = kept {
-                job.set_read(length, |positions| {
-                    self.llama.restore(slot, state, positions)
-                });
-            }
-            if job.read < lent {
-                job.set_read(lent, |positions| self.llama.copy(from, slot, positions));
-            }
-            // A job that was evicted for an older job finds its own tokens in the cache.
-            let is_new = job.served == 0;
-            job.slot = Some(slot);
-            job.reused = Some(narrow(job.read)).filter(|read| *read > 0 && is_new);
-        }
-    }
-
-    /// The older job that is about to read the most of the beginning of this one's prompt, behind
-    /// the number of tokens that it will have read for both.
-    fn read_by_another(&self, jobs: &[&mut Running], at: usize) -> Option<(usize, usize)> {
-        let me = &jobs[at];
-        let prompt = &me.tokens[..me.prompt.saturating_sub(1)];
-        let others = jobs.iter().enumerate().filter(|(_, other)| {
-            let older = other.order < me.order && other.tenant == me.tenant;
-            let reads = other.slot.is_some() && other.pending() > 1 && other.over.is_none();
-            self.llama.shares && older && reads
-        });
-        let same = others.filter_map(|(at, other)| {
-            let same = me
-                .pictures
-                .whole(common(&other.tokens[..other.prompt], prompt));
-            (same >= other.read + WORTH_WAITING).then_some((same, at))
-        });
-        same.max()
-    }
-
     /// Guesses how the answer of each part continues. There are no guesses beside a prompt, which
     /// fills the batch anyway.
     fn guess(&mut self, jobs: &[&mut Running], parts: &Parts, may_guess: bool) -> Vec<Guesses> {
@@ -366,13 +284,8 @@ impl Model {
             let (from, sent) = (job.read, guesses.map_or(&[][..], |it| &it.sent));
             job.read += part;
             job.served = turn;
-            if self.checkpoint(job) == Some(job.read) {
-                self.store(job, job.read);
-            }
+            self.sequences.on_read(&mut self.llama, job);
             if job.read == job.tokens.len() {
-                if self.keeps_prompts() && job.read == job.prompt && !self.has_prompt(job) {
-                    self.store(job, job.read);
-                }
                 self.answer(job, row + part - 1, sent);
             }
             if let Some(speculator) = &mut self.speculator {
@@ -668,20 +581,22 @@ impl Model {
         line.into_bytes()
     }
 
-    /// Frees the cells of the youngest job, which reads its tokens again after another one has
-    /// ended. Returns whether any were freed.
+    /// Frees the cells of an idle sequence, or else of the youngest job, which continues after
+    /// another one has ended. Returns whether any were freed.
     fn make_room(&mut self, jobs: &mut [&mut Running]) -> bool {
+        if self.sequences.evict_one(&mut self.llama) {
+            return true;
+        }
         let holding = jobs.iter_mut();
-        let holding = holding.filter(|it| it.slot.is_some() && !it.waits && it.over.is_none());
+        let holding = holding.filter(|it| it.slot.is_some() && it.over.is_none());
         let mut holding: Vec<_> = holding.collect();
         holding.sort_by_key(|job| job.order);
         let Some(job) = holding.pop().filter(|_| !holding.is_empty()) else {
             return false;
         };
-        if let Some(slot) = job.slot {
-            self.llama.keep(slot, 0);
-        }
-        (job.read, job.waits) = (0, true);
+        self.release(job);
+        self.sequences.evict_one(&mut self.llama);
+        (job.slot, job.read, job.waits) = (None, 0, true);
         true
     }
 
@@ -719,60 +634,34 @@ impl Model {
         Ok(())
     }
 
-    /// Ends a job. Its state is kept for the tenant's next prompt, unless the window has passed a
-    /// part of it and that of its prompt is kept.
+    /// Takes a job's sequence back.
     pub(super) fn release(&mut self, job: &Running) {
-        let Some(slot) = job.slot else { return };
-        if let Some(speculator) = &mut self.speculator {
+        if let Some(speculator) = self.speculator.as_mut().filter(|_| job.slot.is_some()) {
             speculator.release(job);
         }
-        // If results are exact, drawn tokens were read in other parts than those of a prompt.
-        let keep = match self.exact {
-            Some(_) => job.read.min(job.prompt.saturating_sub(1)),
-            None => job.read,
-        };
-        if !self.keeps_prompts() || self.llama.is_whole(slot) || !self.has_prompt(job) {
-            self.store(job, keep);
-        }
-        self.llama.keep(slot, 0);
+        self.sequences.release(&mut self.llama, job);
     }
 
-    /// Whether the state behind its prompt is kept.
-    fn has_prompt(&mut self, job: &Running) -> bool {
-        self.states
-            .in_memory
-            .has(job.tenant, &job.tokens[..job.prompt])
+    /// Hands all conversations to the parent.
+    pub(super) fn export(&mut self, send: impl FnMut(FromChild)) {
+        self.sequences.export(&mut self.llama, send);
     }
 
-    /// Whether a state is kept as soon as the prompt is read. Behind a sliding window, the next
-    /// prompt must repeat all that is kept, and a template may leave out the thoughts of an answer.
-    const fn keeps_prompts(&self) -> bool {
-        self.llama.shares && self.llama.window.is_some()
-    }
-
-    /// The number of a prompt's tokens behind which the state is kept, if it cannot be cut later.
-    /// The next prompt of the conversation has them in common with this one: it differs where the
-    /// answer began, because a template leaves out the thoughts of earlier answers.
-    fn checkpoint(&self, job: &Running) -> Option<usize> {
-        let at = job.prompt.saturating_sub(BEGIN_OF_ANSWER);
-        // A picture before a short question is kept too.
-        let cut = job.pictures.next(job.pictures.whole(at));
-        let at = cut
-            .filter(|it| it.at < at)
-            .map_or(at, |it| it.at + it.size.tokens);
-        let is_kept = !self.llama.cuts && self.exact.is_none() && at >= WORTH_WAITING;
-        is_kept.then_some(at)
-    }
-
-    /// Keeps the state of a job's sequence for prompts that begin with these tokens of it.
-    fn store(&mut self, job: &Running, count: usize) {
-        if count >= WORTH_WAITING
-            && let Some(state) = job.slot.and_then(|slot| self.llama.save(slot))
-        {
-            let bytes = u64::try_from(state.bytes()).unwrap_or(u64::MAX);
-            let tokens = job.tokens[..count].to_vec();
-            self.states.in_memory.put(job.tenant, tokens, state, bytes);
-        }
+    /// More of the JSON of a call that a job holds back, if it is time to look for that.
+    pub(super) fn preview(&self, job: &mut Running) -> Option<Text> {
+        let calls = job
+            .calls
+            .as_mut()
+            .filter(|it| it.is_long() && it.preview.is_due(now()))?;
+        // A provider that takes over may draw other tokens than those that were not sent yet.
+        let sent = job.tokens.len().saturating_sub(job.drawn.len());
+        let answer = self.spoken(job.tokens.get(job.prompt..sent)?, &calls.form.names);
+        let begin = now();
+        let found = (self.tokenizer.template).calls_in(&answer, false, calls, &self.chat);
+        calls
+            .preview
+            .extend(found.first(), begin, now())
+            .map(Text::from)
     }
 }
 
@@ -862,8 +751,3 @@ const WARM_UP: [usize; 3] = [16, 64, 512];
 /// The number of prompt tokens that are read at once if results are exact: all providers must cut
 /// prompts alike.
 const EXACT_CHUNK: usize = 128;
-/// The most tokens with which a template begins an answer: a role, and marks around thoughts.
-const BEGIN_OF_ANSWER: usize = 16;
-/// The minimum number of common tokens for which a job waits until another job has read them: fewer
-/// are read at once together with others.
-const WORTH_WAITING: usize = 32;

@@ -70,9 +70,12 @@ impl Pace {
     /// The number of prompt tokens that a computation reads: as many as running answers can wait
     /// for, or as commands can if there is no answer.
     pub(super) fn prompt_tokens(self, beside_answers: bool) -> usize {
-        let hold = if beside_answers { HOLD } else { HOLD_ALONE };
+        let (hold, least) = match beside_answers {
+            true => (HOLD, PROMPT_MIN),
+            false => (HOLD_ALONE, ALONE_MIN),
+        };
         let tokens = hold.as_micros() as f64 / self.micros_per_token.max(0.01);
-        (tokens.round() as usize).clamp(PROMPT_MIN, usize::from(u16::MAX))
+        (tokens.round() as usize).clamp(least, usize::from(u16::MAX))
     }
 }
 
@@ -89,6 +92,9 @@ const HOLD_ALONE: Duration = Duration::from_secs(2);
 /// The minimum that a slow model reads at once: the pace is measured from this number on. With 32,
 /// answers came five times slower while a prompt was read on a busy processor.
 const PROMPT_MIN: usize = LEARN_FROM;
+/// The same if no answer waits. On a processor, ggml's attention is five times slower for fewer
+/// tokens. Deep in a prompt, a smaller batch would lower the pace and so shrink the next one too.
+const ALONE_MIN: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -158,5 +164,6 @@ mod tests {
             pace.learn(16, Duration::from_secs(8));
         }
         assert_eq!(pace.prompt_tokens(true), 8, "more holds up answers");
+        assert_eq!(pace.prompt_tokens(false), 64, "fewer are read slowly");
     }
 }

@@ -7,7 +7,7 @@ use super::llama::narrow;
 use super::model::{Model, NO_SPEECH, digest, failed, unsupported};
 use super::prompt::Tokenizer;
 use super::speech::{Heard, Listener};
-use crate::protocol::{FromChild, PIECE_BYTES, ToChild};
+use crate::protocol::{FromChild, ToChild};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
 use messages::{Form, Job, JobId, MediaKind, Output, Prompt, Refusal};
 use std::collections::btree_map::Entry;
@@ -126,28 +126,23 @@ impl Engine {
             (ToChild::Command(command), _) => self.on_command(command),
             (ToChild::Shares(shares), _) => self.shares = shares,
             (ToChild::Turn, _) => self.turn = Turn::Granted,
-            (ToChild::OnDisk(id, saved), Served::Model(model)) => model.states.on_disk(id, saved),
-            (ToChild::State(id, part), Served::Model(model)) => {
-                model.states.on_part(id, &part);
+            (ToChild::OnDisk(saved), Served::Model(model)) => model.sequences.swap.on_disk(saved),
+            (ToChild::State(part), Served::Model(model)) => {
+                model.sequences.on_part(&part);
                 self.heartbeat.beat();
             }
-            (ToChild::Export(room), _) => self.export(room),
+            (ToChild::Export, _) => self.export(),
             _ => super::sandbox::log("ignored a frame that is not a command"),
         }
     }
 
     /// Ends all jobs, and hands the states of conversations to the parent.
-    fn export(&mut self, room: u64) {
+    fn export(&mut self) {
         for id in Vec::from_iter(self.jobs.keys().copied()) {
             self.end(id);
         }
         if let Served::Model(model) = &mut self.served {
-            for (saved, state) in model.states.export(room) {
-                self.heartbeat.send(&FromChild::Saved(saved));
-                for part in state.chunks(PIECE_BYTES) {
-                    (self.heartbeat).send(&FromChild::State(state.slice_ref(part)));
-                }
-            }
+            model.export(|frame| self.heartbeat.send(&frame));
         }
         self.heartbeat.send(&FromChild::Exported);
     }
@@ -317,13 +312,25 @@ impl Engine {
         self.computations += 1;
         let turn = self.computations;
         self.idle = !(self.heartbeat).during(|| model.compute(&mut jobs, turn, answers));
-        for id in model.states.take_wanted() {
-            self.heartbeat.send(&FromChild::Fetch(id));
+        for frame in model.sequences.swap.frames.drain(..) {
+            self.heartbeat.send(&frame);
+            self.heartbeat.beat();
         }
-        for (id, job) in &mut self.jobs {
-            if let Some(tokens) = job.reused.take() {
-                let reused = Event::Reused { job: *id, tokens };
-                self.heartbeat.send(&FromChild::Event(reused));
+        for (&job, running) in &mut self.jobs {
+            let preview =
+                (running.served == turn).then(|| self.heartbeat.waiting(|| model.preview(running)));
+            let events = [
+                running
+                    .reused
+                    .take()
+                    .map(|tokens| Event::Reused { job, tokens }),
+                running
+                    .take_progress()
+                    .map(|tokens| Event::Progress { job, tokens }),
+                preview.flatten().map(|text| Event::Preview { job, text }),
+            ];
+            for event in events.into_iter().flatten() {
+                self.heartbeat.send(&FromChild::Event(event));
             }
         }
         if !self.idle {

@@ -18,7 +18,7 @@ pub(super) mod pictures;
 mod stream;
 mod tap;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub(super) use tap::Tap;
 

@@ -1,198 +1,252 @@
-//! The states of ended requests and of read prompts, kept apart from the model's cells. Pure.
-//!
-//! Each computation looks at all cells in use. So the state of an ended conversation would slow
-//! down all answers if it stayed there, and would have to be computed again if it was dropped. Here
-//! it only costs memory until the conversation continues.
+//! The conversations that a model has read: where each one is, which one a prompt continues, and
+//! what gives way when memory is short. Pure.
 
+#[cfg(test)]
+mod tests;
+
+use super::llama::State;
+use crate::protocol::Outline;
 use messages::Digest;
+use std::sync::Arc;
 
-/// As many states as there is room for.
+/// A sequence of tokens that need not be read again.
 #[derive(Debug)]
-pub(super) struct StateCache<S> {
-    kept: Vec<Kept<S>>,
+pub(super) struct Conversation {
+    pub(super) outline: Outline,
+    /// The oldest first.
+    pub(super) checkpoints: Vec<Checkpoint>,
+    pub(super) location: Location,
+    /// The cache's clock at its last use.
+    pub(super) used: u64,
+}
+
+/// The part of a sequence's state that cannot be cut back: a recurrent state or a sliding window.
+#[derive(Clone, Debug)]
+pub(super) struct Checkpoint {
+    pub(super) tokens: usize,
+    pub(super) state: Arc<State>,
+}
+
+#[derive(Debug)]
+pub(super) enum Location {
+    /// In this sequence of the context, with a job.
+    Running(usize),
+    /// Still there after its job.
+    Idle(usize),
+    Memory(State),
+}
+
+#[derive(Debug)]
+pub(super) struct StateCache {
+    pub(super) all: Vec<Conversation>,
+    /// The bytes for checkpoints and for conversations outside of the context.
+    pub(super) room: usize,
+    /// The number of jobs so far.
+    pub(super) clock: u64,
+}
+
+/// A prompt that looks for its beginning.
+pub(super) struct Wanted<'a> {
+    pub(super) tenant: Digest,
+    pub(super) tokens: &'a [i32],
     /// A prompt is read in parts that end at multiples of this, and only whole parts are reused, so
     /// that results never depend on which prompt was read before.
-    unit: usize,
-    /// The maximum number of bytes of all states together.
-    room: u64,
-    /// Whether a state may be cut to the beginning that another prompt has in common with it. A
-    /// recurrent state cannot: it is of use behind all of its tokens alone.
-    is_cut: bool,
+    pub(super) unit: usize,
+    /// Rounds a number of tokens down so that it cuts no picture.
+    pub(super) whole: &'a dyn Fn(usize) -> usize,
 }
 
-#[derive(Debug)]
-struct Kept<S> {
-    tenant: Digest,
-    /// What was read, in order.
-    tokens: Vec<i32>,
-    state: S,
-    bytes: u64,
+impl Wanted<'_> {
+    /// How many of its tokens a conversation with these checkpoints saves. Tenants share nothing:
+    /// the time of an answer would reveal to one what another has asked.
+    pub(super) fn usable(&self, of: &Outline, checkpoints: impl Iterator<Item = usize>) -> usize {
+        if of.tenant != self.tenant {
+            return 0;
+        }
+        // A computation also ends where a picture does, whose tokens are negative.
+        let is_end = |at: &usize| {
+            at.is_multiple_of(self.unit) || of.tokens[at - 1] < 0 && of.tokens.get(*at) >= Some(&0)
+        };
+        let same = (0..=common(&of.tokens, self.tokens)).rfind(is_end);
+        match (self.whole)(same.unwrap_or(0)) {
+            same if same >= of.floor => same,
+            same => checkpoints.filter(|at| *at <= same).max().unwrap_or(0),
+        }
+    }
 }
 
-impl<S> StateCache<S> {
-    pub(super) const fn new(room: u64, unit: usize, is_cut: bool) -> Self {
+impl Conversation {
+    pub(super) const fn slot(&self) -> Option<usize> {
+        match self.location {
+            Location::Running(slot) | Location::Idle(slot) => Some(slot),
+            Location::Memory(_) => None,
+        }
+    }
+
+    pub(super) const fn is_idle(&self) -> bool {
+        matches!(self.location, Location::Idle(_))
+    }
+
+    /// Whether a prompt that uses so many of its tokens is its next turn, and may replace it. Any
+    /// other prompt gets a copy: it may be a side request that only shares the system prompt.
+    pub(super) const fn is_continued_by(&self, usable: usize) -> bool {
+        let lost = self.outline.prompt.saturating_sub(usable);
+        !matches!(self.location, Location::Running(_)) && lost < SHORT && lost * 8 < usable
+    }
+
+    /// The checkpoint that takes it back to so many tokens, unless it can simply be cut there.
+    pub(super) fn checkpoint_for(&self, tokens: usize) -> Option<&Checkpoint> {
+        let found = self.checkpoints.iter().find(|it| it.tokens == tokens);
+        found.filter(|_| tokens < self.outline.floor)
+    }
+
+    pub(super) fn add_checkpoint(&mut self, new: Checkpoint) {
+        self.checkpoints.retain(|it| it.tokens < new.tokens);
+        self.checkpoints.push(new);
+        let least = (0..self.checkpoints.len()).min_by_key(|at| self.saved_by(*at));
+        if let Some(at) = least.filter(|_| self.checkpoints.len() > CHECKPOINTS_MAX) {
+            self.checkpoints.remove(at);
+        }
+    }
+
+    /// The tokens that would be read again without this checkpoint. The last two count for all of
+    /// theirs: the next turn needs the last one, or the one before it after a side request.
+    fn saved_by(&self, at: usize) -> usize {
+        let before = at
+            .checked_sub(1)
+            .filter(|_| at + 2 < self.checkpoints.len());
+        self.checkpoints[at].tokens - before.map_or(0, |it| self.checkpoints[it].tokens)
+    }
+}
+
+/// Something that takes memory. The least one is dropped first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Item {
+    /// Whether a long conversation in the context would be useless without it.
+    is_vital: bool,
+    worth: u64,
+    conversation: usize,
+    /// Otherwise it is the whole conversation.
+    checkpoint: Option<usize>,
+    bytes: usize,
+}
+
+impl StateCache {
+    pub(super) const fn new(room: usize) -> Self {
         Self {
-            kept: Vec::new(),
-            unit,
+            all: Vec::new(),
             room,
-            is_cut,
+            clock: 0,
         }
     }
 
-    /// Stores a state of this size. It replaces the earlier state of its conversation; the least
-    /// recently used states are evicted to make room.
-    pub(super) fn put(&mut self, tenant: Digest, tokens: Vec<i32>, state: S, bytes: u64) {
-        if bytes > self.room {
-            return;
-        }
-        let is_earlier = |kept: &Kept<S>| kept.tenant == tenant && tokens.starts_with(&kept.tokens);
-        // Where the next prompt differs from the last tokens, only an earlier state is of use.
-        let earlier = self.kept.iter().filter(|kept| is_earlier(kept));
-        let lengths = earlier.map(|kept| kept.tokens.len());
-        let mut lengths: Vec<usize> = lengths.filter(|it| *it < tokens.len()).collect();
-        lengths.sort_unstable_by(|one, other| other.cmp(one));
-        lengths.truncate(if self.is_cut { 0 } else { EARLIER_MAX });
-        self.kept
-            .retain(|kept| !is_earlier(kept) || lengths.contains(&kept.tokens.len()));
-        let mut all: u64 = self.kept.iter().map(|kept| kept.bytes).sum();
-        let too_much = self.kept.iter().take_while(|kept| {
-            let is_over = all + bytes > self.room;
-            all -= if is_over { kept.bytes } else { 0 };
-            is_over
-        });
-        let too_much = too_much.count();
-        self.kept.drain(..too_much);
-        self.kept.push(Kept {
-            tenant,
-            tokens,
-            state,
-            bytes,
-        });
+    pub(super) fn in_slot(&self, slot: usize) -> Option<usize> {
+        self.all.iter().position(|it| it.slot() == Some(slot))
     }
 
-    /// Whether the state behind exactly these tokens is kept. It counts as used.
-    pub(super) fn has(&mut self, tenant: Digest, tokens: &[i32]) -> bool {
-        let is_it = |kept: &Kept<S>| kept.tenant == tenant && kept.tokens == tokens;
-        let at = self.kept.iter().position(is_it);
-        at.map(|at| self.kept[at..].rotate_left(1)).is_some()
-    }
-
-    /// The state that has the longest beginning in common with a prompt, if that is more than
-    /// `known` tokens, and the number of these tokens. The state counts as used.
+    /// The conversation that saves a prompt the most tokens, and their number. `may_use` decides
+    /// whether so many tokens of one can be had at all.
     pub(super) fn find(
-        &mut self,
-        tenant: Digest,
-        prompt: &[i32],
-        known: usize,
-    ) -> Option<(&S, usize)> {
-        let mine = (0..self.kept.len()).filter(|at| self.kept[*at].tenant == tenant);
-        let found = mine.filter_map(|at| {
-            let kept = &self.kept[at].tokens;
-            let common = common(kept, prompt);
-            // A computation also ends where a picture does, whose tokens are negative.
-            let is_end = |at: &usize| {
-                at.is_multiple_of(self.unit) || prompt[at - 1] < 0 && kept.get(*at) >= Some(&0)
-            };
-            let common = (0..=common).rev().find(is_end).unwrap_or(0);
-            (self.is_cut || common == kept.len()).then_some((common, at))
+        &self,
+        wanted: &Wanted<'_>,
+        may_use: impl Fn(usize, usize) -> bool,
+    ) -> Option<(usize, usize)> {
+        let found = self.all.iter().enumerate().filter_map(|(at, it)| {
+            let usable = wanted.usable(&it.outline, it.checkpoints.iter().map(|it| it.tokens));
+            let is_worth_a_copy = usable * COPIED_PER_READ >= it.outline.tokens.len();
+            let rank = (usable, it.is_continued_by(usable), it.slot().is_some());
+            (usable > 0 && is_worth_a_copy && may_use(at, usable)).then_some((rank, at))
         });
-        let (length, at) = found.max().filter(|(length, _)| *length > known)?;
-        self.kept[at..].rotate_left(1);
-        self.kept.last().map(|kept| (&kept.state, length))
+        found.max().map(|((usable, ..), at)| (at, usable))
     }
 
-    /// Takes out the state that was found or stored last, with its tenant and its tokens.
-    pub(super) fn pop(&mut self) -> Option<(Digest, Vec<i32>, S)> {
-        let kept = self.kept.pop()?;
-        Some((kept.tenant, kept.tokens, kept.state))
+    /// The idle sequences, the least valuable one first.
+    pub(super) fn idle(&self) -> Vec<usize> {
+        let mut idle = Vec::from_iter(self.all.iter().filter(|it| it.is_idle()));
+        idle.sort_by_key(|it| self.worth(it, it.outline.tokens.len()));
+        idle.iter().filter_map(|it| it.slot()).collect()
     }
 
-    pub(super) const fn room(&self) -> u64 {
-        self.room
+    /// Whether a conversation's state of this size would stay in memory, also once the next job has
+    /// made a checkpoint.
+    pub(super) fn has_room_for(&self, at: usize, bytes: usize) -> bool {
+        let own = &self.all[at];
+        let worth = self.worth(own, own.outline.tokens.len());
+        let stays = |it: &Item| it.is_vital || it.worth >= worth || it.conversation == at;
+        let taken: usize = self.items().filter(stays).map(|it| it.bytes).sum();
+        let next = own.checkpoints.last().map_or(0, |it| it.state.bytes());
+        taken + bytes + next <= self.room
+    }
+
+    /// Drops what is least valuable until the rest fits. Returns the conversations that had to go.
+    pub(super) fn trim(&mut self) -> Vec<Conversation> {
+        // These would push everything else out first.
+        let is_too_large = |it: &mut Conversation| {
+            let last = it.checkpoints.last().map_or(0, |it| it.state.bytes());
+            matches!(&it.location, Location::Memory(state) if state.bytes() + last > self.room)
+        };
+        let mut evicted = Vec::from_iter(self.all.extract_if(.., is_too_large));
+        while (self.items().map(|it| it.bytes).sum::<usize>() > self.room
+            || self.all.len() > CONVERSATIONS_MAX)
+            && let Some(least) = self.items().min()
+        {
+            match least.checkpoint {
+                Some(at) => drop(self.all[least.conversation].checkpoints.remove(at)),
+                None => evicted.push(self.all.remove(least.conversation)),
+            }
+        }
+        evicted
+    }
+
+    /// Tokens divided by age, so that a long conversation outlasts many short requests, but not
+    /// for ever.
+    const fn worth(&self, of: &Conversation, tokens: usize) -> u64 {
+        let age = match of.location {
+            Location::Running(_) => 0,
+            Location::Idle(_) | Location::Memory(_) => self.clock - of.used,
+        };
+        tokens as u64 * 1_024 / (age + 1)
+    }
+
+    fn items(&self) -> impl Iterator<Item = Item> {
+        self.all
+            .iter()
+            .enumerate()
+            .flat_map(move |(conversation, of)| {
+                let mut items =
+                    Vec::from_iter(of.checkpoints.iter().enumerate().map(|(at, it)| Item {
+                        is_vital: at + 1 == of.checkpoints.len() && it.tokens >= SHORT,
+                        worth: self.worth(of, of.saved_by(at)),
+                        conversation,
+                        checkpoint: Some(at),
+                        bytes: it.state.bytes(),
+                    }));
+                if let Location::Memory(state) = &of.location {
+                    // Its last checkpoint goes wherever it goes.
+                    let bytes = state.bytes() + items.pop().map_or(0, |it| it.bytes);
+                    items.push(Item {
+                        is_vital: false,
+                        worth: self.worth(of, of.outline.tokens.len()),
+                        conversation,
+                        checkpoint: None,
+                        bytes,
+                    });
+                }
+                items
+            })
     }
 }
-
-/// Earlier states of a conversation that are kept: a question, and some calls of tools after it.
-/// Its next prompt may differ behind the question.
-const EARLIER_MAX: usize = 16;
 
 /// The number of tokens that two texts have in common from their beginning.
 pub(super) fn common(one: &[i32], other: &[i32]) -> usize {
     one.iter().zip(other).take_while(|(a, b)| a == b).count()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const ME: Digest = Digest([1; 32]);
-    const OTHER: Digest = Digest([2; 32]);
-
-    fn found(cache: &mut StateCache<u8>, tenant: Digest, prompt: &[i32]) -> Option<(u8, usize)> {
-        let found = cache.find(tenant, prompt, 0);
-        found.map(|(state, length)| (*state, length))
-    }
-
-    #[test]
-    fn an_exact_state_is_cut_where_a_computation_has_ended() {
-        let mut cache = StateCache::new(100, 4, true);
-        cache.put(ME, vec![1, 2, -3, -4, -5, -6, 7, 8, 9], 1, 10);
-        assert_eq!(
-            found(&mut cache, ME, &[1, 2, -3, -4, -5, -6, 7]),
-            Some((1, 6))
-        );
-        assert_eq!(found(&mut cache, ME, &[1, 2, -3, -4, -5]), Some((1, 4)));
-    }
-
-    #[test]
-    fn the_longest_beginning_of_the_same_tenant_is_found() {
-        let mut cache = StateCache::new(100, 1, true);
-        cache.put(ME, vec![1, 2, 3], 1, 10);
-        cache.put(ME, vec![1, 9], 2, 10);
-        cache.put(OTHER, vec![1, 2, 3, 4], 3, 10);
-        assert_eq!(found(&mut cache, ME, &[1, 2, 3, 4]), Some((1, 3)));
-        assert_eq!(found(&mut cache, ME, &[1, 9, 9]), Some((2, 2)));
-        assert_eq!(found(&mut cache, ME, &[7]), None);
-        assert!(cache.find(ME, &[1, 2, 3, 4], 3).is_none(), "known already");
-        assert!(cache.has(ME, &[1, 2, 3]) && !cache.has(ME, &[1, 2]));
-        assert!(!cache.has(ME, &[1, 2, 3, 4]), "another tenant's");
-        cache.unit = 2;
-        assert_eq!(found(&mut cache, ME, &[1, 2, 3, 4]), Some((1, 2)));
-    }
-
-    #[test]
-    fn a_state_that_cannot_be_cut_is_found_behind_all_of_its_tokens_alone() {
-        let mut cache = StateCache::new(100, 1, false);
-        cache.put(ME, vec![1], 1, 10);
-        cache.put(ME, vec![1, 2], 2, 10);
-        cache.put(ME, vec![1, 2, 3, 4], 4, 10);
-        assert_eq!(found(&mut cache, ME, &[1, 2, 3, 4, 5]), Some((4, 4)));
-        assert_eq!(found(&mut cache, ME, &[1, 2, 3, 5]), Some((2, 2)));
-        assert_eq!(found(&mut cache, ME, &[1, 3]), Some((1, 1)));
-        assert_eq!(found(&mut cache, ME, &[3]), None);
-        let mut cache = StateCache::new(1_000, 1, false);
-        for length in 1..40 {
-            cache.put(ME, vec![1; length], 0, 1);
-        }
-        assert_eq!(cache.kept.len(), 1 + EARLIER_MAX);
-    }
-
-    #[test]
-    fn a_conversation_that_went_on_is_kept_once_and_the_oldest_make_room() {
-        let mut cache = StateCache::new(30, 1, true);
-        cache.put(ME, vec![1], 1, 10);
-        cache.put(ME, vec![1, 2], 2, 10);
-        assert_eq!(cache.kept.len(), 1);
-        cache.put(ME, vec![5], 5, 10);
-        cache.put(ME, vec![6], 6, 10);
-        // This state was just used, so the next oldest one is evicted.
-        assert_eq!(found(&mut cache, ME, &[1, 2]), Some((2, 2)));
-        cache.put(ME, vec![7], 7, 10);
-        assert_eq!(found(&mut cache, ME, &[5]), None);
-        assert_eq!(found(&mut cache, ME, &[1, 2]), Some((2, 2)));
-        cache.put(ME, vec![8], 8, 31);
-        assert_eq!(found(&mut cache, ME, &[8]), None, "larger than the cache");
-        cache.put(ME, vec![9], 9, 30);
-        assert_eq!(cache.kept.len(), 1);
-    }
-}
+/// Fewer tokens are read again in a few seconds, even on a processor.
+pub(super) const SHORT: usize = 256;
+/// The tokens whose state is copied in the time that one is read: 10 on a GPU, 200 on a processor.
+const COPIED_PER_READ: usize = 64;
+/// A question, and some tool calls after it: the next prompt may differ behind the question.
+const CHECKPOINTS_MAX: usize = 16;
+/// Each new prompt is compared with all of them. It is four times the most sequences.
+const CONVERSATIONS_MAX: usize = 1_024;

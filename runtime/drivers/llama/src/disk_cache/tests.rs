@@ -1,15 +1,19 @@
 use super::*;
 use crate::gguf::CacheType;
 use crate::models::tests::Home;
-use crate::protocol::PIECE_BYTES;
+use crate::protocol::{Outline, PIECE_BYTES};
 use std::io::{Read, Seek, SeekFrom, Write};
 
 const OWNER: Owner = (DeviceId(0), ModelId([1; 32]));
 
 fn saved(tenant: u8, token: i32, bytes: usize) -> Saved {
     Saved {
-        tenant: Digest([tenant; 32]),
-        tokens: vec![token],
+        outline: Outline {
+            tenant: Digest([tenant; 32]),
+            tokens: vec![token],
+            ..Outline::default()
+        },
+        checkpoints: Vec::new(),
         bytes: bytes as u64,
         layout: (CacheType::F16, 0),
     }
@@ -23,7 +27,7 @@ fn export(cache: &DiskCache, states: &[(u8, i32)]) -> Vec<i32> {
         export.write(&[0; 10]).unwrap();
     }
     let all = cache.list(OWNER).into_iter();
-    all.map(|(_, saved)| saved.tokens[0]).collect()
+    all.map(|saved| saved.outline.tokens[0]).collect()
 }
 
 #[test]
@@ -38,9 +42,10 @@ fn a_state_comes_back_once_and_the_disk_shows_nothing_of_it() {
         (state.chunks(PIECE_BYTES)).for_each(|part| export.write(part).unwrap());
     }
     assert_eq!(std::fs::read_dir(folder).unwrap().count(), 0);
-    assert!(cache.take((DeviceId(1), OWNER.1), 1).is_none());
-    let [mut first, mut second] = [1, 2].map(|id| cache.take(OWNER, id).unwrap());
-    assert!(cache.take(OWNER, 1).is_none());
+    let key = saved(1, 1, state.len()).key();
+    assert!(cache.take((DeviceId(1), OWNER.1), key).is_none());
+    let [mut first, mut second] = [key; 2].map(|key| cache.take(OWNER, key).unwrap());
+    assert!(cache.take(OWNER, key).is_none());
     let [one, other] = [&first, &second].map(|reader| {
         let (mut file, mut raw) = (reader.file(), Vec::new());
         file.rewind()

@@ -206,7 +206,10 @@ impl Jobs {
                 child.used = now;
                 child.beginning.remove(job) && self.running.remove(job).is_some()
             }
-            Event::Reused { job, .. } | Event::Usage { job, .. } => is_own(job),
+            Event::Reused { job, .. }
+            | Event::Usage { job, .. }
+            | Event::Progress { job, .. }
+            | Event::Preview { job, .. } => is_own(job),
             Event::Beacon { .. } | Event::Stepped(_) => true,
             Event::Ready { .. }
             | Event::Note { .. }

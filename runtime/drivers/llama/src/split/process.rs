@@ -97,6 +97,7 @@ impl StageProcess {
         let cache = (!computer.gpus.is_empty()).then(|| computer.home.join(platform::home::CACHE));
         let model = setup_of(source, (Some(table), 0), stage, model);
         let setup = Setup {
+            disk_cache: 0,
             // The weights may be another member's.
             is_unconfined: false,
             chunk: crate::config::CHUNK_MAX,

@@ -150,8 +150,9 @@ async fn where_the_memory_is_full_the_youngest_answers_wait_and_none_is_lost() {
         config.cache_bytes = 1;
     };
     let mut world = World::ready("tiny", change).await;
-    // Each takes more than a third of the cells.
-    let texts = ["one", "two", "three", "four"].map(|text| text.repeat(22));
+    // Each takes more than a third of the cells. Each token of these answers leads by 0.06 or more,
+    // and the order of cells changes a logit by up to 0.02.
+    let texts = ["seven", "blue", "rain", "snow"].map(|text| text.repeat(22));
     let jobs = texts.map(|text| world.job(says(&text)));
     let mut alone = Vec::new();
     for job in &jobs {
@@ -426,9 +427,14 @@ async fn a_long_prompt_is_read_between_the_steps_of_others_and_given_up_at_once(
                     break;
                 }
             }
+            Seen::Event(Event::Progress { job, tokens }) => {
+                world.progress.extend((job == long.id).then_some(tokens))
+            }
             other @ (Seen::Event(_) | Seen::Down(_)) => panic!("{other:?}"),
         }
     }
+    world.progress.retain(|tokens| *tokens > 0);
+    assert_eq!(world.progress, Vec::from_iter((1..63).map(|it| it * 128)));
     assert!(stepped >= 30, "{stepped} steps for a prompt of 63 chunks");
     assert!(beacons.is_sorted_by(|one, next| one < next), "{beacons:?}");
 }
@@ -441,7 +447,10 @@ async fn an_engine_that_only_reads_gives_signs_and_gives_up_a_prompt_at_once() {
     world.begun(&long).await;
     world.tell(Command::Step(vec![long.id]));
     let sign = world.any().await;
-    assert!(matches!(sign, Seen::Event(Event::Beacon { .. })));
+    assert!(matches!(
+        sign,
+        Seen::Event(Event::Beacon { .. } | Event::Progress { .. })
+    ));
     let short = world.job(says("hello"));
     world.tell(Command::End(long.id));
     assert!(matches!(world.event().await, Event::Stepped(_)));

@@ -3,6 +3,7 @@
 use crate::forge::{END, Value as Field};
 use crate::home::{LONG, config, put, resumed};
 use crate::world::{World, chat};
+use messages::ports::engine::{Command, Drawn};
 use messages::tools::{TOOLS_CLOSE, TOOLS_OPEN};
 use messages::{
     ChatMessage, EndReason, Form, Job, List, Options, Output, Prompt, Role, Text, TokenId,
@@ -468,4 +469,43 @@ async fn an_answer_that_may_call_nothing_ends_where_a_call_begins_later() {
     asked.max_tokens = None;
     let ended = world.answer(&asked, 5).await;
     assert_eq!((&*ended.text(), ended.end), ("", Some(EndReason::Stop)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_call_in_the_models_own_form_has_a_preview_that_the_whole_call_begins_with() {
+    for (form, begin, end) in [
+        (
+            AS_JSON,
+            "[CALLS]{\"name\": \"note\", \"arguments\": {\"text\": \"a\\n",
+            "\"}}",
+        ),
+        (
+            TAGGED,
+            "<call>\n<function=weather>\n<parameter=days>\n3\n</parameter>\n\
+             <parameter=city>\n\"a\n",
+            "\n</parameter>\n</function>\n</call>",
+        ),
+    ] {
+        let mut world = world_of(&template(form), LONG).await;
+        let mut asked = job(&mut world, &format!("{begin}{}", "x".repeat(200)));
+        prefer(&mut asked, b'x', 6_000);
+        world.begun(&asked).await;
+        while world.preview.len() < 200 {
+            let drawn = world.step(&[asked.id]).await.remove(0);
+            assert!(matches!(drawn, Drawn::Token(piece) if piece.bytes.is_empty()));
+            // A preview waits for a multiple of the time that the last one took.
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        world.tell(Command::End(asked.id));
+        let preview = String::from_utf8(world.preview.clone()).unwrap();
+        let whole = job(
+            &mut world,
+            &format!("{begin}{}{end}", "x".repeat(preview.len())),
+        );
+        let text = world.answer(&whole, MANY).await.text();
+        assert!(
+            text.starts_with(&format!("\n<tool_call>\n{preview}")),
+            "{preview}\n{text}"
+        );
+    }
 }

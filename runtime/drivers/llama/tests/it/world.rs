@@ -52,6 +52,8 @@ pub(crate) struct World {
     pub(crate) coming: Vec<Vec<String>>,
     /// The number of prompt tokens that the engine had cached, by its last report.
     pub(crate) reused: u32,
+    pub(crate) progress: Vec<u32>,
+    pub(crate) preview: Vec<u8>,
     /// What a server has counted last.
     pub(crate) usage: Option<messages::Usage>,
     next_request: u64,
@@ -79,6 +81,8 @@ impl World {
             note: String::new(),
             coming: Vec::new(),
             reused: 0,
+            progress: Vec::new(),
+            preview: Vec::new(),
             usage: None,
             next_request: 0,
         }
@@ -101,6 +105,8 @@ impl World {
             match self.any().await {
                 Seen::Event(Event::Beacon { .. }) => {}
                 Seen::Event(Event::Reused { tokens, .. }) => self.reused = tokens,
+                Seen::Event(Event::Progress { tokens, .. }) => self.progress.push(tokens),
+                Seen::Event(Event::Preview { text, .. }) => self.preview.extend(text.0),
                 Seen::Event(Event::Usage { usage, .. }) => self.usage = Some(usage),
                 Seen::Event(Event::Note { text }) => self.note = text.to_string(),
                 Seen::Event(Event::Loading { models }) => {

@@ -265,7 +265,7 @@ fn a_quantised_cache_answers_with_guesses_and_keeps_smaller_states() {
             Vec::from_iter(expected)
         );
         assert_eq!(model.placed().room.cache_type, kind);
-        model.states.export(u64::MAX).next().unwrap().0.bytes
+        crate::child::serve::tests::exported(&mut model).0.bytes
     });
     assert!(sizes[0] > sizes[1] && sizes[1] > sizes[2], "{sizes:?}");
 }

@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::sync::{Arc, Mutex};
 
-mod made_up;
+pub(in crate::child) mod made_up;
 
 /// Two helpers that compute at once, one after the other.
 #[derive(Default)]

@@ -84,7 +84,7 @@ fn numbers(architecture: &str) -> Vec<(&'static str, u32)> {
 }
 
 /// Writes a model. These keys replace the usual ones.
-pub(super) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
+pub(in crate::child) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
     let fractions = [
         ("attention.layer_norm_rms_epsilon", 1e-5),
         ("attention.layer_norm_epsilon", 1e-5),

@@ -1,0 +1,93 @@
+//! Takes a sequence back to an earlier token. Cells of full attention are simply removed; a
+//! recurrent state or a sliding window comes back from a checkpoint.
+//!
+//! Each function returns the positions that the sequence has then: all that were asked for, or 0.
+
+use super::{Llama, State, native, signed};
+use llama_cpp_2::LlamaStateSeqFlags as Flags;
+
+impl Llama {
+    /// The fewest of a sequence's tokens that it can be cut back to without a checkpoint.
+    pub(in crate::child) fn floor(&self, slot: usize, tokens: usize) -> usize {
+        let first = self.context.kv_cache_seq_pos_min(signed(slot));
+        match (self.window, usize::try_from(first).unwrap_or(0)) {
+            _ if !self.cuts => tokens,
+            _ if self.is_whole(slot) => 0,
+            // Exact results need each token in its own cell, and helpers reuse other cells.
+            _ if self.exact || self.partner.is_some() => tokens,
+            (None, _) | (_, 0) => 0,
+            (Some(window), first) => {
+                let spare = (self.length(slot) + 1).saturating_sub(first + window.size);
+                tokens.saturating_sub(spare)
+            }
+        }
+    }
+
+    pub(in crate::child) fn state_bytes(&self, slot: usize) -> usize {
+        (self.context).state_seq_get_size_ext(signed(slot), Flags::empty())
+    }
+
+    /// Saves what cannot be cut back. Helpers save only whole sequences, so a split model does too.
+    pub(in crate::child) fn checkpoint(&mut self, slot: usize) -> Option<State> {
+        if self.partner.is_some() {
+            return self.save(slot);
+        }
+        native::state_of(&self.context, signed(slot), Flags::PARTIAL_ONLY).map(State::of_bytes)
+    }
+
+    /// Keeps the first positions of a sequence, with the checkpoint that was made there if needed.
+    pub(in crate::child) fn rewind(
+        &mut self,
+        slot: usize,
+        checkpoint: Option<&State>,
+        keep: usize,
+    ) -> usize {
+        match checkpoint {
+            None => self.keep(slot, keep),
+            Some(whole) if self.partner.is_some() => self.restore(slot, whole, keep),
+            Some(part) => {
+                let is_set = self.set(slot, Flags::PARTIAL_ONLY, part);
+                self.keep(slot, if is_set { keep } else { 0 })
+            }
+        }
+    }
+
+    /// The same in an empty sequence, which shares the cells of another.
+    pub(in crate::child) fn fork(
+        &mut self,
+        from: usize,
+        slot: usize,
+        checkpoint: Option<&State>,
+        keep: usize,
+    ) -> usize {
+        let is_split = self.partner.is_some();
+        if !(is_split && checkpoint.is_some()) && self.copy(from, slot, keep) == 0 {
+            return 0;
+        }
+        // llama.cpp never reuses a shared cell, so a shared window would fill its cache.
+        let needs_own = checkpoint.is_none() && !is_split && !self.is_whole(slot);
+        let own = needs_own.then(|| self.checkpoint(slot)).flatten();
+        self.rewind(slot, checkpoint.or(own.as_ref()), keep)
+    }
+
+    /// The same in an empty sequence, from a saved state.
+    pub(in crate::child) fn load(
+        &mut self,
+        slot: usize,
+        state: &State,
+        checkpoint: Option<&State>,
+        keep: usize,
+    ) -> usize {
+        if checkpoint.is_none() {
+            self.restore(slot, state, keep)
+        } else if self.partner.is_some() || self.set(slot, Flags::empty(), state) {
+            self.rewind(slot, checkpoint, keep)
+        } else {
+            self.keep(slot, 0)
+        }
+    }
+
+    fn set(&mut self, slot: usize, flags: Flags, state: &State) -> bool {
+        native::set_state(&mut self.context, signed(slot), flags, &state.cells)
+    }
+}

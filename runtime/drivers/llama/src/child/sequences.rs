@@ -1,0 +1,420 @@
+//! Gives each job a sequence of the context, with as much of its prompt as was read before.
+//!
+//! An ended job's sequence stays where it is, so the next turn costs no copy. Each computation
+//! scans all cells in use, though. So once another job runs, idle sequences move to memory if that
+//! has room. The others stay until their cells or their slot are needed, and then go to the disk.
+
+#[cfg(test)]
+mod tests;
+
+use super::job::Running;
+use super::llama::{Llama, narrow, wide};
+use super::state_cache::{Checkpoint, Conversation, Location, SHORT, StateCache, Wanted, common};
+use super::swap::Swap;
+use crate::protocol::{FromChild, ModelSetup, Outline, Setup};
+use messages::ports::engine::Drawn;
+
+#[derive(Debug)]
+pub(super) struct Sequences {
+    cache: StateCache,
+    pub(super) swap: Swap,
+    slots: usize,
+    /// The number of prompt tokens that are read at once, if results are exact.
+    exact: Option<usize>,
+    /// Whether a conversation has come or ended since the memory was last tidied.
+    has_changed: bool,
+}
+
+impl Sequences {
+    pub(super) fn new(
+        llama: &Llama,
+        setup: &ModelSetup,
+        all: &Setup,
+        exact: Option<usize>,
+    ) -> Self {
+        // The helpers of a split model have the other part of each state.
+        let disk = llama.partner.as_ref().map_or(all.disk_cache, |_| 0);
+        let layout = (llama.placed.room.cache_type, llama.placed.layers);
+        Self {
+            cache: StateCache::new(usize::try_from(setup.state_cache).unwrap_or(usize::MAX)),
+            swap: Swap::new(disk, layout),
+            slots: wide(setup.run.slots),
+            exact,
+            has_changed: false,
+        }
+    }
+
+    /// Assigns a sequence to each job that has none. If another job is reading the same beginning,
+    /// the job waits, and copies it when it is complete.
+    pub(super) fn assign(&mut self, llama: &mut Llama, jobs: &mut [&mut Running]) {
+        jobs.iter_mut().for_each(|job| job.lends_at = usize::MAX);
+        for at in 0..jobs.len() {
+            let awaits = jobs[at].awaits.is_some_and(|key| self.swap.is_coming(key));
+            if jobs[at].slot.is_some() || jobs[at].pending() == 0 || awaits {
+                continue;
+            }
+            if let Some((same, other)) = read_by_another(jobs, at).filter(|_| llama.shares) {
+                // With a sliding window, a sequence that has read more may lack what is copied.
+                if llama.window.is_some() {
+                    jobs[other].lends_at = jobs[other].lends_at.min(same);
+                }
+                jobs[at].read_for_it = jobs[other].read;
+            } else if jobs.iter().filter(|job| job.slot.is_some()).count() < self.slots {
+                self.refresh(llama, jobs);
+                let cells = self.spare_cells(llama, jobs);
+                self.start(llama, jobs[at], cells);
+            }
+        }
+        for job in jobs.iter_mut() {
+            let next = job.checkpoints.iter().find(|at| job.read < **at);
+            job.lends_at = job.lends_at.min(next.copied().unwrap_or(usize::MAX));
+        }
+        if std::mem::take(&mut self.has_changed) {
+            if jobs.iter().any(|job| job.slot.is_some()) {
+                self.park_idle(llama);
+            }
+            self.trim();
+        }
+    }
+
+    /// Notes what the sequences hold now: jobs have read on, and reused the cells of old windows.
+    fn refresh(&mut self, llama: &Llama, jobs: &[&mut Running]) {
+        for it in &mut self.cache.all {
+            let Some(slot) = it.slot() else { continue };
+            if let Some(job) = jobs.iter().find(|job| job.slot == Some(slot)) {
+                it.outline.tokens = job.tokens[..job.read].to_vec();
+                // A running job's recurrent state is shared only through its checkpoints.
+                it.outline.floor = llama.floor(slot, job.read) + usize::from(!llama.cuts);
+            } else {
+                let floor = llama.floor(slot, it.outline.tokens.len());
+                it.outline.floor = it.outline.floor.max(floor);
+            }
+        }
+    }
+
+    /// Gives a job a sequence, unless it has to wait for the disk or for cells.
+    fn start(&mut self, llama: &mut Llama, job: &mut Running, cells: usize) {
+        // The last token is always read, because the next one is drawn from its logits.
+        let end = self.exact.map_or(job.tokens.len(), |_| job.prompt);
+        let wanted = Wanted {
+            tenant: job.tenant,
+            tokens: &job.tokens[..end.saturating_sub(1)],
+            unit: self.exact.unwrap_or(1),
+            whole: &|count| job.pictures.whole(count),
+        };
+        let found = self
+            .cache
+            .find(&wanted, |at, usable| self.may_use(llama, at, usable));
+        let saved = self.swap.find(&wanted, found.map_or(0, |it| it.1));
+        job.awaits = None;
+        job.waits = saved.is_some() && job.tokens.len() > cells;
+        if job.waits {
+            return;
+        }
+        if let Some(saved) = saved.filter(|it| it.outline.tokens.len() <= cells) {
+            // What has to go leaves first, so that the two are not in memory together.
+            self.evict_beyond(
+                llama,
+                cells - job.tokens.len().max(saved.outline.tokens.len()),
+            );
+            self.trim();
+            job.awaits = Some(self.swap.fetch(saved));
+            return;
+        }
+        self.cache.clock += 1;
+        self.has_changed = true;
+        let (slot, mut checkpoints) = match found {
+            Some((at, usable)) => {
+                let source = self.cache.all.remove(at);
+                let checkpoints = source.checkpoints.clone();
+                (self.resume(llama, job, source, usable), checkpoints)
+            }
+            None => (self.free_slot(llama, None), Vec::new()),
+        };
+        let Some(slot) = slot else { return };
+        checkpoints.retain(|it| it.tokens <= job.read);
+        self.cache.all.push(Conversation {
+            outline: Outline {
+                tenant: job.tenant,
+                ..Outline::default()
+            },
+            checkpoints,
+            location: Location::Running(slot),
+            used: self.cache.clock,
+        });
+        job.slot = Some(slot);
+        job.checkpoints = self.plan_checkpoints(llama, job);
+        // A job that was evicted for an older job finds its own tokens in the cache.
+        job.reused = Some(narrow(job.read)).filter(|read| *read > 0 && job.served == 0);
+    }
+
+    /// Whether a job may have the beginning of a conversation. Exact sequences share no cells, and
+    /// a small part of one is no reason to push the rest out of memory.
+    fn may_use(&self, llama: &Llama, at: usize, usable: usize) -> bool {
+        let source = &self.cache.all[at];
+        let Some(slot) = source.slot().filter(|_| self.exact.is_some()) else {
+            return true;
+        };
+        let is_most = 2 * usable >= source.outline.prompt;
+        source.is_idle() && (is_most || self.cache.has_room_for(at, llama.state_bytes(slot)))
+    }
+
+    /// Returns a sequence with the first tokens of a conversation. That one goes back into the
+    /// cache, unless the job is its next turn.
+    fn resume(
+        &mut self,
+        llama: &mut Llama,
+        job: &mut Running,
+        mut source: Conversation,
+        usable: usize,
+    ) -> Option<usize> {
+        let is_next_turn = source.is_continued_by(usable);
+        let checkpoint = source.checkpoint_for(usable).map(|it| it.state.clone());
+        let checkpoint = checkpoint.as_deref();
+        let from = source.slot();
+        let is_in_place = from.is_some() && (is_next_turn || self.exact.is_some());
+        let free = if is_in_place {
+            None
+        } else {
+            self.free_slot(llama, from)
+        };
+        let slot = free.or(from)?;
+        match &source.location {
+            Location::Memory(state) => {
+                // Cells at the start of the context keep each computation's scan short.
+                self.park_idle(llama);
+                loop {
+                    job.set_read(usable, |keep| llama.load(slot, state, checkpoint, keep));
+                    if job.read > 0 || self.exact.is_some() || !self.evict_one(llama) {
+                        break;
+                    }
+                }
+                // Running jobs have the cells, so reading it again would not find any either.
+                let is_crowded = self
+                    .cache
+                    .all
+                    .iter()
+                    .any(|it| matches!(it.location, Location::Running(_)));
+                job.waits = job.read == 0 && is_next_turn && is_crowded && self.exact.is_none();
+            }
+            Location::Running(from) | Location::Idle(from) if *from != slot => {
+                job.set_read(usable, |keep| llama.fork(*from, slot, checkpoint, keep));
+            }
+            Location::Running(_) | Location::Idle(_) => {
+                let room = self.swap.room.max(self.cache.room as u64);
+                if !is_next_turn && llama.state_bytes(slot) as u64 <= room {
+                    copy_out(llama, &mut source);
+                }
+                job.set_read(usable, |keep| llama.rewind(slot, checkpoint, keep));
+            }
+        }
+        if source.slot() != Some(slot) && (!is_next_turn || job.waits) {
+            self.cache.all.push(source);
+        }
+        (!job.waits).then_some(slot)
+    }
+
+    /// An empty sequence other than this one. It evicts an idle one if it must.
+    fn free_slot(&mut self, llama: &mut Llama, except: Option<usize>) -> Option<usize> {
+        let is_free = |slot: &usize| Some(*slot) != except && self.cache.in_slot(*slot).is_none();
+        (0..self.slots).find(is_free).or_else(|| {
+            let slot = *self.cache.idle().first()?;
+            self.move_out(llama, slot);
+            Some(slot)
+        })
+    }
+
+    /// Frees the cells of the least valuable idle sequence. Returns whether there was one.
+    pub(super) fn evict_one(&mut self, llama: &mut Llama) -> bool {
+        let slot = self.cache.idle().first().copied();
+        slot.map(|slot| self.move_out(llama, slot)).is_some()
+    }
+
+    /// Evicts idle sequences until the jobs' tokens surely fit. This is for computations that
+    /// cannot simply be repeated when the cells are full.
+    pub(super) fn reserve(&mut self, llama: &mut Llama, jobs: &[&mut Running]) {
+        self.evict_beyond(llama, self.spare_cells(llama, jobs));
+    }
+
+    fn evict_beyond(&mut self, llama: &mut Llama, cells: usize) {
+        while self.idle_cells() > cells && self.evict_one(llama) {}
+    }
+
+    /// The cells that running jobs leave at least. Exact sequences do not compete for any.
+    fn spare_cells(&self, llama: &Llama, jobs: &[&mut Running]) -> usize {
+        let all = self
+            .exact
+            .map_or_else(|| wide(llama.placed.room.cells), |_| usize::MAX);
+        let holding = jobs.iter().filter(|job| job.slot.is_some());
+        all.saturating_sub(holding.map(|it| it.tokens.len()).sum())
+    }
+
+    fn idle_cells(&self) -> usize {
+        let idle = self.cache.all.iter().filter(|it| it.is_idle());
+        idle.map(|it| it.outline.tokens.len()).sum()
+    }
+
+    fn park_idle(&mut self, llama: &mut Llama) {
+        // Exact sequences have cells of their own, which no other job scans.
+        if self.exact.is_some() {
+            return;
+        }
+        for slot in self.cache.idle().into_iter().rev() {
+            let at = self.cache.in_slot(slot);
+            if at.is_some_and(|at| self.cache.has_room_for(at, llama.state_bytes(slot))) {
+                self.move_out(llama, slot);
+            }
+        }
+    }
+
+    /// Empties a sequence. Its conversation goes to memory, and from there perhaps to the disk.
+    fn move_out(&mut self, llama: &mut Llama, slot: usize) {
+        if let Some(at) = self.cache.in_slot(slot) {
+            let (bytes, tokens) = (
+                llama.state_bytes(slot),
+                self.cache.all[at].outline.tokens.len(),
+            );
+            let may_swap = tokens >= SHORT && bytes as u64 <= self.swap.room;
+            let is_kept = may_swap || self.cache.has_room_for(at, bytes);
+            if !is_kept || !copy_out(llama, &mut self.cache.all[at]) {
+                self.cache.all.remove(at);
+            }
+        }
+        llama.keep(slot, 0);
+        self.has_changed = true;
+    }
+
+    fn trim(&mut self) {
+        for evicted in self.cache.trim() {
+            if evicted.outline.tokens.len() >= SHORT {
+                self.swap.put(evicted);
+            }
+        }
+    }
+
+    /// The numbers of tokens at which a job's state is kept, if it cannot be cut back to them
+    /// later. The next prompt differs where this answer begins: templates leave out earlier
+    /// thoughts.
+    fn plan_checkpoints(&self, llama: &Llama, job: &Running) -> Vec<usize> {
+        let mut margins = match (llama.window.is_some(), llama.cuts, self.exact) {
+            (false, true, _) | (true, _, Some(_)) => return Vec::new(),
+            // The window of a short prompt is small. The same prompt may come again, or a longer
+            // one.
+            (true, true, None) if job.prompt < SHORT => vec![BEGIN_OF_ANSWER, 1, 0],
+            _ => vec![BEGIN_OF_ANSWER],
+        };
+        if job.read < SHORT && job.prompt >= 2 * QUESTION {
+            margins.insert(0, QUESTION);
+        }
+        let unit = self.exact.unwrap_or(1);
+        let places = margins.into_iter().map(|margin| {
+            let at = job.prompt.saturating_sub(margin) / unit * unit;
+            // A picture before a short question is kept too.
+            let cut = job
+                .pictures
+                .next(job.pictures.whole(at))
+                .filter(|it| it.at < at);
+            cut.map_or(at, |it| it.at + it.size.tokens)
+        });
+        places.filter(|at| *at >= WORTH_SHARING).collect()
+    }
+
+    /// A job has read more of its prompt.
+    pub(super) fn on_read(&mut self, llama: &mut Llama, job: &Running) {
+        if let Some(slot) = job.slot.filter(|_| job.checkpoints.contains(&job.read))
+            && let Some(at) = self.cache.in_slot(slot)
+            && (llama.partner.is_none() || llama.state_bytes(slot) <= self.cache.room)
+            && let Some(state) = llama.checkpoint(slot)
+        {
+            let (tokens, state) = (job.read, state.into());
+            self.cache.all[at].add_checkpoint(Checkpoint { tokens, state });
+            self.trim();
+        }
+    }
+
+    /// A job gives up its sequence, which stays for the tenant's next prompt.
+    pub(super) fn release(&mut self, llama: &mut Llama, job: &Running) {
+        let Some((slot, at)) = job.slot.and_then(|it| Some((it, self.cache.in_slot(it)?))) else {
+            return;
+        };
+        // If results are exact, drawn tokens were read in other parts than those of a prompt.
+        let length = job.read.min(
+            self.exact
+                .map_or(usize::MAX, |_| job.prompt.saturating_sub(1)),
+        );
+        let is_kept = length >= WORTH_SHARING && !matches!(job.over, Some(Drawn::Failed(_)));
+        // The helpers of a split model may have read further.
+        if llama.keep(
+            slot,
+            job.pictures.position(if is_kept { job.read } else { 0 }),
+        ) == 0
+        {
+            self.cache.all.remove(at);
+            return;
+        }
+        let it = &mut self.cache.all[at];
+        it.outline = Outline {
+            tenant: job.tenant,
+            tokens: job.tokens[..length].to_vec(),
+            prompt: job.prompt.min(length),
+            floor: llama.floor(slot, job.read),
+        };
+        (it.location, it.used) = (Location::Idle(slot), self.cache.clock);
+        self.has_changed = true;
+    }
+
+    /// A part of the state that a job waits for has come from the disk.
+    pub(super) fn on_part(&mut self, part: &[u8]) {
+        if let Some(arrived) = self.swap.on_part(part, self.cache.clock) {
+            self.cache.all.push(arrived);
+            self.has_changed = true;
+        }
+    }
+
+    /// Sends all conversations to the disk, the one that was used last first, as far as they fit.
+    pub(super) fn export(&mut self, llama: &mut Llama, mut send: impl FnMut(FromChild)) {
+        self.cache.all.sort_by_key(|it| it.used);
+        while let Some(mut it) = self.cache.all.pop() {
+            copy_out(llama, &mut it);
+            self.swap.room -= self.swap.put(it).unwrap_or(0);
+            self.swap.frames.drain(..).for_each(&mut send);
+        }
+    }
+}
+
+/// Copies a conversation from the context to memory. Returns whether that has worked.
+fn copy_out(llama: &mut Llama, it: &mut Conversation) -> bool {
+    let Some((slot, state)) = it.slot().and_then(|slot| Some((slot, llama.save(slot)?))) else {
+        return false;
+    };
+    if !llama.is_whole(slot) {
+        // llama.cpp saves only the last window.
+        it.outline.floor = it.outline.floor.max(it.outline.tokens.len());
+    }
+    it.location = Location::Memory(state);
+    true
+}
+
+/// The older job that is about to read the most of the beginning of this one's prompt, behind the
+/// number of tokens that it will have read for both.
+fn read_by_another(jobs: &[&mut Running], at: usize) -> Option<(usize, usize)> {
+    let me = &jobs[at];
+    let prompt = &me.tokens[..me.prompt.saturating_sub(1)];
+    let others = jobs.iter().enumerate().filter(|(_, other)| {
+        let older = other.order < me.order && other.tenant == me.tenant;
+        older && other.slot.is_some() && other.pending() > 1
+    });
+    let same = others.filter_map(|(at, other)| {
+        let same = (me.pictures).whole(common(&other.tokens[..other.prompt], prompt));
+        (same >= other.read + WORTH_SHARING).then_some((same, at))
+    });
+    same.max()
+}
+
+/// The most tokens with which a template begins an answer: a role, and marks around thoughts.
+const BEGIN_OF_ANSWER: usize = 16;
+/// The usual most of a question behind a document or an agent's instructions. A checkpoint before
+/// it serves the next conversation about them.
+const QUESTION: usize = 512;
+/// Fewer tokens are read at once together with others, so they are neither kept nor waited for.
+const WORTH_SHARING: usize = 32;

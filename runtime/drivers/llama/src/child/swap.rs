@@ -1,0 +1,144 @@
+//! Conversations on their way to the parent's encrypted disk cache, on it, and on their way back.
+
+use super::llama::State;
+use super::state_cache::{Checkpoint, Conversation, Location, Wanted};
+use crate::disk_cache::STATES_MAX;
+use crate::gguf::CacheType;
+use crate::protocol::{FromChild, PIECE_BYTES, Saved};
+use bytes::{Buf, Bytes};
+use std::collections::VecDeque;
+
+#[derive(Debug)]
+pub(super) struct Swap {
+    /// The size of the disk cache.
+    pub(super) room: u64,
+    layout: (CacheType, u32),
+    /// The oldest first. The parent may have dropped some, and then sends nothing for them.
+    on_disk: VecDeque<Saved>,
+    /// The state that was asked for: its key, and what has arrived. It takes memory beyond the
+    /// budget, so there is one at a time.
+    coming: Option<(u64, Saved, Vec<u8>)>,
+    /// What the parent has yet to be sent.
+    pub(super) frames: Vec<FromChild>,
+}
+
+impl Swap {
+    pub(super) const fn new(room: u64, layout: (CacheType, u32)) -> Self {
+        Self {
+            room,
+            layout,
+            on_disk: VecDeque::new(),
+            coming: None,
+            frames: Vec::new(),
+        }
+    }
+
+    /// The parent has this state.
+    pub(super) fn on_disk(&mut self, saved: Saved) {
+        if saved.layout == self.layout {
+            self.on_disk.push_back(saved);
+        }
+        if self.on_disk.len() > STATES_MAX {
+            self.on_disk.pop_front();
+        }
+    }
+
+    /// Sends a conversation to the disk, if it fits. Returns its size there.
+    pub(super) fn put(&mut self, conversation: Conversation) -> Option<u64> {
+        let Location::Memory(state) = &conversation.location else {
+            return None;
+        };
+        let older = conversation
+            .checkpoints
+            .len()
+            .saturating_sub(CHECKPOINTS_SAVED);
+        let checkpoints = &conversation.checkpoints[older..];
+        let states = [state]
+            .into_iter()
+            .chain(checkpoints.iter().map(|it| &*it.state));
+        let parts: Vec<_> = states.map(State::as_bytes).collect::<Option<_>>()?;
+        let bytes =
+            Some(parts.iter().map(|it| it.len() as u64).sum()).filter(|it| *it <= self.room)?;
+        let saved = Saved {
+            outline: conversation.outline,
+            checkpoints: Vec::from_iter(checkpoints.iter().map(|it| (it.tokens, it.state.bytes()))),
+            bytes,
+            layout: self.layout,
+        };
+        self.frames.push(FromChild::Saved(saved.clone()));
+        // Only the last piece of a file may be short.
+        let mut all: Box<dyn Buf> = Box::new(Bytes::new());
+        for part in parts {
+            all = Box::new(all.chain(part.clone()));
+        }
+        while all.has_remaining() {
+            let piece = all.copy_to_bytes(all.remaining().min(PIECE_BYTES));
+            self.frames.push(FromChild::State(piece));
+        }
+        self.on_disk(saved);
+        Some(bytes)
+    }
+
+    /// The state that has most of a prompt, if that is clearly more than `known` tokens.
+    pub(super) fn find(&self, wanted: &Wanted<'_>, known: usize) -> Option<Saved> {
+        let gain = |saved: &Saved| {
+            let usable = wanted.usable(&saved.outline, saved.checkpoints.iter().map(|it| it.0));
+            let gain = usable.saturating_sub(known);
+            (gain > WORTH_FETCHING && gain * PART_MIN >= saved.outline.tokens.len()).then_some(gain)
+        };
+        let all = self
+            .on_disk
+            .iter()
+            .chain(self.coming.as_ref().map(|it| &it.1));
+        let best = all
+            .filter_map(|it| Some((gain(it)?, it)))
+            .max_by_key(|it| it.0);
+        best.map(|it| it.1.clone())
+    }
+
+    /// Asks for a state, unless one is on its way. Returns the key of the one to wait for.
+    pub(super) fn fetch(&mut self, saved: Saved) -> u64 {
+        let (key, ..) = self.coming.get_or_insert_with(|| {
+            let (key, bytes) = (saved.key(), usize::try_from(saved.bytes).unwrap_or(0));
+            self.on_disk.retain(|it| *it != saved);
+            self.frames.push(FromChild::Fetch(key));
+            (key, saved, Vec::with_capacity(bytes))
+        });
+        *key
+    }
+
+    pub(super) fn is_coming(&self, key: u64) -> bool {
+        self.coming.as_ref().is_some_and(|it| it.0 == key)
+    }
+
+    /// A part of a state has arrived. An empty one is the last, and may complete a conversation.
+    pub(super) fn on_part(&mut self, part: &[u8], used: u64) -> Option<Conversation> {
+        if !part.is_empty() {
+            self.coming.as_mut()?.2.extend_from_slice(part);
+            return None;
+        }
+        let arrived = self.coming.take();
+        let (_, saved, mut bytes) =
+            arrived.filter(|(_, saved, it)| it.len() as u64 == saved.bytes)?;
+        let mut checkpoints = Vec::new();
+        for (tokens, size) in saved.checkpoints.into_iter().rev() {
+            let state = State::of_bytes(bytes.split_off(bytes.len().checked_sub(size)?)).into();
+            bytes.shrink_to_fit();
+            checkpoints.insert(0, Checkpoint { tokens, state });
+        }
+        Some(Conversation {
+            outline: saved.outline,
+            checkpoints,
+            location: Location::Memory(State::of_bytes(bytes)),
+            used,
+        })
+    }
+}
+
+/// Fewer tokens are read again sooner than their state comes from the disk.
+const WORTH_FETCHING: usize = 32;
+/// A state is fetched if at least this part of it is of use: a shared system prompt is no reason to
+/// read a long conversation.
+const PART_MIN: usize = 8;
+/// The newest checkpoints serve the next turn. Each older one would add up to 100 MiB to a write.
+const CHECKPOINTS_SAVED: usize = 2;

@@ -1,0 +1,108 @@
+//! Prompts that take time, as in the real engine: a job is accepted at once, its prompt is read in
+//! batches between the tokens of other answers, and a conversation's earlier turns are cached.
+//!
+//! Costs grow with the context as they do for Granite 3.1 1B on a processor. It reads 142 tokens a
+//! second at a context of 200 and 70 at 4,000, and writes 49 and 12.
+
+use super::{CHUNK_US, Engine, Work};
+use crate::drivers::DriverOut;
+use kernel::scripted;
+use messages::ports::engine::Event;
+use messages::{Digest, Hasher, Job, JobId, Pace};
+
+/// The context at which a prompt token takes twice as long as the first.
+const READING_DOUBLES: u32 = 3_500;
+/// The same for a token of an answer.
+const WRITING_DOUBLES: u64 = 1_000;
+/// Cached prompts: more than a run asks for, so that there is no memory pressure.
+const CACHED_MAX: usize = 4_096;
+
+/// The prompt of one job.
+#[derive(Debug, Default)]
+pub(super) struct Prefill {
+    key: Digest,
+    read: u32,
+    total: u32,
+}
+
+impl Prefill {
+    pub(super) const fn is_done(&self) -> bool {
+        self.read >= self.total
+    }
+}
+
+/// For each message of a job: the digest of its conversation up to there, and the tokens.
+pub(crate) fn prefixes(job: &Job, tenant: &[u8]) -> Vec<(Digest, u32)> {
+    let (mut hasher, mut bytes) = (Hasher::new("simulated cache"), 0);
+    hasher.part(tenant);
+    hasher.part(&job.model.0);
+    let texts = job.prompt.texts().into_iter();
+    Vec::from_iter(texts.map(|text| {
+        hasher.part(&text.0);
+        bytes += text.len();
+        (hasher.finish(), (bytes / scripted::BYTES_PER_TOKEN) as u32)
+    }))
+}
+
+impl Engine {
+    /// Takes what it can of an accepted job's prompt from the cache.
+    pub(super) fn begin_prefill(&mut self, job: &Job, out: &mut DriverOut) {
+        let progress = self.jobs.get_mut(&job.id);
+        let Some(progress) = progress.filter(|_| self.device.token_us > 0) else {
+            return;
+        };
+        let prefixes = prefixes(job, &job.tenant.0);
+        let (key, prompt) = prefixes.last().copied().unwrap_or_default();
+        let cached = prefixes.iter().rfind(|(key, _)| self.cached.contains(key));
+        let (read, total) = (cached.map_or(0, |it| it.1), prompt + progress.position);
+        progress.prefill = Prefill { key, read, total };
+        if read > 0 {
+            self.event(
+                Event::Reused {
+                    job: job.id,
+                    tokens: read,
+                },
+                out,
+            );
+        }
+    }
+
+    /// Starts a step. The prompts in it share one batch.
+    pub(super) fn step(&mut self, jobs: Vec<JobId>, out: &mut DriverOut) {
+        let device = self.device;
+        let mut span = device.step_us + device.further_us * (jobs.len() as u64).saturating_sub(1);
+        let known = jobs.iter().filter_map(|job| self.jobs.get(job));
+        let prompts = known.filter(|it| !it.prefill.is_done()).count() as u64;
+        for job in &jobs {
+            let Some(prefill) = self.jobs.get_mut(job).map(|it| &mut it.prefill) else {
+                continue;
+            };
+            let from = prefill.read;
+            if prefill.is_done() {
+                span += device.step_us * u64::from(from) / WRITING_DOUBLES;
+                continue;
+            }
+            let time = |to: u32| device.token_us * Pace::work(from..to, READING_DOUBLES);
+            let batch = (CHUNK_US / prompts / time(from + 1)).max(1) as u32;
+            prefill.read = prefill.total.min(from + batch);
+            span += time(prefill.read);
+            if prefill.is_done() && self.cached.len() < CACHED_MAX {
+                self.cached.insert(prefill.key);
+            }
+        }
+        // The real engine sends beacons during a long computation.
+        for at in (CHUNK_US..span).step_by(CHUNK_US as usize) {
+            if device.token_us > 0 {
+                self.later(at, Work::Beacon, out);
+            }
+        }
+        self.later(span, Work::Step(jobs), out);
+    }
+
+    pub(super) fn report_prefills(&self, out: &mut DriverOut) {
+        for (job, progress) in self.jobs.iter().filter(|(_, it)| !it.prefill.is_done()) {
+            let (job, tokens) = (*job, progress.prefill.read);
+            self.event(Event::Progress { job, tokens }, out);
+        }
+    }
+}

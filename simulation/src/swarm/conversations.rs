@@ -1,0 +1,81 @@
+//! A long conversation, in some seeds. It begins before the first fault, where the checker of
+//! wasted work applies, and continues among the faults.
+
+use super::plan::{Plan, index, of, one_of};
+use super::stage::{Stage, name};
+use crate::builder::section;
+use crate::scenario::file::{AskPart, PrefillPart};
+use crate::scenario::values::Span;
+use crate::{millis, secs};
+use kernel::scripted::BYTES_PER_TOKEN;
+use messages::Micros;
+
+/// The tokens of the first question, and the microseconds for its first token. Longer ones get
+/// faster computers, so that each takes 20 to 35 s: above the wait for a token, and within a run.
+const SIZES: [(usize, u64); 4] = [
+    (2_500, 7_000),
+    (12_000, 1_000),
+    (30_000, 200),
+    (100_000, 20),
+];
+/// The most time before the first fault.
+const CALM_MAX: Micros = secs(90);
+/// A minute costs too much in larger meshes.
+const NODES_MAX: usize = 8;
+
+pub(super) struct Conversation {
+    node: usize,
+    tokens: usize,
+    token: Micros,
+    calm_turns: u32,
+    turn: u32,
+    /// The number of its last request.
+    last: Option<u64>,
+}
+
+impl Conversation {
+    pub(super) fn draw(plan: &Plan) -> Option<Self> {
+        let mut draw = section(plan.seed, "conversation");
+        let (tokens, token_us) = one_of(&mut draw, &SIZES);
+        let is_drawn = of(&mut draw, 250) && plan.nodes <= NODES_MAX;
+        is_drawn.then(|| Self {
+            node: index(&mut draw, plan.nodes),
+            tokens,
+            token: Micros(token_us),
+            calm_turns: one_of(&mut draw, &[0, 3, 20]),
+            turn: 0,
+            last: None,
+        })
+    }
+
+    pub(super) fn prefill(&self, plan: &Plan) -> Vec<PrefillPart> {
+        let (nodes, token) = (plan.engines.iter().copied(), Span(self.token));
+        nodes.map(|node| PrefillPart { node, token }).collect()
+    }
+
+    /// Asks the turns that come before the first fault.
+    pub(super) fn begin(&mut self, stage: &mut Stage<'_>) {
+        let end = stage.run.mesh.time() + CALM_MAX.0;
+        while self.turn < self.calm_turns && stage.run.mesh.time() < end {
+            self.ask(stage);
+            stage.wait(millis(500));
+        }
+    }
+
+    /// Asks the next question, if the last one is over.
+    pub(super) fn ask(&mut self, stage: &mut Stage<'_>) {
+        let is_waiting = self.last.is_some_and(|last| stage.running(last).is_some());
+        if is_waiting || !stage.run.mesh.is_up(self.node) {
+            return;
+        }
+        let number = stage.asked() as u64;
+        stage.ask(AskPart {
+            tokens: Some(6),
+            text: Some(0),
+            prompt: Some(self.tokens * BYTES_PER_TOKEN),
+            turn: Some(self.turn),
+            ..AskPart::new(name(number), self.node)
+        });
+        (self.turn, self.last) = (self.turn + 1, Some(number));
+    }
+}
