@@ -16,13 +16,14 @@ import serving
 
 until_ready: Callable[[int, str, bytes], None] = serving.until_ready
 
-PORTS = itertools.count(19440)
+# Runs side by side take different ports.
+PORTS = itertools.count(19440 + os.getpid() % 100 * 100)
 # llama-server without its program: the same server inside of a Python process.
 EMBEDDED = """
 import sys, time, xllamacpp
 params = xllamacpp.CommonParams()
 params.model.path, draft = sys.argv[1:3]
-threads, params.n_parallel, params.n_ctx, params.port = map(int, sys.argv[3:])
+threads, params.n_parallel, params.n_ctx, params.cache_ram_mib, params.port = map(int, sys.argv[3:])
 for of in (params, params.speculative.draft):
     of.cpuparams.n_threads = of.cpuparams_batch.n_threads = threads
 if draft:
@@ -41,6 +42,8 @@ class Answer:
     times: list[float] = field(default_factory=list)
     tokens: int = 0
     prompt: int = 0
+    # How often another computer took over.
+    moves: int = 0
 
     def rate(self) -> float:
         """Tokens a second, from the first one on."""
@@ -75,6 +78,7 @@ class Side:
         answer, begin = Answer(), time.perf_counter()
         with self.post(self.port, "/v1/chat/completions", body | more) as response:
             for line in response:
+                answer.moves += line.startswith(b": served by")
                 event = json.loads(line[6:]) if line.startswith(b"data: {") else {}
                 if event.get("error"):
                     raise RuntimeError(f"{self.name}: {event}")
@@ -91,7 +95,7 @@ class Side:
         return answer
 
     def post(self, port: int, path: str, body: object) -> http.client.HTTPResponse:
-        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=1800)
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=7200)
         headers = {"Content-Type": "application/json", "Connection": "close"}
         connection.request("POST", path, json.dumps(body), headers)
         response = connection.getresponse()
@@ -128,18 +132,21 @@ class Lab:
             quiet = subprocess.DEVNULL
             self.children.append(subprocess.Popen(command, stdin=quiet, stdout=log, stderr=log))
 
-    def server(self, name: str, slots: int, draft: str = "") -> Side:
+    def server(
+        self, name: str, slots: int, draft: str = "", memory: tuple[int, int] = (8192, 8192)
+    ) -> Side:
+        """`memory` has the tokens of its context, and the MiB for copies of conversations."""
         port, program = next(PORTS), os.environ.get("LLAMA_SERVER")
-        threads, context = self.threads, "8192"
+        threads, (context, copies) = self.threads, map(str, memory)
         if program:
             command = [program, "-m", self.model, "-t", threads, "-np", str(slots), "-c", context]
-            command += ["--host", "127.0.0.1", "--port", str(port), "-kvu"]
+            command += ["--host", "127.0.0.1", "--port", str(port), "-kvu", "--cache-ram", copies]
             command += ["-md", draft, "--spec-type", "draft-simple"] if draft else []
             shown = subprocess.run([program, "--version"], capture_output=True, text=True).stderr
             version = next(it for it in shown.splitlines() if it.startswith("version"))
         else:
             command = [sys.executable, "-c", EMBEDDED, self.model, draft, threads]
-            command += [str(slots), context, str(port)]
+            command += [str(slots), context, copies, str(port)]
             version = f"xllamacpp {importlib.metadata.version('xllamacpp')}"
         print(f"({name}: {version})")
         self.start(name, command)
@@ -148,21 +155,25 @@ class Lab:
 
     def node(self, name: str, *flags: str, program: str = "") -> Side:
         """Two nodes: one serves with these flags, and the other one is asked."""
-        model, (serving, asked) = Path(self.model).stem, (next(PORTS), next(PORTS))
+        flags = ("--model", self.model, "--threads", self.threads, *flags)
+        side = self.serve(name, program or self.program, *flags)
+        side.port = self.join(side, f"{name}-client").port
+        return self.warm(side)
 
-        def start(home: str, port: int, *more: str) -> list[str]:
-            command = [program or self.program, "--home", str(self.folder / home)]
-            ports = ["--api", f"127.0.0.1:{port}", "--console", "127.0.0.1:0"]
-            self.start(home, [*command, "serve", *ports, "--listen", "127.0.0.1:0", *more])
-            until_ready(port, "/v1/models", model.encode())
-            return command
+    def join(self, side: Side, name: str, *flags: str) -> Side:
+        """Another node in the network of a side."""
+        ticket = side.run("ticket", "new").strip()
+        return self.serve(name, side.command[0], "--join", ticket, *flags)
 
-        command = start(name, serving, "--model", self.model, "--threads", self.threads, *flags)
-        side = Side(name, asked, model, command, serving)
+    def serve(self, name: str, program: str, *flags: str) -> Side:
+        port, command = next(PORTS), [program, "--home", str(self.folder / name)]
+        side = Side(name, port, Path(self.model).stem, command, port)
+        ports = ["--api", f"127.0.0.1:{port}", "--console", "127.0.0.1:0"]
+        self.start(name, [*command, "serve", *ports, "--listen", "127.0.0.1:0", *flags])
+        until_ready(port, "/v1/models", side.model.encode())
         while "loading" in side.run("status"):
             time.sleep(0.2)
-        start(f"{name}-client", asked, "--join", side.run("ticket", "new").strip())
-        return self.warm(side)
+        return side
 
     def warm(self, side: Side) -> Side:
         side.ask("Tell me about the sea.", 24)
