@@ -31,8 +31,10 @@ impl Measurement {
 pub const MEASUREMENTS: [Measurement; 25] = [
     short("start-10", || start(10, secs(60))),
     short("failover", failover),
-    short("degree6-50", || fifty(|builder| builder)),
-    short("degree6-50-bare", || fifty(MeshBuilder::bare)),
+    short("degree6-50", || fifty(|it| crowd(it, secs(10), secs(120)))),
+    short("degree6-50-bare", || {
+        fifty(|it| crowd(it.bare(), secs(10), secs(120)))
+    }),
     short("start-50", || start(50, secs(20))),
     short("late-join", late_join),
     short("catch-up-10", || catch_up(10)),
@@ -60,7 +62,7 @@ pub const MEASUREMENTS: [Measurement; 25] = [
         let all: Vec<_> = (0..140).collect();
         change(default_sized(140).first_release(&all))
     }),
-    long("spread-50", || spread(crowded(50).bare())),
+    long("spread-50", || fifty(|it| spread(it.bare()))),
     long("spread-500", || spread(crowded(500).bare())),
     long("spread-2000", || spread(crowded(2_000).bare())),
     long("spread-5000", || spread(crowded(5_000).bare())),
@@ -166,11 +168,8 @@ fn crowd(builder: MeshBuilder, arrive: Micros, idle: Micros) -> (Figures, Report
 
 /// The medians of several crowds of fifty. Which nodes become neighbours is chance, so any change
 /// of timing can move one seed's figures by more than the tolerance.
-fn fifty(with: fn(MeshBuilder) -> MeshBuilder) -> (Figures, Report) {
-    let run = |seed| {
-        let builder = Mesh::seed(seed).nodes(50).degree(6).one_ticket();
-        crowd(with(builder), secs(10), secs(120))
-    };
+fn fifty(measure: fn(MeshBuilder) -> (Figures, Report)) -> (Figures, Report) {
+    let run = |seed| measure(Mesh::seed(seed).nodes(50).degree(6).one_ticket());
     let (mut figures, mut report) = run(SEED);
     let others = Vec::from_iter((1..SEEDS).map(|n| run(SEED + n)));
     for (name, figure) in &mut figures {
