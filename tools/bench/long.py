@@ -23,7 +23,7 @@ from typing import Any
 from sides import Lab, Side
 from speed import spread, words
 
-# MiB in which the conversation fits the context, but a copy of it does not fit beside that.
+# MiB. The conversation fits in the context, but a copy of it does not fit beside it.
 MEMORY = {"granite": 2600, "hybrid": 1200, "window": 1400}
 # The words that make a first prompt of 12,000 tokens.
 WORDS = {"granite": 6_500, "hybrid": 10_900, "window": 10_900}
@@ -108,9 +108,8 @@ def agent(model: Path, node: str) -> Iterator[bool]:
         yield verdict(figure, statistics.median(ratios) >= 0.9)
         context = json.loads(get(kept.port, f"/v1/models/{kept.model}"))["mesh"]["context"]
     with lab_of(model, node) as lab:
-        # A node gives copies a quarter of what the weights leave. The server adds its checkpoints.
-        copies = (memory - (model.stat().st_size >> 20)) // 4
-        server = lab.server("server", 4, memory=(context, copies))
+        # The server has the same context, and 8 GiB for copies on top of it.
+        server = lab.server("server", 4, tokens=context)
         theirs, _ = converse(server, WORDS[model.stem], 20)
     yield verdict(f"tokens computed / the server's: {own / theirs:.3f}", own <= 1.05 * theirs)
 

@@ -23,7 +23,7 @@ EMBEDDED = """
 import sys, time, xllamacpp
 params = xllamacpp.CommonParams()
 params.model.path, draft = sys.argv[1:3]
-threads, params.n_parallel, params.n_ctx, params.cache_ram_mib, params.port = map(int, sys.argv[3:])
+threads, params.n_parallel, params.n_ctx, params.port = map(int, sys.argv[3:])
 for of in (params, params.speculative.draft):
     of.cpuparams.n_threads = of.cpuparams_batch.n_threads = threads
 if draft:
@@ -132,21 +132,18 @@ class Lab:
             quiet = subprocess.DEVNULL
             self.children.append(subprocess.Popen(command, stdin=quiet, stdout=log, stderr=log))
 
-    def server(
-        self, name: str, slots: int, draft: str = "", memory: tuple[int, int] = (8192, 8192)
-    ) -> Side:
-        """`memory` has the tokens of its context, and the MiB for copies of conversations."""
+    def server(self, name: str, slots: int, draft: str = "", tokens: int = 8192) -> Side:
         port, program = next(PORTS), os.environ.get("LLAMA_SERVER")
-        threads, (context, copies) = self.threads, map(str, memory)
+        threads, context = self.threads, str(tokens)
         if program:
             command = [program, "-m", self.model, "-t", threads, "-np", str(slots), "-c", context]
-            command += ["--host", "127.0.0.1", "--port", str(port), "-kvu", "--cache-ram", copies]
+            command += ["--host", "127.0.0.1", "--port", str(port), "-kvu"]
             command += ["-md", draft, "--spec-type", "draft-simple"] if draft else []
             shown = subprocess.run([program, "--version"], capture_output=True, text=True).stderr
             version = next(it for it in shown.splitlines() if it.startswith("version"))
         else:
             command = [sys.executable, "-c", EMBEDDED, self.model, draft, threads]
-            command += [str(slots), context, copies, str(port)]
+            command += [str(slots), context, str(port)]
             version = f"xllamacpp {importlib.metadata.version('xllamacpp')}"
         print(f"({name}: {version})")
         self.start(name, command)
