@@ -242,8 +242,8 @@ const ASKED: Micros = Micros::from_millis(1_250);
 /// Between pings while jobs of this node run at the peer.
 const PING_IN_USE: Micros = Micros::from_millis(200);
 /// Silence after a ping after which such jobs look for another provider, if there is one: with the
-/// time between pings a client waits well under a second. A false alarm costs nothing, because the
-/// answer is the same from any provider.
+/// time between pings a client waits well under a second. A false alarm costs little, because a
+/// long prompt returns to a provider that is back.
 const QUIET: Micros = Micros::from_millis(450);
 /// Silence after which nothing is routed to the peer: two pings and a half.
 const FRESH: Micros = Micros::from_millis(2_500);

@@ -7,7 +7,7 @@ use kernel::{Deadline, Outbox};
 use messages::inference_worker::{self, Sink};
 use messages::ports::stream;
 use messages::request_proxy::Flow;
-use messages::router::Via;
+use messages::router::{self, Outcome, Via};
 use messages::{
     Address, Compute, Job, Message, Micros, ModelAdvert, Mono, RequestId, StreamId, peer_session,
 };
@@ -273,6 +273,28 @@ impl Attempt {
         }
     }
 
+    /// The tokens that the provider is known to have read.
+    pub(crate) fn tokens_read(&self) -> u32 {
+        (self.reading.as_ref()).map_or(self.context, |it| it.unread().start)
+    }
+
+    pub(crate) fn has_read_much(&self) -> bool {
+        self.tokens_read() >= LONG_TOKENS
+    }
+
+    /// Tells the router how it went. `cancel` stops a provider that would go on otherwise.
+    pub(crate) fn end(self, result: Outcome, cancel: bool, out: &mut Outbox) {
+        if cancel {
+            self.cancel(out);
+        }
+        let via = self.via;
+        if let Via::Local(_, device) = via {
+            // The worker outlives the attempt.
+            out.unwatch(Address::Worker(device));
+        }
+        out.tell(Message::Router(router::Input::Outcome { via, result }));
+    }
+
     /// Cancels the job.
     pub(crate) fn cancel(&self, out: &mut Outbox) {
         let (sink, attempt) = (Sink::Proxy(self.request), self.number);
@@ -423,7 +445,7 @@ const LONG_WAIT: Micros = Micros::from_secs(2);
 const SENDING_WAIT: Micros = Micros::from_secs(5);
 /// How long to wait for a stalled provider when there is no other: paths recover within this time,
 /// and an honest engine advances each second while it reads a prompt.
-const SILENCE_MAX: Micros = Micros::from_secs(10);
+pub(crate) const SILENCE_MAX: Micros = Micros::from_secs(10);
 /// How long the first token may take once the job was accepted, and each next one, before the
 /// search for another provider starts although the engine advances: it may read another client's
 /// long prompt. A long prompt of its own extends this.

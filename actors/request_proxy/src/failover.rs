@@ -138,7 +138,7 @@ impl RequestProxy {
                     self.counted -= u32::from(self.is_uncounted());
                     self.search.rule_out(now, suspected, Some(FAILED_WAIT));
                     self.search.note(Why::Lost);
-                    self.end_attempt(Outcome::Lost(Loss::Overdue), true, out);
+                    self.leave_suspected(now, out);
                 }
                 self.begin(now, *choice, out);
             }
@@ -441,20 +441,9 @@ impl RequestProxy {
     /// Ends the attempt, if there is one, and tells the router how it went.
     pub(crate) fn end_attempt(&mut self, result: Outcome, cancel: bool, out: &mut Outbox) {
         let routing = Phase::Routing(Question::Held);
-        let Phase::Serving(attempt, _) = std::mem::replace(&mut self.phase, routing) else {
-            return;
-        };
-        if cancel {
-            attempt.cancel(out);
+        if let Phase::Serving(attempt, _) = std::mem::replace(&mut self.phase, routing) {
+            attempt.end(result, cancel, out);
         }
-        if let Via::Local(_, device) = attempt.via {
-            // The worker outlives the attempt.
-            out.unwatch(Address::Worker(device));
-        }
-        out.tell(Message::Router(router::Input::Outcome {
-            via: attempt.via,
-            result,
-        }));
     }
 
     /// The request made progress: a token came, or the client's pause is over.
@@ -478,6 +467,9 @@ impl RequestProxy {
     }
 
     pub(crate) fn begin(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
+        if (self.stalled.as_ref()).is_some_and(|it| it.attempt.via == choice.via) {
+            self.release_stalled(out);
+        }
         self.attempts += 1;
         self.limits.on_asked(choice.via.node());
         self.counted += 1;

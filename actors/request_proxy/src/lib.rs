@@ -111,7 +111,8 @@
 //! - While the client takes nothing, none of these limits runs: it is the client's own time.
 //!
 //! A provider that sends Waits after Accepted asks to be relieved. It keeps the job until another
-//! one has accepted it: `handover.rs`.
+//! one has accepted it: `handover.rs`. A suspected provider that has read 1,024 tokens keeps its
+//! job for 10 s, and gets the request back if it is ahead again by then: `stalled.rs`.
 //!
 //! An answer that fills its provider's context continues at a provider with a longer context. Where
 //! there is none, it ends with the reason `length`.
@@ -136,6 +137,7 @@ mod progress;
 mod reading;
 mod replies;
 mod search;
+mod stalled;
 mod text;
 
 use attempt::Attempt;
@@ -152,6 +154,7 @@ use messages::{Address, EndReason, Label, Message, ModelAdvert, Mono, NodeId, No
 use router::{Loss, Outcome};
 use search::{ProviderSearch, Question, Why};
 use serde::{Deserialize, Serialize};
+use stalled::Stalled;
 use std::fmt;
 use text::Pipeline;
 
@@ -195,6 +198,7 @@ pub struct RequestProxy {
     exceeded: Option<(u32, u32)>,
     limits: Limits,
     handover: Handover,
+    stalled: Option<Stalled>,
     /// Whether the last question to the router was for a faster provider.
     is_reviewing: bool,
     /// The pace of each provider that was found too slow. The limits of handovers bound them.
@@ -281,6 +285,7 @@ impl RequestProxy {
             exceeded: None,
             limits: Limits::default(),
             handover: Handover::default(),
+            stalled: None,
             is_reviewing: false,
             outpaced: Vec::new(),
             filled: false,
@@ -353,6 +358,7 @@ impl RequestProxy {
 
     fn stop(&mut self, out: &mut Outbox) {
         self.release_standby(Loss::Leaving, out);
+        self.release_stalled(out);
         self.phase = Phase::Done;
         out.stop(Address::Proxy(self.seed.request), How::Drain);
     }
@@ -373,6 +379,10 @@ impl Machine for RequestProxy {
             Input::Opened { attempt, stream } if self.handover.stands_by(attempt) => {
                 self.handover.on_opened(now, stream, out);
             }
+            Input::Reply(reply) if self.is_stalled(reply.attempt()) => {
+                self.on_stalled_reply(now, reply, out);
+            }
+            Input::StreamEnded { attempt } if self.is_stalled(attempt) => self.release_stalled(out),
             // In every phase, a stream of an attempt that is not current is cancelled.
             Input::Opened { attempt, stream } if !self.is_current(attempt) => {
                 out.tell(Message::Stream(stream, stream::Command::Cancel));
@@ -435,9 +445,10 @@ impl Machine for RequestProxy {
 
     fn deadline(&self) -> Option<Deadline> {
         let silent = Deadline::at(self.expires, "no token came in time");
+        let stalled = self.stalled_deadline();
         match &self.phase {
             Phase::Routing(question) => {
-                Deadline::earliest([silent, question.deadline(), self.gives_up()])
+                Deadline::earliest([silent, stalled, question.deadline(), self.gives_up()])
             }
             Phase::Serving(attempt, question) => {
                 let own = match question {
@@ -447,7 +458,7 @@ impl Machine for RequestProxy {
                     }
                     None => attempt.suspected(),
                 };
-                Deadline::earliest([silent, own, self.stalls(), attempt.closing()])
+                Deadline::earliest([silent, stalled, own, self.stalls(), attempt.closing()])
             }
             Phase::Done => None,
         }
@@ -455,6 +466,9 @@ impl Machine for RequestProxy {
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), kernel::Failure> {
         let now = now.mono;
+        if is_due(self.stalled_deadline(), now) {
+            self.release_stalled(out);
+        }
         let asks = |question: &Question| is_due(question.deadline(), now);
         match &self.phase {
             Phase::Done => {}

@@ -109,6 +109,7 @@ impl RequestProxy {
         }
         attempt.tokens(now);
         *question = None;
+        self.release_stalled(out);
         self.filled = false;
         self.progress(now);
         let over = self.take(next);

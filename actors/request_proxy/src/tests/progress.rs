@@ -54,6 +54,43 @@ fn a_provider_that_freezes_while_it_reads_is_suspected_after_a_second() {
     assert_eq!(rig.phase(), "Suspecting");
 }
 
+/// The first provider stalls at 4,000 tokens, and a second one has accepted the job.
+fn stalled() -> Rig {
+    let mut rig = long();
+    works(&mut rig, 100, |second| Some(40 * second));
+    rig.wait(1_000);
+    rig.accepted(peer(2));
+    assert_eq!(rig.outcomes, []);
+    rig
+}
+
+fn first_reads(rig: &mut Rig, tokens: u32) {
+    let progress = messages::wire::latest::Progress { attempt: 1, tokens };
+    rig.reply(JobReply::Progress(progress));
+}
+
+#[test]
+fn a_prompt_returns_to_a_stalled_provider_only_while_that_is_ahead() {
+    for (first, second, returns) in [(4_040, 50, true), (4_000, 50, false), (4_040, 5_000, false)] {
+        let mut rig = stalled();
+        rig.progress(second);
+        first_reads(&mut rig, first);
+        let left = returns.then_some((peer(2), Outcome::Lost(Loss::Queued)));
+        assert_eq!(rig.outcomes, Vec::from_iter(left));
+    }
+}
+
+#[test]
+fn a_stalled_provider_is_released_after_ten_seconds_or_at_the_first_token() {
+    let (mut waited, mut answered) = (stalled(), stalled());
+    works(&mut waited, 10, Some);
+    answered.scripted(0..1);
+    for mut rig in [waited, answered] {
+        first_reads(&mut rig, 9_000);
+        assert_eq!(rig.outcomes, [(peer(1), Outcome::Lost(Loss::Overdue))]);
+    }
+}
+
 #[test]
 fn a_provider_that_reports_nothing_gets_the_time_of_a_slow_computer() {
     assert_eq!(works(&mut long(), 3_000, |_| None), Some(2_079));
