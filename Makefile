@@ -276,8 +276,9 @@ long: ## An agent's conversation beside llama.cpp's server, and real agents that
 	$(SERVER)
 	"$(TARGET)/speed/bin/python" -uB tools/bench/long.py "$(TARGET)/release/mesh-node" \
 	  "$(MESH_MODELS)" $(PARTS)
-	$(MAKE) --no-print-directory long-agents
+	[ "$$(uname -s)" != Linux ] || $(MAKE) --no-print-directory long-agents
 
+# The agents run in a network namespace, which only Linux has.
 long-agents:
 	cargo build --locked $(ALL) --bins
 	tools/npm/install.sh tools/clients/others "$(TARGET)/clients/others"

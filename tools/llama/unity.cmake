@@ -1,6 +1,13 @@
-# Shortens the build of llama.cpp without changing its optimisation. .cargo/config.toml has CMake
-# include this file. Packages build shared libraries, and are left as llama.cpp makes them.
-if(NOT PROJECT_NAME STREQUAL "llama.cpp" OR BUILD_SHARED_LIBS OR CMAKE_VERSION VERSION_LESS 3.19)
+# .cargo/config.toml has CMake include this file in llama.cpp's project.
+if(NOT PROJECT_NAME STREQUAL "llama.cpp" OR CMAKE_VERSION VERSION_LESS 3.19)
+  return()
+endif()
+
+include("${CMAKE_CURRENT_LIST_DIR}/attention.cmake")
+
+# The rest shortens the build without changing its optimisation. Packages build shared libraries,
+# and compile each file by itself.
+if(BUILD_SHARED_LIBS)
   return()
 endif()
 

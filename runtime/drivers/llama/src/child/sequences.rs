@@ -48,8 +48,11 @@ impl Sequences {
     /// the job waits, and copies it when it is complete.
     pub(super) fn assign(&mut self, llama: &mut Llama, jobs: &mut [&mut Running]) {
         jobs.iter_mut().for_each(|job| job.lends_at = usize::MAX);
-        for at in 0..jobs.len() {
-            let awaits = jobs[at].awaits.is_some_and(|key| self.swap.is_coming(key));
+        // A state that has come from the disk is used before another job can push it out again.
+        let mut order = Vec::from_iter(0..jobs.len());
+        order.sort_by_key(|at| jobs[*at].awaits != Some(self.swap.arrived));
+        for at in order {
+            let awaits = jobs[at].awaits.is_some() && self.swap.is_fetching();
             if jobs[at].slot.is_some() || jobs[at].pending() == 0 || awaits {
                 continue;
             }

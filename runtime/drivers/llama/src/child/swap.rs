@@ -18,6 +18,8 @@ pub(super) struct Swap {
     /// The state that was asked for: its key, and what has arrived. It takes memory beyond the
     /// budget, so there is one at a time.
     coming: Option<(u64, Saved, Vec<u8>)>,
+    /// The key of the state that came last.
+    pub(super) arrived: u64,
     /// What the parent has yet to be sent.
     pub(super) frames: Vec<FromChild>,
 }
@@ -29,6 +31,7 @@ impl Swap {
             layout,
             on_disk: VecDeque::new(),
             coming: None,
+            arrived: 0,
             frames: Vec::new(),
         }
     }
@@ -96,19 +99,19 @@ impl Swap {
         best.map(|it| it.1.clone())
     }
 
-    /// Asks for a state, unless one is on its way. Returns the key of the one to wait for.
+    /// Asks for a state, unless one is on its way. Returns its key.
     pub(super) fn fetch(&mut self, saved: Saved) -> u64 {
-        let (key, ..) = self.coming.get_or_insert_with(|| {
-            let (key, bytes) = (saved.key(), usize::try_from(saved.bytes).unwrap_or(0));
+        let (key, bytes) = (saved.key(), usize::try_from(saved.bytes).unwrap_or(0));
+        if !self.is_fetching() {
             self.on_disk.retain(|it| *it != saved);
             self.frames.push(FromChild::Fetch(key));
-            (key, saved, Vec::with_capacity(bytes))
-        });
-        *key
+            self.coming = Some((key, saved, Vec::with_capacity(bytes)));
+        }
+        key
     }
 
-    pub(super) fn is_coming(&self, key: u64) -> bool {
-        self.coming.as_ref().is_some_and(|it| it.0 == key)
+    pub(super) const fn is_fetching(&self) -> bool {
+        self.coming.is_some()
     }
 
     /// A part of a state has arrived. An empty one is the last, and may complete a conversation.
@@ -118,8 +121,9 @@ impl Swap {
             return None;
         }
         let arrived = self.coming.take();
-        let (_, saved, mut bytes) =
+        let (key, saved, mut bytes) =
             arrived.filter(|(_, saved, it)| it.len() as u64 == saved.bytes)?;
+        self.arrived = key;
         let mut checkpoints = Vec::new();
         for (tokens, size) in saved.checkpoints.into_iter().rev() {
             let state = State::of_bytes(bytes.split_off(bytes.len().checked_sub(size)?)).into();

@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 /// Full attention, a hybrid, and a sliding window.
 const KINDS: [&str; 3] = ["llama", "qwen35", "gemma3"];
-const CELLS: u32 = 1_024;
 
 struct Rig {
     llama: Llama,
@@ -28,13 +27,24 @@ struct Rig {
 impl Rig {
     /// Beside the context it has memory for three checkpoints and so many bytes.
     fn new(kind: &str, slots: u32, memory: u64, disk_cache: u64, exact: bool) -> Self {
+        Self::with_cells(kind, (slots, 1_024), memory, disk_cache, exact)
+    }
+
+    fn with_cells(
+        kind: &str,
+        (slots, cells): (u32, u32),
+        memory: u64,
+        disk_cache: u64,
+        exact: bool,
+    ) -> Self {
         let home = Home::new(&format!(
-            "sequences-{kind}-{slots}-{memory}-{disk_cache}-{exact}"
+            "sequences-{kind}-{:?}",
+            std::thread::current().id()
         ));
         let path = home.0.join("model.gguf");
         made_up::generate(
             kind,
-            &[("context_length", CELLS), ("block_count", 8)],
+            &[("context_length", cells), ("block_count", 8)],
             &path,
         );
         let all = Setup {
@@ -44,7 +54,7 @@ impl Rig {
         };
         let mut setup = model(&path);
         (setup.run.slots, setup.run.exact) = (slots, exact);
-        (setup.rooms.all[0].context, setup.rooms.all[0].cells) = (CELLS, CELLS);
+        (setup.rooms.all[0].context, setup.rooms.all[0].cells) = (cells, cells);
         let (_parent, pipe) = std::io::pipe().unwrap();
         let heartbeat = Arc::new(Heartbeat::new(pipe));
         let [llama, mut fresh] = [(); 2].map(|()| {
@@ -211,6 +221,40 @@ fn two_conversations_that_do_not_fit_together_take_turns_on_the_disk() {
             rig.next_turn(&mut both[1]) > 700,
             "a lost state is read again"
         );
+    }
+}
+
+#[test]
+fn a_state_from_the_disk_is_not_pushed_out_by_the_next_job_that_wants_one() {
+    let mut rig = Rig::new("llama", 2, 0, 1 << 24, false);
+    let prompts = [(); 2].map(|()| rig.ask_new(&[], 400));
+    rig.ask_new(&[], 900);
+    let [mut late, mut early] = prompts.map(|prompt| {
+        let mut job = running(1, 440, 0);
+        job.tokens = rig.text(&prompt, 40);
+        job
+    });
+    rig.sequences.assign(&mut rig.llama, &mut [&mut early]);
+    for _ in 0..3 {
+        rig.sequences
+            .assign(&mut rig.llama, &mut [&mut late, &mut early]);
+        rig.serve_disk();
+    }
+    assert!(early.read >= 400 && late.read >= 400);
+    assert_eq!(rig.fetched, 2);
+}
+
+#[test]
+fn a_prompt_beside_a_long_conversation_has_the_logits_of_one_alone() {
+    for kind in KINDS {
+        let mut rig = Rig::with_cells(kind, (3, 4_096), 0, 0, false);
+        let mut before = rig.ask_new(&[], 100);
+        rig.ask_new(&[], 2_500);
+        // Its cells lie behind the long one. The next turn has cells on both sides of it.
+        rig.ask_new(&[], 65);
+        rig.ask_new(&[], 100);
+        rig.next_turn(&mut before);
+        assert!(rig.sequences.idle_cells() > 2_500, "{kind}");
     }
 }
 
