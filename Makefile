@@ -5,7 +5,7 @@ SHELL := bash
 .PHONY: help setup fmt check test programs lint rust-lint scripts unit docs once real gpu clients \
   openai package cuda try debian windows systems service install household \
   natlab acme browser nostr deny quick sim fresh demo bench speed split-speed looking \
-  alone long long-agents long-short
+  alone long long-agents long-short released
 
 # A login shell may not have run since Rust was installed.
 export PATH := $(HOME)/.cargo/bin:$(PATH)
@@ -203,22 +203,31 @@ acme: ## A relay that gets its certificate from an ACME server; needs root and D
 	cargo build --locked -p mesh-relay
 	python3 tools/acme/acme.py "$(TARGET)/debug"
 
-# What changes most often shows in the first seeds.
-quick: ## Every scenario file with all its seeds, and 100 seeds with random faults
+BASELINES := start-10 start-50 failover late-join degree6-50 degree6-50-bare catch-up-10 \
+  catch-up-1000 spread-50 share-1000
+
+quick: ## Every scenario file, 300 seeds with random faults, the marks and the short baselines
 	cargo build --locked $(ALL) --bins
 	run() { $(QUICK) run --checked --seed 7 --nodes 5 --kill-at 20; }; \
 		first=$$(run) && second=$$(run) && echo "$$first" && \
 		diff <(echo "$$first") <(echo "$$second")
-	$(QUICK) scenarios
-	$(QUICK) swarm --seeds 1000..1100
+	$(QUICK) marks
+	$(QUICK) bench $(addprefix --only ,$(BASELINES))
 
-sim: quick ## The whole simulated mesh: seeds are safe and replay, marks are seen, costs known
-	$(SIM) swarm --seeds 1100..1420
-	$(SIM) marks
+sim: quick ## The same with more seeds and nodes, and the proof that seeds replay
+	$(SIM) swarm --seeds 1000..1420
 	$(SIM) meta --seeds 0..20
-	$(SIM) bench --only start-10 --only start-50 --only failover --only late-join \
-	  --only degree6-50 --only degree6-50-bare --only catch-up-10 \
-	  --only catch-up-1000 --only spread-50 --only spread-500 --only share-1000
+	$(SIM) bench --only spread-500
+
+RELEASED ?= ../shared/released
+
+# The examples are built with everything else, so they only have to be unchanged.
+released: ## The examples of version 0.4, and the homes and programs of all releases
+	cargo build --locked $(ALL) --bins
+	cd examples && sha256sum --quiet --check released.sha256
+	@[ -d "$(RELEASED)" ] || echo "no released programs in $(RELEASED): their checks are skipped"
+	for homes in $(wildcard $(RELEASED)/*/homes.tar.gz); do \
+	  python3 "$(RELEASED)/check.py" "$$(dirname "$$homes")" "$(TARGET)/debug/mesh-node"; done
 
 MINUTES ?= 1
 

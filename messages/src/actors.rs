@@ -1,5 +1,6 @@
 //! The actors and drivers of a node, each declared once: its address, what it is told, its
-//! supervisor, its mailbox and its restarts. `runtime/tree` builds the actors, for both worlds.
+//! supervisor, its mailbox and its restarts. `runtime/core/tree` builds the actors, for both
+//! worlds.
 
 #[macro_use]
 mod declare;
@@ -12,8 +13,8 @@ use crate::ports::{
 use crate::{
     ActorName, Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, app,
     catalog_publisher, downloader, exchange, gossip_store, inference_worker, lender, library,
-    observer, peer_session, relay_signaler, request_proxy, roster, router, splitter, stage_host,
-    steward,
+    observer, peer_session, relay_signaler, request_proxy, roster, router, scheduler, splitter,
+    stage_host, steward,
 };
 use declare::{Part as _, Uniform as _};
 use serde::{Deserialize, Serialize};
@@ -154,10 +155,15 @@ actors! {
         restart_costs: "it loses what it has not saved",
         ..machine("Application", Branch::Apps, OF_APP)
     };
+    /// Which models of a device are in memory, and which of them computes.
+    Scheduler(device: DeviceId), "scheduler": scheduler::Input => Profile {
+        restart_costs: "its engine reads its models again",
+        ..machine("Scheduler", Branch::Inference, OF_JOBS)
+    };
 }
 
 impl Address {
-    /// The types of address that release `859949f6` knows. Earlier releases name no other.
+    /// The types of address that version 0.3 knows. Earlier releases name no other.
     pub const RELEASED_TYPES: u8 = 16;
 }
 

@@ -4,6 +4,7 @@ use crate::bounded::{Label, List};
 use crate::limits::{NAME_BYTES_MAX, TRUSTED_MAX};
 use crate::observer::Asker;
 use crate::ports::store::Item;
+use crate::ports::store::{Key, Table};
 use crate::wire::latest::Gossip;
 use crate::{
     Accepting, Class, Credential, Kind, NetworkId, NodeId, QueryId, RecordClass, SignedRecord,
@@ -242,4 +243,26 @@ impl Input {
             | Self::Admin { .. } => Class::Control,
         }
     }
+}
+
+/// The row of a setting. A network may have some before its actors begin.
+#[must_use]
+pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<bytes::Bytes>) {
+    let name = match setting {
+        Setting::AutoGossip(_) => "auto_gossip",
+        Setting::Trusted(_) => "trusted",
+        Setting::Prompts(_) => "prompts",
+        Setting::Accepting(_) => "accepting",
+        Setting::ShareFiles(_) => "share_files",
+        Setting::Auto(_) => "auto",
+    };
+    let key = Key {
+        network,
+        table: Table::Settings,
+        row: name.into(),
+    };
+    (
+        key,
+        Some(postcard::to_stdvec(setting).unwrap_or_default().into()),
+    )
 }

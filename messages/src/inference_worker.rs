@@ -19,6 +19,19 @@ pub struct Seed {
     pub queue_max: u32,
     /// Jobs of one origin node that may decode or wait; one more is refused as Busy.
     pub per_origin_max: u32,
+    /// Whether a scheduler stands between the worker and the engine's driver.
+    pub has_scheduler: bool,
+}
+
+impl Seed {
+    /// The actor that takes the worker's commands.
+    #[must_use]
+    pub const fn engine(&self) -> Address {
+        match self.has_scheduler {
+            true => Address::Scheduler(self.device),
+            false => Address::Engine(self.device),
+        }
+    }
 }
 
 /// A message to a worker.

@@ -46,4 +46,6 @@ pub enum Seed {
     Exchange(crate::exchange::Seed),
     /// An application actor: the program that embeds the node builds it.
     App(crate::app::Seed),
+    /// Which models of a device are in memory.
+    Scheduler(crate::scheduler::Seed),
 }

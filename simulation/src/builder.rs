@@ -65,6 +65,10 @@ pub struct MeshBuilder {
     pub(crate) splits: BTreeMap<NodeIndex, SplitPlan>,
     /// Whether each node has a name and a steward, and the owner knows the first tickets.
     pub(crate) steward: bool,
+    /// The providers that have a device for the models of their library.
+    pub(crate) scheduled: Vec<NodeIndex>,
+    /// The chats and files of a scenario's nodes. It is lazy because `Mesh::seed` is const.
+    pub(crate) apps: std::sync::LazyLock<crate::apps::Apps>,
     /// The application actors of each node that has any.
     pub(crate) actors: BTreeMap<NodeIndex, Vec<actor::Registration>>,
     pub(crate) invariants: Vec<crate::mesh::actors::Invariant>,

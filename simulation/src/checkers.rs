@@ -10,6 +10,7 @@ mod deadlines;
 mod downloads;
 mod lending;
 mod library;
+mod processes;
 mod queues;
 mod removals;
 mod requests_end_once;
@@ -210,6 +211,9 @@ impl Checks {
         if !plan.prefill.is_empty() {
             let checker = wasted_work::WastedWork::new(plan.prefill.clone());
             checkers.push(("wasted work", Box::new(checker)));
+        }
+        if !plan.scheduled.is_empty() {
+            checkers.push(("processes", Box::<processes::Processes>::default()));
         }
         if plan.networks.len() <= 1 {
             checkers.push(("agreement", Box::<agreement::Agreement>::default()));

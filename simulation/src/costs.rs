@@ -165,7 +165,7 @@ const fn kind_of(who: Address) -> Kind {
         Address::Transport => Kind::Transport,
         Address::Stream(_) => Kind::Stream,
         Address::Engine(_) => Kind::Engine,
-        Address::Worker(_) => Kind::Worker,
+        Address::Worker(_) | Address::Scheduler(_) => Kind::Worker,
         Address::Roster(_) => Kind::Roster,
         Address::GossipStore(_)
         | Address::Publisher(_)

@@ -111,6 +111,7 @@ impl FreeMesh {
             world: self.caller.clone(),
         };
         let config = ActorSystemConfig {
+            machines: tree::build,
             boot,
             entropy_seed,
             signer: Arc::clone(&place.signer) as _,

@@ -148,7 +148,9 @@ impl Mesh {
     /// A node's engines stop serving models. Its workers get no earlier notice.
     pub fn unload(&mut self, node: NodeIndex) {
         for who in self.addresses(node) {
-            if let Address::Engine(device) = who {
+            if let Address::Engine(device) = who
+                && device != crate::drivers::processes::DEVICE
+            {
                 let models = List::default();
                 let input = inference_worker::Input::Engine(Event::Ready { models });
                 self.tell(node, Message::Worker(device, input));

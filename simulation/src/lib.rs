@@ -25,6 +25,7 @@
 //! assert!(mesh.run_until(secs(5), answered));
 //! ```
 
+mod apps;
 mod builder;
 mod checkers;
 mod clock;

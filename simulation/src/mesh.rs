@@ -18,6 +18,7 @@ use crate::builder::MeshBuilder;
 use crate::checkers::Seen;
 use crate::costs::Costs;
 use crate::drivers::gateway::{Answer, Ask};
+use crate::drivers::processes::DEVICE;
 use crate::event::{NodeIndex, Time};
 use crate::network::{Latency, PathModel, Plan};
 use crate::node::Boot;
@@ -107,6 +108,8 @@ impl Mesh {
     /// A mesh whose every draw comes from this seed.
     pub const fn seed(seed: u64) -> MeshBuilder {
         MeshBuilder {
+            scheduled: Vec::new(),
+            apps: std::sync::LazyLock::new(crate::apps::Apps::default),
             seed,
             nodes: 2,
             engines: Vec::new(),
@@ -334,13 +337,17 @@ impl Mesh {
         let place = &self.world.nodes[node];
         let me = place.me;
         let devices = (0..).map(DeviceId).take(place.engines.len());
-        let workers = devices.map(|device| inference_worker::Seed {
-            me,
-            device,
-            slots: 16,
-            queue_max: 64,
-            per_origin_max: 64,
-        });
+        let scheduled = self.world.plan.scheduled.contains(&node).then_some(DEVICE);
+        let workers = devices
+            .chain(scheduled)
+            .map(|device| inference_worker::Seed {
+                me,
+                device,
+                slots: 16,
+                queue_max: 64,
+                per_origin_max: 64,
+                has_scheduler: device == DEVICE,
+            });
         let networks = self.rosters((node, boot));
         tree::Plan {
             apps: self.app_seeds(node, &networks),

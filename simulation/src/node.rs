@@ -8,6 +8,7 @@ use crate::drivers::gateway::{Answer, Gateway};
 use crate::drivers::lending::LendingDrivers;
 use crate::drivers::model_store::ModelStore;
 use crate::drivers::nostr::Clients;
+use crate::drivers::processes::Processes;
 use crate::drivers::stages::{StageRunner, split_store};
 use crate::drivers::store::{Disk, Store};
 use crate::drivers::transport::{DriverCtx, Transport};
@@ -18,6 +19,7 @@ use ed25519_dalek::{Signer as _, SigningKey};
 use kernel::{
     Depth, Directory, Incarnation, Mail, Mono, Signal, Signed, Signer, Switchboard, admit,
 };
+use messages::ports::engine;
 use messages::{
     Address, Class, DeviceId, Digest, MailboxLimits, Message, NodeId, RequestId, Signature,
 };
@@ -100,6 +102,7 @@ pub(crate) struct Drivers {
     pub(crate) fetcher: Fetcher,
     pub(crate) stages: StageRunner,
     pub(crate) engines: BTreeMap<DeviceId, Engine>,
+    pub(crate) processes: Processes,
 }
 
 #[derive(Debug)]
@@ -263,6 +266,9 @@ impl Drivers {
             }
             Mail::Message(Message::Nostr(network, command)) => {
                 self.nostr.command(network, command, ctx.out);
+            }
+            Mail::Message(Message::Engine(_, engine::Command::Processes(command))) => {
+                self.processes.command(command, ctx.out)
             }
             Mail::Message(Message::Engine(device, command)) => {
                 if let Some(engine) = self.engines.get_mut(&device) {

@@ -7,6 +7,7 @@
 //!
 //! What was drawn is a [`Scenario`], which repeats the run without a draw.
 
+mod apps;
 pub mod bench;
 mod conversations;
 mod downloads;

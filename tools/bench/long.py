@@ -50,7 +50,25 @@ def ask(side: Side, messages: list[Any], **more: object) -> tuple[int, int]:
     return usage["prompt_tokens"], usage["prompt_tokens_details"]["cached_tokens"]
 
 
-def converse(side: Side, length: int, turns: int) -> tuple[int, int]:
+def tool_turn(turn: int, in_text: bool) -> list[Any]:
+    """A call and its result. With `in_text` they are written as a node writes them for a template
+    that has no place for calls."""
+    said, arguments, result = "I will read it.", {"path": f"{turn}.txt"}, words(40, 1 + turn)
+    if in_text:
+        written = json.dumps({"name": "read_file", "arguments": arguments})
+        return [
+            {"role": "assistant", "content": f"{said}\n<tool_call>\n{written}\n</tool_call>"},
+            {"role": "user", "content": f"<tool_response>\n{result}\n</tool_response>"},
+        ]
+    function = {"name": "read_file", "arguments": json.dumps(arguments)}
+    call = {"id": f"call_{turn}", "type": "function", "function": function}
+    return [
+        {"role": "assistant", "content": said, "tool_calls": [call]},
+        {"role": "tool", "tool_call_id": call["id"], "content": result},
+    ]
+
+
+def converse(side: Side, length: int, turns: int, in_text: bool = False) -> tuple[int, int]:
     """Returns the prompt tokens computed, and the most that one turn read again."""
     messages: list[Any] = [
         {"role": "system", "content": words(length, 0)},
@@ -65,12 +83,7 @@ def converse(side: Side, length: int, turns: int) -> tuple[int, int]:
             title = {"role": "user", "content": f"Write a title for: {words(60, 100 + turn)}"}
             prompt, cached = ask(side, [title])
             computed += prompt - cached
-        function = {"name": "read_file", "arguments": json.dumps({"path": f"{turn}.txt"})}
-        call = {"id": f"call_{turn}", "type": "function", "function": function}
-        messages += [
-            {"role": "assistant", "content": "I will read it.", "tool_calls": [call]},
-            {"role": "tool", "tool_call_id": call["id"], "content": words(40, 1 + turn)},
-        ]
+        messages += tool_turn(turn, in_text)
     took = time.monotonic() - begin
     sizes = f"{lengths[1]} to {lengths[-1]} tokens"
     print(f"{side.model}, {side.name}: {sizes}, {computed} computed in {took:.0f} s")
@@ -110,15 +123,17 @@ def agent(model: Path, node: str) -> Iterator[bool]:
     with lab_of(model, node) as lab:
         # The server has the same context, and 8 GiB for copies on top of it.
         server = lab.server("server", 4, tokens=context)
-        theirs, _ = converse(server, WORDS[model.stem], 20)
+        # With Granite's template the server would leave the calls out of the conversation.
+        theirs, _ = converse(server, WORDS[model.stem], 20, in_text=model.stem == "granite")
     yield verdict(f"tokens computed / the server's: {own / theirs:.3f}", own <= 1.05 * theirs)
 
 
 def providers(model: Path, node: str) -> Iterator[bool]:
     with lab_of(model, node) as lab:
         one, two = lab.node("one"), lab.node("two")
-        lab.join(two, "second", "--model", str(model), "--threads", "1")
-        time.sleep(2)
+        second = lab.join(two, "second", "--model", str(model), "--threads", "1")
+        while len(json.loads(second.run("status", "--json"))["peers"]) < 2:
+            time.sleep(0.1)
         ratios, moves = [], 0
         for number in range(3):
             sides = [one, two] if number % 2 else [two, one]

@@ -7,7 +7,7 @@ import { TINY, startHub } from "./hub.mjs";
 import { inBrowser, launchFirefox, look, press, serve } from "./nodes.mjs";
 import { ask, fillIn, go, introduce, invite, join, openComputer, row } from "./steps.mjs";
 
-const HEIC = new URL("../../runtime/media/samples/phone.heic", import.meta.url).pathname;
+const HEIC = new URL("../../runtime/engine/media/samples/phone.heic", import.meta.url).pathname;
 
 await startHub({ "some/Tiny-GGUF": { files: { "Tiny-Q8_0.gguf": TINY } } });
 

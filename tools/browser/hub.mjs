@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 
 export const TINY = readFileSync(
-  new URL("../../runtime/drivers/llama/model/builtin.gguf", import.meta.url),
+  new URL("../../runtime/engine/models/model/builtin.gguf", import.meta.url),
 );
 export const sha256 = (bytes) => createHash("sha256").update(bytes).digest("hex");
 

@@ -53,7 +53,7 @@ await inBrowser(async (open, faults) => {
   assert.equal(await page.getByLabel("You", { exact: true }).getByRole("img").evaluate(isDecoded), 512);
 
   // A dropped document becomes text, and the page says what it lacks.
-  await give("drop", "runtime/media/samples/letter.pdf", "application/pdf");
+  await give("drop", "runtime/engine/media/samples/letter.pdf", "application/pdf");
   await page.getByText("Could not read all of letter.pdf.").waitFor();
   assert.match(await page.getByLabel("Attached").textContent(), /under the blue pot/);
   await look(page, "media");

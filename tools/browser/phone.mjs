@@ -8,7 +8,7 @@ import { folder, inBrowser, look, press, restart, scan, serve } from "./nodes.mj
 import * as steps from "./steps.mjs";
 
 const { ask, buttonOf, expectFailed, fillIn, go, gone, onLoopback, row } = steps;
-const HEIC = new URL("../../runtime/media/samples/phone.heic", import.meta.url).pathname;
+const HEIC = new URL("../../runtime/engine/media/samples/phone.heic", import.meta.url).pathname;
 const PHONE = {
   isMobile: true,
   hasTouch: true,

@@ -12,7 +12,7 @@ import vocab
 from model import SHAPE
 from train import BUILD
 
-OUTPUT = pathlib.Path(__file__).parents[2] / "runtime/drivers/llama/model/builtin.gguf"
+OUTPUT = pathlib.Path(__file__).parents[2] / "runtime/engine/models/model/builtin.gguf"
 LIMIT = 4 * 1024 * 1024
 
 # Scales the logits, so that sampling at temperature 1 behaves like 1/SHARPEN.

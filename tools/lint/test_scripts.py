@@ -37,7 +37,7 @@ class Linters(unittest.TestCase):
             self.assertIn(code, said)
 
     def test_tests_need_no_types_and_exempt_files_are_left_alone(self):
-        pages = "runtime/drivers/http/src/pages"
+        pages = "runtime/drivers/page/src/pages"
         files = {
             "tools/demo/demo.sh": "rm $1\n",
             f"{pages}/dom.js": UNTYPED_JS,

@@ -15,9 +15,10 @@
 
 // llama.cpp pads the cells in use to a multiple of 256.
 #define MESH_BLOCK 64
-// Fewer are not worth it. An exact sequence never has so many, so its rounding stays ggml's own.
+// Fewer are not worth it. An exact sequence has so many only with chunked attention (Llama 4), so
+// for all others its rounding stays ggml's own.
 #define MESH_SKIPPED_MIN 2048
-// From here on ggml works in tiles, and skips the masked ones itself.
+// From here on ggml reads an unquantised cache in tiles, and skips the masked ones itself.
 #define MESH_TILED_ROWS 64
 #define MESH_F16_MINUS_INFINITY 0xfc00
 
@@ -45,9 +46,10 @@ static struct ggml_tensor mesh_slice(struct ggml_tensor tensor, int axis, int64_
 static void mesh_attention(const struct ggml_compute_params * params, struct ggml_tensor * dst) {
     const struct ggml_tensor * mask = dst->src[3];
     const int64_t rows = dst->src[0]->ne[1], cells = dst->src[1]->ne[1];
+    const bool is_tiled = rows >= MESH_TILED_ROWS && !ggml_is_quantized(dst->src[1]->type);
     int64_t from = 0, to = cells;
     if (mask && mask->type == GGML_TYPE_F16 && mask->ne[2] * mask->ne[3] == 1 &&
-        rows < MESH_TILED_ROWS && cells > MESH_SKIPPED_MIN && cells % MESH_BLOCK == 0) {
+        !is_tiled && cells > MESH_SKIPPED_MIN && cells % MESH_BLOCK == 0) {
         while (to - from > MESH_BLOCK && mesh_is_masked(mask, rows, from)) {
             from += MESH_BLOCK;
         }

@@ -24,7 +24,7 @@ def texts(folder, licence=""):
 
 def whisper_licence(command):
     """whisper.cpp is compiled from the source of a crate that is not linked."""
-    driver = ["--manifest-path=runtime/drivers/llama/Cargo.toml", "--features=whisper-source"]
+    driver = ["--manifest-path=runtime/engine/llama/Cargo.toml", "--features=whisper-source"]
     packages = json.loads(subprocess.check_output(command + driver))["packages"]
     crate = next(one for one in packages if one["name"] == "whisper-rs-sys")
     return next(texts(pathlib.Path(crate["manifest_path"]).with_name("whisper.cpp")))
@@ -67,7 +67,7 @@ def main():
         # Copies differ in how their lines are broken.
         text = same.setdefault(" ".join(text.split()), text)
         found.setdefault(text, []).append(name)
-    marked = pathlib.Path(__file__).parents[2] / "runtime/drivers/http/src/pages/marked.LICENSE"
+    marked = pathlib.Path(__file__).parents[2] / "runtime/drivers/page/src/pages/marked.LICENSE"
     found[marked.read_text().strip()] = ["marked (MIT), in the pages for browsers"]
     found.setdefault(whisper, []).append("whisper.cpp (MIT)")
     print("mesh-node itself is under MIT or Apache-2.0, at your option. Inside are:\n")

@@ -2,16 +2,15 @@
 
 use crate::own::Own;
 use crate::registers::{AUTHOR_RECORDS_MAX, Registers, class_of, horizon, is_ahead};
-use crate::writing::{Write, row};
+use crate::writing::Write;
 use bytes::Bytes;
 use kernel::Signer;
 use messages::gossip_store::{
-    AdminRequest, Fact, PromptPolicy, Setting, Settings, Shared, Trusted,
+    AdminRequest, Fact, PromptPolicy, Setting, Settings, Shared, Trusted, setting_row,
 };
 use messages::limits::RECORD_BYTES_MAX;
 use messages::observer::Asker;
 use messages::ports::control::Answer;
-use messages::ports::store::{Key, Table};
 use messages::{
     Accepting, Kind, Label, NetworkId, QueryId, RecordKey, Sharing, SignedRecord, Stamp, Token,
     Wall,
@@ -278,18 +277,4 @@ pub(crate) fn refuse_crowd(waiting: usize) -> Option<Answer> {
 
 pub(crate) fn refused(why: &str) -> Answer {
     Answer::Refused(Label::truncated(why))
-}
-
-/// The row of a setting. A network may have some before its actors begin.
-#[must_use]
-pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<Bytes>) {
-    let name = match setting {
-        Setting::AutoGossip(_) => "auto_gossip",
-        Setting::Trusted(_) => "trusted",
-        Setting::Prompts(_) => "prompts",
-        Setting::Accepting(_) => "accepting",
-        Setting::ShareFiles(_) => "share_files",
-        Setting::Auto(_) => "auto",
-    };
-    row(Table::Settings, network, name.as_bytes(), Some(setting))
 }

@@ -69,7 +69,6 @@ mod tree;
 mod unknown;
 mod writing;
 
-pub use admin::setting_row;
 use admin::{Admin, NO_ROOM, NOT_WRITTEN, Reply, refused};
 use broadcast::Trees;
 use confirmed::{CONFIRMED_MAX, Confirmed};

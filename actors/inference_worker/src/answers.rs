@@ -10,8 +10,7 @@ use messages::limits::{PREVIEW_BYTES_MAX, REASON_BYTES_MAX};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
 use messages::wire::latest::{Accepted, JobReply, Preview, Reused, UsageReport};
 use messages::{
-    Address, Digest, EndReason, JobId, Label, List, Mono, Now, Refusal, Text, TokenBatch,
-    TokenPiece, Usage,
+    Digest, EndReason, JobId, Label, List, Mono, Now, Refusal, Text, TokenBatch, TokenPiece, Usage,
 };
 
 impl InferenceWorker {
@@ -26,7 +25,7 @@ impl InferenceWorker {
                 kernel::sometimes!(true, "worker: the engine fails");
                 self.engine.enter(Phase::Failed(why.clone()));
                 self.refuse_all(&why, out);
-                let engine = Address::Engine(self.seed.device);
+                let engine = self.seed.engine();
                 self.watched.set(engine, now.mono + RETURNED_WAIT);
             }
             Event::Began {
@@ -107,7 +106,7 @@ impl InferenceWorker {
     fn on_ready(&mut self, now: Now, models: Models, out: &mut Outbox) {
         self.engine.answered(now.mono);
         self.engine.enter(Phase::Ready(models));
-        let engine = Address::Engine(self.seed.device);
+        let engine = self.seed.engine();
         self.watched.forget(engine);
         out.watch(engine);
         let Self {
@@ -310,7 +309,7 @@ impl InferenceWorker {
         reason: ReturnReason,
         out: &mut Outbox,
     ) {
-        let engine = Address::Engine(self.seed.device);
+        let engine = self.seed.engine();
         let why = Label::truncated("the engine is not accepting commands");
         match command {
             Command::Begin(job) if self.is_at(job.id, Stage::Beginning) => {
@@ -329,6 +328,7 @@ impl InferenceWorker {
             | Command::Step(_)
             | Command::Attach
             | Command::End(_)
+            | Command::Processes(_)
             | Command::Split(..) => {}
         }
     }

@@ -4,6 +4,7 @@
 //! Decides which jobs the device's engine works on. It takes or refuses each job at once, lets jobs
 //! wait in a queue that is fair to their origins, steps the running jobs together, and tracks every
 //! token's position. Each device has one; it never asks a session or the engine about a job's past.
+//! On a device with model files, the scheduler plays the part of the engine.
 //!
 //! # Inputs
 //! `inference_worker::Input`: jobs from sessions and requests, flow and cancel from sinks, `Read`
@@ -146,7 +147,7 @@ use messages::inference_worker::{Input, Seed, Sink};
 use messages::observer::DeviceFact;
 use messages::ports::engine::Command;
 use messages::wire::latest::Load;
-use messages::{Address, JobId, Label, Message, NetworkId, Now};
+use messages::{Address, JobId, Label, Message, NetworkId, Now, scheduler};
 use pace::Measured;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -250,7 +251,10 @@ impl InferenceWorker {
     }
 
     fn command(&self, command: Command, out: &mut Outbox) {
-        out.tell(Message::Engine(self.seed.device, command));
+        out.tell(match self.seed.has_scheduler {
+            true => Message::Scheduler(self.seed.device, scheduler::Input::Worker(command)),
+            false => Message::Engine(self.seed.device, command),
+        });
     }
 }
 

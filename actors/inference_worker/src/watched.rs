@@ -9,7 +9,8 @@ use messages::ports::engine::Command;
 use messages::ports::stream;
 use messages::wire::latest::Load;
 use messages::{
-    Address, Label, Message, Micros, Mono, NetworkId, Now, catalog_publisher, request_proxy, router,
+    Address, Label, Message, Micros, Mono, NetworkId, Now, catalog_publisher, request_proxy,
+    router, scheduler,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -72,14 +73,14 @@ impl InferenceWorker {
 
     /// Asks the engine what it serves, repeatedly until it answers.
     pub(crate) fn attach_engine(&mut self, now: Now, out: &mut Outbox) {
-        let engine = Address::Engine(self.seed.device);
+        let engine = self.seed.engine();
         out.watch(engine);
         self.command(Command::Attach, out);
         self.watched.set(engine, now.mono + ATTACH_EVERY);
     }
 
     pub(crate) fn on_down(&mut self, now: Now, who: Address, why: &Exit, out: &mut Outbox) {
-        let engine = Address::Engine(self.seed.device);
+        let engine = self.seed.engine();
         let is_parked = matches!(why, Exit::StartFailed(_));
         kernel::sometimes!(is_parked, "worker: a watched actor has spent its restarts");
         if who == engine {
@@ -101,7 +102,7 @@ impl InferenceWorker {
 
     pub(crate) fn resync(&mut self, now: Now, who: Address, out: &mut Outbox) {
         self.watched.forget(who);
-        if let Address::Engine(_) = who {
+        if who == self.seed.engine() {
             kernel::sometimes!(true, "worker: an engine is attached again");
             self.attach_engine(now, out);
         } else if who == Address::Router {
@@ -125,7 +126,9 @@ impl InferenceWorker {
         out: &mut Outbox,
     ) {
         let who = message.to();
-        if let Message::Engine(_, command) = message {
+        if let Message::Engine(_, command)
+        | Message::Scheduler(_, scheduler::Input::Worker(command)) = message
+        {
             self.on_command_returned(now, command, why, out);
         } else if let Message::Stream(_, stream::Command::Reply(reply))
         | Message::Proxy(_, request_proxy::Input::Reply(reply)) = message

@@ -45,6 +45,10 @@ impl Handover {
         }
     }
 
+    pub(crate) fn standby(&self) -> Option<&Attempt> {
+        self.standby.as_ref().map(|it| &it.attempt)
+    }
+
     pub(crate) fn stands_by(&self, attempt: u32) -> bool {
         (self.standby.as_ref()).is_some_and(|it| it.attempt.number == attempt)
     }

@@ -60,20 +60,37 @@ impl RequestProxy {
         }
     }
 
+    /// Takes the stalled provider's count. Returns whether it has risen above that of the others.
+    fn stalled_reads(&mut self, now: Mono, tokens: u32) -> bool {
+        let rivals = self
+            .phase
+            .attempt()
+            .into_iter()
+            .chain(self.handover.standby());
+        let best = rivals.map(Attempt::tokens_read).max().unwrap_or(0);
+        let stalled = self.stalled.as_mut().map(|it| &mut it.attempt);
+        stalled.is_some_and(|it| it.reads(now, tokens) && it.tokens_read() > best)
+    }
+
     pub(crate) fn on_stalled_reply(&mut self, now: Mono, reply: JobReply, out: &mut Outbox) {
-        let rival = self.phase.attempt().map_or(0, Attempt::tokens_read);
-        let is_ahead = |it: &mut Stalled| match &reply {
-            JobReply::Progress(read) => it.attempt.reads(now, read.tokens) && read.tokens > rival,
-            JobReply::Tokens(_) | JobReply::Preview(_) | JobReply::End(_) => true,
+        // A reply that the request would reject is no reason to leave a working provider.
+        let is_ahead = match &reply {
+            JobReply::Progress(read) => self.stalled_reads(now, read.tokens),
+            JobReply::Tokens(batch) if let Some(new) = self.log.fit(batch) => !new.is_empty(),
+            JobReply::End(end) if end.tokens == self.log.len() => true,
+            JobReply::Tokens(_)
+            | JobReply::End(_)
+            | JobReply::Refused(_)
+            | JobReply::Limited(_) => return self.release_stalled(out),
+            // It comes before its token, and the next one must not find a gap.
+            JobReply::Preview(preview) => return self.on_preview(preview, out),
             JobReply::Accepted(_)
             | JobReply::Beacon(_)
-            | JobReply::Refused(_)
             | JobReply::Reused(_)
             | JobReply::Usage(_)
-            | JobReply::Waits(_)
-            | JobReply::Limited(_) => false,
+            | JobReply::Waits(_) => false,
         };
-        let Some(mut stalled) = self.stalled.take_if(is_ahead) else {
+        let Some(mut stalled) = self.stalled.take_if(|_| is_ahead) else {
             return;
         };
         kernel::sometimes!(true, "request: it returns to a provider that had stalled");
@@ -82,9 +99,9 @@ impl RequestProxy {
         self.end_attempt(Outcome::Lost(Loss::Queued), true, out);
         (self.first, self.reused, self.reported) = (stalled.first, stalled.reused, None);
         stalled.attempt.resume(now);
-        if self.full {
-            stalled.attempt.flow(Flow::Full, out);
-        }
+        stalled
+            .attempt
+            .flow(if self.full { Flow::Full } else { Flow::Ready }, out);
         let (request, served_by) = (self.seed.request, stalled.attempt.via.node());
         out.tell(Message::Gateway(gateway::Command::Moved {
             request,

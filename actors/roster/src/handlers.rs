@@ -832,6 +832,7 @@ impl Roster {
             | Message::Proxy(..)
             | Message::Stream(..)
             | Message::Engine(..)
+            | Message::Scheduler(..)
             | Message::Gateway(_) => {}
         }
     }

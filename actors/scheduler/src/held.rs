@@ -1,11 +1,12 @@
-//! Jobs whose models have no child yet, and jobs that let those go first. Pure.
+//! Jobs whose models have no child yet, and jobs that let those go first.
 
 use messages::{Job, JobId, Micros, ModelId, Mono};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The jobs that the driver holds back from its children.
-#[derive(Debug, Default)]
-pub(super) struct Held {
+/// The jobs that are held back from the processes.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Held {
     /// The models that have children.
     open: BTreeSet<ModelId>,
     /// Those of them that are to make room.
@@ -18,7 +19,7 @@ pub(super) struct Held {
 
 impl Held {
     /// Returns a job that its child may begin now, and keeps any other.
-    pub(super) fn admit(&mut self, now: Mono, job: Box<Job>) -> Option<Box<Job>> {
+    pub(crate) fn admit(&mut self, now: Mono, job: Box<Job>) -> Option<Box<Job>> {
         if self.takes(now, job.model) {
             return Some(job);
         }
@@ -28,53 +29,53 @@ impl Held {
 
     /// Whether a job for this model is refused at once, because another one has just waited in
     /// vain. Its node asks again at once, and would hold up the running models all over.
-    pub(super) fn refuses(&self, now: Mono, model: ModelId) -> bool {
+    pub(crate) fn refuses(&self, now: Mono, model: ModelId) -> bool {
         let is_recent = |at: &Mono| now.since(*at) < PAUSE;
         !self.open.contains(&model) && self.in_vain.get(&model).is_some_and(is_recent)
     }
 
-    pub(super) fn remove(&mut self, job: JobId) {
+    pub(crate) fn remove(&mut self, job: JobId) {
         self.jobs.retain(|(_, held)| held.id != job);
     }
 
     /// A child begins. Returns its jobs.
-    pub(super) fn open(&mut self, model: ModelId) -> Vec<Job> {
+    pub(crate) fn open(&mut self, model: ModelId) -> Vec<Job> {
         self.open.insert(model);
         self.take(|_, job| job.model == model)
     }
 
     /// A child takes no more jobs, and its memory will be free.
-    pub(super) fn close(&mut self, model: ModelId) {
+    pub(crate) fn close(&mut self, model: ModelId) {
         self.open.remove(&model);
         self.in_vain.clear();
     }
 
     /// Returns the jobs that need not let another model go first any more.
-    pub(super) fn release(&mut self, now: Mono, leaving: Vec<ModelId>) -> Vec<Job> {
+    pub(crate) fn release(&mut self, now: Mono, leaving: Vec<ModelId>) -> Vec<Job> {
         self.leaving = leaving;
         let open = Vec::from_iter(self.open.iter().copied().filter(|it| self.takes(now, *it)));
         self.take(|_, job| open.contains(&job.model))
     }
 
     /// Returns the jobs that have waited too long.
-    pub(super) fn expire(&mut self, now: Mono) -> Vec<Job> {
+    pub(crate) fn expire(&mut self, now: Mono) -> Vec<Job> {
         let late = self.take(|since, _| now.since(since) >= WAIT_MAX);
         self.in_vain.extend(late.iter().map(|job| (job.model, now)));
         late
     }
 
     /// Returns the jobs whose models the engine does not offer.
-    pub(super) fn without_model(&mut self, is_offered: impl Fn(ModelId) -> bool) -> Vec<Job> {
+    pub(crate) fn without_model(&mut self, is_offered: impl Fn(ModelId) -> bool) -> Vec<Job> {
         self.take(|_, job| !is_offered(job.model))
     }
 
     /// The models without a child that jobs wait for, that of the oldest job first.
-    pub(super) fn missing(&self) -> Vec<ModelId> {
+    pub(crate) fn missing(&self) -> Vec<ModelId> {
         let all = self.jobs.iter().map(|(_, job)| job.model);
         all.filter(|it| !self.open.contains(it)).collect()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.jobs.len()
     }
 
@@ -106,7 +107,7 @@ const PAUSE: Micros = Micros::from_secs(60);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::jobs::tests::job;
+    use crate::jobs::tests::job;
 
     const A: ModelId = ModelId([1; 32]);
     const B: ModelId = ModelId([2; 32]);

@@ -1,5 +1,5 @@
-//! `mesh-sim marks`: the scenario files and some swarm seeds must together reach every mark of the
-//! sources.
+//! `mesh-sim marks`: the scenario files and some swarm seeds must hold, and together reach every
+//! mark of the sources.
 
 use crate::scenarios::{files, on_threads, read};
 use anyhow::{Result, ensure};
@@ -8,7 +8,7 @@ use simulation::marks::{Coverage, Place, catalogue};
 use simulation::swarm::Plan;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 /// What the threads have found.
 #[derive(Default)]
@@ -83,17 +83,18 @@ fn worlds(search: &Search) -> Result<Vec<(Place, World)>> {
     let mut add = |number, name, run: World| worlds.push((Place { number, name }, run));
     let files = files(dir)?;
     for (at, file) in files.iter().enumerate() {
-        let scenario = Arc::new(read(file)?);
-        let file = file.file_stem().unwrap_or_default().to_string_lossy();
-        for seed in scenario.seeds().to_vec() {
-            let scenario = Arc::clone(&scenario);
-            // `mesh-sim scenarios` checks whether they hold.
-            let run = move || {
-                drop(scenario.try_run(seed));
-                Vec::new()
-            };
-            add((at, seed), format!("{file}, seed {seed}"), Box::new(run));
-        }
+        let scenario = read(file)?;
+        let name = file.file_stem().unwrap_or_default().display().to_string();
+        let file = name.clone();
+        // Checking the files here saves a landing a second run of them.
+        let run = move || match (scenario.open(), scenario.failures(scenario.seeds())) {
+            (Some(_), found) if found.is_empty() => {
+                vec![format!("{file}: it is fixed, so remove `open`")]
+            }
+            (Some(_), _) => Vec::new(),
+            (None, found) => found.iter().map(|it| format!("{file}: {it}")).collect(),
+        };
+        add((at, 0), name, Box::new(run));
     }
     for seed in seeds.clone() {
         let name = format!("swarm seed {seed}");

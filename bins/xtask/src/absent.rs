@@ -1,4 +1,4 @@
-//! The lines under "What is absent" in `docs/ARCHITECTURE.md` that a search of the sources checks.
+//! The lines of this crate's README that a search of the sources checks.
 
 use crate::finding::Finding;
 use crate::source::{Line, is_test, words};
@@ -14,7 +14,13 @@ struct Rule {
 
 const BELOW_BINS: &[&str] = &["messages/", "actors/", "runtime/"];
 
-const RULES: [Rule; 6] = [
+const RULES: [Rule; 7] = [
+    Rule {
+        folders: &["runtime/drivers/engine/src/driver"],
+        except: &[],
+        words: &["Mutex", "RwLock", "Locked", "interval"],
+        why: "the scheduler decides, so its driver needs no lock and no poll",
+    },
     Rule {
         folders: &["runtime/node/"],
         except: &[],
@@ -24,8 +30,9 @@ const RULES: [Rule; 6] = [
     Rule {
         folders: &[
             "runtime/node/",
-            "runtime/management/",
-            "runtime/drivers/http/",
+            "runtime/admin/management/",
+            "runtime/drivers/api/",
+            "runtime/drivers/page/",
         ],
         except: &[],
         words: &["ask_at", "ClientError", "UnixStream", "driver_control::ask"],
@@ -34,19 +41,20 @@ const RULES: [Rule; 6] = [
     Rule {
         folders: &[
             "runtime/node/",
-            "runtime/management/",
-            "runtime/commands/",
-            "runtime/drivers/http/",
+            "runtime/admin/management/",
+            "runtime/admin/commands/",
+            "runtime/drivers/api/",
+            "runtime/drivers/page/",
         ],
-        except: &[],
+        except: &["runtime/node/src/engine.rs"],
         words: &["process"],
         why: "the page starts no process: only the engine's driver does, to read a document",
     },
     Rule {
         folders: BELOW_BINS,
         except: &[
-            "runtime/drivers/llama/build.rs",
-            "runtime/drivers/llama/src/process.rs",
+            "runtime/engine/llama/build.rs",
+            "runtime/engine/models/src/ipc/process.rs",
         ],
         words: &[
             "env::var",
@@ -64,7 +72,7 @@ const RULES: [Rule; 6] = [
         why: "every queue has a limit",
     },
     Rule {
-        folders: &["actors/", "runtime/kernel/"],
+        folders: &["actors/", "runtime/core/kernel/"],
         except: &[],
         words: &["NodeSigner", "Secret"],
         why: "machines get an opaque signer, and no key of the node or its networks",

@@ -41,7 +41,7 @@ fn find(files: &[File]) -> (BTreeMap<&str, &str>, Vec<Finding>) {
 
 /// Production sources. The macro's own file only explains it.
 fn is_source(path: &str) -> bool {
-    let is_own = path == "runtime/kernel/src/marks.rs" || path.starts_with("bins/xtask/");
+    let is_own = path == "runtime/core/kernel/src/marks.rs" || path.starts_with("bins/xtask/");
     path.ends_with(".rs") && !is_own && !is_test(path)
 }
 

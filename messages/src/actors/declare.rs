@@ -44,6 +44,7 @@ pub(super) trait Uniform {
 impl Uniform for control::Command {}
 impl Uniform for engine::Command {}
 impl Uniform for crate::downloader::Input {}
+impl Uniform for crate::scheduler::Input {}
 impl Uniform for fetcher::Command {}
 impl Uniform for idle_probe::Command {}
 impl Uniform for lending_store::Command {}

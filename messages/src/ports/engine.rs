@@ -22,6 +22,8 @@ pub enum Command {
     End(JobId),
     /// From the splitter, about the run with this token. Only the engine of a split model gets it.
     Split(crate::Token, crate::splitter::Update),
+    /// From the scheduler. An engine that has one gets no commands from the worker.
+    Processes(super::processes::Command),
 }
 
 /// What an engine reports to its worker.

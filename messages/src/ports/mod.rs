@@ -12,6 +12,7 @@ pub mod management;
 pub mod model_store;
 pub mod monitor;
 pub mod nostr;
+pub mod processes;
 pub mod split_store;
 pub mod stage_link;
 pub mod stage_runner;

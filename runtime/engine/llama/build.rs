@@ -4,11 +4,11 @@ use std::error::Error;
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
-    println!("cargo::rerun-if-changed=src/child/chat");
-    println!("cargo::rerun-if-changed=src/child/speculation/nextn.cpp");
+    println!("cargo::rerun-if-changed=src/chat");
+    println!("cargo::rerun-if-changed=src/speculation/nextn.cpp");
     #[cfg(feature = "llama")]
     chat::compile()?;
-    println!("cargo::rerun-if-changed=src/child/whisper");
+    println!("cargo::rerun-if-changed=src/whisper");
     #[cfg(feature = "llama")]
     whisper::compile(&chat::source()?.join("ggml/include"))?;
     Ok(())
@@ -41,7 +41,7 @@ mod whisper {
             .define("WHISPER_VERSION", "\"\"")
             .includes([ggml, &source.join("include")])
             .file(source.join("src/whisper.cpp"))
-            .file("src/child/whisper/window.cpp")
+            .file("src/whisper/window.cpp")
             .compile("mesh_whisper");
         Ok(())
     }
@@ -87,8 +87,8 @@ mod chat {
             .debug(false)
             .warnings(false)
             .includes(folders.map(|folder| llama.join(folder)))
-            .files(["chat", "tools"].map(|name| format!("src/child/chat/{name}.cpp")))
-            .file("src/child/speculation/nextn.cpp")
+            .files(["chat", "tools"].map(|name| format!("src/chat/{name}.cpp")))
+            .file("src/speculation/nextn.cpp")
             .compile("mesh_chat");
         Ok(())
     }

@@ -211,7 +211,7 @@ fn choose_engine(config: &mut Config) -> Result<(), Error> {
         config.engine = Engine::Scripted { rate: 0 };
         return Ok(());
     }
-    match driver_llama::own_engine_command() {
+    match crate::engine::own_engine_command() {
         Ok(command) => config.engine_command = command,
         Err(_) if config.models.is_empty() => {}
         Err(why) => return Err(refused(&why.to_string())),

@@ -7,7 +7,7 @@ use chats::Chats;
 use chats::store::STORE;
 use driver_control::{LocalClient, Request, Response};
 use driver_files::{Files, FilesConfig, Shares};
-use driver_http::Front;
+use driver_page::WebPage;
 use host::Clock;
 use messages::wire::files::FileAnswer;
 use messages::{Label, NodeId};
@@ -56,9 +56,9 @@ pub(crate) fn outgoing(home: &Path) -> PathBuf {
 }
 
 /// The actors for a user's chats and files.
-pub(crate) fn for_user(front: &Front) -> Vec<Registration> {
+pub(crate) fn for_user(page: &WebPage) -> Vec<Registration> {
     let mut all = vec![Transfers::registration()];
-    if let Some(kept) = front.conversations().cloned() {
+    if let Some(kept) = page.conversations().cloned() {
         all.push(Chats::registration());
         all.push(Registration::driver(STORE, move || {
             let kept = Arc::clone(&kept);

@@ -1,12 +1,10 @@
 //! What a node is told at its start.
 
-pub use driver_llama::ModelSettings;
-pub use driver_llama::plan::{
-    CacheChoice, Helpers, LlamaSettings, ModelTuning, Speculation, Tuning,
-};
 use host::LogTail;
 use management::Called;
 use messages::{Neighbourhood, RelayAccess};
+pub use models::ModelSettings;
+pub use models::plan::{CacheChoice, Helpers, LlamaSettings, ModelTuning, Speculation, Tuning};
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -69,7 +67,7 @@ pub struct Options {
     /// Where other programs keep models, which its page need not download.
     pub places: hub::Places,
     /// What leaves, backs up and restores for the page. Without it the page does not offer those.
-    pub maintenance: Option<Arc<dyn driver_http::Maintenance>>,
+    pub maintenance: Option<Arc<dyn driver_api::Maintenance>>,
     /// The folder for files that members send. Without one it is `received` in the home.
     pub received: Option<PathBuf>,
 }

@@ -1,6 +1,6 @@
 //! Lets a program that embeds a node be its engine's process too.
 
-use crate::{ENGINE_MARKER, HAS_LLAMA, engine_main};
+use models::{ENGINE_MARKER, HAS_LLAMA};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,7 +9,7 @@ static WAS_CALLED: AtomicBool = AtomicBool::new(false);
 
 /// Why this program cannot start an engine.
 #[derive(Debug, thiserror::Error)]
-pub enum NoEngine {
+pub(crate) enum NoEngine {
     /// It has no llama.cpp.
     #[error("this program cannot serve model files: enable the feature `llama` of crate `node`")]
     NotBuilt,
@@ -19,6 +19,16 @@ pub enum NoEngine {
     /// Its file cannot be named.
     #[error("the path of this program is unknown or is not UTF-8")]
     NoPath,
+}
+
+/// Runs the engine's process until its parent closes the pipe or dies. A program calls it first
+/// when its first argument is [`ENGINE_MARKER`], before it starts threads.
+#[must_use]
+pub fn engine_main() -> ExitCode {
+    #[cfg(feature = "llama")]
+    return llama::engine_main();
+    #[cfg(not(feature = "llama"))]
+    ExitCode::FAILURE
 }
 
 /// The first line of `main` in a program that serves models. The node runs llama.cpp in a sandboxed
@@ -37,7 +47,7 @@ pub fn run_engine_if_asked() {
 ///
 /// # Errors
 /// [`NoEngine`].
-pub fn own_engine_command() -> Result<Vec<String>, NoEngine> {
+pub(crate) fn own_engine_command() -> Result<Vec<String>, NoEngine> {
     if !HAS_LLAMA {
         return Err(NoEngine::NotBuilt);
     }

@@ -1,8 +1,8 @@
 //! What changes in a node's network, for the program that embeds it.
 
 use crate::handle::{Member, Model};
+use driver_api::Front;
 use driver_handle::{Messenger, Notice};
-use driver_http::Front;
 use std::vec::IntoIter;
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::sync::watch;

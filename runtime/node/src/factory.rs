@@ -1,12 +1,12 @@
 //! Builds the drivers of one node, at each of their starts.
 
 use crate::services::NodeServices;
+use driver_api::HttpGateway;
 use driver_control::{ControlConfig, ControlSocket, LocalListener, Socket};
+use driver_engine::{Engines, LlamaEngine, ModelStore, SplitStore, StageRunner, Stages};
 use driver_handle::{BlockingDriver, HandleDriver};
-use driver_http::HttpGateway;
 use driver_idle::IdleProbe;
 use driver_iroh::{IrohConfig, IrohTransport};
-use driver_llama::{Engines, LlamaEngine, ModelStore, SplitStore, StageRunner, Stages};
 use driver_nostr::NostrClient;
 use driver_scripted::{ScriptedConfig, ScriptedEngine};
 use driver_store::RedbStore;
@@ -72,10 +72,10 @@ impl Factory {
         Ok(match &self.engine {
             Some(EngineConfig::Scripted(config)) => Box::new(ScriptedEngine::new(*config, port)?),
             Some(EngineConfig::Llama(engines)) => {
-                let config = engines.config_of(device);
-                let config =
-                    config.ok_or_else(|| format!("this node has no {}", port.address()))?;
-                Box::new(LlamaEngine::new(config, port))
+                let assignment = engines.assignment(device);
+                let assignment =
+                    assignment.ok_or_else(|| format!("this node has no {}", port.address()))?;
+                Box::new(LlamaEngine::new(assignment, port))
             }
             None => return Err("this node has no engine".to_owned()),
         })
@@ -96,7 +96,11 @@ impl DriverFactory for Factory {
         Ok(match at {
             Address::Store => Box::new(RedbStore::new(node.database().clone(), port)),
             Address::Transport => Box::new(IrohTransport::new(self.transport.clone(), port)?),
-            Address::Gateway => Box::new(HttpGateway::new(node.front.clone(), port)),
+            Address::Gateway => Box::new(HttpGateway::new(
+                node.front.clone(),
+                Arc::new(node.page.clone()),
+                port,
+            )),
             Address::Control => {
                 let config = ControlConfig {
                     socket: Arc::clone(&self.socket),
@@ -119,11 +123,7 @@ impl DriverFactory for Factory {
                 Box::new(IdleProbe::new(Arc::new(is_computing), port))
             }
             Address::ModelStore => Box::new(ModelStore::new(self.engines()?, port)),
-            Address::SplitStore => Box::new(SplitStore::new(
-                self.engines()?,
-                driver_store::replace,
-                port,
-            )),
+            Address::SplitStore => Box::new(SplitStore::new(self.engines()?, port)),
             Address::StageRunner => Box::new(StageRunner::new(Arc::clone(&self.stages), port)),
             Address::Fetcher => {
                 let config = self.fetcher.clone().ok_or("this node downloads nothing")?;
@@ -139,6 +139,7 @@ impl DriverFactory for Factory {
             | Address::Steward
             | Address::Lender
             | Address::Worker(_)
+            | Address::Scheduler(_)
             | Address::Roster(_)
             | Address::GossipStore(_)
             | Address::Session(..)

@@ -4,8 +4,8 @@ use crate::events::Events;
 use crate::node::{Node, StartError};
 use actor::{Actor, ActorRef, Name, RegistrationError};
 use commands::{Client, Invitation, Invite};
+use driver_api::ChatStream;
 use driver_handle::Messenger;
-use driver_http::ChatStream;
 use messages::downloader::{self, Downloaded, Progress, Request};
 use messages::{Chat, MemberFact, ModelAdvert, ModelError, NetworkId, NodeId};
 use std::time::Duration;
@@ -246,7 +246,7 @@ pub struct Model {
 }
 
 impl Model {
-    pub(crate) fn all(front: &driver_http::Front) -> Vec<Self> {
+    pub(crate) fn all(front: &driver_api::Front) -> Vec<Self> {
         let of = |advert: ModelAdvert| Self {
             name: advert.name.to_string(),
             context: advert.context,

@@ -10,6 +10,7 @@ mod builder;
 mod built_in;
 mod config;
 mod embedding;
+mod engine;
 mod events;
 mod factory;
 mod handle;
@@ -23,26 +24,24 @@ mod readiness;
 mod services;
 mod traces;
 
+pub use ::models::plan::{Capacity, Fit, InUse, check as check_llama, fit_of, fits_of, in_use};
+pub use ::models::{
+    BUILTIN, CONTEXT_USUAL, Confinement, Device, DeviceKind, ENGINE_MARKER, HAS_GPU, confinement,
+    devices, gguf, locate, means, name_of, real_path, remember_digest, resolve,
+};
 pub use actor;
 pub use builder::Builder;
-pub use catalog;
 pub use commands;
 pub use config::{CacheChoice, ModelTuning, Speculation, Tuning};
 pub use config::{Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings};
+pub use driver_api::{ApiKey, ChatStream, Delta, Done, Maintenance};
 pub use driver_control as control;
-pub use driver_http::{
-    ApiKey, activity_json, decision_name, edit_records, meant_network, mode_name, permission_json,
+pub use driver_engine::remove_stages;
+pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
+pub use driver_page::{
+    activity_json, decision_name, edit_records, meant_network, mode_name, permission_json,
     permissions_json, policy_name, progress_json, prompt_id, prompt_json, prompts_json,
     settings_json, status_json,
-};
-pub use driver_http::{ChatStream, Delta, Done, Maintenance};
-pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
-pub use driver_llama::plan::{Capacity, Fit, InUse, check as check_llama, fit_of, fits_of, in_use};
-pub use driver_llama::run_engine_if_asked;
-pub use driver_llama::{
-    BUILTIN, CONTEXT_USUAL, Confinement, Device, DeviceKind, ENGINE_MARKER, HAS_GPU, confinement,
-    devices, engine_main, gguf, locate, means, name_of, real_path, remember_digest, remove_stages,
-    resolve,
 };
 pub use driver_store as store;
 pub use driver_store::lending::{
@@ -50,6 +49,7 @@ pub use driver_store::lending::{
 };
 pub use driver_store::served::remove as unserve;
 pub use driver_upstream::Upstream;
+pub use engine::{engine_main, run_engine_if_asked};
 pub use events::{Event, Events};
 pub use handle::{Error, Handle, Member, Model};
 pub use hardware::{free_disk, host_name};
@@ -64,6 +64,7 @@ pub use messages::downloader::{Downloaded, Progress};
 pub use messages::lender::RulesInForce;
 pub use messages::{Chat, ModelError, Neighbourhood, NetworkId, NodeId, RelayAccess};
 pub use node::{Node, StartError};
+pub use prompts as catalog;
 pub use split::size;
 pub use traces::install_tls;
 

@@ -1,7 +1,8 @@
 //! What this node does for a computer that manages it.
 
 use commands::Client;
-use driver_http::{Front, downloads_json};
+use driver_api::Front;
+use driver_page::downloads_json;
 use messages::command::Manage;
 use messages::downloader::Request;
 use serde_json::{Value, json};

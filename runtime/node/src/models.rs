@@ -1,10 +1,10 @@
 //! Starts the engines for model files.
 
 use crate::config::{Config, LlamaSettings, Options};
-use driver_llama::plan::Capacity;
-use driver_llama::{Engines, EnginesConfig, SaveLines};
+use driver_engine::{Engines, EnginesConfig, SaveLines};
 use driver_store::served;
 use messages::library;
+use models::plan::Capacity;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -12,10 +12,9 @@ use crate::readiness;
 use crate::services::NodeServices;
 use crate::traces::{Traces, exporter};
 use commands::{Client, Computer};
+use driver_api::{Addresses, ApiKey, Front, HttpConfig, HttpLimits, Readiness};
 use driver_control::{LocalClient, PlaceError, Socket};
-use driver_http::{Addresses, ApiKey, Front, HttpConfig, HttpLimits, Readiness};
 use driver_iroh::IrohConfig;
-use driver_llama::plan::{Capacity, memory_limit};
 use driver_scripted::ScriptedConfig;
 use driver_store::lending::{LendingFiles, read_rules};
 use driver_store::{
@@ -34,6 +33,7 @@ use messages::{
     Address, DeviceId, Message, NodeId, Ticket, Wall, catalog_publisher, inference_worker, lender,
     peer_session, roster,
 };
+use models::plan::{Capacity, memory_limit};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -276,6 +276,7 @@ impl Node {
             engine_command: config.engine_command.clone(),
         };
         let http = http_config(&config, (me, boot), (&ready, &rules), access)?;
+        let page = driver_page::WebPage::new(&http);
         let front = purpose.front(http, embedding.as_ref())?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
@@ -316,7 +317,7 @@ impl Node {
             }
             None if purpose == Purpose::Clients => {
                 let usual = || home.path().join(platform::home::RECEIVED);
-                let mut actors = built_in::for_user(&front);
+                let mut actors = built_in::for_user(&page);
                 actors.push(files(options.received.unwrap_or_else(usual)));
                 Some(Apps::new(actors, own, &networks.seeds()?)?)
             }
@@ -338,6 +339,7 @@ impl Node {
             log: settings.log,
             home: home.path().to_owned(),
             front,
+            page,
             commands: commands.clone(),
             models,
         });
@@ -548,6 +550,7 @@ async fn start_actors(
         entropy_seed: random_bytes().map_err(text)?,
         signer: Arc::clone(&services.networks.config.keys) as _,
         drivers: Arc::new(factory),
+        machines: tree::build,
     };
     let system = ActorSystem::start(actors, children).await.map_err(text)?;
     readiness::begin(&services.ready, system.directory(), expected, listens).await;
@@ -696,6 +699,8 @@ fn workers_of(
         slots,
         queue_max: QUEUE_MAX,
         per_origin_max: slots + QUEUE_MAX,
+        has_scheduler: matches!(engine, Some(EngineConfig::Llama(_)))
+            && !upstreams.contains_key(&device),
     };
     devices.into_iter().chain(others).map(worker).collect()
 }

@@ -1,8 +1,8 @@
 //! Connects the management port to the rest of the node.
 
 use commands::Client;
+use driver_api::{CommandError, Links, LocalNetwork, Maintenance, NoAnswer, NodeAccess};
 use driver_control::{LocalClient, LocalError, Request, Response};
-use driver_http::{CommandError, Links, LocalNetwork, Maintenance, NoAnswer, NodeAccess};
 use host::Clock;
 use management::{PeerLinks, Presence};
 use messages::catalog_publisher::Machine;
@@ -67,11 +67,11 @@ impl NodeAccess for LocalAccess {
     }
 
     fn document(&self, file: &[u8], most: usize) -> Result<(String, Vec<String>), String> {
-        driver_llama::read_document(&self.engine_command, file, most)
+        models::read_document(&self.engine_command, file, most)
     }
 
     fn picture(&self, file: &[u8]) -> Result<Vec<u8>, String> {
-        driver_llama::convert_picture(&self.engine_command, file)
+        models::convert_picture(&self.engine_command, file)
     }
 
     fn auto_networks(&self) -> Result<Vec<messages::NetworkId>, String> {

@@ -1,6 +1,6 @@
 //! Whether the node is ready: every static actor runs, and every network knows where it listens.
 
-use driver_http::Readiness;
+use driver_api::Readiness;
 use host::Directory;
 use messages::Address;
 use std::sync::Arc;

@@ -3,8 +3,9 @@
 use crate::embedding::Apps;
 use crate::models::Models;
 use data_encoding::HEXLOWER;
+use driver_api::{Addresses, ApiKey, Front, Readiness};
 use driver_control::{About, ActorReply, Duties, Kept, NewTicket, Response, Role};
-use driver_http::{Addresses, ApiKey, Front, Readiness, Whose};
+use driver_page::{WebPage, Whose};
 use driver_store::lending::LendingFiles;
 use driver_store::{Database, random_bytes};
 use host::{Clock, LogTail};
@@ -38,6 +39,7 @@ pub(crate) struct NodeServices {
     pub(crate) log: LogTail,
     pub(crate) home: PathBuf,
     pub(crate) front: Front,
+    pub(crate) page: WebPage,
     pub(crate) commands: commands::Client,
     /// Nothing where it has no engine for model files.
     pub(crate) models: Option<Models>,
@@ -62,7 +64,7 @@ impl NodeServices {
     }
 
     fn conversations_of(&self, whose: Whose<'_>, what: &Kept) -> Result<Response, String> {
-        let kept = self.front.conversations();
+        let kept = self.page.conversations();
         let kept = kept.ok_or("This computer does not save conversations.")?;
         let done = |is_done: bool| is_done.then_some(Response::Done);
         let found = match what {
@@ -81,9 +83,9 @@ impl NodeServices {
     }
 
     /// What its stage runner starts from.
-    pub(crate) fn stages(&self) -> Arc<driver_llama::Stages> {
+    pub(crate) fn stages(&self) -> Arc<driver_engine::Stages> {
         let engines = self.models.as_ref().map(|it| Arc::clone(&it.engines));
-        Arc::new(driver_llama::Stages::new(self.home.clone(), engines))
+        Arc::new(driver_engine::Stages::new(self.home.clone(), engines))
     }
 }
 

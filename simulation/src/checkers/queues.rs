@@ -181,6 +181,7 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::Transport
         | Address::Stream(_)
         | Address::Engine(_)
+        | Address::Scheduler(_)
         | Address::Gateway
         | Address::Control
         | Address::Publisher(_)

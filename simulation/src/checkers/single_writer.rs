@@ -149,7 +149,15 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::App(_, input) => app_hears(who, input),
         Message::Monitor(_) => who == Address::Observer,
         Message::StageRunner(_) => who == Address::StageHost,
-        Message::Engine(device, _) => who == Address::Worker(*device),
+        Message::Engine(device, engine::Command::Processes(_)) => {
+            who == Address::Scheduler(*device)
+        }
+        Message::Scheduler(device, messages::scheduler::Input::Driver(..)) => {
+            who == Address::Engine(*device)
+        }
+        Message::Engine(device, _) | Message::Scheduler(device, _) => {
+            who == Address::Worker(*device)
+        }
         Message::Gateway(command) => gateway_hears(who, command),
         Message::Store(Stored::Load(asker)) => who == asker.address(),
         Message::Store(Stored::Commit { asker, writes, .. }) => {
@@ -312,7 +320,7 @@ fn worker_hears(who: Address, device: DeviceId, input: &inference_worker::Input)
             who == sink.address()
         }
         Input::Attach(network) => who == Address::Publisher(*network),
-        Input::Engine(_) => who == Address::Engine(device),
+        Input::Engine(_) => [Address::Engine(device), Address::Scheduler(device)].contains(&who),
         Input::Drain => false,
     }
 }
@@ -503,7 +511,7 @@ fn observer_hears(who: Address, input: &Observed) -> bool {
                 FactKey::Device(device) => Address::Worker(*device),
                 FactKey::Models => Address::Router,
                 FactKey::Relay => Address::Transport,
-                FactKey::Engine(device) => Address::Engine(*device),
+                FactKey::Engine(device) => Address::Scheduler(*device),
             }
         }
         // Only the switchboard sends this, and it is not an actor.

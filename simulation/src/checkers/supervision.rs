@@ -162,6 +162,7 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         Address::Store
         | Address::Transport
         | Address::Engine(_)
+        | Address::Scheduler(_)
         | Address::Worker(_)
         | Address::Roster(_)
         | Address::GossipStore(_)

@@ -1,6 +1,7 @@
 //! Each checker catches a bug that is planted in the world around the actors, and reports nothing
 //! in the same world without the bug.
 
+mod apps;
 mod connected;
 mod downloads;
 mod flows;
@@ -9,6 +10,7 @@ mod library;
 mod limits;
 mod membership;
 pub(crate) mod plant;
+mod processes;
 mod removals;
 mod splits;
 mod supervision;

@@ -169,6 +169,7 @@ impl Engine {
                 self.attach_split(out);
             }
             Command::Split(run, update) => self.on_update(run, update, out),
+            Command::Processes(_) => {}
             Command::Begin(job) => self.begin(job, out),
             Command::Step(jobs) => self.step(jobs, out),
             Command::End(job) => {

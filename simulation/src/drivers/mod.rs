@@ -6,6 +6,7 @@ pub(crate) mod gateway;
 pub(crate) mod lending;
 pub(crate) mod model_store;
 pub(crate) mod nostr;
+pub(crate) mod processes;
 pub(crate) mod stage_links;
 pub(crate) mod stages;
 pub(crate) mod store;

@@ -1,8 +1,7 @@
 //! The library's driver: model files, the file `served`, and the inventory that is in force.
-//!
-//! The simulated engines do not follow that inventory: they serve the models of their scenario.
 
 use super::DriverOut;
+use super::processes::Processes;
 use super::store::{Disk, DiskFault};
 use crate::event::{Driven, Time};
 use messages::library::{Entry, FailedModel, Input, Inventory, ModelInfo};
@@ -123,10 +122,20 @@ impl ModelStore {
         out.later.push((takes, Driven::ModelStore(running)));
     }
 
-    pub(crate) fn finish(&mut self, disk: &mut Disk, running: Running, out: &mut DriverOut) {
+    pub(crate) fn finish(
+        &mut self,
+        disk: &mut Disk,
+        running: Running,
+        engine: &mut Processes,
+        out: &mut DriverOut,
+    ) {
         let Running { command, epoch } = running;
         let (is_full, files) = (disk.fault == DiskFault::Full, &mut disk.library);
-        let in_force = (self.inventory).get_or_insert_with(|| files.first_inventory());
+        let in_force = (self.inventory).get_or_insert_with(|| {
+            let first = files.first_inventory();
+            engine.follow(&first, None, out);
+            first
+        });
         let outcome = match command.operation {
             Operation::Open => Outcome::Opened {
                 is_saved: in_force.lines() == files.served,
@@ -146,7 +155,13 @@ impl ModelStore {
             Operation::Apply { inventory, purpose } if is_too_large(&inventory, purpose) => {
                 Outcome::Rejected(Rejection::Unservable("it is too large".to_owned()))
             }
-            Operation::Apply { inventory, .. } => {
+            Operation::Apply { inventory, purpose } => {
+                let loaded = if let Purpose::Load(id) = purpose {
+                    Some(id)
+                } else {
+                    None
+                };
+                engine.follow(&inventory, loaded, out);
                 *in_force = *inventory;
                 if !is_full {
                     files.served = in_force.lines();

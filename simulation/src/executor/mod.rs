@@ -16,7 +16,7 @@ pub(crate) fn build(apps: &Registry, seed: &Seed, ctx: Ctx) -> Option<Box<dyn Dy
     if let Seed::App(seed) = seed {
         return apps.build(seed, ctx);
     }
-    tree::build(seed, ctx).ok()
+    tree::build(seed, ctx)
 }
 
 /// The effects of a machine's step and the deadline of its next one, or how its incarnation ended.

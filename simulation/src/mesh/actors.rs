@@ -11,7 +11,7 @@ use std::fmt;
 
 type Check = dyn Fn(&Mesh) -> Result<(), String> + Send + Sync;
 
-pub(crate) struct Invariant(&'static str, Box<Check>);
+pub(crate) struct Invariant(pub(crate) &'static str, pub(crate) Box<Check>);
 
 impl fmt::Debug for Invariant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -2,6 +2,7 @@
 
 use super::Mesh;
 use crate::drivers::model_store::ModelFile;
+use crate::drivers::processes::{Health, Process};
 use crate::event::NodeIndex;
 use messages::library::{Input, Inventory, Request};
 use messages::observer::Asker;
@@ -46,7 +47,28 @@ impl Mesh {
         files.remove(path).is_some()
     }
 
-    fn inventory(&self, node: NodeIndex) -> Option<&Inventory> {
+    /// The processes of a node's scheduled device.
+    pub(crate) fn processes(&self, node: NodeIndex) -> impl Iterator<Item = &Process> {
+        self.boot(node)
+            .into_iter()
+            .flat_map(|it| it.drivers.processes.all.values())
+    }
+
+    /// Changes the health of some of them. Returns whether any is meant.
+    pub(crate) fn strike_processes(
+        &mut self,
+        node: NodeIndex,
+        is_meant: impl Fn(&Process) -> bool,
+        health: Health,
+    ) -> bool {
+        let mut has_struck = false;
+        self.world.with_drivers(node, |drivers, _, ctx| {
+            has_struck = drivers.processes.strike(ctx.now, is_meant, health, ctx.out);
+        });
+        has_struck
+    }
+
+    pub(crate) fn inventory(&self, node: NodeIndex) -> Option<&Inventory> {
         self.boot(node)?.drivers.models.inventory.as_ref()
     }
 

@@ -152,6 +152,10 @@ fn late_update(who: Address) -> Option<Message> {
         }
         Address::App(name) => Message::App(name, messages::app::Input::Committed(Token(0))),
         Address::StageRunner => Message::StageRunner(stage_runner::Command::End(Token(0))),
+        Address::Scheduler(device) => {
+            let stale = messages::ports::processes::Event::Plan(Box::default());
+            Message::Scheduler(device, messages::scheduler::Input::Driver(Token(0), stale))
+        }
         // An engine takes its commands at once, and keeps them while it stands still.
         Address::Engine(_)
         | Address::Stream(_)

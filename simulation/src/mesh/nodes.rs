@@ -4,6 +4,7 @@
 use super::Mesh;
 use crate::checkers::Seen;
 use crate::drivers::engine::{Engine, EngineFault};
+use crate::drivers::processes::{DEVICE, Process};
 use crate::drivers::store::{DiskFault, DiskReport};
 use crate::event::{NodeIndex, Time};
 use crate::network::{Body, Packet};
@@ -257,7 +258,7 @@ impl Mesh {
         self.disturb();
         if fault == EngineFault::Crash {
             let dying = self.addresses(node).into_iter();
-            for who in dying.filter(|who| matches!(who, Address::Engine(_))) {
+            for who in dying.filter(|who| matches!(who, Address::Engine(id) if *id != DEVICE)) {
                 self.plan_end_of(node, who);
             }
         }
@@ -294,7 +295,10 @@ impl Mesh {
     /// The number of jobs that a node's engines hold.
     #[must_use]
     pub fn jobs(&self, node: NodeIndex) -> usize {
-        self.engines_of(node).map(Engine::jobs).sum()
+        self.engines_of(node)
+            .map(Engine::jobs)
+            .chain(self.processes(node).map(Process::jobs))
+            .sum()
     }
 
     /// The number of jobs that wait for a slot at a node's first worker.

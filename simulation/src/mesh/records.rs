@@ -3,9 +3,6 @@
 
 use super::Mesh;
 use crate::event::NodeIndex;
-use catalog::{
-    PermissionEdit, PromptEdit, edit_permission, edit_prompt, permission, prompt, unset_permission,
-};
 use messages::gossip_store::{
     AdminRequest, Fact, Input, PromptPolicy, Setting, Settings, Shared, Trusted,
 };
@@ -14,6 +11,9 @@ use messages::ports::store::Asker;
 use messages::{
     Accepting, Address, Kind, Label, Message, QueryId, RecordClass, RecordKey, SignedRecord, Stamp,
     ToolMode,
+};
+use prompts::{
+    PermissionEdit, PromptEdit, edit_permission, edit_prompt, permission, prompt, unset_permission,
 };
 use std::collections::BTreeMap;
 

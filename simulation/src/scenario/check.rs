@@ -70,6 +70,8 @@ impl File {
             &mesh.engines,
             &mesh.second,
             &mesh.absent,
+            &mesh.scheduled,
+            &mesh.apps,
             &mesh.first_release,
         ];
         let groups = groups.into_iter().chain(networks);
@@ -201,6 +203,9 @@ impl File {
             Fault::Heal | Fault::LoseUpdates(_) | Fault::RelayGone(_) | Fault::NostrGone(_) => {
                 Ok(())
             }
+            Fault::User { node, does } => self
+                .who(node)
+                .and_then(|()| does.other().map_or(Ok(()), |it| self.node(it))),
             Fault::Remove { .. } if !self.mesh.steward => {
                 Err("`remove` needs `steward = true` under [mesh]".to_owned())
             }
@@ -243,6 +248,7 @@ impl File {
             | Fault::ForgetDownload { node, .. }
             | Fault::Hub { node, .. }
             | Fault::WrongFile(node)
+            | Fault::Process { node, .. }
             | Fault::PutModel { node, .. }
             | Fault::DeleteModel { node, .. }
             | Fault::LoadModel { node, .. }
@@ -388,6 +394,9 @@ impl File {
             | Expectation::RecordFigure(FigureAt { node, .. })
             | Expectation::Refusals(Refusals { node, .. })
             | Expectation::Models { node, .. }
+            | Expectation::InMemory { node, .. }
+            | Expectation::Chats { node, .. }
+            | Expectation::Received { node, .. }
             | Expectation::Library { node, .. }
             | Expectation::Downloaded { node, .. }
             | Expectation::Durable(node)

@@ -9,6 +9,7 @@ use super::file::fault::Actor;
 use super::run::{Asked, Run};
 use super::values::{Nodes, Who, ensure};
 use crate::checkers::Unbroken;
+use crate::drivers::processes::Health;
 use crate::{Answer, ClientId, Mode, Obstacle, PathClass, State};
 use messages::ports::transport::DialError;
 use messages::request_proxy::Failure;
@@ -83,6 +84,19 @@ impl Run<'_> {
             Expectation::Ended(ended) => self.ended(ended),
             Expectation::Models { node, are } => self.models(node, are),
             Expectation::Library { node, has } => self.library(node, has),
+            Expectation::InMemory { node, has } => self.has(node, has, |at| {
+                let working = self
+                    .mesh
+                    .processes(at)
+                    .filter(|it| it.is_loaded() && it.health != Health::Frozen);
+                working.map(|it| it.name.clone()).collect()
+            }),
+            Expectation::Chats { node, has } => {
+                self.has(node, has, |at| self.mesh.world.plan.apps.chats(at))
+            }
+            Expectation::Received { node, has } => {
+                self.has(node, has, |at| self.mesh.world.plan.apps.received(at))
+            }
             Expectation::Downloaded { node, has } => self.downloaded(node, has),
             Expectation::FromHub(at) => self.number("MiB from the hub", at, |node| {
                 self.mesh.downloads(node).bytes_from_hub.div_ceil(1 << 20)
@@ -370,6 +384,18 @@ impl Run<'_> {
         ensure(shown == are, || {
             format!("node {node} shows the models {shown:?}")
         })
+    }
+
+    fn has(
+        &self,
+        node: &Who,
+        expected: &[String],
+        of: impl Fn(usize) -> Vec<String>,
+    ) -> Result<(), String> {
+        let node = self.node(node)?;
+        let mut found = of(node);
+        found.sort();
+        ensure(found == expected, || format!("node {node} has {found:?}"))
     }
 
     fn library(&self, node: &Who, has: &[String]) -> Result<(), String> {

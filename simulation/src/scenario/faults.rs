@@ -101,6 +101,14 @@ impl Run<'_> {
             Fault::WantModel { node, model } => {
                 self.ask_library(node, Request::Offer(model.clone()))
             }
+            Fault::Process { node, model, is } => self.at(node, |mesh, at| {
+                mesh.strike_processes(
+                    at,
+                    |it| model.as_ref().is_none_or(|name| *name == it.name),
+                    *is,
+                )
+            }),
+            Fault::User { node, does } => self.at(node, |mesh, at| mesh.act(at, does)),
             Fault::Download { node, model } => {
                 self.ask_downloader(node, &downloader::Request::Start(model.clone()))
             }
@@ -329,6 +337,9 @@ impl Run<'_> {
             Actor::IdleProbe => matches!(who, Address::IdleProbe),
             Actor::Library => matches!(who, Address::Library),
             Actor::ModelStore => matches!(who, Address::ModelStore),
+            Actor::Scheduler => matches!(who, Address::Scheduler(_)),
+            Actor::Exchange => matches!(who, Address::Exchange),
+            Actor::App(meant) => matches!(who, Address::App(name) if name.to_string() == *meant),
             Actor::Downloader => matches!(who, Address::Downloader),
             Actor::Fetcher => matches!(who, Address::Fetcher),
             Actor::Splitter => matches!(who, Address::Splitter),
@@ -371,8 +382,9 @@ impl Run<'_> {
             Address::StageHost => Actor::StageHost,
             Address::StageRunner => Actor::StageRunner,
             Address::Steward => Actor::Steward,
-            // Files cannot register application actors.
-            Address::Exchange | Address::App(_) => return None,
+            Address::Scheduler(_) => Actor::Scheduler,
+            Address::Exchange => Actor::Exchange,
+            Address::App(name) => Actor::App(name.to_string()),
             Address::Roster(_) => Actor::Roster,
             Address::GossipStore(_) => Actor::Records,
             Address::Publisher(_) => Actor::Publisher,

@@ -118,10 +118,18 @@ pub(crate) struct MeshPart {
     /// Whether each node has a name and a steward.
     #[serde(default)]
     pub(crate) steward: bool,
+    /// The providers that have a further device with a scheduler, which serves the models of their
+    /// library. It has four gibibytes, and a model takes one more than its file. Loading takes 2 s,
+    /// and a model is unloaded after a minute without a request.
+    #[serde(default)]
+    pub(crate) scheduled: Vec<usize>,
+    /// The nodes that run the actors for chats and file transfers.
+    #[serde(default)]
+    pub(crate) apps: Vec<usize>,
     /// The nodes that are off until a fault starts them.
     #[serde(default)]
     pub(crate) absent: Vec<usize>,
-    /// The nodes that speak as the first release does.
+    /// The nodes that speak as version 0.1 does.
     #[serde(default)]
     pub(crate) first_release: Vec<usize>,
     /// The time that an engine needs for a token.
@@ -432,7 +440,7 @@ pub(crate) struct AskPart {
     pub(crate) tokens: Option<u32>,
     /// A text that ends the answer.
     pub(crate) stop: Option<String>,
-    /// Limits the choice of each token, which nodes of the first release cannot do.
+    /// Limits the choice of each token, which nodes of version 0.1 cannot do.
     #[serde(default)]
     pub(crate) top_k: u32,
     /// Bytes of a picture that comes with the prompt.
@@ -449,7 +457,7 @@ pub(crate) struct AskPart {
     /// Each request begins a conversation of so many questions. The default is 1.
     #[serde(default = "one_turn")]
     pub(crate) turns: u32,
-    /// The request is this question, from 0 on, of the conversation that `text` identifies.
+    /// The number of this turn, from 0, in the conversation that `text` identifies.
     pub(crate) turn: Option<u32>,
     /// The time from an answer to the next question.
     #[serde(default)]

@@ -243,6 +243,8 @@ impl Plan {
             .map(|it| (it.node, it.token.0))
             .collect();
         builder.steward = part.steward;
+        builder.scheduled.clone_from(&part.scheduled);
+        builder.add_apps(&part.apps);
         builder.shuffled = part.shuffled;
         builder.one_ticket = part.one_ticket;
         builder.step = part.step.map_or(builder.step, |span| span.0);

@@ -8,6 +8,7 @@ use super::run::{Asked, Run};
 use super::values::{Nodes, ensure};
 use crate::builder::section;
 use crate::drivers::fetcher::HubIs;
+use crate::drivers::processes::Health;
 use crate::event::NodeIndex;
 use crate::{Answer, Ask, ClientId, DiskFault, EngineFault, Mesh, State, millis, secs};
 use messages::downloader;
@@ -196,6 +197,8 @@ impl<'a> Recovery<'a> {
             mesh.wedge(*node, false);
             mesh.engine(*node, EngineFault::None);
             mesh.disk(*node, DiskFault::None);
+            // A frozen process stays frozen: the scheduler has to replace it.
+            mesh.strike_processes(*node, |it| it.health == Health::Starved, Health::Well);
         }
         // Only time ends a clog.
         mesh.run_for(mesh.clogged_for());
@@ -357,7 +360,8 @@ impl<'a> Recovery<'a> {
             self.mesh.run_for(found_out);
             self.is_well_in_time();
         }
-        let fresh = self.ask_core();
+        let mut fresh = self.ask_core();
+        fresh.extend(self.ask_libraries());
         self.mesh.run_for(CALM);
         if self.core.is_bounded {
             // Sessions of bounded neighbourhoods come and go, and a released node looks for other
@@ -428,6 +432,37 @@ impl<'a> Recovery<'a> {
             asked.extend(fresh);
             if !nodes.is_empty() {
                 self.mesh.run_for(AGAIN);
+            }
+        }
+        asked
+    }
+
+    /// Each model that a library offers answers, although the others may have to make room.
+    fn ask_libraries(&mut self) -> Vec<Asked> {
+        let (mut nodes, mut asked) = (self.mesh.world.plan.scheduled.clone(), Vec::new());
+        nodes.retain(|node| self.core.all().contains(node));
+        for node in nodes {
+            self.mesh.run_for(AGREEMENT);
+            let mut offered = self.mesh.models(node);
+            let files = Vec::from_iter(
+                self.mesh
+                    .inventory(node)
+                    .into_iter()
+                    .flat_map(|it| it.files()),
+            );
+            offered.retain(|advert| files.iter().any(|it| it.id == advert.model));
+            for advert in offered {
+                let name = advert.name;
+                let client = self
+                    .mesh
+                    .ask(node, Ask::new(0).model(&name).max_tokens(TOKENS));
+                asked.push(Asked::new(self.mesh, client, (0, Some(TOKENS))));
+                self.ended(&asked, ANSWERING);
+                let state = self.mesh.answer(client).state;
+                if !matches!(state, State::Finished { .. }) {
+                    self.failures
+                        .push(format!("node {node} offers {name}, and answers {state:?}"));
+                }
             }
         }
         asked

@@ -1,8 +1,11 @@
-//! What users do with the model files of a provider, several things at once.
+//! What users do with the model files of a provider, several things at once, and what befalls
+//! the processes of those models.
 
-use super::plan::{index, of, one_of};
-use super::stage::Stage;
+use super::plan::{Plan, index, of, one_of};
+use super::stage::{Stage, name};
 use crate::builder::section;
+use crate::drivers::processes::{DEVICE, Health};
+use crate::scenario::file::AskPart;
 use crate::scenario::file::fault::{Actor, Fall, Fault};
 use crate::scenario::values::Who;
 use kernel::Entropy;
@@ -30,43 +33,67 @@ const FILES: [File; 7] = [
     file("/models/huge", 6, 9),
 ];
 
+const NAMES: [&str; 4] = ["twin", "small", "medium", "large"];
+const HEALTHS: [Health; 4] = [
+    Health::Killed,
+    Health::Frozen,
+    Health::Starved,
+    Health::Well,
+];
+
 /// The faults of the library in one seed. They have their own random stream.
 pub(super) struct Collectors {
     draw: Entropy,
     /// In how many of a thousand rounds they strike.
     often: u64,
-    /// The provider that they all strike, once it has its files.
-    node: Option<usize>,
+    /// The provider that they all strike.
+    pub(super) node: Option<usize>,
 }
 
 impl Collectors {
-    pub(super) fn new(seed: u64) -> Self {
-        let mut draw = section(seed, "library");
+    pub(super) fn new(plan: &Plan) -> Self {
+        let mut draw = section(plan.seed, "library");
         let often = one_of(&mut draw, &[0, 0, 0, 500, 900]);
-        let node = None;
+        let node = plan.engines.get(index(&mut draw, plan.engines.len()));
+        let node = node.copied().filter(|_| often > 0);
         Self { draw, often, node }
     }
 
-    pub(super) fn strike(&mut self, stage: &mut Stage<'_>) {
-        if !of(&mut self.draw, self.often) {
-            return;
-        }
-        if self.node.is_none() {
-            let mesh = &stage.run.mesh;
-            let providers = (0..stage.plan.nodes).filter(|at| mesh.wedged(*at).next().is_some());
-            let providers: Vec<usize> = providers.collect();
-            self.node = providers
-                .get(index(&mut self.draw, providers.len()))
-                .copied();
-            for (at, file) in self
-                .node
-                .iter()
-                .flat_map(|at| FILES.map(|file| (*at, file)))
-            {
-                stage.act(put(at, file));
-            }
-        }
+    /// Writes the files, and loads more of them than the memory holds.
+    pub(super) fn begin(&self, stage: &mut Stage<'_>) {
         let Some(at) = self.node else { return };
+        for file in FILES {
+            stage.act(put(at, file));
+        }
+        for model in ["small", "medium", "/models/twin", "/elsewhere/twin"].map(str::to_owned) {
+            stage.act(Fault::LoadModel {
+                node: Who::Node(at),
+                model,
+            });
+        }
+    }
+
+    /// A client somewhere asks for one of the models.
+    pub(super) fn ask(&mut self, stage: &mut Stage<'_>) {
+        let (draw, nodes) = (&mut self.draw, stage.plan.nodes);
+        let node = self
+            .node
+            .filter(|_| of(draw, 500))
+            .unwrap_or_else(|| index(draw, nodes));
+        if self.node.is_some() && of(draw, self.often) && stage.run.mesh.is_up(node) {
+            stage.ask(AskPart {
+                tokens: Some(one_of(draw, &[1, 20, 200])),
+                model: Some(one_of(draw, &NAMES).to_owned()),
+                text: Some(draw.below(1_000)),
+                ..AskPart::new(name(stage.asked() as u64), node)
+            });
+        }
+    }
+
+    pub(super) fn strike(&mut self, stage: &mut Stage<'_>) {
+        let Some(at) = self.node.filter(|_| of(&mut self.draw, self.often)) else {
+            return;
+        };
         for _ in 0..=self.draw.below(4) {
             stage.act(self.fault(at));
         }
@@ -77,12 +104,14 @@ impl Collectors {
         let file = one_of(draw, &FILES);
         let name = file.path.rsplit('/').next().unwrap_or_default();
         let model = one_of(draw, &[file.path, file.path, name, name, "org/repo"]).to_owned();
-        let actor = if of(draw, 500) {
-            Actor::Library
-        } else {
-            Actor::ModelStore
-        };
-        match draw.below(16) {
+        let actors = [
+            Actor::Library,
+            Actor::ModelStore,
+            Actor::Scheduler,
+            Actor::EngineOf(DEVICE.0),
+        ];
+        let actor = actors[index(draw, actors.len())].clone();
+        match draw.below(20) {
             0..=5 => Fault::LoadModel { node, model },
             6..=9 => Fault::UnloadModel { node, model },
             10 => Fault::WantModel { node, model },
@@ -92,6 +121,11 @@ impl Collectors {
             },
             12 | 13 => put(at, file),
             14 => Fault::KillActor { node, actor },
+            15..=18 => Fault::Process {
+                node,
+                model: of(draw, 700).then(|| one_of(draw, &NAMES).to_owned()),
+                is: one_of(draw, &HEALTHS),
+            },
             _ => Fault::Fall(Fall {
                 node,
                 actor: Some(actor),

@@ -182,6 +182,8 @@ impl Plan {
             second: self.second.clone(),
             split: Vec::from_iter(self.split()),
             steward: self.has_steward(),
+            scheduled: Vec::from_iter(super::library::Collectors::new(self).node),
+            apps: super::apps::Users::new(self).nodes,
             absent: self.late.clone(),
             step: Some(Span(self.step)),
             prefill: Conversation::draw(self).map_or_else(Vec::new, |it| it.prefill(self)),

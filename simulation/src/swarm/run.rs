@@ -1,5 +1,6 @@
 //! A seed's run, from its first event until its core has recovered.
 
+use super::apps::Users;
 use super::conversations::Conversation;
 use super::downloads::Downloaders;
 use super::lending::Owners;
@@ -23,6 +24,9 @@ use messages::Micros;
 /// The time before the first fault. Sessions last the 10 s after which nodes remember each other,
 /// and what they remember is on their disks.
 const MEETING: Micros = secs(15);
+
+/// Computers are linked by then, and most models are loaded.
+const SETTING_UP: Micros = secs(8);
 
 /// Ids of the records that a node publishes: few, so that it mostly changes earlier records.
 const IDS: u64 = 4;
@@ -69,13 +73,19 @@ impl Plan {
         // In two seeds of five no node publishes a record.
         let often = one_of(&mut records, &[0, 0, 200, 500, 900]);
         let mut owners = Owners::new(self.seed);
-        let mut collectors = Collectors::new(self.seed);
         let mut downloaders = Downloaders::new(self.seed);
         let mut removals = Removals::new(self.seed);
+        let (mut collectors, mut users) = (Collectors::new(self), Users::new(self));
+        if collectors.node.is_some() || !users.nodes.is_empty() {
+            collectors.begin(&mut stage);
+            users.begin(&mut stage);
+            stage.wait(SETTING_UP);
+        }
         for _ in 0..self.rounds {
             if let Some(conversation) = &mut conversation {
                 conversation.ask(&mut stage);
             }
+            collectors.ask(&mut stage);
             self.arrivals(&mut stage, &mut clients);
             self.publications(&mut stage, &mut records, often);
             owners.strike(&mut stage);
@@ -83,6 +93,7 @@ impl Plan {
             helpers.strike(&mut stage);
             removals.strike(&mut stage);
             collectors.strike(&mut stage);
+            users.strike(&mut stage);
             self.mix.strike(&mut stage, &mut faults);
             // The next requests come after these faults, not before them.
             stage.wait(Micros(1 + faults.below(self.round_max.0)));

@@ -228,6 +228,8 @@ impl Search<'_> {
         self.try_out(|file| file.mesh.degree = None);
         self.try_out(|file| file.mesh.one_ticket = false);
         self.try_out(|file| file.mesh.absent.clear());
+        self.try_out(|file| file.mesh.scheduled.clear());
+        self.try_out(|file| file.mesh.apps.clear());
         self.try_out(|file| file.mesh.shuffled = false);
     }
 
@@ -276,6 +278,8 @@ fn without_last(file: &mut File) {
         &mut mesh.engines,
         &mut mesh.second,
         &mut mesh.absent,
+        &mut mesh.scheduled,
+        &mut mesh.apps,
         &mut mesh.first_release,
     ];
     let groups = groups.into_iter().chain(boxed).chain(&mut mesh.networks);

@@ -1,6 +1,5 @@
 //! The actors that come with a node, on the public runtime.
 
-mod chat_disk;
 mod chat_faults;
 mod chat_links;
 mod chats;

@@ -8,6 +8,7 @@ use crate::drivers::engine::Engine;
 use crate::drivers::fetcher::Fetcher;
 use crate::drivers::gateway::actor_chats;
 use crate::drivers::nostr::key_of;
+use crate::drivers::processes::DEVICE;
 use crate::drivers::stage_links::StageLinks;
 use crate::drivers::stages::StageRunner;
 use crate::drivers::store::{Disk, Store};
@@ -16,8 +17,8 @@ use crate::event::{Driven, NodeIndex, Occurrence, Time};
 use crate::network::{Hearing, Packet};
 use crate::node::Drivers;
 use kernel::{Exit, Incarnation, Mail, Source};
-use messages::ports::gateway;
 use messages::ports::stage_link::Link;
+use messages::ports::{engine, gateway, processes};
 use messages::wire::files::FileAnswer;
 use messages::{Address, Call, Label, Message, NostrKey, downloader, network_of};
 use std::mem::take;
@@ -31,6 +32,13 @@ impl World {
         self.driver_changes(node);
         if let Mail::Message(message) = &mail {
             self.hear(node, message);
+        }
+        if let Mail::Message(Message::Engine(
+            _,
+            engine::Command::Processes(processes::Command::Restart(_)),
+        )) = &mail
+        {
+            self.show(node, &Seen::Planned(to));
         }
         self.show(node, &Seen::Takes(to, &mail));
         if let Mail::Message(Message::Gateway(gateway::Command::Chat(actor, id, chat))) = &mail {
@@ -98,13 +106,18 @@ impl World {
                 Driven::Resend(connection) => ctx.network.resend(ctx.now, connection, node),
                 Driven::Punch(connection) => ctx.network.punch(ctx.now, connection),
                 Driven::Path(connection) => transport.tell_path(connection, ctx),
+                Driven::Engine(DEVICE, tick) => drivers.processes.tick(tick, ctx.out),
                 Driven::Engine(device, tick) => {
                     if let Some(engine) = drivers.engines.get_mut(&device) {
                         engine.tick(ctx.now, tick, ctx.out);
                     }
                 }
                 Driven::Disk(tick) => drivers.store.tick(disk, tick, ctx.out),
-                Driven::ModelStore(running) => drivers.models.finish(disk, *running, ctx.out),
+                Driven::ModelStore(running) => {
+                    drivers
+                        .models
+                        .finish(disk, *running, &mut drivers.processes, ctx.out)
+                }
                 Driven::Hub(job) => drivers.fetcher.receive(disk, job, ctx.out),
                 Driven::MemberAnswers(question) => {
                     let refused = || FileAnswer::Refused(Label::truncated("it cannot be reached"));
@@ -187,6 +200,7 @@ impl World {
             // Clients keep what they have seen; their connections belonged to the server.
             Address::Gateway => drivers.gateway = take(&mut drivers.gateway).renewed(),
             Address::Nostr(network) => drop(drivers.nostr.0.remove(&network)),
+            Address::Engine(DEVICE) => drivers.processes.renew(),
             Address::Engine(id) => {
                 let device = place.engines.get(usize::from(id.0));
                 let device = device.copied().unwrap_or_default();
@@ -204,6 +218,7 @@ impl World {
             | Address::App(_)
             | Address::Monitor
             | Address::Worker(_)
+            | Address::Scheduler(_)
             | Address::Roster(_)
             | Address::GossipStore(_)
             | Address::Session(..)

@@ -19,7 +19,7 @@ const CHUNK: usize = 1 << 20;
 /// A small model.
 const CHUNKS: usize = 1_024;
 const ROUNDS: usize = 5;
-const BUILTIN: &[u8] = include_bytes!("../../../runtime/drivers/llama/model/builtin.gguf");
+const BUILTIN: &[u8] = include_bytes!("../../../runtime/engine/models/model/builtin.gguf");
 
 /// It takes a mesh-node that has llama.cpp.
 pub(crate) fn of_model() -> Result<()> {

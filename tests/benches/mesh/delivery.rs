@@ -74,7 +74,10 @@ async fn through_hosts() -> Result<Duration> {
         }))
     };
     // The worker exists only so that the router accepts the state that is reported for it.
-    let config = ActorSystemConfig::for_test(Address::Proxy(ASKER), asker, |_, _| Ok(()));
+    let config = ActorSystemConfig {
+        machines: tree::build,
+        ..ActorSystemConfig::for_test(Address::Proxy(ASKER), asker, |_, _| Ok(()))
+    };
     let children = vec![
         Child::new(Address::Router, Seed::Router),
         Child::driver(Address::Worker(DEVICE)),
@@ -159,9 +162,8 @@ fn local() -> Input {
 
 fn by_itself() -> Result<Duration> {
     let incarnation = Incarnation { boot: 1, n: 1 };
-    let mut router = tree::build(&Seed::Router, Ctx::seeded(1))
-        .ok()
-        .context("the router is no machine")?;
+    let mut router =
+        tree::build(&Seed::Router, Ctx::seeded(1)).context("the router is no machine")?;
     let message = |input| StepInput::Message(Message::Router(input));
     let mut out = Outbox::new();
     let mut now_in = Now::default();

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-pub(super) const MODEL: &[u8] = include_bytes!("../../../runtime/drivers/llama/model/builtin.gguf");
+pub(super) const MODEL: &[u8] = include_bytes!("../../../runtime/engine/models/model/builtin.gguf");
 pub(super) const PONG: &str = "Reply with exactly one word: PONG";
 
 /// What was asked of a hub.

@@ -12,7 +12,7 @@ use std::path::Path;
 
 pub(super) fn sample(name: &str) -> Vec<u8> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folders = ["samples", "../runtime/media/samples"].into_iter();
+    let folders = ["samples", "../runtime/engine/media/samples"].into_iter();
     let mut files = folders.map(|folder| fs::read(root.join(folder).join(name)));
     files.find_map(Result::ok).expect("a sample")
 }

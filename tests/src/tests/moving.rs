@@ -122,7 +122,7 @@ fn a_key_that_is_set_holds_from_the_next_start_on_and_the_file_stays_the_users()
 /// A home of MyOwnLLM, as the tests of the crate `import` have it.
 const FOREIGN: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../runtime/import/tests/homes/myownllm"
+    "/../runtime/admin/import/tests/homes/myownllm"
 );
 
 #[test]

@@ -12,7 +12,7 @@ use std::path::Path;
 
 pub(super) const BUILTIN: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../runtime/drivers/llama/model/builtin.gguf"
+    "/../runtime/engine/models/model/builtin.gguf"
 );
 
 /// A computer of this name in the network of `host`.

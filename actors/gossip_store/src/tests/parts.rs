@@ -5,7 +5,7 @@ use super::admin::SECOND;
 use super::offers::model;
 use super::page::listing;
 use super::*;
-use crate::admin::{Admin, CROWDED, Reply, refused, setting_row};
+use crate::admin::{Admin, CROWDED, Reply, refused};
 use crate::broadcast::Trees;
 use crate::confirmed::Confirmed;
 use crate::loading::Loading;
@@ -17,6 +17,7 @@ use crate::sync::{ANSWER_WAIT, Syncs};
 use crate::taking::Dropped;
 use crate::unknown::{ASK_AGAIN, UnknownAuthors};
 use crate::writing::Writing;
+use messages::gossip_store::setting_row;
 use messages::wire::latest::{AskId, Part, TreeMessage};
 
 const MONO: Mono = Mono(1_000_000);

@@ -42,6 +42,7 @@ impl Bench {
             slots,
             queue_max,
             per_origin_max,
+            has_scheduler: false,
         };
         let actor = InferenceWorker::new(seed, Ctx::seeded(1));
         let now = Now::default();
@@ -203,7 +204,7 @@ pub(crate) fn line(effect: &Effect) -> Option<String> {
                 format!("step{}", names.collect::<String>())
             }
             Command::End(id) => format!("end {}", name(*id)),
-            Command::Split(..) => panic!("only the splitter sends this"),
+            Command::Split(..) | Command::Processes(_) => panic!("no worker sends this"),
         },
         Message::Stream(stream, stream::Command::Reply(reply)) => {
             reply_line(&format!("s{}", stream.0), reply)

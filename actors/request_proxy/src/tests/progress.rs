@@ -81,6 +81,24 @@ fn a_prompt_returns_to_a_stalled_provider_only_while_that_is_ahead() {
 }
 
 #[test]
+fn only_the_next_token_brings_an_answer_back_to_a_stalled_provider() {
+    for (first, left) in [(2, None), (3, Some(peer(2))), (4, Some(peer(1)))] {
+        let mut rig = long();
+        rig.stream_tokens(0..3);
+        rig.wait(1_000);
+        rig.accepted(peer(2));
+        let tokens = List::truncated([scripted::token(5, first)]);
+        rig.reply(JobReply::Tokens(TokenBatch {
+            attempt: 1,
+            first,
+            tokens,
+        }));
+        assert_eq!(rig.outcomes.pop().map(|it| it.0), left);
+        assert_eq!(rig.text, scripted::text(5, 3 + u32::from(first == 3)));
+    }
+}
+
+#[test]
 fn a_stalled_provider_is_released_after_ten_seconds_or_at_the_first_token() {
     let (mut waited, mut answered) = (stalled(), stalled());
     works(&mut waited, 10, Some);

@@ -243,6 +243,7 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     ],
     Address::Stream(_)
     | Address::Engine(_)
+    | Address::Scheduler(_)
     | Address::Worker(_)
     | Address::Roster(_)
     | Address::Proxy(_)
@@ -304,6 +305,7 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     | Message::Proxy(..)
     | Message::Stream(..)
     | Message::Engine(..)
+    | Message::Scheduler(..)
     | Message::Gateway(_) => ["Another Returned"],
 });
 const STARTED: &[&str] = &["Started"];

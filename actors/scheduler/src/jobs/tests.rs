@@ -1,4 +1,4 @@
-//! Two children under one worker. `tests/it` has the same with real processes.
+//! Two children under one worker. The crate `llama` has the same with real processes.
 
 use super::*;
 use messages::ports::engine::{Drawn, Stepped};
@@ -9,12 +9,12 @@ const B: ModelId = ModelId([2; 32]);
 const NOW: Mono = Mono(1);
 const END: Drawn = Drawn::End(EndReason::Stop);
 
-pub(in crate::driver) fn job(number: u64, model: ModelId) -> Box<Job> {
+pub(crate) fn job(number: u64, model: ModelId) -> Box<Job> {
     let job = kernel::scripted::job(id(number));
     Box::new(Job { model, ..job })
 }
 
-fn id(n: u64) -> JobId {
+pub(crate) fn id(n: u64) -> JobId {
     JobId {
         origin: NodeId([0; 32]),
         request: RequestId { boot: 1, n },
@@ -30,11 +30,11 @@ fn stepped<const N: usize>(parts: [(u64, Drawn); N]) -> Event {
     Event::Stepped(parts.map(part).into())
 }
 
-fn step(job: u64) -> ToChild {
-    ToChild::Command(Command::Step(vec![id(job)]))
+fn step(job: u64) -> Feed {
+    Feed::Step(vec![id(job)])
 }
 
-fn began(job: u64) -> Event {
+pub(crate) fn began(job: u64) -> Event {
     Event::Began {
         job: id(job),
         prompt: Digest::default(),
@@ -42,17 +42,17 @@ fn began(job: u64) -> Event {
     }
 }
 
-struct Device(Jobs, [Inbox; 2]);
+struct Device(Jobs);
 
 impl Device {
     /// Job 1 runs at A, and the worker waits for its next token.
     fn new() -> Self {
         let mut jobs = Jobs::default();
-        let inboxes = [A, B].map(|model| jobs.open(NOW, model));
-        jobs.children
-            .values_mut()
-            .for_each(|it| it.is_loaded = true);
-        let mut device = Self(jobs, inboxes);
+        for model in [A, B] {
+            jobs.open(NOW, model);
+            jobs.on_loaded(NOW, model);
+        }
+        let mut device = Self(jobs);
         device.0.begin(NOW, job(1, A));
         assert_eq!(device.hears(A, began(1)), [began(1)]);
         device.frames();
@@ -67,7 +67,7 @@ impl Device {
         device.0.begin(NOW, job(2, B));
         assert_eq!(
             device.frames().map(|it| it.last().cloned()),
-            [const { Some(ToChild::Shares(true)) }; 2]
+            [const { Some(Feed::Shares(true)) }; 2]
         );
         assert_eq!(
             device.hears(B, began(2)),
@@ -92,9 +92,15 @@ impl Device {
         self.0.flush(NOW)
     }
 
-    fn frames(&mut self) -> [Vec<ToChild>; 2] {
+    fn frames(&mut self) -> [Vec<Feed>; 2] {
         assert_eq!(self.0.flush(NOW), []);
-        (self.1.each_mut()).map(|it| std::iter::from_fn(|| it.commands.try_recv().ok()).collect())
+        [A, B].map(|model| {
+            self.0
+                .feeds
+                .extract_if(.., |it| it.0 == model)
+                .map(|it| it.1)
+                .collect()
+        })
     }
 }
 
@@ -125,7 +131,7 @@ fn a_lost_child_fails_its_own_jobs_alone() {
         device.hears(B, began(3)),
         [Event::Rejected { job: id(3), why }, failed]
     );
-    assert_eq!(device.frames()[0], [ToChild::Shares(false)]);
+    assert_eq!(device.frames()[0], [Feed::Shares(false)]);
     assert_eq!(device.asks(&[1]), []);
     assert_eq!(device.hears(A, stepped([(1, END)])), [stepped([(1, END)])]);
     assert_eq!(device.0.len(), 1);
@@ -150,7 +156,7 @@ fn a_child_says_nothing_about_another_ones_jobs() {
     assert!(device.0.has_jobs(A));
     assert_eq!(
         device.0.on_event(NOW, B, stepped([(1, END)])),
-        Err(OUT_OF_TURN)
+        Err(OutOfTurn)
     );
 }
 
@@ -162,7 +168,7 @@ fn children_compute_in_turns_and_none_waits_long_for_one_that_hangs() {
             .iter()
             .for_each(|(model, asks)| device.0.on_turn(*model, *asks));
         device.0.flush(NOW + Micros::from_millis(millis));
-        device.frames().map(|it| it == [ToChild::Turn])
+        device.frames().map(|it| it == [Feed::Turn])
     };
     assert_eq!(turn(&[(A, true), (B, true)], 0), [true, false]);
     assert_eq!(turn(&[(A, false), (A, true)], 0), [false, true]);
@@ -180,14 +186,4 @@ fn a_child_is_not_left_waiting_for_a_long_prompt_while_another_of_its_jobs_has_t
     let answer = stepped([(1, END), (2, Drawn::Later)]);
     assert_eq!(device.hears(A, answer.clone()), [answer]);
     assert_eq!(device.frames(), [vec![], vec![]]);
-}
-
-#[test]
-fn a_child_that_asks_for_turns_and_reads_nothing_ends_alone() {
-    let mut device = Device::with_two();
-    for asks in [true, false].repeat(COMMANDS_MAX + 1) {
-        device.0.on_turn(B, asks);
-        device.0.flush(NOW);
-    }
-    assert!(device.0.has_jobs(A) && device.0.child(B).is_none());
 }

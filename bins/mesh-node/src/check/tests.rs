@@ -162,7 +162,7 @@ fn expect_served(line: Option<&str>) {
 fn the_header_of_a_model_file_is_read_by_path_and_by_name() {
     let home = Folder::new("models");
     let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let whole = fs::read(sources.join("../../runtime/drivers/llama/model/builtin.gguf")).unwrap();
+    let whole = fs::read(sources.join("../../runtime/engine/models/model/builtin.gguf")).unwrap();
     let mut swollen = whole[..64].to_vec();
     // A count of keys that no file holds.
     swollen[16..24].copy_from_slice(&u64::MAX.to_le_bytes());

@@ -76,11 +76,10 @@ pub(super) fn local(packages: &[Package]) -> Vec<Finding> {
 /// Why a crate may not depend on another one.
 fn fault(row: &Crate, dependency: &Dependency) -> Option<String> {
     let Dependency { name, dev, .. } = dependency;
-    let apart = row.layer.sees_apart();
-    let apart = apart.filter(|_| *dev || dependency.optional);
+    let apart = |layer| (*dev || dependency.optional) && row.layer.sees_apart(layer);
     if let Some(other) = table::find(name) {
         let (mine, theirs) = (row.layer, other.layer);
-        let is_seen = mine.sees().contains(&theirs) || apart == Some(theirs);
+        let is_seen = mine.sees().contains(&theirs) || apart(theirs);
         return (!is_seen).then(|| format!("; {mine:?} must not see {theirs:?}"));
     }
     let mut owned = OWNED.iter();
@@ -88,7 +87,9 @@ fn fault(row: &Crate, dependency: &Dependency) -> Option<String> {
     // Dependencies of tests do not run in a node.
     let owned = owned.filter(|_| !*dev && row.layer != Layer::Free);
     if let Some((_, owners)) = owned {
-        let mut layers = [row.layer].into_iter().chain(apart);
+        let mut layers = [row.layer]
+            .into_iter()
+            .chain(apart(Layer::Host).then_some(Layer::Host));
         let is_owner = layers.any(|layer| owners.has(&format!("{layer:?}")));
         if !is_owner && !owners.has(row.name) {
             return Some(format!(", which belongs to {}", owners.0));

@@ -87,7 +87,7 @@ fn a_crate_that_the_table_does_not_know_or_in_another_folder_is_found() {
     let mut moved = member("kernel", &[]);
     moved.folder = Some("kernel".to_owned());
     let found = direct::check(&[&moved]);
-    check_said("kernel", &found, &["its folder is `runtime/kernel`"]);
+    check_said("kernel", &found, &["its folder is `runtime/core/kernel`"]);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn a_closure_has_the_crates_of_others_and_some_are_forbidden() {
 fn files_of_pure_crates_are_known_by_their_folder() {
     assert!(is_pure("messages/src/lib.rs"));
     assert!(is_pure("actors/router/src/lib.rs"));
-    assert!(!is_pure("runtime/host/src/lib.rs"));
+    assert!(!is_pure("runtime/core/host/src/lib.rs"));
     assert!(!is_pure("simulation/src/lib.rs"));
     assert!(!is_pure("messages.rs"));
 }

@@ -12,7 +12,7 @@ const TEXT: &str = "fn f() {\n    kernel::sometimes!(is(\"x\"), \"a: one\");\n  
 fn marks_are_found_over_several_lines_and_not_in_comments_or_tests() {
     let places = [
         "actors/a/src/lib.rs",
-        "runtime/kernel/src/marks.rs",
+        "runtime/core/kernel/src/marks.rs",
         "actors/a/src/tests/b.rs",
         "actors/a/src/tests.rs",
     ];

@@ -158,8 +158,8 @@ fn pure_sources_name_nothing_impure_but_in_their_tests() {
     ] {
         let what = format!("`{name}` in a pure crate");
         check("actors/router/src/table.rs", text, &[&what]);
-        check("runtime/kernel/src/a.rs", text, &[&what]);
-        check("runtime/host/src/a.rs", text, &[]);
+        check("runtime/core/kernel/src/a.rs", text, &[&what]);
+        check("runtime/core/host/src/a.rs", text, &[]);
         check("messages/src/wire/v1/tests.rs", text, &[]);
         check("messages/src/wire/v1/tests/golden.rs", text, &[]);
         let tests = format!("#[cfg(test)]\nmod tests {{\n    {text}\n}}\n");
@@ -173,6 +173,11 @@ fn pure_sources_name_nothing_impure_but_in_their_tests() {
 fn the_functions_that_the_architecture_names_are_where_it_says() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let page = std::fs::read_to_string(root.join("docs/ARCHITECTURE.md")).unwrap();
+    let links = page
+        .split(['(', ')'])
+        .filter(|it| it.ends_with("/README.md"));
+    let read = |link| std::fs::read_to_string(root.join("docs").join(link)).unwrap();
+    let page: String = links.map(read).collect();
     let named = |cell: &str| -> Vec<String> {
         let texts = cell.split('`').skip(1).step_by(2);
         texts.map(str::to_owned).collect()
@@ -222,22 +227,22 @@ fn what_the_architecture_calls_absent_is_found_outside_of_tests() {
             "its own socket",
         ),
         (
-            "runtime/drivers/http/src/a.rs",
+            "runtime/drivers/api/src/a.rs",
             "use std::process::Command;",
             "starts no process",
         ),
         (
-            "runtime/hub/src/a.rs",
+            "runtime/drivers/hub/src/a.rs",
             "std::env::vars();",
             "read the environment",
         ),
         (
-            "runtime/host/src/a.rs",
+            "runtime/core/host/src/a.rs",
             "mpsc::unbounded_channel();",
             "has a limit",
         ),
         (
-            "runtime/kernel/src/a.rs",
+            "runtime/core/kernel/src/a.rs",
             "struct A(Secret);",
             "opaque signer",
         ),

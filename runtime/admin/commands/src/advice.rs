@@ -1,7 +1,7 @@
 //! Which model to begin with, by the memory of a computer. `docs/MODELS.md` has the same table.
 
-use driver_llama::{Device, DeviceKind};
 use messages::Abilities;
+use models::{Device, DeviceKind};
 
 /// A model that is good today.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_same_models() {
-        let page = include_str!("../../../docs/MODELS.md");
+        let page = include_str!("../../../../docs/MODELS.md");
         for advice in ALL {
             let memory = format!("| {} GB", advice.computer.max(4));
             let row = page.lines().find(|line| line.contains(advice.command));

@@ -5,10 +5,10 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::models::ModelRow;
 use crate::outcome::Outcome;
-use driver_llama::gguf::{Header, read_header};
-use driver_llama::plan::{Capacity, LlamaSettings, can_split, memory_limit};
 use hub::{Found, Hub, LocalModel};
 use messages::Abilities;
+use models::gguf::{Header, read_header};
+use models::plan::{Capacity, LlamaSettings, can_split, memory_limit};
 use serde::Serialize;
 use std::io::BufReader;
 
@@ -126,7 +126,7 @@ impl Client {
     }
 
     fn abilities_of(&self, model: &LocalModel, header: &Header) -> Abilities {
-        let surveyed = driver_llama::survey(&model.reference(), &self.home);
+        let surveyed = models::survey(&model.reference(), &self.home);
         let vectors = header.embeds() == Ok(true);
         Abilities {
             pictures: surveyed.is_ok_and(|it| it.provisional.projector().is_some()),

@@ -3,9 +3,9 @@
 use crate::client::Client;
 use crate::error::Error;
 use driver_control::{Request, Response};
-use driver_llama::real_path;
 use messages::library::{self, Answer, Error as Refusal, ModelInfo, Reply};
 use messages::model_name::is_spelling_of;
+use models::real_path;
 use std::path::Path;
 
 impl Client {

@@ -3,11 +3,11 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::outcome::Outcome;
-use driver_llama::{BUILTIN, locate, name_of, real_path};
 use driver_store::served;
 use hub::{LocalModel, LocalModels, Owner, is_busy};
 use messages::library;
 use messages::model_name::{Quantization, Unresolved};
+use models::{BUILTIN, locate, name_of, real_path};
 use serde::Serialize;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -158,7 +158,7 @@ impl Client {
         if let Some(file) = &file {
             // A large file takes longer to be read than a node has for its answer. The home
             // remembers what was found.
-            driver_llama::resolve(file, &self.home).map_err(library::Error::Unreadable)?;
+            models::resolve(file, &self.home).map_err(library::Error::Unreadable)?;
         }
         let is_stored = match self.set_loaded(file.as_deref().unwrap_or(model), loaded) {
             Err(Error::Library(library::Error::Unreadable(why))) if is_new && file.is_none() => {

@@ -154,7 +154,7 @@ impl Client {
             Some(on) if on.eq_ignore_ascii_case("on") => {
                 // A loan never takes more than is free.
                 let gpus = self.computer.iter().flat_map(|it| it.capacity.gpus());
-                let all = driver_llama::plan::memory_limit().max(gpus.map(|it| it.total).sum());
+                let all = models::plan::memory_limit().max(gpus.map(|it| it.total).sum());
                 let most = self.computer.as_ref().and_then(|it| it.settings.memory);
                 Some(most.map_or(all, |most| most.min(all)))
             }
@@ -166,7 +166,7 @@ impl Client {
         let edited = self.set_rule(|rules| rules.memory = memory)?;
         // A running node deletes them itself, once no process uses them.
         if memory.is_none() && matches!(self.rules_of_node(), Ok(None)) {
-            driver_llama::remove_stages(&self.home);
+            driver_engine::remove_stages(&self.home);
         }
         Ok(Outcome::new(LentMemory { memory }).unsaved(edited.is_unsaved))
     }

@@ -258,7 +258,7 @@ impl Client {
                     let repo = hub::HubName::parse(model, "").map(|it| (it.repo, false));
                     return repo.ok_or_else(|| Error::NoModel(model.to_owned()));
                 };
-                let file = driver_llama::resolve(&file, &self.home);
+                let file = models::resolve(&file, &self.home);
                 let file = file.map_err(library::Error::Unreadable)?;
                 (file.name.clone(), file.id())
             }

@@ -18,7 +18,7 @@ mod views;
 mod tests;
 
 use driver_control::{ClientError, Request, Response, ask};
-use driver_http::{activity_json, status_json};
+use driver_page::{activity_json, status_json};
 use link::{Link, follow};
 use messages::activity::Cursor;
 use messages::gossip_store::{AdminRequest, Shared};

@@ -375,7 +375,7 @@ fn prompt_of(
         user: user.try_into().map_err(long("its user prompt"))?,
         removed: false,
         tools: tools
-            .map(catalog::tools_of)
+            .map(prompts::tools_of)
             .transpose()
             .map_err(|why| why.to_string())?,
     };

@@ -48,7 +48,7 @@ impl Records {
             tree: None,
         };
         let store = tree::build(&messages::Seed::GossipStore(seed), ctx)
-            .map_err(|_| ImportError::Records("the gossip store cannot be built".to_owned()))?;
+            .ok_or_else(|| ImportError::Records("the gossip store cannot be built".to_owned()))?;
         let mono = Mono::default();
         let mut records = Self {
             store,

@@ -5,15 +5,15 @@ use crate::journal::{Journal, unfinished};
 use crate::plan::{Api, Item, Plan, Step, kept};
 use crate::records::{Records, Reply};
 use crate::{ImportError, Terms};
-use catalog::{PermissionEdit, PromptEdit, edit_permission, edit_prompt_and_tools, prompt};
 use driver_store::{BEGUN, HomeError, KEY_FILE, NodeSigner};
 use kernel::Signer;
+use messages::gossip_store::setting_row;
 use messages::gossip_store::{AdminRequest, Fact, Setting, Shared};
 use messages::ports::control::Answer;
 use messages::ports::store::Asker;
 use messages::{Kind, SharedPrompt, ToolPermission};
+use prompts::{PermissionEdit, PromptEdit, edit_permission, edit_prompt_and_tools, prompt};
 use std::sync::Arc;
-use tree::setting_row;
 
 const CONFIG: &str = platform::home::CONFIG;
 

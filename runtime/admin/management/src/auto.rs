@@ -3,7 +3,7 @@
 use driver_store::{Database, HomeError};
 use messages::NetworkId;
 use messages::gossip_store::Setting;
-use tree::setting_row;
+use messages::gossip_store::setting_row;
 
 /// Those that the user has chosen. Without a choice that is each one but a community, which has
 /// members whom the user may not know. A setting that cannot be read counts as off.

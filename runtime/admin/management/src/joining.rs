@@ -110,7 +110,7 @@ pub fn close_community(database: &Database, text: &str) -> Result<(), HomeError>
         Setting::Accepting(Accepting::Busy),
         Setting::AutoGossip(false),
     ];
-    database.commit(&closed.map(|setting| tree::setting_row(network, &setting)))
+    database.commit(&closed.map(|setting| messages::gossip_store::setting_row(network, &setting)))
 }
 
 /// Writes tickets to the home of the node that issued them.

@@ -1,7 +1,7 @@
 //! Whom peers are connected to, as far as they let this node look in. The page draws that.
 
+use driver_api::{Links, links_of};
 use driver_control::{LocalClient, Question, Request, Response};
-use driver_http::{Links, links_of};
 use host::Locked;
 use messages::{Micros, Mono, NodeId};
 use std::collections::BTreeMap;

@@ -1,18 +1,19 @@
 //! What members may copy: the files of the models that this node serves, unless its user keeps them
 //! back.
 
-use driver_llama::{BUILTIN, Engines};
+use driver_engine::Engines;
 use driver_store::Database;
 use driver_store::lending::LendingFiles;
 use messages::gossip_store::Setting;
+use messages::gossip_store::setting_row;
 use messages::wire::files::{
     DIGESTS_MAX, FileAnswer, FileQuestion, FileRow, PARTS_MAX, PIECE_BYTES, PieceId, digest_of,
 };
 use messages::{Accepting, Digest, Label, List, NetworkId};
+use models::BUILTIN;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
-use tree::setting_row;
 
 /// Why the setting `share-files` cannot be read.
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,6 @@
 //! The one actor that hosts every machine and every driver.
 
 use crate::driver::Driver;
-use crate::locked::Locked;
 use crate::panics::{bounded, guard};
 use crate::recipient::Gauge;
 use crate::recorder::Running;
@@ -10,6 +9,7 @@ use kernel::{
     StepInput,
 };
 use messages::{Address, Class, Coalesce, Message};
+use platform::Locked;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::fmt;
 use std::sync::Arc;

@@ -2,7 +2,6 @@
 
 use crate::actor::{Envelope, Post};
 use crate::clock::Clock;
-use crate::locked::Locked;
 use crate::names::NameBook;
 use crate::recipient::{Gauge, Leaf, Recipient, Undelivered};
 use crate::recorder::Recorder;
@@ -18,6 +17,7 @@ use kernel::{
 use messages::activity::{ActorWork, Page, RequestStep, Step};
 use messages::limits::REASON_BYTES_MAX;
 use messages::{Address, Label, Message, Micros, NodeId, Wall};
+use platform::Locked;
 use ractor::ActorRef;
 use std::collections::BTreeMap;
 use std::fmt;

@@ -44,6 +44,7 @@ impl ActorSystemConfig {
             boot: 1,
             entropy_seed: [1; 32],
             signer: no_signer(),
+            machines: |_, _| None,
             drivers: Arc::new(Probes {
                 tested,
                 build: Box::new(build),

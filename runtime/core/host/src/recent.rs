@@ -1,7 +1,7 @@
 //! The newest of a stream of events, for consoles.
 
-use crate::locked::Locked;
 use messages::activity::{LogLine, Page};
+use platform::Locked;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Mutex};

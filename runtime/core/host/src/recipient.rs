@@ -1,10 +1,10 @@
 //! The entrance of a mailbox: where it is bounded.
 
 use crate::actor::Envelope;
-use crate::locked::Locked;
 use crate::work::Work;
 use kernel::{Depth, Mail, admit};
 use messages::{Class, Coalesce, MailboxLimits, Message};
+use platform::Locked;
 use ractor::ActorRef;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,8 +1,8 @@
 //! Records what chosen actors are given, so that a developer can run the same steps again.
 
-use crate::locked::Locked;
 use kernel::{Exit, Origin, Recording};
 use messages::Address;
+use platform::Locked;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -92,9 +92,9 @@ impl Recorder {
 #[cfg(test)]
 mod tests {
     use super::{ACTORS_MAX, Recorder};
-    use crate::locked::Locked;
     use kernel::{Exit, Incarnation, Now, Origin, Recorded, StepInput};
     use messages::{Address, DeviceId, NodeId, Seed};
+    use platform::Locked;
 
     const WHO: Address = Address::Router;
 

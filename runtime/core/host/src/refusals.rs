@@ -2,11 +2,11 @@
 //! decides whom to admit (`actors/roster/src/gate.rs`); a session refuses a faulty handshake
 //! (`actors/peer_session/src/links.rs`).
 
-use crate::locked::Locked;
 use kernel::Effect;
 use messages::peer_session::Ended;
 use messages::wire::latest::Deny;
 use messages::{Message, Micros, Mono, NodeId, roster};
+use platform::Locked;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Mutex;

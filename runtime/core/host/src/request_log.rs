@@ -7,7 +7,6 @@
 //! replies to a peer's job.
 
 use crate::clock::Clock;
-use crate::locked::Locked;
 use crate::recent::Recent;
 use crate::spans::{Span, Spans};
 use kernel::{Effect, Source};
@@ -22,6 +21,7 @@ use messages::{
     Address, JobId, Message, Micros, RequestId, Seed, StreamId, inference_worker, peer_session,
     request_proxy,
 };
+use platform::Locked;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock};
 use tokio::sync::mpsc::Receiver;

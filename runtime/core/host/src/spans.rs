@@ -3,7 +3,6 @@
 //! A request is a span, each attempt at a provider one below it, and the provider's job one below
 //! that: the job brings the trace to the provider, so one trace shows a request on all nodes.
 
-use crate::locked::Locked;
 use kernel::Effect;
 use messages::activity::Step;
 use messages::inference_worker::Sink;
@@ -11,6 +10,7 @@ use messages::{
     Digest, Job, Message, NodeId, RequestId, Seed, StreamId, TraceContext, Wall, inference_worker,
     peer_session,
 };
+use platform::Locked;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};

@@ -2,10 +2,10 @@
 //! exits; the switchboard decides what follows from an exit.
 
 use crate::actor::{Died, Envelope, Host, HostArgs};
-use crate::locked::Locked;
 use crate::panics::bounded;
 use kernel::{Child, Exit, Incarnation};
 use messages::{Address, Branch};
+use platform::Locked;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::collections::BTreeMap;
 use std::fmt;

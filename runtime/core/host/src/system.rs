@@ -4,12 +4,12 @@ use crate::actor::{Body, Envelope, HostArgs, Post};
 use crate::clock::Clock;
 use crate::directory::{Directory, gauge_of};
 use crate::driver::{DriverFactory, Port};
-use crate::locked::Locked;
 use crate::panics::guard;
 use crate::recipient::Gauge;
 use crate::supervisor::{ActorFactory, Supervise, Supervisor};
 use kernel::{Child, Ctx, Effect, Entropy, Exit, How, Incarnation, Origin, Signer, Source};
 use messages::{Address, Branch, LAST_STOP, Message, Seed};
+use platform::Locked;
 use ractor::{Actor, ActorRef};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,6 +33,8 @@ pub struct ActorSystemConfig {
     pub signer: Arc<dyn Signer>,
     /// What builds the drivers.
     pub drivers: Arc<dyn DriverFactory>,
+    /// Builds the node's own machines. It is passed in so that no driver depends on an actor.
+    pub machines: fn(&Seed, Ctx) -> Option<Box<dyn kernel::DynMachine>>,
 }
 
 impl fmt::Debug for ActorSystemConfig {
@@ -175,7 +177,7 @@ impl ActorFactory for NodeActors {
                 let built = guard(|| self.config.drivers.app(seed, ctx));
                 built.map_err(|place| format!("its constructor panicked {place}"))?
             } else {
-                tree::build(&child.seed, ctx).ok()
+                (self.config.machines)(&child.seed, ctx)
             };
             let machine = machine.ok_or_else(|| format!("{at} is no machine"))?;
             recording = self.directory.recorder().start(at, || Origin {

@@ -48,7 +48,10 @@ impl Bench {
         };
         // No test starts this one.
         let none = |_: Port| Err("it is no probe".to_owned());
-        let config = ActorSystemConfig::for_test(Address::Transport, none, step);
+        let config = ActorSystemConfig {
+            machines: |_, ctx| Some(Box::new(kernel::Erased::new(observer::Observer::new(ctx)))),
+            ..ActorSystemConfig::for_test(Address::Transport, none, step)
+        };
         let children = addresses.iter().map(|at| Child::driver(*at)).collect();
         let system = ActorSystem::start(config, children).await.unwrap();
         // In any order.
@@ -195,7 +198,7 @@ async fn of_a_panic_its_place_is_kept_and_never_its_text() {
         panic!("no panic")
     };
     assert!(
-        place.starts_with("at runtime/host/src/tests.rs:"),
+        place.starts_with("at runtime/core/host/src/tests.rs:"),
         "{place}"
     );
     assert!(!place.contains("user"), "{place}");
@@ -221,7 +224,7 @@ fn a_panic_in_a_step_prints_nothing_and_one_outside_is_anybodys() {
     }));
     let place = guard(|| ["a", "b"][guard_index()].len()).unwrap_err();
     assert!(
-        place.starts_with("at runtime/host/src/tests.rs:"),
+        place.starts_with("at runtime/core/host/src/tests.rs:"),
         "{place}"
     );
     assert!(heard.try_recv().is_err(), "the process's hook was asked");

@@ -1,9 +1,9 @@
 //! One timer for all deadlines of a node.
 
 use crate::clock::Clock;
-use crate::locked::Locked;
 use kernel::{Incarnation, Mono};
 use messages::Address;
+use platform::Locked;
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use tokio::sync::Notify;

@@ -1,9 +1,9 @@
 //! What an actor has done and what it is like inside, for consoles.
 
-use crate::locked::Locked;
 use kernel::View;
 use messages::activity::Inside;
 use messages::{Label, List, Micros, Mono};
+use platform::Locked;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,7 +1,7 @@
 //! Files that are whole at every moment, even if the power fails: they hold the old content or all
 //! of the new.
 
-use platform::files;
+use crate::files;
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -22,6 +22,14 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     System.replace(&path, bytes)
 }
 
+/// The same through a temporary file that the caller names, and without following a link.
+///
+/// # Errors
+/// As for [`replace`].
+pub fn replace_through(temporary: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    System.replace_through(temporary, path, bytes)
+}
+
 /// Creates a file that only its owner can use, durably. A power cut may leave a part of it, which
 /// its reader has to detect.
 ///
@@ -32,7 +40,7 @@ pub fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// The operations that a durable file needs. Tests stop a disk at each of them.
-pub(crate) trait Disk {
+pub trait Disk {
     /// Creates and writes a file that does not exist, or leaves none. It gets the permissions of
     /// `like`, if that exists.
     fn write(&self, path: &Path, bytes: &[u8], like: &Path) -> io::Result<()>;
@@ -40,23 +48,28 @@ pub(crate) trait Disk {
     fn sync(&self, path: &Path) -> io::Result<()>;
     /// Renames a file, which replaces any file with the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Deletes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// [`replace`], for a path without links.
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let beside = beside(path);
+        self.replace_through(&beside(path), path, bytes)
+    }
+
+    /// [`replace_through`].
+    fn replace_through(&self, beside: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
         // An earlier attempt may have been cut off.
-        match self.remove(&beside) {
+        match self.remove(beside) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
         let written = self
-            .write(&beside, bytes, path)
-            .and_then(|()| self.sync(&beside))
-            .and_then(|()| self.rename(&beside, path));
+            .write(beside, bytes, path)
+            .and_then(|()| self.sync(beside))
+            .and_then(|()| self.rename(beside, path));
         if written.is_err() {
             // The file may hold a part of a secret. The first error is the one to report.
-            let _ = self.remove(&beside);
+            let _ = self.remove(beside);
         }
         written?;
         self.sync(path.parent().unwrap_or(path))
@@ -79,12 +92,13 @@ pub(crate) trait Disk {
 fn beside(path: &Path) -> PathBuf {
     let mut name = OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
-    name.push(platform::home::UNFINISHED);
+    name.push(crate::home::UNFINISHED);
     path.with_file_name(name)
 }
 
 /// The system's own disk.
-pub(crate) struct System;
+#[derive(Debug)]
+pub struct System;
 
 impl Disk for System {
     fn write(&self, path: &Path, bytes: &[u8], like: &Path) -> io::Result<()> {

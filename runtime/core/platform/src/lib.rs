@@ -7,8 +7,10 @@
 
 pub mod activity;
 pub mod connection;
+pub mod durable;
 pub mod files;
 pub mod home;
+mod locked;
 #[cfg(any(target_os = "macos", test))]
 pub mod macos;
 #[cfg(unix)]
@@ -16,3 +18,5 @@ pub mod signals;
 pub mod sleep;
 #[cfg(windows)]
 pub mod windows;
+
+pub use locked::Locked;

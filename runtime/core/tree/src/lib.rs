@@ -14,34 +14,25 @@
 //! ├─ monitor      readiness, when members were last seen, the log about networks
 //! ├─ transport    one endpoint for all networks
 //! ├─ gateway      Router, HTTP server, control socket; requests [dynamic]: RequestProxy
-//! ├─ inference    per device: engine and InferenceWorker
+//! ├─ inference    per device: engine, Scheduler and InferenceWorker
 //! └─ network/<id> GossipStore, CatalogPublisher, Roster; sessions [dynamic]: PeerSession;
 //!                 if its owner names relays of Nostr: RelaySignaler and its client
 //! ```
 //!
-//! This is the only place that names machine types: both worlds build their actors here. Children
+//! Both worlds build their actors here. Children
 //! stop in the reverse order.
 
 use kernel::{Child, Ctx, DynMachine, Erased};
 use messages::catalog_publisher::{self, Machine};
 use messages::{Address, DeviceId, Seed, app, exchange, gossip_store, inference_worker, roster};
 
-/// A node and an import write a network's settings before its actors start.
-pub use ::gossip_store::setting_row;
-
-/// A driver's seed was given to be built as a machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NotAMachine;
-
-/// Builds the machine of a seed.
-///
-/// # Errors
-/// [`NotAMachine`] for a driver or an application actor: the world builds those.
-pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> {
+/// Builds the machine of a seed. The world builds drivers and application actors itself.
+#[must_use]
+pub fn build(seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
     fn erased(machine: impl kernel::Machine) -> Box<dyn DynMachine> {
         Box::new(Erased::new(machine))
     }
-    Ok(match seed {
+    Some(match seed {
         Seed::Roster(seed) => erased(::roster::Roster::new(seed.clone(), ctx)),
         Seed::GossipStore(seed) => erased(::gossip_store::GossipStore::new(seed.clone(), ctx)),
         Seed::Publisher(seed) => erased(::catalog_publisher::CatalogPublisher::new(
@@ -53,6 +44,7 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> 
         Seed::Router => erased(::router::Router::new(ctx)),
         Seed::Proxy(seed) => erased(::request_proxy::RequestProxy::new((**seed).clone(), ctx)),
         Seed::Worker(seed) => erased(::inference_worker::InferenceWorker::new(seed.clone(), ctx)),
+        Seed::Scheduler(seed) => erased(::scheduler::Scheduler::new(*seed, ctx)),
         Seed::Observer => erased(::observer::Observer::new(ctx)),
         Seed::Lender => erased(::lender::Lender::new(ctx)),
         Seed::Library(seed) => erased(::library::Library::new(seed.clone(), ctx)),
@@ -61,7 +53,7 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Result<Box<dyn DynMachine>, NotAMachine> 
         Seed::StageHost(seed) => erased(::stage_host::StageHost::new(seed.clone(), ctx)),
         Seed::Steward(seed) => erased(::steward::Steward::new(seed.clone(), ctx)),
         Seed::Exchange(seed) => erased(::exchange::Exchange::new(seed.clone())),
-        Seed::Driver | Seed::App(_) => return Err(NotAMachine),
+        Seed::Driver | Seed::App(_) => return None,
     })
 }
 
@@ -140,6 +132,12 @@ impl Plan {
         }
         for worker in &self.workers {
             children.push(Child::driver(Address::Engine(worker.device)));
+            if worker.has_scheduler {
+                let seed = messages::scheduler::Seed {
+                    device: worker.device,
+                };
+                children.push(Child::new(worker.engine(), Seed::Scheduler(seed)));
+            }
             let at = Address::Worker(worker.device);
             children.push(Child::new(at, Seed::Worker(worker.clone())));
         }

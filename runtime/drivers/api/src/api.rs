@@ -8,7 +8,7 @@ use crate::completion::Arrival;
 use crate::error::ApiError;
 use crate::front::Side;
 use crate::in_progress::Gate;
-use crate::{guard, pages, routes};
+use crate::{guard, routes};
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::rejection::PathRejection;
@@ -30,9 +30,11 @@ const REQUEST_ID_BYTES_MAX: usize = 128;
 
 /// One of the listeners, as the handlers of its requests know it.
 #[derive(Clone, Debug)]
-pub(crate) struct Listener {
-    pub(crate) gate: Arc<Gate>,
-    pub(crate) side: Side,
+pub struct Listener {
+    /// The running server.
+    pub gate: Arc<Gate>,
+    /// Which port it is.
+    pub side: Side,
 }
 
 /// Answers the requests of a listener.
@@ -104,7 +106,7 @@ async fn check(State(at): State<Listener>, mut request: Request, next: Next) -> 
     let about = (&uri, request.version());
     let mut response = match guard::host(&at, about, request.headers()) {
         Ok(()) => {
-            if let Some(moved) = pages::moved(at.side, uri.path()) {
+            if let Some(moved) = at.gate.page.redirect(at.side, uri.path()) {
                 return moved;
             }
             *request.uri_mut() = with_single_slashes(&uri).unwrap_or_else(|| uri.clone());
@@ -180,22 +182,23 @@ fn not_allowed(method: &Method, methods: &str) -> ApiError {
 }
 
 /// A JSON answer.
-pub(crate) fn reply(status: u16, body: impl Into<Body>) -> Response {
+pub fn reply(status: u16, body: impl Into<Body>) -> Response {
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let kind = [(header::CONTENT_TYPE, "application/json")];
     (status, kind, body.into()).into_response()
 }
 
 /// The same from a value, where all is well.
-pub(crate) fn ok(body: &Value) -> Response {
+pub fn ok(body: &Value) -> Response {
     reply(200, body.to_string())
 }
 
 /// The text in a path's only parameter, unless it is no percent-encoded UTF-8.
-pub(crate) type Named = Result<Path<String>, PathRejection>;
+pub type Named = Result<Path<String>, PathRejection>;
 
 /// A JSON body.
-pub(crate) struct Sent<T>(pub(crate) T);
+#[derive(Debug)]
+pub struct Sent<T>(pub T);
 
 impl<T: DeserializeOwned> FromRequest<Listener> for Sent<T> {
     type Rejection = ApiError;

@@ -2,8 +2,8 @@
 
 use crate::ask::{Ask, Shape};
 use crate::error::ApiError;
+use crate::health::{loading, snapshot};
 use crate::in_progress::Gate;
-use crate::management::{loading, snapshot};
 use messages::model_name::is_spelling_of;
 use messages::router::Auto;
 use messages::{Label, ModelAdvert, ModelId, NetworkId};

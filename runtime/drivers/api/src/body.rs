@@ -21,7 +21,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 pub(crate) struct Unread(pub(crate) Arc<AtomicBool>);
 
 /// The whole body of a request that has no files. It counts in the budget until it is dropped.
-pub(crate) struct Whole(pub(crate) Bytes);
+#[derive(Debug)]
+pub struct Whole(pub Bytes);
 
 struct Counted {
     bytes: Bytes,
@@ -46,7 +47,8 @@ impl FromRequest<Listener> for Whole {
 
 /// What a body may hold, which sets its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Holds {
+pub enum Holds {
+    /// Only text.
     Text,
     /// JSON with pictures in base64. Its other bytes have the limit of a text, because a parser
     /// makes many times as much memory of them.
@@ -80,7 +82,7 @@ impl BesidePictures {
 }
 
 /// Reads a body.
-pub(crate) async fn read(
+pub async fn read(
     request: Request,
     at: &Listener,
     holds: Holds,
@@ -145,14 +147,14 @@ fn check_uncompressed(headers: &HeaderMap) -> Result<(), ApiError> {
 }
 
 /// The length of a body that is to go to the disk.
-pub(crate) fn file_length(parts: &Parts, body: &Body) -> Result<u64, ApiError> {
+pub fn file_length(parts: &Parts, body: &Body) -> Result<u64, ApiError> {
     check_uncompressed(&parts.headers)?;
     let length = body.size_hint().exact();
     length.ok_or_else(|| ApiError::new(411, "no_length", "Send a Content-Length."))
 }
 
 /// Writes a body to a file as it arrives, so it takes nothing from the budget.
-pub(crate) async fn write_to(
+pub async fn write_to(
     mut file: File,
     (parts, mut body): (Parts, Body),
     at: &Listener,

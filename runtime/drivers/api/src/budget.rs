@@ -46,7 +46,7 @@ struct Held {
 
 /// A whole body's part of the budget, which is free again once nobody holds this.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Room {
+pub struct Room {
     _held: Option<Arc<Claim>>,
 }
 

@@ -5,9 +5,9 @@ use crate::ask::Ask;
 use crate::auto;
 use crate::budget::Room;
 use crate::error::ApiError;
+use crate::health::loading;
 use crate::in_progress::{Call, Event, Gate};
 use crate::library;
-use crate::management::loading;
 use crate::render::{Answer, Completed, Provider};
 use crate::sse::{Choices, EventStream};
 use crate::tabs::Patience;
@@ -39,9 +39,11 @@ const HELPED_BY: HeaderName = HeaderName::from_static("x-mesh-helped-by");
 /// The most requests that are started at once for one client request: its other texts wait.
 pub(crate) const AT_ONCE: usize = 16;
 
+/// What is known of a request before its body is read.
 #[derive(Clone, Debug)]
-pub(crate) struct Arrival {
-    pub(crate) id: RequestId,
+pub struct Arrival {
+    /// Its id in the log.
+    pub id: RequestId,
     pub(crate) at: Now,
     pub(crate) trace: TraceContext,
     /// The client's own span.
@@ -51,7 +53,7 @@ pub(crate) struct Arrival {
     /// Salts the reuse of prompts that were read before.
     pub(crate) tenant: Digest,
     /// For whom it is counted.
-    pub(crate) account: lending::Account,
+    pub account: lending::Account,
     /// The memory that its body takes, until its last answer is over.
     pub(crate) room: Room,
 }

@@ -1,6 +1,6 @@
 //! The server's configuration.
 
-use crate::management::NodeAccess;
+use crate::NodeAccess;
 use host::Locked;
 use messages::{Digest, NodeId};
 use std::fmt;

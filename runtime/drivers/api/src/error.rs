@@ -5,6 +5,7 @@ use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use lending::Denial;
 use messages::request_proxy::Failure;
+use prompts::EditError;
 use serde_json::{Value, json};
 
 /// The longest wait that a client is asked for: beyond it the common libraries do not retry.
@@ -30,8 +31,9 @@ pub(crate) fn failure_of(denial: Denial) -> Failure {
     }
 }
 
+/// An error, which is written in the client's protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ApiError {
+pub struct ApiError {
     pub(crate) status: u16,
     pub(crate) kind: &'static str,
     pub(crate) code: &'static str,
@@ -44,8 +46,25 @@ pub(crate) struct ApiError {
     pub(crate) exceeded: Option<(u32, u32)>,
 }
 
+impl From<EditError> for ApiError {
+    fn from(error: EditError) -> Self {
+        let (status, code) = match &error {
+            EditError::NoSuchPrompt(_) => (404, "not_found"),
+            EditError::Exists(_) => (409, "exists"),
+            EditError::TooLong(..)
+            | EditError::TooMany(_)
+            | EditError::TooManyTools(_)
+            | EditError::Nothing(_)
+            | EditError::Empty(_)
+            | EditError::Record(_) => (400, "invalid_value"),
+        };
+        Self::new(status, code, &error.to_string())
+    }
+}
+
 impl ApiError {
-    pub(crate) fn new(status: u16, code: &'static str, message: &str) -> Self {
+    /// An error with this HTTP status, code for programs, and message for users.
+    pub fn new(status: u16, code: &'static str, message: &str) -> Self {
         Self {
             status,
             // The request itself causes it, or this node or its mesh does.
@@ -63,7 +82,7 @@ impl ApiError {
     }
 
     /// A parameter has a wrong value.
-    pub(crate) fn value(param: &str, message: &str) -> Self {
+    pub fn value(param: &str, message: &str) -> Self {
         Self::new(400, "invalid_value", message).about(param)
     }
 
@@ -73,17 +92,17 @@ impl ApiError {
     }
 
     /// There is no capacity now.
-    pub(crate) fn overloaded(message: &str) -> Self {
+    pub fn overloaded(message: &str) -> Self {
         Self::new(503, "service_unavailable", message).again_in(RETRY_MS)
     }
 
     /// A defect of this node.
-    pub(crate) fn lost() -> Self {
+    pub fn lost() -> Self {
         Self::of(&Failure::Internal, "", "")
     }
 
     /// The node has not answered a request to change something.
-    pub(crate) fn unknown_outcome() -> Self {
+    pub fn unknown_outcome() -> Self {
         let message = "mesh-node did not answer in time. Check whether the change was made.";
         Self::new(504, "timeout", message)
     }
@@ -98,7 +117,8 @@ impl ApiError {
         self
     }
 
-    pub(crate) const fn because(mut self, reason: &'static str) -> Self {
+    /// Adds a more exact code.
+    pub const fn because(mut self, reason: &'static str) -> Self {
         self.reason = Some(reason);
         self
     }
@@ -178,7 +198,7 @@ impl ApiError {
     }
 
     /// The owner's rules refuse a request.
-    pub(crate) fn denied(denial: Denial) -> Self {
+    pub fn denied(denial: Denial) -> Self {
         if denial == Denial::Unavailable {
             return Self::overloaded(
                 "This computer cannot check its sharing rules right now. Try again later.",

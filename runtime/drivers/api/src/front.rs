@@ -1,12 +1,10 @@
 //! State that outlives the driver: the listening sockets, the counters, the list of models.
 
 use crate::config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig};
-use crate::conversations::Conversations;
 use crate::in_progress::Gate;
 use crate::links::Logins;
 use crate::metrics::Metrics;
 use crate::models::Models;
-use crate::records::prompt_id;
 use crate::visitor_ports::VisitorPorts;
 use host::Locked;
 use kernel::Entropy;
@@ -46,8 +44,10 @@ impl Addresses {
 
 /// Which of the listeners a connection came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Side {
+pub enum Side {
+    /// The model APIs.
     Api,
+    /// The management API and the owner's page.
     Console,
     /// A port for guests, while there is one.
     Guests,
@@ -68,7 +68,6 @@ struct Shared {
     metrics: Metrics,
     ports: VisitorPorts,
     logins: Mutex<Logins>,
-    conversations: Option<Arc<Conversations>>,
     models: Mutex<Arc<Models>>,
     models_changed: watch::Sender<()>,
     /// The running incarnation of the driver, for requests from inside the process.
@@ -130,9 +129,6 @@ impl Front {
         addresses: Option<Addresses>,
     ) -> Self {
         let traces = Mutex::new(Entropy::from_seed(config.seed));
-        let conversations = config.conversations.clone();
-        let conversations = conversations
-            .map(|it| Arc::new(Conversations::new(it).linked(Arc::clone(&config.node))));
         Self(Arc::new(Shared {
             keys: Mutex::new(config.keys.clone()),
             ports: VisitorPorts::read(&*config.node, config.me),
@@ -144,7 +140,6 @@ impl Front {
             traces,
             metrics: Metrics::default(),
             logins: Mutex::default(),
-            conversations,
             models: Mutex::default(),
             models_changed: watch::Sender::new(()),
             gate: watch::Sender::default(),
@@ -176,17 +171,12 @@ impl Front {
         self.0.logins.locked()
     }
 
-    /// The conversations of the chat page, if any are kept.
-    #[must_use]
-    pub fn conversations(&self) -> Option<&Arc<Conversations>> {
-        self.0.conversations.as_ref()
-    }
-
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.0.metrics
     }
 
-    pub(crate) fn config(&self) -> &HttpConfig {
+    /// The server's configuration.
+    pub fn config(&self) -> &HttpConfig {
         &self.0.config
     }
 
@@ -220,7 +210,7 @@ impl Front {
     }
 
     /// An id that no request of this boot had.
-    pub(crate) fn mint(&self) -> RequestId {
+    pub fn mint(&self) -> RequestId {
         let n = self.0.requests.fetch_add(1, Ordering::Relaxed) + 1;
         let boot = self.0.config.boot;
         RequestId { boot, n }
@@ -232,12 +222,9 @@ impl Front {
         TraceContext::begin([number(), number()], number())
     }
 
-    pub(crate) fn random(&self) -> u64 {
+    /// A random number that is no secret.
+    pub fn random(&self) -> u64 {
         self.0.traces.locked().number()
-    }
-
-    pub(crate) fn new_prompt_id(&self) -> String {
-        prompt_id(self.random())
     }
 
     pub(crate) fn mint_query(&self) -> QueryId {
@@ -248,7 +235,8 @@ impl Front {
         self.0.keys.locked()
     }
 
-    pub(crate) fn models(&self) -> Arc<Models> {
+    /// The models that clients are shown.
+    pub fn models(&self) -> Arc<Models> {
         Arc::clone(&self.0.models.locked())
     }
 

@@ -73,7 +73,7 @@ pub(crate) fn host(
 
 /// Whether the headers declare a JSON body, where a method needs one. A page of another site may
 /// POST other bodies without asking first.
-pub(crate) fn check_json(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
+pub fn check_json(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
     let kind = headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     let kind = kind.unwrap_or_default().split(|byte| *byte == b';').next();
     let is_json = |kind: &[u8]| kind.trim_ascii().eq_ignore_ascii_case(b"application/json");
@@ -145,7 +145,7 @@ fn without_key_file(at: &Listener, request: &Request) -> Result<(), ApiError> {
 }
 
 /// The named key that a client of the API presents.
-pub(crate) fn named_key(at: &Listener, headers: &HeaderMap) -> Option<(Name, ApiKey)> {
+pub fn named_key(at: &Listener, headers: &HeaderMap) -> Option<(Name, ApiKey)> {
     let given = given(headers).filter(|it| at.side == Side::Api && it.starts_with(Key::PREFIX))?;
     let given = ApiKey::digest(given);
     let keys = at.gate.front.keys();
@@ -177,7 +177,7 @@ pub(crate) fn not_logged_in(side: Side) -> ApiError {
 
 /// Whether a request comes from a browser that the node's own user runs on this computer. A proxy
 /// of that user asks for others, and says so, or passes on the site that they see.
-pub(crate) async fn is_own_browser(parts: &Parts) -> bool {
+pub async fn is_own_browser(parts: &Parts) -> bool {
     let text = |name| parts.headers.get(name).and_then(|it| it.to_str().ok());
     let site = text("origin").and_then(|site| site.strip_prefix("http://"));
     let is_direct = ["forwarded", "x-forwarded-for", "x-real-ip"]
@@ -193,7 +193,7 @@ async fn is_own_user(parts: &Parts) -> bool {
 }
 
 /// Whether the client may change what the node publishes: its own user may, and who has the key.
-pub(crate) async fn change(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
+pub async fn change(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
     // A port that other computers reach has asked for the key already.
     if is_owner(at, &parts.headers) || is_own_user(parts).await {
         return Ok(());
@@ -204,7 +204,7 @@ pub(crate) async fn change(at: &Listener, parts: &Parts) -> Result<(), ApiError>
 }
 
 /// A phone has a key of its own, which opens no other port.
-pub(crate) fn is_owner(at: &Listener, headers: &HeaderMap) -> bool {
+pub fn is_owner(at: &Listener, headers: &HeaderMap) -> bool {
     let front = &at.gate.front;
     if at.side == Side::Phone {
         return phone_manages(at, headers) == Some(true);
@@ -217,7 +217,8 @@ fn has_key(front: &Front, headers: &HeaderMap) -> bool {
     key.is_some_and(|key| given(headers).is_some_and(|given| key.matches(given)))
 }
 
-pub(crate) fn is_logged_in(front: &Front, headers: &HeaderMap) -> bool {
+/// Whether the request carries the key of a browser that has logged in.
+pub fn is_logged_in(front: &Front, headers: &HeaderMap) -> bool {
     given(headers).is_some_and(|given| front.logins().knows(given))
 }
 

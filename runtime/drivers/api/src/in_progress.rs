@@ -9,6 +9,7 @@ use crate::front::Front;
 use crate::metrics::Measured;
 use crate::queries::Queries;
 use crate::render::{Ending, Phases};
+use crate::routes::Page;
 use crate::tabs::{Patience, Tab, Tabs};
 use bytes::Bytes;
 use host::{Locked, Port};
@@ -30,25 +31,31 @@ use tokio::sync::{Semaphore, watch};
 
 /// What the connections of one incarnation of the driver share with it.
 #[derive(Debug)]
-pub(crate) struct Gate {
-    pub(crate) front: Front,
-    pub(crate) port: Port,
+pub struct Gate {
+    /// What outlives this incarnation.
+    pub front: Front,
+    /// The way to the node's actors.
+    pub port: Port,
+    pub(crate) page: Arc<dyn Page>,
     calls: Mutex<BTreeMap<RequestId, Open>>,
     /// The observer's last answer, and the last query that it has answered.
     pub(crate) snapshots: watch::Sender<(QueryId, Arc<Snapshot>)>,
     pub(crate) queries: Queries,
     /// Requests of management that may wait for the node at once.
-    pub(crate) management: Arc<Semaphore>,
+    pub management: Arc<Semaphore>,
     /// The memory for the bodies of requests.
     pub(crate) budget: Budget,
-    pub(crate) tabs: Arc<Tabs>,
+    /// The requests that the lender has admitted.
+    pub tabs: Arc<Tabs>,
     /// The documents that may be read at once.
-    pub(crate) documents: Arc<Semaphore>,
+    pub documents: Arc<Semaphore>,
 }
 
 /// Each waits on a thread of its own, beside those of the disk. Half of the places of the control
 /// socket stay free for commands.
-pub(crate) const MANAGEMENT_MAX: usize = 16;
+pub const MANAGEMENT_MAX: usize = 16;
+/// Each takes a process, and may take gigabytes.
+const DOCUMENTS_MAX: usize = 2;
 
 #[derive(Debug)]
 struct Open {
@@ -79,12 +86,13 @@ pub(crate) struct Call {
 }
 
 impl Gate {
-    pub(crate) fn new(front: Front, port: Port) -> Self {
+    pub(crate) fn new(front: Front, page: Arc<dyn Page>, port: Port) -> Self {
         Self {
             budget: Budget::new(&front.config().limits),
             tabs: Tabs::new(port.clone()),
-            documents: Arc::new(Semaphore::new(crate::documents::AT_ONCE)),
+            documents: Arc::new(Semaphore::new(DOCUMENTS_MAX)),
             front,
+            page,
             port,
             calls: Mutex::default(),
             queries: Queries::default(),

@@ -1,4 +1,4 @@
-//! The OpenAI-compatible HTTP server and the management API, as one driver.
+//! The HTTP server and the model APIs of OpenAI, Anthropic and Ollama, as one driver.
 //!
 //! ```text
 //! connection ─▶ guard (Host, Origin, key) ─▶ route ─▶ ask (parse) ─▶ Start(RequestProxy)
@@ -7,65 +7,52 @@
 //! ```
 //!
 //! [`Front`] owns the two listening sockets and all that outlives a crash of the driver; a new
-//! incarnation of [`HttpGateway`] accepts from the same sockets. What a client sees is in
-//! [`HttpConfig`] and, for `GET /api/status`, in [`status_json`].
+//! incarnation of [`HttpGateway`] accepts from the same sockets. It decides who may use
+//! each port. The crate `driver-page` adds its routes through [`server`].
 
 mod actor_chats;
 mod api;
 mod ask;
 mod auto;
-mod body;
+pub mod body;
 mod budget;
-mod commands;
 mod completion;
-mod computers;
 mod config;
-mod conversations;
-mod documents;
 mod downloads;
 mod error;
 mod front;
-mod guard;
+mod gateway;
+pub mod guard;
+mod health;
 mod in_progress;
 mod library;
 mod links;
 mod local;
-mod maintenance;
-mod management;
 mod metrics;
 mod models;
+mod node_access;
 mod ollama;
-mod pages;
 mod parts;
 mod phones;
 mod queries;
-mod records;
 mod render;
 mod routes;
-mod server;
+pub mod server;
 mod socket;
 mod sse;
-mod status;
 mod tabs;
-mod uploads;
 mod visitor_ports;
 mod visitors;
 
+// The tests share files with those of the page.
+#[cfg(test)]
+extern crate self as driver_api;
 #[cfg(test)]
 mod tests;
 
-pub use commands::CommandError;
 pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits, Readiness};
-pub use conversations::{Conversations, Entry, Whose};
-pub use downloads::{downloads_json, progress_json};
 pub use front::{Addresses, Front};
+pub use gateway::HttpGateway;
 pub use local::{ChatStream, Delta, Done};
-pub use maintenance::Maintenance;
-pub use management::{Links, NoAnswer, NodeAccess, links_of};
-pub use records::{
-    decision_name, edit_records, meant_network, mode_name, permission_json, permissions_json,
-    policy_name, prompt_id, prompt_json, prompts_json, settings_json,
-};
-pub use server::HttpGateway;
-pub use status::{activity_json, status_json};
+pub use node_access::{CommandError, Links, Maintenance, NoAnswer, NodeAccess, links_of};
 pub use visitors::LocalNetwork;

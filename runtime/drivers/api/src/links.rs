@@ -135,7 +135,7 @@ fn admit(front: &Front, key: &str) -> Result<Response, ApiError> {
 }
 
 /// The rows of a QR code, with 1 for a dark module; null if the text is too long for one.
-pub(crate) fn qr_code(text: &str) -> Value {
+pub fn qr_code(text: &str) -> Value {
     let Ok(code) = QrCode::with_error_correction_level(text, EcLevel::L) else {
         return Value::Null;
     };

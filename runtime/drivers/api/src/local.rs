@@ -194,7 +194,7 @@ impl Front {
     /// Asks the downloader.
     pub async fn downloads(&self, request: Request) -> Result<Downloads, ModelError> {
         let (gate, _) = self.gateway().await?;
-        crate::downloads::request(&gate, request)
+        crate::downloads::ask_downloader(&gate, request)
             .await
             .map_err(typed)
     }

@@ -1,9 +1,9 @@
 //! Metrics in the text format that Prometheus reads. Requests have the names that dashboards for
 //! vLLM and llama-server know; what only a mesh has begins with `mesh_`.
 
+use crate::health::path_name;
 use crate::in_progress::Event;
 use crate::render::Ending;
-use crate::status::path_name;
 use host::Locked;
 use messages::activity::ActorWork;
 use messages::observer::{ChildState, Snapshot};

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
-pub(crate) struct Models {
+pub struct Models {
     adverts: Vec<ModelAdvert>,
     /// Those that providers read for the first time: clients are not shown them yet.
     coming: Vec<ModelAdvert>,
@@ -90,7 +90,7 @@ impl Models {
         gone.filter(move |(_, at)| now.0.saturating_sub(at.0) < GONE.0)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &ModelAdvert> {
+    pub fn iter(&self) -> impl Iterator<Item = &ModelAdvert> {
         self.adverts.iter()
     }
 

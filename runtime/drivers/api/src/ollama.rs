@@ -2,7 +2,7 @@
 
 use crate::api::{Listener, Whole, ok};
 use crate::error::ApiError;
-use crate::management::snapshot;
+use crate::health::snapshot;
 use crate::models::meant;
 use crate::render::date;
 use axum::Router;

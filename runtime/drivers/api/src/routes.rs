@@ -8,10 +8,7 @@ use crate::error::ApiError;
 use crate::front::Side;
 use crate::links::log_in;
 use crate::models::{model, models};
-use crate::{
-    body, commands, computers, conversations, documents, downloads, guard, maintenance, management,
-    ollama, pages, phones, records, uploads,
-};
+use crate::{body, guard, health, ollama, phones};
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, Uri};
@@ -22,34 +19,64 @@ use axum::{Extension, Router};
 use messages::limits::MEDIA_BYTES_MAX;
 use tokio::task::spawn_blocking;
 
+/// What is served beside the model APIs: the pages for browsers, and the management API.
+pub trait Page: std::fmt::Debug + Send + Sync {
+    /// Its routes on one listener.
+    fn routes(&self, side: Side) -> Routes;
+
+    /// The answer to a path that has moved. It is asked before the path's slashes are corrected.
+    fn redirect(&self, side: Side, path: &str) -> Option<Response>;
+}
+
+/// Routes by who may use them. The server adds the checks.
+#[derive(Debug, Default)]
+pub struct Routes {
+    /// Anybody who reaches the port.
+    pub open: Router<Listener>,
+    /// Clients that the port admits, by its key if it has one.
+    pub clients: Router<Listener>,
+    /// The node's own user, or a phone while it may manage. Only their two ports have these.
+    pub owner: Router<Listener>,
+}
+
 pub(crate) fn of(listener: &Listener) -> Router {
     let only = |check: Check| from_fn_with_state((listener.clone(), check), passed);
-    let open = Router::new().route("/health", get(management::health));
-    let ready = || get(management::ready);
+    let Routes {
+        open,
+        clients,
+        owner,
+    } = listener.gate.page.routes(listener.side);
+    let open = open.route("/health", get(health::health));
+    let (ready, metrics) = (get(health::ready), get(health::metrics));
     let (open, closed) = match listener.side {
         Side::Api => {
             // Programs for Ollama ask the root whether anybody is there.
-            let root = open.route("/", get(management::health));
-            (root.route("/readyz", ready()), api())
+            let root = open.route("/", get(health::health));
+            (root.route("/readyz", ready), clients.merge(api()))
         }
         Side::Console => {
             let login = open.route("/api/login", post(log_in));
             // A phone cannot give itself more time.
-            let owners = (owners().merge(own_chat()).merge(maintenance::routes()))
+            let owner = (owner.nest("/console", own_chat()))
                 .route("/api/phone", post(phones::new_code))
                 .route("/api/phones", get(phones::list).post(phones::change));
-            let known = login.merge(owners.layer(only(guard::login)));
-            (known.route("/readyz", ready()), console())
+            let known = login.merge(owner.layer(only(guard::login)));
+            (
+                known.route("/readyz", ready),
+                clients.route("/metrics", metrics),
+            )
         }
-        Side::Phone => (
-            open.route("/api/login", post(log_in)),
-            own_chat().merge(console().merge(owners()).layer(only(guard::login))),
-        ),
-        Side::Guests => (open, guests()),
+        Side::Phone => {
+            let owner = owner.route("/metrics", metrics).layer(only(guard::login));
+            (
+                open.route("/api/login", post(log_in)),
+                clients.nest("/console", own_chat()).merge(owner),
+            )
+        }
+        Side::Guests => (open, clients.merge(chat())),
     };
     let closed = closed.fallback(no_route).layer(only(guard::key));
-    let routes = open.merge(pages::routes(listener.side)).merge(closed);
-    routes.with_state(listener.clone())
+    open.merge(closed).with_state(listener.clone())
 }
 
 /// Decides by the headers whether a request goes on.
@@ -92,83 +119,24 @@ fn api() -> Router<Listener> {
         .route("/v1/models", get(models))
         .route("/v1/models/{*id}", get(model))
         .route("/v1/audio/translations", transcribe(true))
-        .merge(ollama::routes())
-        .merge(beside_chats());
+        .route("/v1/audio/transcriptions", transcribe(false))
+        .merge(ollama::routes());
     let completions = COMPLETIONS.into_iter();
     completions.fold(routes, |routes, (path, shape)| {
         routes.route(path, complete(shape))
     })
 }
 
-/// Guests chat, and do nothing else.
-fn guests() -> Router<Listener> {
+/// What a chat page asks of models. Guests get nothing else.
+fn chat() -> Router<Listener> {
     Router::new()
         .route("/v1/models", get(models))
         .route(COMPLETIONS[0].0, complete(Shape::Chat))
-        .route("/names/{node}", get(name_of))
-        .merge(conversations::list_route())
-        .merge(into_text())
-}
-
-/// What turns the files of a chat page into text.
-fn into_text() -> Router<Listener> {
-    Router::new()
         .route("/v1/audio/transcriptions", transcribe(false))
-        .route("/chat/documents", post(documents::read))
-        .route("/chat/pictures", post(documents::convert_picture))
 }
 
-fn console() -> Router<Listener> {
-    Router::new()
-        .route("/api/status", get(management::status))
-        .route("/metrics", get(management::metrics))
-        .merge(records::routes())
-}
-
-/// The chat of the node's own user, which is all that a phone keeps.
 fn own_chat() -> Router<Listener> {
-    let chat = beside_chats()
-        .route("/v1/models", get(models))
-        .route("/tokenize", complete(Shape::Tokens))
-        .route(COMPLETIONS[0].0, complete(Shape::Chat));
-    let session = Router::new().route("/api/session", post(maintenance::session));
-    session.nest("/console", chat)
-}
-
-/// What the node does for whom, and the buttons of its page, are for its own user.
-fn owners() -> Router<Listener> {
-    Router::new()
-        .route("/api/computers", get(computers::list))
-        .route("/api/activity", get(management::activity))
-        .route("/api/mesh", get(management::mesh))
-        .route("/api/seen", get(management::seen))
-        .route("/api/actions", post(management::act))
-        .route("/api/tasks", post(commands::run))
-        .route("/api/files/{computer}/{name}", post(uploads::send))
-        .route(
-            "/api/downloads",
-            get(downloads::list).post(downloads::change),
-        )
-}
-
-/// What a chat page asks besides models and answers.
-fn beside_chats() -> Router<Listener> {
-    Router::new()
-        .route("/names/{node}", get(name_of))
-        .route("/chat/prompts", get(records::prompts_of_all_networks))
-        .merge(conversations::routes())
-        .merge(into_text())
-}
-
-/// What a node is called, for pages that show who answers.
-async fn name_of(
-    State(at): State<Listener>,
-    node: crate::api::Named,
-) -> Result<Response, ApiError> {
-    let node = node.ok().and_then(|node| node.0.parse().ok());
-    let node = node.ok_or_else(|| ApiError::value("path", "use the computer's full id"))?;
-    let name = at.gate.port.directory().names().node(node);
-    Ok(crate::api::ok(&serde_json::json!({ "name": name })))
+    chat().route("/tokenize", complete(Shape::Tokens))
 }
 
 fn complete(shape: Shape) -> MethodRouter<Listener> {

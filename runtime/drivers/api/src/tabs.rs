@@ -24,7 +24,7 @@ pub(crate) enum Patience {
 
 /// The lender's latest verdict on each request that needs one. Connections bound their number.
 #[derive(Debug)]
-pub(crate) struct Tabs {
+pub struct Tabs {
     port: Port,
     verdicts: Mutex<BTreeMap<RequestId, watch::Sender<Option<Verdict>>>>,
 }
@@ -91,11 +91,7 @@ impl Tabs {
     }
 
     /// Checks whether an account may have the node do work that takes no tokens.
-    pub(crate) async fn check(
-        self: &Arc<Self>,
-        id: RequestId,
-        account: &Account,
-    ) -> Result<(), Denial> {
+    pub async fn check(self: &Arc<Self>, id: RequestId, account: &Account) -> Result<(), Denial> {
         let opened = self.open(id, account, Demand::default(), Patience::None);
         match opened.await {
             Ok(_) | Err(Denial::Reserved) => Ok(()),

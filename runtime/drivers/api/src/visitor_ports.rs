@@ -1,11 +1,11 @@
 //! Opens, serves and closes the ports for guests and phones, as [`Visitors`] decides, and stores
 //! that state.
 
+use crate::NodeAccess;
 use crate::config::ApiKey;
 use crate::front::{Front, Side};
+use crate::gateway;
 use crate::in_progress::Gate;
-use crate::management::NodeAccess;
-use crate::server;
 use crate::visitors::{Link, LocalNetwork, Visitors, after};
 use host::Locked;
 use messages::{Digest, Micros, NodeId, Wall};
@@ -280,7 +280,7 @@ pub(crate) async fn serve(gate: Arc<Gate>, mut stopping: watch::Receiver<bool>) 
                 continue;
             };
             let (end, ends) = watch::channel(false);
-            let server = server::run(Arc::clone(&gate), key.0, listener, ends);
+            let server = gateway::run(Arc::clone(&gate), key.0, listener, ends);
             servers.spawn(gate.port.supervise(server));
             running.insert(key, end);
         }

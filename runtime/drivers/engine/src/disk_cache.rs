@@ -7,9 +7,10 @@ mod sealed;
 #[cfg(test)]
 mod tests;
 
-use crate::protocol::Saved;
 use host::Locked;
 use messages::{DeviceId, Digest, ModelId};
+use models::ipc::protocol::STATES_MAX;
+use models::ipc::protocol::Saved;
 pub(crate) use sealed::{SealedReader, SealedWriter};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,8 +18,6 @@ use std::sync::{Arc, Mutex};
 
 /// Some long conversations of a large model. Writing more would hold up the next model.
 const BYTES_USUAL: u64 = 4 << 30;
-/// Each state keeps a file open.
-pub(crate) const STATES_MAX: usize = 64;
 /// What stays free on the disk, for the node's own data and for other programs.
 const DISK_SPARE: u64 = 2 << 30;
 
@@ -111,15 +110,6 @@ impl DiskCache {
         }
     }
 }
-
-/// What is on the disk is no part of a configuration.
-impl PartialEq for DiskCache {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for DiskCache {}
 
 impl Shelf {
     /// Makes room for a state, and returns its id. It takes room only from the tenant that has the

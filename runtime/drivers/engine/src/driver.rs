@@ -1,323 +1,282 @@
-//! The driver between a device's worker and its children, one for each model in memory.
+//! The scheduler's driver. Each process has a task, which reports to the scheduler directly.
 //!
-//! | file      | its job                                                      |
-//! |-----------|--------------------------------------------------------------|
-//! | `models`  | the state of each model, and which one is loaded next        |
-//! | `manager` | starts and ends children as that says                        |
-//! | `session` | one child, and the frames between the two                    |
-//! | `jobs`    | which child has each job, and what it owes                   |
-//! | `held`, `steps`, `turns` | jobs without a child, the worker's steps, who computes |
-//! | `report`, `failure`      | what members and users are told               |
-//! | `split`, `partner`       | a model that a helper computes a part of      |
+//! | file               | its job                                         |
+//! |--------------------|-------------------------------------------------|
+//! | `launch`           | what a process is started with                  |
+//! | `session`          | one process, and the frames to and from it      |
+//! | `split`, `partner` | a process that helpers compute some layers for  |
+//! | `report`, `failure` | the words for a loaded model, and for a failure |
 
 mod failure;
-mod held;
-mod jobs;
-mod manager;
-mod models;
+mod launch;
 mod partner;
 mod report;
 mod session;
 mod split;
-mod steps;
-mod turns;
 
-use crate::config::LlamaConfig;
-use host::{Driver, Locked, Port};
-use jobs::Jobs;
+use crate::Assignment;
+use crate::child::memory_of;
+use failure::Failed;
+use host::{Driver, Port};
 use kernel::{Failure, Signal, StepInput, View};
-use messages::ports::engine::{Command, Event};
-use messages::{
-    Address, DeviceId, Label, List, Message, ModelAdvert, Mono, NetworkId, inference_worker,
-};
-use models::Models;
-use report::Reported;
-use std::future::Future;
+use messages::ports::engine;
+use messages::ports::processes::{Command, Event, Feed, Start};
+use messages::splitter::{self, Run};
+use messages::{Address, DeviceId, Message, ModelId, Token, scheduler};
+use models::ipc::protocol::ToChild;
+use partner::News;
+use session::{Inbox, Session, Stats};
+use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
-use tokio::sync::Notify;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 
-/// llama.cpp on one device.
-///
-/// If its only child is lost, the worker is sent [`Event::Failed`] and this incarnation ends; the
-/// supervisor starts the next one. If other children run, only the jobs of the lost one fail. If no
-/// child can be started at all, the driver keeps running and reports the reason to a worker that
-/// attaches.
+/// Commands that may wait while a process's pipe is full: each job has one or two at a time.
+const COMMANDS_MAX: usize = 1_024;
+/// Updates of the splitter that may wait. Each is the end of a round trip or of a wait.
+const UPDATES_MAX: usize = 1_024;
+
+/// The processes of one device. They end with this incarnation.
 #[derive(Debug)]
 pub struct LlamaEngine {
-    shared: Arc<Shared>,
-    tasks: JoinSet<()>,
+    assignment: Assignment,
+    link: Link,
+    children: BTreeMap<ModelId, Handle>,
+    sessions: JoinSet<()>,
+    /// Sends the plans.
+    follower: JoinSet<()>,
+}
+
+/// The way to the scheduler that has attached with this token.
+#[derive(Clone, Debug)]
+struct Link {
+    port: Port,
+    device: DeviceId,
+    token: Token,
+}
+
+impl Link {
+    fn tell(&self, event: Event) {
+        let input = scheduler::Input::Driver(self.token, event);
+        self.port.tell(Message::Scheduler(self.device, input));
+    }
+}
+
+/// The driver's end of a session. Dropping it stops the process gracefully.
+#[derive(Debug)]
+struct Handle {
+    commands: mpsc::Sender<ToChild>,
+    splitter: mpsc::Sender<News>,
+    kill: oneshot::Sender<Failed>,
+    stats: Arc<Stats>,
+    resume: Arc<Notify>,
 }
 
 impl LlamaEngine {
-    /// Creates a driver that communicates through `port`. Children are started when its incarnation
-    /// begins. Errors are reported to the worker, which shows them.
+    /// A driver without processes.
     #[must_use]
-    pub fn new(config: LlamaConfig, port: Port) -> Self {
+    pub fn new(assignment: Assignment, port: Port) -> Self {
+        let (device, token) = (assignment.config().device, Token(0));
         Self {
-            shared: Arc::new(Shared::new(config, port)),
-            tasks: JoinSet::new(),
+            assignment,
+            link: Link {
+                port,
+                device,
+                token,
+            },
+            children: BTreeMap::new(),
+            sessions: JoinSet::new(),
+            follower: JoinSet::new(),
         }
     }
 
-    fn start(&mut self) {
-        if let Some(why) = self.shared.config().complaint() {
-            return self.shared.refuse(why);
+    fn on_command(&mut self, command: Command) -> Result<(), Failure> {
+        match command {
+            Command::Attach(token) => self.attach(token),
+            Command::Start(start) => self.start(*start),
+            Command::Feed(model, feed) => self.feed(model, feed),
+            Command::Resume(model) => self
+                .children
+                .get(&model)
+                .iter()
+                .for_each(|it| it.resume.notify_one()),
+            Command::Stop(model) => drop(self.children.remove(&model)),
+            Command::Kill(model, why) => self.kill(model, why.into()),
+            Command::Restart(why) => return Err(Failure(why)),
+            Command::Jobs(count) => self.assignment.set_jobs(count),
         }
-        let shared = Arc::clone(&self.shared);
-        let port = &self.shared.port;
-        (self.tasks).spawn(port.supervise(async move { shared.repeat().await }));
-        let shared = Arc::clone(&self.shared);
-        self.tasks.spawn(port.supervise(async move {
-            let why = shared.run().await;
-            let engine = shared.port.address();
-            tracing::warn!(%engine, %why, "the engine's process was lost");
-            shared.tell(Event::Failed {
-                why: Label::truncated(&why),
-            });
-            shared.port.fail(why);
+        Ok(())
+    }
+
+    fn attach(&mut self, token: Token) {
+        if let Some(why) = self.assignment.config().complaint() {
+            tracing::warn!(engine = %self.link.port.address(), why, "the engine cannot serve");
+        }
+        for model in Vec::from_iter(self.children.keys().copied()) {
+            self.kill(model, Failed::stopped());
+        }
+        self.link.token = token;
+        self.assignment.set_jobs(0);
+        let (link, assignment) = (self.link.clone(), self.assignment.clone());
+        let mut ending = std::mem::take(&mut self.sessions);
+        self.follower = JoinSet::new();
+        self.follower.spawn(self.link.port.supervise(async move {
+            while ending.join_next().await.is_some() {}
+            assignment
+                .follow(|plan| link.tell(Event::Plan(Box::new(plan))))
+                .await;
         }));
     }
 
-    fn on_command(&self, command: Command) {
-        let shared = &self.shared;
-        match command {
-            Command::Attach => shared.attach(),
-            Command::Split(run, update) => shared.on_update(run, update),
-            Command::Begin(job) if shared.phase() != Phase::Ready => {
-                let (job, why) = (job.id, jobs::not_ready());
-                shared.tell(Event::Rejected { job, why });
-            }
-            Command::Begin(job) => {
-                shared.config().keep_loaded.is_used(job.model);
-                if shared.with_jobs(|jobs, now| jobs.begin(now, job)) {
-                    shared.changes.notify_one();
-                }
-            }
-            Command::Step(ids) => shared.with_jobs(|jobs, _| jobs.step(ids)),
-            Command::End(job) => {
-                if shared.with_jobs(|jobs, now| jobs.end(now, job)) {
-                    shared.changes.notify_one();
+    fn start(&mut self, start: Start) {
+        while self.sessions.try_join_next().is_some() {}
+        self.children.retain(|_, it| !it.commands.is_closed());
+        let (commands, splitter, kill) = (
+            mpsc::channel(COMMANDS_MAX),
+            mpsc::channel(UPDATES_MAX),
+            oneshot::channel(),
+        );
+        let session = Session::new(self.link.clone(), self.assignment.clone(), start.model);
+        let stats = Arc::clone(&session.stats);
+        self.children.insert(
+            start.model,
+            Handle {
+                commands: commands.0,
+                splitter: splitter.0,
+                kill: kill.0,
+                stats,
+                resume: Arc::clone(&session.resume),
+            },
+        );
+        let inbox = Inbox {
+            commands: commands.1,
+            kill: kill.1,
+        };
+        self.sessions.spawn(
+            self.link
+                .port
+                .supervise(session.run(start, inbox, splitter.1)),
+        );
+    }
+
+    fn feed(&mut self, model: ModelId, feed: Feed) {
+        let frame = match feed {
+            Feed::Begin(job) => ToChild::Command(engine::Command::Begin(job)),
+            Feed::Step(jobs) => ToChild::Command(engine::Command::Step(jobs)),
+            Feed::End(job) => ToChild::Command(engine::Command::End(job)),
+            Feed::Shares(shares) => ToChild::Shares(shares),
+            Feed::Turn => ToChild::Turn,
+        };
+        // The scheduler hears in a moment of a process that has ended.
+        let sent = self
+            .children
+            .get(&model)
+            .map(|it| it.commands.try_send(frame));
+        if let Some(Err(TrySendError::Full(_))) = sent {
+            self.kill(
+                model,
+                "the engine's process is not accepting commands".into(),
+            );
+        }
+    }
+
+    fn kill(&mut self, model: ModelId, why: Failed) {
+        if let Some(child) = self.children.remove(&model) {
+            let _ = child.kill.send(why);
+        }
+    }
+
+    /// Passes news of the splitter on. It has one run for each device.
+    fn on_splitter(&self, news: &News) -> Result<(), Failure> {
+        let mut is_taken = false;
+        for child in self.children.values() {
+            match child.splitter.try_send(news.clone()) {
+                Ok(()) => is_taken = true,
+                Err(TrySendError::Closed(_)) => {}
+                Err(TrySendError::Full(_)) => {
+                    return Err(Failure(
+                        "the engine is not accepting the splitter's updates".to_owned(),
+                    ));
                 }
             }
         }
+        if let (&News::Update(token, _), false) = (news, is_taken) {
+            // The run of an earlier incarnation would keep its helper.
+            let run = Run {
+                device: self.link.device,
+                token,
+            };
+            self.link
+                .port
+                .tell(Message::Splitter(splitter::Input::End(run)));
+        }
+        Ok(())
     }
 }
 
 impl Driver for LlamaEngine {
     fn view(&self) -> Option<View> {
-        Some(self.shared.view())
+        let running = self.children.values().filter(|it| !it.commands.is_closed());
+        let stats = Vec::from_iter(running.map(|it| &*it.stats));
+        let sum =
+            |of: fn(&Stats) -> u64| stats.iter().map(|it| of(it)).fold(0, u64::saturating_add);
+        let memory = sum(|it| memory_of(it.pid.load(Ordering::Relaxed)).unwrap_or(0));
+        let drafted = sum(|it| it.drafted.load(Ordering::Relaxed));
+        let accepted = sum(|it| it.accepted.load(Ordering::Relaxed));
+        let on_disk = self.assignment.disk_cache.bytes_of(self.link.device);
+        let facts = [
+            Some(("jobs", self.assignment.jobs().to_string())),
+            (memory > 0).then(|| ("memory", report::gigabytes(memory))),
+            (drafted > 0).then(|| ("right guesses", format!("{accepted} of {drafted}"))),
+            (on_disk > 0).then(|| ("caches on disk", report::gigabytes(on_disk))),
+        ];
+        Some(View {
+            phase: "ready",
+            facts: facts.into_iter().flatten().collect(),
+        })
     }
 
     fn on_input(&mut self, input: StepInput) -> Result<(), Failure> {
         match input {
-            StepInput::Message(Message::Engine(device, command))
-                if device == self.shared.device =>
-            {
-                self.on_command(command);
-                Ok(())
+            StepInput::Message(Message::Engine(_, engine::Command::Processes(command))) => {
+                self.on_command(command)
+            }
+            StepInput::Message(Message::Engine(_, engine::Command::Split(token, update))) => {
+                self.on_splitter(&News::Update(token, update))
             }
             StepInput::Message(other) => {
                 Err(Failure(format!("a message to {} came here", other.to())))
-            }
-            StepInput::Signal(Signal::Started(_)) => {
-                self.start();
-                Ok(())
             }
             StepInput::Signal(Signal::Down {
                 who: Address::Splitter,
                 why,
                 ..
-            }) => {
-                self.shared.on_splitter_lost(Some(&why));
-                Ok(())
-            }
+            }) => self.on_splitter(if why.is_crash() {
+                &News::Restarted
+            } else {
+                &News::Gone
+            }),
             StepInput::Signal(Signal::Returned { message, .. }) if partner::is_vital(&message) => {
-                self.shared.on_splitter_lost(None);
-                Ok(())
+                self.on_splitter(&News::Gone)
             }
-            // A worker that is gone took its jobs with it. A new worker starts with Attach.
-            StepInput::Signal(Signal::Down { .. } | Signal::Returned { .. })
+            StepInput::Signal(Signal::Returned { message, why })
+                if why.is_full() && matches!(*message, Message::Scheduler(..)) =>
+            {
+                Err(Failure("the scheduler has no room for a report".to_owned()))
+            }
+            // A scheduler that has restarted attaches again.
+            StepInput::Signal(
+                Signal::Started(_) | Signal::Down { .. } | Signal::Returned { .. },
+            )
             | StepInput::Deadline => Ok(()),
         }
     }
 
     fn stop(&mut self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
-        // A child has no state that must be saved: it ends when its keeper is dropped.
-        Box::pin(self.tasks.shutdown())
+        // A process has no state that must be saved: it ends when its session is dropped.
+        Box::pin(self.sessions.shutdown())
     }
 }
-
-/// Whether the engine takes jobs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Phase {
-    /// It loads its first model.
-    #[default]
-    Starting,
-    Ready,
-    /// It has no model that it can serve.
-    Refused,
-}
-
-/// Shared by the driver and its tasks. `models` is locked before any other lock.
-#[derive(Debug)]
-struct Shared {
-    device: DeviceId,
-    /// The configuration that was followed last.
-    config: Mutex<Arc<LlamaConfig>>,
-    port: Port,
-    models: Mutex<Models>,
-    jobs: Mutex<Jobs>,
-    offer: Mutex<Offer>,
-    /// Wakes the task that starts and ends children.
-    changes: Notify,
-    /// What the node's status was told last.
-    reported: Mutex<Reported>,
-    /// Its run at the splitter, if its model is split.
-    split: Mutex<Option<partner::Current>>,
-}
-
-/// What the worker is told of the engine.
-#[derive(Debug, Default)]
-struct Offer {
-    phase: Phase,
-    /// Whether a worker has attached: it is sent each change.
-    attached: bool,
-    /// The only network that may use its model, if that is split.
-    network: Option<NetworkId>,
-    /// The answer to Attach; empty until it is known.
-    answer: Vec<Event>,
-}
-
-impl Shared {
-    fn new(config: LlamaConfig, port: Port) -> Self {
-        config.running.set(0);
-        Self {
-            device: config.device,
-            models: Mutex::new(Models::new(&config)),
-            config: Mutex::new(Arc::new(config)),
-            port,
-            jobs: Mutex::default(),
-            offer: Mutex::default(),
-            changes: Notify::new(),
-            reported: Mutex::default(),
-            split: Mutex::default(),
-        }
-    }
-
-    fn config(&self) -> Arc<LlamaConfig> {
-        Arc::clone(&self.config.locked())
-    }
-
-    fn phase(&self) -> Phase {
-        self.offer.locked().phase
-    }
-
-    /// Changes the jobs, and tells the worker what follows from that. This happens under the lock,
-    /// so that events keep their order.
-    fn with_jobs<T>(&self, change: impl FnOnce(&mut Jobs, Mono) -> T) -> T {
-        let (config, now) = (self.config(), self.port.now().mono);
-        let mut jobs = self.jobs.locked();
-        let result = change(&mut jobs, now);
-        jobs.flush(now)
-            .into_iter()
-            .for_each(|event| self.tell(event));
-        config.running.set(jobs.len());
-        result
-    }
-
-    /// What consoles are shown.
-    fn view(&self) -> View {
-        let mut facts = self.jobs.locked().facts();
-        let on_disk = self.config().disk_cache.bytes_of(self.device);
-        facts.extend((on_disk > 0).then(|| ("caches on disk", report::gigabytes(on_disk))));
-        View {
-            phase: match self.phase() {
-                Phase::Starting => "starting",
-                Phase::Ready => "ready",
-                Phase::Refused => "refused",
-            },
-            facts,
-        }
-    }
-
-    fn tell(&self, event: Event) {
-        let input = inference_worker::Input::Engine(event);
-        self.port.tell(Message::Worker(self.device, input));
-    }
-
-    /// A worker attaches. It is answered now, or when the answer is known. The jobs of its earlier
-    /// incarnation end.
-    fn attach(&self) {
-        self.with_jobs(Jobs::end_all);
-        let mut offer = self.offer.locked();
-        offer.attached = true;
-        if let Some(network) = offer.network {
-            self.tell(Event::Network(network));
-        }
-        (offer.answer.iter()).for_each(|event| self.tell(event.clone()));
-    }
-
-    /// These models are read for the first time: members may know of them.
-    fn loads(&self, models: Vec<ModelAdvert>) {
-        let models = List::truncated(models);
-        let loading = Event::Loading { models };
-        let mut offer = self.offer.locked();
-        if offer.answer.contains(&loading) {
-            return;
-        }
-        if offer.phase != Phase::Ready {
-            offer.phase = Phase::Starting;
-            offer.answer.clear();
-        }
-        (offer.answer).retain(|it| !matches!(it, Event::Loading { .. }));
-        offer.answer.push(loading.clone());
-        if offer.attached {
-            self.tell(loading);
-        }
-    }
-
-    fn restrict_to(&self, network: NetworkId) {
-        let mut offer = self.offer.locked();
-        if offer.network.replace(network) != Some(network) && offer.attached {
-            self.tell(Event::Network(network));
-        }
-    }
-
-    /// Reports that no model is served.
-    fn refuse(&self, why: &str) {
-        self.refuse_for_now(why, None);
-    }
-
-    /// The same, and tells the members of the helpers' network why this model waits.
-    fn refuse_for_now(&self, why: &str, waiting: Option<ModelAdvert>) {
-        let network = self.offer.locked().network;
-        let waiting = network.map(|_| Event::Waiting(waiting.map(Box::new)));
-        let failed = Event::Failed {
-            why: Label::truncated(why),
-        };
-        if self.answer(
-            Phase::Refused,
-            waiting.into_iter().chain([failed]).collect(),
-        ) {
-            tracing::warn!(engine = %self.port.address(), why, "the engine cannot serve");
-        }
-    }
-
-    /// Returns whether that is news.
-    fn answer(&self, phase: Phase, events: Vec<Event>) -> bool {
-        let mut offer = self.offer.locked();
-        if (offer.phase, &offer.answer) == (phase, &events) {
-            return false;
-        }
-        offer.phase = phase;
-        offer.answer.clone_from(&events);
-        if offer.attached {
-            events.into_iter().for_each(|event| self.tell(event));
-        }
-        true
-    }
-}
-
-const OUT_OF_TURN: &str = "the engine's process sent an unexpected reply";

@@ -12,39 +12,9 @@ mod store;
 
 pub use files::remove_stages;
 pub use runner::{StageRunner, Stages};
-pub use store::{ReplaceFile, SplitStore};
+pub use store::SplitStore;
 
-use crate::process::Device;
-use messages::wire::stage::Offer;
-use std::path::PathBuf;
-
-/// What a computer has for a stage.
-#[derive(Clone, Debug, Default)]
-pub struct Computer {
-    /// Bytes of memory: that of its GPUs, if it has any.
-    pub room: u64,
-    /// The GPUs.
-    pub gpus: Vec<Device>,
-    /// Threads of computation.
-    pub threads: u32,
-    /// The program of an engine's process, and its first arguments.
-    pub command: Vec<String>,
-    /// That process's variables.
-    pub environment: Vec<(String, String)>,
-    /// The node's folder.
-    pub home: PathBuf,
-}
-
-impl Computer {
-    /// Its memory, without a measured speed.
-    fn offer(&self) -> Offer {
-        Offer {
-            room: self.room,
-            is_gpu: !self.gpus.is_empty(),
-            ..Offer::default()
-        }
-    }
-}
+use models::Computer;
 
 /// Does work that waits for a disk or another process. Its panic becomes the caller's.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {

@@ -9,14 +9,14 @@ pub(crate) mod files;
 #[cfg(test)]
 mod tests;
 
-pub use engines::{Engines, read_group};
+pub use engines::Engines;
 
-use crate::models::home_files;
-use crate::plan::{Capacity, Helpers, LlamaSettings, Tuning};
 use host::{Driver, Port};
 use kernel::{Failure, StepInput};
 use messages::ports::model_store::{Command, Event, Operation, Outcome, Purpose, Rejection};
 use messages::{Message, Token, library};
+use models::files::home_files;
+use models::plan::{Capacity, Helpers, LlamaSettings, Tuning};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,9 +4,9 @@
 //! a weight cost little quality, and fewer cost much.
 
 use crate::listing::Variant;
-use driver_llama::gguf::Header;
-use driver_llama::plan::{Capacity, LlamaSettings};
-use driver_llama::{CONTEXT_USUAL, Device, DeviceKind};
+use models::gguf::Header;
+use models::plan::{Capacity, LlamaSettings};
+use models::{CONTEXT_USUAL, Device, DeviceKind};
 
 #[cfg(test)]
 mod tests;

@@ -9,12 +9,12 @@ mod list;
 mod resolve;
 
 use crate::{Places, Settings};
-use driver_llama::plan::LlamaSettings;
 use host::{Driver, Port};
 use job::Job;
 use kernel::{Failure, StepInput};
 use messages::ports::fetcher::{Command, Event, Operation, Outcome};
 use messages::{Message, Token, downloader};
+use models::plan::LlamaSettings;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fmt;

@@ -1,8 +1,8 @@
 //! The models among the files of a repository.
 
-use driver_llama::{is_companion, is_mtp_file, is_named_after};
 use messages::ports::fetcher::RemoteFile;
 use messages::wire::files::{model_name, split_name, whisper_name};
+use models::{is_companion, is_mtp_file, is_named_after};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::Path;

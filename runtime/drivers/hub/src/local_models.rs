@@ -1,10 +1,10 @@
 //! Models on this disk: those that mesh-node downloaded, and those that other programs keep.
 
 use crate::part::{is_locked, place_of};
-use driver_llama::{OllamaManifest, is_companion, is_draft, real_path, repo_of};
 use messages::model_name::{Named, Quantization, Unresolved, matching, resolve};
 use messages::ports::fetcher::MEMBERS_FOLDER;
 use messages::wire::files::{model_name, whisper_name};
+use models::{OllamaManifest, is_companion, is_draft, real_path, repo_of};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! The download of the speaker model. Its makers publish it on PyPI, and not on the hub.
 
 use data_encoding::HEXLOWER;
-use driver_llama::{SPEAKERS_FILE, SPEAKERS_FOLDER};
 use messages::ports::fetcher::{Plan, RemoteFile};
+use models::{SPEAKERS_FILE, SPEAKERS_FOLDER};
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::path::Path;

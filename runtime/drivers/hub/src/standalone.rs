@@ -5,14 +5,14 @@
 
 use crate::{Fetcher, FetcherConfig};
 use host::Clock;
-use kernel::{Ctx, DynMachine, Effect, Incarnation, Outbox, Signal, StepInput};
+use kernel::{Ctx, DynMachine, Effect, Erased, Incarnation, Outbox, Signal, StepInput};
 use messages::downloader::{
     Downloaded, Failure, Input, MemberAnswer, Providers, Request, Status, Wanted,
 };
 use messages::ports::fetcher::{Command, Event};
 use messages::ports::{control, gateway, transport};
 use messages::wire::files::{FileAnswer, FileQuestion};
-use messages::{Message, NodeId, QueryId, Seed, observer};
+use messages::{Message, NodeId, QueryId, observer};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
@@ -44,8 +44,7 @@ pub fn pull(
         let _ = events.send(event.map(|event| Input::Fetcher(Box::new(event))));
     };
     let mut host = Host {
-        machine: tree::build(&Seed::Downloader, Ctx::seeded(0))
-            .map_err(|_| Failure::Interrupted)?,
+        machine: Box::new(Erased::new(downloader::Downloader::new(Ctx::seeded(0)))),
         fetcher: Fetcher::reporting_to(Arc::new(config), report),
         clock: Clock::start(),
         members,

@@ -225,10 +225,10 @@ fn the_speaker_model_comes_from_its_own_server_once_and_without_the_token() {
     };
     let get = |sha256| pull(config(sha256), "Speakers", Arc::new(Nobody), &mut |_| {});
     assert!(get("00".repeat(32)).is_err());
-    assert_eq!(driver_llama::speaker_model(&folder.0), None);
+    assert_eq!(models::speaker_model(&folder.0), None);
     let model = get(digest()).unwrap();
     assert_eq!(model.name, "speakers");
-    assert!(fs::read(driver_llama::speaker_model(&folder.0).unwrap()).unwrap() == content());
+    assert!(fs::read(models::speaker_model(&folder.0).unwrap()).unwrap() == content());
     let asked = server.asked();
     assert!(asked.iter().all(|it| !it.has_token));
     assert!(
@@ -553,8 +553,5 @@ fn draft_files_on_the_disk_are_no_models() {
     let local = LocalModels::look(&home, &places);
     let names: Vec<&str> = local.models.iter().map(|it| &*it.name).collect();
     assert_eq!(names, ["a-Q4_0", "d-MTP-Q4_0"]);
-    assert_eq!(
-        driver_llama::downloads(&home),
-        [local.models[0].path.clone()]
-    );
+    assert_eq!(models::downloads(&home), [local.models[0].path.clone()]);
 }

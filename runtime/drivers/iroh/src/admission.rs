@@ -1,6 +1,6 @@
 //! Which connections are taken, and which are refused before a session knows their peer. Each
 //! refusal is counted by its reason, and in the log. Later ones are logged where a session tells
-//! its roster of them (`runtime/host/src/refusals.rs`).
+//! its roster of them (`runtime/core/host/src/refusals.rs`).
 
 use crate::admin::ADMIN_ALPN;
 use crate::codes::CODE_ALPN;

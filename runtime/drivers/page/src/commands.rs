@@ -1,26 +1,14 @@
 //! The page's tasks. Each is a command that the command line has too, carried out by the same code.
 
-use crate::api::{Listener, Sent, ok};
-use crate::error::ApiError;
-use crate::front::Side;
-use crate::links::qr_code;
 use axum::extract::State;
 use axum::response::Response;
+use driver_api::server::{ApiError, Listener, Sent, Side, ok, qr_code};
 use messages::command::Command;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
 /// The longest link of an invitation has a quarter of this.
 const COMMAND_BYTES_MAX: usize = 16 << 10;
-
-/// Why a command was not carried out.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommandError {
-    /// For programs.
-    pub code: &'static str,
-    /// For users.
-    pub message: String,
-}
 
 /// `POST /api/tasks`: runs one, and answers with what its command prints with `--json`. A link in
 /// it comes with its QR code.

@@ -1,10 +1,8 @@
 //! `GET /api/computers`: what this computer and each connected one has, also while it is paused.
 
-use crate::api::{Listener, ok};
-use crate::error::ApiError;
-use crate::management::snapshot;
 use axum::extract::State;
 use axum::response::Response;
+use driver_api::server::{ApiError, Listener, ok, snapshot};
 use messages::observer::{Inventory, ModelUse};
 use messages::{Condition, Label};
 use serde_json::{Map, Value, json};

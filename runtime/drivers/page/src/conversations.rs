@@ -10,19 +10,16 @@ mod renaming;
 mod shares;
 mod storage;
 
-use crate::api::{Listener, Named, Whole, ok};
-use crate::completion::Arrival;
-use crate::error::ApiError;
-use crate::front::Side;
-use crate::management::NodeAccess;
 use axum::Router;
 use axum::extract::{FromRequestParts, Path, State};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use host::Locked;
+use driver_api::NodeAccess;
+use driver_api::server::{ApiError, Arrival, Listener, Named, Side, Whole, ok};
 use lending::Account;
 use messages::{Conversation, Digest, Name, NodeId, Speaker, Turn, Wall};
+use platform::Locked;
 use platform::files;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -455,7 +452,10 @@ impl FromRequestParts<Listener> for Own {
 
     async fn from_request_parts(parts: &mut Parts, at: &Listener) -> Result<Self, Response> {
         // Guests come once, and would leave their conversations to the owner.
-        let kept = at.gate.front.conversations();
+        let kept = parts
+            .extensions
+            .get::<crate::WebPage>()
+            .and_then(crate::WebPage::conversations);
         let Some(kept) = kept.filter(|_| at.side != Side::Guests) else {
             return Err(ok(&json!({ "conversations": null })));
         };

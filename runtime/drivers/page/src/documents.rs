@@ -1,21 +1,17 @@
 //! Converts the files of the chat page that a browser cannot read: a document into text, and a
 //! picture into a JPEG.
 
-use crate::api::{Listener, ok};
-use crate::body::{self, Holds};
-use crate::completion::Arrival;
-use crate::error::ApiError;
-use crate::management::NodeAccess;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use driver_api::NodeAccess;
+use driver_api::body::{self, Holds};
+use driver_api::server::{ApiError, Arrival, Listener, ok};
 use serde_json::json;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
-/// Each takes a process, and may take gigabytes.
-pub(crate) const AT_ONCE: usize = 2;
 /// Some 60,000 tokens: few models that people run have room for more.
 const TEXT_BYTES_MAX: usize = 240 * 1024;
 

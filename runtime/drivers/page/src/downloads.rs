@@ -1,20 +1,11 @@
 //! The downloads of the page. They go on when it is closed, and after a restart of the node.
 
-use crate::api::{Listener, Sent, ok};
-use crate::error::ApiError;
-use crate::in_progress::Gate;
-use crate::queries;
 use axum::extract::State;
 use axum::response::Response;
-use messages::Message;
-use messages::downloader::{ANSWER_WAIT, Downloads, Error, Input, Progress, Request, Status};
-use messages::ports::control::Answer;
+use driver_api::server::{ApiError, Gate, Listener, Sent, ask_downloader, ok};
+use messages::downloader::{Downloads, Progress, Request, Status};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::time::Duration;
-
-/// The downloader answers each request within its own time, unless it restarts.
-const WAIT: Duration = Duration::from_micros(ANSWER_WAIT.0 + 1_000_000);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -43,16 +34,8 @@ pub(crate) async fn change(
     ask(&at.gate, request).await
 }
 
-pub(crate) async fn request(gate: &Gate, request: Request) -> Result<Downloads, ApiError> {
-    let message = |query| Message::Downloader(Input::Request(query, request));
-    let Some(Answer::Downloads(answer)) = queries::ask(gate, message, WAIT).await else {
-        return Err(refusal(Error::Busy));
-    };
-    answer.map_err(refusal)
-}
-
 async fn ask(gate: &Gate, asked: Request) -> Result<Response, ApiError> {
-    Ok(ok(&downloads_json(&request(gate, asked).await?)))
+    Ok(ok(&downloads_json(&ask_downloader(gate, asked).await?)))
 }
 
 /// The downloads, as the page has them.
@@ -60,15 +43,6 @@ async fn ask(gate: &Gate, asked: Request) -> Result<Response, ApiError> {
 pub fn downloads_json(downloads: &Downloads) -> Value {
     let all: Vec<Value> = downloads.all.iter().map(status_json).collect();
     json!({ "downloads": all, "stored": !downloads.is_unsaved })
-}
-
-fn refusal(error: Error) -> ApiError {
-    let why = error.to_string();
-    match error {
-        Error::InvalidName => ApiError::value("model", &why),
-        Error::TooMany => ApiError::new(409, "refused", &why),
-        Error::Busy => ApiError::overloaded(&why),
-    }
 }
 
 fn status_json(status: &Status) -> Value {

@@ -1,11 +1,6 @@
 //! Leaving a network, backups and restores. A backup holds the node's keys, so these routes are
 //! only for a browser of the node's own user on the same computer.
 
-use crate::api::{Listener, Sent, ok};
-use crate::body;
-use crate::error::ApiError;
-use crate::front::Side;
-use crate::guard;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
@@ -13,11 +8,14 @@ use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use driver_api::Maintenance;
+use driver_api::body;
+use driver_api::guard;
+use driver_api::server::{ApiError, Listener, Sent, Side, ok};
 use hyper::body::Frame;
-use messages::NetworkId;
 use platform::files;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -29,20 +27,6 @@ use tokio::task::spawn_blocking;
 
 /// A backup is sent in pieces of this size, two at a time, whatever its length.
 const PIECE_BYTES: u64 = 256 << 10;
-
-/// What the program that runs a node does for its page. Leaving and restoring need the node
-/// stopped, so the program stops it after the answer, and starts it again. Each call blocks, and
-/// each error is a sentence for the user.
-pub trait Maintenance: std::fmt::Debug + Send + Sync {
-    /// Leaves a network. Returns `codes[]` (name, code) for members who need a new invitation.
-    fn leave(&self, network: NetworkId) -> Result<Value, String>;
-    /// Writes a backup to a new file. Returns what it lacks.
-    fn backup(&self, file: &Path) -> Result<Vec<String>, String>;
-    /// Restores the backup in a file, and deletes that file.
-    fn restore(&self, file: &Path) -> Result<(), String>;
-    /// Why the last leaving or restore has failed after the node had stopped.
-    fn failure(&self) -> Option<String>;
-}
 
 pub(crate) fn routes() -> Router<Listener> {
     Router::new()

@@ -1,13 +1,12 @@
 //! Pages for browsers, which ask this node as any other program does: a chat at the API, and the
 //! page for the node's user at the management port, which has that chat too.
 
-use crate::api::Listener;
-use crate::front::Side;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderName};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use driver_api::server::{Listener, Side};
 
 /// The name of a file, and its text.
 type File = (&'static str, &'static str);

@@ -1,25 +1,23 @@
 //! Prompts, permissions and settings of a network: the routes of the management port, and the JSON
 //! that commands print too.
 
-use crate::api::{Listener, Named, Sent, ok, reply};
-use crate::error::ApiError;
-use crate::guard::{self, check_json};
-use crate::in_progress::Gate;
-use crate::management::{ask, done, snapshot, unexpected};
+use crate::management::{ask, done, unexpected};
 use axum::Router;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use axum::response::Response;
 use axum::routing::{get, post};
-use catalog::{
-    Decision, EditError, Effective, PermissionEdit, PromptEdit, PromptRow, decide, edit_permission,
-    edit_prompt_and_tools, permission, permissions, prompt, prompts, remove_prompt,
-    unset_permission,
-};
+use driver_api::guard::{self, check_json};
+use driver_api::server::{ApiError, Gate, Listener, Named, Sent, ok, reply, snapshot};
 use messages::gossip_store::{AdminRequest, Fact, PromptPolicy, Setting, Shared, Trusted};
 use messages::observer::Snapshot;
 use messages::ports::management::{Request, Response as Answer};
 use messages::{Accepting, Address, Kind, NetworkId, NodeId, ToolMode, ToolPermission};
+use prompts::{
+    Decision, EditError, Effective, PermissionEdit, PromptEdit, PromptRow, decide, edit_permission,
+    edit_prompt_and_tools, permission, permissions, prompt, prompts, remove_prompt,
+    unset_permission,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -100,11 +98,11 @@ pub(crate) async fn prompts_of_all_networks(
     headers: axum::http::HeaderMap,
 ) -> Result<Response, ApiError> {
     // A named key is for answers: its holder need not be a member.
-    if crate::guard::named_key(&at, &headers).is_some() {
+    if driver_api::guard::named_key(&at, &headers).is_some() {
         return Ok(ok(&json!({ "prompts": [] })));
     }
     let mut all = Vec::new();
-    for (network, _) in crate::management::snapshot(&at.gate).await?.networks() {
+    for (network, _) in driver_api::server::snapshot(&at.gate).await?.networks() {
         let gate = Arc::clone(&at.gate);
         let shared = Records { gate, network }.read(Kind::PROMPT).await?;
         all.extend(prompts(&shared).iter().map(|row| prompt_json(&shared, row)));
@@ -117,7 +115,7 @@ async fn add_prompt(
     Sent(body): Sent<PromptBody>,
 ) -> Result<Response, ApiError> {
     let id = body.id;
-    let id = id.unwrap_or_else(|| records.gate.front.new_prompt_id());
+    let id = id.unwrap_or_else(|| prompt_id(records.gate.front.random()));
     let edit = PromptEdit {
         name: Some(body.name.unwrap_or_default()),
         system: body.system,
@@ -383,22 +381,6 @@ fn trusted_of(body: TrustedBody) -> Result<Trusted, ApiError> {
     let nodes: Result<Vec<NodeId>, _> = nodes.iter().map(|node| node.parse()).collect();
     let nodes = nodes.map_err(|_| wrong())?;
     Ok(Trusted::Only(nodes.try_into().map_err(|_| wrong())?))
-}
-
-impl From<EditError> for ApiError {
-    fn from(error: EditError) -> Self {
-        let (status, code) = match &error {
-            EditError::NoSuchPrompt(_) => (404, "not_found"),
-            EditError::Exists(_) => (409, "exists"),
-            EditError::TooLong(..)
-            | EditError::TooMany(_)
-            | EditError::TooManyTools(_)
-            | EditError::Nothing(_)
-            | EditError::Empty(_)
-            | EditError::Record(_) => (400, "invalid_value"),
-        };
-        Self::new(status, code, &error.to_string())
-    }
 }
 
 /// The default network where none is named: the one that the node has joined, if there is exactly

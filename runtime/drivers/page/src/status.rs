@@ -1,5 +1,6 @@
 //! The status of a node as JSON: the body of `GET /api/status` and the output of `status --json`.
 
+use driver_api::server::path_name;
 use messages::activity::{ActorWork, Page, RequestStep};
 use messages::observer::{
     ChildState, DeviceFact, ModelFact, ModelState, NetworkFact, PeerFact, RelayFact, Snapshot,
@@ -187,14 +188,6 @@ fn member_json(member: &MemberFact, names: &Names) -> Value {
         "role": member.rank.name(),
         "connected": member.is_here,
     })
-}
-
-pub(crate) const fn path_name(kind: PathKind) -> &'static str {
-    match kind {
-        PathKind::Direct => "direct",
-        PathKind::Relayed => "relayed",
-        PathKind::None => "none",
-    }
 }
 
 fn peer_json(

@@ -1,12 +1,11 @@
 //! Files that the page sends to members. A browser does not reveal a file's path, so the node keeps
 //! a copy until the transfer has ended.
 
-use crate::api::{Listener, ok};
-use crate::body;
-use crate::error::ApiError;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{self, Request, State};
 use axum::response::Response;
+use driver_api::body;
+use driver_api::server::{ApiError, Listener, ok};
 use platform::files;
 use std::fs::{self, OpenOptions};
 use std::io;

@@ -80,7 +80,7 @@ impl ScriptedEngine {
 
     fn on_command(&mut self, command: Command) {
         match command {
-            Command::Split(..) => {}
+            Command::Split(..) | Command::Processes(_) => {}
             Command::Attach => {
                 // A worker that attaches starts over: the jobs that it began earlier are ended.
                 self.jobs.clear();

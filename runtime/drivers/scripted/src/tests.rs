@@ -5,7 +5,7 @@ use messages::{EndReason, Job, JobId, List, Mono, Prompt, Refusal, Text, TokenId
 use std::time::Duration;
 use world::{DEVICE, World};
 
-#[path = "../../llama/tests/it/world.rs"]
+#[path = "../../../engine/llama/tests/it/world.rs"]
 #[expect(dead_code, reason = "shared with the tests of llama.cpp's engine")]
 mod world;
 

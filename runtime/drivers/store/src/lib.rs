@@ -18,7 +18,6 @@
 pub mod backup;
 mod database;
 mod driver;
-mod durable;
 mod export;
 mod home;
 mod inspect;
@@ -32,11 +31,11 @@ mod tests;
 
 pub use database::{Database, Membership};
 pub use driver::RedbStore;
-pub use durable::{create, replace};
 pub use export::{Contents, ExportError, IDENTITY_BYTES_MAX, Kind, STATE_BYTES_MAX, State, adopt};
 pub use home::{
     BEGUN, Home, HomeError, IMPORTING, KEY_FILE, NodeSigner, load, load_or_create, random_bytes,
     read_key,
 };
 pub use own::{left_row, own_network};
+pub use platform::durable::{create, replace};
 pub use tables::SCHEMA;

@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 use world::{DEVICE, Seen, World, chat, says};
 
-#[path = "../../llama/tests/it/world.rs"]
+#[path = "../../../engine/llama/tests/it/world.rs"]
 #[expect(dead_code, reason = "shared with the tests of llama.cpp's engine")]
 mod world;
 

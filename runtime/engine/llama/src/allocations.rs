@@ -3,10 +3,10 @@
 
 use super::llama::backend;
 use super::native;
-use crate::gguf::forge::{Forge, Value};
-use crate::gguf::{Cache, CacheType, Sequences, read_header};
-use crate::models::tests::Home;
+use crate::forge::Home;
+use crate::forge::{Forge, Value};
 use llama_cpp_sys_2 as sys;
+use models::gguf::{Cache, CacheType, Sequences, read_header};
 use std::cell::RefCell;
 use std::ffi::{CString, c_char, c_void};
 use std::ptr;

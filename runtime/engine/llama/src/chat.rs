@@ -9,11 +9,11 @@
 
 use super::calls::{Call, Calls, Form};
 use super::{native, sandbox};
-use crate::ENGINE_MARKER;
-use crate::pipes::Pipes;
-use crate::protocol::{Setup, receive};
 use dialogue::{Dialogue, Message};
 use messages::Wall;
+use models::ENGINE_MARKER;
+use models::ipc::pipes::Pipes;
+use models::ipc::protocol::{Setup, receive};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::io::Write;

@@ -3,8 +3,8 @@
 //! limits the time.
 
 use super::{read_pieces, sandbox};
-use crate::pipes::Pipes;
-use crate::protocol::{FromChild, Setup};
+use models::ipc::pipes::Pipes;
+use models::ipc::protocol::{FromChild, Setup};
 
 /// Reads a document of `length` bytes from the parent, and keeps at most `most` bytes of its text.
 pub(super) fn read(pipes: &Pipes, length: usize, most: usize) -> Result<FromChild, String> {

@@ -1,10 +1,10 @@
 //! How much of a model, and of its context, fits into the memory of its GPUs: llama.cpp determines
 //! it as its own server does.
 
-use crate::config::Room;
-use crate::protocol::ModelSetup;
 use llama_cpp_2::context::params::LlamaContextParams;
 use llama_cpp_2::model::params::LlamaModelParams;
+use models::config::Room;
+use models::ipc::protocol::ModelSetup;
 #[cfg(feature = "gpu")]
 use {
     llama_cpp_2::model::params::FitError, std::ffi::CString, std::num::NonZeroU32, std::pin::Pin,

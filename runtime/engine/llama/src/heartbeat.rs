@@ -1,10 +1,10 @@
 //! The connection to the parent, and the beacons on it.
 
 use super::sandbox;
-use crate::protocol::{FromChild, Placed, encode};
-use host::Locked;
 use messages::Label;
 use messages::ports::engine::Event;
+use models::ipc::protocol::{FromChild, Placed, encode};
+use platform::Locked;
 use std::io::{PipeWriter, Write};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

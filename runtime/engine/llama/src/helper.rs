@@ -6,12 +6,12 @@ use super::llama::{Fault, Llama, Place, State, Weights, narrow, wide};
 use super::native;
 use super::speculation::RECURRENT_ANSWERS;
 use super::stage::{Embeddings, Tap, pictures};
-use crate::gguf::{Table, View};
-use crate::protocol::{FromChild, ModelSetup, Setup};
 use bytes::Bytes;
 use messages::List;
 use messages::splitter::Pass;
 use messages::wire::stage::{CONTEXT_MAX, Change, PIECE_BYTES, Picture, Reply, Token};
+use models::gguf::{Table, View};
+use models::ipc::protocol::{FromChild, ModelSetup, Setup};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -224,7 +224,7 @@ impl Helper {
 
 /// llama.cpp's positions have a sign.
 fn position(count: u32) -> usize {
-    wide(count.min(crate::CONTEXT_MAX))
+    wide(count.min(models::CONTEXT_MAX))
 }
 
 /// Each change looks at all of them. It is more conversations than a household has in a day.

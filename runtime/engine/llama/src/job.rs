@@ -290,7 +290,7 @@ pub(super) mod tests {
     use messages::ModelId;
 
     /// A job whose prompt has so many tokens, followed by so many resumed ones.
-    pub(in crate::child) fn running(n: u64, prompt: usize, resumed: usize) -> Running {
+    pub(crate) fn running(n: u64, prompt: usize, resumed: usize) -> Running {
         let asked = Asked {
             tokens: vec![0; prompt],
             ..Asked::default()

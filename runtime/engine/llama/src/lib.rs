@@ -2,13 +2,19 @@
 //!
 //! It has nothing of the node: no clock, no key, no socket but the one to the parent. It may die at
 //! any instant, also because llama.cpp aborts it; the parent notices its end and reports it.
+#![cfg(feature = "llama")]
 
 #[cfg(test)]
 mod allocations;
 mod calls;
 mod chat;
+mod context;
 mod document;
 mod fit;
+#[cfg(test)]
+#[path = "../../models/src/gguf/forge.rs"]
+#[expect(dead_code, reason = "shared with the tests of `models`")]
+mod forge;
 mod form;
 mod heartbeat;
 mod helper;
@@ -24,6 +30,7 @@ mod plan;
 mod preview;
 mod prompt;
 mod reader;
+mod sampling;
 mod sandbox;
 mod sequences;
 mod serve;
@@ -42,17 +49,17 @@ use self::chat::Chat;
 use self::llama::Weights;
 use self::model::Model;
 use self::partner::{Helpers, ThroughParent};
-use crate::gguf::{Table, View};
-use crate::pipes::Pipes;
-use crate::process::{Device, DeviceKind};
-use crate::protocol::{FRAME_BYTES_MAX, FromChild, ModelSetup, Placed, Setup, ToChild};
-use crate::protocol::{decode, encode, receive};
 use heartbeat::Heartbeat;
 use llama_cpp_2::LlamaBackendDeviceType;
 use messages::limits::MEDIA_BYTES_MAX;
 use messages::ports::engine::Command;
 use messages::splitter::Pass;
 use messages::{Label, List};
+use models::gguf::{Table, View};
+use models::ipc::pipes::Pipes;
+use models::ipc::process::{Device, DeviceKind};
+use models::ipc::protocol::{FRAME_BYTES_MAX, FromChild, ModelSetup, Placed, Setup, ToChild};
+use models::ipc::protocol::{decode, encode, receive};
 use native::Instructions;
 use serve::{Engine, Input, Served};
 use std::io::Write;
@@ -62,7 +69,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, channel, sync_channel};
 
 /// Runs the engine's process until its parent closes the pipe or dies. A binary calls it first
-/// when its first argument is [`ENGINE_MARKER`](crate::ENGINE_MARKER), before it starts threads.
+/// when its first argument is [`ENGINE_MARKER`](models::ENGINE_MARKER), before it starts threads.
 #[must_use]
 pub fn engine_main() -> ExitCode {
     match run() {

@@ -13,23 +13,22 @@ use super::native;
 use super::partner::{self, Helpers, Partner};
 use super::sight::Sight;
 use super::stage::{self, Tap, pictures};
-use crate::config::Room;
-use crate::config::rooms::Tried;
-use crate::gguf::{CacheType, window_of};
-use crate::protocol::{ModelSetup, Placed, Purpose, Setup, StageSetup};
+use crate::context::Context;
 use crate::sampling::{Draw, sample};
 use bytes::Bytes;
-use llama_cpp_2::context::LlamaContext;
+use llama_cpp_2::LlamaStateSeqFlags;
 use llama_cpp_2::context::params::{KvCacheType, LlamaContextParams, LlamaPoolingType};
 use llama_cpp_2::llama_backend::LlamaBackend;
-use llama_cpp_2::llama_batch::LlamaBatch;
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_2::model::params::LlamaModelParams;
-use llama_cpp_2::mtmd::{MtmdContext, MtmdEvalError, MtmdInputChunks};
+use llama_cpp_2::mtmd::{MtmdContext, MtmdInputChunks};
 use llama_cpp_2::token::LlamaToken;
 use llama_cpp_2::token_type::LlamaTokenAttr;
 use llama_cpp_2::vocab::VocabType;
-use llama_cpp_2::{DecodeError, LlamaStateSeqFlags};
+use models::config::Room;
+use models::config::rooms::Tried;
+use models::gguf::{CacheType, window_of};
+use models::ipc::protocol::{ModelSetup, Placed, Purpose, Setup, StageSetup};
 use split::{Mirror, Saved};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -126,10 +125,9 @@ pub(super) struct PairTokens {
 #[derive(Debug)]
 pub(super) struct Llama {
     pub(super) model: &'static LlamaModel,
-    pub(super) context: LlamaContext<'static>,
+    pub(super) context: Context,
     /// What the context was made with.
     pub(super) params: LlamaContextParams,
-    batch: LlamaBatch<'static>,
     /// The maximum number of tokens that one computation reads.
     pub(super) batch_max: usize,
     /// Where the model is, and how long a request may be.
@@ -244,23 +242,21 @@ impl Weights {
 impl Llama {
     pub(super) fn new(weights: Weights, setup: &ModelSetup) -> Result<Self, String> {
         let (model, batch) = (weights.model, weights.context.n_batch());
-        let backend = backend()?;
         let params = weights.context;
-        let context = super::pages::sparsely(|| model.new_context(backend, params.clone()));
-        let context = context.map_err(|_| "the model's context does not fit in memory")?;
+        let context = Context::new(model, params.clone());
+        let context = context.ok_or("the model's context does not fit in memory")?;
         let room = Room {
-            context: longest(setup, weights.room, context.n_ctx()),
-            cells: context.n_ctx(),
+            context: longest(setup, weights.room, context.cells()),
+            cells: context.cells(),
             ..weights.room
         };
         // A context of few tokens takes no larger batch.
-        let batch_max = wide(batch.min(context.n_batch()));
+        let batch_max = wide(batch.min(context.batch()));
         let vocab = model.vocab();
         let cuts = !model.is_recurrent() && !model.is_hybrid();
         let suppressed = vocab.suppress_tokens().iter();
         let suppressed = suppressed.filter_map(|token| usize::try_from(token.0).ok());
         Ok(Self {
-            batch: LlamaBatch::new(batch_max, 1),
             batch_max,
             placed: Placed {
                 room,
@@ -285,36 +281,28 @@ impl Llama {
     pub(super) fn decode(&mut self, places: &[Place]) -> Result<(), Fault> {
         let parts = || places.chunk_by(|one, next| one.slot == next.slot);
         let is_interleaved = self.tap.is_some_and(|tap| tap.is_interleaved);
-        self.batch.clear();
-        for (index, part) in (0..).zip(parts()) {
-            for place in part {
-                let (position, slot) = (signed(place.position), signed(place.slot));
-                let token = LlamaToken(if is_interleaved { index } else { place.token });
-                (self.batch.add(token, position, &[slot], place.wanted))
-                    .map_err(|_| Fault::Failed("too many tokens for a batch".to_owned()))?;
-            }
-        }
+        let batch = (0..).zip(parts()).flat_map(|(index, part)| {
+            let token = move |place: &Place| if is_interleaved { index } else { place.token };
+            part.iter().map(move |place| Place {
+                token: token(place),
+                ..*place
+            })
+        });
         if let Some((partner, tap)) = self.partner.as_mut().zip(self.tap) {
             tap.feed(partner.read(places)?, parts().map(<[Place]>::len));
         }
-        let mut decoded = self.context.decode(&mut self.batch);
+        let mut decoded = self.context.decode(batch);
         if decoded.is_ok() && self.tap.is_some_and(|tap| !tap.was_fed()) {
             // llama.cpp cuts a batch that finds no room as a whole.
-            decoded = Err(DecodeError::NoKvCacheSlot);
+            decoded = Err(Fault::Full);
         }
-        if let Err(error) = decoded {
+        if decoded.is_err() {
             // Some of the tokens may be in the caches: all are removed again.
             for part in parts() {
                 self.keep(part[0].slot, part[0].position);
             }
-            return Err(match error {
-                DecodeError::NoKvCacheSlot => Fault::Full,
-                other @ (DecodeError::NTokensZero | DecodeError::Unknown(_)) => {
-                    Fault::Failed(format!("the model's computation failed: {other}"))
-                }
-            });
         }
-        Ok(())
+        decoded
     }
 
     /// Reads a picture into a sequence that ends before this position. After a fault the sequence
@@ -329,27 +317,20 @@ impl Llama {
         if self.partner.is_some() {
             return pictures::look(self, (picture, projector), slot, position);
         }
-        let (position, slot, batch) = (signed(position), signed(slot), signed(self.batch_max));
-        match picture.eval_chunks(projector, &mut self.context, position, slot, batch, false) {
-            Ok(_) => Ok(()),
-            Err(MtmdEvalError::EvalFailure(NO_CELLS)) => Err(Fault::Full),
-            Err(error) => Err(Fault::Failed(format!(
-                "a picture could not be read: {error}"
-            ))),
-        }
+        self.context.look((picture, projector), slot, position)
     }
 
     /// Draws the next token from the logits of a row of the last batch.
     pub(super) fn draw(&self, row: usize, draw: Draw) -> Result<i32, String> {
         match self.suppressed.is_empty() {
-            true => pick(self.context.get_logits_ith(signed(row)), draw),
+            true => pick(self.context.logits(row), draw),
             false => pick(&self.logits(row), draw),
         }
     }
 
     /// The logits of a row of the last batch, without the tokens that the model's author forbids.
     pub(super) fn logits(&self, row: usize) -> Vec<f32> {
-        let mut allowed = self.context.get_logits_ith(signed(row)).to_vec();
+        let mut allowed = self.context.logits(row).to_vec();
         for token in &self.suppressed {
             if let Some(logit) = allowed.get_mut(*token) {
                 *logit = f32::NEG_INFINITY;
@@ -361,10 +342,12 @@ impl Llama {
     /// The numbers that the model makes of a whole text.
     fn pool(&mut self, tokens: &[i32]) -> Result<Vec<f32>, String> {
         let read = self.decode(&alone(tokens, true));
-        let vector = read.map(|()| self.context.embeddings_seq_ith(0).map(<[f32]>::to_vec));
+        let vector = read.map(|()| self.context.pooled().to_vec());
         self.keep(0, 0);
         let vector = vector.map_err(|fault| fault.to_string())?;
-        vector.map_err(|_| "the model returned no embedding".to_owned())
+        Some(vector)
+            .filter(|it| !it.is_empty())
+            .ok_or_else(|| "the model returned no embedding".to_owned())
     }
 
     /// A reranker's score for the tokens of a query and a document.
@@ -393,12 +376,10 @@ impl Llama {
 
     /// The same for guesses that the last batch has read. A recurrent model has snapshots for them.
     pub(super) fn roll_back(&mut self, slot: usize, keep: usize) -> usize {
-        let (sequence, from) = (Some(narrow(slot)), Some(narrow(keep)));
-        let kept = if self.context.clear_kv_cache_seq(sequence, from, None) == Ok(true) {
+        let kept = if self.context.truncate(slot, keep) {
             keep
         } else {
-            // Removing a whole sequence always succeeds.
-            let _ = self.context.clear_kv_cache_seq(sequence, None, None);
+            self.context.clear(slot);
             0
         };
         if let Some(partner) = &mut self.partner {
@@ -418,21 +399,17 @@ impl Llama {
     /// tokens that it has then.
     pub(super) fn copy(&mut self, from: usize, to: usize, count: usize) -> usize {
         self.keep(to, 0);
-        let end = Some(narrow(count));
-        let copied = self
-            .context
-            .copy_kv_cache_seq(signed(from), signed(to), Some(0), end);
-        let copied = copied.map_or(0, |()| count);
+        self.context.copy(from, to, count);
         if let Some(partner) = &mut self.partner {
             partner
                 .mirror
-                .copy(partner::slot(from), partner::slot(to), narrow(copied));
+                .copy(partner::slot(from), partner::slot(to), narrow(count));
         }
-        copied
+        count
     }
 
     pub(super) fn save(&mut self, slot: usize) -> Option<State> {
-        let cells = native::state_of(&self.context, signed(slot), LlamaStateSeqFlags::empty())?;
+        let cells = self.context.state(slot, LlamaStateSeqFlags::empty())?;
         let tokens = self
             .partner
             .as_mut()
@@ -449,12 +426,12 @@ impl Llama {
         self.keep(slot, 0);
         // If the cells are full, a part of the state may be there.
         let whole = LlamaStateSeqFlags::empty();
-        let is_restored = native::set_state(&mut self.context, signed(slot), whole, &state.cells);
+        let is_restored = self.context.set_state(slot, whole, &state.cells);
         // A recurrent state is lost if a computation fails, and the saved one is empty then.
         let length = self.length(slot);
         // llama.cpp saves only the tokens that the last one sees. Exact results need each token in
         // its cell.
-        let first = self.context.kv_cache_seq_pos_min(signed(slot));
+        let first = self.context.first_position(slot);
         let first = usize::try_from(first).unwrap_or(0);
         let sees_enough = match self.window {
             // A recurrent state, which has one position, goes on only from its end.
@@ -475,7 +452,7 @@ impl Llama {
 
     /// The number of tokens that a sequence has read.
     pub(super) fn length(&self, slot: usize) -> usize {
-        let last = self.context.kv_cache_seq_pos_max(signed(slot));
+        let last = self.context.last_position(slot);
         usize::try_from(last + 1).unwrap_or(0)
     }
 }
@@ -785,8 +762,6 @@ pub(super) fn wide(number: u32) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-/// What llama.cpp answers to a batch without room.
-const NO_CELLS: i32 = 1;
 /// llama.cpp rounds the cells of a sequence up to this.
 const CELLS: u32 = 256;
 

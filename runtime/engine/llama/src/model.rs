@@ -13,7 +13,6 @@ use super::prompt::Tokenizer;
 use super::reader::{self, Next};
 use super::sequences::Sequences;
 use super::speculation::{Guesses, Speculator};
-use crate::protocol::{FromChild, ModelSetup, Placed, Purpose, Setup};
 use crate::sampling::{Draw, scores};
 use data_encoding::BASE64;
 use messages::limits::TOKEN_BYTES_MAX;
@@ -22,6 +21,7 @@ use messages::{
     Digest, EndReason, Form, Job, Label, Output, Prompt, Refusal, Sampling, Text, TokenId,
     TokenPiece,
 };
+use models::ipc::protocol::{FromChild, ModelSetup, Placed, Purpose, Setup};
 use serde_json::json;
 use std::cell::OnceCell;
 use std::sync::Arc;

@@ -1,13 +1,11 @@
 //! Functions that the safe bindings of llama.cpp lack: its log, its build and processor features,
-//! its chat code, states as bytes, and the GPU of a projector.
+//! its chat code, and the GPU of a projector.
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
-use crate::gguf::CacheType;
-use llama_cpp_2::LlamaStateSeqFlags;
-use llama_cpp_2::context::LlamaContext;
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_2::mtmd::MtmdContext;
 use llama_cpp_sys_2 as sys;
+use models::gguf::CacheType;
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::ptr::{self, NonNull};
 use std::sync::{Mutex, PoisonError};
@@ -87,30 +85,6 @@ pub(super) fn chat(question: &[u8]) -> Vec<u8> {
     // SAFETY: the call above made it, and nothing else refers to it.
     unsafe { mesh_chat_free(answer) };
     text
-}
-
-/// The state of a sequence.
-pub(super) fn state_of(
-    context: &LlamaContext<'_>,
-    sequence: i32,
-    flags: LlamaStateSeqFlags,
-) -> Option<Vec<u8>> {
-    let mut state = vec![0; context.state_seq_get_size_ext(sequence, flags)];
-    // SAFETY: there is room for as many bytes as llama.cpp has just asked for.
-    let written = unsafe { context.state_seq_get_data_ext(state.as_mut_ptr(), sequence, flags) };
-    (written > 0 && written == state.len()).then_some(state)
-}
-
-/// Gives a sequence a state that [`state_of`] has made for the same model. Returns whether it fits.
-pub(super) fn set_state(
-    context: &mut LlamaContext<'_>,
-    sequence: i32,
-    flags: LlamaStateSeqFlags,
-    state: &[u8],
-) -> bool {
-    // SAFETY: llama.cpp checks each size in it against the slice and against its own cache. What
-    // comes from the disk is authenticated.
-    unsafe { context.state_seq_set_data_ext(state, sequence, flags) }
 }
 
 pub(super) const fn type_of(kind: CacheType) -> sys::ggml_type {
@@ -197,25 +171,12 @@ pub(super) fn projector(
     // SAFETY: the bindings' model is a transparent wrapper of this pointer. Models live as long as
     // the process, and the path outlives the call.
     let context = unsafe {
-        let model = *ptr::from_ref(model).cast::<*const sys::llama_model>();
+        let model = crate::context::inner(model);
         sys::mtmd_init_from_file(path.as_ptr(), model, params)
     };
     let context = NonNull::new(context).ok_or("llama.cpp could not load it with this model")?;
     // SAFETY: the pointer is the type's only field, and nothing else owns the context.
     Ok(unsafe { std::mem::transmute::<NonNull<sys::mtmd_context>, MtmdContext>(context) })
-}
-
-/// The pointer in a context. The bindings keep it private, and show it only in `Debug`.
-pub(super) fn pointer(
-    context: &LlamaContext<'_>,
-) -> Result<NonNull<sys::llama_context>, &'static str> {
-    let shown = format!("{context:?}");
-    let digits = shown
-        .split_once("context: 0x")
-        .map(|(_, it)| it.trim_end_matches([' ', '}']));
-    let address = digits.and_then(|digits| usize::from_str_radix(digits, 16).ok());
-    let pointer = address.and_then(|it| NonNull::new(ptr::with_exposed_provenance_mut(it)));
-    pointer.ok_or("the bindings of llama.cpp do not show a context")
 }
 
 /// The devices that llama.cpp knows, in its order.
@@ -369,7 +330,7 @@ pub(super) fn string(text: *const c_char) -> String {
 #[cfg(test)]
 mod tests {
     use super::sys;
-    use crate::gguf::block_of;
+    use models::gguf::block_of;
 
     #[test]
     fn the_table_of_tensor_types_is_ggmls_own() {

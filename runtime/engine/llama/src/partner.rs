@@ -3,10 +3,10 @@
 use super::heartbeat::Heartbeat;
 use super::llama::{Fault, Place, narrow};
 use super::sandbox;
-use crate::protocol::{FromChild, PIECE_BYTES};
 use bytes::Bytes;
 use messages::splitter::{Computed, Pass};
 use messages::wire::stage::{Reply, Token};
+use models::ipc::protocol::{FromChild, PIECE_BYTES};
 use split::{Chain, Mirror, Unread};
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;

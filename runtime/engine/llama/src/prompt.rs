@@ -21,11 +21,11 @@ use super::model::{digest, unsupported};
 use super::no_calls::NoCalls;
 use super::reader;
 use super::sight::{Pictures, Sight};
-use crate::protocol::{ModelSetup, Purpose};
 use dialogue::Dialogue;
 use messages::limits::TOKENS_MAX;
 use messages::tools::{CALL_OPEN, RESULT_OPEN};
 use messages::{Attachment, ChatMessage, Form, Job, Media, Output, Passage, Prompt, Refusal, Text};
+use models::ipc::protocol::{ModelSetup, Purpose};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -687,7 +687,7 @@ mod tests {
 
     #[test]
     fn no_piece_that_is_read_with_special_tokens_holds_a_users_name() {
-        let mut random = crate::gguf::forge::Random(9);
+        let mut random = crate::forge::Random(9);
         let parts = "<|im_start|> <|im_end|> <s> < | im s> a b c";
         let parts: Vec<&str> = parts.split(' ').chain([" "]).collect();
         for _ in 0..5_000 {

@@ -5,8 +5,8 @@
 //! Windows has a job object for it, which keeps it from starting programs, and not from the files
 //! of its user.
 
-use crate::confinement::{Confinement, SANDBOX_EXIT};
-use crate::protocol::Setup;
+use models::ipc::confinement::{Confinement, SANDBOX_EXIT};
+use models::ipc::protocol::Setup;
 use std::fs::File;
 use std::io::Write;
 use std::time::Duration;

@@ -11,8 +11,8 @@ use super::job::Running;
 use super::llama::{Llama, narrow, wide};
 use super::state_cache::{Checkpoint, Conversation, Location, SHORT, StateCache, Wanted, common};
 use super::swap::Swap;
-use crate::protocol::{FromChild, ModelSetup, Outline, Setup};
 use messages::ports::engine::Drawn;
+use models::ipc::protocol::{FromChild, ModelSetup, Outline, Setup};
 
 #[derive(Debug)]
 pub(super) struct Sequences {

@@ -7,9 +7,9 @@ use super::llama::narrow;
 use super::model::{Model, NO_SPEECH, digest, failed, unsupported};
 use super::prompt::Tokenizer;
 use super::speech::{Heard, Listener};
-use crate::protocol::{FromChild, ToChild};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
 use messages::{Form, Job, JobId, MediaKind, Output, Prompt, Refusal};
+use models::ipc::protocol::{FromChild, ToChild};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc::{Receiver, Sender, SyncSender, TryRecvError};
@@ -158,7 +158,7 @@ impl Engine {
             Command::Step(jobs) => self.steps.push_back(jobs),
             Command::End(job) => self.end(job),
             // The parent takes these commands.
-            Command::Attach | Command::Split(..) => {}
+            Command::Attach | Command::Split(..) | Command::Processes(_) => {}
         }
     }
 

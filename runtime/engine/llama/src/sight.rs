@@ -6,13 +6,13 @@
 
 use super::llama::{Fault, Llama};
 use super::native;
-use host::Locked;
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_2::mtmd::{
     MtmdBitmap, MtmdContext, MtmdInputChunks, MtmdInputText, mtmd_default_marker,
 };
 use media::Picture;
 use messages::{Attachment, Digest};
+use platform::Locked;
 use std::collections::VecDeque;
 use std::sync::Mutex;
 

@@ -5,10 +5,10 @@
 
 use super::heartbeat::Heartbeat;
 use super::native;
-use crate::gguf::{Reader, Table, View};
 use bytes::Bytes;
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_sys_2 as sys;
+use models::gguf::{Reader, Table, View};
 use std::ffi::{CString, c_void};
 use std::io::{Read, Seek, SeekFrom};
 use std::ptr::{self, NonNull};
@@ -83,7 +83,7 @@ pub(super) struct Embeddings {
 
 impl Embeddings {
     pub(super) fn new(table: Table, file: Reader) -> Result<Self, String> {
-        let (block, bytes) = crate::gguf::block_of(table.kind).ok_or(NO_NUMBERS)?;
+        let (block, bytes) = models::gguf::block_of(table.kind).ok_or(NO_NUMBERS)?;
         let width = table.row_bytes / bytes as usize * block as usize;
         Ok(Self { table, file, width })
     }

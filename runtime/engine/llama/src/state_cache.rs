@@ -5,8 +5,8 @@
 mod tests;
 
 use super::llama::State;
-use crate::protocol::Outline;
 use messages::Digest;
+use models::ipc::protocol::Outline;
 use std::sync::Arc;
 
 /// A sequence of tokens that need not be read again.

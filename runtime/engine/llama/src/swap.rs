@@ -2,10 +2,10 @@
 
 use super::llama::State;
 use super::state_cache::{Checkpoint, Conversation, Location, Wanted};
-use crate::disk_cache::STATES_MAX;
-use crate::gguf::CacheType;
-use crate::protocol::{FromChild, PIECE_BYTES, Saved};
 use bytes::{Buf, Bytes};
+use models::gguf::CacheType;
+use models::ipc::protocol::STATES_MAX;
+use models::ipc::protocol::{FromChild, PIECE_BYTES, Saved};
 use std::collections::VecDeque;
 
 #[derive(Debug)]

@@ -1,26 +1,21 @@
 //! The settings of an engine, and how the memory that it may use is divided.
 
-use crate::disk_cache::DiskCache;
+use crate::files::{Checked, ModelFile};
 use crate::gguf::{Cache, Sequences};
-use crate::models::{Checked, ModelFile};
-use crate::process::Device;
-use host::Locked;
-use messages::observer::ModelState;
+use crate::ipc::process::Device;
+use messages::memory::{self, COMPUTING};
 use messages::{DeviceId, Micros, ModelId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
-use tokio::sync::watch;
 
-pub(crate) mod rooms;
+pub mod rooms;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod together;
 
-pub(crate) use rooms::{Room, Rooms};
-pub use together::{COMPUTING, CONTEXT_USUAL};
+pub use rooms::{Room, Rooms};
+pub use together::CONTEXT_USUAL;
 
 /// How an engine serves its one model with helpers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,155 +65,17 @@ pub struct LlamaConfig {
     /// How long the child may owe an answer without sending a beacon. It sends one every 100 ms
     /// while it makes progress.
     pub silence_max: Micros,
-    /// How long models stay in memory after their last request.
-    pub keep_loaded: KeepLoaded,
-    /// Where the caches of their conversations go then.
-    pub disk_cache: DiskCache,
     /// Environment variables for the child besides the allowlist, such as `CUDA_VISIBLE_DEVICES`.
     pub environment: Vec<(String, String)>,
     /// Whether the child runs in a sandbox.
     pub is_confined: bool,
     /// The models that their user has unloaded.
-    pub unloaded: Unloaded,
-    /// The configuration that takes the place of this one.
-    pub replaced: Replaced,
-    /// Whether the engine computes answers.
-    pub running: Running,
+    pub unloaded: BTreeSet<ModelId>,
     /// With whom it serves its one model; nothing if it computes its models alone.
     pub split: Option<Split>,
     /// What the status says besides about the models of these names.
     pub advice: BTreeMap<String, String>,
 }
-
-/// How long models stay in memory after their last request. All engines of a node share it. A
-/// model's process ends when its time is over, which gives all its memory back; the next request
-/// starts another one.
-#[derive(Clone, Debug, Default)]
-pub struct KeepLoaded(Arc<Mutex<Times>>);
-
-#[derive(Debug, Default)]
-struct Times {
-    /// That of all models; without one they stay.
-    usual: Option<Micros>,
-    /// What clients ask for instead.
-    asked: BTreeMap<ModelId, Micros>,
-    /// The models in the order of their last requests.
-    used: Vec<ModelId>,
-    /// The models that have been in memory. This outlives an engine that crashes.
-    loaded: BTreeSet<ModelId>,
-}
-
-impl KeepLoaded {
-    /// Models without a time of their own stay for this one.
-    pub fn set_usual(&self, time: Option<Micros>) {
-        self.0.locked().usual = time;
-    }
-
-    /// This model stays for this time. Zero holds once.
-    pub fn set(&self, model: ModelId, time: Micros) {
-        self.0.locked().asked.insert(model, time);
-    }
-
-    /// How long a model stays; nothing if it stays for good.
-    pub(crate) fn time_of(&self, model: ModelId) -> Option<Micros> {
-        let times = self.0.locked();
-        times.asked.get(&model).copied().or(times.usual)
-    }
-
-    /// A model has left the memory because its time was over.
-    pub(crate) fn is_over(&self, model: ModelId) {
-        let mut times = self.0.locked();
-        (times.asked).retain(|known, time| *known != model || *time != Micros(0));
-    }
-
-    /// An engine has this model in memory.
-    pub(crate) fn is_loaded(&self, model: ModelId) {
-        self.0.locked().loaded.insert(model);
-    }
-
-    /// The models that have been in memory since the node started.
-    pub(crate) fn ever_loaded(&self) -> BTreeSet<ModelId> {
-        self.0.locked().loaded.clone()
-    }
-
-    /// A request names this model.
-    pub fn is_used(&self, model: ModelId) {
-        let mut times = self.0.locked();
-        times.used.retain(|known| *known != model);
-        times.used.push(model);
-    }
-
-    /// How lately a model was asked for: 0 for never, and a greater number for a later request.
-    #[must_use]
-    pub fn last_used(&self, model: ModelId) -> usize {
-        let times = self.0.locked();
-        let at = times.used.iter().position(|known| *known == model);
-        at.map_or(0, |at| at + 1)
-    }
-}
-
-impl PartialEq for KeepLoaded {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for KeepLoaded {}
-
-/// How many answers an engine computes.
-#[derive(Clone, Debug, Default)]
-pub struct Running(Arc<AtomicUsize>);
-
-impl Running {
-    /// How many.
-    #[must_use]
-    pub fn count(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set(&self, count: usize) {
-        self.0.store(count, Ordering::Relaxed);
-    }
-}
-
-/// What an engine does is no part of its configuration.
-impl PartialEq for Running {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for Running {}
-
-/// Hands an engine its next configuration.
-#[derive(Clone, Debug, Default)]
-pub struct Replaced(watch::Sender<Option<Arc<LlamaConfig>>>);
-
-impl Replaced {
-    /// The engine goes on with this configuration. If that takes another process, the engine first
-    /// waits up to a minute for running answers.
-    pub fn by(&self, next: LlamaConfig) {
-        self.0.send_replace(Some(Arc::new(next)));
-    }
-
-    pub(crate) fn next(&self) -> Option<Arc<LlamaConfig>> {
-        self.0.borrow().clone()
-    }
-
-    pub(crate) async fn wait(&self) {
-        // This configuration keeps the sender.
-        let _ = self.0.subscribe().wait_for(Option::is_some).await;
-    }
-}
-
-/// Whether a configuration was replaced does not belong to what it says.
-impl PartialEq for Replaced {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for Replaced {}
 
 /// A model that cannot be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -228,71 +85,6 @@ pub struct Unserved {
     /// The reason, in a clause that follows the name and a colon.
     pub why: String,
 }
-
-/// The models that their user has unloaded. All engines of a node share it, and each follows it.
-#[derive(Clone, Debug, Default)]
-pub struct Unloaded(watch::Sender<Wishes>);
-
-/// What users want of models.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Wishes {
-    unloaded: BTreeSet<ModelId>,
-    /// How often somebody wanted each model in memory.
-    wanted: BTreeMap<ModelId, u32>,
-}
-
-impl Wishes {
-    pub(crate) fn is_unloaded(&self, model: ModelId) -> bool {
-        self.unloaded.contains(&model)
-    }
-
-    /// Whether somebody has wanted the model since these earlier wishes.
-    pub(crate) fn is_wanted_since(&self, earlier: &Self, model: ModelId) -> bool {
-        self.wanted.get(&model) != earlier.wanted.get(&model)
-    }
-}
-
-impl Unloaded {
-    /// Unloads a model, or loads it again; also one that has failed.
-    pub fn set(&self, model: ModelId, is_unloaded: bool) {
-        self.0.send_modify(|wishes| {
-            if is_unloaded {
-                wishes.unloaded.insert(model);
-            } else {
-                wishes.unloaded.remove(&model);
-                *wishes.wanted.entry(model).or_default() += 1;
-            }
-        });
-    }
-
-    /// Whether a model is unloaded.
-    #[must_use]
-    pub fn has(&self, model: ModelId) -> bool {
-        self.0.borrow().is_unloaded(model)
-    }
-
-    /// Forgets that a model was unloaded, and does not load it.
-    pub fn forget(&self, model: ModelId) {
-        self.0
-            .send_if_modified(|wishes| wishes.unloaded.remove(&model));
-    }
-
-    /// Waits until users want something else.
-    pub(crate) async fn changes(&self, since: &Wishes) {
-        // This value keeps the sender.
-        let _ = self.0.subscribe().wait_for(|now| now != since).await;
-    }
-}
-
-impl PartialEq for Unloaded {
-    fn eq(&self, other: &Self) -> bool {
-        // One lock at a time.
-        let own = self.0.borrow().clone();
-        own == *other.0.borrow()
-    }
-}
-
-impl Eq for Unloaded {}
 
 /// How llama.cpp runs one model; what is absent is as for all models.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -334,9 +126,6 @@ pub struct Run {
     pub keeps_context: bool,
 }
 
-/// Models that are not served: whether they failed or are unloaded, and the reason in words.
-pub(crate) type Unfit = BTreeMap<ModelId, (ModelState, String)>;
-
 impl LlamaConfig {
     /// The defaults: one thread of the processor, and 32 requests at once that share a gibibyte.
     #[must_use]
@@ -364,13 +153,9 @@ impl LlamaConfig {
             cache_bytes: 1 << 30,
             own: BTreeMap::new(),
             silence_max: SILENCE_MAX,
-            keep_loaded: KeepLoaded::default(),
-            disk_cache: DiskCache::default(),
             environment: Vec::new(),
             is_confined: true,
-            unloaded: Unloaded::default(),
-            replaced: Replaced::default(),
-            running: Running::default(),
+            unloaded: BTreeSet::new(),
             split: None,
             advice: BTreeMap::new(),
         }
@@ -383,14 +168,8 @@ impl LlamaConfig {
     }
 
     /// The model with this id.
-    pub(crate) fn model(&self, id: ModelId) -> Option<&ModelFile> {
+    pub fn model(&self, id: ModelId) -> Option<&ModelFile> {
         self.models.iter().find(|model| model.id() == id)
-    }
-
-    /// Whether it has no model, and waits for one.
-    #[must_use]
-    pub fn is_idle(&self) -> bool {
-        self.models.is_empty() && self.unserved.is_empty()
     }
 
     /// How a model is run.
@@ -422,22 +201,14 @@ impl LlamaConfig {
     }
 
     /// Whether the engine determines how much of a model and of its context the GPUs hold.
-    pub(crate) fn is_fitted(&self, model: &ModelFile) -> bool {
+    pub fn is_fitted(&self, model: &ModelFile) -> bool {
         !self.gpus.is_empty() && self.run(model).gpu_layers.is_none()
     }
 
-    /// Bytes of the weights of all models on the devices that compute them. For a model with a
-    /// fixed number of GPU layers, only those layers count.
-    #[must_use]
-    pub fn weights(&self) -> u64 {
-        let weights = self.models.iter().map(|model| {
-            let layers = model.header.shape.block_count.saturating_add(1);
-            let on_gpus = self.run(model).gpu_layers.filter(|_| !self.gpus.is_empty());
-            let there = on_gpus.map_or(layers, |some| some.min(layers));
-            let elsewhere = model.bytes() / u64::from(layers) * u64::from(layers - there);
-            model.bytes() - elsewhere
-        });
-        sum(weights)
+    /// Bytes of the weights of all models on the devices that compute them.
+    #[cfg(test)]
+    pub(crate) fn weights(&self) -> u64 {
+        sum(self.footprints().iter().map(|it| it.weights))
     }
 
     /// Bytes that models and requests may use on all GPUs together.
@@ -465,9 +236,8 @@ impl LlamaConfig {
         let free = sum(self.gpus.iter().map(|gpu| gpu.free));
         // A reserve for other programs, and everything above the configured maximum.
         let least = free / count - gpu_room(free / count, self.memory_max);
-        let wishes = self.wishes();
         // What its user took out of memory is for other programs.
-        let need = |(model, share): (&ModelFile, u64)| match wishes.is_unloaded(model.id()) {
+        let need = |(model, share): (&ModelFile, u64)| match self.unloaded.contains(&model.id()) {
             true => 0,
             false => model.bytes().saturating_add(share),
         };
@@ -495,29 +265,9 @@ impl LlamaConfig {
         }
     }
 
-    /// Bytes for each model's caches: the configured number, or what its shortest context takes and
-    /// an equal part of the rest. If there is less memory than that, all models get the same.
+    /// Bytes for each model's caches.
     fn shares(&self) -> Vec<u64> {
-        let own = |model: &ModelFile| {
-            // What a model for speech takes does not grow with more.
-            if model.header.hears() {
-                return Some(self.least(model).saturating_sub(model.bytes()));
-            }
-            let memory = self.own(model).memory?;
-            Some(memory.saturating_sub(model.bytes()))
-        };
-        let least = |model: &ModelFile| self.least(model).saturating_sub(model.bytes());
-        let taken = sum(self.models.iter().filter_map(own));
-        let free = self.cache_bytes.saturating_sub(taken);
-        let others = self.models.iter().filter(|model| own(model).is_none());
-        let count = u64::try_from(others.clone().count()).unwrap_or(1).max(1);
-        let rest = free.checked_sub(sum(others.map(least)));
-        let share = |model| match (own(model), rest) {
-            (Some(own), _) => own,
-            (None, Some(rest)) => least(model) + rest / count,
-            (None, None) => free / count,
-        };
-        self.models.iter().map(share).collect()
+        memory::shares(self.cache_bytes, &self.footprints())
     }
 
     fn own(&self, model: &ModelFile) -> ModelSettings {
@@ -575,8 +325,8 @@ impl LlamaConfig {
     }
 
     /// Whether a model has less memory than its shortest context takes.
-    #[must_use]
-    pub fn lacks_memory(&self, at: usize) -> bool {
+    #[cfg(test)]
+    fn lacks_memory(&self, at: usize) -> bool {
         let (model, share) = (&self.models[at], self.shares()[at]);
         let share = share.saturating_sub(self.forced_draft_bytes(model));
         let affordable = self.affordable(model, &self.usual_layout(model), share);
@@ -603,12 +353,8 @@ impl LlamaConfig {
         model.header.context_length.min(most).max(1)
     }
 
-    pub(crate) fn wishes(&self) -> Wishes {
-        self.unloaded.0.borrow().clone()
-    }
-
     /// The error in the settings, in a sentence.
-    pub(crate) fn complaint(&self) -> Option<&'static str> {
+    pub fn complaint(&self) -> Option<&'static str> {
         if !cfg!(feature = "llama") {
             return Some("built without llama.cpp");
         }
@@ -649,7 +395,7 @@ pub const THREADS_MAX: u32 = 512;
 /// llama.cpp's own limit of sequences (`LLAMA_MAX_SEQ`).
 pub const SLOTS_MAX: u32 = 256;
 /// llama.cpp's own default of a physical batch.
-pub(crate) const CHUNK_MAX: u32 = 512;
+pub const CHUNK_MAX: u32 = 512;
 /// Enough for a prompt and an answer of some words.
 pub const CONTEXT_MIN: u32 = 16;
 /// The limit of a request.

@@ -1,19 +1,19 @@
 //! Resolves a model reference.
 
 use crate::gguf::{self, Header};
+use crate::ipc::protocol::Purpose;
 use crate::plan::{CacheChoice, Speculation};
-use crate::protocol::Purpose;
 use digests::Digests;
 use draft::Draft;
 use find::{model_name, named, parts_of};
 use messages::limits::REASON_BYTES_MAX;
 use messages::wire::files::FileHasher;
 use messages::{Compute, Digest, Label, Lineage, ModelAdvert, ModelDetails, ModelId};
-use platform::files;
+use platform::{durable, files};
 use projector::Projector;
 use std::fmt::Display;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,21 +21,21 @@ use std::time::SystemTime;
 
 mod companions;
 mod digests;
-pub(crate) mod draft;
+pub mod draft;
 mod find;
 mod ollama;
 pub(crate) mod projector;
 mod speakers;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 pub use companions::{is_companion, is_draft, is_mtp_file};
 pub use draft::is_named_after;
 pub use find::{downloads, in_home, locate, real_path, repo_of};
-pub(crate) use find::{downloads_folder, home_files};
+pub use find::{downloads_folder, home_files};
 pub use ollama::OllamaManifest;
-pub(crate) use ollama::with_advice_for_ollama;
-pub(crate) use speakers::SpeakerModel;
+pub use ollama::with_advice_for_ollama;
+pub use speakers::SpeakerModel;
 pub use speakers::{SPEAKERS_FILE, SPEAKERS_FOLDER, speaker_model};
 
 /// The reference of the model that is part of the program.
@@ -59,10 +59,12 @@ pub struct ModelFile {
     pub header: Header,
     /// The state of each file when it was digested.
     stamps: Vec<Stamp>,
-    pub(crate) projector: Option<Projector>,
-    pub(crate) draft: Option<Draft>,
+    /// The file that lets it see pictures.
+    pub projector: Option<Projector>,
+    /// Its draft model or MTP head.
+    pub draft: Option<Draft>,
     /// The speaker model that goes with it, if it transcribes speech.
-    pub(crate) speakers: Option<SpeakerModel>,
+    pub speakers: Option<SpeakerModel>,
     /// How its keys and values are stored.
     pub cache_choice: CacheChoice,
     /// When it guesses tokens ahead.
@@ -111,7 +113,7 @@ pub fn survey(reference: &str, home: &Path) -> Result<Surveyed, String> {
 }
 
 /// A reason, followed by advice. A status has little room, so a long reason is shortened.
-pub(crate) fn advised(why: &str, advice: &str) -> String {
+pub fn advised(why: &str, advice: &str) -> String {
     let room = REASON_BYTES_MAX.saturating_sub(advice.len() + "…. ".len());
     let kept = &why[..why.floor_char_boundary(room)];
     let cut = if kept.len() < why.len() { "…" } else { "" };
@@ -129,12 +131,12 @@ pub struct Surveyed {
 
 impl Surveyed {
     /// Its first file, by the name under which it was found.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.files[0]
     }
 
     /// A reference that means this model, under this name, from any folder.
-    pub(crate) fn reference(&self) -> String {
+    pub fn reference(&self) -> String {
         let (name, path) = (&self.provisional.name, self.path().display());
         if *name == model_name(self.path()) {
             path.to_string()
@@ -202,14 +204,15 @@ impl Checked {
     }
 
     /// The same progress, for a digest that ends early once this flag is set.
-    pub(crate) fn until(self, is_cancelled: Arc<AtomicBool>) -> Self {
+    pub fn until(self, is_cancelled: Arc<AtomicBool>) -> Self {
         Self {
             is_cancelled,
             ..self
         }
     }
 
-    pub(crate) fn percent(&self) -> u64 {
+    /// The progress, from 0 to 100.
+    pub fn percent(&self) -> u64 {
         let done = self.done.load(Ordering::Relaxed).min(self.all);
         done.saturating_mul(100) / self.all.max(1)
     }
@@ -292,7 +295,8 @@ impl ModelFile {
         self.projector().filter(|_| is_same)
     }
 
-    pub(crate) fn projector_bytes(&self) -> u64 {
+    /// The length of its projector; 0 without one.
+    pub fn projector_bytes(&self) -> u64 {
         self.projector().map_or(0, |(_, length)| length)
     }
 
@@ -312,7 +316,7 @@ impl ModelFile {
     }
 
     /// Where its layers are, if it can be split.
-    pub(crate) fn layout(&self) -> Result<gguf::Layout, String> {
+    pub fn layout(&self) -> Result<gguf::Layout, String> {
         if self.header.hears() {
             return Err("speech models cannot be split".to_owned());
         }
@@ -321,7 +325,7 @@ impl ModelFile {
     }
 
     /// Whether both are the same files in the same state, under whatever names.
-    pub(crate) fn has_files_of(&self, other: &Self) -> bool {
+    pub fn has_files_of(&self, other: &Self) -> bool {
         self.parts == other.parts && self.stamps == other.stamps && self.speakers == other.speakers
     }
 
@@ -351,7 +355,7 @@ impl ModelFile {
 
     /// The records to publish about it, one for each of its names, once an engine of this `compute`
     /// serves it with this context.
-    pub(crate) fn adverts(&self, context: u32, compute: Compute, sees: bool) -> Vec<ModelAdvert> {
+    pub fn adverts(&self, context: u32, compute: Compute, sees: bool) -> Vec<ModelAdvert> {
         let details = Box::new(self.details());
         let names = std::iter::once(&self.name).chain(&self.also);
         let advert = |name: &String| ModelAdvert {
@@ -387,7 +391,7 @@ impl ModelFile {
     }
 
     /// What it does with a text.
-    pub(crate) fn purpose(&self) -> Purpose {
+    pub fn purpose(&self) -> Purpose {
         if self.header.reranks() {
             Purpose::Rerank
         } else if self.embeds() {
@@ -552,11 +556,7 @@ fn builtin(folder: &Path) -> Result<PathBuf, String> {
         return Ok(path);
     }
     // Two nodes may start at once with two homes, but never with one: a home has one lock.
-    let unfinished = path.with_extension("unfinished");
-    let written = fs::create_dir_all(folder)
-        .and_then(|()| File::create(&unfinished))
-        .and_then(|mut file| file.write_all(BUILTIN_BYTES).and_then(|()| file.sync_all()))
-        .and_then(|()| fs::rename(&unfinished, &path));
+    let written = fs::create_dir_all(folder).and_then(|()| durable::replace(&path, BUILTIN_BYTES));
     match written {
         Ok(()) => Ok(path),
         Err(error) => Err(format!(

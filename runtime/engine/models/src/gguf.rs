@@ -19,16 +19,14 @@ pub(crate) mod forge;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use architectures::ARCHITECTURES;
-#[cfg(feature = "llama")]
-pub(crate) use cache::window_of;
+pub use architectures::ARCHITECTURES;
+pub use cache::window_of;
 pub use cache::{Cache, CacheType, Sequences};
-pub(crate) use layout::{Layout, Table};
-pub(crate) use stages::sample;
+pub use layout::{Layout, Table};
+pub use stages::sample;
 pub use summary::Summary;
-#[cfg(feature = "llama")]
-pub(crate) use view::Reader;
-pub(crate) use view::View;
+pub use view::Reader;
+pub use view::View;
 
 use facts::{Facts, Source};
 use layout::{Pair, Tensor};
@@ -189,7 +187,7 @@ impl Shape {
     }
 
     /// The numbers in one head's key, and in its value.
-    pub(crate) fn head_lengths(&self) -> (u32, u32) {
+    pub fn head_lengths(&self) -> (u32, u32) {
         let share = self.embedding_length.checked_div(self.head_count);
         let share = share.unwrap_or_default();
         (
@@ -419,7 +417,7 @@ fn tensor_form<R: Read>(
 
 /// Elements and bytes of a block of a tensor type, as the ggml of the pinned llama.cpp lays them
 /// out.
-pub(crate) const fn block_of(kind: u32) -> Option<(u64, u64)> {
+pub const fn block_of(kind: u32) -> Option<(u64, u64)> {
     Some(match kind {
         // F32, I32.
         0 | 26 => (1, 4),

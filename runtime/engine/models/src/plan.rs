@@ -4,7 +4,7 @@
 use crate::config::ModelSettings;
 use crate::gguf::Sequences;
 use crate::{
-    COMPUTING, CONTEXT_MAX, CONTEXT_MIN, Computer, Device, DeviceKind, LlamaConfig, ModelFile, Run,
+    COMPUTING, CONTEXT_MAX, CONTEXT_MIN, Device, DeviceKind, LlamaConfig, ModelFile, Run,
     SLOTS_MAX, Split, THREADS_MAX, gpu_room, means,
 };
 use messages::DeviceId;
@@ -15,11 +15,11 @@ use std::thread::available_parallelism;
 use sysinfo::{MemoryRefreshKind, RefreshKind, System};
 
 pub use fit::{Fit, fit_of, fits_of};
-pub(crate) use found::Found;
+pub use found::Found;
 pub use settings::{Helpers, LlamaSettings};
-pub(crate) use splits::helpers_of;
-pub use splits::{can_split, least};
-pub(crate) use tuning::Tuner;
+pub use splits::helpers_of;
+pub use splits::{Computer, can_split, least, read_group};
+pub use tuning::Tuner;
 pub use tuning::{CacheChoice, ModelTuning, Speculation, Tuning};
 
 mod fit;
@@ -236,7 +236,7 @@ fn for_names(settings: &LlamaSettings, models: &[ModelFile]) -> LlamaSettings {
 /// One engine for each GPU that holds a model, or for those that hold one together, and one for the
 /// models that the processor computes. An error where a model's settings name a GPU that is not
 /// there.
-pub(crate) fn engines(
+pub fn engines(
     mut found: Found,
     command: &[String],
     (settings, machine): (&LlamaSettings, &Capacity),
@@ -297,7 +297,7 @@ pub(crate) fn engines(
 
 /// The engine of a split model, which it takes out of `found`. It waits for its helpers at each
 /// token, so it has no other model.
-pub(crate) fn split_engine(
+pub fn split_engine(
     found: &mut Found,
     (device, name, split): (DeviceId, &str, Split),
     command: &[String],

@@ -156,7 +156,7 @@ async fn a_community_that_is_joined_at_a_start_is_closed_until_its_user_opens_it
         Setting::Accepting(Accepting::Busy),
         Setting::AutoGossip(false),
     ] {
-        let (key, value) = tree::setting_row(network, &setting);
+        let (key, value) = messages::gossip_store::setting_row(network, &setting);
         assert!(rows.contains(&(key, value.unwrap())), "{setting:?}");
     }
 }

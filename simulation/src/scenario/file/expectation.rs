@@ -97,6 +97,12 @@ pub(crate) enum Expectation {
     /// The models of a node's library, sorted: each path, followed by `served`, `unchecked`,
     /// `offered`, `unloaded` or `failed`.
     Library { node: Who, has: Vec<String> },
+    /// The names of the models that a `scheduled` node has in working processes, sorted.
+    InMemory { node: Who, has: Vec<String> },
+    /// The chats on a node's disk, sorted. Each is its messages with spaces between them.
+    Chats { node: Who, has: Vec<String> },
+    /// The names of the files that a node has received, sorted.
+    Received { node: Who, has: Vec<String> },
     /// The downloaded files of a node: each name, followed by `whole`, `begun` or `wrong`. Those
     /// that only members have given begin with `copy of`, and come first.
     Downloaded { node: Who, has: Vec<String> },

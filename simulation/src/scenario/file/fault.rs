@@ -1,6 +1,8 @@
 //! Faults.
 
+use crate::apps::Action;
 use crate::drivers::fetcher::HubIs;
+use crate::drivers::processes::Health;
 use crate::hostile::{Forged, Garbage, Unfit};
 use crate::scenario::values::{Span, Who};
 use crate::{About, DiskFault, EngineFault, Mode};
@@ -162,10 +164,18 @@ pub(crate) enum Fault {
     DeleteModel { node: Who, path: String },
     /// The owner of a running node names a model or a path, as by `mesh-node models load NAME`.
     LoadModel { node: Who, model: String },
-    /// That owner unloads one. The simulated engines do not follow the library.
+    /// That owner unloads one.
     UnloadModel { node: Who, model: String },
     /// A client names a model that nobody serves, so the library looks for it in the home.
     WantModel { node: Who, model: String },
+    /// Something happens to a model's process on a `scheduled` node, or to all its processes.
+    Process {
+        node: Who,
+        model: Option<String>,
+        is: Health,
+    },
+    /// The user of a node with `apps` does something with chats or files.
+    User { node: Who, does: Action },
     /// The user of a running node with an engine gets a model on its page. The hub has
     /// `org/scripted` and `org/other`, in one and two files of 30.5 MiB. Providers give `scripted`.
     Download { node: Who, model: String },
@@ -334,6 +344,12 @@ pub(crate) enum Actor {
     Library,
     /// The driver of the library's files.
     ModelStore,
+    /// The scheduler of a `scheduled` node.
+    Scheduler,
+    /// The exchange of a node with `apps`.
+    Exchange,
+    /// The application actor of this name.
+    App(String),
     /// The `Downloader`.
     Downloader,
     /// The driver of downloads.

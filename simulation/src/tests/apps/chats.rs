@@ -1,7 +1,7 @@
 //! One person's chats on several computers. The last node belongs to somebody else.
 
-use super::chat_disk::Disk;
 use super::{User, fact, try_ask};
+use crate::apps::chat_disk::Disk;
 use crate::tests::met;
 use crate::{Mesh, MeshBuilder, millis, secs};
 use chats::{Answer, CHATS, ChatId, Chats, Error, Location, Message, Progress, Reach, Request};

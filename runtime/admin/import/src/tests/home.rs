@@ -3,12 +3,12 @@
 use super::{folder, foreign_home, plan_of, terms};
 use crate::records::Records;
 use crate::{Became, ImportError, Source, import};
-use catalog::{Decision, decide, prompts};
 use driver_store::{
     BEGUN, Database, Home, HomeError, IMPORTING, NodeSigner, State, adopt, load, load_or_create,
 };
 use kernel::Signer;
 use messages::{Accepting, Kind};
+use prompts::{Decision, decide, prompts};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -150,7 +150,7 @@ fn a_source_that_has_changed_gives_what_is_new_and_brings_back_nothing_that_was_
     import(&home, &plan_of("myownllm"), &terms()).unwrap();
     let (mut records, database) = records(&home);
     let shared = records.read(Kind::PROMPT).unwrap();
-    let fact = catalog::remove_prompt(&shared, "prm-1").unwrap();
+    let fact = prompts::remove_prompt(&shared, "prm-1").unwrap();
     let publish = messages::gossip_store::AdminRequest::Publish(vec![fact]);
     let crate::records::Reply::Write(_, writes) = records.ask(publish).unwrap() else {
         panic!("nothing to write");

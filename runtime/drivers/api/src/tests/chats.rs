@@ -254,27 +254,3 @@ async fn a_body_may_begin_with_a_byte_order_mark() {
         assert_eq!(response.status(), 200, "{path}: {}", response.body);
     }
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_pages_work_below_a_path_of_another_server() {
-    let stage = Stage::new().await;
-    let page = stage.get("/chat").await.body;
-    assert!(page.contains("\"chat/page.js\""), "{page}");
-    let moved = stage.get("/chat/").await;
-    assert_eq!(
-        (moved.status(), moved.header("location")),
-        (308, Some("../chat"))
-    );
-    let pages = [page, stage.console().await.get("/", "").await.body];
-    let scripts = ["chat", "console"].map(|page| format!("/{page}/page.js"));
-    let [chat, console] = &scripts;
-    let scripts = [
-        stage.get(chat).await,
-        stage.console().await.get(console, "").await,
-    ];
-    for text in pages.into_iter().chain(scripts.map(|script| script.body)) {
-        for root in ["=\"/", "call(\"/", "call(`/", "fetch(\"/"] {
-            assert!(!text.contains(root), "{root}: a path from the root");
-        }
-    }
-}

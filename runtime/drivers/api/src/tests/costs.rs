@@ -1,6 +1,6 @@
 //! The time that answers take, with the clients on the same cores, and the memory of open streams.
 //! A debug build shows only that they work; the rates hold for
-//! `cargo test --release -p driver-http speed -- --nocapture --test-threads 1`.
+//! `cargo test --release -p driver-api speed -- --nocapture --test-threads 1`.
 
 use super::{CHAT, Stage, script, streamed};
 use crate::ask::{Ask, Shape};

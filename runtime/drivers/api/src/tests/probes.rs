@@ -1,6 +1,6 @@
 //! Probes in place of a device's engine and of the observer.
 
-use super::management::snapshot;
+use super::snapshot::snapshot;
 use host::{Driver, Port};
 use kernel::{Failure, StepInput};
 use messages::ports::control::Answer;
@@ -151,7 +151,7 @@ impl Driver for ProbeEngine {
                 self.tell(Event::Ready { models });
             }
             Command::Begin(job) => self.begin(job),
-            Command::Split(..) => {}
+            Command::Split(..) | Command::Processes(_) => {}
             Command::Step(jobs) => {
                 let stepped: Vec<Stepped> = jobs.into_iter().map(|job| self.draw(job)).collect();
                 let is_idle = stepped.iter().all(|it| it.drawn == Drawn::Later);

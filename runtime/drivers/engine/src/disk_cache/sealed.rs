@@ -1,7 +1,7 @@
 //! A file without a name, whose parts are encrypted and authenticated with a key of its own.
 
-use crate::protocol::PIECE_BYTES;
 use data_encoding::HEXLOWER;
+use models::ipc::protocol::PIECE_BYTES;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::fs::{File, OpenOptions};

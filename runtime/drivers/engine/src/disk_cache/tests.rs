@@ -1,7 +1,7 @@
 use super::*;
-use crate::gguf::CacheType;
-use crate::models::tests::Home;
-use crate::protocol::{Outline, PIECE_BYTES};
+use crate::forge::Home;
+use models::gguf::CacheType;
+use models::ipc::protocol::{Outline, PIECE_BYTES};
 use std::io::{Read, Seek, SeekFrom, Write};
 
 const OWNER: Owner = (DeviceId(0), ModelId([1; 32]));

@@ -1,213 +1,160 @@
-//! A child that computes the last layers of a split model, for as long as it has helpers.
+//! A process that computes the last layers of a split model, for as long as it has helpers.
 
-use super::jobs::Inbox;
-use super::partner::Partner;
-use super::session::{Failed, Launch};
-use super::{Phase, Shared};
-use crate::config::Split;
-use crate::protocol::{ModelSetup, ToChild};
+use super::failure::Failed;
+use super::launch::Launch;
+use super::partner::{News, Partner};
+use super::session::{ForHelpers, Helped, Inbox, Session};
 use crate::split::owner::Splittable;
-use host::Locked;
+use messages::Digest;
+use messages::ports::processes::{Cause, Report};
 use messages::splitter::{Computed, Helper, Update};
 use messages::wire::stage::Reply;
-use messages::{Compute, Label, ModelId};
-use std::time::Duration;
-use tokio::sync::mpsc::Receiver;
-use tokio::sync::oneshot;
+use models::Split;
+use models::ipc::protocol::{ModelSetup, ToChild};
+use std::convert::Infallible;
+use std::pin::pin;
+use tokio::sync::mpsc;
 
-impl Shared {
-    /// Serves with one helper after another, until the child fails or is not wanted any more.
+/// Bytes of rows in one frame to the process.
+const ROWS_BYTES: usize = 1 << 20;
+/// Frames of replies that may wait for the process: the largest reply has few.
+const REPLIES_MAX: usize = 1_024;
+
+/// Passes calls and replies between a process and the splitter.
+struct Relay<'a> {
+    session: &'a Session,
+    partner: Partner<'a>,
+    calls: mpsc::Receiver<ForHelpers>,
+    replies: mpsc::Sender<ToChild>,
+    helpers: Option<(Vec<Helper>, Digest)>,
+    /// The last warning, which is not repeated.
+    logged: String,
+}
+
+impl Session {
+    /// Waits for helpers, then serves with them or with those that replace them.
     pub(super) async fn serve_split(
         &self,
         split: &Split,
-        whole: Launch,
+        mut launch: Launch,
         inbox: Inbox,
-    ) -> Result<(), Failed> {
-        let Inbox {
-            mut commands,
-            mut unwanted,
-        } = inbox;
-        loop {
-            let prepared = tokio::select! {
-                prepared = self.prepare_split(split, &whole) => prepared,
-                _ = &mut unwanted => return Ok(()),
-                never = self.keep_moving() => match never {},
-            };
-            let (partner, model) = prepared.map_err(|why| {
-                tracing::warn!(engine = %self.port.address(), %why, "a model could not be split");
-                Failed::Unservable(why)
-            })?;
-            let mut launch = Launch {
-                model,
-                ..whole.clone()
-            };
-            launch.setup.files = launch.model.files();
-            if !self
-                .serve_helped(&launch, partner, (&mut commands, &mut unwanted))
-                .await?
-            {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Serves with one child. Returns whether it has ended because nobody helps.
-    async fn serve_helped(
-        &self,
-        launch: &Launch,
-        mut partner: Partner<'_>,
-        (commands, unwanted): (&mut Receiver<ToChild>, &mut oneshot::Receiver<()>),
-    ) -> Result<bool, Failed> {
-        let id = launch.model.id;
-        if self.phase() == Phase::Refused {
-            // It has waited for a helper. What was sent to an earlier child means nothing now.
-            self.with_jobs(|jobs, now| jobs.reset(now, id));
-            while commands.try_recv().is_ok() {}
-            self.announce_coming(&self.models.locked());
-        }
-        // Updates are taken while the child starts and ends, too.
-        let (sender, reason) = oneshot::channel();
-        let helped = async {
-            let _ = sender.send(self.while_helped(id, &mut partner).await);
-            std::future::pending().await
+        news: mpsc::Receiver<News>,
+    ) -> Result<Infallible, Failed> {
+        let mut killed = pin!(async { inbox.kill.await.unwrap_or_else(|_| Failed::stopped()) });
+        let model = tokio::select! {
+            model = Splittable::read(&launch.file, &launch.config, split) => model,
+            failed = &mut killed => return Err(failed),
         };
-        let mut is_alone = false;
+        let model = model.map_err(|why| Failed::new(Cause::Unservable, why))?;
+        let (calls, replies) = (mpsc::channel(1), mpsc::channel(REPLIES_MAX));
+        let mut relay = Relay {
+            session: self,
+            partner: Partner::new(self, model.model.clone(), news),
+            calls: calls.1,
+            replies: replies.0,
+            helpers: None,
+            logged: String::new(),
+        };
+        launch.model = tokio::select! {
+            stage = relay.plan(&model, &launch) => stage?,
+            failed = &mut killed => return Err(failed),
+        };
+        launch.setup.files = launch.model.files();
         let ends = async {
             tokio::select! {
-                _ = unwanted => {}
-                why = reason => {
-                    self.wait_for_helper(id, &why.unwrap_or_default());
-                    is_alone = true;
-                }
+                Err(failed) = relay.run(&launch, Cause::HelpersLost) => failed,
+                failed = killed => failed,
             }
         };
-        tokio::select! {
-            ended = self.serve_until(launch, commands, ends) => ended?,
-            never = helped => never,
-        }
-        Ok(is_alone)
+        let helped = Helped {
+            calls: calls.0,
+            replies: replies.1,
+        };
+        self.serve(&launch, inbox.commands, Some(helped), ends)
+            .await
     }
+}
 
-    /// Waits until there is a plan. Returns the owner's stage, or why the model is never split.
-    async fn prepare_split(
-        &self,
-        split: &Split,
-        whole: &Launch,
-    ) -> Result<(Partner<'_>, ModelSetup), String> {
-        let config = self.config();
-        loop {
-            let model = Splittable::read(&whole.file, &config, split).await?;
-            match self.plan_split(&model, &whole.model).await {
-                Ok(prepared) => return Ok(prepared),
-                Err(why) => self.wait_for_helper(whole.model.id, &why),
-            }
-            tokio::time::sleep(RETRY_AFTER).await;
-        }
-    }
-
-    async fn plan_split(
-        &self,
-        model: &Splittable,
-        whole: &ModelSetup,
-    ) -> Result<(Partner<'_>, ModelSetup), String> {
-        let mut partner = self.begin_split(model.model.clone());
+impl Relay<'_> {
+    /// Waits until there is a plan. Returns the owner's stage.
+    async fn plan(&mut self, model: &Splittable, whole: &Launch) -> Result<ModelSetup, Failed> {
         let planned = loop {
-            match partner.next().await {
+            match self.partner.next().await {
                 Update::Planned(planned) => break planned,
-                Update::Waits(why) => self.wait_for_helper(whole.id, &why),
-                Update::Alone(why) => return Err(why),
+                Update::Waits(why) => self.no_helper(whole, &why),
+                Update::Alone(why) => return Err(self.give_up(whole, Cause::NoPlan, &why)),
                 Update::Network(_) | Update::Helped { .. } | Update::Lost(_) | Update::Reply(_) => {
                 }
             }
         };
-        tracing::info!(target: "node::models", "{}: {}", model.model.name, planned.text);
-        {
-            let mut models = self.models.locked();
-            (models.split, models.helper) = (Some(planned.text.clone()), None);
-            self.report(&models);
-        }
+        tracing::info!(target: "node::models", "{}: {}", whole.file.name, planned.text);
+        self.session.report(Report::Planned(planned.text.clone()));
         let stage = tokio::select! {
-            stage = model.setup(&planned, whole.clone()) => stage?,
-            why = self.while_helped(whole.id, &mut partner) => return Err(why),
+            stage = model.setup(&planned, whole.model.clone()) => stage,
+            Err(failed) = self.run(whole, Cause::NoPlan) => return Err(failed),
         };
-        Ok((partner, stage))
+        stage.map_err(|why| self.give_up(whole, Cause::NoPlan, &why))
     }
 
-    /// Passes replies on. Returns why nobody is left.
-    async fn while_helped(&self, id: ModelId, partner: &mut Partner<'_>) -> String {
-        let model = self.split_name();
-        let mut logged = String::new();
+    /// Fails with `alone` once no helper is left.
+    async fn run(&mut self, launch: &Launch, alone: Cause) -> Result<Infallible, Failed> {
         loop {
-            match partner.next().await {
-                Update::Reply(Computed { rows, end }) => {
-                    let parts = rows.chunks(ROWS_BYTES).map(|it| rows.slice_ref(it));
-                    for part in parts.map(Reply::Rows).chain([end]) {
-                        self.with_jobs(|jobs, _| jobs.send(id, ToChild::Reply(part)));
-                    }
-                }
-                Update::Helped { helpers, digest } => {
-                    for Helper { name, span, .. } in &helpers {
-                        let line = format!("{model}: {name} helps with layers {span}");
-                        tracing::info!(target: "node::models", "{line}");
-                    }
-                    logged.clear();
-                    let mut models = self.models.locked();
-                    models.helper = Some((helpers, digest));
-                    self.announce(&models);
-                    self.report(&models);
-                }
-                Update::Lost(why) if why != logged => {
-                    tracing::warn!(target: "node::models", "{model} cannot use the helper {why}");
-                    logged = why;
-                }
-                Update::Alone(why) => return why,
-                Update::Network(_) | Update::Lost(_) | Update::Planned(_) | Update::Waits(_) => {}
+            tokio::select! {
+                update = self.partner.next() => self.on_update(launch, update, alone)?,
+                Some(call) = self.calls.recv() => self.on_call(launch, call)?,
             }
         }
     }
 
-    /// Refuses all jobs, and says why.
-    fn wait_for_helper(&self, id: ModelId, why: &str) {
-        let mut models = self.models.locked();
-        let config = self.config();
-        let Some(model) = config.model(id) else {
-            // Its user has withdrawn it.
-            return self.with_jobs(|jobs, _| jobs.close(id, why));
-        };
-        let sees = model.projector.is_some();
-        let mut adverts = model.adverts(config.longest(model), Compute::coming(0), sees);
-        adverts[0].details.split.waits = Label::truncated(why);
-        let sentence = format!("{} is not served: {why}", model.name);
-        self.refuse_for_now(&sentence, adverts.into_iter().next());
-        self.with_jobs(|jobs, now| jobs.reset(now, id));
-        (models.split, models.loading) = (Some(why.to_owned()), None);
-        if models.placed.remove(&id).is_some() {
-            models.known.insert(id);
+    fn on_call(&mut self, launch: &Launch, call: ForHelpers) -> Result<(), Failed> {
+        match call {
+            ForHelpers::Loaded => self.session.report_loaded(launch, self.helpers.as_ref()),
+            ForHelpers::Rows(rows) => self.partner.on_rows(&rows)?,
+            ForHelpers::Pass(pass) => self.partner.on_pass(pass)?,
         }
-        self.report(&models);
+        Ok(())
     }
 
-    fn split_name(&self) -> String {
-        let config = self.config();
-        config
-            .models
-            .first()
-            .map(|model| model.name.clone())
-            .unwrap_or_default()
+    fn on_update(&mut self, launch: &Launch, update: Update, alone: Cause) -> Result<(), Failed> {
+        let model = &launch.file.name;
+        match update {
+            Update::Reply(Computed { rows, end }) => {
+                let parts = rows.chunks(ROWS_BYTES).map(|it| rows.slice_ref(it));
+                for part in parts.map(Reply::Rows).chain([end]) {
+                    let sent = self.replies.try_send(ToChild::Reply(part));
+                    sent.map_err(|_| "the engine's process is not accepting replies")?;
+                }
+            }
+            Update::Helped { helpers, digest } => {
+                for Helper { name, span, .. } in &helpers {
+                    let line = format!("{model}: {name} helps with layers {span}");
+                    tracing::info!(target: "node::models", "{line}");
+                }
+                self.logged.clear();
+                self.helpers = Some((helpers, digest));
+                self.session.report_loaded(launch, self.helpers.as_ref());
+            }
+            Update::Lost(why) => self.warn(format!("{model} cannot use the helper {why}")),
+            Update::Alone(why) => return Err(self.give_up(launch, alone, &why)),
+            Update::Network(_) | Update::Planned(_) | Update::Waits(_) => {}
+        }
+        Ok(())
     }
 
-    /// Tells the jobs that wait for a model that it comes.
-    async fn keep_moving(&self) -> std::convert::Infallible {
-        loop {
-            self.with_jobs(|jobs, _| jobs.moves());
-            tokio::time::sleep(MOVES_EVERY).await;
+    fn give_up(&mut self, launch: &Launch, cause: Cause, why: &str) -> Failed {
+        self.no_helper(launch, why);
+        Failed::new(cause, why)
+    }
+
+    fn no_helper(&mut self, launch: &Launch, why: &str) {
+        self.warn(format!("{} is not served: {why}", launch.file.name));
+        self.session.report(Report::NoHelper(why.to_owned()));
+    }
+
+    fn warn(&mut self, line: String) {
+        if line != self.logged {
+            tracing::warn!(target: "node::models", "{line}");
+            self.logged = line;
         }
     }
 }
-
-/// Bytes of rows in one frame to the child: the largest reply has few, so the queue holds it.
-const ROWS_BYTES: usize = 1 << 20;
-/// Well below the time after which a request suspects its provider.
-const MOVES_EVERY: Duration = Duration::from_millis(250);
-/// When the splitter is asked again after it has given up without a plan.
-const RETRY_AFTER: Duration = Duration::from_secs(10);

@@ -1,9 +1,9 @@
 //! Stages as files in the folder `stages` of a home: those that a helper has fetched, and on
 //! Windows, whose C library reads only real files, all others.
 
-use crate::gguf::{Layout, Table, View};
 use messages::wire::stage::Span;
 use messages::{ModelId, NodeId};
+use models::gguf::{Layout, Table, View};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Write};
@@ -228,8 +228,8 @@ const DISK_SPARE: u64 = 256 << 20;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gguf::forge::Forge;
-    use crate::models::tests::Home;
+    use crate::forge::Forge;
+    use crate::forge::Home;
 
     #[test]
     fn a_stage_of_a_model_in_several_files_is_written_once_and_old_ones_make_room() {

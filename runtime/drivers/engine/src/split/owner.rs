@@ -3,12 +3,12 @@
 use super::blocking;
 use super::files::Source;
 use super::process::setup_of;
-use crate::config::{LlamaConfig, Split};
-use crate::gguf::Layout;
-use crate::models::ModelFile;
-use crate::plan::Speculation;
-use crate::protocol::ModelSetup;
 use messages::splitter::{Costs, Model, Planned, Requirements};
+use models::config::{LlamaConfig, Split};
+use models::files::ModelFile;
+use models::gguf::Layout;
+use models::ipc::protocol::ModelSetup;
+use models::plan::Speculation;
 use std::path::PathBuf;
 
 /// A model that can be split.

@@ -2,18 +2,16 @@
 
 use super::files::Source;
 use super::{Computer, blocking};
-use crate::config::{Room, Rooms, Run};
-use crate::gguf::{self, Table};
+use crate::child::{self, Starting, read_frame, reading, writing};
 use crate::log::Log;
-use crate::pipes::{reading, writing};
-use crate::plan::Speculation;
-use crate::process::{self, Starting};
-use crate::protocol::{
-    FromChild, ModelSetup, Setup, StageSetup, ToChild, encode, pieces, read_frame,
-};
 use messages::splitter::Pass;
 use messages::wire::stage::{Call, Reply, Sample, Span, Stage, Token};
 use messages::{Digest, List, ModelId};
+use models::config::{Room, Rooms, Run};
+use models::gguf::{self, Table};
+use models::ipc::process;
+use models::ipc::protocol::{FromChild, ModelSetup, Setup, StageSetup, ToChild, encode, pieces};
+use models::plan::Speculation;
 use std::time::Duration;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -84,7 +82,7 @@ impl StageProcess {
             },
             spare: 0,
             state_cache,
-            purpose: crate::protocol::Purpose::Generate,
+            purpose: models::ipc::protocol::Purpose::Generate,
             hears: false,
             projector: None,
             speakers: None,
@@ -100,7 +98,7 @@ impl StageProcess {
             disk_cache: 0,
             // The weights may be another member's.
             is_unconfined: false,
-            chunk: crate::config::CHUNK_MAX,
+            chunk: models::config::CHUNK_MAX,
             gpus: computer
                 .gpus
                 .iter()
@@ -113,7 +111,7 @@ impl StageProcess {
         };
         let environment = process::environment(&computer.environment, cache.as_deref());
         let command = computer.command.clone();
-        let starting = process::start("stage".to_owned(), command, environment, guard)?;
+        let starting = child::start("stage".to_owned(), command, environment, guard)?;
         let mut process = Self::attach(starting).await?;
         process
             .send(&ToChild::Load(Box::new((setup, model))))

@@ -38,7 +38,7 @@ impl Stages {
     pub fn new(home: PathBuf, engines: Option<Arc<Engines>>) -> Self {
         Self {
             home,
-            engines: engines.filter(|_| crate::HAS_LLAMA),
+            engines: engines.filter(|_| models::HAS_LLAMA),
             processes: Processes::default(),
         }
     }

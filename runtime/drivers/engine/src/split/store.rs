@@ -4,9 +4,7 @@ use super::blocking;
 use super::files::Source;
 use super::owner::costs_of;
 use super::process::speed;
-use crate::gguf::Layout;
-use crate::plan::least;
-use crate::{Computer, Engines, ModelFile};
+use crate::Engines;
 use bytes::Bytes;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput};
@@ -14,10 +12,12 @@ use messages::group::Group;
 use messages::ports::split_store::{CHUNK_BYTES, Command, Event, Oversized, Resolutions};
 use messages::wire::stage::{Offer, Sample, Span};
 use messages::{Message, ModelId, splitter};
+use models::gguf::Layout;
+use models::plan::least;
+use models::{Computer, ModelFile};
 use split::size;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -26,9 +26,6 @@ use tokio::task::JoinSet;
 const TASKS_MAX: usize = 64;
 /// The stages of two models.
 const STAGES_MAX: usize = 2 * splitter::HELPERS_MAX;
-
-/// Replaces a file durably.
-pub type ReplaceFile = fn(&Path, &[u8]) -> io::Result<()>;
 
 /// The driver.
 #[derive(Debug)]
@@ -44,7 +41,6 @@ pub struct SplitStore {
 #[derive(Debug)]
 struct Shared {
     engines: Arc<Engines>,
-    replace: ReplaceFile,
     port: Port,
     /// The stages that were used last. A header takes long to parse.
     stages: Mutex<VecDeque<(ModelId, Span, Source)>>,
@@ -53,10 +49,9 @@ struct Shared {
 impl SplitStore {
     /// A driver for the models of these engines.
     #[must_use]
-    pub fn new(engines: Arc<Engines>, replace: ReplaceFile, port: Port) -> Self {
+    pub fn new(engines: Arc<Engines>, port: Port) -> Self {
         let shared = Arc::new(Shared {
             engines,
-            replace,
             port,
             stages: Mutex::default(),
         });
@@ -159,13 +154,13 @@ impl Shared {
 
     fn save(&self, names: &Resolutions) -> io::Result<()> {
         let path = self.engines.home().join(platform::home::HELPERS);
-        (self.replace)(&path, &serde_json::to_vec(names)?)
+        platform::durable::replace(&path, &serde_json::to_vec(names)?)
     }
 
     fn save_group(&self, group: Option<Group>) -> io::Result<()> {
         let bytes = serde_json::to_vec(&group)?;
         self.engines.set_group(group);
-        (self.replace)(&self.engines.home().join(platform::home::GROUP), &bytes)
+        platform::durable::replace(&self.engines.home().join(platform::home::GROUP), &bytes)
     }
 
     async fn measure(self: Arc<Self>, model: String, of: Option<Sample>) -> Result<Offer, String> {

@@ -2,18 +2,17 @@
 
 mod splits;
 
-pub use splits::read_group;
-
 use super::files::Files;
 use super::{EnginesConfig, SaveLines};
-use crate::models::SpeakerModel;
-use crate::plan::{Capacity, Found, LlamaSettings, Tuner, engines, helpers_of};
-use crate::{Checked, DiskCache, KeepLoaded, LlamaConfig, ModelFile, Unloaded};
+use crate::{Assignment, DiskCache};
 use host::Locked;
 use messages::group::Group;
 use messages::library::{Entry, Inventory};
 use messages::ports::model_store::{Outcome, Purpose, Rejection};
 use messages::{DeviceId, Micros, ModelId};
+use models::files::SpeakerModel;
+use models::plan::{Capacity, Found, LlamaSettings, Tuner, engines, helpers_of};
+use models::{Checked, LlamaConfig, ModelFile, read_group};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,7 +27,6 @@ pub struct Engines {
     command: Vec<String>,
     settings: LlamaSettings,
     tuner: Tuner,
-    disk_cache: DiskCache,
     /// The machine before any model was loaded.
     machine: Capacity,
     /// The helpers of the models that are split, by the models' names.
@@ -36,8 +34,6 @@ pub struct Engines {
     /// Marked at each change of the inventory.
     changes: watch::Sender<()>,
     is_confined: bool,
-    unloaded: Unloaded,
-    keep_loaded: KeepLoaded,
     pub(super) files: Files,
     /// The progress of the digests that the start has left for later.
     checked: Checked,
@@ -89,18 +85,19 @@ struct Planned {
     group: Option<Group>,
     /// The speaker model of the home.
     speakers: Option<SpeakerModel>,
-    engines: Vec<LlamaConfig>,
+    engines: Vec<Assignment>,
 }
 
 impl Planned {
-    /// Gives each engine its next configuration, if that differs.
-    fn hand_over(&mut self, engines: Vec<LlamaConfig>) {
-        for (known, mut new) in self.engines.iter_mut().zip(engines) {
-            if *known != new {
-                new.running = known.running.clone();
-                std::mem::replace(known, new.clone()).replaced.by(new);
-            }
+    /// Gives each engine its next configuration. `loaded` is the model that the user asks for.
+    fn hand_over(&self, configs: Vec<LlamaConfig>, loaded: Option<ModelId>) {
+        for (engine, config) in self.engines.iter().zip(configs) {
+            engine.replace(config, loaded);
         }
+    }
+
+    fn configs(&self) -> Vec<Arc<LlamaConfig>> {
+        self.engines.iter().map(Assignment::config).collect()
     }
 }
 
@@ -115,12 +112,12 @@ impl Engines {
         let first = reader.first_inventory(&config.references, &config.served);
         let (inventory, files) = (first.inventory, first.files);
         let found = Found::of(&inventory, &files);
+        let disk_cache = DiskCache::new(
+            config.home.join(platform::home::CACHE),
+            config.tuning.disk_cache,
+        );
         let all = Self {
             splits: helpers_of(&config.helpers, &found)?,
-            disk_cache: DiskCache::new(
-                config.home.join(platform::home::CACHE),
-                config.tuning.disk_cache,
-            ),
             tuner: Tuner::new(config.tuning, &found, &config.home),
             home: config.home,
             command: config.command,
@@ -128,8 +125,6 @@ impl Engines {
             machine: config.machine,
             changes: watch::Sender::new(()),
             is_confined: config.is_confined,
-            unloaded: Unloaded::default(),
-            keep_loaded: KeepLoaded::default(),
             files: reader,
             checked: Checked::of(first.unread),
             epoch: AtomicU64::new(0),
@@ -144,7 +139,7 @@ impl Engines {
         let count = if found.serves_any() {
             1
         } else {
-            all.machine.chosen.len()
+            all.machine.gpus().count()
         };
         let mut planned = Planned {
             inventory,
@@ -153,7 +148,12 @@ impl Engines {
             speakers: SpeakerModel::of(&all.home),
             ..Planned::default()
         };
-        planned.engines = all.engines_for(&planned, count + all.splits.len() + 1)?;
+        let configs = all
+            .engines_for(&planned, count + all.splits.len() + 1)?
+            .into_iter();
+        planned.engines = configs
+            .map(|it| Assignment::new(it, disk_cache.clone()))
+            .collect();
         *all.planned.locked() = planned;
         Ok(Arc::new(all))
     }
@@ -175,7 +175,7 @@ impl Engines {
         let mut planned = self.split_engines(models, &mut found)?;
         let mut settings = self.settings.clone();
         let split = || self.splits.keys().chain(&grouped);
-        (settings.models).retain(|key, _| !split().any(|name| crate::means(key, name)));
+        (settings.models).retain(|key, _| !split().any(|name| models::means(key, name)));
         let whole = engines(found, command, (&settings, &self.machine), home)?;
         let idle = (0..)
             .map(DeviceId)
@@ -185,9 +185,8 @@ impl Engines {
         planned.extend(idle.map(|device| LlamaConfig::new(device, Vec::new(), command.clone())));
         for engine in &mut planned {
             engine.is_confined = self.is_confined;
-            engine.unloaded = self.unloaded.clone();
-            engine.keep_loaded = self.keep_loaded.clone();
-            engine.disk_cache = self.disk_cache.clone();
+            let ids = engine.models.iter().map(ModelFile::id);
+            engine.unloaded = ids.filter(|id| models.inventory.is_unloaded(*id)).collect();
         }
         Ok(planned)
     }
@@ -227,7 +226,7 @@ impl Engines {
         let mut planned = self.planned.locked();
         if planned.speakers != found {
             planned.speakers = found;
-            self.plan_again(&mut planned);
+            self.plan_again(&planned);
         }
     }
 
@@ -277,50 +276,27 @@ impl Engines {
         let engines = engines.map_err(Rejection::Unservable)?;
         if let Purpose::Load(id) | Purpose::Offer(id) = purpose {
             let model = found.model(id).ok_or(Rejection::Stale)?;
-            check_served(model, &planned.engines, &engines)?;
+            check_served(model, &planned.configs(), &engines)?;
         }
         let failed = next.inventory.failed.iter();
         for new in failed.filter(|it| !planned.inventory.failed.contains(it)) {
             tracing::warn!("{} is not served: {}", new.name, new.why);
         }
-        let before = std::mem::replace(&mut planned.inventory, next.inventory);
-        planned.files = next.files;
-        self.follow(&before, &mut planned, engines, purpose);
+        (planned.inventory, planned.files) = (next.inventory, next.files);
+        let loaded = if let Purpose::Load(id) = purpose {
+            Some(id)
+        } else {
+            None
+        };
+        planned.hand_over(engines, loaded);
         self.changes.send_replace(());
         Ok(())
     }
 
-    /// Has the engines follow a change. The order of the steps keeps them from loading, even for a
-    /// moment, a model that is unloaded or forgotten.
-    fn follow(
-        &self,
-        before: &Inventory,
-        planned: &mut Planned,
-        engines: Vec<LlamaConfig>,
-        purpose: Purpose,
-    ) {
-        for id in planned.inventory.files().map(|file| file.id) {
-            if planned.inventory.is_unloaded(id) && !self.unloaded.has(id) {
-                self.unloaded.set(id, true);
-            }
-        }
-        if let Purpose::Load(id) = purpose {
-            // The model gets room before those that were used earlier.
-            self.keep_loaded.is_used(id);
-        }
-        planned.hand_over(engines);
-        if let Purpose::Load(id) = purpose {
-            self.unloaded.set(id, false);
-        }
-        for id in before.files().map(|file| file.id) {
-            if !planned.inventory.is_unloaded(id) {
-                self.unloaded.forget(id);
-            }
-        }
-    }
-
     pub(super) fn keep_loaded(&self, model: ModelId, time: Micros) -> Outcome {
-        self.keep_loaded.set(model, time);
+        for engine in &self.planned.locked().engines {
+            engine.keep_loaded(model, time);
+        }
         Outcome::Kept
     }
 
@@ -336,18 +312,18 @@ impl Engines {
     #[must_use]
     pub fn devices(&self) -> Vec<(DeviceId, u32)> {
         let planned = self.planned.locked();
-        let engines = planned.engines.iter();
+        let engines = planned.configs().into_iter();
         engines
             .map(|config| (config.device, config.slots_max()))
             .collect()
     }
 
-    /// The configuration with which the engine of a device begins.
+    /// What the engine of a device is to serve.
     #[must_use]
-    pub fn config_of(&self, device: DeviceId) -> Option<LlamaConfig> {
+    pub fn assignment(&self, device: DeviceId) -> Option<Assignment> {
         let planned = self.planned.locked();
         let mut engines = planned.engines.iter();
-        engines.find(|config| config.device == device).cloned()
+        engines.find(|it| it.config().device == device).cloned()
     }
 
     /// The machine before any model was loaded.
@@ -359,8 +335,8 @@ impl Engines {
     /// The names of the models that are served, or may be.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        let planned = self.planned.locked();
-        let models = planned.engines.iter().flat_map(|engine| &engine.models);
+        let configs = self.planned.locked().configs();
+        let models = configs.iter().flat_map(|engine| &engine.models);
         let names = models.flat_map(|model| std::iter::once(&model.name).chain(&model.also));
         names.cloned().collect()
     }
@@ -368,22 +344,24 @@ impl Engines {
     /// The files of a model that is served.
     #[must_use]
     pub fn file(&self, id: ModelId) -> Option<ModelFile> {
-        let planned = self.planned.locked();
-        let mut models = planned.engines.iter().flat_map(|engine| &engine.models);
+        let configs = self.planned.locked().configs();
+        let mut models = configs.iter().flat_map(|engine| &engine.models);
         models.find(|model| model.id() == id).cloned()
     }
 
     /// Has models leave memory after so long without a request.
     pub fn unload_idle_after(&self, time: Option<Duration>) {
         let micros = |time: Duration| Micros(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
-        self.keep_loaded.set_usual(time.map(micros));
+        for engine in &self.planned.locked().engines {
+            engine.unload_idle_after(time.map(micros));
+        }
     }
 
     /// Whether an engine computes an answer.
     #[must_use]
     pub fn are_answering(&self) -> bool {
         let planned = self.planned.locked();
-        planned.engines.iter().any(|it| it.running.count() > 0)
+        planned.engines.iter().any(|it| it.jobs() > 0)
     }
 }
 
@@ -391,11 +369,10 @@ impl Engines {
 /// that is served now.
 fn check_served(
     model: &ModelFile,
-    now: &[LlamaConfig],
+    now: &[Arc<LlamaConfig>],
     next: &[LlamaConfig],
 ) -> Result<(), Rejection> {
-    let has = |engines: &[LlamaConfig], id| engines.iter().any(|it| it.model(id).is_some());
-    if !has(next, model.id()) {
+    if !next.iter().any(|it| it.model(model.id()).is_some()) {
         let mut refused = next.iter().flat_map(|engine| &engine.unserved);
         let why = refused.rfind(|refused| refused.name == model.name);
         let why = why.map_or("it cannot be served", |it| &it.why);
@@ -403,7 +380,7 @@ fn check_served(
     }
     let further = next.iter().skip(now.len());
     let mut elsewhere = further.flat_map(|it| &it.models).map(ModelFile::id);
-    if elsewhere.any(|id| id == model.id() || has(now, id)) {
+    if elsewhere.any(|id| id == model.id() || now.iter().any(|it| it.model(id).is_some())) {
         return Err(Rejection::NeedsRestart);
     }
     Ok(())

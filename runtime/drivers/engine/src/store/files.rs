@@ -1,10 +1,10 @@
 //! Reads model files for the library.
 
-use crate::models::{downloads_folder, home_files};
-use crate::{BUILTIN, Checked, ModelFile, Surveyed, real_path, repo_of, survey};
 use host::Locked;
 use messages::library::{Entry, FailedModel, Inventory, ModelInfo};
 use messages::limits::MODELS_MAX;
+use models::files::{downloads_folder, home_files};
+use models::{BUILTIN, Checked, ModelFile, Surveyed, real_path, repo_of, survey};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;

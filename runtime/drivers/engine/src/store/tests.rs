@@ -1,9 +1,9 @@
 use super::*;
-use crate::models::tests::Home;
-use crate::{Checked, ModelFile};
+use crate::forge::Home;
 use host::Locked;
 use messages::DeviceId;
 use messages::library::{Entry, Inventory, ModelInfo};
+use models::{Checked, ModelFile};
 use std::path::Path;
 use std::sync::Mutex;
 
@@ -22,7 +22,7 @@ impl SaveLines for Lines {
 fn start(home: &Home, named: &[&Path], settings: LlamaSettings) -> (Arc<Engines>, Arc<Lines>) {
     let lines = Arc::new(Lines(Mutex::new(Some(Vec::new()))));
     let engines = Engines::start(EnginesConfig {
-        tuning: crate::plan::Tuning::default(),
+        tuning: models::plan::Tuning::default(),
         home: home.0.clone(),
         command: Vec::new(),
         settings,
@@ -57,8 +57,12 @@ fn with(engines: &Engines, file: &ModelInfo) -> Inventory {
     })
 }
 
+fn config(engines: &Engines) -> models::LlamaConfig {
+    Arc::unwrap_or_clone(engines.assignment(DeviceId(0)).unwrap().config())
+}
+
 fn models(engines: &Engines) -> Vec<ModelFile> {
-    engines.config_of(DeviceId(0)).unwrap().models
+    config(engines).models
 }
 
 const SAVED: Outcome = Outcome::Applied { is_saved: true };
@@ -70,7 +74,7 @@ fn large_new_files_are_planned_at_once_and_digested_later() {
     let padded = std::fs::File::options().write(true).open(&path).unwrap();
     padded.set_len(257 << 20).unwrap();
     let (engines, _) = start(&home, &[&path], LlamaSettings::default());
-    let before = engines.config_of(DeviceId(0)).unwrap();
+    let before = config(&engines);
     assert!(before.checked.is_some());
     let reference = path.to_str().unwrap();
     let cancelled = Checked::default().until(Arc::new(true.into()));
@@ -81,9 +85,9 @@ fn large_new_files_are_planned_at_once_and_digested_later() {
     assert_eq!(before.checked.unwrap().percent(), 100);
     let checked = next(&engines, |it| it.entries[0].file = file.unwrap());
     assert_eq!(engines.apply(0, checked, Purpose::Update), SAVED);
-    let after = engines.config_of(DeviceId(0)).unwrap();
+    let after = config(&engines);
     assert!(after.checked.is_none());
-    assert_eq!(after.models, [crate::resolve(reference, &home.0).unwrap()]);
+    assert_eq!(after.models, [models::resolve(reference, &home.0).unwrap()]);
     assert_ne!(before.models[0].id(), after.models[0].id());
     let (again, _) = start(&home, &[&path], LlamaSettings::default());
     assert_eq!(models(&again), after.models, "the home remembers it");
@@ -145,11 +149,15 @@ fn a_copy_takes_over_from_a_file_that_is_unloaded() {
     let (one, copy) = (home.put("one.gguf", 1), home.put("copy.gguf", 1));
     let (engines, _) = start(&home, &[&one, &copy], LlamaSettings::default());
     assert_eq!(engines.names(), ["one", "copy"]);
-    let unloaded = engines.config_of(DeviceId(0)).unwrap().unloaded;
     for (at, is_unloaded) in [(0, false), (1, true)] {
         let inventory = next(&engines, |it| it.entries[at].is_unloaded = true);
         assert_eq!(engines.apply(0, inventory, Purpose::Update), SAVED);
-        assert_eq!(unloaded.has(models(&engines)[0].id()), is_unloaded);
+        assert_eq!(
+            config(&engines)
+                .unloaded
+                .contains(&models(&engines)[0].id()),
+            is_unloaded
+        );
         assert_eq!(
             models(&engines)[0].path.ends_with("copy.gguf"),
             !is_unloaded

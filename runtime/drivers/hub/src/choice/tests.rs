@@ -1,13 +1,13 @@
 use super::*;
 use crate::listing::{projector, variants};
-use driver_llama::gguf::{Cache, read_header};
 use messages::Label;
 use messages::ports::fetcher::RemoteFile;
+use models::gguf::{Cache, read_header};
 use std::collections::BTreeMap;
 
 /// Names and sizes as huggingface.co publishes them for three of Unsloth's repositories.
-const PUBLISHED: &str = include_str!("../../../../tests/samples/hub-files.json");
-const BUILTIN: &[u8] = include_bytes!("../../../../runtime/drivers/llama/model/builtin.gguf");
+const PUBLISHED: &str = include_str!("../../../../../tests/samples/hub-files.json");
+const BUILTIN: &[u8] = include_bytes!("../../../../engine/models/model/builtin.gguf");
 const GIB: u64 = 1 << 30;
 
 /// A header with the context and the caches of Qwen 3.5.

@@ -229,7 +229,7 @@ impl Job {
             return Err(Failure::Interrupted);
         }
         fs::rename(&underway, &place).map_err(disk)?;
-        driver_llama::remember_digest(&place, digest, &self.config.home).map_err(disk)?;
+        models::remember_digest(&place, digest, &self.config.home).map_err(disk)?;
         Ok(Outcome::Finished)
     }
 
@@ -239,7 +239,7 @@ impl Job {
         }
         let (file, place) = self.file(0)?;
         let path = place.display().to_string();
-        let id = || driver_llama::resolve(&path, &self.config.home).map(|model| model.id());
+        let id = || models::resolve(&path, &self.config.home).map(|model| model.id());
         if let Some((plan, _)) = &self.plan
             && expected.is_some_and(|expected| id() != Ok(expected))
         {
@@ -248,7 +248,7 @@ impl Job {
             return Ok(Outcome::Damaged);
         }
         let name = match &*file.path {
-            driver_llama::SPEAKERS_FILE => crate::SPEAKERS.to_owned(),
+            models::SPEAKERS_FILE => crate::SPEAKERS.to_owned(),
             path => model_name(path),
         };
         Ok(Outcome::Complete(Downloaded { name, path }))

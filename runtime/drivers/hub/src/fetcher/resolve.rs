@@ -6,12 +6,12 @@ use crate::client::{Hub, HubError};
 use crate::listing::{Variant, by_quant, draft, projector, variants};
 use crate::part::bytes_at;
 use crate::{LocalModel, LocalModels, Owner, SPEAKERS, gigabytes};
-use driver_llama::plan::{Capacity, LlamaSettings, can_split};
-use driver_llama::{CONTEXT_USUAL, gguf, is_draft, locate, read_group};
 use messages::downloader::{Downloaded, Failure};
 use messages::library;
 use messages::model_name::{HubName, Pick, Quantization, Unresolved};
 use messages::ports::fetcher::{Plan, RemoteFile, Resolved};
+use models::plan::{Capacity, LlamaSettings, can_split};
+use models::{CONTEXT_USUAL, gguf, is_draft, locate, read_group};
 use std::io::BufReader;
 use std::path::Path;
 
@@ -70,7 +70,7 @@ pub(super) fn resolve(
 }
 
 fn speakers(config: &FetcherConfig, client: &mut Option<Hub>) -> Result<Resolved, Failure> {
-    if let Some(path) = driver_llama::speaker_model(&config.home) {
+    if let Some(path) = models::speaker_model(&config.home) {
         if !config.speakers.is_at(&path) {
             let why = format!("{} is damaged. Delete it, and try again", path.display());
             return Err(Failure::Disk(why));
@@ -123,7 +123,7 @@ fn is_whole(home: &Path, model: &LocalModel) -> bool {
     let Ok(below) = model.path.strip_prefix(LocalModels::of_members(home)) else {
         return model.owner != Owner::MeshNode || locate(&model.reference(), home).is_ok();
     };
-    let found = driver_llama::resolve(&model.reference(), home);
+    let found = models::resolve(&model.reference(), home);
     model.projector_parts().is_empty()
         && found.is_ok_and(|it| below.starts_with(it.id().to_string()))
 }

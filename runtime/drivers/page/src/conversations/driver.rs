@@ -10,8 +10,8 @@ use super::{Conversations, Head, OWNER, Whose, decode, encode, is_id, name_of, s
 use chats::ChatId;
 use chats::store::{CHUNK_BYTES, Digest, Done, Fault, Install, Label, Operation, Part, Parts};
 use chats::store::{SCAN_MAX, Summary};
-use host::Locked;
 use messages::{Hasher, Turn};
+use platform::Locked;
 use platform::files;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};

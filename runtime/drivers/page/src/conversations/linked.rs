@@ -3,14 +3,13 @@
 
 use super::{Body, Client, Conversations, Entry, Head, OWNER, Own, Whose, Written};
 use super::{decode, is_id, known, newest_first};
-use crate::api::{Listener, Named, Sent, ok};
-use crate::error::ApiError;
 use axum::extract::State;
 use axum::response::Response;
 use chats::store::Part;
 use chats::{Answer, ChatId, Error, Location, Request, Status};
-use host::Locked;
+use driver_api::server::{ApiError, Listener, Named, Sent, ok};
 use messages::{Turn, Wall};
+use platform::Locked;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::{fs, io};

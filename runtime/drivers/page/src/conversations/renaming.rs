@@ -1,12 +1,11 @@
 //! Titles and folders that users choose.
 
 use super::{Conversations, Head, Own, Whose, absent, encode, known, stem_of};
-use crate::api::{Named, Sent, ok};
-use crate::error::ApiError;
 use axum::response::Response;
 use chats::Request;
-use host::Locked;
+use driver_api::server::{ApiError, Named, Sent, ok};
 use messages::Turn;
+use platform::Locked;
 use serde::Deserialize;
 use serde_json::json;
 use std::io;

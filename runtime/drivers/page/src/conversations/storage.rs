@@ -3,8 +3,8 @@
 use super::shares::{Full, Share, Shares, Stored};
 use super::{Conversations, OWNER, head, name_of};
 use platform::files;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufReader, Write};
+use std::fs::{self, File};
+use std::io::{self, BufReader};
 use std::path::Path;
 
 impl Conversations {
@@ -71,18 +71,7 @@ impl Conversations {
 
     /// A reader finds a whole version, also after a crash. A failed write leaves no file.
     pub(super) fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let new = self.folder.join("new");
-        let write = || {
-            let mut options = OpenOptions::new();
-            options.write(true).create(true).truncate(true);
-            let mut file = files::open_private(&mut options, &new)?;
-            file.write_all(bytes)?;
-            file.sync_all()
-        };
-        let replaced = write().and_then(|()| fs::rename(&new, path));
-        // The first error is the one to report.
-        replaced.inspect_err(|_| drop(fs::remove_file(&new)))?;
-        files::sync(path.parent().unwrap_or(&self.folder))
+        platform::durable::replace_through(&self.folder.join("new"), path, bytes)
     }
 }
 

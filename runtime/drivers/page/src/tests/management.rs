@@ -3,24 +3,17 @@
 
 use super::client::Client;
 use super::probes::advert;
+use super::snapshot::*;
 use super::{BOOT, CHAT, HELD, ME, PATIENCE, Stage, config, script};
-use crate::config::ApiKey;
-use crate::in_progress::MANAGEMENT_MAX;
-use crate::{API_FLAG, CONSOLE_FLAG, Front, HttpConfig};
-use catalog::{EditError, PromptEdit, edit_prompt};
+use driver_api::ApiKey;
+use driver_api::server::MANAGEMENT_MAX;
+use driver_api::{API_FLAG, CONSOLE_FLAG, Front, HttpConfig};
 use kernel::Child;
 use messages::gossip_store::{AdminRequest, PromptPolicy, Setting, Settings, Shared, Trusted};
-use messages::observer::{
-    ChildState, DeviceFact, Fact, FactKey, ModelFact, ModelState, NetworkFact, PeerFact, RelayFact,
-    Snapshot, Unreached,
-};
+use messages::observer::{FactKey, Snapshot};
 use messages::ports::management::{Request, Response as Answer};
-use messages::ports::transport::{DialError, PathInfo, PathKind};
-use messages::wire::latest::Load;
-use messages::{
-    Accepting, Address, Capabilities, DeviceId, Kind, Label, Lineage, List, Micros, ModelAdvert,
-    Mono, NetworkId, NodeId, Stamp,
-};
+use messages::{Accepting, Address, Kind, NetworkId, NodeId, Stamp};
+use prompts::{EditError, PromptEdit, edit_prompt};
 use serde_json::json;
 use std::cell::RefCell;
 use std::fs;
@@ -105,109 +98,6 @@ async fn a_wide_console_wants_the_key_and_takes_any_literal_address() {
     ] {
         let response = client.get("/api/status", headers).await;
         assert_eq!(response.status(), status);
-    }
-}
-
-const NETWORK: NetworkId = NetworkId([3; 32]);
-
-fn peer_fact(phase: &str) -> PeerFact {
-    PeerFact {
-        inventory: Box::default(),
-        is_introduced: true,
-        phase: Label::truncated(phase),
-        fresh: true,
-        path: PathInfo {
-            kind: PathKind::Direct,
-            addr: None,
-            rtt: Micros(1_500),
-        },
-        models: List::truncated([Label::truncated("builtin")]),
-        accepting: Accepting::Busy,
-        capabilities: Box::new(Capabilities {
-            asr: List::truncated([Label::truncated("ears")]),
-            diarize: true,
-            hardware: List::truncated(["8 cores", "32 GiB memory"].map(Label::truncated)),
-            inputs: List::truncated([Label::truncated("text")]),
-            outputs: List::truncated([Label::truncated("audio")]),
-            app_version: Label::truncated("0.9.1"),
-            features: List::truncated([Label::truncated("splice")]),
-            ..Capabilities::default()
-        }),
-        streams: 4,
-        dropped: 0,
-    }
-}
-
-fn network_fact(owner: NodeId) -> Fact {
-    Fact::Network(NetworkFact {
-        label: Label::truncated("home"),
-        owner,
-        members: 3,
-        active: 2,
-        accepting: Some(Accepting::Limited),
-        addrs: List::truncated(["10.0.0.1:5".parse().expect("an address")]),
-        refused: None,
-        unreached: List::truncated([Unreached {
-            peer: NodeId([9; 32]),
-            why: DialError::WrongPeer,
-        }]),
-    })
-}
-
-/// What the probe of the observer answers.
-pub(super) fn snapshot() -> Snapshot {
-    let device_fact = DeviceFact {
-        ready: false,
-        why_not: Some(Label::truncated("it loads")),
-        models: List::truncated([advert("builtin")]),
-        load: Load {
-            active: 1,
-            queued: 2,
-            slots: 4,
-            queue_max: 8,
-        },
-        finished: 9,
-    };
-    let model_fact = ModelFact {
-        unloads_at: None,
-        name: Label::truncated("smol"),
-        state: ModelState::Loading,
-        text: Label::truncated("12 % are read"),
-    };
-    let relay_fact = RelayFact {
-        url: Label::truncated("https://relay.example.org/"),
-        connected: true,
-        refused: None,
-        outside: Some("203.0.113.7:7337".parse().unwrap()),
-        symmetric: Some(false),
-        ahead: Some(-2),
-    };
-    let model = ModelAdvert {
-        lineage: Lineage::new("Tiny", "Chat"),
-        ..advert("builtin")
-    };
-    let (models, files) = (List::truncated([model]), List::truncated([model_fact]));
-    let why = Label::truncated("disk");
-    let peer = |n, phase| {
-        let key = FactKey::Peer(NETWORK, NodeId([n; 32]));
-        (key, Fact::Peer(peer_fact(phase)))
-    };
-    Snapshot {
-        uptime: Mono(61_000_999),
-        facts: vec![
-            (FactKey::Network(NETWORK), network_fact(ME)),
-            peer(5, "greeting"),
-            peer(6, "active"),
-            (FactKey::Device(DeviceId(1)), Fact::Device(device_fact)),
-            (FactKey::Engine(DeviceId(1)), Fact::Engine(files)),
-            (FactKey::Relay, Fact::Relay(relay_fact)),
-            (FactKey::Models, Fact::Models(models)),
-        ],
-        children: vec![
-            (Address::Router, ChildState::Running { starts: 2 }),
-            (Address::Store, ChildState::Failed { why }),
-        ],
-        ..Snapshot::default()
     }
 }
 
@@ -608,7 +498,7 @@ async fn metrics_have_the_names_that_dashboards_know() {
     // What the dashboard asks for is registered.
     let dashboard = include_str!("../../../../../docs/grafana.json");
     let dashboard: serde_json::Value = serde_json::from_str(dashboard).expect("JSON");
-    let registered = include_str!("../metrics.rs");
+    let registered = include_str!("../../../api/src/metrics.rs");
     let is_name = |word: &&str| word.starts_with("mesh_") || word.starts_with("vllm:");
     for panel in dashboard["panels"].as_array().expect("panels") {
         for target in panel["targets"].as_array().expect("targets") {

@@ -1,10 +1,10 @@
 //! Files on a disk that stops at every operation.
 
 use super::folder;
-use crate::durable::Disk;
 use crate::export::adopt_on;
 use crate::{Home, NodeSigner, create, load_or_create, replace};
 use kernel::Signer;
+use platform::durable::Disk;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    driver_llama::engine_main()
+    llama::engine_main()
 }

@@ -3,13 +3,13 @@
 //!
 //! Each function returns the positions that the sequence has then: all that were asked for, or 0.
 
-use super::{Llama, State, native, signed};
+use super::{Llama, State};
 use llama_cpp_2::LlamaStateSeqFlags as Flags;
 
 impl Llama {
     /// The fewest of a sequence's tokens that it can be cut back to without a checkpoint.
-    pub(in crate::child) fn floor(&self, slot: usize, tokens: usize) -> usize {
-        let first = self.context.kv_cache_seq_pos_min(signed(slot));
+    pub(crate) fn floor(&self, slot: usize, tokens: usize) -> usize {
+        let first = self.context.first_position(slot);
         match (self.window, usize::try_from(first).unwrap_or(0)) {
             _ if !self.cuts => tokens,
             _ if self.is_whole(slot) => 0,
@@ -23,25 +23,22 @@ impl Llama {
         }
     }
 
-    pub(in crate::child) fn state_bytes(&self, slot: usize) -> usize {
-        (self.context).state_seq_get_size_ext(signed(slot), Flags::empty())
+    pub(crate) fn state_bytes(&self, slot: usize) -> usize {
+        self.context.state_bytes(slot, Flags::empty())
     }
 
     /// Saves what cannot be cut back. Helpers save only whole sequences, so a split model does too.
-    pub(in crate::child) fn checkpoint(&mut self, slot: usize) -> Option<State> {
+    pub(crate) fn checkpoint(&mut self, slot: usize) -> Option<State> {
         if self.partner.is_some() {
             return self.save(slot);
         }
-        native::state_of(&self.context, signed(slot), Flags::PARTIAL_ONLY).map(State::of_bytes)
+        self.context
+            .state(slot, Flags::PARTIAL_ONLY)
+            .map(State::of_bytes)
     }
 
     /// Keeps the first positions of a sequence, with the checkpoint that was made there if needed.
-    pub(in crate::child) fn rewind(
-        &mut self,
-        slot: usize,
-        checkpoint: Option<&State>,
-        keep: usize,
-    ) -> usize {
+    pub(crate) fn rewind(&mut self, slot: usize, checkpoint: Option<&State>, keep: usize) -> usize {
         match checkpoint {
             None => self.keep(slot, keep),
             Some(whole) if self.partner.is_some() => self.restore(slot, whole, keep),
@@ -53,7 +50,7 @@ impl Llama {
     }
 
     /// The same in an empty sequence, which shares the cells of another.
-    pub(in crate::child) fn fork(
+    pub(crate) fn fork(
         &mut self,
         from: usize,
         slot: usize,
@@ -71,7 +68,7 @@ impl Llama {
     }
 
     /// The same in an empty sequence, from a saved state.
-    pub(in crate::child) fn load(
+    pub(crate) fn load(
         &mut self,
         slot: usize,
         state: &State,
@@ -88,6 +85,6 @@ impl Llama {
     }
 
     fn set(&mut self, slot: usize, flags: Flags, state: &State) -> bool {
-        native::set_state(&mut self.context, signed(slot), flags, &state.cells)
+        self.context.set_state(slot, flags, &state.cells)
     }
 }

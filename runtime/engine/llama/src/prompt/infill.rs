@@ -2,9 +2,9 @@
 //! its default batch, because editors' plug-ins and their users' settings are tuned to it.
 
 use super::{Tokenizer, lossy};
-use crate::child::job::Asked;
-use crate::child::llama::{InfillTokens, wide};
-use crate::child::model::unsupported;
+use crate::job::Asked;
+use crate::llama::{InfillTokens, wide};
+use crate::model::unsupported;
 use messages::{Infill, Refusal};
 
 impl Tokenizer {

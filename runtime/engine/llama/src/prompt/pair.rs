@@ -1,8 +1,8 @@
 //! The tokens of a query and a document for a reranker, as llama.cpp's server has them.
 
 use super::{Marks, NO_MARKS, Tokenizer};
-use crate::child::job::Asked;
-use crate::child::model::unsupported;
+use crate::job::Asked;
+use crate::model::unsupported;
 use messages::Refusal;
 
 impl Tokenizer {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::gguf::forge::Random;
+use crate::forge::Random;
 use messages::{List, TokenId};
 
 fn draw(temperature_e6: u32, top_p_e6: u32, seed: u64, position: u32) -> Draw {

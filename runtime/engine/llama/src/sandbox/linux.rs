@@ -1,11 +1,11 @@
 //! By limits of resources, Landlock and a filter of system calls.
 
-use crate::confinement::Confinement;
-use crate::protocol::Setup;
 use landlock::{
     ABI, Access, AccessFs, Ruleset, RulesetAttr, RulesetCreatedAttr, RulesetError, RulesetStatus,
     path_beneath_rules,
 };
+use models::ipc::confinement::Confinement;
+use models::ipc::protocol::Setup;
 use rustix::process::{
     Resource, Rlimit, Signal, getpid, getrlimit, set_parent_process_death_signal, setrlimit,
 };
@@ -217,8 +217,8 @@ const SIGNALS: [i64; 4] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::child::serve::tests::model;
-    use crate::models::tests::Home;
+    use crate::forge::Home;
+    use crate::serve::tests::model;
     use rustix::process::kill_process;
     use std::fs::File;
     use std::net::{TcpListener, UdpSocket};

@@ -1,13 +1,13 @@
 //! Conversations in a real context. Each prompt must give the logits of a first reading.
 
 use super::*;
-use crate::child::heartbeat::Heartbeat;
-use crate::child::job::tests::running;
-use crate::child::llama::{Fault, Place, Weights};
-use crate::child::serve::tests::model;
-use crate::child::stage::tests::made_up;
-use crate::gguf::forge::Random;
-use crate::models::tests::Home;
+use crate::forge::Home;
+use crate::forge::Random;
+use crate::heartbeat::Heartbeat;
+use crate::job::tests::running;
+use crate::llama::{Fault, Place, Weights};
+use crate::serve::tests::model;
+use crate::stage::tests::made_up;
 use std::sync::Arc;
 
 /// Full attention, a hybrid, and a sliding window.

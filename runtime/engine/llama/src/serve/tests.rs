@@ -1,29 +1,29 @@
 //! Tests which work the loop does, and which it skips.
 
 use super::*;
-use crate::child::llama::Weights;
-use crate::config::{Room, Rooms, Run};
-use crate::gguf::forge::Forge;
-use crate::models::tests::Home;
-use crate::pipes::Pipes;
-use crate::plan::Speculation;
-use crate::protocol::{ModelSetup, Saved, Setup};
+use crate::forge::Forge;
+use crate::forge::Home;
+use crate::llama::Weights;
 use messages::{Digest, ModelId, Text};
+use models::config::{Room, Rooms, Run};
+use models::ipc::pipes::Pipes;
+use models::ipc::protocol::{ModelSetup, Saved, Setup};
+use models::plan::Speculation;
 use std::path::Path;
 use std::sync::mpsc::{channel, sync_channel};
 
-#[path = "../../../tests/it/world.rs"]
+#[path = "../../tests/it/world.rs"]
 #[expect(dead_code, reason = "shared with the tests of the whole engine")]
 mod world;
 
 /// A job with a prompt of many chunks.
-pub(in crate::child) fn job(model: ModelId, n: u64) -> Job {
+pub(crate) fn job(model: ModelId, n: u64) -> Job {
     let text = "all work and no play ".repeat(20);
     world::job(n, model, Prompt::Raw(Text::from(text)))
 }
 
 /// A loaded model that reads at most `chunk` tokens at once.
-pub(in crate::child) fn load(setup: &ModelSetup, chunk: u32) -> Model {
+pub(crate) fn load(setup: &ModelSetup, chunk: u32) -> Model {
     let all = Setup {
         chunk,
         ..Setup::default()
@@ -34,7 +34,7 @@ pub(in crate::child) fn load(setup: &ModelSetup, chunk: u32) -> Model {
 }
 
 /// The only conversation of a model, as it goes to the disk.
-pub(in crate::child) fn exported(model: &mut Model) -> (Saved, bytes::Bytes) {
+pub(crate) fn exported(model: &mut Model) -> (Saved, bytes::Bytes) {
     let (mut saved, mut state) = (None, Vec::new());
     model.sequences.swap.room = u64::MAX;
     model.export(|frame| {
@@ -75,7 +75,7 @@ fn begin(setup: &ModelSetup, n: u64) -> Command {
 }
 
 /// A model of this file, as a parent describes it.
-pub(in crate::child) fn model(path: &Path) -> ModelSetup {
+pub(crate) fn model(path: &Path) -> ModelSetup {
     ModelSetup {
         id: ModelId([0; 32]),
         parts: vec![path.to_str().unwrap().to_owned()],
@@ -96,7 +96,7 @@ pub(in crate::child) fn model(path: &Path) -> ModelSetup {
         },
         spare: 0,
         state_cache: 1 << 24,
-        purpose: crate::protocol::Purpose::Generate,
+        purpose: models::ipc::protocol::Purpose::Generate,
         head_lengths: (0, 0),
         speculation: Speculation::Always,
         snapshots: 0,
@@ -111,7 +111,7 @@ pub(in crate::child) fn model(path: &Path) -> ModelSetup {
 /// The built-in model, as a parent describes it.
 fn builtin(home: &str) -> ModelSetup {
     let home = std::env::temp_dir().join(format!("{home}-{}", std::process::id()));
-    let file = crate::models::resolve("builtin", &home).unwrap();
+    let file = models::files::resolve("builtin", &home).unwrap();
     ModelSetup {
         id: file.id(),
         template: file.header.chat_template.clone(),

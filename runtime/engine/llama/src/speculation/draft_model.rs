@@ -1,22 +1,17 @@
 //! A small model that guesses for a large one. It reads each text itself, and only when asked to.
 
 use super::{DRAFT_BATCH, Drafter};
-use crate::child::job::Running;
-use crate::child::llama::{backend, narrow, signed};
-use crate::child::state_cache::common;
-use crate::child::{native, pages};
-use crate::config::rooms::GUESSED_ANSWERS;
+use crate::context::Context;
+use crate::job::Running;
+use crate::state_cache::common;
 use llama_cpp_2::LlamaStateSeqFlags;
-use llama_cpp_2::context::LlamaContext;
 use llama_cpp_2::context::params::LlamaContextParams;
-use llama_cpp_2::llama_batch::LlamaBatch;
 use llama_cpp_2::model::LlamaModel;
-use llama_cpp_2::token::LlamaToken;
 use messages::Digest;
+use models::config::rooms::GUESSED_ANSWERS;
 
 pub(super) struct DraftModel {
-    context: LlamaContext<'static>,
-    batch: LlamaBatch<'static>,
+    context: Context,
     sequences: [Sequence; GUESSED_ANSWERS as usize],
     /// The number of its tokens.
     tokens: i32,
@@ -42,11 +37,10 @@ impl DraftModel {
         model: &'static LlamaModel,
         params: LlamaContextParams,
     ) -> Result<Self, String> {
-        let (backend, params) = (backend()?, params.with_n_seq_max(GUESSED_ANSWERS));
-        let context = pages::sparsely(|| model.new_context(backend, params.with_swa_full(true)));
+        let params = params.with_n_seq_max(GUESSED_ANSWERS);
+        let context = Context::new(model, params.with_swa_full(true));
         let mut draft = Self {
-            context: context.map_err(|_| "its context does not fit in memory")?,
-            batch: LlamaBatch::new(DRAFT_BATCH, 1),
+            context: context.ok_or("its context does not fit in memory")?,
             sequences: Default::default(),
             tokens: model.n_vocab(),
             is_recurrent: model.is_recurrent() || model.is_hybrid(),
@@ -100,42 +94,45 @@ impl DraftModel {
     }
 
     fn cut(&mut self, at: usize, length: usize) {
-        let (tokens, sequence) = (&mut self.sequences[at].tokens, Some(narrow(at)));
+        let tokens = &mut self.sequences[at].tokens;
         if length >= tokens.len() {
             return;
         }
         tokens.truncate(length);
-        if (self.context).clear_kv_cache_seq(sequence, Some(narrow(length)), None) != Ok(true) {
+        if !self.context.truncate(at, length) {
             // Removing a whole sequence always succeeds.
-            let _ = self.context.clear_kv_cache_seq(sequence, None, None);
+            self.context.clear(at);
             tokens.clear();
         }
     }
 
     /// Reads tokens into a sequence. Returns the row of the last one's logits.
-    fn read(&mut self, at: usize, tokens: &[i32]) -> Option<i32> {
+    fn read(&mut self, at: usize, tokens: &[i32]) -> Option<usize> {
         let last = tokens.len().checked_sub(1)?;
-        self.batch.clear();
-        for (row, token) in tokens.iter().enumerate() {
-            let position = signed(self.sequences[at].tokens.len() + row);
-            (self
-                .batch
-                .add(LlamaToken(*token), position, &[signed(at)], row == last))
-            .ok()?;
-        }
+        let first = self.sequences[at].tokens.len();
+        let place = |(row, &token)| crate::llama::Place {
+            token,
+            slot: at,
+            position: first + row,
+            wanted: row == last,
+        };
         self.sequences[at].tokens.extend(tokens);
-        if self.context.decode(&mut self.batch).is_err() {
+        if self
+            .context
+            .decode(tokens.iter().enumerate().map(place))
+            .is_err()
+        {
             self.cut(at, 0);
             (self.sequences[at].is_given_up, self.checkpoint) = (true, None);
             return None;
         }
-        Some(signed(last))
+        Some(last)
     }
 }
 
 impl Drafter for DraftModel {
     fn lag(&mut self, job: &Running) -> Option<usize> {
-        if job.tokens.len() >= self.context.n_ctx() as usize {
+        if job.tokens.len() >= self.context.cells() as usize {
             return None;
         }
         let text = self.text(job);
@@ -158,18 +155,17 @@ impl Drafter for DraftModel {
             Some(guess) => (self.owned_by(job)?, vec![*guess]),
         };
         if self.is_recurrent && guesses.len() == 1 {
-            let state =
-                native::state_of(&self.context, signed(at), LlamaStateSeqFlags::PARTIAL_ONLY);
+            let state = self.context.state(at, LlamaStateSeqFlags::PARTIAL_ONLY);
             self.checkpoint = Some((self.sequences[at].tokens.len(), state?));
         }
         let row = self.read(at, &unread)?;
-        Some(self.context.get_logits_ith(row))
+        Some(self.context.logits(row)).filter(|it| !it.is_empty())
     }
 
     fn finish(&mut self, job: &Running) {
         if let Some(((length, state), at)) = self.checkpoint.take().zip(self.owned_by(job)) {
             let flags = LlamaStateSeqFlags::PARTIAL_ONLY;
-            let is_set = native::set_state(&mut self.context, signed(at), flags, &state);
+            let is_set = self.context.set_state(at, flags, &state);
             self.cut(at, if is_set { length } else { 0 });
         }
     }

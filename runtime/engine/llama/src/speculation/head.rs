@@ -7,15 +7,13 @@
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
 use super::{DRAFT_BATCH, Drafter};
-use crate::child::job::Running;
-use crate::child::llama::{Llama, backend, narrow, signed, wide};
-use crate::child::native::pointer;
-use crate::child::pages;
-use crate::config::rooms::GUESSED_ANSWERS;
-use llama_cpp_2::context::LlamaContext;
+use crate::context::Context;
+use crate::job::Running;
+use crate::llama::{Llama, signed, wide};
 use llama_cpp_2::context::params::{LlamaContextParams, LlamaContextType};
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_sys_2 as sys;
+use models::config::rooms::GUESSED_ANSWERS;
 use std::collections::{BTreeMap, VecDeque};
 use std::ptr::{self, NonNull};
 
@@ -31,7 +29,7 @@ unsafe extern "C" {
 type Pointer = NonNull<sys::llama_context>;
 
 pub(super) struct Head {
-    context: LlamaContext<'static>,
+    context: Context,
     /// The head's context and the model's, which live as long as the process.
     own: Pointer,
     model: Pointer,
@@ -63,14 +61,14 @@ impl Head {
         if head.n_embd_out() != model.model.n_embd_out() {
             return Err("it was made for a model of another size".to_owned());
         }
-        let (backend, params) = (backend()?, params.with_context_type(LlamaContextType::Mtp));
-        let make = || head.new_context_with_ctx_other(backend, params, &model.context);
-        let context =
-            pages::sparsely(make).map_err(|_| "llama.cpp could not create a context for it")?;
+        let params = params.with_context_type(LlamaContextType::Mtp);
+        // SAFETY: the model's context lives as long as the process.
+        let context = unsafe { Context::beside(head, params, Some(&model.context)) };
+        let context = context.ok_or("llama.cpp could not create a context for it")?;
         let width = usize::try_from(head.n_embd_out()).unwrap_or(0);
         let mut head = Self {
-            own: pointer(&context)?,
-            model: pointer(&model.context)?,
+            own: context.pointer(),
+            model: model.context.pointer(),
             context,
             width,
             shares_cache,
@@ -139,9 +137,8 @@ impl Head {
 
     fn forget_from(&mut self, slot: usize, position: usize) {
         if !self.shares_cache {
-            let (sequence, from) = (Some(narrow(slot)), Some(narrow(position)));
             // It has no recurrent layers, so any part can be removed.
-            let _ = self.context.clear_kv_cache_seq(sequence, from, None);
+            self.context.truncate(slot, position);
         }
     }
 
@@ -185,14 +182,7 @@ impl Drafter for Head {
             }
         };
         self.hidden = self.hidden_of(self.own, row)?;
-        // SAFETY: the row has logits, one for each token of the head's vocabulary. They stay until
-        // the next computation, which needs `self` again.
-        unsafe {
-            let logits = NonNull::new(sys::llama_get_logits_ith(self.own.as_ptr(), signed(row)))?;
-            let vocabulary = sys::llama_model_get_vocab(sys::llama_get_model(self.own.as_ptr()));
-            let count = usize::try_from(sys::llama_vocab_n_tokens(vocabulary)).ok()?;
-            Some(std::slice::from_raw_parts(logits.as_ptr(), count))
-        }
+        Some(self.context.logits(row)).filter(|it| !it.is_empty())
     }
 
     fn finish(&mut self, job: &Running) {

@@ -9,8 +9,8 @@
 #[cfg(test)]
 mod tests;
 
-use crate::config::rooms::GUESSED_ANSWERS;
 use messages::Sampling;
+use models::config::rooms::GUESSED_ANSWERS;
 use std::time::Duration;
 
 /// Guesses in one computation. More rows are read as slowly as a prompt, and few get that far.
@@ -47,14 +47,14 @@ pub(super) struct Guess {
 
 /// What an answer is like lately. Code is easier to guess than prose, and so is a greedy answer.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(in crate::child) struct TextKind {
+pub(crate) struct TextKind {
     is_sampled: bool,
     /// The part of its last tokens that look like code.
     code: f32,
 }
 
 impl TextKind {
-    pub(in crate::child) const fn new(sampling: Sampling) -> Self {
+    pub(crate) const fn new(sampling: Sampling) -> Self {
         Self {
             is_sampled: sampling.temperature_e6 > 0,
             code: 0.0,
@@ -62,7 +62,7 @@ impl TextKind {
     }
 
     /// Adds the text of a token.
-    pub(in crate::child) fn add(&mut self, text: &[u8]) {
+    pub(crate) fn add(&mut self, text: &[u8]) {
         let is_code = text.iter().any(|it| b"{}[]()<>=;_".contains(it)) || text.ends_with(b"  ");
         self.code += (f32::from(u8::from(is_code)) - self.code) / 16.0;
     }

@@ -3,16 +3,16 @@
 
 mod networks;
 
-use crate::child::job::{Asked, Running};
-use crate::child::model::Model;
-use crate::child::serve::tests::{job, load, model};
-use crate::config::rooms::SNAPSHOTS;
-use crate::gguf::CacheType;
-use crate::gguf::forge::{Forge, Random};
-use crate::models::draft::Draft;
-use crate::models::tests::Home;
-use crate::plan::Speculation;
-use crate::protocol::{DraftKind, DraftSetup, ModelSetup};
+use crate::forge::Home;
+use crate::forge::{Forge, Random};
+use crate::job::{Asked, Running};
+use crate::model::Model;
+use crate::serve::tests::{job, load, model};
+use models::config::rooms::SNAPSHOTS;
+use models::files::draft::Draft;
+use models::gguf::CacheType;
+use models::ipc::protocol::{DraftKind, DraftSetup, ModelSetup};
+use models::plan::Speculation;
 use networks::{assistant, gemma4, in_a_circle, lfm2, qwen35};
 use std::path::PathBuf;
 
@@ -194,7 +194,7 @@ fn a_head_gets_the_hidden_state_before_each_token_in_the_model_or_in_a_file_besi
         )) > 0.95
     );
     write(&home, "mtp-model", &head);
-    let found = crate::resolve(home.0.join("model.gguf").to_str().unwrap(), &home.0).unwrap();
+    let found = models::resolve(home.0.join("model.gguf").to_str().unwrap(), &home.0).unwrap();
     assert!(
         found
             .draft
@@ -227,8 +227,7 @@ fn a_model_is_served_without_a_draft_that_does_not_suit_it() {
     let home = Home::new("draft-foreign");
     let mut foreign = Forge::tiny(3);
     for (key, value) in &mut foreign.pairs {
-        if let ("tokenizer.ggml.tokens", crate::gguf::forge::Value::Texts(tokens)) = (&**key, value)
-        {
+        if let ("tokenizer.ggml.tokens", crate::forge::Value::Texts(tokens)) = (&**key, value) {
             tokens[..256].reverse();
         }
     }
@@ -265,7 +264,7 @@ fn a_quantised_cache_answers_with_guesses_and_keeps_smaller_states() {
             Vec::from_iter(expected)
         );
         assert_eq!(model.placed().room.cache_type, kind);
-        crate::child::serve::tests::exported(&mut model).0.bytes
+        crate::serve::tests::exported(&mut model).0.bytes
     });
     assert!(sizes[0] > sizes[1] && sizes[1] > sizes[2], "{sizes:?}");
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::child::serve::tests::job;
+use crate::serve::tests::job;
 use messages::{Attachment, List, Media, ModelId};
 
 /// A job with a recording whose every sample is its second and 1, in hundredths of the loudest.

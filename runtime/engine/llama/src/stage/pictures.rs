@@ -1,8 +1,9 @@
 //! A picture in a split model. The owner's projector turns it into rows, and each stage reads these
 //! as embeddings, with the positions and the attention that `mtmd` would give them.
 
-use crate::child::llama::{Fault, Llama, Place, narrow};
-use crate::child::{native, partner};
+use crate::context::{inner, outcome};
+use crate::llama::{Fault, Llama, Place, narrow};
+use crate::partner;
 use bytes::Bytes;
 use llama_cpp_2::mtmd::{MtmdContext, MtmdInputChunks};
 use llama_cpp_sys_2 as sys;
@@ -13,18 +14,18 @@ use std::ptr;
 
 /// Where the rows of a picture go.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::child) struct Target {
-    pub(in crate::child) slot: u16,
-    pub(in crate::child) position: u32,
+pub(crate) struct Target {
+    pub(crate) slot: u16,
+    pub(crate) position: u32,
     /// Bytes of a row.
-    pub(in crate::child) row_bytes: usize,
+    pub(crate) row_bytes: usize,
     /// Rows of a batch.
-    pub(in crate::child) batch: usize,
+    pub(crate) batch: usize,
 }
 
 /// Has all stages read a picture, with the tokens around it, into a sequence that ends before this
 /// position.
-pub(in crate::child) fn look(
+pub(crate) fn look(
     llama: &mut Llama,
     (chunks, projector): (&MtmdInputChunks, &mut MtmdContext),
     slot: usize,
@@ -57,7 +58,7 @@ pub(in crate::child) fn look(
 }
 
 /// Has the helpers, if there are any, and then this stage read the batches of a picture.
-pub(in crate::child) fn read(llama: &mut Llama, slot: u16, batches: &[Pass]) -> Result<(), Fault> {
+pub(crate) fn read(llama: &mut Llama, slot: u16, batches: &[Pass]) -> Result<(), Fault> {
     let rows = match &mut llama.partner {
         Some(partner) => partner.read_picture(slot, batches.to_vec())?,
         None => batches.iter().map(|batch| batch.rows.clone()).collect(),
@@ -82,7 +83,7 @@ fn encode(
     // model's width for each token until it computes again.
     let (rows, places, is_causal) = unsafe {
         let context = *ptr::from_mut(projector).cast::<*mut sys::mtmd_context>();
-        let chunks = *ptr::from_ref(chunks).cast::<*const sys::mtmd_input_chunks>();
+        let chunks = inner(chunks);
         let chunk = sys::mtmd_input_chunks_get(chunks, index);
         let image = sys::mtmd_input_chunk_get_tokens_image(chunk);
         let rows = sys::mtmd_get_output_embd(context);
@@ -107,7 +108,7 @@ fn encode(
 }
 
 /// Cuts the rows of a picture that ends before this position into batches.
-pub(in crate::child) fn batches(
+pub(crate) fn batches(
     rows: &[u8],
     places: &[[u32; 4]],
     (end, is_causal): (u32, bool),
@@ -136,7 +137,7 @@ pub(in crate::child) fn batches(
 }
 
 /// Reads a batch of a picture. With `wants_rows`, the last layer computes each of them.
-pub(in crate::child) fn decode(
+pub(crate) fn decode(
     llama: &mut Llama,
     picture: &Picture,
     rows: &[u8],
@@ -146,7 +147,7 @@ pub(in crate::child) fn decode(
     let (context, count, width) = (&llama.context, picture.places.len(), llama.model.n_embd());
     let numbers = rows.as_chunks().0.iter().map(|it| f32::from_le_bytes(*it));
     let mut numbers = Vec::from_iter(numbers);
-    let fits = (1..=context.n_ubatch() as usize).contains(&count);
+    let fits = (1..=context.micro_batch() as usize).contains(&count);
     if !fits || numbers.len() != count * width.unsigned_abs() as usize {
         return Err(Fault::Failed("a picture has the wrong size".to_owned()));
     }
@@ -164,7 +165,7 @@ pub(in crate::child) fn decode(
         seq_id: slots.as_mut_ptr(),
         logits: wanted.as_mut_ptr(),
     };
-    let raw = native::pointer(context).map_err(|why| Fault::Failed(why.to_owned()))?;
+    let raw = context.pointer();
     // SAFETY: each array has an entry for each row, and outlives the call. llama.cpp checks the
     // sequence and the positions.
     let code = unsafe {
@@ -173,11 +174,5 @@ pub(in crate::child) fn decode(
         sys::llama_set_causal_attn(raw.as_ptr(), true);
         code
     };
-    match code {
-        0 => Ok(()),
-        1 => Err(Fault::Full),
-        _ => Err(Fault::Failed(format!(
-            "a picture could not be read: error {code}"
-        ))),
-    }
+    outcome(code, "a picture could not be read")
 }

@@ -1,6 +1,6 @@
 //! A view as a stream of the C library.
 
-use crate::gguf::Reader;
+use models::gguf::Reader;
 use std::ffi::{c_char, c_int, c_void};
 use std::io::{Read, Seek, SeekFrom};
 use std::ptr;

@@ -8,20 +8,20 @@
 //! stage uses its token ids, a hybrid's say which part of the batch each token is of.
 
 use bytes::Bytes;
-use host::Locked;
 use llama_cpp_2::context::params::LlamaContextParams;
 use llama_cpp_sys_2 as sys;
+use platform::Locked;
 use std::ffi::{CStr, c_void};
 use std::ops::Range;
 use std::ptr;
 use std::sync::Mutex;
 
 #[derive(Debug)]
-pub(in crate::child) struct Tap {
+pub(crate) struct Tap {
     /// The name of the last layer's result, if that is wanted.
     last: Option<String>,
     /// Whether token ids are the indexes of parts.
-    pub(in crate::child) is_interleaved: bool,
+    pub(crate) is_interleaved: bool,
     flow: Mutex<Flow>,
 }
 
@@ -41,7 +41,7 @@ struct Flow {
 impl Tap {
     /// A tap for the context that is made with the returned parameters. It reads the result of this
     /// layer, if any, and a batch has logits for at most so many tokens, or for all with 0.
-    pub(in crate::child) fn install(
+    pub(crate) fn install(
         params: LlamaContextParams,
         layer: Option<u32>,
         outputs: u32,
@@ -65,7 +65,7 @@ impl Tap {
 
     /// Has the next batch begin with these rows. Its parts have so many tokens each. A batch
     /// without parts brings its own rows.
-    pub(in crate::child) fn feed(&self, input: Bytes, lengths: impl IntoIterator<Item = usize>) {
+    pub(crate) fn feed(&self, input: Bytes, lengths: impl IntoIterator<Item = usize>) {
         let mut count = 0;
         let parts = lengths.into_iter().map(|length| {
             count += length;
@@ -81,13 +81,13 @@ impl Tap {
     }
 
     /// Whether the batch has taken all rows. It does not if llama.cpp has cut it for lack of room.
-    pub(in crate::child) fn was_fed(&self) -> bool {
+    pub(crate) fn was_fed(&self) -> bool {
         let flow = self.flow.locked();
         flow.order.len() == flow.count
     }
 
     /// The rows that the last batch has ended with.
-    pub(in crate::child) fn rows(&self) -> Bytes {
+    pub(crate) fn rows(&self) -> Bytes {
         let Flow { order, output, .. } = std::mem::take(&mut *self.flow.locked());
         if order.is_sorted() || output.is_empty() {
             return output.into();

@@ -1,23 +1,23 @@
 //! Three stages beside the whole model, with random weights of each architecture that is allowed.
 
 use super::pictures::{self, Target};
-use crate::child::heartbeat::Heartbeat;
-use crate::child::helper::Helper;
-use crate::child::llama::{Llama, Place, Weights};
-use crate::child::serve::tests::model;
-use crate::gguf::{ARCHITECTURES, Layout, View};
-use crate::models::tests::Home;
-use crate::protocol::{ModelSetup, Setup, StageSetup};
-use host::Locked;
+use crate::forge::Home;
+use crate::heartbeat::Heartbeat;
+use crate::helper::Helper;
+use crate::llama::{Llama, Place, Weights};
+use crate::serve::tests::model;
 use messages::List;
 use messages::splitter::{Computed, Pass};
 use messages::wire::stage::{Call, Change, Reply, Span, Token};
+use models::gguf::{ARCHITECTURES, Layout, View};
+use models::ipc::protocol::{ModelSetup, Setup, StageSetup};
+use platform::Locked;
 use split::Chain;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::sync::{Arc, Mutex};
 
-pub(in crate::child) mod made_up;
+pub(crate) mod made_up;
 
 /// Two helpers that compute at once, one after the other.
 #[derive(Default)]

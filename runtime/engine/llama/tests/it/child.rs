@@ -3,10 +3,10 @@
 use crate::forge::Value;
 use crate::home::{config, put};
 use crate::world::{Home, Seen, World, says};
-use driver_llama::{LlamaConfig, ModelFile};
 use kernel::Exit;
 use messages::ports::engine::{Command, Drawn, Event};
 use messages::{Micros, Refusal};
+use models::{LlamaConfig, ModelFile};
 use std::fs;
 use std::io::{Read, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -44,8 +44,12 @@ pub(crate) async fn gone(id: u32) {
 }
 
 pub(crate) fn kill(id: u32) {
+    signal(id, "-KILL");
+}
+
+pub(crate) fn signal(id: u32, name: &str) {
     let mut kill = std::process::Command::new("kill");
-    let status = kill.args(["-KILL", &id.to_string()]).status();
+    let status = kill.args([name, &id.to_string()]).status();
     assert!(status.unwrap().success());
 }
 
@@ -147,6 +151,9 @@ async fn what_is_no_frame_ends_the_process_and_the_drivers_incarnation() {
     }
     let script = "echo out of memory >&2; exit 3";
     ends_with(script, "exited with 3: out of memory").await;
+    // It asks for turns, gives them back, and reads nothing.
+    let script = r"while :; do printf '\001\000\000\000\012\001\000\000\000\013'; done";
+    ends_with(script, "is not accepting").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -292,12 +299,12 @@ async fn a_model_that_kills_the_process_while_it_loads_costs_no_other_one() {
 #[test]
 fn the_process_says_what_confines_it() {
     let command = [env!("CARGO_BIN_EXE_llama-engine").to_owned()];
-    let found = driver_llama::confinement(&command, &[]).unwrap();
+    let found = models::confinement(&command, &[]).unwrap();
     // A kernel may lack rules for files. All filter system calls.
     let calls = "opens no connection, and starts no program".to_owned();
     assert!(found.holds.contains(&calls), "{found:?}");
     assert_eq!(found.holds.len() + found.lacks.len(), 2, "{found:?}");
-    let missing = driver_llama::confinement(&["/missing".to_owned()], &[]).unwrap_err();
+    let missing = models::confinement(&["/missing".to_owned()], &[]).unwrap_err();
     assert!(missing.contains("/missing"), "{missing}");
 }
 

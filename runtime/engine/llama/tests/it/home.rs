@@ -2,9 +2,12 @@
 
 use crate::forge::{Forge, Value};
 use crate::world::{DEVICE, Home, World};
-use driver_llama::{LlamaConfig, LlamaEngine, ModelFile, resolve};
+use driver_engine::{Assignment, DiskCache, LlamaEngine};
+use kernel::Erased;
 use messages::ports::engine::Event;
 use messages::{Job, List, Refusal, TokenId};
+use models::{LlamaConfig, ModelFile, resolve};
+use scheduler::Scheduler;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The context length of the model `long`, in tokens.
@@ -76,9 +79,24 @@ impl World {
     }
 
     pub(crate) async fn start(home: Home, config: LlamaConfig) -> Self {
-        let mut world =
-            Self::of(move |port| Ok(Box::new(LlamaEngine::new(config.clone(), port)))).await;
+        Self::assigned(home, config, DiskCache::default()).await.0
+    }
+
+    /// The same, and what changes its models.
+    pub(crate) async fn assigned(
+        home: Home,
+        config: LlamaConfig,
+        disk: DiskCache,
+    ) -> (Self, Assignment) {
+        const SEED: messages::scheduler::Seed = messages::scheduler::Seed { device: DEVICE };
+        let assignment = Assignment::new(config, disk);
+        let own = assignment.clone();
+        let mut world = Self::behind(
+            Some(|_, ctx| Some(Box::new(Erased::new(Scheduler::new(SEED, ctx))))),
+            move |port| Ok(Box::new(LlamaEngine::new(own.clone(), port))),
+        )
+        .await;
         world.home = Some(home);
-        world
+        (world, assignment)
     }
 }

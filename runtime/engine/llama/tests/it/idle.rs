@@ -1,10 +1,10 @@
 //! Models that are not in memory, and their next request.
 
-use crate::child::{child, children, gone, kill};
+use crate::child::{child, children, gone, kill, signal};
 use crate::forge::Forge;
 use crate::home::{config, put};
-use crate::world::{Home, Seen, World, says};
-use driver_llama::{DiskCache, KeepLoaded};
+use crate::world::{Seen, World, says};
+use driver_engine::DiskCache;
 use messages::ports::engine::{Command, Drawn, Event};
 use messages::{Digest, Micros, ModelAdvert, Refusal};
 use std::fs;
@@ -28,23 +28,21 @@ async fn each_idle_model_gives_its_memory_back_and_a_request_loads_its_model_alo
     let (home, mut config) = config("tiny", |_| {});
     let other = put(&home, "other", |forge| *forge = Forge::tiny(5));
     config.models.push(other);
-    let keep = KeepLoaded::default();
-    config.keep_loaded = keep.clone();
-    let mut world = World::start(home, config).await;
+    let (mut world, engine) = World::assigned(home, config, DiskCache::default()).await;
     let loaded = world.attach_all(2).await;
     assert!(loaded.iter().all(|model| model.compute.is_loaded()));
     let answer = world.ask(says("hello"), 8).await;
     let [first, second] = children(&world)[..] else {
         panic!("not one process for each model")
     };
-    keep.set(loaded[0].model, Micros(0));
+    engine.keep_loaded(loaded[0].model, Micros(0));
     until_loaded(&mut world, &["other"]).await;
     gone(first).await;
     assert_eq!(children(&world), [second]);
-    keep.set_usual(Some(Micros(0)));
+    engine.unload_idle_after(Some(Micros(0)));
     until_loaded(&mut world, &[]).await;
     gone(second).await;
-    keep.set_usual(None);
+    engine.unload_idle_after(None);
     // A worker asks for this after it has given a job up.
     world.tell(Command::Step(Vec::new()));
     assert_eq!(world.event().await, Event::Stepped(Vec::new()));
@@ -61,14 +59,13 @@ async fn each_idle_model_gives_its_memory_back_and_a_request_loads_its_model_alo
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_whose_model_does_not_load_costs_no_later_one() {
-    let (home, mut config) = config("tiny", |_| {});
-    let (keep, unloaded) = (KeepLoaded::default(), config.unloaded.clone());
-    config.keep_loaded = keep.clone();
+    let (home, config) = config("tiny", |_| {});
     let file = config.models[0].path.clone();
-    let mut world = World::attached(home, config).await;
+    let (mut world, engine) = World::assigned(home, config, DiskCache::default()).await;
+    world.attach().await;
     // A wish for what is there already wakes nobody later.
-    unloaded.set(world.advert.model, false);
-    keep.set_usual(Some(Micros(0)));
+    engine.replace((*engine.config()).clone(), Some(world.advert.model));
+    engine.unload_idle_after(Some(Micros(0)));
     until_loaded(&mut world, &[]).await;
     let (content, modified) = (fs::read(&file).unwrap(), fs::metadata(&file).unwrap());
     fs::write(&file, "no model").unwrap();
@@ -129,12 +126,12 @@ async fn a_download_is_offered_without_another_process() {
     let (home, config) = config("tiny", |_| {});
     let other = put(&home, "other", |forge| *forge = Forge::tiny(5));
     let mut next = config.clone();
-    let replaced = std::mem::take(&mut next.replaced);
     next.on_demand.insert(other.id());
     next.models.push(other);
-    let mut world = World::attached(home, config).await;
+    let (mut world, engine) = World::assigned(home, config, DiskCache::default()).await;
+    world.attach().await;
     let process = child(&world);
-    replaced.by(next);
+    engine.replace(next, None);
     let models = offered(&mut world).await;
     assert_eq!((models.len(), loaded(&models)), (2, vec!["tiny"]));
     world.ask(says("hello"), 8).await;
@@ -144,12 +141,26 @@ async fn a_download_is_offered_without_another_process() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_crash_a_model_is_not_announced_as_new_so_requests_wait_for_it() {
     let (home, config) = config("tiny", |_| {});
-    let first = World::attached(home, config.clone()).await;
-    assert_eq!(first.coming, [["tiny"]]);
-    // The supervisor builds the next driver from the same configuration.
-    let none = Home(config.models[0].path.with_extension("none"));
-    let next = World::attached(none, config).await;
-    assert!(next.coming.is_empty(), "{:?}", next.coming);
+    let mut world = World::attached(home, config).await;
+    assert_eq!(std::mem::take(&mut world.coming), [["tiny"]]);
+    kill(child(&world).unwrap());
+    while !matches!(world.seen().await, Seen::Event(Event::Ready { .. })) {}
+    assert!(world.coming.iter().all(Vec::is_empty), "{:?}", world.coming);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_process_that_freezes_while_idle_is_replaced() {
+    let mut world = World::ready("tiny", |config| config.silence_max = Micros::from_secs(5)).await;
+    let (whole, frozen) = (world.ask(says("hello"), 8).await, child(&world).unwrap());
+    signal(frozen, "-STOP");
+    let event = world.event().await;
+    assert!(
+        matches!(&event, Event::Failed { why } if why.contains("did not respond")),
+        "{event:?}"
+    );
+    gone(frozen).await;
+    while !matches!(world.seen().await, Seen::Event(Event::Ready { .. })) {}
+    assert_eq!(world.ask(says("hello"), 8).await, whole);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -158,8 +169,7 @@ async fn an_answer_goes_on_while_another_model_answers_dies_is_unloaded_and_is_l
     config
         .models
         .push(put(&home, "other", |forge| *forge = Forge::tiny(5)));
-    let wishes = config.unloaded.clone();
-    let mut world = World::start(home, config).await;
+    let (mut world, engine) = World::assigned(home, config, DiskCache::default()).await;
     let other = world.attach_all(2).await[1].model;
     let whole = world.ask(says("hello"), 40).await;
     let (running, mut beside) = (world.job(says("hello")), world.job(says("hello")));
@@ -181,7 +191,9 @@ async fn an_answer_goes_on_while_another_model_answers_dies_is_unloaded_and_is_l
     let lost = world.step(&[beside.id]).await.remove(0);
     assert!(matches!(&lost, Drawn::Failed(Refusal::EngineFailed(why)) if why.contains("signal 9")));
     for (is_unloaded, names) in [(false, &["tiny", "other"][..]), (true, &["tiny"])] {
-        wishes.set(other, is_unloaded);
+        let mut next = (*engine.config()).clone();
+        next.unloaded.extend(is_unloaded.then_some(other));
+        engine.replace(next, (!is_unloaded).then_some(other));
         until_loaded(&mut world, names).await;
     }
     ids.extend(world.finish(running.id, 30).await.ids);
@@ -194,14 +206,14 @@ async fn a_conversation_is_not_read_again_after_its_model_was_unloaded_but_only_
     for (kind, is_kept) in [(kinds[0], true), (kinds[1], true), (kinds[0], false)] {
         let (home, mut config) = config("tiny", |config| config.all.exact = false);
         config.models = vec![put(&home, "kept", kind)];
-        config.disk_cache = DiskCache::new(home.0.join("cache"), (!is_kept).then_some(0));
-        let keep = config.keep_loaded.clone();
-        let mut world = World::attached(home, config).await;
+        let disk = DiskCache::new(home.0.join("cache"), (!is_kept).then_some(0));
+        let (mut world, engine) = World::assigned(home, config, disk).await;
+        world.attach().await;
         let job = world.job(says(&"a long question ".repeat(10)));
         let fresh = world.answer(&job, 8).await;
         // What a process has not needed stays on the disk for the next one.
         for tenant in [Digest([7; 32]), job.tenant, job.tenant] {
-            keep.set(job.model, Micros(0));
+            engine.keep_loaded(job.model, Micros(0));
             until_loaded(&mut world, &[]).await;
             let again = messages::Job {
                 tenant,

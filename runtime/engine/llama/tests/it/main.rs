@@ -9,7 +9,7 @@
 
 mod builtin;
 mod child;
-#[path = "../../src/gguf/forge.rs"]
+#[path = "../../../models/src/gguf/forge.rs"]
 #[expect(dead_code, reason = "shared with the unit tests, which use all of it")]
 mod forge;
 mod home;
@@ -18,4 +18,5 @@ mod options;
 mod roles;
 mod tokens;
 mod tools;
+#[expect(dead_code, reason = "shared with the tests of other engines")]
 mod world;

@@ -3,9 +3,9 @@
 use crate::forge::{CONTEXT, Forge};
 use crate::home::{LONG, config, put, resumed};
 use crate::world::{Home, Seen, World, chat, says};
-use driver_llama::LlamaConfig;
 use messages::ports::engine::{Command, Drawn, Event};
 use messages::{Digest, EndReason, List, Prompt, Refusal, Role, Sampling, Text, TokenId};
+use models::LlamaConfig;
 use std::time::Duration;
 
 /// Longer than a chunk of these tests, so that it is read in parts.

@@ -6,7 +6,7 @@ use kernel::{Child, Effect, Exit, Signal, StepInput};
 use messages::ports::engine::{Command, Drawn, Event};
 use messages::{
     Address, ChatMessage, DeviceId, Digest, EndReason, Job, JobId, List, Message, ModelAdvert,
-    ModelId, NodeId, Prompt, RequestId, Role, Text, TokenId, inference_worker,
+    ModelId, NodeId, Prompt, RequestId, Role, Seed, Text, TokenId, inference_worker,
 };
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,6 +15,8 @@ use tokio::sync::mpsc;
 pub(crate) const DEVICE: DeviceId = DeviceId(3);
 /// Far longer than anything in these tests takes, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
+
+type Build = fn(&Seed, kernel::Ctx) -> Option<Box<dyn kernel::DynMachine>>;
 
 /// What the probe has received.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,6 +59,7 @@ pub(crate) struct World {
     /// What a server has counted last.
     pub(crate) usage: Option<messages::Usage>,
     next_request: u64,
+    has_scheduler: bool,
 }
 
 impl World {
@@ -64,18 +67,32 @@ impl World {
     where
         E: Fn(Port) -> Result<Box<dyn Driver>, String> + Send + Sync + 'static,
     {
+        Self::behind(None, engine).await
+    }
+
+    /// The same with a scheduler between the probe and the engine.
+    pub(crate) async fn behind<E>(scheduler: Option<Build>, engine: E) -> Self
+    where
+        E: Fn(Port) -> Result<Box<dyn Driver>, String> + Send + Sync + 'static,
+    {
         let (sender, seen) = mpsc::unbounded_channel();
         let at = Address::Engine(DEVICE);
-        let config = ActorSystemConfig::for_test(at, engine, move |port, input| {
+        let mut config = ActorSystemConfig::for_test(at, engine, move |port, input| {
             if let Some(seen) = received(port, input) {
                 let _ = sender.send(seen);
             }
             Ok(())
         });
-        let children = [at, Address::Worker(DEVICE)].map(Child::driver);
+        let mut children = [at, Address::Worker(DEVICE)].map(Child::driver).to_vec();
+        if let Some(build) = scheduler {
+            config.machines = build;
+            let seed = Seed::Scheduler(messages::scheduler::Seed { device: DEVICE });
+            children.push(Child::new(Address::Scheduler(DEVICE), seed));
+        }
         Self {
-            system: ActorSystem::start(config, children.to_vec()).await.unwrap(),
+            system: ActorSystem::start(config, children).await.unwrap(),
             home: None,
+            has_scheduler: scheduler.is_some(),
             advert: kernel::scripted::advert(),
             seen,
             note: String::new(),
@@ -89,7 +106,10 @@ impl World {
     }
 
     pub(crate) fn tell(&self, command: Command) {
-        self.system.tell(Message::Engine(DEVICE, command));
+        self.system.tell(match self.has_scheduler {
+            true => Message::Scheduler(DEVICE, messages::scheduler::Input::Worker(command)),
+            false => Message::Engine(DEVICE, command),
+        });
     }
 
     /// The next event at the probe.

@@ -2,10 +2,10 @@
 //! decoding.
 
 use super::{CELLS_PER_REQUEST, CONTEXT_LEAST, CONTEXT_USUAL, LlamaConfig, SHARED_MAX, own_cells};
+use crate::files::ModelFile;
 use crate::gguf::{Cache, CacheType, Sequences};
-use crate::models::ModelFile;
+use crate::ipc::protocol::{Placed, Purpose};
 use crate::plan::{CacheChoice, Speculation};
-use crate::protocol::{Placed, Purpose};
 use serde::{Deserialize, Serialize};
 
 #[cfg(test)]
@@ -16,31 +16,33 @@ mod tests;
 pub(crate) const CONTEXT_LONG: u32 = 32_768;
 /// The tokens that a recurrent model can take back, and so guess at once. Each costs a copy of
 /// every request's state, and processors compute four rows at a time.
-pub(crate) const SNAPSHOTS: u32 = 3;
+pub const SNAPSHOTS: u32 = 3;
 /// The tokens that a draft model or an MTP head has room for. Reading a longer prompt again costs a
 /// draft model more than it gains, and a head needs only the end of it.
-pub(crate) const DRAFT_CELLS: u32 = 16_384;
+pub const DRAFT_CELLS: u32 = 16_384;
 /// Answers that are guessed for at once: more fill a batch by themselves.
-pub(crate) const GUESSED_ANSWERS: u32 = 4;
+pub const GUESSED_ANSWERS: u32 = 4;
 /// The memory in which a draft model computes, with a large vocabulary.
 const DRAFT_COMPUTING: u64 = 128 << 20;
 
 /// One way to spend a model's memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Room {
+pub struct Room {
     /// The tokens of one request, its answer included.
-    pub(crate) context: u32,
+    pub context: u32,
     /// The tokens of all requests together.
-    pub(crate) cells: u32,
-    pub(crate) cache_type: CacheType,
-    pub(crate) speculates: bool,
+    pub cells: u32,
+    /// How keys and values are stored.
+    pub cache_type: CacheType,
+    /// Whether speculative decoding has memory.
+    pub speculates: bool,
 }
 
 /// The ways that a model may take. On a GPU, only the engine's process learns which of them fit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Rooms {
+pub struct Rooms {
     /// Those with the more precise cache come first, and of those the one that speculates.
-    pub(crate) all: Vec<Room>,
+    pub all: Vec<Room>,
     /// A less precise cache is taken for a context below this.
     pub(crate) long: u32,
     /// Speculative decoding must leave this much context.
@@ -49,16 +51,18 @@ pub(crate) struct Rooms {
 
 /// What has come of trying a [`Room`].
 #[derive(Debug)]
-pub(crate) struct Tried<T> {
-    pub(crate) context: u32,
+pub struct Tried<T> {
+    /// The context that fits.
+    pub context: u32,
     /// Whether all of the model fits.
-    pub(crate) is_whole: bool,
-    pub(crate) result: T,
+    pub is_whole: bool,
+    /// What the caller has made for it.
+    pub result: T,
 }
 
 impl Rooms {
     /// No choice but this one.
-    pub(crate) fn only(room: Room) -> Self {
+    pub fn only(room: Room) -> Self {
         Self {
             all: vec![room],
             ..Self::default()
@@ -67,7 +71,7 @@ impl Rooms {
 
     /// Tries as few rooms as it takes to find the best one, and fails with the last error if none
     /// works. The cache's type is chosen first: speculative decoding is no reason for fewer bits.
-    pub(crate) fn choose<T>(
+    pub fn choose<T>(
         &self,
         mut attempt: impl FnMut(Room) -> Result<Tried<T>, String>,
     ) -> Result<T, String> {
@@ -100,7 +104,7 @@ impl Rooms {
     }
 
     /// The best room, if each fits as it is planned.
-    pub(crate) fn planned(&self) -> Room {
+    pub fn planned(&self) -> Room {
         let planned = |room: Room| {
             Ok(Tried {
                 context: room.context,
@@ -208,7 +212,7 @@ impl LlamaConfig {
     }
 
     /// When a model guesses. It never does where that would change results, or cannot be undone.
-    pub(crate) fn speculation(&self, model: &ModelFile) -> Speculation {
+    pub fn speculation(&self, model: &ModelFile) -> Speculation {
         let writes = model.purpose() == Purpose::Generate && !model.header.hears();
         let can_undo = model.header.cache.state_bytes == 0 || Self::snapshots(model) > 0;
         match writes && can_undo && !self.run(model).exact {
@@ -218,12 +222,12 @@ impl LlamaConfig {
     }
 
     /// The earlier recurrent states that a model keeps if it guesses.
-    pub(crate) fn snapshots(model: &ModelFile) -> u32 {
+    pub fn snapshots(model: &ModelFile) -> u32 {
         SNAPSHOTS * u32::from(model.header.cache.rolls_back)
     }
 
     /// The memory of a model's draft model or MTP head; 0 if it has none.
-    pub(crate) fn draft_bytes(&self, model: &ModelFile) -> u64 {
+    pub fn draft_bytes(&self, model: &ModelFile) -> u64 {
         let cells = u64::from(self.longest(model).min(DRAFT_CELLS));
         let head = |cache: &Cache| cache.head_bytes_per_token.saturating_mul(cells);
         let bytes = match &model.draft {
@@ -245,7 +249,7 @@ impl LlamaConfig {
     }
 
     /// The bytes of a loaded model with so many tokens in its cache, and those of them on GPUs.
-    pub(crate) fn bytes_of(&self, model: &ModelFile, placed: Placed, cells: u32) -> (u64, u64) {
+    pub fn bytes_of(&self, model: &ModelFile, placed: Placed, cells: u32) -> (u64, u64) {
         let cache = self.layout(model, placed.room);
         let cache = cache.bytes(cells.into(), self.sequences(model));
         let draft = self.draft_bytes(model) * u64::from(placed.drafts);

@@ -1,7 +1,8 @@
 use super::*;
+use crate::files::resolve;
+use crate::gguf::forge::Home;
 use crate::gguf::forge::{Forge, Value};
-use crate::models::{resolve, tests::Home};
-use crate::process::DeviceKind;
+use crate::ipc::process::DeviceKind;
 use messages::{Digest, Label};
 
 /// A configuration with a tiny model under each of these names, on GPUs of these sizes.

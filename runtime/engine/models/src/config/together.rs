@@ -1,44 +1,62 @@
-//! Which models of an engine have room in memory together. The others take turns with them.
+//! What each model of a device needs, and what it gets beside the others.
 
 use super::{LlamaConfig, Rooms, own_cells, running, sum};
-use crate::models::ModelFile;
+use crate::files::ModelFile;
 use messages::ModelId;
+use messages::memory::{Budget, COMPUTING, Footprint, MemoryKind};
 
 /// Tokens with which a chat about a document goes well.
 pub const CONTEXT_USUAL: u32 = 8_192;
-/// The memory in which llama.cpp computes, with a large vocabulary.
-pub const COMPUTING: u64 = 512 << 20;
 
 impl LlamaConfig {
-    /// Gives the caches what the weights leave. Of the main memory, other programs keep half of
-    /// that, unless the user has set a limit. `free` is the free main memory.
+    /// Gives the caches what the weights leave. `free` is the free main memory.
     pub fn divide_memory(&mut self, free: u64) {
         self.memory_free = Some(free);
-        let on_gpus = self.gpu_room().saturating_sub(self.weights());
-        if !self.uses_main_memory() {
-            self.cache_bytes = on_gpus;
-            return;
+        self.cache_bytes = self.memory().cache_bytes(&self.footprints());
+    }
+
+    /// The memory of the device.
+    #[must_use]
+    pub fn memory(&self) -> Budget {
+        Budget {
+            free: self.memory_free,
+            limit: self.is_limited().then_some(self.memory_max),
+            kind: match (self.gpus.is_empty(), self.uses_main_memory()) {
+                (true, _) => MemoryKind::Main,
+                (false, true) => MemoryKind::Unified(self.gpu_room()),
+                (false, false) => MemoryKind::Dedicated(self.gpu_room()),
+            },
         }
-        let weights = sum(self.models.iter().map(ModelFile::bytes));
-        self.cache_bytes = if self.is_limited() {
-            self.memory_max.saturating_sub(weights)
-        } else {
-            let left = free.saturating_sub(weights);
-            // A model that is alone gets a usual conversation before others get their half.
-            let usual = match &self.models[..] {
-                [only] => self.usual_cache(only).min(left.saturating_sub(COMPUTING)),
-                _ => 0,
-            };
-            (left / 2).max(usual).max(CACHE_LEAST)
-        };
-        // The engine shortens a context that the GPU cannot hold, but not with a fixed number of
-        // layers, and not for the sake of the models that it loads next.
-        let is_fixed = !self.models.iter().all(|model| self.is_fitted(model));
-        if !self.gpus.is_empty() && (is_fixed || self.models.len() > 1) {
-            let least = sum(self.models.iter().map(|model| self.usual_cache(model)));
-            let least = if is_fixed { 0 } else { least };
-            self.cache_bytes = self.cache_bytes.min(on_gpus.max(least));
+    }
+
+    /// What a model needs with these settings.
+    #[must_use]
+    pub fn footprint(&self, model: &ModelFile) -> Footprint {
+        let (bytes, layers) = (
+            model.bytes(),
+            model.header.shape.block_count.saturating_add(1),
+        );
+        let on_gpus = self.run(model).gpu_layers.filter(|_| !self.gpus.is_empty());
+        let elsewhere = on_gpus.map_or(0, |some| layers.saturating_sub(some));
+        let least = self.least(model);
+        // What a model for speech takes does not grow with more.
+        let fixed = model
+            .header
+            .hears()
+            .then_some(least)
+            .or_else(|| self.own(model).memory);
+        Footprint {
+            bytes,
+            weights: bytes - bytes / u64::from(layers) * u64::from(elsewhere),
+            usual_cache: self.usual_cache(model),
+            least_cache: least.saturating_sub(bytes),
+            fixed_cache: fixed.map(|all| all.saturating_sub(bytes)),
+            is_fitted: self.is_fitted(model),
         }
+    }
+
+    pub(super) fn footprints(&self) -> Vec<Footprint> {
+        self.models.iter().map(|it| self.footprint(it)).collect()
     }
 
     /// The same engine with these models alone, in this order.
@@ -55,63 +73,19 @@ impl LlamaConfig {
         only
     }
 
-    /// The first of these models, and each further one that has room beside those before it.
-    pub(crate) fn together(&self, models: impl IntoIterator<Item = ModelId>) -> Vec<ModelId> {
-        let mut together = Vec::new();
-        for model in models {
-            if together.contains(&model) {
-                continue;
-            }
-            together.push(model);
-            if together.len() > 1 && !self.with_only(&together).holds_all() {
-                together.pop();
-            }
-        }
-        together
-    }
-
     /// Whether the weights of a model exceed the memory of the GPUs and the main memory together.
-    pub(crate) fn is_too_large(&self, model: &ModelFile) -> bool {
+    pub fn is_too_large(&self, model: &ModelFile) -> bool {
         self.memory_free
             .is_some_and(|free| model.bytes() > self.total_room(free))
     }
 
-    /// Whether each model has room for a usual conversation. Small models stay beside a large one
-    /// that has less: an embedding model would otherwise cost a chat its model at each search.
-    pub(crate) fn holds_all(&self) -> bool {
-        let Some(free) = self.memory_free else {
-            return true;
-        };
-        let caches = sum(self.models.iter().map(|model| self.usual_cache(model)));
-        if caches <= self.cache_bytes
-            && sum([self.weights(), caches].into_iter()) <= self.memory(free)
-        {
-            return true;
-        }
-        let is_over_limit = self.gpus.is_empty()
-            && self.is_limited()
-            && (0..self.models.len()).any(|at| self.lacks_memory(at));
-        let needs = self.models.iter();
-        let needs = needs.map(|model| model.bytes().saturating_add(self.usual_cache(model)));
-        let largest = needs.clone().max().unwrap_or_default();
-        !is_over_limit && sum(needs) - largest <= largest / SMALL_PART
-    }
-
-    /// Whether a model has room beside others that have taken these bytes already.
-    pub(crate) fn has_room(&self, model: &ModelFile, taken: &[u64]) -> bool {
-        let need = model.bytes().saturating_add(self.usual_cache(model));
-        let is_small = taken.iter().any(|bytes| need <= bytes / SMALL_PART);
-        let is_strict = self.gpus.is_empty() && self.is_limited();
-        need <= self.left(taken) || is_small && !is_strict
-    }
-
     /// The rooms of the model at this index beside others that have taken these bytes, and the
     /// bytes for the states of its ended requests.
-    pub(crate) fn budget(&self, at: usize, taken: &[u64]) -> (Rooms, u64) {
+    pub fn budget(&self, at: usize, taken: &[u64]) -> (Rooms, u64) {
         let (model, mut states) = (&self.models[at], self.state_caches()[at]);
         let mut share = self.shares()[at];
         if !taken.is_empty() {
-            let left = self.left(taken).saturating_sub(model.bytes());
+            let left = self.memory().left(taken).saturating_sub(model.bytes());
             share = share.min(left.max(self.usual_cache(model)));
         }
         if self.uses_main_memory() {
@@ -122,7 +96,7 @@ impl LlamaConfig {
 
     /// The bytes that the model at this index keeps free on each GPU. Running models may have taken
     /// more than this plan gives them, and then those that only rest go without.
-    pub(crate) fn spare(&self, at: usize, taken: &[u64]) -> u64 {
+    pub fn spare(&self, at: usize, taken: &[u64]) -> u64 {
         let (model, planned) = (&self.models[at], self.spares()[at]);
         if taken.is_empty() {
             return planned;
@@ -130,12 +104,7 @@ impl LlamaConfig {
         let count = u64::try_from(self.gpus.len()).unwrap_or(1).max(1);
         let reserve = sum(self.gpus.iter().map(|gpu| gpu.free)) - self.gpu_room();
         let need = model.bytes().saturating_add(self.usual_cache(model));
-        planned.min(reserve.saturating_add(self.left(taken).saturating_sub(need)) / count)
-    }
-
-    fn left(&self, taken: &[u64]) -> u64 {
-        let all = self.memory_free.map_or(u64::MAX, |free| self.memory(free));
-        all.saturating_sub(sum(taken.iter().copied()))
+        planned.min(reserve.saturating_add(self.memory().left(taken).saturating_sub(need)) / count)
     }
 
     /// Bytes that a model takes beside its weights, for a usual conversation or for the context
@@ -159,31 +128,10 @@ impl LlamaConfig {
         })
     }
 
-    /// Bytes for weights and caches together.
-    fn memory(&self, free: u64) -> u64 {
-        let main = if self.is_limited() {
-            self.memory_max
-        } else {
-            free
-        };
-        match (self.gpus.is_empty(), self.uses_main_memory()) {
-            (true, _) => main,
-            (false, true) => main.min(self.gpu_room()),
-            (false, false) => self.gpu_room(),
-        }
-    }
-
     pub(super) const fn is_limited(&self) -> bool {
         self.memory_max != u64::MAX
     }
 }
-
-/// Some thousand tokens of a model of a few billion parameters. Where even that is not free, the
-/// model fails to load and reports it.
-const CACHE_LEAST: u64 = 256 << 20;
-/// Models are small beside one that takes so many times their memory: they cost it a few layers on
-/// a GPU, or a part of its context.
-const SMALL_PART: u64 = 8;
 
 #[cfg(test)]
 pub(crate) mod tests {
@@ -206,10 +154,41 @@ pub(crate) mod tests {
 
     /// The models that are in memory together, if they are wanted in this order.
     fn together(config: &LlamaConfig, order: &[usize]) -> Vec<usize> {
-        let ids: Vec<ModelId> = config.models.iter().map(ModelFile::id).collect();
-        let together = config.together(order.iter().map(|at| ids[*at]));
-        let at = |id| ids.iter().position(|known| *known == id).unwrap();
-        together.into_iter().map(at).collect()
+        config
+            .memory()
+            .together(order.iter().map(|at| (*at, config.footprints()[*at])))
+    }
+
+    #[test]
+    fn a_model_gets_no_more_than_the_running_ones_have_left() {
+        let mut config = sized(&[4, 4], false, 16);
+        for model in &mut config.models {
+            model.header.context_length = 131_072;
+            model.header.cache.bytes_per_token = 64 << 10;
+        }
+        let budget = |taken: u64| {
+            let (rooms, states) = config.budget(1, &[taken << 30]);
+            (rooms.planned().context, states >> 20)
+        };
+        assert_eq!([budget(6), budget(11)], [(24_576, 512), (12_288, 256)]);
+    }
+
+    #[test]
+    fn a_model_on_a_gpu_keeps_no_room_free_that_it_needs_itself() {
+        let config = sized(&[4, 4, 4], true, 24);
+        let taken = 14 << 30;
+        assert!(config.spares()[1] > 8 << 30);
+        assert!(config.spare(1, &[taken]) + taken + (4 << 30) < 24 << 30);
+        assert_eq!(config.spare(1, &[taken + (9 << 30)]), 1 << 30);
+    }
+
+    #[test]
+    fn a_model_is_too_large_for_the_gpu_and_the_main_memory_together() {
+        let config = sized(&[30, 32], true, 16);
+        assert_eq!(
+            [0, 1].map(|at| config.is_too_large(&config.models[at])),
+            [false, true]
+        );
     }
 
     #[test]

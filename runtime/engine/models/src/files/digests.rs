@@ -5,11 +5,11 @@
 
 use super::Stamp;
 use data_encoding::HEXLOWER;
-use host::Locked;
 use messages::Digest;
+use platform::Locked;
 use platform::files;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{self};
+use std::io::{self};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
@@ -117,10 +117,7 @@ impl Digests {
         let text: String = self.rows.iter().filter_map(Row::line).collect();
         // A command may write it at the same time as the node.
         let unfinished = self.file.with_extension(std::process::id().to_string());
-        let mut options = OpenOptions::new();
-        let options = options.write(true).create(true).truncate(true);
-        files::open_private(options, &unfinished)?.write_all(text.as_bytes())?;
-        fs::rename(unfinished, &self.file)
+        platform::durable::replace_through(&unfinished, &self.file, text.as_bytes())
     }
 }
 
@@ -134,7 +131,7 @@ const BYTES_MAX: u64 = 4 << 20;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::models::tests::Home;
+    use crate::gguf::forge::Home;
 
     fn read(home: &Home, path: &Path, digest: u8) -> Digest {
         let stamp = Stamp::of(path).unwrap();

@@ -11,15 +11,16 @@ use std::path::{Path, PathBuf};
 
 /// A draft model. It changes no answer, so it is no part of its model's id.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Draft {
-    pub(crate) path: PathBuf,
+pub struct Draft {
+    /// Its file.
+    pub path: PathBuf,
     pub(crate) bytes: u64,
     pub(crate) header: Box<Header>,
 }
 
 impl Draft {
     /// The draft model that a user has named.
-    pub(crate) fn named(reference: &str, home: &Path) -> Result<Self, String> {
+    pub fn named(reference: &str, home: &Path) -> Result<Self, String> {
         let draft = locate(reference, home).and_then(|path| Self::read(&path));
         draft.map_err(|why| format!("{reference}: {why}"))
     }
@@ -64,7 +65,7 @@ impl Draft {
     }
 
     /// Whether it continues from the hidden state of its model, and is no model by itself.
-    pub(crate) fn is_head(&self) -> bool {
+    pub fn is_head(&self) -> bool {
         let header = &self.header;
         // Each layer of a whole model has more than eight tensors.
         let lacks_layers = header.tensors / 8 < header.shape.block_count as usize;
@@ -72,7 +73,7 @@ impl Draft {
     }
 
     /// Whether it reads its model's own keys and values.
-    pub(crate) fn shares_cache(&self) -> bool {
+    pub fn shares_cache(&self) -> bool {
         self.header.architecture == "gemma4-assistant"
     }
 }

@@ -75,12 +75,13 @@ pub fn downloads(home: &Path) -> Vec<PathBuf> {
     models_below(downloads_folder(home), DEPTH_MAX - 1)
 }
 
-pub(crate) fn downloads_folder(home: &Path) -> PathBuf {
+/// Where a home keeps its downloads.
+pub fn downloads_folder(home: &Path) -> PathBuf {
     home.join(platform::home::MODELS).join("hub")
 }
 
 /// The models in the home's folder `models` and below it, the nearest first.
-pub(crate) fn home_files(home: &Path) -> Vec<HomeFile> {
+pub fn home_files(home: &Path) -> Vec<HomeFile> {
     let home = absolute(home).unwrap_or_else(|_| home.to_owned());
     let hub = downloads_folder(&home);
     let mut paths = models_below(home.join(platform::home::MODELS), DEPTH_MAX);

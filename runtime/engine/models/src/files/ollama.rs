@@ -24,7 +24,7 @@ pub(super) fn projector(weights: &Path) -> Option<PathBuf> {
 
 /// The reason why a model does not load, with the way out if it is a file of Ollama. Ollama patches
 /// some of its files while it loads them (gemma3, qwen35, gptoss and others); llama.cpp does not.
-pub(crate) fn with_advice_for_ollama(file: &Path, why: &str) -> String {
+pub fn with_advice_for_ollama(file: &Path, why: &str) -> String {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     if !(name.starts_with("sha256-") && file.parent().is_some_and(|it| it.ends_with("blobs"))) {
         return why.to_owned();

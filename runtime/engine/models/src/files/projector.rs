@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 /// The projector of a model. It is no part of the model's id: a node without it serves the same
 /// model, and takes no pictures.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Projector {
-    pub(crate) path: PathBuf,
-    pub(crate) digest: Digest,
+pub struct Projector {
+    pub path: PathBuf,
+    pub digest: Digest,
     pub(super) stamp: Stamp,
 }
 
@@ -98,18 +98,6 @@ const GENERAL: [&str; 8] = ["", "mmproj", "model", "f16", "fp16", "bf16", "f32",
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    impl Projector {
-        /// One without a file.
-        pub(crate) fn planned() -> Self {
-            let (length, modified) = (0, None);
-            Self {
-                path: PathBuf::new(),
-                digest: Digest::default(),
-                stamp: Stamp { length, modified },
-            }
-        }
-    }
 
     #[test]
     fn a_projector_without_a_name_is_for_a_folder_of_one_family() {

@@ -20,13 +20,15 @@ pub fn speaker_model(home: &Path) -> Option<PathBuf> {
 
 /// The speaker model in one state of its file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SpeakerModel {
-    pub(crate) path: PathBuf,
+pub struct SpeakerModel {
+    /// Its file.
+    pub path: PathBuf,
     stamp: Stamp,
 }
 
 impl SpeakerModel {
-    pub(crate) fn of(home: &Path) -> Option<Self> {
+    /// The one in a home.
+    pub fn of(home: &Path) -> Option<Self> {
         let path = speaker_model(home)?;
         let stamp = Stamp::of(&path).ok()?;
         Some(Self { path, stamp })

@@ -1,33 +1,9 @@
 use super::{BUILTIN, locate, name_of, resolve};
-use crate::gguf::forge::{CONTEXT, Forge, Value};
+use crate::gguf::forge::{CONTEXT, Forge, Home, Value};
 use messages::{Digest, ModelId};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-
-/// A temporary home, removed at the end.
-pub(crate) struct Home(pub(crate) PathBuf);
-
-impl Home {
-    pub(crate) fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("models-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(path.join("models")).unwrap();
-        Self(path)
-    }
-
-    pub(crate) fn put(&self, name: &str, seed: u64) -> PathBuf {
-        let path = self.0.join("models").join(name);
-        fs::write(&path, Forge::tiny(seed).bytes()).unwrap();
-        path
-    }
-}
-
-impl Drop for Home {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
 
 #[test]
 fn a_name_a_file_name_and_a_path_lead_to_the_same_model() {

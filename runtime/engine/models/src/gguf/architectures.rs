@@ -3,9 +3,9 @@
 
 /// What a cut must know of an architecture.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Architecture {
+pub struct Architecture {
     /// As `general.architecture` has it.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// llama.cpp derives the kind of a layer from its number, and the kinds repeat after so many.
     pub(super) period: u32,
     /// Whether all layers of a period but the last have a sliding window, if the file states one.
@@ -50,7 +50,8 @@ const fn hybrid(name: &'static str) -> Architecture {
     }
 }
 
-pub(crate) const ARCHITECTURES: [Architecture; 22] = [
+/// The architectures that can be split.
+pub const ARCHITECTURES: [Architecture; 22] = [
     hybrid("qwen35"),
     hybrid("qwen35moe"),
     Architecture {

@@ -342,7 +342,7 @@ fn product(factors: [u64; 3]) -> u64 {
 
 /// The window that llama.cpp gives a model of this architecture, whose file states another one or
 /// none.
-pub(crate) fn window_of(architecture: &str, layers: u32, stated: Option<u32>) -> Option<u32> {
+pub fn window_of(architecture: &str, layers: u32, stated: Option<u32>) -> Option<u32> {
     let window = match architecture {
         "gemma2" => stated.or(Some(4_096)),
         "exaone4" if layers == 64 => stated.or(Some(4_096)),

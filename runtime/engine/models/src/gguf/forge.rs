@@ -1,5 +1,32 @@
 //! Writes GGUF files for tests: a tiny random model, and files with one error.
 
+use std::fs;
+use std::path::PathBuf;
+
+/// A temporary home, removed at the end.
+pub(crate) struct Home(pub(crate) PathBuf);
+
+impl Home {
+    pub(crate) fn new(name: &str) -> Self {
+        let path = std::env::temp_dir().join(format!("models-{name}-{}", std::process::id()));
+        let _ = fs::remove_dir_all(&path);
+        fs::create_dir_all(path.join("models")).unwrap();
+        Self(path)
+    }
+
+    pub(crate) fn put(&self, name: &str, seed: u64) -> PathBuf {
+        let path = self.0.join("models").join(name);
+        fs::write(&path, Forge::tiny(seed).bytes()).unwrap();
+        path
+    }
+}
+
+impl Drop for Home {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
 /// A value of a key.
 #[derive(Clone, Debug)]
 pub(crate) enum Value {

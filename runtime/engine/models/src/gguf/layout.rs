@@ -36,7 +36,7 @@ impl Tensor {
 
 /// A model that can be split, or a stage of one.
 #[derive(Debug)]
-pub(crate) struct Layout {
+pub struct Layout {
     pub(super) header: Header,
     pub(super) architecture: Architecture,
     /// Those that compute the next token. Layers for further tokens (MTP) are in no stage.
@@ -51,18 +51,22 @@ pub(crate) struct Layout {
 /// The embeddings of a helper, behind the tensors of its stage. llama.cpp does not see them: it
 /// would compute logits with them for each token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Table {
-    pub(crate) at: u64,
-    pub(crate) kind: u32,
-    pub(crate) rows: u32,
-    pub(crate) row_bytes: usize,
+pub struct Table {
+    /// Its offset in the file.
+    pub at: u64,
+    /// Its tensor type.
+    pub kind: u32,
+    /// One for each token.
+    pub rows: u32,
+    /// The length of a row.
+    pub row_bytes: usize,
     /// Whether each number is multiplied by the root of the width.
-    pub(crate) scales: bool,
+    pub scales: bool,
 }
 
 impl Layout {
     /// Reads and checks the headers of a model's files.
-    pub(crate) fn read<R: Read + Seek>(files: &mut [R]) -> Result<Self, String> {
+    pub fn read<R: Read + Seek>(files: &mut [R]) -> Result<Self, String> {
         let (mut first, mut tensors) = (None, Vec::new());
         for (index, file) in files.iter_mut().enumerate() {
             let length = file.seek(SeekFrom::End(0)).map_err(text)?;
@@ -165,7 +169,7 @@ impl Layout {
     }
 
     /// Whether helpers of version 1 cannot read it.
-    pub(crate) const fn needs_v2(&self) -> bool {
+    pub const fn needs_v2(&self) -> bool {
         self.architecture.needs_v2 || self.layers < self.header.shape.block_count
     }
 
@@ -190,7 +194,8 @@ impl Layout {
         (period.max(1), windows.collect())
     }
 
-    pub(crate) fn costs(&self) -> Costs {
+    /// The memory that each part of the model takes.
+    pub fn costs(&self) -> Costs {
         let (period, windows) = self.windows();
         let layers = (0..self.layers).zip(windows).map(|(at, window)| {
             let (cell, state) = super::cache::of_layer(&self.facts, self.architecture.name, at);
@@ -239,7 +244,7 @@ impl Layout {
     }
 
     /// Layers that are computed like this model's, and too large for a processor's caches.
-    pub(crate) fn sample(&self) -> Sample {
+    pub fn sample(&self) -> Sample {
         let mut kinds = BTreeMap::new();
         for tensor in self.tensors.iter().filter(|it| it.layer().is_some()) {
             *kinds.entry(tensor.kind).or_insert(0) += tensor.data.len();
@@ -260,7 +265,7 @@ impl Layout {
     }
 
     /// The embeddings of a helper's stage, whose file has this length. Only a first stage has rows.
-    pub(crate) fn table(&self, length: u64) -> Option<Table> {
+    pub fn table(&self, length: u64) -> Option<Table> {
         let (kind, rows) = (
             self.facts.number(TABLE_KIND)?,
             self.facts.number(TABLE_ROWS)?,

@@ -16,7 +16,7 @@ type Pairs = Vec<(String, Piece)>;
 impl Layout {
     /// A helper's stage: some layers without a vocabulary. The first stage has the embeddings
     /// behind them.
-    pub(crate) fn stage(&self, span: Span) -> Result<View, String> {
+    pub fn stage(&self, span: Span) -> Result<View, String> {
         let table = self.tensor(EMBEDDINGS);
         let table = table.filter(|_| span.layers > 0 && span.end() < self.layers);
         let table = table.ok_or("the model has fewer layers than its part")?;
@@ -48,7 +48,7 @@ impl Layout {
     }
 
     /// The owner's stage: the other layers, and all else.
-    pub(crate) fn last(&self, cut: u32) -> View {
+    pub fn last(&self, cut: u32) -> View {
         let (pairs, tensors) = self.range(cut..self.layers);
         write(pairs, tensors)
     }
@@ -113,7 +113,7 @@ impl Layout {
 }
 
 /// A helper's stage whose weights are zeros; nothing if there is no such sample.
-pub(crate) fn sample(
+pub fn sample(
     Sample {
         kind,
         width,

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// The contents of such a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct View {
+pub struct View {
     /// Each piece, behind the position at which it ends.
     pieces: Vec<(u64, Piece)>,
 }
@@ -36,13 +36,15 @@ impl Piece {
 
 impl View {
     /// One file as it is.
-    pub(crate) fn whole(length: u64) -> Self {
+    pub fn whole(length: u64) -> Self {
         let (file, at) = (0, 0);
         let pieces = vec![(length, Piece::Range { file, at, length })];
         Self { pieces }
     }
 
-    pub(crate) fn len(&self) -> u64 {
+    /// Its length in bytes.
+    #[expect(clippy::len_without_is_empty, reason = "it always has a header")]
+    pub fn len(&self) -> u64 {
         self.pieces.last().map_or(0, |(end, _)| *end)
     }
 
@@ -64,7 +66,7 @@ impl View {
     }
 
     /// Opens the files that its ranges are of.
-    pub(crate) fn open(&self, files: &[impl AsRef<Path>]) -> io::Result<Reader> {
+    pub fn open(&self, files: &[impl AsRef<Path>]) -> io::Result<Reader> {
         Ok(Reader {
             files: files.iter().map(File::open).collect::<Result<_, _>>()?,
             view: self.clone(),
@@ -75,7 +77,7 @@ impl View {
 
 /// Reads a view like a file.
 #[derive(Debug)]
-pub(crate) struct Reader {
+pub struct Reader {
     files: Vec<File>,
     view: View,
     position: u64,

@@ -1,6 +1,6 @@
 //! What keeps the engine's process from harm, as it reads files of unknown authors.
 
-use crate::protocol::FromChild;
+use crate::ipc::protocol::FromChild;
 use messages::{Label, List};
 
 /// What the system enforces.
@@ -12,17 +12,19 @@ pub struct Confinement {
     pub lacks: Vec<String>,
 }
 
-#[cfg(feature = "llama")]
 impl Confinement {
-    pub(crate) fn holds(&mut self, what: &str) {
+    /// Adds a rule that is enforced.
+    pub fn holds(&mut self, what: &str) {
         self.holds.push(what.to_owned());
     }
 
-    pub(crate) fn lacks(&mut self, what: impl Into<String>) {
+    /// Adds one that is not.
+    pub fn lacks(&mut self, what: impl Into<String>) {
         self.lacks.push(what.into());
     }
 
-    pub(crate) fn to_frame(&self) -> FromChild {
+    /// The answer to the parent.
+    pub fn to_frame(&self) -> FromChild {
         let list = |all: &[String]| List::truncated(all.iter().map(|one| Label::truncated(one)));
         FromChild::Confined {
             holds: list(&self.holds),
@@ -47,6 +49,4 @@ impl TryFrom<FromChild> for Confinement {
 }
 
 /// The exit code of a process that cannot start in its sandbox (`EX_NOPERM`).
-pub(crate) const SANDBOX_EXIT: i32 = 77;
-/// How such a process has ended, and one that a filter of system calls has killed.
-pub(crate) const STOPPED_BY_SANDBOX: &str = "could not start in its sandbox";
+pub const SANDBOX_EXIT: i32 = 77;

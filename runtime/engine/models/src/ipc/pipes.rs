@@ -2,26 +2,26 @@
 
 use std::io::{self, PipeReader, PipeWriter, Read, Write, pipe};
 use std::process::Command;
-use tokio::io::{AsyncRead, AsyncWrite};
 
 /// One end of it.
 #[derive(Debug)]
-pub(crate) struct Pipes {
-    pub(crate) input: PipeReader,
-    pub(crate) output: PipeWriter,
+pub struct Pipes {
+    /// What the other end writes.
+    pub input: PipeReader,
+    /// What the other end reads.
+    pub output: PipeWriter,
 }
 
 impl Pipes {
     /// Both ends.
-    pub(crate) fn pair() -> io::Result<(Self, Self)> {
+    pub fn pair() -> io::Result<(Self, Self)> {
         let ((ours, their_output), (theirs, our_output)) = (pipe()?, pipe()?);
         let end = |input, output| Self { input, output };
         Ok((end(ours, our_output), end(theirs, their_output)))
     }
 
     /// The end that a parent gave this process as its standard input and output.
-    #[cfg(feature = "llama")]
-    pub(crate) fn own() -> io::Result<Self> {
+    pub fn own() -> io::Result<Self> {
         #[cfg(unix)]
         let (input, output) = {
             use std::os::fd::AsFd;
@@ -41,7 +41,7 @@ impl Pipes {
     }
 
     /// Gives this end to a process that is to be started.
-    pub(crate) fn give(self, command: &mut Command) -> &mut Command {
+    pub fn give(self, command: &mut Command) -> &mut Command {
         command.stdin(self.input).stdout(self.output)
     }
 }
@@ -60,26 +60,4 @@ impl Write for &Pipes {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
-
-/// Reads from a pipe in a task.
-pub(crate) fn reading(input: PipeReader) -> io::Result<impl AsyncRead + Unpin + Send> {
-    #[cfg(unix)]
-    return tokio::net::unix::pipe::Receiver::from_owned_fd(input.into());
-    // Windows' own pipes wait in threads.
-    #[cfg(windows)]
-    Ok(file(input.into()))
-}
-
-/// Writes to a pipe in a task.
-pub(crate) fn writing(output: PipeWriter) -> io::Result<impl AsyncWrite + Unpin + Send> {
-    #[cfg(unix)]
-    return tokio::net::unix::pipe::Sender::from_owned_fd(output.into());
-    #[cfg(windows)]
-    Ok(file(output.into()))
-}
-
-#[cfg(windows)]
-fn file(handle: std::os::windows::io::OwnedHandle) -> tokio::fs::File {
-    tokio::fs::File::from_std(handle.into())
 }

@@ -1,12 +1,9 @@
-//! The life cycle of one child process, and the devices on which llama.cpp can compute here.
-//!
-//! A separate thread starts it and waits for its end: Linux signals the parent's death to a child
-//! when the *thread* that started it ends, so that thread must live as long as the driver does.
+//! Starts and ends an engine's process, and asks it single questions.
 
 use crate::ENGINE_MARKER;
-use crate::confinement::{Confinement, SANDBOX_EXIT, STOPPED_BY_SANDBOX};
-use crate::pipes::Pipes;
-use crate::protocol::{FRAME_BYTES_MAX, FromChild, ToChild, decode, encode, pieces, receive};
+use crate::ipc::confinement::{Confinement, SANDBOX_EXIT};
+use crate::ipc::pipes::Pipes;
+use crate::ipc::protocol::{FRAME_BYTES_MAX, FromChild, ToChild, decode, encode, pieces, receive};
 use messages::Label;
 use messages::limits::NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
@@ -15,7 +12,6 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc;
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// A device on which llama.cpp computes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,65 +54,21 @@ pub enum DeviceKind {
 
 /// The connections to a started child.
 #[derive(Debug)]
-pub(crate) struct Lines {
-    pub(crate) id: u32,
+pub struct Lines {
+    /// Its process id.
+    pub id: u32,
     /// Its standard input and output.
-    pub(crate) pipes: Pipes,
-    pub(crate) log: PipeReader,
-}
-
-/// A child that is being started.
-#[derive(Debug)]
-pub(crate) struct Starting {
-    /// Dropping it kills the child and collects its exit status.
-    pub(crate) keeper: mpsc::Sender<()>,
-    /// The connections to it, or the reason why it did not start.
-    pub(crate) lines: oneshot::Receiver<Result<Lines, String>>,
-    /// How it ended, once it has ended and the keeper was dropped.
-    pub(crate) ended: oneshot::Receiver<String>,
-}
-
-/// Starts a child in a thread of this name, as [`spawn`] does. `guard` is dropped when the child
-/// has ended and its memory is free.
-pub(crate) fn start(
-    name: String,
-    command: Vec<String>,
-    environment: Vec<(String, String)>,
-    guard: impl Send + 'static,
-) -> Result<Starting, String> {
-    let (keeper, released) = mpsc::channel();
-    let (lines_sender, lines) = oneshot::channel();
-    let (ended_sender, ended) = oneshot::channel();
-    std::thread::Builder::new()
-        .name(name)
-        .spawn(move || {
-            let (mut child, lines) = match spawn(&command, &environment) {
-                Ok(found) => found,
-                Err(why) => {
-                    // If the driver is gone, the reason is not needed.
-                    let _ = lines_sender.send(Err(why));
-                    return;
-                }
-            };
-            if lines_sender.send(Ok(lines)).is_ok() {
-                // Nothing is ever sent: this returns when the keeper is dropped.
-                let _ = released.recv();
-            }
-            let how = leave(&mut child);
-            drop(guard);
-            let _ = ended_sender.send(how);
-        })
-        .map_err(|error| format!("could not start a thread for the engine: {error}"))?;
-    Ok(Starting {
-        keeper,
-        lines,
-        ended,
-    })
+    pub pipes: Pipes,
+    /// Its standard error.
+    pub log: PipeReader,
 }
 
 /// Starts the engine's process at once, for as long as this thread lives. `environment` are its
 /// variables besides the allowlist.
-fn spawn(command: &[String], environment: &[(String, String)]) -> Result<(Child, Lines), String> {
+pub fn spawn(
+    command: &[String],
+    environment: &[(String, String)],
+) -> Result<(Child, Lines), String> {
     let mut words = command.iter().map(String::as_str).chain([ENGINE_MARKER]);
     let program = words.next().unwrap_or_default();
     let complaint = |error: std::io::Error| format!("the engine could not start: {error}");
@@ -175,10 +127,7 @@ fn running<'a>(
 
 /// The child's environment besides the variables that the user allows: where a GPU's driver keeps
 /// the programs that it compiles at the first start, and their maximum size.
-pub(crate) fn environment(
-    allowed: &[(String, String)],
-    cache: Option<&Path>,
-) -> Vec<(String, String)> {
+pub fn environment(allowed: &[(String, String)], cache: Option<&Path>) -> Vec<(String, String)> {
     let mut all = allowed.to_vec();
     let Some(cache) = cache else {
         return all;
@@ -315,39 +264,56 @@ fn exchange(mut pipes: &Pipes, question: &[ToChild]) -> Result<FromChild, String
     Ok(decode(&body)?)
 }
 
-/// The bytes of memory that a process uses, as the system counts them.
-pub(crate) fn memory_of(id: u32) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{id}/status")).ok()?;
-    let mut lines = status.lines();
-    let line = lines.find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: u32 = line.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(u64::from(kib) * 1_024)
-}
-
 /// Kills the child if it is alive, and collects its exit status in any case.
-fn leave(child: &mut Child) -> String {
+pub fn leave(child: &mut Child) -> Ending {
     // This fails only if the child has ended.
     let _ = child.kill();
-    match child.wait() {
-        Ok(status) => how(status),
-        Err(error) => format!("ended for an unknown reason: {error}"),
-    }
+    child.wait().map_or(Ending::Unknown, Ending::of)
 }
 
-fn how(status: ExitStatus) -> String {
-    #[cfg(unix)]
-    if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
-        return match signal {
-            libc::SIGSYS => format!("{STOPPED_BY_SANDBOX}: one of its system calls was blocked"),
-            _ => format!("was ended by signal {signal}"),
-        };
-    }
-    match status.code() {
-        Some(SANDBOX_EXIT) => STOPPED_BY_SANDBOX.to_owned(),
-        // Windows names faults by such numbers, which are known in hexadecimal digits.
-        Some(code @ ..0) => format!("exited with {code:#x}"),
-        Some(code) => format!("exited with {code}"),
-        None => "ended".to_owned(),
+/// How a process has ended. Its text continues a sentence about the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
+pub enum Ending {
+    /// It could not enter its sandbox.
+    #[error("could not start in its sandbox")]
+    NoSandbox,
+    /// The filter of system calls killed it.
+    #[error("could not start in its sandbox: one of its system calls was blocked")]
+    BlockedCall,
+    /// SIGKILL, which the system sends when memory runs out.
+    #[error("was ended by signal 9")]
+    Killed,
+    /// Another signal.
+    #[error("was ended by signal {0}")]
+    Signal(i32),
+    /// An exception of Windows. Their numbers are known in hexadecimal.
+    #[error("exited with {0:#x}")]
+    Exception(i32),
+    /// Its exit code.
+    #[error("exited with {0}")]
+    Code(i32),
+    /// There is no exit status: it may be waiting for a device.
+    #[default]
+    #[error("did not exit")]
+    Unknown,
+}
+
+impl Ending {
+    fn of(status: ExitStatus) -> Self {
+        #[cfg(unix)]
+        if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
+            return match signal {
+                libc::SIGSYS => Self::BlockedCall,
+                libc::SIGKILL => Self::Killed,
+                _ => Self::Signal(signal),
+            };
+        }
+        match status.code() {
+            Some(SANDBOX_EXIT) => Self::NoSandbox,
+            Some(code @ ..0) => Self::Exception(code),
+            Some(code) => Self::Code(code),
+            None => Self::Unknown,
+        }
     }
 }
 
@@ -383,20 +349,6 @@ const LOG_BYTES_MAX: u64 = 64 * 1024;
 #[cfg(test)]
 mod tests {
     use super::{OWN, REPLACED, running};
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn a_guard_is_held_until_its_child_has_ended() {
-        use std::sync::mpsc::{TryRecvError, channel};
-        let (guard, held) = channel::<()>();
-        let command = ["/bin/sh", "-c", "read line"].map(String::from).to_vec();
-        let starting = super::start("test".to_owned(), command, Vec::new(), guard).unwrap();
-        let lines = starting.lines.blocking_recv().unwrap().unwrap();
-        assert_eq!(held.try_recv(), Err(TryRecvError::Empty));
-        drop(starting.keeper);
-        held.recv().unwrap_err();
-        assert!(!std::fs::exists(format!("/proc/{}", lines.id)).unwrap());
-    }
 
     #[test]
     fn on_windows_drivers_find_their_caches_and_no_secret_is_passed() {

@@ -3,11 +3,12 @@
 //! Both ends are the same binary, so nothing is versioned. The child reads files of unknown
 //! authors, and one of them may take it over: the parent decodes its frames like those of an
 //! untrusted peer.
+#![expect(missing_docs, reason = "the comment on a frame describes its fields")]
 
 use crate::config::{Room, Rooms, Run};
 use crate::gguf::{CacheType, Table, View};
+use crate::ipc::process::Device;
 use crate::plan::Speculation;
-use crate::process::Device;
 use bytes::Bytes;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::{Command, Event};
@@ -17,11 +18,10 @@ use messages::{Digest, Label, List, ModelId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Read};
-use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// A message to the child.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum ToChild {
+pub enum ToChild {
     /// The first frame, sent once: load this model.
     Load(Box<(Setup, ModelSetup)>),
     /// A command of the worker, except Attach.
@@ -55,91 +55,91 @@ pub(crate) enum ToChild {
 
 /// What decides whether a conversation is of use to a prompt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Outline {
-    pub(crate) tenant: Digest,
-    pub(crate) tokens: Vec<i32>,
+pub struct Outline {
+    pub tenant: Digest,
+    pub tokens: Vec<i32>,
     /// How many of them were its last prompt.
-    pub(crate) prompt: usize,
+    pub prompt: usize,
     /// The fewest of them that it can be cut back to without a checkpoint.
-    pub(crate) floor: usize,
+    pub floor: usize,
 }
 
 /// What is known of a conversation's state without reading it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Saved {
-    pub(crate) outline: Outline,
+pub struct Saved {
+    pub outline: Outline,
     /// The tokens and bytes of each checkpoint. They follow the state, and count in `bytes`.
-    pub(crate) checkpoints: Vec<(usize, usize)>,
-    pub(crate) bytes: u64,
+    pub checkpoints: Vec<(usize, usize)>,
+    pub bytes: u64,
     /// The type of its cache, and the layers that GPUs have computed. It is of use only to a
     /// process with the same.
-    pub(crate) layout: (CacheType, u32),
+    pub layout: (CacheType, u32),
 }
 
 impl Saved {
     /// Its name. Both sides derive it, so a child can ask for a state that is still being written.
-    pub(crate) fn key(&self) -> u64 {
+    pub fn key(&self) -> u64 {
         let encoded = postcard::to_extend(self, Vec::new()).unwrap_or_default();
         Digest::of("mesh-node saved state", &[&encoded]).short()
     }
 }
 
 /// The frames of a file.
-pub(crate) fn pieces(file: &[u8]) -> impl Iterator<Item = ToChild> {
+pub fn pieces(file: &[u8]) -> impl Iterator<Item = ToChild> {
     let pieces = file.chunks(PIECE_BYTES);
     pieces.map(|piece| ToChild::Piece(Bytes::copy_from_slice(piece)))
 }
 
 /// The configuration of the child.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Setup {
+pub struct Setup {
     /// The maximum number of tokens that one computation reads.
-    pub(crate) chunk: u32,
+    pub chunk: u32,
     /// The names of the GPUs that it computes on; if there are none, the processor computes.
-    pub(crate) gpus: Vec<String>,
+    pub gpus: Vec<String>,
     /// The folder in which a GPU's driver keeps what it has compiled.
-    pub(crate) cache: Option<String>,
+    pub cache: Option<String>,
     /// The bytes that the parent's disk has for conversations.
-    pub(crate) disk_cache: u64,
+    pub disk_cache: u64,
     /// All files that it may read.
-    pub(crate) files: Vec<String>,
+    pub files: Vec<String>,
     /// Whether the user has turned the sandbox off.
-    pub(crate) is_unconfined: bool,
+    pub is_unconfined: bool,
 }
 
 /// One model, with the metadata of its file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ModelSetup {
-    pub(crate) id: ModelId,
+pub struct ModelSetup {
+    pub id: ModelId,
     /// All files of the model. llama.cpp is told the first.
-    pub(crate) parts: Vec<String>,
-    pub(crate) rooms: Rooms,
-    pub(crate) template: Option<String>,
-    pub(crate) run: Run,
+    pub parts: Vec<String>,
+    pub rooms: Rooms,
+    pub template: Option<String>,
+    pub run: Run,
     /// Bytes that stay free on each GPU.
-    pub(crate) spare: u64,
+    pub spare: u64,
     /// Bytes for checkpoints, and for conversations that have left the context.
-    pub(crate) state_cache: u64,
-    pub(crate) purpose: Purpose,
+    pub state_cache: u64,
+    pub purpose: Purpose,
     /// Whether it turns speech into text.
-    pub(crate) hears: bool,
+    pub hears: bool,
     /// The file with which it sees.
-    pub(crate) projector: Option<String>,
+    pub projector: Option<String>,
     /// The file with which it tells speakers apart.
-    pub(crate) speakers: Option<String>,
+    pub speakers: Option<String>,
     /// The numbers in one head's key, and in its value.
-    pub(crate) head_lengths: (u32, u32),
-    pub(crate) speculation: Speculation,
+    pub head_lengths: (u32, u32),
+    pub speculation: Speculation,
     /// The earlier recurrent states that it keeps if it guesses.
-    pub(crate) snapshots: u32,
-    pub(crate) draft: Option<DraftSetup>,
+    pub snapshots: u32,
+    pub draft: Option<DraftSetup>,
     /// The layers that are computed here, if the model is split.
-    pub(crate) stage: Option<StageSetup>,
+    pub stage: Option<StageSetup>,
 }
 
 /// What a model does with a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Purpose {
+pub enum Purpose {
     /// It continues the text.
     Generate,
     /// It turns the text into a vector.
@@ -150,14 +150,14 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     /// Whether the model reads a text in one computation, and draws no tokens.
-    pub(crate) fn pools(self) -> bool {
+    pub fn pools(self) -> bool {
         self != Self::Generate
     }
 }
 
 impl ModelSetup {
     /// All files that its process reads.
-    pub(crate) fn files(&self) -> Vec<String> {
+    pub fn files(&self) -> Vec<String> {
         let draft = self.draft.iter().flat_map(|draft| &draft.path);
         let all = self.parts.iter().chain(&self.projector).chain(draft);
         all.chain(&self.speakers).cloned().collect()
@@ -166,16 +166,16 @@ impl ModelSetup {
 
 /// What guesses tokens for a model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DraftSetup {
+pub struct DraftSetup {
     /// Its file; nothing for layers of the model's own.
-    pub(crate) path: Option<String>,
-    pub(crate) kind: DraftKind,
+    pub path: Option<String>,
+    pub kind: DraftKind,
     /// The memory that it takes.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum DraftKind {
+pub enum DraftKind {
     /// A whole model with the same vocabulary.
     Model,
     /// Layers that continue from the model's hidden state (MTP).
@@ -186,36 +186,36 @@ pub(crate) enum DraftKind {
 
 /// A stage of a split model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StageSetup {
+pub struct StageSetup {
     /// Its file, in ranges of the model's files.
-    pub(crate) view: View,
+    pub view: View,
     /// The embeddings of a helper; nothing at the owner.
-    pub(crate) table: Option<Table>,
+    pub table: Option<Table>,
     /// The number of helpers before the owner's stage.
-    pub(crate) helpers: u32,
+    pub helpers: u32,
 }
 
 /// Where a model is, and how much of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Placed {
-    pub(crate) room: Room,
+pub struct Placed {
+    pub room: Room,
     /// Whether its draft model or its MTP head is loaded.
-    pub(crate) drafts: bool,
+    pub drafts: bool,
     /// The number of layers that are wholly on the GPUs.
-    pub(crate) layers: u32,
+    pub layers: u32,
     /// The number of layers of the model.
-    pub(crate) layers_all: u32,
+    pub layers_all: u32,
     /// Bytes of the GPUs' memory that are in use, by this model and by others, and all of them.
-    pub(crate) memory: Option<(u64, u64)>,
+    pub memory: Option<(u64, u64)>,
     /// Whether its projector is loaded.
-    pub(crate) sees: bool,
+    pub sees: bool,
     /// Whether its speaker model is loaded.
-    pub(crate) diarizes: bool,
+    pub diarizes: bool,
 }
 
 /// A message from the child.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum FromChild {
+pub enum FromChild {
     /// It loads its model. So much of it is in memory.
     Loading { permille: u16 },
     /// It serves its model from this place, or cannot load it for this reason. Identical results
@@ -261,7 +261,7 @@ pub(crate) enum FromChild {
 }
 
 /// A frame with its length before it.
-pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, &'static str> {
+pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, &'static str> {
     let mut frame = postcard::to_extend(message, vec![0; LENGTH_BYTES]).map_err(|_| MALFORMED)?;
     let length = u32::try_from(frame.len() - LENGTH_BYTES).unwrap_or(u32::MAX);
     body_length(length, FRAME_BYTES_MAX)?;
@@ -270,13 +270,13 @@ pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, &'static str>
 }
 
 /// The length of a frame's body, from the number before it.
-pub(crate) fn body_length(length: u32, max: usize) -> Result<usize, &'static str> {
+pub fn body_length(length: u32, max: usize) -> Result<usize, &'static str> {
     let length = usize::try_from(length).ok();
     length.filter(|length| *length <= max).ok_or(TOO_LONG)
 }
 
 /// The body of the next frame; nothing if the other end is closed.
-pub(crate) fn receive(mut socket: impl Read, max: usize) -> Result<Option<Vec<u8>>, String> {
+pub fn receive(mut socket: impl Read, max: usize) -> Result<Option<Vec<u8>>, String> {
     let mut length = [0; LENGTH_BYTES];
     match socket.read_exact(&mut length) {
         Ok(()) => {}
@@ -288,20 +288,8 @@ pub(crate) fn receive(mut socket: impl Read, max: usize) -> Result<Option<Vec<u8
     read.map(|()| Some(body)).map_err(|error| error.to_string())
 }
 
-/// The next frame of a child; nothing if it has ended.
-pub(crate) async fn read_frame(
-    pipe: &mut (impl AsyncRead + Unpin),
-) -> Result<Option<FromChild>, &'static str> {
-    let Ok(length) = pipe.read_u32_le().await else {
-        return Ok(None);
-    };
-    let mut body = vec![0; body_length(length, FRAME_BYTES_MAX)?];
-    let read = pipe.read_exact(&mut body).await.ok();
-    read.map(|_| decode(&body)).transpose()
-}
-
 /// Decodes a frame's body, which must be one whole message.
-pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, &'static str> {
+pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, &'static str> {
     match postcard::take_from_bytes(body) {
         Ok((message, [])) => Ok(message),
         Ok(_) | Err(_) => Err(MALFORMED),
@@ -314,9 +302,11 @@ const MALFORMED: &str = "a frame of the engine's process is malformed";
 const LENGTH_BYTES: usize = 4;
 /// A job with the longest prompt (960 KiB) and the longest resume log (131,072 ids of up to five
 /// bytes), or a model's template, with room for the rest.
-pub(crate) const FRAME_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub const FRAME_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A part of a file: small beside the limit of a frame, and large beside its cost.
-pub(crate) const PIECE_BYTES: usize = 256 * 1024;
+pub const PIECE_BYTES: usize = 256 * 1024;
+/// Each state keeps a file open.
+pub const STATES_MAX: usize = 64;
 /// llama.cpp takes 16 GPUs.
 pub(crate) const DEVICES_MAX: usize = 32;
 /// One each for files, system calls and limits, and room for as many again.

@@ -1,6 +1,6 @@
 //! The models that a node is to serve, as they were found on the disk.
 
-use crate::models::SpeakerModel;
+use crate::files::SpeakerModel;
 use crate::{Checked, ModelFile, Unserved};
 use messages::ModelId;
 use messages::library::Inventory;
@@ -8,20 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The models of a node, and those that cannot be served, which do not affect the others.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Found {
+pub struct Found {
     pub(super) models: Vec<ModelFile>,
     /// Those of them that only a request loads.
     pub(super) on_demand: BTreeSet<ModelId>,
     pub(super) unserved: Vec<Unserved>,
     /// The progress of the digests, while some models have provisional ids.
-    pub(crate) checked: Option<Checked>,
+    pub checked: Option<Checked>,
     /// With whom the models of these names would fit.
-    pub(crate) advice: BTreeMap<String, String>,
+    pub advice: BTreeMap<String, String>,
 }
 
 impl Found {
     /// The models of an inventory. `files` has the file of each entry.
-    pub(crate) fn of(inventory: &Inventory, files: &BTreeMap<String, ModelFile>) -> Self {
+    pub fn of(inventory: &Inventory, files: &BTreeMap<String, ModelFile>) -> Self {
         let mut found = Self::default();
         for entry in &inventory.entries {
             // An unloaded copy gives its name up, and its file may be deleted.
@@ -41,7 +41,7 @@ impl Found {
     }
 
     /// Adds a model that is loaded at the start, if it has room.
-    fn add(&mut self, model: ModelFile) {
+    pub(super) fn add(&mut self, model: ModelFile) {
         self.on_demand.remove(&model.id());
         self.insert(model);
     }
@@ -72,7 +72,8 @@ impl Found {
         }
     }
 
-    pub(crate) fn model(&self, id: ModelId) -> Option<&ModelFile> {
+    /// The model with this id.
+    pub fn model(&self, id: ModelId) -> Option<&ModelFile> {
         self.models.iter().find(|model| model.id() == id)
     }
 
@@ -81,29 +82,31 @@ impl Found {
     }
 
     /// Gives each model that transcribes speech this speaker model.
-    pub(crate) fn set_speakers(&mut self, file: Option<&SpeakerModel>) {
+    pub fn set_speakers(&mut self, file: Option<&SpeakerModel>) {
         for model in self.models.iter_mut().filter(|it| it.header.hears()) {
             model.speakers = file.cloned();
         }
     }
 
-    pub(crate) fn retain(&mut self, such: impl Fn(&ModelFile) -> bool) {
+    /// Keeps only such models.
+    pub fn retain(&mut self, such: impl Fn(&ModelFile) -> bool) {
         self.models.retain(such);
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &ModelFile> {
+    /// All models that can be served.
+    pub fn all(&self) -> impl Iterator<Item = &ModelFile> {
         self.models.iter()
     }
 
     /// The models that are loaded at the start.
-    pub(crate) fn served(&self) -> impl Iterator<Item = &ModelFile> {
+    pub fn served(&self) -> impl Iterator<Item = &ModelFile> {
         self.models
             .iter()
             .filter(|model| !self.is_on_demand(model.id()))
     }
 
     /// Whether some model is loaded at the start.
-    pub(crate) fn serves_any(&self) -> bool {
+    pub fn serves_any(&self) -> bool {
         self.models.len() > self.on_demand.len()
     }
 

@@ -2,11 +2,60 @@
 
 use super::{Found, Helpers};
 use crate::gguf::{ARCHITECTURES, Header, Sequences};
-use crate::{ModelFile, means};
+use crate::{Device, ModelFile, means};
+use messages::group::Group;
+use messages::wire::stage::Offer;
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+/// What a computer has for a stage.
+#[derive(Clone, Debug, Default)]
+pub struct Computer {
+    /// Bytes of memory: that of its GPUs, if it has any.
+    pub room: u64,
+    /// The GPUs.
+    pub gpus: Vec<Device>,
+    /// Threads of computation.
+    pub threads: u32,
+    /// The program of an engine's process, and its first arguments.
+    pub command: Vec<String>,
+    /// That process's variables.
+    pub environment: Vec<(String, String)>,
+    /// The node's folder.
+    pub home: PathBuf,
+}
+
+impl Computer {
+    /// Its memory, without a measured speed.
+    #[must_use]
+    pub fn offer(&self) -> Offer {
+        Offer {
+            room: self.room,
+            is_gpu: !self.gpus.is_empty(),
+            ..Offer::default()
+        }
+    }
+}
+
+/// The group of a home. Without a readable file nobody has the user's consent.
+#[must_use]
+pub fn read_group(home: &Path) -> Option<Group> {
+    let path = home.join(platform::home::GROUP);
+    let read = std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+    read.unwrap_or_else(|error| {
+        if error.kind() != ErrorKind::NotFound {
+            tracing::warn!(
+                "no model can run together with other computers: {}: {error}",
+                path.display()
+            );
+        }
+        None
+    })
+}
 
 /// The helpers of each model that is split, by its name.
-pub(crate) fn helpers_of(
+pub fn helpers_of(
     helpers: &Helpers,
     found: &Found,
 ) -> Result<BTreeMap<String, Vec<String>>, String> {

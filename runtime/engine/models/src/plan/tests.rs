@@ -1,5 +1,4 @@
 use super::*;
-use crate::store::files::Files;
 use messages::Label;
 
 fn gpu(n: usize, kind: DeviceKind, free: u64) -> Device {
@@ -22,8 +21,14 @@ fn machine(gpus: Vec<Device>) -> Capacity {
 }
 
 fn found(references: &[String], home: &Path) -> Found {
-    let first = Files::new(home).first_inventory(references, &[]);
-    Found::of(&first.inventory, &first.files)
+    let mut found = Found::default();
+    for reference in references {
+        match crate::resolve(reference, home) {
+            Ok(model) => found.add(model),
+            Err(why) => found.refuse(reference.clone(), why),
+        }
+    }
+    found
 }
 
 /// What holds for all models.

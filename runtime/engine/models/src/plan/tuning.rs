@@ -1,8 +1,8 @@
 //! The settings that trade memory, speed and precision against each other.
 
 use super::Found;
+use crate::files::draft::Draft;
 use crate::gguf::CacheType;
-use crate::models::draft::Draft;
 use crate::{ModelFile, means};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -89,7 +89,7 @@ impl FromStr for Speculation {
 
 /// The user's tuning, with the files of its draft models.
 #[derive(Debug)]
-pub(crate) struct Tuner {
+pub struct Tuner {
     tuning: Tuning,
     /// Each draft model or why it cannot be read, by the name of the model that it is for.
     drafts: Vec<(String, Result<Draft, String>)>,
@@ -97,7 +97,7 @@ pub(crate) struct Tuner {
 
 impl Tuner {
     /// Reads the headers of the draft models. `found` are the models at the start.
-    pub(crate) fn new(tuning: Tuning, found: &Found, home: &Path) -> Self {
+    pub fn new(tuning: Tuning, found: &Found, home: &Path) -> Self {
         let largest = found.served().max_by_key(|model| model.bytes());
         let largest = largest.map(|model| (&model.name, &tuning.all));
         if largest.is_none() && tuning.all.draft.is_some() {
@@ -114,7 +114,7 @@ impl Tuner {
     }
 
     /// Gives each model its settings.
-    pub(crate) fn apply(&self, found: &mut Found) {
+    pub fn apply(&self, found: &mut Found) {
         for model in &mut found.models {
             let own = self
                 .tuning

@@ -1,32 +1,14 @@
 //! The models that are split, by `with` or by the group, and those that would have to be.
 
 use super::{Engines, Planned};
-use crate::plan::{Capacity, Found, computer, least, split_engine};
-use crate::{Computer, LlamaConfig, ModelFile, Split};
 use host::Locked;
 use messages::DeviceId;
 use messages::group::Group;
-use std::io::ErrorKind;
-use std::path::Path;
+use models::plan::{Capacity, Found, computer, least, split_engine};
+use models::{Computer, LlamaConfig, ModelFile, Split};
 
 /// The device of the first model that `with` splits: no computer has so many GPUs.
 const FIRST_SPLIT: u16 = DeviceId::GROUP.0 + 1;
-
-/// The group of a home. Without a readable file nobody has the user's consent.
-#[must_use]
-pub fn read_group(home: &Path) -> Option<Group> {
-    let path = home.join(platform::home::GROUP);
-    let read = std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-    read.unwrap_or_else(|error| {
-        if error.kind() != ErrorKind::NotFound {
-            tracing::warn!(
-                "no model can run together with other computers: {}: {error}",
-                path.display()
-            );
-        }
-        None
-    })
-}
 
 impl Engines {
     /// The engines of the split models, which it takes out of `found`. The last is the group's.
@@ -89,7 +71,7 @@ impl Engines {
         let mut planned = self.planned.locked();
         if planned.group != group {
             planned.group = group;
-            self.plan_again(&mut planned);
+            self.plan_again(&planned);
             self.changes.send_replace(());
         }
     }
@@ -106,7 +88,9 @@ impl Engines {
         let mut now = computer(model, &self.command, (&self.settings, &machine), &self.home)?;
         // Whole models may load at the same time, so the free memory does not show them.
         let whole = self.whole();
-        let whole = whole.served().filter(|it| !self.unloaded.has(it.id()));
+        let whole = whole
+            .served()
+            .filter(|it| !self.planned.locked().inventory.is_unloaded(it.id()));
         let taken = whole.map(least).fold(0, u64::saturating_add);
         if taken > 0 && (!self.splits.is_empty() || self.group().is_some()) {
             now.room = now.room.min(self.room().saturating_sub(taken));
@@ -130,15 +114,15 @@ impl Engines {
         let mut planned = self.planned.locked();
         let is_new = planned.advice.insert(name.to_owned(), advice.clone()) != Some(advice);
         if is_new {
-            self.plan_again(&mut planned);
+            self.plan_again(&planned);
         }
         is_new
     }
 
-    pub(super) fn plan_again(&self, planned: &mut Planned) {
+    pub(super) fn plan_again(&self, planned: &Planned) {
         // The same models were planned before.
         if let Ok(engines) = self.engines_for(planned, planned.engines.len()) {
-            planned.hand_over(engines);
+            planned.hand_over(engines, None);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The policy on made-up machines, with made-up texts: the clock is a sum.
 
 use super::*;
-use crate::gguf::forge::Random;
+use crate::forge::Random;
 
 /// The time of a computation with so many guesses, where 1 is that without any.
 type Machine = fn(usize) -> f64;

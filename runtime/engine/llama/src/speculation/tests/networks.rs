@@ -1,6 +1,6 @@
 //! Tiny networks of the architectures that guess, with the vocabulary of `Forge::tiny`.
 
-use crate::gguf::forge::{Forge, Random, Tensor, Value};
+use crate::forge::{Forge, Random, Tensor, Value};
 
 const WIDTH: usize = 64;
 

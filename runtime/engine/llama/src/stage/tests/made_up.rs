@@ -1,7 +1,7 @@
 //! Has llama.cpp write small models with random weights.
 
-use crate::child::llama::backend;
-use crate::gguf::forge::Random;
+use crate::forge::Random;
+use crate::llama::backend;
 use llama_cpp_sys_2 as sys;
 use std::ffi::{CStr, CString, c_void};
 use std::path::Path;
@@ -84,7 +84,7 @@ fn numbers(architecture: &str) -> Vec<(&'static str, u32)> {
 }
 
 /// Writes a model. These keys replace the usual ones.
-pub(in crate::child) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
+pub(crate) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
     let fractions = [
         ("attention.layer_norm_rms_epsilon", 1e-5),
         ("attention.layer_norm_epsilon", 1e-5),

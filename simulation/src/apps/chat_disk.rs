@@ -5,32 +5,30 @@ use chats::ChatId;
 use chats::store::{Digest, Done, Fault, Label, Operation, Part, SCAN_MAX, STORE, Summary};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Small, so that a chat takes several.
 const CHUNK_BYTES: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct File {
-    pub(super) turns: Vec<String>,
-    pub(super) label: Label,
-    pub(super) origin: Option<NodeId>,
-    pub(super) branch_of: Option<ChatId>,
+pub(crate) struct ChatFile {
+    pub(crate) turns: Vec<String>,
+    pub(crate) label: Label,
+    pub(crate) origin: Option<NodeId>,
+    pub(crate) branch_of: Option<ChatId>,
 }
 
-impl File {
+impl ChatFile {
     fn digest(&self) -> Digest {
         let parts = Vec::from_iter(self.turns.iter().map(String::as_bytes));
-        *messages::Digest::of("chat", &parts)
-            .0
-            .first_chunk()
-            .unwrap()
+        let whole = messages::Digest::of("chat", &parts);
+        std::array::from_fn(|at| whole.0[at])
     }
 
     fn summary(&self) -> Summary {
         Summary {
             digest: self.digest(),
-            turns: self.turns.len().try_into().unwrap(),
+            turns: self.turns.len().try_into().unwrap_or_default(),
             title: self.turns.first().cloned().unwrap_or_default(),
             updated: 0,
             label: self.label.clone(),
@@ -41,23 +39,23 @@ impl File {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Files {
-    pub(super) saved: BTreeMap<ChatId, File>,
-    pub(super) opened: BTreeMap<ChatId, File>,
-    pub(super) is_full: bool,
-    pub(super) operations: usize,
+pub(crate) struct Files {
+    pub(crate) saved: BTreeMap<ChatId, ChatFile>,
+    pub(crate) opened: BTreeMap<ChatId, ChatFile>,
+    pub(crate) is_full: bool,
+    pub(crate) operations: usize,
     arriving: Vec<u8>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Disk(Arc<Mutex<Files>>);
+pub(crate) struct Disk(Arc<Mutex<Files>>);
 
 impl Disk {
-    pub(super) fn files(&self) -> MutexGuard<'_, Files> {
-        self.0.lock().unwrap()
+    pub(crate) fn files(&self) -> MutexGuard<'_, Files> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn driver(&self) -> Registration {
+    pub(crate) fn driver(&self) -> Registration {
         let disk = self.clone();
         Registration::driver(STORE, move || {
             let disk = disk.clone();
@@ -67,14 +65,19 @@ impl Disk {
 }
 
 impl Files {
-    fn with(&self, id: ChatId, digest: Digest) -> Result<&File, Fault> {
+    fn with(&self, id: ChatId, digest: Digest) -> Result<&ChatFile, Fault> {
         (self.saved.get(&id))
             .filter(|it| it.digest() == digest)
             .ok_or(Fault::Changed)
     }
 
-    fn put(&mut self, id: ChatId, file: File, replaces: Option<Digest>) -> Result<ChatId, Fault> {
-        if self.saved.get(&id).map(File::digest) != replaces {
+    fn put(
+        &mut self,
+        id: ChatId,
+        file: ChatFile,
+        replaces: Option<Digest>,
+    ) -> Result<ChatId, Fault> {
+        if self.saved.get(&id).map(ChatFile::digest) != replaces {
             return Err(Fault::Changed);
         }
         if self.is_full {
@@ -85,9 +88,12 @@ impl Files {
     }
 
     fn fetch(&mut self, operation: &Operation) -> Result<Option<Done>, Fault> {
-        let encoded = |file: &File| postcard::to_stdvec(file).unwrap();
+        let encoded = |file: &ChatFile| postcard::to_stdvec(file).unwrap_or_default();
         Ok(Some(if let Operation::Parts(id, digest) = *operation {
-            let length = encoded(self.with(id, digest)?).len().try_into().unwrap();
+            let length = encoded(self.with(id, digest)?)
+                .len()
+                .try_into()
+                .unwrap_or_default();
             Done::Parts(vec![(Part::Text, length)])
         } else if let Operation::Read(id, _, offset) = *operation {
             let all = encoded(self.saved.get(&id).ok_or(Fault::Changed)?);
@@ -122,7 +128,7 @@ impl Files {
             }
             Operation::Inspect(id) => id,
             Operation::Finish(id, digest, install) => {
-                let file = postcard::from_bytes::<File>(&self.arriving).ok();
+                let file = postcard::from_bytes::<ChatFile>(&self.arriving).ok();
                 let mut file = file
                     .filter(|it| it.digest() == digest)
                     .ok_or(Fault::Changed)?;
@@ -164,6 +170,6 @@ impl Files {
                 unreachable!()
             }
         };
-        Ok(Done::File(self.saved.get(&id).map(File::summary)))
+        Ok(Done::File(self.saved.get(&id).map(ChatFile::summary)))
     }
 }

@@ -1,0 +1,352 @@
+//! Scheduler: which models of a device are in memory, and which of them computes.
+//!
+//! # Role
+//! Each model in memory has a process of its own. The scheduler loads, evicts and unloads models,
+//! passes the worker's jobs to their processes, gives those turns, and replaces one that freezes.
+//! To the worker it is the engine. The engine's driver only starts, feeds and ends processes.
+//!
+//! # Inputs
+//! `scheduler::Input`: the worker's commands, and from the driver the plan and the reports of
+//! processes. Signals: Down of the driver and of the observer; messages that came back.
+//!
+//! # Output
+//! To the driver `processes::Command`, to the worker `engine::Event`, and to the observer the state
+//! of each model.
+//!
+//! Each model is in one state. A resting model is offered, and an unfit one is not.
+//!
+//! | input     | in state | next state |
+//! |-----------|----------|------------|
+//! | request   | Resting  | Starting   |
+//! | spawned   | Starting | Loading    |
+//! | loaded    | Loading  | Ready      |
+//! | idle time | Ready    | Stopping   |
+//! | exit      | Stopping | Resting    |
+//! | user load | Resting  | Starting   |
+//! | refused   | Starting | Unfit      |
+//! | user load | Unfit    | Starting   |
+//! | no plan   | Starting | Retrying   |
+//!
+//! A model that waits for memory, or for another one to load, is `Queued` before it starts.
+//!
+//! # Invariants
+//! A model has at most one process, and at most one process loads at a time. Its memory counts
+//! until it has exited. No answer is cut for another request; for a model that the user loads,
+//! answers get a minute. A job waits at most three minutes for memory. A process that stops
+//! answering is killed after the plan's `silence_max`, or five seconds later if it was idle.
+//!
+//! # Failure
+//! A lost process fails its own jobs, and its model loads again at the next request. If it was the
+//! only one, the driver is restarted instead, which loads the models again at the supervisor's
+//! pace. The scheduler itself fails if the driver has no room for a message.
+//!
+//! # After restart
+//! The driver ends all processes and sends the plan again. The worker has given its jobs up.
+
+mod children;
+mod held;
+mod jobs;
+mod model;
+mod models;
+mod offer;
+mod report;
+mod steps;
+mod turns;
+mod watchdog;
+
+#[cfg(test)]
+mod tests;
+
+use jobs::Jobs;
+use kernel::{Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, Signal, View, Watched};
+use messages::observer::{self, Fact, FactKey, ModelFact};
+use messages::ports::{engine, processes};
+use messages::scheduler::{Input, Seed};
+use messages::{
+    Address, DeviceId, Label, List, Message, Micros, Mono, Now, Token, inference_worker,
+};
+use models::Models;
+use offer::{Offer, Phase};
+use serde::{Deserialize, Serialize};
+
+/// The models and processes of one device. See the crate's page.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Scheduler {
+    device: DeviceId,
+    entropy: Entropy,
+    driver: Link,
+    has_worker: bool,
+    models: Models,
+    jobs: Jobs,
+    offer: Offer,
+    /// What the observer and the driver were told last.
+    reported: (Vec<ModelFact>, usize),
+    /// Until then, no input of a running answer needs a look at the models.
+    reviewed_until: Mono,
+    watched: Watched,
+}
+
+/// The connection to the driver. Events with another token are of an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Link {
+    Down,
+    Attaching(Token),
+    Up(Token),
+}
+
+impl Scheduler {
+    /// A scheduler that has not started.
+    #[must_use]
+    pub fn new(seed: Seed, ctx: Ctx) -> Self {
+        Self {
+            device: seed.device,
+            entropy: ctx.entropy,
+            driver: Link::Down,
+            has_worker: false,
+            models: Models::default(),
+            jobs: Jobs::default(),
+            offer: Offer::default(),
+            reported: (Vec::new(), 0),
+            reviewed_until: Mono::default(),
+            watched: Watched::default(),
+        }
+    }
+
+    fn order(&self, command: processes::Command, out: &mut Outbox) {
+        out.tell(Message::Engine(
+            self.device,
+            engine::Command::Processes(command),
+        ));
+    }
+
+    fn tell_worker(&self, events: impl IntoIterator<Item = engine::Event>, out: &mut Outbox) {
+        for event in events.into_iter().filter(|_| self.has_worker) {
+            out.tell(Message::Worker(
+                self.device,
+                inference_worker::Input::Engine(event),
+            ));
+        }
+    }
+
+    fn tell_observer(&self, out: &mut Outbox) {
+        let fact = Box::new(Fact::Engine(List::truncated(self.reported.0.clone())));
+        out.tell(Message::Observer(observer::Input::Fact(
+            FactKey::Engine(self.device),
+            fact,
+        )));
+    }
+
+    fn resync(&mut self, who: Address, out: &mut Outbox) {
+        out.watch(who);
+        if who == Address::Observer {
+            return self.tell_observer(out);
+        }
+        let token = Token(self.entropy.number());
+        self.driver = Link::Attaching(token);
+        self.order(processes::Command::Attach(token), out);
+    }
+
+    fn on_command(&mut self, now: Mono, command: engine::Command, out: &mut Outbox) {
+        use engine::Command;
+        self.has_worker = true;
+        match command {
+            Command::Attach => {
+                self.jobs.end_all(now);
+                self.tell_worker(self.offer.all(), out);
+            }
+            Command::Begin(job) if self.offer.phase != Phase::Ready => {
+                self.jobs.reject(job.id, jobs::not_ready());
+            }
+            Command::Begin(job) => {
+                self.models.on_request(job.model);
+                self.jobs.begin(now, job);
+            }
+            Command::Step(jobs) => self.jobs.step(jobs),
+            Command::End(job) => self.jobs.end(now, job),
+            // These go to the driver directly.
+            Command::Split(..) | Command::Processes(_) => {}
+        }
+    }
+
+    /// The driver's incarnation ends, and with it all processes and jobs.
+    fn lose_driver(&mut self, why: &str, out: &mut Outbox) {
+        (self.driver, self.jobs, self.offer) = (Link::Down, Jobs::default(), Offer::default());
+        self.reported.1 = 0;
+        self.models.on_driver_lost();
+        self.tell_worker(
+            [engine::Event::Failed {
+                why: Label::truncated(why),
+            }],
+            out,
+        );
+    }
+
+    /// Decides what follows from an input, and tells everybody.
+    fn settle(&mut self, now: Now, out: &mut Outbox) {
+        self.reviewed_until = now.mono + REVIEW_AFTER;
+        let is_up = matches!(self.driver, Link::Up(_));
+        if is_up {
+            self.review(now, out);
+        }
+        self.flush(now.mono, out);
+        if is_up || self.models.plan.obstacle.is_some() {
+            let news = self.offer.update(&self.models);
+            self.tell_worker(news, out);
+        }
+        let facts = self.models.facts();
+        if facts != self.reported.0 {
+            self.reported.0 = facts;
+            self.tell_observer(out);
+        }
+        if std::mem::replace(&mut self.reported.1, self.jobs.len()) != self.jobs.len() {
+            self.order(processes::Command::Jobs(self.jobs.len()), out);
+        }
+    }
+
+    fn flush(&mut self, now: Mono, out: &mut Outbox) {
+        let events = self.jobs.flush(now);
+        self.tell_worker(events, out);
+        for (model, feed) in std::mem::take(&mut self.jobs.feeds) {
+            self.order(processes::Command::Feed(model, feed), out);
+        }
+    }
+}
+
+/// Whether an input comes with each token, and changes no model's state.
+const fn is_routine(input: &Input) -> bool {
+    use engine::Event::{Beacon, Preview, Progress, Stepped};
+    use processes::Report::{Alive, Job, TurnOver, WantsTurn};
+    matches!(
+        input,
+        Input::Worker(engine::Command::Step(_))
+            | Input::Driver(
+                _,
+                processes::Event::Child(
+                    _,
+                    Job(Stepped(_) | Beacon { .. } | Progress { .. } | Preview { .. })
+                        | WantsTurn
+                        | TurnOver
+                        | Alive
+                )
+            )
+    )
+}
+
+impl Machine for Scheduler {
+    type Input = Input;
+
+    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
+        let is_quick = is_routine(&input) && now.mono < self.reviewed_until;
+        match input {
+            Input::Worker(command) => self.on_command(now.mono, command, out),
+            Input::Driver(token, _)
+                if ![Link::Attaching(token), Link::Up(token)].contains(&self.driver) => {}
+            Input::Driver(token, processes::Event::Plan(plan)) => {
+                self.models.follow(*plan, self.driver != Link::Up(token));
+                self.driver = Link::Up(token);
+            }
+            Input::Driver(_, processes::Event::Child(model, report)) => {
+                self.on_report(now.mono, model, report, out);
+            }
+        }
+        match is_quick {
+            true => self.flush(now.mono, out),
+            false => self.settle(now, out),
+        }
+        Ok(())
+    }
+
+    fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
+        let driver = Address::Engine(self.device);
+        match signal {
+            Signal::Started(_) => {
+                self.resync(driver, out);
+                self.resync(Address::Observer, out);
+            }
+            Signal::Down { who, why, .. } => {
+                if who == driver && self.driver != Link::Down {
+                    kernel::sometimes!(true, "scheduler: its driver is lost");
+                    self.lose_driver("the engine stopped", out);
+                    let is_parked = matches!(why, Exit::StartFailed(_) | Exit::NoActor);
+                    self.models.plan.obstacle =
+                        is_parked.then(|| "the engine could not start".to_owned());
+                }
+                if who == driver && why.is_crash() {
+                    self.tell_worker(
+                        [engine::Event::Loading {
+                            models: List::new(),
+                        }],
+                        out,
+                    );
+                }
+                if self.watched.on_down(now.mono, who, &why) {
+                    self.resync(who, out);
+                }
+            }
+            Signal::Returned { message, why } if message.to() == Address::Observer => {
+                self.watched.on_returned(now.mono, Address::Observer, why);
+            }
+            Signal::Returned { message, why } if why.is_full() && message.to() == driver => {
+                return Err(Failure(format!(
+                    "{} has no room for a message",
+                    message.to()
+                )));
+            }
+            // A lost driver is reported as down. A worker that misses an answer attaches again.
+            Signal::Returned { .. } => {}
+        }
+        self.settle(now, out);
+        Ok(())
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        Deadline::earliest([
+            self.watched.deadline(),
+            self.jobs.deadline(self.models.plan.silence_max),
+            self.models_deadline(),
+        ])
+    }
+
+    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        for who in self.watched.take_due(now.mono) {
+            self.resync(who, out);
+        }
+        self.kill_frozen(now.mono, out);
+        self.settle(now, out);
+        Ok(())
+    }
+
+    fn view(&self) -> View {
+        View {
+            phase: match self.offer.phase {
+                Phase::Starting => "starting",
+                Phase::Ready => "ready",
+                Phase::Refused => "refused",
+            },
+            facts: vec![
+                ("models", self.models.planned().count().to_string()),
+                ("processes", self.models.running().count().to_string()),
+                ("jobs", self.jobs.len().to_string()),
+            ],
+        }
+    }
+
+    fn invariants(&self) {
+        let all = &self.models.all;
+        let loading = all
+            .iter()
+            .filter(|it| it.child().is_some() && it.loaded().is_none());
+        assert!(loading.count() <= 1, "two models load at once");
+        for model in all {
+            let takes_jobs = self.jobs.is_open(model.id());
+            assert_eq!(
+                model.child().is_some(),
+                takes_jobs,
+                "jobs go to a model in another state"
+            );
+        }
+    }
+}
+
+/// Users see to the second when a model unloads, and a running answer moves that time.
+const REVIEW_AFTER: Micros = Micros::from_secs(1);

@@ -1,0 +1,105 @@
+//! What the worker is told about the device. It hears each change once.
+
+use crate::model::{Model, State};
+use crate::models::Models;
+use messages::ports::engine::Event;
+use messages::{Label, List, ModelAdvert, NetworkId};
+use serde::{Deserialize, Serialize};
+
+/// Whether the device takes jobs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    /// It loads its first model.
+    #[default]
+    Starting,
+    Ready,
+    /// It has no model that it can serve.
+    Refused,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    pub(crate) phase: Phase,
+    /// The only network that may use a split model.
+    pub(crate) network: Option<NetworkId>,
+    /// The events that describe the phase.
+    events: Vec<Event>,
+    coming: Vec<ModelAdvert>,
+}
+
+impl Offer {
+    /// The answer to `Attach`, as far as it is known.
+    pub(crate) fn all(&self) -> Vec<Event> {
+        let network = self.network.map(Event::Network).into_iter();
+        network
+            .chain(self.events.clone())
+            .chain(self.loading())
+            .collect()
+    }
+
+    /// Returns what is new to the worker.
+    pub(crate) fn update(&mut self, models: &Models) -> Vec<Event> {
+        let Some((phase, events)) = self.judge(models) else {
+            return Vec::new();
+        };
+        let coming = if phase == Phase::Refused {
+            Vec::new()
+        } else {
+            models.coming()
+        };
+        let is_same = (phase, &events) == (self.phase, &self.events);
+        if is_same && coming == self.coming {
+            return Vec::new();
+        }
+        // Ready withdraws the models that were coming.
+        let mut news = if is_same && !coming.is_empty() {
+            Vec::new()
+        } else {
+            events.clone()
+        };
+        (self.phase, self.events, self.coming) = (phase, events, coming);
+        news.extend(self.loading());
+        news
+    }
+
+    /// The next phase; `None` if the worker is left with what it knows.
+    fn judge(&self, models: &Models) -> Option<(Phase, Vec<Event>)> {
+        let any = |such: fn(&Model) -> bool| models.all.iter().any(such);
+        let all_rest = models
+            .planned()
+            .all(|it| matches!(it.settled(), State::Resting | State::Unfit(..)));
+        let unserved = models.unserved();
+        if let Some(why) = &models.plan.obstacle {
+            Some(self.refusal(why, None))
+        } else if models.plan.checking.is_some() {
+            None
+        } else if !unserved.is_empty() && !any(|it| it.is_offered() || it.child().is_some()) {
+            Some(self.refusal(&unserved.join("; "), None))
+        } else if let Some((why, advert)) = models.waiting() {
+            Some(self.refusal(&why, Some(advert)))
+        } else if self.phase == Phase::Ready || all_rest || any(|it| it.loaded().is_some()) {
+            Some((Phase::Ready, models.offer()))
+        } else {
+            // A split model that was refused is not coming until it has a helper.
+            let stays = models.plan.is_split && self.phase == Phase::Refused;
+            let is_loading = any(|it| matches!(it.state, State::Loading(..)));
+            (!stays || is_loading).then_some((Phase::Starting, Vec::new()))
+        }
+    }
+
+    fn refusal(&self, why: &str, waiting: Option<ModelAdvert>) -> (Phase, Vec<Event>) {
+        let waiting = self.network.map(|_| Event::Waiting(waiting.map(Box::new)));
+        let failed = Event::Failed {
+            why: Label::truncated(why),
+        };
+        (
+            Phase::Refused,
+            waiting.into_iter().chain([failed]).collect(),
+        )
+    }
+
+    fn loading(&self) -> Option<Event> {
+        let models = List::truncated(self.coming.iter().cloned());
+        (!models.is_empty()).then_some(Event::Loading { models })
+    }
+}

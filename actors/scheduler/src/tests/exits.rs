@@ -1,0 +1,139 @@
+//! Processes that freeze, die, or lose their helpers.
+
+use super::*;
+
+const fn is_kill(order: &Command) -> bool {
+    matches!(order, Command::Kill(..))
+}
+
+#[test]
+fn requests_that_give_up_do_not_keep_a_frozen_model_alive() {
+    let mut rig = Rig::ready(&[4], &[]);
+    for _ in 0..5 {
+        assert!(!rig.has_ordered(is_kill));
+        rig.begin(0);
+        rig.wait(4);
+        rig.end(0);
+    }
+    assert!(rig.has_ordered(is_kill));
+    rig.exit(0, Cause::Faulty);
+    assert_eq!(rig.orders, [Command::Restart("it died".to_owned())]);
+    assert_eq!(rig.on.actor.reported.0[0].state, ModelState::Loading);
+}
+
+#[test]
+fn an_idle_model_stays_for_as_long_as_it_answers_probes() {
+    let mut rig = Rig::ready(&[4], &[]);
+    rig.events.clear();
+    for _ in 0..10 {
+        rig.wait(5);
+        assert_eq!(
+            std::mem::take(&mut rig.orders),
+            [Command::Feed(model(0), Feed::Step(Vec::new()))]
+        );
+        rig.report(0, Report::Job(Event::Stepped(Vec::new())));
+    }
+    assert_eq!(rig.events, []);
+    rig.wait(24);
+    assert!(!rig.has_ordered(is_kill));
+    rig.wait(1);
+    assert!(rig.has_ordered(is_kill));
+}
+
+#[test]
+fn a_model_that_fails_with_its_draft_is_tried_without_it() {
+    let mut rig = Rig::new(&[4], &[]);
+    let drafts = |it: &Command| matches!(it, Command::Start(start) if start.may_draft);
+    for has_draft in [true, false] {
+        assert_eq!(rig.has_ordered(drafts), has_draft);
+        rig.has_draft = has_draft;
+        dies_reading(&mut rig, 0);
+        assert_eq!(rig.model(0).is_offered(), has_draft);
+    }
+    rig.wish(0);
+    assert!(rig.has_ordered(drafts));
+}
+
+fn dies_reading(rig: &mut Rig, n: u8) {
+    rig.report(n, Report::Spawned);
+    rig.report(n, Report::Loading(0));
+    rig.exit(n, Cause::Crashed);
+}
+
+#[test]
+fn only_a_model_that_was_in_memory_before_is_tried_again_at_its_next_request() {
+    let mut rig = Rig::ready(&[4, 4], &[1]);
+    rig.release(0);
+    for n in [0, 0, 1] {
+        rig.begin(n);
+        rig.exit(n, Cause::Refused);
+    }
+    assert!(rig.model(0).state == State::Resting && !rig.model(1).is_offered());
+    for is_offered in [true, false] {
+        rig.begin(0);
+        dies_reading(&mut rig, 0);
+        assert_eq!(rig.model(0).is_offered(), is_offered);
+    }
+    rig.wish(0);
+    assert_eq!(rig.run(), [0]);
+}
+
+#[test]
+fn a_sandbox_that_cannot_start_is_not_tried_again() {
+    let mut rig = Rig::new(&[4], &[]);
+    rig.has_draft = true;
+    rig.exit(0, Cause::Sandbox);
+    let why = Label::truncated("m0 is not served: try again");
+    assert_eq!(
+        (rig.orders.len(), rig.events.pop()),
+        (0, Some(Event::Failed { why }))
+    );
+}
+
+#[test]
+fn a_split_model_waits_for_helpers_without_a_watchdog_and_is_refused_meanwhile() {
+    let mut rig = Rig::ready(&[4], &[]);
+    rig.change(|plan| plan.is_split = true);
+    rig.begin(0);
+    rig.report(0, Report::NoHelper("ben is offline".to_owned()));
+    let why = Label::truncated("m0 is not served: ben is offline");
+    assert_eq!(rig.events.pop(), Some(Event::Failed { why }));
+    rig.events.clear();
+    rig.exit(0, Cause::HelpersLost);
+    rig.wait(600);
+    assert!(matches!(rig.orders[..], [Command::Start(_)]) && rig.events.is_empty());
+    rig.exit(0, Cause::NoPlan);
+    rig.wait(9);
+    assert_eq!(rig.run(), [0; 0]);
+    rig.wait(1);
+    assert_eq!(
+        (rig.run(), rig.on.actor.offer.phase),
+        (vec![0], Phase::Ready)
+    );
+}
+
+#[test]
+fn a_report_for_an_earlier_scheduler_is_ignored() {
+    let mut rig = Rig::ready(&[4], &[]);
+    rig.token = Token(0);
+    rig.exit(0, Cause::Killed);
+    assert_eq!((rig.in_memory(), rig.orders.len()), (vec![0], 0));
+}
+
+#[test]
+fn a_driver_that_cannot_start_is_named_to_users_and_to_a_new_worker() {
+    let mut rig = Rig::ready(&[4], &[]);
+    let (who, why) = (
+        Address::Engine(DeviceId(0)),
+        Exit::StartFailed(String::new()),
+    );
+    rig.on.signal(Signal::Down {
+        who,
+        incarnation: Default::default(),
+        why,
+    });
+    rig.command(engine::Command::Attach);
+    let why = Label::truncated("the engine could not start");
+    assert_eq!(rig.events.pop(), Some(Event::Failed { why }));
+    assert_eq!(rig.on.actor.reported.0[0].state, ModelState::Failed);
+}

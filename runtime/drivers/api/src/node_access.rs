@@ -1,0 +1,165 @@
+//! What the server and the page need of their node besides messages.
+
+use crate::visitors::LocalNetwork;
+use messages::catalog_publisher::Machine;
+use messages::command::Command;
+use messages::observer::Snapshot;
+use messages::ports::management::{Request, Response as Answer};
+use messages::ports::transport::PathKind;
+use messages::{NetworkId, NodeId, Wall};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::{fmt, io};
+
+/// The peers of a node, and how each is reached.
+pub type Links = BTreeMap<NodeId, PathKind>;
+
+/// What the management port needs of its node besides messages.
+pub trait NodeAccess: fmt::Debug + Send + Sync {
+    /// Whom these peers are connected to, as far as it is known now. What is old is asked again.
+    fn connections(&self, peers: &[NodeId]) -> Vec<(NodeId, Links)>;
+
+    /// Has the node carry out a request, as for a command, and waits for its answer.
+    ///
+    /// # Errors
+    /// There is no answer.
+    fn ask(&self, request: &Request) -> Result<Answer, NoAnswer>;
+
+    /// Carries out a user's command, and waits for its answer.
+    ///
+    /// # Errors
+    /// Why it was not carried out.
+    fn run(&self, command: &Command) -> Result<serde_json::Value, CommandError>;
+
+    /// The text of a document, of at most `most` bytes, and what it lacks.
+    ///
+    /// # Errors
+    /// A sentence for its sender.
+    fn document(&self, _file: &[u8], _most: usize) -> Result<(String, Vec<String>), String> {
+        Err("This computer cannot read documents.".to_owned())
+    }
+
+    /// A picture as a JPEG.
+    ///
+    /// # Errors
+    /// A sentence for its sender.
+    fn picture(&self, _file: &[u8]) -> Result<Vec<u8>, String> {
+        Err("This computer cannot convert pictures.".to_owned())
+    }
+
+    /// The networks to which this computer is attached now.
+    fn local_networks(&self) -> Vec<LocalNetwork> {
+        Vec::new()
+    }
+
+    /// What was stored last about phones and guests.
+    ///
+    /// # Errors
+    /// The system's.
+    fn read_visitors(&self) -> io::Result<Vec<u8>> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    /// Stores that durably.
+    ///
+    /// # Errors
+    /// The system's.
+    fn write_visitors(&self, _bytes: &[u8]) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// The networks to which requests for the model `auto` may go. It reads the database.
+    ///
+    /// # Errors
+    /// A sentence.
+    fn auto_networks(&self) -> Result<Vec<messages::NetworkId>, String> {
+        Ok(Vec::new())
+    }
+
+    /// Asks the actor that knows the owner's other computers. Nothing if the node has none.
+    fn chats(&self, _request: chats::Request) -> Option<Result<chats::Answer, chats::Error>> {
+        None
+    }
+
+    /// Has that actor open or move chats, and waits for the end.
+    ///
+    /// # Errors
+    /// Why one of them has not arrived.
+    fn fetch_chats(&self, _request: chats::Request) -> Result<(), chats::Error> {
+        Err(chats::Error::NoLinks)
+    }
+
+    /// The folder for files that the page uploads. Nothing if the node sends no files.
+    fn uploads(&self) -> Option<std::path::PathBuf> {
+        None
+    }
+
+    /// Offers such a file to a computer, which is given by its id.
+    ///
+    /// # Errors
+    /// Why it was not offered.
+    fn send_file(&self, _file: &Path, _to: NodeId) -> Result<serde_json::Value, CommandError> {
+        let (code, message) = (
+            "not_supported",
+            "This program does not send files.".to_owned(),
+        );
+        Err(CommandError { code, message })
+    }
+
+    /// What this node publishes about its computer.
+    fn machine(&self) -> Machine {
+        Machine::default()
+    }
+
+    /// What leaves, backs up and restores, and the node's folder.
+    fn maintenance(&self) -> Option<(&dyn Maintenance, &Path)> {
+        None
+    }
+
+    /// When each member last had a session with this node.
+    fn last_seen(&self) -> BTreeMap<NodeId, Wall> {
+        BTreeMap::new()
+    }
+}
+
+/// Why a node does not answer a request of management.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoAnswer {
+    /// It does not take requests at this moment.
+    Closed,
+    /// It took the request, and its answer is lost.
+    Lost,
+}
+
+/// The peers in a node's snapshot. One that it meets in several networks is one.
+#[must_use]
+pub fn links_of(snapshot: &Snapshot) -> Links {
+    let active = snapshot.peers().filter(|(_, _, fact)| fact.is_active());
+    active
+        .map(|(_, peer, fact)| (peer, fact.path.kind))
+        .collect()
+}
+
+/// Why a command was not carried out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommandError {
+    /// For programs.
+    pub code: &'static str,
+    /// For users.
+    pub message: String,
+}
+
+/// What the program that runs a node does for its page. Leaving and restoring need the node
+/// stopped, so the program stops it after the answer, and starts it again. Each call blocks, and
+/// each error is a sentence for the user.
+pub trait Maintenance: std::fmt::Debug + Send + Sync {
+    /// Leaves a network. Returns `codes[]` (name, code) for members who need a new invitation.
+    fn leave(&self, network: NetworkId) -> Result<Value, String>;
+    /// Writes a backup to a new file. Returns what it lacks.
+    fn backup(&self, file: &Path) -> Result<Vec<String>, String>;
+    /// Restores the backup in a file, and deletes that file.
+    fn restore(&self, file: &Path) -> Result<(), String>;
+    /// Why the last leaving or restore has failed after the node had stopped.
+    fn failure(&self) -> Option<String>;
+}

@@ -1,0 +1,86 @@
+//! What a model's process is started with.
+
+use super::failure::Failed;
+use messages::ports::processes::{Cause, Start};
+use models::ipc::protocol::{DraftKind, DraftSetup, ModelSetup, Setup};
+use models::{LlamaConfig, ModelFile};
+use std::path::Path;
+
+#[derive(Clone, Debug)]
+pub(super) struct Launch {
+    pub(super) setup: Setup,
+    pub(super) model: ModelSetup,
+    pub(super) file: ModelFile,
+    /// The device, with the models that divide its memory.
+    pub(super) config: LlamaConfig,
+}
+
+impl Launch {
+    pub(super) fn new(
+        config: &LlamaConfig,
+        start: &Start,
+        disk_cache: u64,
+    ) -> Result<Self, Failed> {
+        let (id, taken, config) = (start.model, &start.taken, config.with_only(&start.together));
+        let at = config.models.iter().position(|model| model.id() == id);
+        let at = at.ok_or_else(|| Failed::new(Cause::Refused, "its file is missing"))?;
+        if start.checks_files {
+            config.models[at]
+                .unchanged()
+                .map_err(|why| Failed::new(Cause::Unservable, why))?;
+        }
+        let (file, (rooms, state_cache)) = (&config.models[at], config.budget(at, taken));
+        // Only models with paths in UTF-8 are served.
+        let path = |path: &Path| path.to_string_lossy().into_owned();
+        let draft = DraftSetup {
+            path: file.draft.as_ref().map(|it| path(&it.path)),
+            kind: match &file.draft {
+                Some(draft) if draft.shares_cache() => DraftKind::SharingHead,
+                Some(draft) if !draft.is_head() => DraftKind::Model,
+                Some(_) | None => DraftKind::Head,
+            },
+            bytes: config.draft_bytes(file),
+        };
+        let drafts = start.may_draft && draft.bytes > 0 && rooms.all.iter().any(|it| it.speculates);
+        let model = ModelSetup {
+            id,
+            parts: file.parts.iter().map(|it| path(it)).collect(),
+            rooms,
+            template: file.header.chat_template.clone(),
+            run: config.run(file),
+            // A projector comes after the model, and computes in half as much again.
+            spare: config
+                .spare(at, taken)
+                .saturating_add(file.projector_bytes() / 2 * 3),
+            state_cache,
+            purpose: file.purpose(),
+            hears: file.header.hears(),
+            projector: file.projector.as_ref().map(|it| path(&it.path)),
+            speakers: file.speakers.as_ref().map(|it| path(&it.path)),
+            head_lengths: file.header.shape.head_lengths(),
+            speculation: config.speculation(file),
+            snapshots: LlamaConfig::snapshots(file),
+            draft: drafts.then_some(draft),
+            stage: None,
+        };
+        let cache = config.cache.as_ref().map(|cache| {
+            let cache = cache.to_str().map(str::to_owned);
+            cache.ok_or_else(|| Failed::new(Cause::Refused, "a path is too long or not UTF-8"))
+        });
+        let setup = Setup {
+            chunk: config.chunk,
+            gpus: config.gpus.iter().map(|gpu| gpu.name.to_string()).collect(),
+            cache: cache.transpose()?,
+            disk_cache,
+            files: model.files(),
+            is_unconfined: !config.is_confined,
+        };
+        let file = file.clone();
+        Ok(Self {
+            setup,
+            model,
+            file,
+            config,
+        })
+    }
+}

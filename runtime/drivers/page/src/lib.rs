@@ -1,0 +1,76 @@
+//! The pages for browsers, the chats that they store, and the management API.
+//!
+//! These are routes of the server in `driver-api`, which checks each client before they run.
+
+mod commands;
+mod computers;
+mod conversations;
+mod documents;
+mod downloads;
+mod maintenance;
+mod management;
+mod pages;
+mod records;
+mod routes;
+mod status;
+mod uploads;
+
+#[cfg(test)]
+mod tests;
+
+pub use conversations::{Conversations, Entry, Whose};
+pub use downloads::{downloads_json, progress_json};
+pub use records::{
+    decision_name, edit_records, meant_network, mode_name, permission_json, permissions_json,
+    policy_name, prompt_id, prompt_json, prompts_json, settings_json,
+};
+pub use status::{activity_json, status_json};
+
+use axum::Extension;
+use axum::response::Response;
+use driver_api::HttpConfig;
+use driver_api::server::{Page, Routes, Side};
+use std::sync::Arc;
+
+/// The page of one node. It outlives the server's incarnations, and is cheap to clone.
+#[derive(Clone, Debug)]
+pub struct WebPage {
+    conversations: Option<Arc<Conversations>>,
+}
+
+impl WebPage {
+    /// The page of a server with this configuration.
+    #[must_use]
+    pub fn new(config: &HttpConfig) -> Self {
+        let open = |folder| Arc::new(Conversations::new(folder).linked(Arc::clone(&config.node)));
+        Self {
+            conversations: config.conversations.clone().map(open),
+        }
+    }
+
+    /// The stored chats, if any are kept.
+    #[must_use]
+    pub const fn conversations(&self) -> Option<&Arc<Conversations>> {
+        self.conversations.as_ref()
+    }
+}
+
+impl Page for WebPage {
+    fn routes(&self, side: Side) -> Routes {
+        let Routes {
+            open,
+            clients,
+            owner,
+        } = routes::of(side);
+        let [clients, owner] = [clients, owner].map(|it| it.layer(Extension(self.clone())));
+        Routes {
+            open,
+            clients,
+            owner,
+        }
+    }
+
+    fn redirect(&self, side: Side, path: &str) -> Option<Response> {
+        pages::moved(side, path)
+    }
+}

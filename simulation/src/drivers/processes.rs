@@ -1,0 +1,387 @@
+//! The scheduler's driver: a device whose models are those of the library, each in a process.
+
+use super::DriverOut;
+use crate::event::{Driven, Time};
+use crate::models::Model;
+use kernel::scripted;
+use messages::library::Inventory;
+use messages::memory::{Budget, Footprint, MemoryKind};
+use messages::ports::engine::{self, Drawn, Stepped};
+use messages::ports::processes::{
+    Cause, Changes, Command, Event, Exit, Feed, Loaded, ModelSpec, Plan, Policy, Report,
+};
+use messages::{
+    Address, DeviceId, EndReason, JobId, Label, Lineage, Message, Micros, ModelAdvert, ModelId,
+    Token, scheduler,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+
+/// No simulated node has so many other devices.
+pub(crate) const DEVICE: DeviceId = DeviceId(99);
+/// Room for one model of three gibibytes, or for several small ones.
+pub(crate) const MEMORY: u64 = 4 << 30;
+/// What each model takes beside its file.
+const CACHE: u64 = 1 << 30;
+/// As in production.
+const SILENCE_MAX: Micros = Micros::from_secs(20);
+/// Longer than it takes to find a frozen process, so that unloading does not hide one.
+const KEEP_LOADED: Micros = Micros::from_secs(60);
+/// A tenth of loading, and the time to save the conversations.
+const WORK_US: Time = 200_000;
+const TOKEN_US: Time = 20_000;
+/// The real driver kills a process that has not stopped by then.
+const STOP_MAX_US: Time = 6_000_000;
+/// How much slower a process is while the computer swaps.
+const SWAPPING: Time = 50;
+
+/// What happens to a model's process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Health {
+    /// It works again.
+    #[default]
+    Well,
+    /// It gets SIGKILL.
+    Killed,
+    /// It gets SIGSTOP.
+    Frozen,
+    /// Memory runs out: it fails if it is loading, and is otherwise fifty times slower.
+    Starved,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Processes {
+    /// The scheduler's, once the processes of an earlier one have ended.
+    token: Option<Token>,
+    plan: Plan,
+    pub(crate) all: BTreeMap<ModelId, Process>,
+    ticks: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Process {
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
+    pub(crate) health: Health,
+    /// When its health last changed.
+    pub(crate) since: Time,
+    permille: u16,
+    inbox: VecDeque<Feed>,
+    /// The seed, the position and the end of each answer.
+    jobs: BTreeMap<JobId, (u64, u32, u32)>,
+    shares: bool,
+    /// The step that waits for its turn.
+    waiting: Option<Vec<JobId>>,
+    /// The tick at which it works next.
+    tick: Option<u64>,
+    /// The tick at which it is killed, if it is stopping.
+    kill: Option<u64>,
+}
+
+impl Processes {
+    /// A new incarnation of the driver. The plan outlives it.
+    pub(crate) fn renew(&mut self) {
+        self.token = None;
+        self.all.clear();
+    }
+
+    /// The library has put an inventory into force.
+    pub(crate) fn follow(
+        &mut self,
+        inventory: &Inventory,
+        loaded: Option<ModelId>,
+        out: &mut DriverOut,
+    ) {
+        self.plan = plan_of(inventory);
+        let mut plan = Box::new(self.plan.clone());
+        plan.models
+            .iter_mut()
+            .for_each(|it| it.changes.load = Some(it.id) == loaded);
+        self.tell(Event::Plan(plan), out);
+    }
+
+    pub(crate) fn command(&mut self, command: Command, out: &mut DriverOut) {
+        match command {
+            Command::Attach(token) => {
+                self.all.clear();
+                self.token = Some(token);
+                self.tell(Event::Plan(Box::new(self.plan.clone())), out);
+            }
+            Command::Start(start) => {
+                let spec = self.plan.models.iter().find(|it| it.id == start.model);
+                let Some(spec) = spec.filter(|it| it.footprint.need() <= MEMORY) else {
+                    return self.exit(
+                        start.model,
+                        Cause::Refused,
+                        "it has no room, or no file",
+                        out,
+                    );
+                };
+                let (name, bytes) = (spec.name.clone(), spec.footprint.need());
+                self.all.insert(
+                    start.model,
+                    Process {
+                        name,
+                        bytes,
+                        ..Process::default()
+                    },
+                );
+                self.tell(Event::Child(start.model, Report::Spawned), out);
+            }
+            Command::Feed(model, feed) => drop(
+                self.all
+                    .entry(model)
+                    .and_modify(|it| it.inbox.push_back(feed)),
+            ),
+            Command::Stop(model) => {
+                self.ticks += 1;
+                out.later
+                    .push((STOP_MAX_US, Driven::Engine(DEVICE, self.ticks)));
+                self.all
+                    .entry(model)
+                    .and_modify(|it| it.kill = Some(self.ticks));
+            }
+            Command::Kill(model, why) => match self.all.get(&model).map(|it| it.since > 0) {
+                // Runs excuse a restart with these last words, so only a faulted process gets them.
+                Some(true) => self.exit(model, Cause::Faulty, "a frozen process was killed", out),
+                Some(false) => self.exit(model, Cause::Faulty, &why, out),
+                None => {}
+            },
+            Command::Restart(why) => {
+                self.renew();
+                out.leaves_down
+                    .push((Address::Engine(DEVICE), kernel::Exit::Failed(why)));
+            }
+            Command::Jobs(_) | Command::Resume(_) => {}
+        }
+        self.wake(out);
+    }
+
+    /// Changes the health of the processes that are meant. Returns whether there are any.
+    pub(crate) fn strike(
+        &mut self,
+        now: Time,
+        is_meant: impl Fn(&Process) -> bool,
+        health: Health,
+        out: &mut DriverOut,
+    ) -> bool {
+        let mut struck = Vec::new();
+        for (model, it) in self
+            .all
+            .iter_mut()
+            .filter(|it| is_meant(it.1) && it.1.health != health)
+        {
+            (it.health, it.since) = (health, now);
+            struck.push(*model);
+        }
+        for model in struck.iter().filter(|_| health == Health::Killed) {
+            self.exit(
+                *model,
+                Cause::Killed,
+                "the engine's process was killed",
+                out,
+            );
+        }
+        self.wake(out);
+        !struck.is_empty()
+    }
+
+    pub(crate) fn tick(&mut self, tick: u64, out: &mut DriverOut) {
+        let mut all = self.all.iter_mut();
+        let Some((&model, it)) = all.find(|(_, it)| [it.tick, it.kill].contains(&Some(tick)))
+        else {
+            return;
+        };
+        it.tick = None;
+        if it.health == Health::Frozen && it.kill != Some(tick) {
+            return;
+        }
+        if it.kill.is_some() {
+            self.exit(model, Cause::Stopped, "it was unloaded", out);
+        } else if it.health == Health::Starved && !it.is_loaded() {
+            self.exit(model, Cause::Refused, "the memory is full", out);
+        } else {
+            it.work()
+                .into_iter()
+                .for_each(|report| self.tell(Event::Child(model, report), out));
+        }
+        self.wake(out);
+    }
+
+    /// Schedules the next work of each process that has some.
+    fn wake(&mut self, out: &mut DriverOut) {
+        for it in self
+            .all
+            .values_mut()
+            .filter(|it| it.tick.is_none() && it.health != Health::Frozen)
+        {
+            let span = match it.is_loaded() && it.kill.is_none() {
+                true if it.inbox.is_empty() => continue,
+                true => TOKEN_US,
+                false => WORK_US,
+            };
+            let span = if it.health == Health::Starved {
+                span * SWAPPING
+            } else {
+                span
+            };
+            self.ticks += 1;
+            it.tick = Some(self.ticks);
+            out.later.push((span, Driven::Engine(DEVICE, self.ticks)));
+        }
+    }
+
+    fn exit(&mut self, model: ModelId, cause: Cause, why: &str, out: &mut DriverOut) {
+        self.all.remove(&model);
+        let exit = Exit {
+            cause,
+            why: why.to_owned(),
+            advice: why.to_owned(),
+            had_draft: false,
+        };
+        self.tell(Event::Child(model, Report::Exited(Box::new(exit))), out);
+    }
+
+    fn tell(&self, event: Event, out: &mut DriverOut) {
+        if let Some(token) = self.token {
+            let input = scheduler::Input::Driver(token, event);
+            out.tell(Address::Engine(DEVICE), Message::Scheduler(DEVICE, input));
+        }
+    }
+}
+
+impl Process {
+    pub(crate) const fn is_loaded(&self) -> bool {
+        self.permille == 1_000
+    }
+
+    pub(crate) fn jobs(&self) -> usize {
+        self.jobs.len()
+    }
+
+    fn work(&mut self) -> Vec<Report> {
+        if !self.is_loaded() {
+            self.permille += 100;
+            return vec![if self.is_loaded() {
+                self.loaded()
+            } else {
+                Report::Loading(self.permille)
+            }];
+        }
+        let mut reports = Vec::new();
+        while let Some(feed) = self.inbox.pop_front() {
+            match feed {
+                // The real process may skip a job that is cancelled, too.
+                Feed::Begin(job) if self.inbox.contains(&Feed::End(job.id)) => {}
+                Feed::Begin(job) => {
+                    let end = job.max_tokens.map_or(scripted::ANSWER_TOKENS, |_| u32::MAX);
+                    self.jobs
+                        .insert(job.id, (job.sampling.seed, job.resume.len() as u32, end));
+                    let (prompt, prompt_tokens) = scripted::prompt(&job.prompt);
+                    reports.push(Report::Job(engine::Event::Began {
+                        job: job.id,
+                        prompt,
+                        prompt_tokens,
+                    }));
+                }
+                Feed::End(job) => drop(self.jobs.remove(&job)),
+                Feed::Shares(shares) => self.shares = shares,
+                Feed::Step(jobs) if self.shares => {
+                    self.waiting = Some(jobs);
+                    reports.push(Report::WantsTurn);
+                }
+                Feed::Step(jobs) => reports.push(self.step(jobs)),
+                Feed::Turn => {
+                    reports.push(Report::TurnOver);
+                    reports.extend(self.waiting.take().map(|jobs| self.step(jobs)));
+                }
+            }
+        }
+        reports
+    }
+
+    fn step(&mut self, jobs: Vec<JobId>) -> Report {
+        let draw = |job| {
+            let drawn = match self.jobs.get_mut(&job) {
+                Some((seed, position, end)) if *position < *end => {
+                    *position += 1;
+                    Drawn::Token(scripted::token(*seed, *position - 1))
+                }
+                Some(_) | None => Drawn::End(EndReason::Stop),
+            };
+            Stepped { job, drawn }
+        };
+        Report::Job(engine::Event::Stepped(jobs.into_iter().map(draw).collect()))
+    }
+
+    fn loaded(&self) -> Report {
+        Report::Loaded(Box::new(Loaded {
+            bytes: self.bytes,
+            context: scripted::CONTEXT_TOKENS,
+            compute: scripted::advert().compute,
+            sees: false,
+            diarizes: false,
+            shown_bytes: (self.bytes, 0),
+            helpers: Vec::new(),
+            place: "on the processor".to_owned(),
+            is_restricted: false,
+        }))
+    }
+}
+
+fn plan_of(inventory: &Inventory) -> Plan {
+    let mut models: Vec<ModelSpec> = Vec::new();
+    for file in inventory.files() {
+        // A download of `scripted` must not compete with the model of the node's other device.
+        let suffix = Model::of(&file.name).map_or("", |_| "-file");
+        let (id, bytes, name) = (file.id, file.bytes, &(file.name.clone() + suffix));
+        if models.iter().any(|it| it.id == id) {
+            continue;
+        }
+        let mut copies = inventory
+            .entries
+            .iter()
+            .filter(|it| it.file.id == id && !it.is_unloaded);
+        let is_on_demand = copies.all(|it| it.is_on_demand);
+        models.push(ModelSpec {
+            id,
+            name: name.clone(),
+            adverts: vec![ModelAdvert {
+                model: id,
+                name: Label::truncated(name),
+                lineage: Lineage::new(name, "text"),
+                ..scripted::advert()
+            }],
+            remarks: Vec::new(),
+            footprint: Footprint {
+                bytes,
+                weights: bytes,
+                usual_cache: CACHE,
+                least_cache: CACHE,
+                ..Footprint::default()
+            },
+            context_alone: scripted::CONTEXT_TOKENS,
+            is_on_demand,
+            file_error: None,
+            policy: match is_on_demand {
+                _ if inventory.is_unloaded(id) => Policy::Unloaded,
+                true => Policy::OnDemand,
+                false => Policy::Eager,
+            },
+            keep_loaded: Some(KEEP_LOADED),
+            changes: Changes::default(),
+        });
+    }
+    Plan {
+        models,
+        budget: Budget {
+            free: Some(2 * MEMORY),
+            limit: Some(MEMORY),
+            kind: MemoryKind::Main,
+        },
+        checking: inventory.files().any(|it| !it.is_checked).then_some(0),
+        silence_max: SILENCE_MAX,
+        ..Plan::default()
+    }
+}
