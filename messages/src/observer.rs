@@ -85,7 +85,7 @@ pub enum Fact {
     /// From a worker.
     Device(DeviceFact),
     /// From the router.
-    Models(List<ModelAdvert, LISTED_MAX>),
+    Models(#[serde(with = "crate::record::brief")] List<ModelAdvert, LISTED_MAX>),
     /// From the transport, where a network has relays.
     Relay(RelayFact),
     /// From an engine.
@@ -221,6 +221,7 @@ pub struct DeviceFact {
     /// Why not; where it is ready, where its models run, and which it cannot serve, and why.
     pub why_not: Option<Label<REASON_BYTES_MAX>>,
     /// What it serves.
+    #[serde(with = "crate::record::brief")]
     pub models: List<ModelAdvert, MODELS_MAX>,
     /// How busy it is.
     pub load: Load,

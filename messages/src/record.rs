@@ -11,6 +11,7 @@ mod shared;
 
 pub use capabilities::{Accepting, BadAccepting, Capabilities, ModelAdvert, Title};
 pub use condition::{Condition, Hold};
+pub(crate) use details::codec::{brief, whole};
 pub use details::{Abilities, ModelDetails, SplitDetails};
 pub use key::{BadPrefix, Prefix, RecordKey};
 pub use limits::{SharedLimit, SharedUsage};

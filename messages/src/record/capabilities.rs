@@ -28,8 +28,8 @@ pub struct ModelAdvert {
     /// Its family (`qwen2.5`), and what it was made for (`instruct`).
     pub lineage: Lineage,
     /// What clients list about it. Records have it in a field of its own, and a node's status does
-    /// not have it: released programs decode this type.
-    #[serde(skip)]
+    /// not have it.
+    #[serde(with = "super::whole")]
     pub details: Box<ModelDetails>,
 }
 
@@ -106,6 +106,7 @@ pub struct Title {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
     /// Language models.
+    #[serde(with = "super::brief")]
     pub llms: List<ModelAdvert, MODELS_MAX>,
     /// Speech recognisers, by name.
     pub asr: List<Label<NAME_BYTES_MAX>, MODELS_MAX>,

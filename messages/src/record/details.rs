@@ -1,5 +1,7 @@
 //! What clients list about a model. No decision of a node depends on it.
 
+pub(super) mod codec;
+
 use crate::NodeId;
 use crate::bounded::{Label, List};
 use crate::limits::{LINEAGE_BYTES_MAX, REASON_BYTES_MAX};

@@ -1,0 +1,55 @@
+//! The two encodings of an advert's details, for serde's `with`.
+
+/// All of them. A recording needs that: an actor that lost them would replay differently.
+pub(crate) mod whole {
+    use crate::ModelDetails;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(it: &ModelDetails, to: S) -> Result<S::Ok, S::Error> {
+        (it, &it.split, it.calls_tools).serialize(to)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Box<ModelDetails>, D::Error> {
+        let (details, split, calls_tools) = Deserialize::deserialize(from)?;
+        Ok(Box::new(ModelDetails {
+            split,
+            calls_tools,
+            ..details
+        }))
+    }
+}
+
+/// A list of adverts without them, as released programs read it in a node's status.
+pub(crate) mod brief {
+    use crate::limits::NAME_BYTES_MAX;
+    use crate::{Compute, Label, Lineage, List, ModelAdvert, ModelDetails, ModelId};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(remote = "ModelAdvert")]
+    struct Fields {
+        model: ModelId,
+        name: Label<NAME_BYTES_MAX>,
+        compute: Compute,
+        context: u32,
+        lineage: Lineage,
+        #[serde(skip)]
+        details: Box<ModelDetails>,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Brief(#[serde(with = "Fields")] ModelAdvert);
+
+    pub(crate) fn serialize<S: Serializer>(all: &[ModelAdvert], to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(all.iter().cloned().map(Brief))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>, const MAX: usize>(
+        from: D,
+    ) -> Result<List<ModelAdvert, MAX>, D::Error> {
+        let all = List::<Brief, MAX>::deserialize(from)?;
+        Ok(List::truncated(all.into_iter().map(|it| it.0)))
+    }
+}
