@@ -201,6 +201,9 @@ impl FaultKind {
             Self::Rebind => Fault::Rebind(Who::Node(one_of(draw, &stage.plan.movers))),
             Self::Wedge => Fault::Wedge(node),
             Self::EngineCrash | Self::Stall | Self::SlowPrefill => {
+                // Most nodes have no engine.
+                let engine = stage.plan.engines.iter().cycle().nth(at);
+                let node = engine.map_or(node, |at| Who::Node(*at));
                 let is = self.engine(draw);
                 Fault::Engine { node, is }
             }
