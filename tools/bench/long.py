@@ -132,7 +132,10 @@ def providers(model: Path, node: str) -> Iterator[bool]:
     with lab_of(model, node) as lab:
         one, two = lab.node("one"), lab.node("two")
         second = lab.join(two, "second", "--model", str(model), "--threads", "1")
+        deadline = time.monotonic() + 60
         while len(json.loads(second.run("status", "--json"))["peers"]) < 2:
+            if time.monotonic() > deadline:
+                sys.exit("the second provider has not met its two peers within a minute")
             time.sleep(0.1)
         ratios, moves = [], 0
         for number in range(3):

@@ -39,7 +39,7 @@ pub(crate) struct File {
     /// One sentence that says what holds as long as the scenario passes.
     pub(crate) guards: Spanned<String>,
     /// The seeds of a test run. `make check` runs each combination of `each` once, and at least
-    /// four seeds; `make sim` runs all.
+    /// four seeds; `make quick` runs all.
     pub(crate) seeds: Spanned<Seeds>,
     /// The table `[each]`: values that vary with the seed, by name. `"$name"` stands for one of
     /// them anywhere in the file, so they are read first. Each seed gets one combination, and the
@@ -51,7 +51,7 @@ pub(crate) struct File {
     #[serde(default)]
     pub(crate) hosts: bool,
     /// Whether the seeds take more than some ten seconds in a debug build. Then `make check` only
-    /// reads the file (and, with `hosts`, runs one seed on real hosts), and `make sim` runs it.
+    /// reads the file (and, with `hosts`, runs one seed on real hosts), and `make quick` runs it.
     #[serde(default)]
     pub(crate) long: bool,
     /// A known bug that is not fixed, in a sentence. The scenario must fail until the bug is fixed.

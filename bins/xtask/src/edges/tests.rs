@@ -32,13 +32,13 @@ fn what_a_layer_must_not_see_is_found() {
         ("router", "roster+", "its tests depend on `roster`"),
         ("router", "tree", "must not see Tree"),
         // Only the tree sees actors.
-        ("driver-http", "router", "must not see Actor"),
+        ("driver-api", "router", "must not see Actor"),
         ("node", "roster", "must not see Actor"),
         ("import", "gossip_store", "must not see Actor"),
         ("mesh-relay", "roster", "must not see Actor"),
         ("system-tests", "router+", "must not see Actor"),
-        ("driver-http", "tree", "must not see Tree"),
-        ("driver-http", "driver-store", "must not see Driver"),
+        ("driver-api", "tree", "must not see Tree"),
+        ("driver-api", "driver-store", "must not see Driver"),
         // The worlds do not see each other, but for the simulation's conformance tests.
         ("node", "simulation", "must not see Simulation"),
         ("host", "simulation", "must not see Simulation"),
@@ -65,8 +65,8 @@ fn a_foreign_crate_that_belongs_to_others_or_is_not_listed_is_found() {
         ("router", "tokio?", "`tokio`, which belongs to Host"),
         ("router", "ractor", "which belongs to Host Driver Node"),
         ("node", "iroh", "`iroh`, which belongs to driver-iroh"),
-        ("driver-http", "redb", "which belongs to driver-store"),
-        ("driver-http", "redb+", "its tests depend on `redb`"),
+        ("driver-api", "redb", "which belongs to driver-store"),
+        ("driver-api", "redb+", "its tests depend on `redb`"),
         ("driver-store", "sled?", "`sled`, which its row"),
         ("mesh-node", "rand", "`rand`, which its row"),
         ("router", "bytes", "`bytes`, which its row"),
@@ -77,7 +77,7 @@ fn a_foreign_crate_that_belongs_to_others_or_is_not_listed_is_found() {
     ] {
         check(name, &[dependency], &[expected]);
     }
-    check("driver-http", &["tokio", "tokio+"], &[]);
+    check("driver-api", &["tokio", "tokio+"], &[]);
     check("request_proxy", &["bytes+"], &[]);
 }
 

@@ -48,6 +48,11 @@ fn a_frozen_process_that_stays_is_caught() {
         });
         assert!(mesh.strike_processes(0, |_| true, Health::Frozen));
         mesh.run_for(secs(60));
-        caught_if(planted, &mesh, "processes", "of second is not replaced");
+        caught_if(
+            planted,
+            &mesh,
+            "processes",
+            "of second-file is not replaced",
+        );
     }
 }

@@ -25,7 +25,10 @@ fn found(references: &[String], home: &Path) -> Found {
     for reference in references {
         match crate::resolve(reference, home) {
             Ok(model) => found.add(model),
-            Err(why) => found.refuse(reference.clone(), why),
+            Err(why) => {
+                let failed = messages::library::FailedModel::new(reference.clone(), why);
+                found.refuse(failed.name, failed.why);
+            }
         }
     }
     found
