@@ -63,7 +63,7 @@ use messages::observer::{self, Fact, FactKey, ModelFact};
 use messages::ports::{engine, processes};
 use messages::scheduler::{Input, Seed};
 use messages::{
-    Address, DeviceId, Label, List, Message, Micros, Mono, Now, Token, inference_worker,
+    Address, DeviceId, Label, List, Message, Micros, Mono, Now, Token, Wall, inference_worker,
 };
 use models::Models;
 use offer::{Offer, Phase};
@@ -81,6 +81,8 @@ pub struct Scheduler {
     offer: Offer,
     /// What the observer and the driver were told last.
     reported: (Vec<ModelFact>, usize),
+    /// The `unloads_at` of those facts. Their encoding omits it, so a recording would lose it.
+    unloads: Vec<Option<Wall>>,
     /// Until then, no input of a running answer needs a look at the models.
     reviewed_until: Mono,
     watched: Watched,
@@ -107,6 +109,7 @@ impl Scheduler {
             jobs: Jobs::default(),
             offer: Offer::default(),
             reported: (Vec::new(), 0),
+            unloads: Vec::new(),
             reviewed_until: Mono::default(),
             watched: Watched::default(),
         }
@@ -129,7 +132,9 @@ impl Scheduler {
     }
 
     fn tell_observer(&self, out: &mut Outbox) {
-        let fact = Box::new(Fact::Engine(List::truncated(self.reported.0.clone())));
+        let all = self.reported.0.iter().cloned().zip(&self.unloads);
+        let all = all.map(|(fact, &unloads_at)| ModelFact { unloads_at, ..fact });
+        let fact = Box::new(Fact::Engine(List::truncated(all)));
         out.tell(Message::Observer(observer::Input::Fact(
             FactKey::Engine(self.device),
             fact,
@@ -193,9 +198,10 @@ impl Scheduler {
             let news = self.offer.update(&self.models);
             self.tell_worker(news, out);
         }
-        let facts = self.models.facts();
-        if facts != self.reported.0 {
-            self.reported.0 = facts;
+        let mut facts = self.models.facts();
+        let unloads = Vec::from_iter(facts.iter_mut().map(|it| it.unloads_at.take()));
+        if facts != self.reported.0 || unloads != self.unloads {
+            (self.reported.0, self.unloads) = (facts, unloads);
             self.tell_observer(out);
         }
         if std::mem::replace(&mut self.reported.1, self.jobs.len()) != self.jobs.len() {

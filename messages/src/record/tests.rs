@@ -137,6 +137,10 @@ fn a_nodes_status_has_the_fields_of_the_first_release() {
     let Capabilities {
         llms, asr, diarize, ..
     } = &all;
+    let llms = Vec::from_iter(
+        llms.iter()
+            .map(|it| (it.model, &it.name, it.compute, it.context, &it.lineage)),
+    );
     let begin = postcard::to_stdvec(&(llms, asr, diarize, &all.hardware, &all.inputs)).unwrap();
     let end = (&all.outputs, &all.accepting, &all.app_version);
     let end = postcard::to_stdvec(&(end, &all.features, &all.addrs)).unwrap();
@@ -418,10 +422,23 @@ fn details_reach_members_with_their_own_model_and_leave_a_status_as_it_was_relea
     };
     let read = Capabilities::decode(&all.encode().unwrap()).unwrap();
     assert_eq!(read.llms.to_vec(), [loaded.clone(), resting]);
-    assert_eq!(
-        postcard::to_stdvec(&loaded),
-        postcard::to_stdvec(&advert(2))
-    );
+    let status = |model: ModelAdvert| {
+        use crate::observer::{DeviceFact, Fact};
+        let all = [model];
+        let (models, llms) = (List::truncated(all.clone()), List::truncated(all.clone()));
+        let device = DeviceFact {
+            models,
+            ..DeviceFact::default()
+        };
+        let peer = Capabilities {
+            llms,
+            ..Capabilities::default()
+        };
+        postcard::to_stdvec(&(device, peer, Fact::Models(List::truncated(all))))
+    };
+    assert_eq!(status(loaded.clone()), status(advert(2)));
+    let recorded = postcard::to_stdvec(&loaded).unwrap();
+    assert_eq!(postcard::from_bytes(&recorded), Ok(loaded));
 }
 
 #[test]
