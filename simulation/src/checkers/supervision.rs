@@ -1,12 +1,12 @@
 //! Restart budgets are respected, no actor disappears unnoticed, and none crashes unless the test
-//! kills it.
+//! kills it or makes its write fail.
 
 use super::deadlines::Deadlines;
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::{Instance, NodeIndex, Time};
 use crate::world::World;
 use kernel::{Effect, Exit, Incarnation, TraceEvent};
-use messages::{Address, Micros, Mono};
+use messages::{Address, Message, Micros, Mono, app};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -125,6 +125,10 @@ impl Supervision {
     }
 
     fn done(&mut self, at: &EventContext, effect: &Effect) {
+        // An application actor whose write fails must fail too, so that it confirms nothing.
+        if let Effect::Tell(message @ Message::App(_, app::Input::CommitFailed(_))) = effect {
+            self.planned.insert((at.node, message.to()));
+        }
         if let Effect::Stop(who, _) = effect
             && let Some(child) = self.children.get_mut(&(at.node, *who))
         {

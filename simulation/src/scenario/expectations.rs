@@ -206,7 +206,8 @@ impl Run<'_> {
             is_true(answer, asked, has_shed)
         });
         let crashes = self.mesh.crashes().into_iter();
-        let unasked = crashes.filter(|crash| !crash.ends_with("killed"));
+        let injected = ["killed", "its state cannot be written to the disk"];
+        let unasked = crashes.filter(|crash| !injected.iter().any(|it| crash.ends_with(it)));
         broken.extend(unasked.map(|crash| format!("an actor crashed: {crash}")));
         broken
     }
