@@ -39,7 +39,7 @@
 //! # After restart
 //! It loads the rules and the usage, so up to five seconds of usage are lost. Running work is still
 //! counted, because each report names its account, but it holds no reservation. Network-wide
-//! counts continue from what it has last published.
+//! counts continue from what it has last published, or else from the stored usage.
 
 mod admissions;
 mod idle;
@@ -113,6 +113,9 @@ impl Lender {
             return;
         };
         for stored in loaded.days {
+            if stored.day == self.lending.ledger.day() {
+                self.lending.network_wide.load(stored.day, &stored.rows);
+            }
             self.lending.ledger.load(stored.day, stored.rows);
         }
         match loaded.rules {
@@ -293,6 +296,8 @@ impl Machine for Lender {
                 let departed = view.members.departed.iter().copied();
                 let owners = owners.map(|it| it.node).chain(departed).collect();
                 lending.network_wide.set_owners(view.id, owners);
+                let members = view.members.members.iter().map(|it| it.node);
+                lending.network_wide.set_members(view.id, members.collect());
                 self.review(now, out);
             }
             Input::Flush => self.storage.flush(lending, out),

@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::{Day, Limit, PERSONS_MAX, Used};
+use crate::{Day, Limit, PERSONS_MAX, Row, Used};
 use messages::gossip_store::Fact;
 use messages::lender::{NetworkLimits, Records};
 use messages::lending::Account;
@@ -16,7 +16,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The network-wide limits of all networks, and what counts towards them.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct NetworkWide(BTreeMap<NetworkId, Network>);
+pub struct NetworkWide {
+    networks: BTreeMap<NetworkId, Network>,
+    /// What each computer of a person was served on the day of this incarnation's start, before it.
+    stored: Option<(Day, BTreeMap<Asker, Used>)>,
+}
+
+type Asker = (Name, NodeId);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Network {
@@ -28,6 +34,11 @@ struct Network {
     usage: BTreeMap<Name, BTreeMap<NodeId, SharedUsage>>,
     /// What this computer has served. It counts everyone, because a limit may be set at noon.
     served: BTreeMap<Name, Used>,
+    members: BTreeSet<NodeId>,
+    /// The people whose counts an earlier incarnation has published.
+    published: BTreeSet<Name>,
+    /// The stored counts that `served` includes.
+    recounted: BTreeSet<Asker>,
     day: Day,
     /// Whether this node's records may be out of date.
     is_changed: bool,
@@ -36,7 +47,7 @@ struct Network {
 impl NetworkWide {
     /// Takes the records of a gossip store.
     pub fn take_records(&mut self, today: Day, records: Records) {
-        let network = self.0.entry(records.network).or_default();
+        let network = self.networks.entry(records.network).or_default();
         network.turn_to(today);
         let is_first = network.me.replace(records.me).is_none();
         if records.is_all {
@@ -62,35 +73,85 @@ impl NetworkWide {
             set(&mut network.usage, name, author, usage);
         }
         network.is_changed |= records.is_all;
+        if is_first {
+            self.recount();
+        }
     }
 
     /// Sets whose limits count in a network.
     pub fn set_owners(&mut self, network: NetworkId, owners: BTreeSet<NodeId>) {
-        let network = self.0.entry(network).or_default();
+        let network = self.networks.entry(network).or_default();
         network.is_changed |= network.owners != owners && !network.limits.is_empty();
         network.owners = owners;
+    }
+
+    /// Sets which computers' stored usage counts in a network.
+    pub fn set_members(&mut self, network: NetworkId, members: BTreeSet<NodeId>) {
+        self.networks.entry(network).or_default().members = members;
+        self.recount();
+    }
+
+    /// Takes today's stored usage. Only the first call counts: later rows have been counted here.
+    pub fn load(&mut self, today: Day, rows: &[Row]) {
+        let mut all = BTreeMap::<Asker, Used>::new();
+        for row in rows {
+            if let (Account::Person(_), Some((_, node))) = (&row.account, row.of) {
+                all.entry((row.account.name(), node))
+                    .or_default()
+                    .add(row.used);
+            }
+        }
+        self.stored.get_or_insert((today, all));
+        self.recount();
+    }
+
+    /// Counts are published only for people with a limit. The others' come from the stored usage,
+    /// which names no network: a computer that is in two counts in both.
+    fn recount(&mut self) {
+        let Some((day, stored)) = &self.stored else {
+            return;
+        };
+        for network in self
+            .networks
+            .values_mut()
+            .filter(|it| it.day == *day && it.me.is_some())
+        {
+            for (asker @ (person, node), used) in stored {
+                let is_missing =
+                    network.members.contains(node) && !network.published.contains(person);
+                if is_missing && network.recounted.insert(asker.clone()) {
+                    let place = network.place_of(person.clone());
+                    network.served.entry(place).or_default().add(*used);
+                    network.is_changed = true;
+                }
+            }
+        }
     }
 
     /// Whether any member has published a limit.
     #[must_use]
     pub fn has_limits(&self) -> bool {
-        self.0.values().any(|network| !network.limits.is_empty())
+        self.networks
+            .values()
+            .any(|network| !network.limits.is_empty())
     }
 
     /// Whether [`Self::take_facts`] may have something to publish.
     #[must_use]
     pub fn is_changed(&self) -> bool {
-        self.0.values().any(|it| it.is_changed && it.me.is_some())
+        self.networks
+            .values()
+            .any(|it| it.is_changed && it.me.is_some())
     }
 
     /// A publication was lost.
     pub fn touch(&mut self, network: NetworkId) {
-        self.0.entry(network).or_default().is_changed = true;
+        self.networks.entry(network).or_default().is_changed = true;
     }
 
     /// The records that this node has to publish, by network.
     pub fn take_facts(&mut self, today: Day) -> Vec<(NetworkId, Vec<Fact>)> {
-        let changed = self.0.iter_mut().filter(|(_, it)| it.is_changed);
+        let changed = self.networks.iter_mut().filter(|(_, it)| it.is_changed);
         let facts = changed.filter_map(|(id, network)| {
             let me = network.me?;
             network.turn_to(today);
@@ -103,14 +164,16 @@ impl NetworkWide {
 
     /// A person's limit, and what all computers have served that person today.
     pub(crate) fn allowance(&self, id: NetworkId, person: &Name, today: Day) -> (Limit, Used) {
-        self.0.get(&id).map_or_else(Default::default, |network| {
-            (network.limit_of(person), network.total(person, today))
-        })
+        self.networks
+            .get(&id)
+            .map_or_else(Default::default, |network| {
+                (network.limit_of(person), network.total(person, today))
+            })
     }
 
     /// Counts what this computer has served.
     pub(crate) fn count(&mut self, id: NetworkId, person: Name, today: Day, used: Used) {
-        let network = self.0.entry(id).or_default();
+        let network = self.networks.entry(id).or_default();
         network.turn_to(today);
         let person = network.place_of(person);
         network.is_changed |= network.limit_of(&person) != Limit::default();
@@ -120,7 +183,7 @@ impl NetworkWide {
     /// The limits and totals of each network in which an owner has ever set one.
     #[must_use]
     pub fn report(&self, today: Day) -> Vec<(NetworkId, NetworkLimits)> {
-        let all = self.0.iter().map(|(id, it)| (*id, it.report(today)));
+        let all = self.networks.iter().map(|(id, it)| (*id, it.report(today)));
         all.filter(|(_, it)| *it != NetworkLimits::default())
             .collect()
     }
@@ -136,8 +199,9 @@ impl Network {
     /// Takes a count that this node has published. In the first records it is that of an earlier
     /// incarnation, so what was counted since comes on top.
     fn restore(&mut self, person: Name, published: Used, is_first: bool) {
-        let served = self.served.entry(person).or_default();
+        let served = self.served.entry(person.clone()).or_default();
         if is_first {
+            self.published.insert(person);
             served.add(published);
         } else if published.requests > served.requests {
             *served = published;

@@ -144,3 +144,23 @@ fn a_computer_that_has_never_met_the_owner_applies_her_limit_also_after_she_has_
         assert_eq!(served(&mut mesh, CARLAS_LAPTOP, 3), 2, "{has_left}");
     }
 }
+
+#[test]
+fn a_new_limit_counts_what_was_served_before_a_restart_once() {
+    let mut mesh = family(1);
+    let restart = |mesh: &mut Mesh| {
+        for node in [ANNA, BEN] {
+            mesh.run_for(secs(10));
+            mesh.kill(node);
+            mesh.start(node);
+        }
+        mesh.run_for(secs(60));
+    };
+    assert_eq!(served(&mut mesh, CARLAS_LAPTOP, 5), 5);
+    restart(&mut mesh);
+    limit_carla(&mut mesh, ANNA, 5);
+    assert_eq!(served(&mut mesh, CARLAS_DESKTOP, 1), 0);
+    restart(&mut mesh);
+    limit_carla(&mut mesh, ANNA, 7);
+    assert_eq!(served(&mut mesh, CARLAS_DESKTOP, 3), 2);
+}
