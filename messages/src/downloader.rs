@@ -282,6 +282,7 @@ impl From<FileAnswer> for MemberAnswer {
     fn from(answer: FileAnswer) -> Self {
         match answer {
             FileAnswer::Refused(why) => Self::Refused(why),
+            FileAnswer::Modified(_) => Self::Refused(Label::truncated("it sent a wrong answer")),
             FileAnswer::Files(rows) => Self::Files(rows.into_vec()),
             FileAnswer::Digests(digests) => Self::Digests(digests.into_vec()),
             FileAnswer::Piece(bytes) => {

@@ -56,6 +56,9 @@ pub enum FileAnswer {
     Digests(List<Digest, DIGESTS_MAX>),
     /// A piece.
     Piece(Bytes),
+    /// When a shared file was last written, in nanoseconds since 1970. It answers `Files` about
+    /// such a file, which only nodes that can read it ask.
+    Modified(u64),
 }
 
 impl FileAnswer {

@@ -7,7 +7,7 @@ use chats::Chats;
 use chats::store::STORE;
 use driver_control::{LocalClient, Request, Response};
 use driver_files::{Files, FilesConfig, Shares};
-use driver_page::WebPage;
+use driver_page::{UNFINISHED_UPLOAD, WebPage};
 use host::Clock;
 use messages::wire::files::FileAnswer;
 use messages::{Label, NodeId};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use transfers::Transfers;
 
-/// No transfer lasts so long. An older upload was cut off before it was offered.
+/// No transfer lasts so long. An older upload was never offered.
 const UPLOAD_LASTS: Duration = Duration::from_secs(15 * 86_400);
 
 /// The driver of `actor::files`.
@@ -73,7 +73,8 @@ pub(crate) fn sweep(home: &Path) {
     let _ = fs::remove_dir_all(home.join(INCOMING));
     for upload in fs::read_dir(outgoing(home)).into_iter().flatten().flatten() {
         let modified = upload.metadata().and_then(|it| it.modified()).ok();
-        if modified.and_then(|at| at.elapsed().ok()) > Some(UPLOAD_LASTS) {
+        let is_cut = upload.path().join(UNFINISHED_UPLOAD).exists();
+        if is_cut || modified.and_then(|at| at.elapsed().ok()) > Some(UPLOAD_LASTS) {
             let _ = fs::remove_dir_all(upload.path());
         }
     }

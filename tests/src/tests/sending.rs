@@ -131,12 +131,26 @@ fn the_page_sends_a_file_that_replaces_nothing_and_leaves_no_copy() {
     ];
     let compressed = request_with_all(&anna.console, ("POST", &path), &headers, "x");
     assert_eq!(compressed.status, 415);
-    assert_eq!(page.send("POST", &path, "theirs").status, 200);
+    let dated = |date| {
+        page.send("POST", &format!("{path}?modified={date}"), "theirs")
+            .status
+    };
+    assert_eq!(["yesterday", "1000000000000"].map(dated), [400, 200]);
     out(&ben, &["transfers", "accept", &offer(&ben)]);
     let read = |name| fs::read_to_string(received.join(name)).unwrap();
     assert_eq!(
         [read("state.redb"), read("state (2).redb")],
         ["mine", "theirs"]
+    );
+    let date = fs::metadata(received.join("state (2).redb"))
+        .unwrap()
+        .modified()
+        .unwrap();
+    assert_eq!(
+        date.duration_since(std::time::UNIX_EPOCH)
+            .unwrap()
+            .as_secs(),
+        1_000_000_000
     );
     let uploads = anna.home.path().join("outgoing");
     until("the upload is deleted", || {
@@ -157,4 +171,21 @@ fn a_node_in_its_usual_folder_saves_files_among_the_downloads() {
     out(&anna, &["send", text(&file), &ben.id, "--no-wait"]);
     out(&home, &["transfers", "accept", &offer(&home)]);
     assert!(fs::read(downloads.join("mesh-node/a.bin")).unwrap() == fs::read(file).unwrap());
+}
+
+#[test]
+fn an_upload_that_a_crash_has_cut_is_deleted_at_the_next_start() {
+    let mut anna = anna();
+    let (host, key) = (&anna.console, Client::page(&anna).bearer);
+    let mut upload = std::net::TcpStream::connect(host).unwrap();
+    let head = format!("POST /api/files/{}/a HTTP/1.1\r\nhost: {host}\r\n", anna.id);
+    let half = format!("{head}authorization: {key}\r\ncontent-length: 8\r\n\r\nhalf");
+    std::io::Write::write_all(&mut upload, half.as_bytes()).unwrap();
+    let uploads = anna.home.path().join("outgoing");
+    let folders = || fs::read_dir(&uploads).into_iter().flatten().flatten();
+    until("it is arriving", || {
+        folders().any(|it| fs::read_dir(it.path()).unwrap().count() > 0)
+    });
+    let _anna = super::household::power_cut(&mut anna)();
+    assert_eq!(folders().count(), 0);
 }

@@ -137,7 +137,13 @@ pub fn numbered(name: &str) -> impl Iterator<Item = String> {
 }
 
 fn split_ending(name: &str) -> (&str, &str) {
-    let dot = name.rfind('.');
+    let is_tar = |at: &usize| {
+        name.get(*at..at + 4)
+            .is_some_and(|it| it.eq_ignore_ascii_case(".tar"))
+    };
+    let dot = name
+        .rfind('.')
+        .map(|at| at.checked_sub(4).filter(is_tar).unwrap_or(at));
     let dot = dot.filter(|at| name.len() - at <= ENDING_BYTES_MAX);
     name.split_at(dot.unwrap_or(name.len()))
 }
@@ -177,6 +183,14 @@ mod tests {
         let long = safe_name(&format!("{}.jpeg", "é".repeat(300)));
         assert!(long.len() <= NAME_BYTES_MAX && long.ends_with("é.jpeg"));
         assert_eq!(Vec::from_iter(numbered("a.b").take(2)), ["a.b", "a (2).b"]);
+        for (name, second) in [
+            ("src.tar.gz", "src (2).tar.gz"),
+            ("A.TAR.XZ", "A (2).TAR.XZ"),
+            ("ééa.gz", "ééa (2).gz"),
+            ("v1.2.zip", "v1.2 (2).zip"),
+        ] {
+            assert_eq!(numbered(name).nth(1).unwrap(), second);
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 const PIECE: u64 = PIECE_BYTES as u64;
 /// A copy that nobody has asked about for so long has lost its actor.
@@ -142,6 +142,13 @@ impl Copier {
                 .unwrap_or_else(|_| Err(io::ErrorKind::Other.into()));
             flushed.map_err(not_written).and(copied)
         })?;
+        // Version 0.4 does not tell the date, and some disks cannot store it.
+        let question = FileQuestion::Files(id_of(self.remote.key));
+        if let FileAnswer::Modified(nanos) = (self.config.fetch)(self.remote.node, question) {
+            let _ = self
+                .file
+                .set_modified(UNIX_EPOCH + Duration::from_nanos(nanos));
+        }
         self.file.sync_all().map_err(not_written)
     }
 
@@ -172,7 +179,10 @@ impl Copier {
             let digests = match (self.config.fetch)(self.remote.node, FileQuestion::Digests(from)) {
                 FileAnswer::Digests(all) if !all.is_empty() => all,
                 FileAnswer::Refused(why) => return Err(Error::Interrupted(why.to_string())),
-                FileAnswer::Digests(_) | FileAnswer::Files(_) | FileAnswer::Piece(_) => {
+                FileAnswer::Digests(_)
+                | FileAnswer::Files(_)
+                | FileAnswer::Piece(_)
+                | FileAnswer::Modified(_) => {
                     return Err(Error::Interrupted(DAMAGED.to_owned()));
                 }
             };

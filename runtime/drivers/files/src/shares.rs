@@ -40,8 +40,12 @@ impl Shares {
 
     /// Answers a member. Nothing unless it asks about a file that is shared with it.
     pub fn answer(&self, peer: NodeId, question: FileQuestion) -> Option<FileAnswer> {
-        let (FileQuestion::Digests(id) | FileQuestion::Piece(id)) = question else {
-            return None;
+        let id = match question {
+            FileQuestion::Digests(id) | FileQuestion::Piece(id) => id,
+            FileQuestion::Files(id) => {
+                let (to, source) = self.0.locked().get(&id)?.clone();
+                return (to == peer).then_some(FileAnswer::Modified(source.modified));
+            }
         };
         let (to, source) = self.0.locked().get(&id.model)?.clone();
         let read = || {

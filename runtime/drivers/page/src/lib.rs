@@ -25,6 +25,7 @@ pub use records::{
     policy_name, prompt_id, prompt_json, prompts_json, settings_json,
 };
 pub use status::{activity_json, status_json};
+pub use uploads::UNFINISHED_UPLOAD;
 
 use axum::Extension;
 use axum::response::Response;

@@ -11,10 +11,14 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::task::spawn_blocking;
 
 /// What an upload must leave free, for the node's database and the user's chats.
 const DISK_RESERVE: u64 = 64 << 20;
+
+/// The name of a file in its folder until all of it has arrived. No finished one begins with a dot.
+pub const UNFINISHED_UPLOAD: &str = ".part";
 
 /// Deletes an upload's folder, unless the file was offered.
 struct Upload(Option<PathBuf>);
@@ -33,7 +37,15 @@ fn not_written(error: io::Error) -> ApiError {
     ApiError::new(507, "not_kept", &why)
 }
 
-/// `POST /api/files/{computer}/{name}`: the body is the file. The answer is that of `send`.
+fn modified(query: &str) -> Result<Option<SystemTime>, ApiError> {
+    let given = query.split('&').find_map(|it| it.strip_prefix("modified="));
+    let time = |text: &str| UNIX_EPOCH.checked_add(Duration::from_millis(text.parse().ok()?));
+    let invalid = || ApiError::value("modified", "Use milliseconds since 1970.");
+    given.map(|text| time(text).ok_or_else(invalid)).transpose()
+}
+
+/// `POST /api/files/{computer}/{name}`: the body is the file, and `?modified=` its date. The answer
+/// is that of `send`.
 pub(crate) async fn send(
     State(at): State<Listener>,
     named: Result<extract::Path<(String, String)>, PathRejection>,
@@ -46,6 +58,7 @@ pub(crate) async fn send(
         .parse()
         .map_err(|_| ApiError::value("path", "Use the computer's full id."))?;
     let (parts, body) = request.into_parts();
+    let modified = modified(parts.uri.query().unwrap_or_default())?;
     let length = body::file_length(&parts, &body)?;
     let node = Arc::clone(&at.gate.front.config().node);
     let none = || ApiError::new(409, "refused", "This program does not send files.");
@@ -57,7 +70,8 @@ pub(crate) async fn send(
         folder.join(actor::files::safe_name(&name)),
         Upload(Some(folder.clone())),
     );
-    let target = path.clone();
+    let unfinished = folder.join(UNFINISHED_UPLOAD);
+    let target = unfinished.clone();
     let created = spawn_blocking(move || {
         files::make_folder(&folder)?;
         if files::free_space(&folder).is_ok_and(|it| it < length.saturating_add(DISK_RESERVE)) {
@@ -71,8 +85,13 @@ pub(crate) async fn send(
         .map_err(not_written)?;
     let file = body::write_to(file, (parts, body), &at, not_written).await?;
     let sent = spawn_blocking(move || {
+        // Some disks cannot store every date.
+        let _ = modified.map(|at| file.set_modified(at));
         file.sync_all().map_err(not_written)?;
         drop(file);
+        fs::rename(&unfinished, &path)
+            .and_then(|()| path.parent().map_or(Ok(()), files::sync))
+            .map_err(not_written)?;
         let sent = node.send_file(&path, to);
         let sent =
             sent.map_err(|why| ApiError::new(409, "refused", &why.message).because(why.code))?;

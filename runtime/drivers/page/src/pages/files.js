@@ -74,8 +74,9 @@ function send() {
   /** @type {(values: { file: File, to: string }) => Promise<void>} */
   const submit = async ({ file, to }) => {
     preparing.textContent = "Preparing the file. Keep this page open.";
+    const path = `api/files/${to}/${encodeURIComponent(file.name)}`;
     // A large file takes longer than the usual wait, so only the user stops it.
-    const sent = ask(`api/files/${to}/${encodeURIComponent(file.name)}`, {
+    const sent = ask(`${path}?modified=${Math.max(0, file.lastModified)}`, {
       body: file,
       signal: upload.signal,
     });
