@@ -97,6 +97,11 @@ impl Names {
         names
     }
 
+    /// Adds the name that a former member had.
+    pub fn add_former(&mut self, node: NodeId, name: String) {
+        self.nodes.entry(node).or_insert(name);
+    }
+
     /// What a node is called: `carla/laptop`, or the beginning of its id.
     #[must_use]
     pub fn node(&self, node: NodeId) -> String {

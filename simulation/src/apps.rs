@@ -6,7 +6,7 @@ mod user;
 use crate::event::NodeIndex;
 use crate::mesh::actors::Invariant;
 use crate::{MemoryFiles, Mesh, MeshBuilder};
-use chat_disk::Disk;
+use chat_disk::{Disk, FolderChange};
 use chats::{ChatId, Chats, Request};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -30,6 +30,8 @@ pub(crate) enum Action {
     Delete(u64),
     /// Turns copies on all linked computers on or off.
     Copies(bool),
+    /// Changes the folder of chats by hand.
+    Folder(FolderChange),
     /// Offers a new file to a node.
     Send { to: usize, name: String },
     /// Accepts all files that are offered.
@@ -74,18 +76,27 @@ impl Apps {
             .collect()
     }
 
-    /// A stored message stays on some disk until its chat is deleted.
-    fn check_chats(&self) -> Result<(), String> {
-        let has = |disk: &Disk, text| {
-            disk.files()
-                .saved
-                .values()
-                .any(|it| it.turns.contains(text))
+    fn has(&self, text: &String) -> bool {
+        self.disks.values().any(|disk| disk.files().has(text))
+    }
+
+    fn change_folder(&self, node: NodeIndex, change: FolderChange) -> bool {
+        let Some(disk) = self.disks.get(&node) else {
+            return false;
         };
-        let promised = self.ledger.promised();
-        let lost = promised
-            .iter()
-            .find(|text| !self.disks.values().any(|disk| has(disk, text)));
+        let doomed = disk.files().change(change);
+        self.ledger
+            .retain(|text| self.has(text) && !doomed.contains(text));
+        true
+    }
+
+    /// No node destroys the last copy of a stored message, unless its chat is deleted.
+    fn check_chats(&self) -> Result<(), String> {
+        let lost = self
+            .ledger
+            .promised()
+            .into_iter()
+            .find(|text| !self.has(text));
         lost.map_or(Ok(()), |text| {
             Err(format!("the message `{text}` is on no disk"))
         })
@@ -142,6 +153,7 @@ impl Mesh {
             Action::Say { chat, text } => vec![Command::Say(ChatId(chat), text)],
             Action::Pull(chat) => vec![Command::Chats(Request::Pull(vec![ChatId(chat)]))],
             Action::Copies(are_on) => vec![Command::Chats(Request::Copies(are_on))],
+            Action::Folder(change) => return apps.change_folder(node, change),
             Action::Delete(chat) => {
                 apps.ledger.release(ChatId(chat));
                 vec![Command::Chats(Request::Delete(ChatId(chat)))]

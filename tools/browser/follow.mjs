@@ -31,11 +31,20 @@ await inBrowser(async (open, faults) => {
   await look(desk, "link-code");
   await press(desk, "Close");
   await fillIn(laptop, "Enter a code", { Code: code }, "Link");
+  await laptop.getByRole("switch", { name: "Keep copies on all of them", checked: true }).click();
   await laptop.getByRole("button", { name: "Unlink Anna’s desk" }).scrollIntoViewIfNeeded();
   await look(laptop, "linked");
 
   // It opens from the other computer, and moves by its dialog.
   await go(laptop, "Chat");
+  await chat(laptop, "On desk").waitFor();
+  run("laptop", "network", "set", "auto-gossip", "off");
+  await chat(laptop, "On desk (offline)").getByRole("button").first().click();
+  await laptop.getByRole("dialog", { name: "This chat is on another computer" }).waitFor();
+  await look(laptop, "chat-unavailable");
+  await press(laptop, "Close");
+  run("laptop", "network", "set", "auto-gossip", "on");
+  await gone(chat(laptop, "(offline)"));
   await chat(laptop, "On desk").getByRole("button").first().click();
   await laptop.getByRole("log").getByText("How long do eggs boil?").waitFor();
   await look(laptop, "chat-elsewhere");

@@ -99,6 +99,13 @@ impl Ledger {
         self.chats().insert(chat, None);
     }
 
+    pub(super) fn retain(&self, is_promised: impl Fn(&String) -> bool) {
+        self.chats()
+            .values_mut()
+            .flatten()
+            .for_each(|stored| stored.retain(&is_promised));
+    }
+
     pub(super) fn promised(&self) -> Vec<String> {
         self.chats().values().flatten().flatten().cloned().collect()
     }
@@ -111,12 +118,7 @@ impl Ledger {
             move |(chat, text): (ChatId, String)| {
                 let (mut files, mut all) = (disk.files(), ledger.chats());
                 if files.saved.contains_key(&chat) || !all.contains_key(&chat) {
-                    files
-                        .saved
-                        .entry(chat)
-                        .or_default()
-                        .turns
-                        .push(text.clone());
+                    files.saved.entry(chat).or_default().say(&text);
                     if let Some(stored) = all.entry(chat).or_insert_with(|| Some(Vec::new())) {
                         stored.push(text);
                     }

@@ -3,6 +3,7 @@
 use super::plan::{Plan, index, of, one_of};
 use super::stage::Stage;
 use crate::apps::Action;
+use crate::apps::chat_disk::FolderChange;
 use crate::builder::section;
 use crate::scenario::file::fault::{Actor, Fall, Fault};
 use crate::scenario::values::Who;
@@ -51,7 +52,7 @@ impl Users {
         let (draw, text) = (&mut self.draw, format!("n{}", self.count));
         let [node, other] = [(); 2].map(|()| index(draw, self.nodes.len()));
         let (node, chat) = (Who::Node(node), draw.below(CHATS));
-        let does = match draw.below(16) {
+        let does = match draw.below(19) {
             0..=6 => Action::Say { chat, text },
             7 if of(draw, 250) => Action::Delete(chat),
             7..=9 => Action::Pull(chat),
@@ -61,6 +62,9 @@ impl Users {
                 name: text,
             },
             13 | 14 => Action::Accept,
+            15 => Action::Folder(FolderChange::BackUp),
+            16 => Action::Folder(FolderChange::Restore),
+            17 => Action::Folder(FolderChange::Lose(chat)),
             _ => {
                 let actor = Some(Actor::App(one_of(draw, &["chats", "transfers"]).to_owned()));
                 return Fault::Fall(Fall {

@@ -1,6 +1,7 @@
 //! The actors that come with a node, on the public runtime.
 
 mod chat_faults;
+mod chat_files;
 mod chat_links;
 mod chats;
 mod transfers;

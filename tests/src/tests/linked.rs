@@ -171,3 +171,92 @@ fn chats_move_with_their_folders_and_an_operator_sees_only_those_begun_there() {
     out(&tower, &["conversations", "unlink", "laptop"]);
     assert_eq!(listed(&tower).len(), 1);
 }
+
+/// The files in a folder of a node's home.
+fn files(node: &Node, folder: &str) -> Vec<std::path::PathBuf> {
+    let all = std::fs::read_dir(node.home.path().join(folder))
+        .into_iter()
+        .flatten()
+        .flatten();
+    all.map(|it| it.path()).filter(|it| it.is_file()).collect()
+}
+
+#[test]
+fn a_copy_repairs_an_older_file_a_lost_picture_and_an_emptied_file() {
+    let mut tower = anna();
+    let laptop = joined("laptop", &link(&tower, "anna"));
+    link_chats(&tower, &laptop);
+    out(&tower, &["conversations", "copies", "on"]);
+    let (first, page) = (format!("![picture]({PICTURE})"), Client::page(&tower));
+    assert_eq!(page.send("PUT", &path(""), &body(&[&first])).status, 200);
+    assert_eq!(
+        page.send("PUT", &path(&format!("/pictures/{PICTURE}")), "a photo")
+            .status,
+        200
+    );
+    let [text, picture] =
+        ["conversations", "conversations/pictures"].map(|it| files(&tower, it).remove(0));
+    let older = std::fs::read(&text).unwrap();
+    assert_eq!(
+        page.send("PUT", &path(""), &body(&[&first, SECRET])).status,
+        200
+    );
+    let is_whole = |node: &Node| {
+        let texts = files(node, "conversations")
+            .into_iter()
+            .filter(|it| it.extension().is_some());
+        texts
+            .flat_map(std::fs::read_to_string)
+            .any(|it| it.contains(SECRET))
+            && has_text(&node.home.path().join("conversations/pictures"), "a photo")
+            && !node.home.path().join("incoming").join(ID).exists()
+    };
+    until("it is copied", || is_whole(&laptop));
+    for is_restored in [true, false] {
+        let start = power_cut(&mut tower);
+        if is_restored {
+            std::fs::write(&text, &older).unwrap();
+        } else {
+            std::fs::remove_file(&picture).unwrap();
+        }
+        tower = start();
+        until("it is repaired", || is_whole(&tower));
+    }
+    std::fs::write(&text, "").unwrap();
+    out(&tower, &["conversations", "copies", "off"]);
+    until("it is repaired", || is_whole(&tower));
+    until("both list it once", || {
+        [&tower, &laptop].map(|it| listed(it).len()) == [1, 1]
+    });
+    out(&tower, &["conversations", "delete", ID]);
+    assert_eq!(files(&tower, "conversations").len(), 0);
+}
+
+#[test]
+fn a_backup_warns_of_chats_elsewhere_and_a_removed_computer_can_be_unlinked() {
+    let mut tower = anna();
+    let laptop = joined("laptop", &link(&tower, "ben"));
+    link_chats(&tower, &laptop);
+    assert_eq!(
+        Client::page(&laptop).store("/console", 2, SECRET).status,
+        200
+    );
+    until("the tower lists it", || listed(&tower).len() == 1);
+    let home = tower.home.clone();
+    let warning = |name| {
+        let made = crate::run(&home, &["backup", home.path().join(name).to_str().unwrap()]);
+        String::from_utf8(made.stderr).unwrap()
+    };
+    assert!(warning("running").contains("lacks 1 of your chats"));
+    out(&tower, &["remove", "ben"]);
+    until("it is gone", || listed(&tower).is_empty());
+    let start = power_cut(&mut tower);
+    assert!(warning("stopped").contains("kept only on linked computers"));
+    let tower = start();
+    out(&tower, &["conversations", "unlink", "laptop"]);
+    refused_with(
+        &tower,
+        &["conversations", "unlink", "laptop"],
+        "No other computer is linked",
+    );
+}

@@ -55,9 +55,30 @@ pub(super) fn create(home: &Path, file: &Path) -> Result<Output> {
             left_out.join(", ")
         ));
     }
+    if let Some(warning) = missing_chats(home, &State::open(&state, node)?) {
+        output.json["chats_warning"] = json!(warning);
+        output = output.note(warning);
+    }
     Ok(output.note(
         "Models are not in the backup. The file contains this computer's secret keys, so keep it \
          as safe as a password.",
+    ))
+}
+
+/// A warning about the chats on linked computers. Only a running node can count them.
+fn missing_chats(home: &Path, state: &State) -> Option<String> {
+    let what = match super::conversations::overview(home) {
+        Ok(all) => match all.iter().filter(|it| it["computer"].is_string()).count() {
+            0 => return None,
+            count => format!("{count} of your chats, kept on linked computers"),
+        },
+        Err(_) if state.has(&node::commands::links_row()) => {
+            "any chats that are kept only on linked computers".to_owned()
+        }
+        Err(_) => return None,
+    };
+    Some(format!(
+        "This backup lacks {what}. Back those computers up too, or turn copies on first."
     ))
 }
 

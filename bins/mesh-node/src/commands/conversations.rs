@@ -72,7 +72,7 @@ fn ask(home: &Path, node: Option<String>, what: Kept) -> Result<Output> {
     Ok(Output::new(json!({ "messages": turns }), lines))
 }
 
-fn overview(home: &Path) -> Result<Vec<Value>> {
+pub(super) fn overview(home: &Path) -> Result<Vec<Value>> {
     let Response::Overview(json) = client(home).ask(&Request::Conversations(Kept::Overview))?
     else {
         return Err(other_answer());
@@ -125,9 +125,13 @@ fn computers(linked: &Outcome<Linked>) -> Output {
     let mut lines = vec!["Your chats are shared with:".to_owned()];
     lines.extend(computers.iter().map(|it| match it.state {
         "isolated" => format!("  {} (paused, because auto-gossip is off)", it.name),
+        "unlinked" => format!("  {} (has lost the link; link it again)", it.name),
         state => format!("  {} ({state})", it.name),
     }));
     lines.push(match (copies, missing) {
+        _ if computers.iter().any(|it| it.state == "unlinked") => {
+            "A computer that has lost the link gets no chats and no copies.".to_owned()
+        }
         (true, 0) => "Each computer keeps a copy of every chat.".to_owned(),
         (true, _) => format!("Each computer keeps a copy of every chat. Still to copy: {missing}."),
         (false, _) => "A chat opens only while the computer that has it is online. `mesh-node \

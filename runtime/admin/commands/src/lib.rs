@@ -39,7 +39,7 @@ pub use error::Error;
 pub use fit::{Advised, Computer, Fits, ModelFit, SearchResults};
 pub use invite::{Code, Invitation, check_code, random_digits};
 pub use join::{Joined, Meeting, check_ticket, community_of, digits_of, refuse_own, ticket_of};
-pub use linked::{LinkCode, Linked, LinkedComputer, Moved};
+pub use linked::{LinkCode, Linked, LinkedComputer, Moved, links_row};
 pub use manage::{ManagedModel, Managers};
 pub use messages::command::{Command, Invite, Manage, Remove, SetLimit, SetNetworkLimit};
 pub use models::{Deleted, Loaded, ModelRow, Served};

@@ -33,7 +33,7 @@ pub struct LinkedComputer {
     pub id: NodeId,
     /// Its name.
     pub name: String,
-    /// `online`, `offline` or `isolated`.
+    /// `online`, `offline`, `isolated` or `unlinked`.
     pub state: &'static str,
 }
 
@@ -55,6 +55,12 @@ pub struct Moved {
     pub reason: Option<String>,
 }
 
+/// The row that the database has on a computer that was ever linked.
+#[must_use]
+pub fn links_row() -> messages::ports::store::Key {
+    messages::ports::store::app_key(CHATS.untyped(), chats::GROUP)
+}
+
 impl Client {
     /// Asks the actor that knows the linked computers.
     pub fn ask_chats(&self, request: Request) -> Result<Answer, Error> {
@@ -74,6 +80,7 @@ impl Client {
                 Reach::Online => "online",
                 Reach::Offline => "offline",
                 Reach::Isolated => "isolated",
+                Reach::Unlinked => "unlinked",
             },
         };
         Ok(Outcome::new(Linked {
@@ -118,12 +125,27 @@ impl Client {
 
     /// This computer or a linked one, by its name or id.
     pub fn linked_computer(&self, text: &str) -> Result<NodeId, Error> {
-        let (status, linked) = (self.snapshot()?, self.linked()?.value.computers);
+        let linked = match self.ask_chats(Request::Names) {
+            Ok(Answer::Names(all)) => all,
+            // Version 0.4 knows only those that are members.
+            Ok(_) | Err(_) => self
+                .linked()?
+                .value
+                .computers
+                .into_iter()
+                .map(|it| (it.id, it.name))
+                .collect(),
+        };
         if linked.is_empty() {
             return Err(chats::Error::NoLinks.into());
         }
-        let among = linked.iter().map(|it| it.id).chain([status.about.node]);
-        let found = status.snapshot.names().find_node(&composed(text), among);
+        let status = self.snapshot()?;
+        let (mut names, mut among) = (status.snapshot.names(), vec![status.about.node]);
+        for (node, name) in linked {
+            names.add_former(node, name);
+            among.push(node);
+        }
+        let found = names.find_node(&composed(text), among);
         found.map_err(|why| match why {
             messages::NotFound::Unknown => chats::Error::NotLinked.into(),
             messages::NotFound::Several(_) => Error::UnknownMember {

@@ -71,6 +71,8 @@ pub enum Request {
     Pull(Vec<ChatId>),
     /// How far that is: [`Answer::Progress`].
     Progress(Job),
+    /// [`Answer::Names`].
+    Names,
 }
 
 /// Names the work of a [`Request::Open`] or a [`Request::Move`].
@@ -146,6 +148,8 @@ pub enum Answer {
     Progress(Progress),
     /// For another computer.
     Peer(Response),
+    /// The linked computers with their last names, also those that are in no network any more.
+    Names(Vec<(NodeId, String)>),
 }
 
 /// A user's computers, as one of them sees them.
@@ -173,6 +177,8 @@ pub enum Reach {
     Offline,
     /// `auto-gossip` is off on one of the two.
     Isolated,
+    /// It knows of no link, as after it was restored from an older backup.
+    Unlinked,
 }
 
 /// A chat whose newest version is on another computer.

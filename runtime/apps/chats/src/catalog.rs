@@ -1,6 +1,6 @@
 //! The records of all chats, and which versions are on this disk. Each change is saved in its step.
 
-use crate::record::{Live, Record};
+use crate::record::{Live, NOWHERE, Record};
 use crate::store::{Digest, Label, Summary};
 use crate::version::Version;
 use crate::{ChatId, Ctx};
@@ -51,6 +51,8 @@ pub(crate) struct Catalog {
     incarnation: u64,
     /// Chats whose file may not be what their record asks for.
     pub(crate) unsettled: BTreeSet<ChatId>,
+    /// Deleted chats of which something may be left on the disk.
+    pub(crate) unswept: BTreeSet<ChatId>,
     /// Whether this computer has changed a record since its last announcement.
     pub(crate) has_updates: bool,
 }
@@ -190,6 +192,9 @@ impl Catalog {
             };
             self.forget(ctx, tombstone);
         }
+        if record.live().is_none() && self.live(id).is_some() {
+            self.unswept.insert(id);
+        }
         // By the clock, so that changes after a restore are still beyond the others' cursors.
         let now = u64::try_from(ctx.unix_time().as_micros()).unwrap_or(0);
         self.latest = now.max(self.latest + 1);
@@ -230,6 +235,17 @@ impl Catalog {
             self.edit(ctx, id, |live| live.head.place.set(me))?;
         }
         Ok(is_here)
+    }
+
+    /// No computer has the newest version. The file here replaces it without descending from it,
+    /// so that a copy which turns up later is compared with that file, and not overwritten.
+    pub(crate) fn give_up_head(&mut self, ctx: &mut Ctx, id: ChatId) -> Outcome {
+        let Some((held, live)) = self.held(id).zip(self.live(id)) else {
+            return self.edit(ctx, id, |live| live.head.place.set(NOWHERE));
+        };
+        let depth = live.head.version.rank().0.saturating_add(1);
+        let version = Version::unrelated(depth, ctx.random(), held.turns);
+        self.adopt(ctx, id, version)
     }
 
     pub(crate) fn delete(&mut self, ctx: &mut Ctx, id: ChatId) -> Outcome {
@@ -309,8 +325,12 @@ impl Catalog {
         let (version, writer) = self.version_of(ctx, id, file);
         // What the file's label was before its user may have changed it.
         let before = match (self.held(id), self.live(id)) {
-            (Some(held), Some(_)) => held.label.clone(),
-            (None, Some(_)) => file.label.clone(),
+            (Some(held), Some(live))
+                if held.version.is_related_to(&version) || file.updated > live.head.updated =>
+            {
+                held.label.clone()
+            }
+            (_, Some(_)) => file.label.clone(),
             (_, None) => Label::default(),
         };
         if (self.live(id)).is_none_or(|live| live.head.version.rank() < version.rank()) {
@@ -345,15 +365,30 @@ impl Catalog {
         if let Some(held) = held.filter(|held| held.digest == file.digest) {
             return (held.version.clone(), held.writer);
         }
-        let parent = match (held, self.record(id)) {
+        let edited = held.and_then(|held| Some((held, file.ancestors.kept_of(held.digest)?)));
+        let (parent, continues) = match (edited, self.record(id)) {
             (_, Some(Record::Live(live))) if live.head.digest == file.digest => {
                 return (live.head.version.clone(), None);
             }
-            (Some(held), _) => held.version.clone(),
-            (None, Some(Record::Deleted(all))) => all.first().cloned().unwrap_or_default(),
-            (None, Some(Record::Live(_)) | None) => Version::default(),
+            // A run of its own records where the messages were cut.
+            (Some((held, kept)), _) if kept < held.turns => {
+                (held.version.next(ctx.random(), kept), false)
+            }
+            (Some((held, _)), _) => (held.version.clone(), held.writer == Some(self.incarnation)),
+            (None, Some(Record::Deleted(all))) => (all.first().cloned().unwrap_or_default(), false),
+            // It was restored or damaged, and may have been continued since.
+            (None, Some(Record::Live(live))) => {
+                let kept = file
+                    .ancestors
+                    .kept_of_last()
+                    .filter(|_| file.updated > live.head.updated);
+                return (
+                    Version::unrelated(0, ctx.random(), kept.unwrap_or(file.turns)),
+                    None,
+                );
+            }
+            (None, None) => (Version::default(), false),
         };
-        let continues = held.is_some_and(|held| held.writer == Some(self.incarnation));
         let run = if continues {
             parent.run()
         } else {

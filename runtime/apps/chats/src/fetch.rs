@@ -2,7 +2,8 @@
 
 use crate::api::{Ask, Tell};
 use crate::jobs::Purpose;
-use crate::record::{Head, Record};
+use crate::plan::make_branch;
+use crate::record::{Head, NOWHERE, Record};
 use crate::store::{Done, Fault, Install, Operation, Parts, Store};
 use crate::worker::Task;
 use crate::{Answer, ChatId, Chats, Ctx, Error, NodeId, Reach, Response};
@@ -19,8 +20,11 @@ pub(crate) struct Fetch {
     sources: Vec<NodeId>,
     /// What to report if none has it.
     error: Error,
-    /// The version that is arriving.
+    /// The computers that have said that they do not have it.
+    lacking: Vec<NodeId>,
+    /// The version that is wanted, and once it is arriving, all of its parts.
     head: Option<Head>,
+    manifest: Parts,
     /// The parts that are missing. The last one is arriving, and has `offset` bytes so far.
     parts: Parts,
     offset: u32,
@@ -44,7 +48,9 @@ impl Chats {
             } else {
                 Error::SourceOffline
             },
-            head: None,
+            lacking: Vec::new(),
+            head: self.catalog.live(id).map(|live| live.head.clone()),
+            manifest: Parts::new(),
             parts: Parts::new(),
             offset: 0,
         };
@@ -60,8 +66,22 @@ impl Chats {
                 Ask::Manifest(fetch.id),
                 Task::Fetch(fetch.into()),
             ),
+            None if self.is_lost(ctx.node(), &fetch) => {
+                self.catalog.give_up_head(ctx, fetch.id)?;
+                self.worker.inspect(fetch.id);
+                self.finish(fetch.id, fetch.job, Err(Error::NotFound))
+            }
             None => self.finish(fetch.id, fetch.job, Err(fetch.error)),
         }
+    }
+
+    /// Whether neither the chat's place nor any computer that is online has the wanted version.
+    fn is_lost(&self, me: NodeId, fetch: &Fetch) -> bool {
+        let head = self.catalog.live(fetch.id).map(|live| &live.head);
+        head == fetch.head.as_ref()
+            && head.is_some_and(|head| [me, NOWHERE].contains(&head.place.value))
+            && !fetch.lacking.is_empty()
+            && self.peers.keys().all(|peer| fetch.lacking.contains(peer))
     }
 
     pub(crate) fn on_fetched(&mut self, ctx: &mut Ctx, mut fetch: Fetch, reply: &Reply) -> Outcome {
@@ -79,8 +99,8 @@ impl Chats {
                 if let Record::Live(live) = record
                     && self.is_newest(id, &live.head)
                 {
-                    fetch.head = Some(live.head);
-                    self.worker.opened.insert(id);
+                    (fetch.head, fetch.manifest) = (Some(live.head), parts.clone());
+
                     let begin = Operation::Begin(id, parts);
                     return (self.worker).ask_disk(ctx, &begin, Task::Fetch(fetch.into()));
                 }
@@ -101,13 +121,15 @@ impl Chats {
             Some(Err(why @ (Error::Changed | Error::Disk(_) | Error::Restarting))) => {
                 fetch.error = why
             }
-            Some(Err(Error::NotFound))
+            Some(Err(Error::NotFound)) => {
+                fetch.lacking.push(from);
                 if self
                     .catalog
                     .live(id)
-                    .is_none_or(|it| it.head.place.value == from) =>
-            {
-                fetch.error = Error::NotFound;
+                    .is_none_or(|it| it.head.place.value == from)
+                {
+                    fetch.error = Error::NotFound;
+                }
             }
             Some(_) | None => {}
         }
@@ -134,14 +156,23 @@ impl Chats {
             }
             Ok(Ok(Done::File(file))) => {
                 self.catalog.observe(ctx, id, file.as_ref())?;
+                // A picture that the other computer has lost is still here.
+                let both = file.zip(fetch.head.as_ref());
+                if fetch.installs && both.is_some_and(|(file, head)| file.digest != head.digest) {
+                    self.keep_file(ctx, &fetch, true)?;
+                }
                 return self.finish(id, job, Ok(()));
             }
             Ok(Err(Fault::Changed)) => {
                 self.worker.inspect(id);
                 return self.finish(id, job, Err(Error::Changed));
             }
+            Ok(Err(fault @ (Fault::Ahead | Fault::Diverged))) => {
+                self.finish(id, job, Err(Error::Changed))?;
+                return self.keep_file(ctx, &fetch, fault == Fault::Ahead);
+            }
             Ok(Err(Fault::Disk(why))) => return self.finish(id, job, Err(Error::Disk(why))),
-            Ok(Ok(Done::Scanned(..) | Done::Bytes(_))) | Err(_) => {
+            Ok(Ok(Done::Scanned(..) | Done::Checksum(_) | Done::Bytes(_))) | Err(_) => {
                 self.worker.on_lost();
                 return self.finish(id, job, Err(Error::Restarting));
             }
@@ -156,21 +187,31 @@ impl Chats {
         }
     }
 
-    fn install(&mut self, ctx: &mut Ctx, mut fetch: Fetch) -> Outcome {
-        let (id, held) = (fetch.id, self.catalog.held(fetch.id));
-        // The file that it replaces must hold nothing that the new version lacks.
-        let may_replace = |head: &Head| {
-            held.is_none_or(|it| it.version.leads_to(&head.version) && it.version != head.version)
+    /// The file here has something that the fetched version lacks.
+    fn keep_file(&mut self, ctx: &mut Ctx, fetch: &Fetch, is_ahead: bool) -> Outcome {
+        let Some((held, head)) = self.catalog.held(fetch.id).zip(fetch.head.as_ref()) else {
+            return Ok(());
         };
-        let head = fetch
-            .head
-            .take()
-            .filter(|head| !fetch.installs || may_replace(head));
+        if !is_ahead {
+            let branch = make_branch(&self.catalog, fetch.id, held, &head.version);
+            return self.operate(ctx, fetch.id, &branch);
+        }
+        let version = head.version.next(ctx.random(), held.turns);
+        // That publishes it.
+        self.worker.inspect(fetch.id);
+        self.catalog.adopt(ctx, fetch.id, version)
+    }
+
+    fn install(&mut self, ctx: &mut Ctx, fetch: Fetch) -> Outcome {
+        let (id, held, head) = (fetch.id, self.catalog.held(fetch.id), fetch.head.clone());
         let Some((head, live)) = head.zip(self.catalog.live(id)) else {
             return self.finish(id, fetch.job, Err(Error::Changed));
         };
         let install = fetch.installs.then(|| Install {
             replaces: held.map(|it| it.digest),
+            compares: held.is_some_and(|it| {
+                !it.version.leads_to(&head.version) || it.version == head.version
+            }),
             label: live.label(),
             origin: Some(live.origin).filter(|node| *node != ctx.node()),
             branch_of: live.branch_of,
@@ -178,7 +219,7 @@ impl Chats {
         if fetch.installs {
             self.catalog.expect(ctx, (id, head.digest, head.version))?;
         }
-        let finish = Operation::Finish(id, head.digest, install);
+        let finish = Operation::Finish(id, head.digest, fetch.manifest.clone(), install);
         (self.worker).ask_disk(ctx, &finish, Task::Fetch(fetch.into()))
     }
 }

@@ -98,10 +98,10 @@ impl Group {
         !standing.is_removed && standing.count > self.dropped.get(&node).map_or(0, |it| it.theirs)
     }
 
-    /// Whether any link is left, even to a computer that is absent.
-    pub(crate) fn has_links(&self, me: NodeId) -> bool {
-        let mut all = self.shared.standings.keys();
-        all.any(|node| *node != me && self.has_link(*node))
+    /// The linked computers besides `me`, even those that are absent.
+    pub(crate) fn links(&self, me: NodeId) -> impl Iterator<Item = NodeId> {
+        let all = self.shared.standings.keys().copied();
+        all.filter(move |node| *node != me && self.has_link(*node))
     }
 
     /// A linked computer does not count while it is in none of the networks.
@@ -268,8 +268,7 @@ impl Group {
     /// whether this computer is the removed one.
     pub(crate) fn follow(&mut self, me: NodeId, members: &Members) -> bool {
         let mut was_removed = false;
-        let all = self.shared.standings.keys().copied();
-        let linked = Vec::from_iter(all.filter(|node| *node != me && self.has_link(*node)));
+        let linked = Vec::from_iter(self.links(me));
         self.seen.retain(|node, _| linked.contains(node));
         for node in linked {
             let Some(member) = members.get(node) else {

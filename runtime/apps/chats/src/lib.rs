@@ -18,9 +18,10 @@
 //!
 //! # Invariants
 //! Nothing about a chat goes to a computer that is not linked, or that `auto-gossip` isolates. A
-//! copy is deleted only after the computer that keeps the chat has confirmed that it has that
-//! version or a later one. A version that does not lead to the newest one becomes a branch. A
-//! tombstone is final once a linked computer has it.
+//! copy is deleted only after that version or a later one was read back from another file. A
+//! version that does not lead to the newest one becomes a branch. A file that its user has not
+//! written, as after a restore, is compared with the newest version by its content. A tombstone is
+//! final once a linked computer has it.
 //!
 //! # After restart
 //! It reads all files again before it answers for any. Jobs and the code are lost. Without a link
@@ -68,7 +69,9 @@ const ANNOUNCE_AFTER: Duration = Duration::from_millis(100);
 /// The wait for another computer: a chunk over a slow line. It is shorter than a command's wait.
 const PEER_WAIT: Duration = Duration::from_secs(12);
 
-const GROUP: &str = "group";
+/// The key of the saved links. It has a value on a computer that was ever linked.
+pub const GROUP: &str = "group";
+const NAMES: &str = "names";
 
 type Ctx = Context<Chats>;
 type Answered = Result<Answer, Error>;
@@ -80,6 +83,8 @@ pub struct Chats {
     group: Group,
     /// The group as it is on the disk.
     saved: Group,
+    /// The last name of each linked computer, by which it can be unlinked after its removal.
+    names: BTreeMap<NodeId, String>,
     code: Option<Code>,
     /// The linked computers that can be reached and are not isolated here.
     peers: BTreeMap<NodeId, Peer>,
@@ -111,8 +116,8 @@ enum Awaited {
     Link(Asker),
     /// Another computer's reply, which goes to the user as it is.
     Forward(Asker),
-    /// The driver's reply for another computer about this chat, and the record that goes with it.
-    Serve(Asker, ChatId, Option<record::Record>),
+    /// The driver's reply for another computer about this chat, and the prepared answer.
+    Serve(Asker, ChatId, Option<api::Tell>),
 }
 
 impl Chats {
@@ -144,7 +149,25 @@ impl Chats {
         } else if !std::mem::replace(&mut self.is_ticking, true) {
             ctx.after(TICK, Tag(Awaited::Tick))?;
         }
+        self.update_names(ctx)?;
         self.update_peers(ctx)
+    }
+
+    fn update_names(&mut self, ctx: &mut Ctx) -> Outcome {
+        let named = |node: NodeId| {
+            let now = ctx
+                .members()
+                .get(node)
+                .map(|it| format!("{}/{}", it.person, it.computer));
+            let name = now.or_else(|| self.names.get(&node).cloned());
+            (node, name.unwrap_or_else(|| node.short()))
+        };
+        let names = self.group.links(ctx.node()).map(named).collect();
+        if names != self.names {
+            self.names = names;
+            ctx.save(NAMES, &self.names)?;
+        }
+        Ok(())
     }
 
     /// Ends each step.
@@ -164,6 +187,7 @@ impl Actor for Chats {
 
     fn start(&mut self, ctx: &mut Ctx) -> Outcome {
         self.saved = ctx.load(GROUP)?.unwrap_or_default();
+        self.names = ctx.load(NAMES)?.unwrap_or_default();
         self.group = self.saved.clone();
         self.catalog = Catalog::load(ctx)?;
         self.catalog.unsettle_all();
@@ -192,7 +216,7 @@ impl Actor for Chats {
         if matches!(tag, Awaited::Announcement) {
             self.announce(ctx)?;
         } else {
-            self.is_ticking = false;
+            (self.is_ticking, self.worker.is_check_due) = (false, true);
             self.worker.retry(&mut self.catalog);
             self.regroup(ctx)?;
             for peer in Vec::from_iter(self.peers.keys().copied()) {
@@ -213,8 +237,8 @@ impl Actor for Chats {
             }
             Awaited::Link(user) => (user, self.on_linked(ctx, &reply)?),
             Awaited::Forward(user) => (user, reply.read::<Self>().unwrap_or(Err(Error::Offline))),
-            Awaited::Serve(peer, id, record) if self.peers.contains_key(&peer.node()) => {
-                let answer = sync::served(&reply, record);
+            Awaited::Serve(peer, id, prepared) if self.peers.contains_key(&peer.node()) => {
+                let answer = sync::served(&reply, prepared);
                 // The page's report of a write may have been lost.
                 if answer == Err(Error::Changed) {
                     self.worker.inspect(id);

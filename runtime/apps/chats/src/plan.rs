@@ -1,7 +1,7 @@
 //! What to do next about one chat, so that its file agrees with its record.
 
 use crate::catalog::{Catalog, Held};
-use crate::record::{Live, Record};
+use crate::record::{Live, NOWHERE, Record};
 use crate::store::Operation;
 use crate::version::Version;
 use crate::{ChatId, NodeId};
@@ -13,10 +13,12 @@ pub(crate) enum Plan {
     Adopt(Version),
     /// Its place is not one of the user's computers.
     Claim,
+    /// The newest version has left with an unlinked computer, and cannot be compared with this.
+    GiveUpHead,
     Disk(Operation),
     /// Fetch the newest version.
     Fetch,
-    /// Delete this copy once that computer has confirmed that it has the chat.
+    /// Delete this copy once that computer has read the chat back from its disk.
     Release(NodeId),
     /// It began on that computer and is kept there. That one was unlinked, and may delete it
     /// without a tombstone. The record of a chat from elsewhere stays, to outrank older ones.
@@ -42,6 +44,7 @@ pub(crate) fn plan(catalog: &Catalog, id: ChatId, inputs: Inputs) -> Plan {
         {
             Plan::Forget(live.head.place.value)
         }
+        (Some(Record::Live(live)), None) if live.head.place.value == NOWHERE => Plan::Nothing,
         (Some(Record::Live(live)), None) if wants(live, inputs) => Plan::Fetch,
         (Some(Record::Deleted(deleted)), Some(held)) => {
             Plan::Disk(of_deleted(catalog, id, deleted, held))
@@ -59,15 +62,25 @@ fn of_held(catalog: &Catalog, id: ChatId, live: &Live, held: &Held, inputs: Inpu
     let head = &live.head;
     let is_current = held.digest == head.digest;
     let is_behind = held.version.leads_to(&head.version) && held.version != head.version;
+    let (is_lost, is_related) = (
+        head.place.value == NOWHERE,
+        held.version.is_related_to(&head.version),
+    );
     if is_current && held.version != head.version {
         Plan::Adopt(head.version.clone())
+    } else if is_current && is_lost {
+        Plan::Claim
+    } else if is_lost || !is_related && inputs.is_place_own {
+        Plan::Fetch
+    } else if !is_related && inputs.is_place_unlinked {
+        Plan::GiveUpHead
     } else if !is_current && !is_behind {
-        let branch = derived(id, held.version.fork_from(&head.version));
-        Plan::Disk(branch_off(catalog, id, branch, held))
+        Plan::Disk(make_branch(catalog, id, held, &head.version))
+    } else if !is_current && (wants(live, inputs) || inputs.is_place_own) {
+        // Also before a release: this copy may have a picture that the newest version has lost.
+        Plan::Fetch
     } else if !wants(live, inputs) && inputs.is_place_own {
         Plan::Release(head.place.value)
-    } else if !is_current && wants(live, inputs) {
-        Plan::Fetch
     } else if is_current && !inputs.is_place_own && inputs.may_claim {
         Plan::Claim
     } else if held.label != live.label() {
@@ -77,7 +90,13 @@ fn of_held(catalog: &Catalog, id: ChatId, live: &Live, held: &Held, inputs: Inpu
     }
 }
 
-/// Copies the file to the id of its branch, or deletes it if that is done.
+/// Moves a file that has diverged from the version `head` out of its way.
+pub(crate) fn make_branch(catalog: &Catalog, id: ChatId, held: &Held, head: &Version) -> Operation {
+    branch_off(catalog, id, derived(id, held.version.fork_from(head)), held)
+}
+
+/// Copies the file to the id of its branch, or reads that copy back if it exists. The worker then
+/// deletes the file.
 fn branch_off(catalog: &Catalog, id: ChatId, branch: ChatId, held: &Held) -> Operation {
     let covers = |other: &Held| other.digest == held.digest || is_later(other, held);
     // Another version may have that id already.
@@ -87,8 +106,10 @@ fn branch_off(catalog: &Catalog, id: ChatId, branch: ChatId, held: &Held) -> Ope
     );
     let mut ids = [branch, spare].into_iter();
     match ids.find(|to| catalog.held(*to).is_none_or(covers)) {
-        Some(to) if catalog.held(to).is_none() => fork(id, held, to, 0),
-        Some(_) => Operation::Remove(id, Some(held.digest)),
+        Some(to) => catalog.held(to).map_or_else(
+            || fork(id, held, to, 0),
+            |copy| Operation::Parts(to, copy.digest),
+        ),
         None => branch_off(catalog, id, derived(spare, 0), held),
     }
 }
@@ -131,7 +152,7 @@ const fn fork(from: ChatId, held: &Held, to: ChatId, skip: u32) -> Operation {
 }
 
 /// An id that every computer derives alike: a round of `SplitMix64`.
-const fn derived(id: ChatId, salt: u64) -> ChatId {
+pub(crate) const fn derived(id: ChatId, salt: u64) -> ChatId {
     let mut bits = (id.0 ^ salt.rotate_left(32)).wrapping_add(0x9e37_79b9_7f4a_7c15);
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 /// Branches that a tombstone names: those that were deleted at once on different computers.
 const DELETED_MAX: usize = 4;
 
+/// The place of a chat whose newest version is lost. No computer lists it, and one that finds the
+/// file claims it. Version 0.4 does the same with any place that is not linked.
+pub(crate) const NOWHERE: NodeId = NodeId([0; 32]);
+
 /// A value that any computer may set. The one that was set after more others stays.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Register<T> {
@@ -37,7 +41,7 @@ pub(crate) struct Head {
     /// The beginning of its first question.
     pub(crate) title: String,
     pub(crate) updated: u64,
-    /// Where it is kept. A computer names only itself, and only while it has this version on disk.
+    /// Where it is kept. A computer names itself only while it has this version on disk.
     pub(crate) place: Register<NodeId>,
 }
 

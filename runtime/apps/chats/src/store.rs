@@ -31,6 +31,49 @@ pub struct Label {
     pub folder: String,
 }
 
+/// The last versions that a file had before its user wrote to it, each with the number of its
+/// messages that are still unchanged. This tells an edit from a file that was restored or damaged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ancestors(Vec<(Digest, u32)>);
+
+impl Ancestors {
+    /// Writes that the actor may miss in a row. After more, it compares the copies' contents.
+    const MAX: usize = 8;
+
+    /// Records a write that keeps the first `kept` messages of the version with this digest.
+    pub fn push(&mut self, digest: Digest, kept: usize) {
+        let kept = u32::try_from(kept).unwrap_or(u32::MAX);
+        self.0.push((digest, kept));
+        self.0.drain(..self.0.len().saturating_sub(Self::MAX));
+        self.0.iter_mut().for_each(|it| it.1 = it.1.min(kept));
+    }
+
+    /// Forgets a version that the file has again. Otherwise later damage would pass for an edit.
+    pub fn forget(&mut self, digest: Digest) {
+        self.0.retain(|it| it.0 != digest);
+    }
+
+    pub(crate) fn kept_of_last(&self) -> Option<u32> {
+        self.0.last().map(|it| it.1)
+    }
+
+    /// Whether there are none.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn kept_of(&self, digest: Digest) -> Option<u32> {
+        self.0.iter().rfind(|it| it.0 == digest).map(|it| it.1)
+    }
+}
+
+/// A number that changes when a chat is added to these or taken from them.
+pub fn checksum(ids: impl IntoIterator<Item = ChatId>) -> u64 {
+    ids.into_iter()
+        .fold(0, |sum, id| sum ^ crate::plan::derived(id, 0).0)
+}
+
 /// A chat's file, without its messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
@@ -48,6 +91,8 @@ pub struct Summary {
     pub origin: Option<NodeId>,
     /// The chat from which it has branched off.
     pub branch_of: Option<ChatId>,
+    /// The versions that its user has made it from.
+    pub ancestors: Ancestors,
 }
 
 /// One of a chat's files.
@@ -67,6 +112,8 @@ pub type Parts = Vec<(Part, u32)>;
 pub struct Install {
     /// The digest of the file that it replaces. Without one there must be no file.
     pub replaces: Option<Digest>,
+    /// Whether that file is no known ancestor, and must stay unless the new one has all of it.
+    pub compares: bool,
     /// As in [`Summary`].
     pub label: Label,
     /// As in [`Summary`].
@@ -80,9 +127,11 @@ pub struct Install {
 pub enum Operation {
     /// Summarize the next [`SCAN_MAX`] chats after this id: [`Done::Scanned`].
     Scan(Option<ChatId>),
+    /// The [`checksum`] of all chats that have a file: [`Done::Checksum`].
+    Checksum,
     /// Summarize one: [`Done::File`].
     Inspect(ChatId),
-    /// List the parts of one that has this digest: [`Done::Parts`].
+    /// Read one back, and list its parts if it has this digest: [`Done::Parts`].
     Parts(ChatId, Digest),
     /// Read a part from this offset on: [`Done::Bytes`].
     Read(ChatId, Part, u32),
@@ -90,9 +139,9 @@ pub enum Operation {
     Begin(ChatId, Parts),
     /// Append to a part that is arriving, which has this length so far.
     Write(ChatId, Part, u32, Bytes),
-    /// Check what has arrived against this digest, and let the page read it. With an [`Install`] it
-    /// is saved durably too. The reply is [`Done::File`].
-    Finish(ChatId, Digest, Option<Install>),
+    /// Check that these parts have arrived and have this digest, and let the page read them. With
+    /// an [`Install`] the chat is saved durably too. The reply is [`Done::File`].
+    Finish(ChatId, Digest, Parts, Option<Install>),
     /// Give a chat this label: [`Done::File`].
     Relabel(ChatId, Label),
     /// Copy a chat to a new id, without its first `skip` messages. [`Done::File`] is about the
@@ -110,15 +159,19 @@ pub enum Operation {
     /// Delete a chat, if it has this digest or none is given, and what has arrived of it. The reply
     /// is [`Done::File`].
     Remove(ChatId, Option<Digest>),
-    /// Delete only what has arrived of a chat. The reply is [`Done::File`].
-    Close(ChatId),
+    /// Delete what is left of a deleted chat: what has arrived of it, pictures without their text,
+    /// and a damaged file. The reply is [`Done::File`].
+    Sweep(ChatId),
 }
 
 /// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
-    /// Chats in the order of their ids, and the id after which the next scan begins.
-    Scanned(Vec<(ChatId, Summary)>, Option<ChatId>),
+    /// Chats in the order of their ids, the id after which the next scan begins, and up to
+    /// [`SCAN_MAX`] chats of which only remains are there.
+    Scanned(Vec<(ChatId, Summary)>, Option<ChatId>, Vec<ChatId>),
+    /// See [`checksum`].
+    Checksum(u64),
     /// The file as it is now.
     File(Option<Summary>),
     /// Parts of a chat.
@@ -134,6 +187,10 @@ pub enum Done {
 pub enum Fault {
     /// A file is not as expected.
     Changed,
+    /// The file has all that has arrived, and more.
+    Ahead,
+    /// The file and what has arrived each have something that the other lacks.
+    Diverged,
     /// A sentence about the disk, or about the limits on saved chats.
     Disk(String),
 }

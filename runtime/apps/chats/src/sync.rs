@@ -4,11 +4,11 @@ use crate::api::{Ask, Tell};
 use crate::group::Shared;
 use crate::jobs::Purpose;
 use crate::record::Record;
-use crate::store::{Done, Fault, Operation, STORE, Store};
+use crate::store::{Done, Fault, Operation, Parts, STORE, Store};
 use crate::{
     Answer, Answered, Asker, Awaited, CHATS, Chats, Ctx, Error, Message, NodeId, PEER_WAIT,
 };
-use crate::{Question, Response, Tag};
+use crate::{ChatId, Question, Response, Tag};
 use actor::{Failure, Outcome, Reply};
 use serde::{Deserialize, Serialize};
 use std::collections::btree_map::Entry;
@@ -27,6 +27,15 @@ pub(crate) struct Peer {
     has_refused: bool,
     /// Whether that was because of its `auto-gossip`.
     pub(crate) is_isolated: bool,
+    /// How many asks in a row it has refused because it knows of no link.
+    denials: u8,
+}
+
+impl Peer {
+    /// A computer that is just connecting denies the link too, but not for long.
+    pub(crate) const fn has_lost_link(&self) -> bool {
+        self.denials > 1
+    }
 }
 
 pub(crate) fn cursor_key(peer: NodeId) -> String {
@@ -37,12 +46,16 @@ fn tell(tell: Tell) -> Answered {
     Ok(Answer::Peer(Response(tell)))
 }
 
-/// Passes the driver's reply on to the computer that has asked.
-pub(crate) fn served(reply: &Reply, record: Option<Record>) -> Answered {
-    match (reply.read::<Store>(), record) {
-        (Ok(Ok(Done::Parts(parts))), Some(record)) => tell(Tell::Manifest(record, parts)),
+/// Passes the driver's reply on to the computer that has asked. `prepared` is the answer if a chat
+/// was read back whole.
+pub(crate) fn served(reply: &Reply, prepared: Option<Tell>) -> Answered {
+    match (reply.read::<Store>(), prepared) {
+        (Ok(Ok(Done::Parts(parts))), Some(Tell::Manifest(record, _))) => {
+            tell(Tell::Manifest(record, parts))
+        }
+        (Ok(Ok(Done::Parts(_))), Some(confirmed)) => tell(confirmed),
         (Ok(Ok(Done::Bytes(bytes))), _) => tell(Tell::Bytes(bytes)),
-        (Ok(Err(Fault::Changed)), _) => Err(Error::Changed),
+        (Ok(Err(Fault::Changed | Fault::Ahead | Fault::Diverged)), _) => Err(Error::Changed),
         (Ok(Err(Fault::Disk(why))), _) => Err(Error::Disk(why)),
         (Ok(Ok(_)) | Err(_), _) => Err(Error::Restarting),
     }
@@ -112,9 +125,15 @@ impl Chats {
         let is_isolated = reply == Ok(Err(Error::Isolated));
         self.revision += u64::from(is_isolated != peer.is_isolated);
         let mut is_behind = peer.has_updates;
+        let is_denied = reply == Ok(Err(Error::NotLinked));
         *peer = Peer {
             has_refused: matches!(reply, Ok(Err(_))),
             is_isolated,
+            denials: if is_denied {
+                peer.denials.saturating_add(1)
+            } else {
+                0
+            },
             ..Peer::default()
         };
         let Ok(Ok(Answer::Peer(Response(told)))) = reply else {
@@ -192,6 +211,22 @@ impl Chats {
         Ok(None)
     }
 
+    /// Answers with a chat's record once the driver has found its newest version on the disk.
+    fn read_back(
+        &mut self,
+        ctx: &mut Ctx,
+        from: &Asker,
+        id: ChatId,
+        answer: fn(Record) -> Tell,
+    ) -> Result<Option<Answered>, Failure> {
+        let Some(live) = self.catalog.current(id) else {
+            return Ok(Some(Err(Error::NotFound)));
+        };
+        let prepared = answer(Record::Live(live.clone().into()));
+        let awaited = Awaited::Serve(from.clone(), id, Some(prepared));
+        self.serve(ctx, &Operation::Parts(id, live.head.digest), awaited)
+    }
+
     /// Links a computer that has proved itself by a code.
     pub(crate) fn join(
         &mut self,
@@ -257,7 +292,6 @@ impl Chats {
                 None => Err(Error::NotLinked),
             }));
         };
-        let record = |live: &crate::record::Live| Record::Live(live.clone().into());
         Ok(Some(match ask {
             Ask::Link { .. } => Err(Error::WrongCode),
             Ask::Announce => self.sync(ctx, node).map(|()| Ok(Answer::Done))?,
@@ -279,26 +313,22 @@ impl Chats {
             Ask::Manifest(_) | Ask::Confirm(_) if !self.worker.is_scanned() => {
                 Err(Error::Restarting)
             }
-            Ask::Manifest(id) => match self.catalog.current(id) {
-                Some(live) => {
-                    let awaited = Awaited::Serve(from.clone(), id, Some(record(live)));
-                    return self.serve(ctx, &Operation::Parts(id, live.head.digest), awaited);
-                }
-                None => Err(Error::NotFound),
-            },
+            Ask::Manifest(id) => {
+                return self.read_back(ctx, from, id, |it| Tell::Manifest(it, Parts::new()));
+            }
             Ask::Read(id, part, offset) => {
                 let awaited = Awaited::Serve(from.clone(), id, None);
                 return self.serve(ctx, &Operation::Read(id, part, offset), awaited);
             }
-            Ask::Confirm(id) => {
-                let here = self
+            Ask::Confirm(id)
+                if self
                     .catalog
-                    .current(id)
-                    .filter(|it| it.head.place.value == me);
-                here.map_or(Err(Error::NotFound), |live| {
-                    tell(Tell::Confirmed(record(live)))
-                })
+                    .live(id)
+                    .is_some_and(|it| it.head.place.value == me) =>
+            {
+                return self.read_back(ctx, from, id, Tell::Confirmed);
             }
+            Ask::Confirm(_) => Err(Error::NotFound),
             Ask::Pull(ids) => self.jobs.add(ctx, ids, Purpose::Move, Some(node)),
             Ask::Progress(job) => self.jobs.progress(job),
         }))

@@ -25,6 +25,7 @@ impl Chats {
         let done = |()| Ok(Answer::Done);
         let answer = match request {
             Request::Status => Ok(Answer::Status(self.status(ctx))),
+            Request::Names => Ok(Answer::Names(self.names.clone().into_iter().collect())),
             Request::Code => {
                 let code = self.code.insert(Code::new(ctx.random(), ctx.uptime()));
                 Ok(Answer::Code(code.text(me)))
@@ -47,7 +48,7 @@ impl Chats {
                 }
                 Ok(Answer::Done)
             }
-            Request::Delete(id) if self.group.has_links(me) => {
+            Request::Delete(id) if self.group.links(me).next().is_some() => {
                 self.catalog.delete(ctx, id).map(done)?
             }
             Request::Delete(id) => {
@@ -93,6 +94,7 @@ impl Chats {
             _ if !self.group.is_own(to) => Error::NotLinked,
             Reach::Online => return self.relay(ctx, to, ask, Awaited::Forward(user.clone())),
             Reach::Offline => Error::Offline,
+            Reach::Unlinked => Error::NotLinked,
             Reach::Isolated => Error::Isolated,
         };
         Ok(Some(Err(why)))
@@ -160,6 +162,7 @@ impl Chats {
     pub(crate) fn reach(&self, ctx: &Ctx, node: NodeId) -> Reach {
         match self.peers.get(&node) {
             Some(peer) if peer.is_isolated => Reach::Isolated,
+            Some(peer) if peer.has_lost_link() => Reach::Unlinked,
             Some(_) => Reach::Online,
             None if ctx.members().get(node).is_some_and(|it| it.is_isolated) => Reach::Isolated,
             None => Reach::Offline,

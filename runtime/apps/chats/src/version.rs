@@ -6,8 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Runs that a version remembers. A copy that is further behind is taken for a branch, which loses
-/// nothing.
+/// Runs that a version remembers. A copy that is further behind is compared by its content.
 const RUNS_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -24,6 +23,18 @@ struct Run {
 pub(crate) struct Version(Vec<Run>);
 
 impl Version {
+    /// The version of a file whose history is unknown. At depth 0 it outranks no edit.
+    pub(crate) fn unrelated(depth: u64, id: u64, turns: u32) -> Self {
+        Self(vec![Run { depth, id, turns }])
+    }
+
+    /// Whether the two remember a common ancestor.
+    pub(crate) fn is_related_to(&self, other: &Self) -> bool {
+        self.0
+            .iter()
+            .any(|own| other.0.iter().any(|it| it.id == own.id))
+    }
+
     fn tip(&self) -> Run {
         self.0.last().copied().unwrap_or_default()
     }
@@ -59,21 +70,27 @@ impl Version {
     /// Whether this version is older than all that `other` remembers.
     pub(crate) fn is_forgotten_by(&self, other: &Self) -> bool {
         let is_earlier = |oldest: &Run| self.tip().depth < oldest.depth;
-        let has_common = |own: &Run| other.0.iter().any(|it| it.id == own.id);
         other.0.len() == RUNS_MAX
             && other.0.first().is_some_and(is_earlier)
-            && !self.0.iter().any(has_common)
+            && !self.is_related_to(other)
     }
 
-    /// The number of messages in the last version that leads to both.
+    /// How many messages it still has of the last version that leads to both.
     pub(crate) fn common_turns(&self, other: &Self) -> u32 {
-        let ends = self.0.iter().filter_map(|own| {
+        let ends = self.0.iter().enumerate().filter_map(|(at, own)| {
             let theirs = other.0.iter().find(|it| it.id == own.id)?;
-            Some(*own.min(theirs))
+            Some((*own.min(theirs), at))
         });
-        // A file from before the link, as in a backup, has one edit and no history.
-        let unrelated = (self.tip().depth == 1).then(|| other.tip());
-        ends.max().or(unrelated).map_or(0, |run| run.turns)
+        // A file without history, as from a backup, is most likely an earlier state of the other.
+        // If it is this one, what was added after the restore is new.
+        let restored = self.0.iter().position(|run| run.depth == 0);
+        let (common, at) = ends
+            .max()
+            .unwrap_or_else(|| (other.tip(), restored.unwrap_or(self.0.len())));
+        self.0[at..]
+            .iter()
+            .map(|run| run.turns)
+            .fold(common.turns, u32::min)
     }
 
     /// The id of the run in which it has left the path to `other`. Later edits of either do not
@@ -103,6 +120,7 @@ mod tests {
         assert!(!same_run.leads_to(&root) && !same_run.leads_to(&later));
         assert!(root.rank() < other.rank() && other.rank() < later.rank());
         assert_eq!(later.common_turns(&same_run), 2);
+        assert_eq!(later.common_turns(&Version::unrelated(9, 9, 6)), 6);
         assert_eq!(later.common_turns(&other), 4);
         assert_eq!([&other, &later].map(|it| it.fork_from(&same_run)), [2, 2]);
         assert_eq!(same_run.fork_from(&later), 1);

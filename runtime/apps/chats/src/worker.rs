@@ -6,7 +6,7 @@ use crate::catalog::Catalog;
 use crate::fetch::Fetch;
 use crate::jobs::Purpose;
 use crate::plan::{Inputs, Plan, plan};
-use crate::store::{Done, Fault, Operation, STORE, Store};
+use crate::store::{Done, Fault, Operation, STORE, Store, checksum};
 use crate::sync::cursor_key;
 use crate::{Answer, Awaited, CHATS, ChatId, Chats, Ctx, Error, Message, NodeId, PEER_WAIT};
 use crate::{Question, Response, Tag};
@@ -32,6 +32,7 @@ pub(crate) enum Task {
         id: ChatId,
         target: ChatId,
     },
+    Checksum,
     Release(ChatId),
     Fetch(Box<Fetch>),
 }
@@ -42,14 +43,17 @@ pub(crate) struct Worker {
     /// Whether all files have been read. If not, the scan continues after `scanned`.
     is_scanned: bool,
     scanned: Option<ChatId>,
+    /// Whether it is time to check for files that have appeared or vanished.
+    pub(crate) is_check_due: bool,
+    /// The checksums of the files and of the catalog when they last differed. A damaged file makes
+    /// them differ for good, and must not cause a scan at each check.
+    mismatch: Option<(u64, u64)>,
     /// Chats that the page has written.
     changed: BTreeSet<ChatId>,
     /// Chats whose last step has failed. They wait for the next tick, or for a computer to return.
     parked: BTreeSet<ChatId>,
     /// Whether the driver has failed. All work waits then.
     is_paused: bool,
-    /// Chats of which the driver may have a copy for reading.
-    pub(crate) opened: BTreeSet<ChatId>,
     /// Chats that were claimed since the links last changed. Two computers that are linked only
     /// through a third would otherwise claim them from each other forever.
     pub(crate) claimed: BTreeSet<ChatId>,
@@ -141,6 +145,11 @@ impl Chats {
             } else if let Some(id) = self.catalog.unsettled.pop_first() {
                 let plan = self.plan(ctx, id);
                 self.carry_out(ctx, id, plan)?;
+            } else if let Some(id) = self.catalog.unswept.pop_first() {
+                self.operate(ctx, id, &Operation::Sweep(id))?;
+            } else if std::mem::take(&mut self.worker.is_check_due) {
+                self.worker
+                    .ask_disk(ctx, &Operation::Checksum, Task::Checksum)?;
             } else {
                 break;
             }
@@ -169,12 +178,7 @@ impl Chats {
             is_place_unlinked: place.is_some_and(|it| it != me && self.group.ended(it).is_some()),
             may_claim: !self.worker.claimed.contains(&id),
         };
-        let plan = plan(&self.catalog, id, inputs);
-        let is_deleted = place.is_none() && self.catalog.record(id).is_some();
-        if plan == Plan::Nothing && is_deleted && self.worker.opened.contains(&id) {
-            return Plan::Disk(Operation::Close(id));
-        }
-        plan
+        plan(&self.catalog, id, inputs)
     }
 
     fn carry_out(&mut self, ctx: &mut Ctx, id: ChatId, plan: Plan) -> Outcome {
@@ -185,6 +189,10 @@ impl Chats {
                 self.worker.claimed.insert(id);
                 self.catalog.claim(ctx, id).map(drop)
             }
+            Plan::GiveUpHead => {
+                self.worker.inspect(id);
+                self.catalog.give_up_head(ctx, id)
+            }
             Plan::Disk(operation) => self.operate(ctx, id, &operation),
             Plan::Fetch => self.fetch(ctx, id, None),
             Plan::Forget(place) => {
@@ -194,7 +202,8 @@ impl Chats {
                 Ok(())
             }
             Plan::Release(place) if self.peers.contains_key(&place) => {
-                (self.worker).ask_peer(ctx, place, Ask::Confirm(id), Task::Release(id))
+                // Version 0.4 answers `Confirm` from its memory, but reads the disk for this.
+                (self.worker).ask_peer(ctx, place, Ask::Manifest(id), Task::Release(id))
             }
             Plan::Release(_) => {
                 self.worker.parked.insert(id);
@@ -203,7 +212,7 @@ impl Chats {
         }
     }
 
-    fn operate(&mut self, ctx: &mut Ctx, id: ChatId, operation: &Operation) -> Outcome {
+    pub(crate) fn operate(&mut self, ctx: &mut Ctx, id: ChatId, operation: &Operation) -> Outcome {
         let mut target = id;
         if let Operation::Fork {
             to, digest, skip, ..
@@ -214,8 +223,8 @@ impl Chats {
                 self.catalog
                     .expect(ctx, (to, digest, held.version.clone()))?;
             }
-        } else if let Operation::Remove(..) | Operation::Close(_) = operation {
-            self.worker.opened.remove(&id);
+        } else if let Operation::Parts(copy, _) = *operation {
+            target = copy;
         }
         (self.worker).ask_disk(ctx, operation, Task::Disk { id, target })
     }
@@ -238,7 +247,7 @@ impl Chats {
         }
         match self.plan(ctx, id) {
             // The file here is a branch, and has to make room first.
-            Plan::Disk(operation @ (Operation::Fork { .. } | Operation::Remove(..))) => {
+            Plan::Disk(operation @ (Operation::Fork { .. } | Operation::Parts(..))) => {
                 match self.worker.parked.contains(&id) {
                     true => self.finish(
                         id,
@@ -252,6 +261,7 @@ impl Chats {
             | Plan::Nothing
             | Plan::Adopt(_)
             | Plan::Claim
+            | Plan::GiveUpHead
             | Plan::Fetch
             | Plan::Forget(_)
             | Plan::Release(_) => self.fetch(ctx, id, Some(job)),
@@ -302,6 +312,10 @@ impl Chats {
         let (id, target) = match self.worker.task.take() {
             None => return Ok(()),
             Some(Task::Scan(after)) => return self.on_scanned(ctx, after, reply),
+            Some(Task::Checksum) => {
+                self.on_checksum(reply);
+                return Ok(());
+            }
             Some(Task::Release(id)) => return self.on_confirmed(ctx, id, reply),
             Some(Task::Fetch(fetch)) => return self.on_fetched(ctx, *fetch, reply),
             Some(Task::Disk { id, target }) => (id, target),
@@ -311,16 +325,12 @@ impl Chats {
                 self.catalog.unsettled.insert(id);
                 self.catalog.observe(ctx, target, file.as_ref())?;
                 // A fork is finished at once. Its copy may be deleted or released in the next step.
-                if let Some(held) = self
-                    .catalog
-                    .held(id)
-                    .filter(|_| target != id && file.is_some())
-                {
-                    return self.operate(ctx, id, &Operation::Remove(id, Some(held.digest)));
+                if target != id && file.is_some() {
+                    return self.remove_file(ctx, id);
                 }
-                return Ok(());
             }
-            Ok(Err(Fault::Changed)) => {
+            Ok(Ok(Done::Parts(_))) => return self.remove_file(ctx, id),
+            Ok(Err(Fault::Changed | Fault::Ahead | Fault::Diverged)) => {
                 self.worker.changed.extend([id, target]);
                 return Ok(());
             }
@@ -330,9 +340,27 @@ impl Chats {
         Ok(())
     }
 
+    fn remove_file(&mut self, ctx: &mut Ctx, id: ChatId) -> Outcome {
+        let digest = self.catalog.held(id).map(|held| held.digest);
+        digest.map_or(Ok(()), |_| {
+            self.operate(ctx, id, &Operation::Remove(id, digest))
+        })
+    }
+
+    fn on_checksum(&mut self, reply: &Reply) {
+        if let Ok(Ok(Done::Checksum(found))) = reply.read::<Store>() {
+            let known = checksum(self.catalog.held_ids());
+            let mismatch = (found != known).then_some((found, known));
+            if std::mem::replace(&mut self.worker.mismatch, mismatch) != mismatch && found != known
+            {
+                self.worker.rescan();
+            }
+        }
+    }
+
     fn on_scanned(&mut self, ctx: &mut Ctx, after: Option<ChatId>, reply: &Reply) -> Outcome {
         let reply = reply.read::<Store>();
-        let Ok(Ok(Done::Scanned(files, next))) = reply else {
+        let Ok(Ok(Done::Scanned(files, next, mut remains))) = reply else {
             if let Ok(Err(Fault::Disk(why))) = reply {
                 self.worker.fault = Some(why);
             }
@@ -347,6 +375,13 @@ impl Chats {
         for (id, file) in &files {
             self.catalog.observe(ctx, *id, Some(file))?;
         }
+        // The text of a chat that is not deleted may be put back.
+        remains.retain(|id| {
+            self.catalog
+                .record(*id)
+                .is_some_and(|it| it.live().is_none())
+        });
+        self.catalog.unswept.extend(remains);
         // The scan may have begun again meanwhile.
         if self.worker.scanned == after {
             (self.worker.is_scanned, self.worker.scanned) = (next.is_none(), next);
@@ -360,18 +395,16 @@ impl Chats {
             .read::<Self>()
             .ok()
             .filter(|_| self.peers.contains_key(&place));
-        let Some(Ok(Answer::Peer(Response(Tell::Confirmed(record))))) = told else {
+        let Some(Ok(Answer::Peer(Response(Tell::Manifest(record, _))))) = told else {
             return self.finish(id, None, Err(Error::Offline));
         };
         self.catalog.merge(ctx, id, &record)?;
         // Only what that computer has confirmed counts, not what this one has heard since.
         let heads = record.live().zip(self.catalog.live(id));
         let is_confirmed = heads.is_some_and(|(theirs, known)| theirs.head == known.head);
-        match self.catalog.held(id).map(|held| held.digest) {
-            Some(digest) if is_confirmed && self.plan(ctx, id) == Plan::Release(place) => {
-                self.operate(ctx, id, &Operation::Remove(id, Some(digest)))
-            }
-            Some(_) | None => self.finish(id, None, Err(Error::Changed)),
+        if is_confirmed && self.plan(ctx, id) == Plan::Release(place) {
+            return self.remove_file(ctx, id);
         }
+        self.finish(id, None, Err(Error::Changed))
     }
 }

@@ -15,6 +15,7 @@ use axum::extract::{FromRequestParts, Path, State};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use chats::store::Ancestors;
 use driver_api::NodeAccess;
 use driver_api::server::{ApiError, Arrival, Listener, Named, Side, Whole, ok};
 use lending::Account;
@@ -131,6 +132,8 @@ struct Head {
     /// The id of the conversation from which it has branched off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     branch_of: Option<String>,
+    #[serde(default, skip_serializing_if = "Ancestors::is_empty")]
+    ancestors: Ancestors,
 }
 
 impl Conversations {
@@ -239,7 +242,10 @@ impl Conversations {
         files::make_folder(&self.folder)?;
         let shares = self.shares(&mut shares)?;
         let path = self.path(&name_of(browser), id);
-        let (earlier, known) = self.read_all(Whose::Browser(browser), id).unzip();
+        let stored = self.read_all(Whose::Browser(browser), id);
+        let (earlier, known) = stored
+            .map(|it| self.superseded((browser, id), it, turns))
+            .unzip();
         let mut known = known.unwrap_or_default();
         let is_named = body.replaces.as_ref() == Some(&known);
         // A question without an answer may be asked in other words.
@@ -262,7 +268,7 @@ impl Conversations {
             },
             ..earlier
         };
-        let bytes = encode(&head, turns)?;
+        let bytes = encode(&self.without_own_digest((browser, id), head, turns), turns)?;
         let stem = stem_of(&path);
         let mut stored = shares.get(&stem).map(|it| it.1).unwrap_or_default();
         (stored.conversations, stored.text_bytes) = (1, bytes.len() as u64);
@@ -388,6 +394,8 @@ fn title(turns: &[Turn]) -> String {
 }
 
 const SUFFIX: &str = ".jsonl";
+/// The ending of an unreadable file that a copy has replaced. It is deleted with its conversation.
+const DAMAGED: &str = "damaged";
 
 /// The secret of a browser, which its page makes and keeps.
 const BROWSER: &str = "x-mesh-browser";

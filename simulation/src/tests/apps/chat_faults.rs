@@ -1,6 +1,7 @@
 //! Crashes at every step of a move, and seeded runs of everything at once.
 
 use super::chats::{CHAT, Home};
+use crate::apps::chat_disk::FolderChange::{BackUp, Lose, Restore};
 use crate::{Mesh, millis, secs};
 use chats::{Answer, CHATS, ChatId, Location, Request};
 use kernel::Entropy;
@@ -66,6 +67,23 @@ impl Run {
         usize::try_from(self.entropy.number() % end as u64).unwrap()
     }
 
+    fn change_folder(&mut self) {
+        let node = self.below(COMPUTERS);
+        let first = self.home.disks[node]
+            .files()
+            .saved
+            .keys()
+            .next()
+            .map_or(0, |id| id.0);
+        let change = [BackUp, BackUp, Restore, Lose(first)][self.below(4)];
+        let disks = &self.home.disks;
+        let is_stored = |text: &String| disks.iter().any(|it| it.files().has(text));
+        let before = Vec::from_iter(self.said.iter().filter(|it| is_stored(it)).cloned());
+        self.at_risk.extend(disks[node].files().change(change));
+        self.at_risk
+            .extend(before.into_iter().filter(|it| !is_stored(it)));
+    }
+
     fn step(&mut self, step: usize) {
         let (node, other) = (self.below(COMPUTERS), self.below(COMPUTERS));
         let files = self
@@ -119,7 +137,7 @@ impl Run {
 
 #[test]
 fn whatever_happens_no_message_is_lost_and_all_computers_agree() {
-    for seed in 0..40 {
+    for seed in 0..80 {
         let mut run = Run {
             home: Home::new(seed, COMPUTERS),
             entropy: Entropy::from_number(seed),
@@ -127,7 +145,16 @@ fn whatever_happens_no_message_is_lost_and_all_computers_agree() {
             deleted: BTreeSet::new(),
             at_risk: BTreeSet::new(),
         };
-        (0..60).for_each(|step| run.step(step));
+        for step in 0..60 {
+            run.step(step);
+            if seed >= 40 && step % 4 == 0 {
+                run.change_folder();
+            }
+        }
+        // A start finds the restored files that nobody has asked for.
+        (0..COMPUTERS)
+            .filter(|_| seed >= 40)
+            .for_each(|it| run.home.mesh.kill(it));
         let home = &mut run.home;
         home.mesh.disarm();
         (0..COMPUTERS).for_each(|it| home.mesh.start(it));

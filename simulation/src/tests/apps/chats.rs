@@ -75,7 +75,12 @@ impl Home {
 
     /// Adds a message, as the page does with a chat that is here.
     pub(super) fn say(&mut self, node: usize, id: ChatId, text: &str) {
-        (self.disks[node].files().saved.entry(id).or_default().turns).push(text.to_owned());
+        self.disks[node]
+            .files()
+            .saved
+            .entry(id)
+            .or_default()
+            .say(text);
         self.try_ask(node, Request::Changed(id));
     }
 
@@ -131,7 +136,7 @@ impl Home {
         self.mesh.run_for(secs(100));
     }
 
-    fn part(&mut self, one: &[usize], two: &[usize]) {
+    pub(super) fn part(&mut self, one: &[usize], two: &[usize]) {
         self.mesh.cut(one, two);
         self.mesh.run_for(secs(20));
     }
@@ -397,8 +402,12 @@ fn a_write_that_was_not_reported_is_found_when_another_computer_asks() {
     let mut home = Home::new(17, 2);
     home.say(0, CHAT, "one");
     home.settle();
-    let two = "two".to_owned();
-    (home.disks[0].files().saved.entry(CHAT).or_default().turns).push(two);
+    home.disks[0]
+        .files()
+        .saved
+        .entry(CHAT)
+        .or_default()
+        .say("two");
     assert_eq!(home.error(1, Request::Pull(vec![CHAT])), None);
     assert_eq!(home.texts(1), ["one two"]);
 }

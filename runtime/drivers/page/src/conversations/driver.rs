@@ -4,12 +4,16 @@
 //! reads it there, unless it is saved here. Then its pictures are saved first and its text last, so
 //! a crash leaves the old version or the new one.
 
+mod repair;
+#[cfg(test)]
+mod tests;
+
 use super::pictures::{self, PICTURE_BYTES_MAX, beginning};
 use super::shares::{Share, Stored};
 use super::{Conversations, Head, OWNER, Whose, decode, encode, is_id, name_of, stem_of, title};
 use chats::ChatId;
+use chats::store::{Ancestors, SCAN_MAX, Summary, checksum};
 use chats::store::{CHUNK_BYTES, Digest, Done, Fault, Install, Label, Operation, Part, Parts};
-use chats::store::{SCAN_MAX, Summary};
 use messages::{Hasher, Turn};
 use platform::Locked;
 use platform::files;
@@ -41,6 +45,7 @@ struct Chat {
 /// Why an operation has failed.
 enum Failed {
     Changed,
+    Kept(Fault),
     Disk(io::Error),
     Full(String),
 }
@@ -100,6 +105,7 @@ impl Chat {
             },
             origin: head.origin.as_ref().and_then(|id| id.parse().ok()),
             branch_of: head.branch_of.as_ref().and_then(|id| id.parse().ok()),
+            ancestors: head.ancestors.clone(),
         }
     }
 }
@@ -121,6 +127,7 @@ impl Conversations {
     pub fn operate(&self, operation: Operation) -> Result<Done, Fault> {
         self.carry_out(operation).map_err(|failed| match failed {
             Failed::Changed => Fault::Changed,
+            Failed::Kept(why) => why,
             Failed::Disk(error) => {
                 Fault::Disk(format!("A chat could not be read or saved: {error}"))
             }
@@ -131,6 +138,7 @@ impl Conversations {
     fn carry_out(&self, operation: Operation) -> Result<Done, Failed> {
         let id = match operation {
             Operation::Scan(after) => return self.scan(after),
+            Operation::Checksum => return Ok(Done::Checksum(checksum(self.own_ids()?))),
             Operation::Parts(id, digest) => return self.parts(id, digest),
             Operation::Read(id, part, offset) => return self.read_chunk(id, part, offset),
             Operation::Begin(id, parts) => return self.begin(id, parts),
@@ -138,8 +146,8 @@ impl Conversations {
                 return self.append(id, part, offset, &bytes);
             }
             Operation::Inspect(id) => id,
-            Operation::Finish(id, digest, install) => {
-                self.finish(id, digest, install).map(|()| id)?
+            Operation::Finish(id, digest, parts, install) => {
+                self.finish(id, digest, &parts, install).map(|()| id)?
             }
             Operation::Relabel(id, label) => {
                 let change = |head: &mut Head, turns: &[Turn]| set_label(head, turns, label);
@@ -159,7 +167,10 @@ impl Conversations {
                 self.remove(&mut shares, OWN, &id.to_string())?;
                 self.close(id).map(|()| id)?
             }
-            Operation::Close(id) => self.close(id).map(|()| id)?,
+            Operation::Sweep(id) => self
+                .sweep_files(id)
+                .and_then(|()| self.close(id))
+                .map(|()| id)?,
         };
         Ok(Done::File(self.chat(id).map(|it| it.summary())))
     }
@@ -194,44 +205,31 @@ impl Conversations {
     }
 
     fn chat(&self, id: ChatId) -> Option<Chat> {
-        let text = decode(&self.own_path(id, Part::Text))?;
-        Some(Chat::new(text, |key| {
-            length(self.own_path(id, Part::Picture(key)))
-        }))
+        Some(self.with_pictures(id, decode(&self.own_path(id, Part::Text))?))
+    }
+
+    fn with_pictures(&self, id: ChatId, text: (Head, Vec<Turn>)) -> Chat {
+        Chat::new(text, |key| length(self.own_path(id, Part::Picture(key))))
+    }
+
+    fn own_ids(&self) -> io::Result<Vec<ChatId>> {
+        let (owner, files) = (name_of(OWNER), self.files()?.into_iter());
+        let own = files.filter(|(browser, _)| *browser == owner);
+        Ok(own.filter_map(|(_, id)| id.parse().ok()).collect())
     }
 
     fn scan(&self, after: Option<ChatId>) -> Result<Done, Failed> {
-        if after.is_none() {
-            self.delete_orphaned_pictures();
-        }
-        let (owner, files) = (name_of(OWNER), self.files()?.into_iter());
-        let own = files.filter(|(browser, _)| *browser == owner);
-        let mut ids = Vec::from_iter(
-            own.filter_map(|(_, id)| id.parse().ok())
-                .filter(|id| Some(*id) > after),
-        );
+        let mut ids = self.own_ids()?;
         ids.sort_unstable();
+        let remains = after.map_or_else(|| self.remains(&ids), |_| Vec::new());
+        ids.retain(|id| Some(*id) > after);
         let next = ids.get(SCAN_MAX).map(|_| ids[SCAN_MAX - 1]);
         let summary = |id: &ChatId| Some((*id, self.chat(*id)?.summary()));
         Ok(Done::Scanned(
             ids.iter().take(SCAN_MAX).filter_map(summary).collect(),
             next,
+            remains,
         ))
-    }
-
-    /// A crash during a move or a deletion can leave pictures without their text.
-    fn delete_orphaned_pictures(&self) {
-        let (_writing, owner) = (self.writing.locked(), name_of(OWNER));
-        for picture in self.pictures() {
-            let name = picture.file_name().to_string_lossy().into_owned();
-            if let [browser, id, key] = Vec::from_iter(name.split('-'))[..]
-                && (browser == owner && is_id(id) && is_id(key))
-                && matches!(self.path(browser, id).try_exists(), Ok(false))
-            {
-                // The next scan tries again.
-                let _ = fs::remove_file(picture.path());
-            }
-        }
     }
 
     fn parts(&self, id: ChatId, digest: Digest) -> Result<Done, Failed> {
@@ -323,7 +321,13 @@ impl Conversations {
         Ok(Done::Written)
     }
 
-    fn finish(&self, id: ChatId, digest: Digest, install: Option<Install>) -> Result<(), Failed> {
+    fn finish(
+        &self,
+        id: ChatId,
+        digest: Digest,
+        parts: &Parts,
+        install: Option<Install>,
+    ) -> Result<(), Failed> {
         let source = |key| {
             let arrived = self.arrived(id, Part::Picture(key));
             if arrived.exists() {
@@ -333,7 +337,10 @@ impl Conversations {
             }
         };
         let text = decode(&self.arriving(id, Part::Text)).ok_or(Failed::Changed)?;
-        let mut chat = Chat::new(text, |key| length(source(key)));
+        // The other computer may have lost a picture that is still here.
+        let listed = BTreeMap::from_iter(parts.iter().copied());
+        let is_listed = |key| listed.contains_key(&Part::Picture(key));
+        let mut chat = Chat::new(text, |key| length(source(key)).filter(|_| is_listed(key)));
         if chat.digest() != digest {
             // A picture that was cut off would otherwise be taken for part of the next attempt.
             self.close(id)?;
@@ -345,6 +352,11 @@ impl Conversations {
                 self.arrived(id, Part::Text),
             )?);
         };
+        let here = install.compares.then(|| self.chat(id)).flatten();
+        if let Some(here) = here.filter(|it| Some(it.digest()) == install.replaces) {
+            self.reconcile(id, &here, &chat)?;
+        }
+        chat.head.ancestors = Ancestors::default();
         set_label(&mut chat.head, &chat.turns, install.label);
         chat.head.origin = install.origin.map(|node| node.to_string());
         chat.head.branch_of = install.branch_of.map(|id| id.to_string());
@@ -360,6 +372,7 @@ impl Conversations {
             pictures,
         } = chat.ok_or(Failed::Changed)?;
         turns.drain(..turns.len().min(skip as usize));
+        head.ancestors = Ancestors::default();
         head.branch_of = (skip == 0).then(|| from.to_string());
         if skip > 0 {
             set_label(&mut head, &turns, Label::default());
@@ -384,8 +397,9 @@ impl Conversations {
         let mut shares = self.writing.locked();
         let (path, present) = (self.own_path(id, Part::Text), self.chat(id));
         if present.is_none() && path.exists() {
-            let why = format!("A damaged file is in the way of a chat: {}", path.display());
-            return Err(Failed::Full(why));
+            // A file that merely cannot be read at the moment is not damaged.
+            fs::read(&path)?;
+            fs::rename(&path, path.with_extension(super::DAMAGED))?;
         }
         if present.map(|it| it.digest()) != replaces {
             return Err(Failed::Changed);
@@ -422,180 +436,4 @@ fn unless_absent(error: io::Error) -> io::Result<()> {
     (error.kind() == io::ErrorKind::NotFound)
         .then_some(())
         .ok_or(error)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::Client;
-    use super::super::tests::{ID, asked, body, client, kept};
-    use super::*;
-    use messages::{NodeId, Wall};
-
-    const KEY: &str = "0123456789abcdef";
-
-    fn home(name: &str) -> (PathBuf, Conversations) {
-        let (home, _) = kept(name);
-        (home.clone(), Conversations::new(home.join("conversations")))
-    }
-
-    fn write(kept: &Conversations, text: &str) -> Summary {
-        let (browser, share) = (OWNER.to_owned(), Share::Owner);
-        let owner = Client { browser, share };
-        kept.write(&owner, ID, &body(&asked(text)), Wall(1))
-            .unwrap();
-        kept.write_picture(&owner, (ID, KEY), &vec![7; CHUNK_BYTES + 1])
-            .unwrap();
-        kept.chat(ID.parse().unwrap()).unwrap().summary()
-    }
-
-    /// Returns the parts that were sent.
-    fn send(from: &Conversations, to: &Conversations, digest: Digest) -> Parts {
-        let id = ID.parse().unwrap();
-        let Ok(Done::Parts(parts)) = from.operate(Operation::Parts(id, digest)) else {
-            panic!()
-        };
-        let Ok(Done::Parts(missing)) = to.operate(Operation::Begin(id, parts)) else {
-            panic!()
-        };
-        for (part, length) in &missing {
-            for offset in (0..*length).step_by(CHUNK_BYTES) {
-                let Ok(Done::Bytes(bytes)) = from.operate(Operation::Read(id, *part, offset))
-                else {
-                    panic!()
-                };
-                to.operate(Operation::Write(id, *part, offset, bytes))
-                    .unwrap();
-            }
-        }
-        missing
-    }
-
-    #[test]
-    fn a_chat_arrives_with_its_pictures_and_replaces_only_the_version_that_is_expected() {
-        let ((one, from), (two, to)) = (home("sends"), home("takes"));
-        let id = ID.parse().unwrap();
-        let finish = |digest, replaces| {
-            let (label, origin) = (Label::default(), Some(NodeId([1; 32])));
-            let install = Install {
-                replaces,
-                label,
-                origin,
-                branch_of: None,
-            };
-            to.operate(Operation::Finish(id, digest, Some(install)))
-        };
-        let first = write(&from, &format!("One ![picture]({KEY})")).digest;
-        assert_eq!(send(&from, &to, first).len(), 2);
-        assert!(matches!(finish(first, None), Ok(Done::File(Some(it))) if it.digest == first));
-        assert_eq!(to.list(Whose::BegunHere).unwrap(), []);
-        assert_eq!(
-            (
-                to.read(Whose::BegunHere, ID),
-                to.list(Whose::All).unwrap().len()
-            ),
-            (None, 1)
-        );
-
-        let second = write(&from, &format!("Two ![picture]({KEY})")).digest;
-        assert_eq!(send(&from, &to, second).len(), 1, "the picture is there");
-        let own = write(&to, "Meanwhile").digest;
-        assert_eq!(finish(second, Some(first)), Err(Fault::Changed));
-        assert_eq!(
-            to.operate(Operation::Remove(id, Some(first))),
-            Err(Fault::Changed)
-        );
-        assert_eq!(to.read(OWN, ID), Some(asked("Meanwhile")));
-        assert_eq!(
-            to.operate(Operation::Remove(id, Some(own))),
-            Ok(Done::File(None))
-        );
-        assert_eq!(fs::read_dir(to.incoming()).unwrap().count(), 0);
-        [one, two]
-            .into_iter()
-            .try_for_each(fs::remove_dir_all)
-            .unwrap();
-    }
-
-    #[test]
-    fn a_chat_that_changes_on_its_way_is_not_kept() {
-        let ((one, from), (two, to)) = (home("changes"), home("notices"));
-        let (id, announced) = (ID.parse().unwrap(), write(&from, "One").digest);
-        send(&from, &to, write(&from, "Two").digest);
-        let finished = to.operate(Operation::Finish(id, announced, None));
-        assert_eq!(finished, Err(Fault::Changed));
-        assert_eq!(fs::read_dir(to.incoming()).unwrap().count(), 0);
-        for home in [one, two] {
-            fs::remove_dir_all(home).unwrap();
-        }
-    }
-
-    #[test]
-    fn pictures_are_deleted_only_after_their_text_and_also_after_a_crash() {
-        let (home, kept) = home("removed");
-        write(&kept, &format!("![picture]({KEY})"));
-        let id = ID.parse().unwrap();
-        // A folder cannot be removed like a file.
-        let text = kept.own_path(id, Part::Text);
-        fs::remove_file(&text).unwrap();
-        fs::create_dir(&text).unwrap();
-        assert!(kept.operate(Operation::Remove(id, None)).is_err());
-        kept.operate(Operation::Scan(None)).unwrap();
-        assert_eq!(kept.pictures().count(), 1);
-        fs::remove_dir(&text).unwrap();
-        kept.operate(Operation::Scan(None)).unwrap();
-        assert_eq!(kept.pictures().count(), 0);
-        fs::remove_dir_all(home).unwrap();
-    }
-
-    #[test]
-    fn a_scan_pages_through_the_owners_chats_and_sees_no_other_browsers() {
-        let (home, kept) = home("scanned");
-        kept.write(&client("guest"), ID, &body(&asked("Private")), Wall(1))
-            .unwrap();
-        let id = ID.parse().unwrap();
-        assert_eq!(
-            kept.operate(Operation::Read(id, Part::Text, 0)),
-            Err(Fault::Changed)
-        );
-        let text = encode(&Head::default(), &asked("Mine")).unwrap();
-        for number in 0..=SCAN_MAX as u64 {
-            fs::write(kept.own_path(ChatId(number), Part::Text), &text).unwrap();
-        }
-        let Ok(Done::Scanned(first, next)) = kept.operate(Operation::Scan(None)) else {
-            panic!()
-        };
-        let Ok(Done::Scanned(rest, None)) = kept.operate(Operation::Scan(next)) else {
-            panic!()
-        };
-        assert_eq!((first.len(), rest.len()), (SCAN_MAX, 1));
-        fs::remove_dir_all(home).unwrap();
-    }
-
-    #[test]
-    fn a_branch_has_its_own_pictures_and_a_rest_has_nothing_of_the_deleted_messages() {
-        let (home, kept) = home("forked");
-        let (from, digest) = (
-            ID.parse().unwrap(),
-            write(&kept, &format!("![picture]({KEY})")).digest,
-        );
-        let fork = |to, skip| {
-            kept.operate(Operation::Fork {
-                from,
-                digest,
-                to: ChatId(to),
-                skip,
-            })
-        };
-        let Ok(Done::File(Some(branch))) = fork(1, 0) else {
-            panic!()
-        };
-        assert_eq!((branch.digest, branch.branch_of), (digest, Some(from)));
-        assert_eq!(fork(1, 0), Err(Fault::Changed));
-        let Ok(Done::File(Some(rest))) = fork(2, 1) else {
-            panic!()
-        };
-        assert_eq!((rest.turns, &*rest.title, rest.branch_of), (0, "", None));
-        assert_eq!(kept.pictures().count(), 2);
-        fs::remove_dir_all(home).unwrap();
-    }
 }

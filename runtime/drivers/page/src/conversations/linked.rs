@@ -174,6 +174,9 @@ impl Conversations {
             self.ask(Request::Delete(id))?;
         }
         let is_removed = self.remove(&mut self.writing.locked(), whose, id)?;
+        if let Some((id, _)) = linked {
+            self.sweep_files(id)?;
+        }
         Ok(is_removed || linked.is_some())
     }
 

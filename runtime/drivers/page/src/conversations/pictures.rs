@@ -33,6 +33,8 @@ impl Conversations {
                     count += 1;
                     bytes += entry.metadata()?.len();
                 }
+                // A damaged file may name it.
+                Some(_) if file.with_extension(super::DAMAGED).exists() => {}
                 Some(_) => fs::remove_file(entry.path())?,
                 None => {}
             }
@@ -76,6 +78,9 @@ impl Conversations {
         let room = self.check_room(shares, (&stem, &share), stored, bytes.len());
         if room.is_ok() {
             files::make_folder(&self.folder.join(FOLDER))?;
+            if replaced != Some(bytes.len() as u64) {
+                self.announce_picture(&client.browser, id)?;
+            }
             self.replace(&path, bytes)?;
             shares.set(&stem, share, stored);
         }

@@ -423,7 +423,7 @@ async function listKept() {
   if (answer.computers) saved = answer;
   [keeps, knowsIfKeeps] = [conversations !== null, true];
   list.hidden = listing.hidden = !keeps;
-  const groups = grouped(conversations ?? [], saved.computers, chat.id, { open: ({ id }) => open(id), rename, forget });
+  const groups = grouped(conversations ?? [], saved.computers, chat.id, { open: ({ id }) => open(id).catch(showUnavailable), rename, forget });
   const none = words ? "No chats found." : "Your chats will appear here.";
   fill(kept, groups.length ? groups : [dom.note(none)]);
   return conversations ?? [];
@@ -518,6 +518,12 @@ async function open(id) {
   // Somebody may have asked for another one, or sent a question.
   if (opening === id) show({ ...fresh(), id, turns: [...messages], stored: messages, system });
   await listKept();
+}
+
+function showUnavailable(error) {
+  if (error.code !== "unavailable") throw error;
+  const advice = "With copies, your chats open even when their computer is off. Turn copies on under Computers.";
+  dialog("This chat is on another computer", [dom.note(sentence(error.message), ""), ...(saved.copies ? [] : [dom.note(advice)])]);
 }
 
 async function begin() {

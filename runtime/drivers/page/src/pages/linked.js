@@ -15,10 +15,16 @@ import {
 } from "./dom.js";
 import { networks, question, session, slow, task } from "./node.js";
 
-/** @typedef {{ id: string, name: string, state: "online" | "offline" | "isolated" }} Computer */
+/** @typedef {{ id: string, name: string, state: keyof typeof STATES }} Computer */
 /** @typedef {{ computers: Computer[], copies: boolean, missing: number, fault: string | null }} Linked */
 
-const STATES = { online: "Online", offline: "Offline", isolated: "Paused: auto-gossip is off" };
+const STATES = {
+  online: "Online",
+  offline: "Offline",
+  isolated: "Paused: auto-gossip is off",
+  unlinked: "Has lost the link, and gets no chats. Link it again.",
+};
+const WITH_COPIES = "You can continue any chat while the others are off.";
 
 const state = slow(1_000, () => question("linked"));
 
@@ -41,12 +47,19 @@ async function showCode() {
 function enterCode() {
   const hint = "Choose “Show a code” on your other computer.";
   const attributes = { required: true, autocomplete: "off", spellcheck: "false", hint };
+  const isFirst = !(/** @type {Linked | null} */ (state.value)?.computers.length);
+  const copying = { type: "checkbox", checked: true, hint: WITH_COPIES };
   const fields = [
     field("Code", "code", attributes),
+    ...(isFirst ? [field("Keep copies on both computers", "copies", copying)] : []),
     note("Never enter a code from someone else. Their computer would get all of your chats."),
   ];
   /** @type {(values: Record<string, string>) => Promise<unknown>} */
-  const submit = ({ code }) => task("link", { code });
+  const submit = async ({ code, copies }) => {
+    const { computers } = await task("link", { code });
+    // Computers that were already linked keep their setting.
+    return copies && computers.length === 1 && task("copies", { on: true });
+  };
   dialog("Link your other computer", fields, { action: "Link", submit });
 }
 
@@ -72,7 +85,7 @@ export function section() {
     ? []
     : [button("Show a code", showCode), button("Enter a code", enterCode)];
   const about = copies
-    ? "You can continue any chat while the others are off."
+    ? WITH_COPIES
     : "Without copies, a chat opens only while the computer that has it is online.";
   const rest = missing ? ` Still to copy: ${missing}. ${fault ?? ""}` : "";
   return make("section", { "data-key": "linked" }, [

@@ -57,6 +57,9 @@ export function leaveButton(network) {
 
 /** @returns {Promise<void>} */
 async function backUp() {
+  /** @type {{ conversations: { computer?: string }[] | null }} */
+  const { conversations } = await ask("console/chat/conversations");
+  const elsewhere = (conversations ?? []).filter((it) => it.computer).length;
   const response = await call("api/backup", { body: {} });
   const href = URL.createObjectURL(await response.blob());
   const day = new Date().toLocaleDateString("sv");
@@ -67,6 +70,11 @@ async function backUp() {
       "It is in your downloads. It contains this computer’s secret keys, so keep it as safe as a password.",
       "",
     ),
+    elsewhere > 0 &&
+      note(
+        `It lacks ${elsewhere} of your chats, kept on linked computers. Back those computers up too, or turn copies on first.`,
+        "",
+      ),
     leftOut > 0 &&
       note(
         "Files that you added to mesh-node’s folder yourself, and key files outside it, are not included.",
