@@ -112,11 +112,11 @@ await inBrowser(async (open, faults) => {
     await press(desk.getByRole("dialog"), "Send");
   };
   // Cancel stops an upload. The route holds it back, as a large file would.
-  await desk.route("**/wrong.zip", () => {});
+  await desk.route("**/wrong.zip*", () => {});
   await send("wrong.zip");
   await desk.getByText("Preparing the file").waitFor();
   await Promise.all([
-    desk.waitForEvent("requestfailed", (it) => it.url().endsWith("wrong.zip")),
+    desk.waitForEvent("requestfailed", (it) => it.url().includes("wrong.zip")),
     press(desk.getByRole("dialog"), "Cancel"),
   ]);
   await send("<b>ü.zip");
