@@ -153,6 +153,7 @@ impl Dials {
     /// A dial led to no session, or a session ended; `lasted`: it was active for a while.
     pub(super) fn ended(&mut self, peer: NodeId, lasted: bool, now: Mono, entropy: &mut Entropy) {
         self.connected(peer);
+        let are_few = self.peers.len() <= FEW_PEERS;
         let dial = self.peers.entry(peer).or_default();
         if lasted {
             dial.failures = 0;
@@ -160,7 +161,7 @@ impl Dials {
         kernel::sometimes!(dial.failures >= 5, "roster: a dial's wait is the longest");
         dial.failed = !lasted;
         dial.lost = Some(now);
-        let longest = if dial.standing.trusted {
+        let longest = if dial.standing.trusted || are_few && dial.failures < EARLY_FAILURES {
             BACKOFF_MAX
         } else {
             BACKOFF_INDIRECT_MAX
@@ -424,6 +425,10 @@ const BACKOFF_MAX: Micros = Micros::from_secs(30);
 /// The longest wait for a peer that never had a lasting session: it may not exist, and a full share
 /// of such peers costs three dials a second. If it exists, it dials this node as well.
 const BACKOFF_INDIRECT_MAX: Micros = Micros::from_secs(300);
+/// Up to so many peers, all get the shorter wait at first. That is two dials a second at most.
+const FEW_PEERS: usize = 64;
+/// They keep it for about half an hour, which outlasts a usual outage.
+const EARLY_FAILURES: u32 = 64;
 /// How long a peer is not dialled after one of the two had enough neighbours, unless there is
 /// nobody else: a mesh of 10,000 then asks one node twice a second at most, 100 times in each
 /// minute.
