@@ -20,7 +20,7 @@ const CHATS_MAX: usize = 64;
 /// Watched actors and groups.
 const WATCHES_MAX: usize = 4_096;
 /// Saved values have no version but their type's fingerprint.
-const SAVED: u32 = 0;
+pub const SAVED: u32 = 0;
 
 /// An actor's way to other actors, models, timers and its disk. What it does here takes effect when
 /// the step has succeeded, and after what it has saved is durable.
@@ -200,7 +200,14 @@ impl<A: Actor> Context<A> {
 
     /// Saves a value under a key. All that one step saves and deletes becomes durable together.
     pub fn save<T: Data>(&mut self, key: &str, value: &T) -> Result<(), Error> {
-        self.storage.put(key, encode(SAVED, value)?)
+        self.storage
+            .put(key, encode(SAVED, value)?, A::STORAGE_BYTES)
+    }
+
+    /// Whether the last write has failed. This needs [`Actor::RETRIES_WRITES`].
+    #[must_use]
+    pub const fn is_unsaved(&self) -> bool {
+        self.storage.is_unsaved
     }
 
     /// The value of a key. One that was saved as another type is [`Error::Incompatible`].

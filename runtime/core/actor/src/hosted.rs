@@ -108,6 +108,9 @@ impl<A: Actor> Hosted<A> {
             }
             Input::Loaded(items) => ctx.storage.on_loaded(items),
             Input::Committed(token) => ctx.storage.on_committed(token, out),
+            Input::CommitFailed(token) if A::RETRIES_WRITES && ctx.storage.is_awaited(token) => {
+                ctx.storage.retry_later(ctx.now.mono, out);
+            }
             Input::CommitFailed(token) if ctx.storage.is_awaited(token) => {
                 return Err(crate::Failure::new(
                     "its state cannot be written to the disk",
@@ -243,7 +246,13 @@ impl<A: Actor> Hosted<A> {
                 } else if who == Address::Gateway {
                     ctx.fail_all(Kind::Chat, Kind::Interrupted);
                 } else if ctx.storage.deadline().is_some() {
-                    return Err(crate::Failure::new(format!("the store has {why}")));
+                    if !why.is_crash() {
+                        return Err(crate::Failure::new(format!("the store has {why}")));
+                    }
+                    let token = Token(ctx.next_id());
+                    out.watch(Address::Store);
+                    ctx.storage
+                        .ask_again(ctx.now.mono, ctx.seed.name, token, out);
                 }
             }
             Signal::Returned { message, .. } => return self.on_returned(*message),
@@ -328,7 +337,8 @@ impl<A: Actor> Machine for Hosted<A> {
     fn deadline(&self) -> Option<Deadline> {
         let (ctx, store) = (self.ctx.deadline(), self.ctx.storage.deadline());
         let resend = Deadline::at(self.resend_at, "send rejections again");
-        Deadline::earliest([ctx, store, resend, self.watched.deadline()])
+        let retry = Deadline::at(self.ctx.storage.retry_at, "write again");
+        Deadline::earliest([ctx, store, retry, resend, self.watched.deadline()])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
@@ -336,6 +346,7 @@ impl<A: Actor> Machine for Hosted<A> {
         if (self.ctx.storage.deadline()).is_some_and(|late| late.at <= now.mono) {
             return Err(Failure("the disk has not answered for 30 s".to_owned()));
         }
+        self.ctx.storage.retry_at.take_if(|at| *at <= now.mono);
         for who in self.watched.take_due(now.mono) {
             match who == Address::Observer {
                 true => self.follow(out),

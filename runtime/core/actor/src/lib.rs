@@ -63,6 +63,7 @@ pub use registry::{Registration, RegistrationError};
 /// What the node and the simulator need to run actors. Programs use none of it.
 #[doc(hidden)]
 pub mod runtime {
+    pub use crate::context::SAVED;
     pub use crate::driver::Function;
     pub use crate::hosted::state_of;
     pub use crate::nodes::{Change, Nodes};
@@ -98,6 +99,14 @@ pub trait Actor: Data {
     /// Raise it if a message or a reply changes its meaning but not its type. Changes of the types
     /// are detected without it.
     const VERSION: u32 = 1;
+
+    /// How many bytes it may save. All of them are in memory, and are read at each start.
+    const STORAGE_BYTES: usize = 64 << 20;
+
+    /// Whether it carries on when a write fails, as on a full disk. The write is then retried, and
+    /// its messages leave meanwhile, although a crash would undo what they report. See
+    /// [`Context::is_unsaved`]. Otherwise a failed write ends the incarnation.
+    const RETRIES_WRITES: bool = false;
 
     /// The first step of each incarnation. Saved values can be loaded from here on.
     fn start(&mut self, ctx: &mut Context<Self>) -> Outcome {

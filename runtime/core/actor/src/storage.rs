@@ -8,8 +8,8 @@ use messages::{ActorName, Class, Message, Micros, Mono, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes of one actor's rows. All of them are in memory, and are read at each of its starts.
-const STORED_BYTES_MAX: usize = 64 << 20;
+/// The pause between two attempts at a failed write. Each one reopens the database.
+const RETRY: Micros = Micros::from_secs(2);
 /// What a row costs besides its key and value.
 const ROW_BYTES: usize = 128;
 /// A store that is silent for so long has lost the command or its answer.
@@ -33,6 +33,11 @@ pub(crate) struct Storage {
     held_bytes: usize,
     /// When the answer to the load or the commit is late.
     late_at: Option<Mono>,
+    /// The keys of the commit that is under way.
+    writing: BTreeSet<String>,
+    pub(crate) is_unsaved: bool,
+    /// After a failed write: when the next commit may begin. Until then no effect waits.
+    pub(crate) retry_at: Option<Mono>,
 }
 
 fn cost(key: &str, value: &Payload) -> usize {
@@ -84,13 +89,13 @@ impl Storage {
         self.rows.keys().map(String::as_str)
     }
 
-    pub(crate) fn put(&mut self, key: &str, value: Payload) -> Result<(), Error> {
+    pub(crate) fn put(&mut self, key: &str, value: Payload, limit: usize) -> Result<(), Error> {
         if key.is_empty() || key.len() > APP_KEY_BYTES_MAX {
             return Err(Error::InvalidKey);
         }
         let before = self.rows.get(key).map_or(0, |old| cost(key, old));
         let bytes = self.bytes - before + cost(key, &value);
-        if bytes > STORED_BYTES_MAX {
+        if bytes > limit {
             return Err(Error::StorageFull);
         }
         self.bytes = bytes;
@@ -109,6 +114,7 @@ impl Storage {
     /// Lets an effect leave once all that was saved before the end of its step is durable.
     pub(crate) fn release(&mut self, message: Message, out: &mut Outbox) {
         let queue = match &mut self.commit {
+            _ if self.retry_at.is_some() => return out.tell(message),
             _ if !self.changed.is_empty() => &mut self.held,
             Some((_, waiting)) => waiting,
             None => return out.tell(message),
@@ -119,18 +125,18 @@ impl Storage {
 
     /// Whether there are changes, and no commit is under way.
     pub(crate) fn should_commit(&self) -> bool {
-        self.commit.is_none() && !self.changed.is_empty()
+        self.commit.is_none() && self.retry_at.is_none() && !self.changed.is_empty()
     }
 
     /// Writes all changes at once, so the steps during one commit share the next.
     pub(crate) fn commit(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
-        let changed = std::mem::take(&mut self.changed).into_iter();
-        let row = |key: String| (app_key(name, &key), self.get(&key).map(|it| it.0.clone()));
+        self.writing = std::mem::take(&mut self.changed);
+        let row = |key: &String| (app_key(name, key), self.get(key).map(|it| it.0.clone()));
         let marker = (app_key(name, ""), Some(bytes::Bytes::new()));
         out.tell(Message::Store(Command::Commit {
             asker: Asker::App(name),
             token,
-            writes: changed.map(row).chain([marker]).collect(),
+            writes: self.writing.iter().map(row).chain([marker]).collect(),
         }));
         self.commit = Some((token, std::mem::take(&mut self.held)));
         self.late_at = Some(now + STORE_WAIT);
@@ -143,7 +149,8 @@ impl Storage {
     pub(crate) fn on_committed(&mut self, token: Token, out: &mut Outbox) {
         self.pass_barrier(token);
         if let Some((_, waiting)) = self.commit.take_if(|(of, _)| *of == token) {
-            self.late_at = None;
+            (self.late_at, self.is_unsaved) = (None, false);
+            self.writing.clear();
             for message in waiting {
                 self.held_bytes -= weight(&message);
                 out.tell(message);
@@ -151,9 +158,30 @@ impl Storage {
         }
     }
 
+    /// The store has crashed before its answer. The effects keep waiting.
+    pub(crate) fn ask_again(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
+        let Some((_, waiting)) = self.commit.take() else {
+            return self.load(now, name, token, out);
+        };
+        self.held.splice(..0, waiting);
+        self.changed.append(&mut self.writing);
+        self.commit(now, name, token, out);
+    }
+
+    /// The commit has failed. All effects leave, and its rows are written again later.
+    pub(crate) fn retry_later(&mut self, now: Mono, out: &mut Outbox) {
+        self.changed.append(&mut self.writing);
+        let waiting = self.commit.take().into_iter().flat_map(|(_, it)| it);
+        waiting
+            .chain(self.held.drain(..))
+            .for_each(|it| out.tell(it));
+        (self.held_bytes, self.late_at) = (0, None);
+        (self.is_unsaved, self.retry_at) = (true, Some(now + RETRY));
+    }
+
     /// Bytes that wait for the disk.
     pub(crate) fn backlog(&self) -> usize {
-        self.held_bytes + self.changed.len() * ROW_BYTES
+        self.held_bytes + usize::from(!self.is_unsaved) * self.changed.len() * ROW_BYTES
     }
 
     pub(crate) const fn bytes(&self) -> usize {
