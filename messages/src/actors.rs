@@ -7,12 +7,12 @@ mod declare;
 
 use crate::limits::{FRAMES_WAITING_BYTES_MAX, JOBS_PER_PEER_MAX};
 use crate::ports::{
-    control, engine, fetcher, gateway, idle_probe, lending_store, model_store, monitor, nostr,
-    split_store, stage_runner, store, stream, transport,
+    access_store, control, engine, fetcher, gateway, idle_probe, lending_store, model_store,
+    monitor, nostr, split_store, stage_runner, store, stream, transport,
 };
 use crate::{
-    ActorName, Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, app,
-    catalog_publisher, downloader, exchange, gossip_store, inference_worker, lender, library,
+    ActorName, Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, access,
+    app, catalog_publisher, downloader, exchange, gossip_store, inference_worker, lender, library,
     observer, peer_session, relay_signaler, request_proxy, roster, router, scheduler, splitter,
     stage_host, steward,
 };
@@ -159,6 +159,16 @@ actors! {
     Scheduler(device: DeviceId), "scheduler": scheduler::Input => Profile {
         restart_costs: "its engine reads its models again",
         ..machine("Scheduler", Branch::Inference, OF_JOBS)
+    };
+    /// Who may use and manage this computer, and until when.
+    Access, "access": access::Input => Profile {
+        restart_costs: "clients with a key wait for a moment",
+        ..machine("Access", Branch::Node, OF_CLIENTS)
+    };
+    /// The files of phones, guests and grants, and the table that requests are checked against.
+    AccessStore, "access-store": access_store::Command => Profile {
+        restart_costs: "clients with a key wait for a moment",
+        ..driver("AccessStore", Branch::Node, OF_CLIENTS)
     };
 }
 

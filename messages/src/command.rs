@@ -167,6 +167,15 @@ pub enum Command {
         /// The transfer's id.
         id: String,
     },
+    /// List who has access to this computer.
+    Access,
+    /// End one party's access.
+    RevokeAccess {
+        /// Its id in that list.
+        id: String,
+    },
+    /// Keep the access that a restore has brought back.
+    KeepAccess,
 }
 
 /// All that a manager may ask of another computer. Models are given by name, never by a path. This

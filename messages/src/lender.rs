@@ -30,6 +30,8 @@ pub enum Input {
     AttachSplitter,
     /// From the stage host: tell it the terms, now and at each change.
     AttachStageHost,
+    /// From the actor for access: tell it the named keys, now and at each change.
+    AttachAccess,
     /// From the control socket. The answer is a [`Status`].
     Admin {
         /// Names the answer.
@@ -65,6 +67,7 @@ impl Input {
             | Self::Attach(_)
             | Self::AttachSplitter
             | Self::AttachStageHost
+            | Self::AttachAccess
             | Self::Admin { .. }
             | Self::Loaded(_)
             | Self::Saved(_)

@@ -35,6 +35,7 @@ mod welcome;
 #[cfg(test)]
 mod tests;
 
+pub mod access;
 pub mod activity;
 pub mod app;
 pub mod catalog_publisher;

@@ -69,6 +69,8 @@ pub enum Follower {
     Lender,
     /// An application actor that watches the members.
     App(ActorName),
+    /// It ends grants with their memberships.
+    Access,
 }
 
 impl Follower {
@@ -78,6 +80,7 @@ impl Follower {
         match self {
             Self::Splitter => Address::Splitter,
             Self::StageHost => Address::StageHost,
+            Self::Access => Address::Access,
             Self::Steward => Address::Steward,
             Self::Lender => Address::Lender,
             Self::Handle => Address::App(ActorName::HANDLE),
@@ -92,6 +95,7 @@ impl Follower {
         match self {
             Self::Splitter => Message::Splitter(splitter::Input::Network(view)),
             Self::StageHost => Message::StageHost(stage_host::Input::Network(view)),
+            Self::Access => Message::Access(crate::access::Input::Network(view)),
             Self::Steward => Message::Steward(steward::Input::Network(view)),
             Self::Lender => Message::Lender(lender::Input::Network(view)),
             Self::Handle => Message::App(ActorName::HANDLE, app::Input::Network(view)),

@@ -48,4 +48,6 @@ pub enum Seed {
     App(crate::app::Seed),
     /// Which models of a device are in memory.
     Scheduler(crate::scheduler::Seed),
+    /// Who may use and manage this computer.
+    Access,
 }

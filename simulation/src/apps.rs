@@ -1,17 +1,21 @@
-//! Chats and file transfers in scenarios: the real actors, their disks, and two invariants.
+//! Chats and file transfers in scenarios: the real actors, their disks, and three invariants.
 
 pub(crate) mod chat_disk;
+mod ledger;
 mod user;
 
 use crate::event::NodeIndex;
 use crate::mesh::actors::Invariant;
 use crate::{MemoryFiles, Mesh, MeshBuilder};
 use chat_disk::{Disk, FolderChange};
-use chats::{ChatId, Chats, Request};
+use chats::{CHATS, ChatId, Chats, Location, Request};
+use ledger::Ledger;
+use messages::Message;
+use messages::access::{Binding, Input, Right};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use transfers::{State, TRANSFERS, Transfers};
-use user::{Command, Ledger, USER};
+use user::{Command, USER};
 
 /// A copy of it takes twenty steps.
 const FILE_BYTES: usize = 20_000;
@@ -24,6 +28,10 @@ pub(crate) enum Action {
     Link(usize),
     /// Adds a message to a chat that is new, or is kept here.
     Say { chat: u64, text: String },
+    /// The same in place of the chat's second message, which makes a branch.
+    Edit { chat: u64, text: String },
+    /// Makes that node an operator here.
+    Grant(usize),
     /// Moves a chat here.
     Pull(u64),
     /// Deletes a chat.
@@ -41,7 +49,7 @@ pub(crate) enum Action {
 impl Action {
     /// The other node that it names.
     pub(crate) const fn other(&self) -> Option<usize> {
-        if let Self::Link(to) | Self::Send { to, .. } = self {
+        if let Self::Link(to) | Self::Grant(to) | Self::Send { to, .. } = self {
             Some(*to)
         } else {
             None
@@ -59,14 +67,9 @@ pub(crate) struct Apps {
 
 impl Apps {
     pub(crate) fn chats(&self, node: NodeIndex) -> Vec<String> {
-        let texts = |disk: &Disk| {
-            disk.files()
-                .saved
-                .values()
-                .map(|it| it.turns.join(" "))
-                .collect()
-        };
-        self.disks.get(&node).map_or_else(Vec::new, texts)
+        self.disks
+            .get(&node)
+            .map_or_else(Vec::new, |it| it.files().branches())
     }
 
     pub(crate) fn received(&self, node: NodeIndex) -> Vec<String> {
@@ -76,26 +79,70 @@ impl Apps {
             .collect()
     }
 
-    fn has(&self, text: &String) -> bool {
+    fn has(&self, text: &str) -> bool {
         self.disks.values().any(|disk| disk.files().has(text))
     }
 
-    fn change_folder(&self, node: NodeIndex, change: FolderChange) -> bool {
+    pub(crate) fn change_folder(&self, node: NodeIndex, change: FolderChange) -> bool {
         let Some(disk) = self.disks.get(&node) else {
             return false;
         };
         let doomed = disk.files().change(change);
-        self.ledger
-            .retain(|text| self.has(text) && !doomed.contains(text));
+        let mut all = self.ledger.promises();
+        all.kept
+            .retain(|(_, text)| self.has(text) && !doomed.contains(text));
+        all.staged
+            .retain(|(_, text)| change == FolderChange::BackUp || self.has(text));
         true
     }
 
-    /// No node destroys the last copy of a stored message, unless its chat is deleted.
+    /// A node's database has lost what it knew, or its links have ended.
+    pub(crate) fn forget(&self, node: NodeIndex) {
+        self.ledger
+            .promises()
+            .tombstones
+            .retain(|(of, _)| *of != node);
+        self.disks
+            .get(&node)
+            .inspect(|it| it.files().inspected.clear());
+    }
+
+    /// A stored tombstone stays, and a node that has one shows the deleted messages in no chat.
+    fn check_deletions(&self, mesh: &Mesh) -> Result<(), String> {
+        let all = self.ledger.promises();
+        for ((node, disk), (chat, deleted)) in self
+            .disks
+            .iter()
+            .flat_map(|disk| all.deleted.iter().map(move |it| (disk, it)))
+        {
+            let Some(actor) = mesh.actor(*node, CHATS) else {
+                continue;
+            };
+            let is_deleted = |id| actor.locate(mesh.id(*node), id) == Location::Deleted;
+            let is_back = |(of, text): &&(ChatId, String)| {
+                !is_deleted(*of) && deleted.contains(&(*chat, text.clone()))
+            };
+            if !is_deleted(*chat) && all.tombstones.contains(&(*node, *chat)) {
+                return Err(format!("the deleted chat {chat} is back on node {node}"));
+            }
+            if is_deleted(*chat)
+                && let Some((_, text)) = disk.files().texts().iter().find(is_back)
+            {
+                return Err(format!(
+                    "the deleted message `{text}` is back on node {node}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// No node destroys the last copy of a stored message, unless its chat was deleted after it.
     fn check_chats(&self) -> Result<(), String> {
-        let lost = self
-            .ledger
-            .promised()
-            .into_iter()
+        let all = self.ledger.promises();
+        let lost = all
+            .kept
+            .iter()
+            .map(|(_, text)| text)
             .find(|text| !self.has(text));
         lost.map_or(Ok(()), |text| {
             Err(format!("the message `{text}` is on no disk"))
@@ -125,16 +172,21 @@ impl MeshBuilder {
             let disk = self.apps.disks.entry(*node).or_default().clone();
             self.actors.entry(*node).or_default().extend([
                 Chats::registration(),
+                Chats::announcement(),
                 Transfers::registration(),
                 user::registration(),
                 disk.driver(),
-                self.apps.ledger.page(disk),
+                self.apps.ledger.page(*node, disk),
                 self.apps.files.driver(*node),
             ]);
         }
         if !nodes.is_empty() {
             self.invariants.extend([
                 Invariant("chats", Box::new(|mesh| mesh.world.plan.apps.check_chats())),
+                Invariant(
+                    "deletions",
+                    Box::new(|mesh| mesh.world.plan.apps.check_deletions(mesh)),
+                ),
                 Invariant(
                     "transfers",
                     Box::new(|mesh| mesh.world.plan.apps.check_files()),
@@ -145,19 +197,29 @@ impl MeshBuilder {
 }
 
 impl Mesh {
+    /// Edits the file of grants, as `mesh-node admin grant` does.
+    fn grant(&mut self, node: NodeIndex, to: NodeIndex) -> bool {
+        let (to, held) = (self.id(to), self.credential(self.id(to)));
+        let binding = Binding::Memberships(vec![(self.network, held.person(), held.basis())]);
+        let file = &mut self.world.nodes[node].disk.access.grants;
+        file.insert((to, Right::Operator), binding);
+        let read = Message::Access(Input::Grants(file.clone()));
+        self.tell(node, read);
+        true
+    }
+
     /// Begins an action, and does not wait for it. Returns whether there was anything to do.
     pub(crate) fn act(&mut self, node: NodeIndex, action: &Action) -> bool {
         let apps = &self.world.plan.apps;
         let commands = match action.clone() {
             Action::Link(other) => vec![Command::ShowCode(self.id(other))],
-            Action::Say { chat, text } => vec![Command::Say(ChatId(chat), text)],
+            Action::Say { chat, text } => vec![Command::Say(ChatId(chat), usize::MAX, text)],
+            Action::Edit { chat, text } => vec![Command::Say(ChatId(chat), 1, text)],
+            Action::Grant(to) => return self.grant(node, to),
             Action::Pull(chat) => vec![Command::Chats(Request::Pull(vec![ChatId(chat)]))],
             Action::Copies(are_on) => vec![Command::Chats(Request::Copies(are_on))],
             Action::Folder(change) => return apps.change_folder(node, change),
-            Action::Delete(chat) => {
-                apps.ledger.release(ChatId(chat));
-                vec![Command::Chats(Request::Delete(ChatId(chat)))]
-            }
+            Action::Delete(chat) => vec![Command::Delete(ChatId(chat))],
             Action::Send { to, name } => {
                 let path = format!("/{name}");
                 apps.files.write(self, node, &path, &content(&name));

@@ -8,6 +8,7 @@ mod admission;
 mod agreement;
 mod deadlines;
 mod downloads;
+mod grants;
 mod lending;
 mod library;
 mod processes;
@@ -204,6 +205,7 @@ impl Checks {
             ("lending", Box::<lending::Lending>::default()),
             ("library", Box::<library::Library>::default()),
             ("downloads", Box::<downloads::Downloads>::default()),
+            ("grants", Box::<grants::Grants>::default()),
             ("removals", Box::<removals::Removals>::default()),
             ("splits", Box::<splits::Splits>::default()),
             ("supervision", Box::<supervision::Supervision>::default()),

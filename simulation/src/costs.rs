@@ -180,6 +180,8 @@ const fn kind_of(who: Address) -> Kind {
         Address::Observer
         | Address::Lender
         | Address::IdleProbe
+        | Address::Access
+        | Address::AccessStore
         | Address::Library
         | Address::Splitter
         | Address::StageHost

@@ -85,7 +85,8 @@ pub struct Mesh {
     pub(crate) owner: NodeIndex,
     /// The nodes that have forgotten the network, and how often. Each time they returned by a new
     /// ticket.
-    pub(crate) forgot: BTreeMap<NodeId, u64>,
+    /// The time is that of its last invitation.
+    pub(crate) forgot: BTreeMap<NodeId, (u64, messages::Wall)>,
     /// The tickets by which members of a community joined, under the network's owner.
     pub(crate) issued: BTreeSet<(NodeIndex, TicketKey)>,
     /// The nodes that leave.
@@ -362,6 +363,7 @@ impl Mesh {
             splits: self.world.plan.splits.contains_key(&node),
             stages: !self.world.plan.splits.is_empty(),
             steward: self.world.plan.steward,
+            access: self.world.plan.apps.disks.contains_key(&node),
             library: (!place.engines.is_empty()).then(|| messages::library::Seed {
                 hub: messages::model_name::DEFAULT_HUB.to_owned(),
             }),

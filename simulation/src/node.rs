@@ -98,6 +98,7 @@ pub(crate) struct Drivers {
     pub(crate) gateway: Gateway,
     pub(crate) nostr: Clients,
     pub(crate) lending: LendingDrivers,
+    pub(crate) access: crate::drivers::access::AccessStore,
     pub(crate) models: ModelStore,
     pub(crate) fetcher: Fetcher,
     pub(crate) stages: StageRunner,
@@ -277,6 +278,9 @@ impl Drivers {
             }
             Mail::Message(Message::LendingStore(command)) => {
                 self.lending.command(disk, command, ctx.out);
+            }
+            Mail::Message(Message::AccessStore(command)) => {
+                self.access.command(disk, command, ctx.out)
             }
             Mail::Message(Message::IdleProbe(_)) => self.lending.measure(ctx.out),
             Mail::Message(Message::ModelStore(command)) => {

@@ -1,5 +1,6 @@
 //! Whole-system tests.
 
+mod access;
 mod agents;
 mod awake;
 mod backup;

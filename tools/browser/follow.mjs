@@ -76,16 +76,13 @@ await inBrowser(async (open, faults) => {
   await desk.getByRole("log").getByText("How long do eggs boil?").waitFor();
   await ask(desk, "And duck eggs?");
   run("laptop", "network", "set", "auto-gossip", "on");
-  await Promise.all([desk, laptop].map((it) => chat(it, "Branch").waitFor()));
-  const said = [];
-  for (const item of await chat(laptop, "eggs").all()) {
-    await item.getByRole("button").first().click();
-    await item.locator("[aria-current=true]").waitFor();
-    said.push(
-      await laptop.getByRole("article", { name: "You" }).last().locator(".raw").innerText(),
-    );
-  }
-  assert.deepEqual(said.sort(), ["And duck eggs?", "And soft ones?"]);
+  const bothShow = (text) =>
+    Promise.all([desk, laptop].map((it) => it.getByRole("log").getByText(text).waitFor()));
+  await bothShow("And duck eggs?");
+  await bothShow("Other version");
+  await press(laptop, "Other version");
+  await bothShow("And soft ones?");
+  assert.equal(await chat(laptop, "eggs").count(), 1);
   await look(laptop, "branches");
   await chats(mac).getByText("Your chats will appear here.").waitFor();
 

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { TINY, sha256, startHub } from "./hub.mjs";
-import { folder, inBrowser, look, press, serve, userOf } from "./nodes.mjs";
+import { folder, inBrowser, look, press, run, serve, userOf } from "./nodes.mjs";
 import * as steps from "./steps.mjs";
 
 const { ask, buttonOf, expectFailed, fillIn, go, gone, introduce, invite, join, row, say } = steps;
@@ -112,6 +112,7 @@ await inBrowser(async (open, faults) => {
     await saved.saveAs(`${folder}/${name}.backup`);
     await press(mac, "Close");
   };
+  for (const name of ["old", "kept"]) run("mac", "keys", "new", "--name", name);
   await backUp("mac");
   put(`${folder}/home-mac/config.toml`, 'listen = ["192.0.2.9:4000"]');
   await backUp("unfit");
@@ -132,6 +133,13 @@ await inBrowser(async (open, faults) => {
   await dialog.getByText("does not have the address 192.0.2.9").waitFor();
   await restore(`${folder}/mac.backup`);
   await press(fresh.getByRole("dialog", { name: "Backup restored" }), "Close");
+  await fresh.getByText("Check who has access again").waitFor();
+  await look(fresh, "restored");
+  await fillIn(fresh, "Revoke The key old (models)", {}, "Revoke");
+  await gone(row(fresh, "The key old"));
+  await press(fresh, "Keep the rest");
+  await fresh.getByText("Who has access to this computer").click();
+  await row(fresh, "The key kept").waitFor();
   await row(desk, /mac.*Ben.*Online/).waitFor();
   await go(fresh, "Chat");
   await fresh.getByLabel("Chats").getByRole("listitem").nth(1).waitFor();

@@ -63,9 +63,9 @@ await inBrowser(async (open, faults) => {
   await press(desk, "Remove the picture");
 
   // A chat that could not be saved is saved later, also after Anna has left it.
-  const saving = "**/chat/conversations/*";
+  const saving = "**/chat/conversations/*/messages";
   await press(desk, "New chat");
-  await desk.route(saving, (it) => (it.request().method() === "PUT" ? it.abort() : it.fallback()));
+  await desk.route(saving, (it) => it.abort());
   await ask(desk, "Count to three");
   await desk.getByText("This chat could not be saved").waitFor();
   await press(chats(desk), "Capitals");

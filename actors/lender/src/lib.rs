@@ -14,7 +14,7 @@
 //! # Output
 //! A verdict for each admission, and a denial for admitted work that has not begun when the rules
 //! turn against it. At each change: whether the owner lends, to the publishers, the transport, the
-//! splitter, the stage host and the store; the keys, to the gateway. To the store: one load or save
+//! splitter, the stage host and the store; the keys, to access. To the store: one load or save
 //! at a time. To a network's gossip store, at most every two seconds: what this computer has served
 //! the people who have a network-wide limit.
 //!
@@ -263,6 +263,7 @@ impl Machine for Lender {
             Input::Close(work) => admissions.close(now.wall, work, lending, out),
             Input::Models(models) => self.on_models(models),
             Input::Attach(network) => self.subscribers.attach(Address::Publisher(network), out),
+            Input::AttachAccess => self.subscribers.attach(Address::Access, out),
             Input::AttachSplitter => self.subscribers.attach(Address::Splitter, out),
             Input::AttachStageHost => self.subscribers.attach(Address::StageHost, out),
             Input::Admin {

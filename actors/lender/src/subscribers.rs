@@ -1,7 +1,8 @@
 //! The actors that are told what the owner lends, at each change and after their restarts.
 
 use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
-use messages::ports::gateway::{self, NamedKeys};
+use messages::access::{self, NamedKeys};
+use messages::ports::gateway;
 use messages::ports::lending_store::{self, Terms};
 use messages::ports::transport;
 use messages::{Address, Hold, Message, Mono, catalog_publisher, splitter, stage_host};
@@ -13,9 +14,9 @@ pub(crate) struct Subscribers {
     /// `None` until the first load has ended.
     terms: Option<Terms>,
     hold: Option<Hold>,
-    /// `None` until the rules are known. The gateway keeps the keys that it has meanwhile.
+    /// `None` until the rules are known. Access keeps the keys that it has meanwhile.
     keys: Option<NamedKeys>,
-    /// The publishers, the splitter and the stage host. Each attaches again after a restart.
+    /// The publishers, the splitter, the stage host and access. Each attaches at its start.
     attached: BTreeSet<Address>,
     watched: Watched,
 }
@@ -51,14 +52,24 @@ impl Subscribers {
 
     pub(crate) fn set_keys(&mut self, keys: NamedKeys, out: &mut Outbox) {
         if self.keys.as_ref() != Some(&keys) {
-            self.keys = Some(keys);
-            self.tell(Address::Gateway, out);
+            if self.keys.replace(keys).is_none() {
+                self.tell(Address::Gateway, out);
+            }
+            if self.attached.contains(&Address::Access) {
+                self.tell(Address::Access, out);
+            }
         }
     }
 
     fn tell(&self, who: Address, out: &mut Outbox) {
         let message = if who == Address::Gateway {
-            (self.keys.clone()).map(|keys| Message::Gateway(gateway::Command::Keys(keys)))
+            self.keys
+                .as_ref()
+                .map(|_| Message::Gateway(gateway::Command::LenderReady))
+        } else if who == Address::Access {
+            self.keys
+                .clone()
+                .map(|keys| Message::Access(access::Input::Keys(keys)))
         } else {
             self.terms.map(|terms| {
                 if let Address::Publisher(network) = who {

@@ -390,12 +390,13 @@ fn work_that_arrives_before_the_rules_is_judged_by_them() {
 }
 
 #[test]
-fn a_gateway_that_restarts_gets_the_keys_again() {
+fn access_gets_the_keys_at_each_change_and_after_its_restart() {
     let mut it = Fixture::on(Disk::default());
+    it.tell(Input::AttachAccess);
     let (digest, limit) = (Digest([7; 32]), Limit::default());
     let added = it.change(Change::Key("editor".into(), Some(Key { digest, limit })));
-    for effects in [added, it.down(Address::Gateway, Exit::Killed)] {
-        let keys = told!(effects, Message::Gateway(gateway::Command::Keys(it)) => it);
+    for effects in [added, it.tell(Input::AttachAccess)] {
+        let keys = told!(effects, Message::Access(messages::access::Input::Keys(it)) => it);
         let expected = BTreeMap::from([("editor".into(), digest)]);
         assert_eq!(Vec::from_iter(keys), [expected]);
     }

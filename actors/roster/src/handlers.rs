@@ -814,6 +814,8 @@ impl Roster {
             | Message::Lender(_)
             | Message::LendingStore(_)
             | Message::IdleProbe(_)
+            | Message::Access(_)
+            | Message::AccessStore(_)
             | Message::Library(_)
             | Message::Downloader(_)
             | Message::Fetcher(_)

@@ -277,6 +277,12 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  mesh-node rewind router --begin\n  \
                       mesh-node rewind router router.steps")]
     Rewind(Rewind),
+    /// List who has access to this computer, or revoke it.
+    #[command(after_help = "Example: mesh-node access")]
+    Access {
+        #[command(subcommand)]
+        command: Option<AccessCommand>,
+    },
     /// Manage your saved chats, and share them between your computers.
     #[command(subcommand, after_help = "Example: mesh-node conversations list")]
     Conversations(ConversationsCommand),
@@ -943,3 +949,19 @@ fn path() -> impl TypedValueParser<Value = PathBuf> {
 
 #[cfg(test)]
 mod tests;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AccessCommand {
+    /// List API keys, browsers, phones, guests and other computers.
+    #[command(after_help = "Example: mesh-node access list")]
+    List,
+    /// End one party's access, and its running answers.
+    #[command(after_help = "Example: mesh-node access revoke key:editor")]
+    Revoke {
+        /// Its id, as shown by `access list`.
+        id: String,
+    },
+    /// Keep the access that a restore has brought back.
+    #[command(after_help = "Example: mesh-node access keep")]
+    Keep,
+}

@@ -1,5 +1,6 @@
 //! Commands that ask a running node, or look at a home.
 
+mod access;
 mod admin;
 mod backup;
 mod chat_link;
@@ -106,6 +107,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Console(arguments) => console::run(&home?, &arguments, cli.json)?,
         Command::ChatLink { valid, end } => chat_link::run(&home?, &valid, end, cli.json)?,
         Command::Rewind(arguments) => rewind::run(&home?, &arguments)?,
+        Command::Access { command } => access::run(&home?, command)?,
         Command::Admin(command) => admin::run(&home?, command)?,
         Command::Conversations(command) => conversations::run(&home?, command)?,
         Command::Send(arguments) => sending::send(&home?, &arguments, cli.json)?,

@@ -41,6 +41,7 @@ pub(super) trait Uniform {
     }
 }
 
+impl Uniform for crate::ports::access_store::Command {}
 impl Uniform for control::Command {}
 impl Uniform for engine::Command {}
 impl Uniform for crate::downloader::Input {}

@@ -79,8 +79,8 @@ pub enum Command {
         /// The verdict.
         verdict: crate::lender::Verdict,
     },
-    /// From the lender, at its start and at each change: the API keys that have a name.
-    Keys(NamedKeys),
+    /// From the lender, once it has its rules: tell it the models.
+    LenderReady,
     /// From an application actor: ask a model, and send back its whole answer under this id.
     Chat(ActorName, u64, Box<Chat>),
     /// From an application actor: it has given that chat up.
@@ -102,9 +102,6 @@ pub enum Interim {
     /// More of the JSON of a tool call that later text will contain.
     Preview(Text),
 }
-
-/// The digest of each API key that has a name.
-pub type NamedKeys = std::collections::BTreeMap<crate::Name, crate::Digest>;
 
 /// How an answer came together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,7 +155,7 @@ impl Command {
             | Self::Finished { .. }
             | Self::Failed { .. }
             | Self::Verdict { .. }
-            | Self::Keys(_)
+            | Self::LenderReady
             | Self::Answer { .. } => Class::Control,
         }
     }

@@ -231,6 +231,10 @@ pub enum Request {
     Actor(ActorName, Payload),
     /// The networks that have active peers, all of which have received this node's name.
     Introduced,
+    /// Who has access to this computer.
+    Access,
+    /// End the access with this id.
+    RevokeAccess(String),
 }
 
 /// The feature of nodes that know [`Request::Manage`].
@@ -333,7 +337,11 @@ impl Request {
             | Self::Join { .. }
             | Self::RelaysNew { .. }
             | Self::Rewind { .. }
-            | Self::Conversations(Kept::Delete(_) | Kept::Overview | Kept::SetFolder(..))
+            | Self::Conversations(
+                Kept::Delete(_) | Kept::Overview | Kept::SetFolder(..) | Kept::ReadFrom { .. },
+            )
+            | Self::Access
+            | Self::RevokeAccess(_)
             | Self::Login
             | Self::Want { .. }
             | Self::Library(_)
@@ -361,6 +369,15 @@ pub enum Kept {
     Overview,
     /// Put the one with this id into a folder. An empty name takes it out.
     SetFolder(String, String),
+    /// Give its messages from the one with this number on, as many as fit into an answer.
+    ReadFrom {
+        /// The conversation.
+        id: String,
+        /// How many messages to leave out.
+        skip: u32,
+        /// Whether the other branches are meant, and not the current one.
+        others: bool,
+    },
 }
 
 /// What to do about the recording of an actor.
@@ -480,6 +497,8 @@ pub enum Response {
     Actor(Payload),
     /// The answer to [`Kept::Overview`], as JSON, so that later releases can add to it.
     Overview(String),
+    /// Who has access.
+    Access(Vec<crate::access::Row>),
 }
 
 /// A message with its version and length.

@@ -1,6 +1,7 @@
 //! The commands and the events of drivers: pairs of enums, the same in production and in
 //! simulation.
 
+pub mod access_store;
 pub mod actor_stream;
 pub mod control;
 pub mod engine;

@@ -59,7 +59,7 @@ pub(crate) fn outgoing(home: &Path) -> PathBuf {
 pub(crate) fn for_user(page: &WebPage) -> Vec<Registration> {
     let mut all = vec![Transfers::registration()];
     if let Some(kept) = page.conversations().cloned() {
-        all.push(Chats::registration());
+        all.extend([Chats::registration(), Chats::announcement()]);
         all.push(Registration::driver(STORE, move || {
             let kept = Arc::clone(&kept);
             move |operation| kept.operate(operation)

@@ -1,7 +1,7 @@
 //! Builds the drivers of one node, at each of their starts.
 
 use crate::services::NodeServices;
-use driver_api::HttpGateway;
+use driver_api::{AccessStore, HttpGateway};
 use driver_control::{ControlConfig, ControlSocket, LocalListener, Socket};
 use driver_engine::{Engines, LlamaEngine, ModelStore, SplitStore, StageRunner, Stages};
 use driver_handle::{BlockingDriver, HandleDriver};
@@ -109,6 +109,7 @@ impl DriverFactory for Factory {
                 };
                 Box::new(ControlSocket::new(config, port).with_local(self.local.clone()))
             }
+            Address::AccessStore => Box::new(AccessStore::new(node.front.clone(), port)),
             Address::Monitor => Box::new(Monitor::new(self.monitor.clone(), port)),
             Address::Engine(device) => self.engine(device, port)?,
             Address::Nostr(_) => {
@@ -137,6 +138,7 @@ impl DriverFactory for Factory {
             | Address::Splitter
             | Address::StageHost
             | Address::Steward
+            | Address::Access
             | Address::Lender
             | Address::Worker(_)
             | Address::Scheduler(_)

@@ -301,7 +301,6 @@ impl Node {
                 .chain([networks.own.id()])
                 .collect(),
             listens: Arc::default(),
-            grants: Arc::default(),
             presence,
             log: settings.log.clone(),
         };
@@ -324,7 +323,6 @@ impl Node {
             None => None,
         };
         let services = Arc::new(NodeServices {
-            grants: Arc::clone(&monitor.grants),
             apps,
             shares,
             me,
@@ -429,7 +427,7 @@ impl Node {
     pub async fn stop_after(self, drain: Duration) {
         // A node that leaves forgets the names of its members, which the usage needs.
         self.system.tell(Message::Lender(lender::Input::Flush));
-        self.services.ready.set_not_ready("the node is stopping");
+        self.services.ready.set_stopping();
         self.begin_to_leave();
         // Members hear that this node offers nothing any more, while it has sessions.
         tokio::time::sleep(WITHDRAWAL).await;
@@ -540,6 +538,7 @@ async fn start_actors(
         splits: services.models.is_some(),
         stages: true,
         steward: true,
+        access: true,
         apps: services.app_seeds().to_vec(),
         library: services.models.as_ref().map(|it| it.library.clone()),
     };
@@ -610,7 +609,7 @@ fn http_config(
         seed: random_bytes().map_err(text)?,
         version: config.version.clone(),
         api_key: api_key.transpose().map_err(text)?,
-        keys: rules.key_digests(),
+        has_named_keys: !rules.keys.is_empty(),
         names: config.hosts.clone(),
         origins: config.origins.clone(),
         conversations: Some(config.home.join(platform::home::CONVERSATIONS)),

@@ -4,7 +4,8 @@ use commands::Client;
 use driver_api::{CommandError, Links, LocalNetwork, Maintenance, NoAnswer, NodeAccess};
 use driver_control::{LocalClient, LocalError, Request, Response};
 use host::Clock;
-use management::{PeerLinks, Presence};
+use management::{Admins, PeerLinks, Presence};
+use messages::access::Grants;
 use messages::catalog_publisher::Machine;
 use messages::command::Command;
 use messages::{NodeId, Wall};
@@ -103,6 +104,19 @@ impl NodeAccess for LocalAccess {
 
     fn write_visitors(&self, bytes: &[u8]) -> io::Result<()> {
         driver_store::replace(&self.home.join(platform::home::VISITORS), bytes)
+    }
+
+    fn read_grants(&self) -> Result<Grants, String> {
+        Admins::read(&self.home)
+            .map(Admins::into_grants)
+            .map_err(|error| error.to_string())
+    }
+
+    fn update_grants(&self, before: &Grants, after: Grants) -> bool {
+        let updated = Admins::update(&self.home, before, after);
+        updated
+            .inspect_err(|error| tracing::debug!("the grants could not be updated: {error}"))
+            .unwrap_or(false)
     }
 
     fn machine(&self) -> Machine {

@@ -5,18 +5,19 @@ use crate::models::Models;
 use data_encoding::HEXLOWER;
 use driver_api::{Addresses, ApiKey, Front, Readiness};
 use driver_control::{About, ActorReply, Duties, Kept, NewTicket, Response, Role};
-use driver_page::{WebPage, Whose};
+use driver_page::{ChatError, WebPage, Whose};
 use driver_store::lending::LendingFiles;
 use driver_store::{Database, random_bytes};
 use host::{Clock, LogTail};
 use kernel::Child;
-use management::{Called, Grants, Networks, SharedFiles, shares_files};
+use management::{Admins, Called, Networks, SharedFiles, shares_files};
+use messages::access::Answer;
 use messages::activity::{LogLine, Page};
 use messages::catalog_publisher::Machine;
-use messages::ports::management::Secret;
+use messages::ports::management::{RESPONSE_BYTES_MAX, Secret};
 use messages::wire::files::{FileAnswer, FileQuestion};
 use messages::wire::latest::actors::Payload;
-use messages::{ActorName, DeviceId, Name, NetworkId, NodeId, Relay};
+use messages::{ActorName, DeviceId, Name, NetworkId, NodeId, Relay, Turn};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -31,7 +32,6 @@ pub(crate) struct NodeServices {
     pub(crate) machine: Machine,
     pub(crate) devices: Vec<DeviceId>,
     pub(crate) networks: Networks,
-    pub(crate) grants: Arc<Grants>,
     pub(crate) lending: LendingFiles,
     pub(crate) ready: Readiness,
     pub(crate) clock: Clock,
@@ -66,20 +66,42 @@ impl NodeServices {
     fn conversations_of(&self, whose: Whose<'_>, what: &Kept) -> Result<Response, String> {
         let kept = self.page.conversations();
         let kept = kept.ok_or("This computer does not save conversations.")?;
-        let done = |is_done: bool| is_done.then_some(Response::Done);
         let found = match what {
-            Kept::List => kept
-                .list(whose)
-                .map(|all| Some(Response::Conversations(all))),
-            Kept::Overview => (kept.overview(whose))
-                .map(|all| Some(Response::Overview(serde_json::json!(all).to_string()))),
-            Kept::Read(id) => kept.open(whose, id).map(|it| it.map(Response::Turns)),
-            Kept::Delete(id) => kept.delete(whose, id).map(done),
-            Kept::SetFolder(id, name) => kept.set_folder(whose, id, name).map(done),
+            Kept::List => kept.list(whose).map(Response::Conversations),
+            Kept::Overview => kept
+                .overview(whose)
+                .map(|all| Response::Overview(serde_json::json!(all).to_string())),
+            Kept::Read(id) => kept.open(whose, id).map(|it| Response::Turns(it.turns())),
+            Kept::ReadFrom { id, skip, others } => kept.open(whose, id).map(|it| match others {
+                true => page(it.others().into_iter().map(|(.., turn)| turn), *skip),
+                false => page(it.turns().into_iter(), *skip),
+            }),
+            Kept::Delete(id) => kept.delete(whose, id).map(|()| {
+                if kept.is_unsaved() {
+                    Response::Unsaved
+                } else {
+                    Response::Done
+                }
+            }),
+            Kept::SetFolder(id, name) => kept.set_folder(whose, id, name).map(|()| Response::Done),
         };
-        found
-            .map_err(|error| error.to_string())?
-            .ok_or_else(|| UNKNOWN.to_owned())
+        found.map_err(|why| {
+            if why == ChatError::ABSENT {
+                UNKNOWN.to_owned()
+            } else {
+                why.to_string()
+            }
+        })
+    }
+
+    /// The grants that are in force. There are none while the actor for access is down.
+    fn admins(&self) -> Admins {
+        // A restart drops the questions that are under way.
+        let read = || wait(self.front.read_access());
+        read()
+            .or_else(|_| read())
+            .map(|it| it.grants.clone().into())
+            .unwrap_or_default()
     }
 
     /// What its stage runner starts from.
@@ -177,29 +199,51 @@ impl Duties for NodeServices {
 
     fn guests(&self, valid: Duration) -> Result<Response, String> {
         if valid.is_zero() {
-            let were_there = self.front.dismiss()?.then_some(Response::Done);
+            let were_there = wait(self.front.dismiss())?.then_some(Response::Done);
             return were_there.ok_or_else(|| "There is no chat link to end.".to_owned());
         }
         let key = secret()?;
-        let port = self.front.invite(ApiKey::new(&key)?, valid)?;
+        let port = wait(self.front.invite(ApiKey::new(&key)?, valid))?;
         Ok(Response::Guests { port, key })
     }
 
     fn login_link(&self) -> Result<String, String> {
-        self.front.login_link(&secret()?)
+        wait(self.front.login_link(&secret()?))
     }
 
     fn role_of(&self, peer: NodeId) -> Option<Role> {
-        let admins = self.grants.in_force(&self.home);
-        // A file that cannot be read lets nobody in.
-        let admins = admins.inspect_err(|error| tracing::warn!("{error}"));
-        admins.ok()?.role(peer)
+        self.admins().role(peer)
     }
 
     fn is_manager(&self, peer: NodeId) -> bool {
-        let admins = self.grants.in_force(&self.home);
-        let admins = admins.inspect_err(|error| tracing::warn!("{error}"));
-        admins.is_ok_and(|it| it.is_manager(peer))
+        self.admins().is_manager(peer)
+    }
+
+    fn access(&self, revoked: Option<&str>) -> Result<Response, String> {
+        let text = |error: commands::Error| error.to_string();
+        let Some(id) = revoked else {
+            let can_link = self
+                .front
+                .config()
+                .node
+                .chats(chats::Request::IsSaved)
+                .is_some();
+            let table = wait(self.front.read_access())?;
+            return self
+                .commands
+                .access_rows(&table, can_link)
+                .map(Response::Access)
+                .map_err(text);
+        };
+        let is_unsaved = match commands::logout_of(id) {
+            Some(request) => matches!(wait(self.front.ask_access(request))?, Answer::Unsaved(_)),
+            None => self.commands.revoke_access(id).map_err(text)?.is_unsaved,
+        };
+        Ok(if is_unsaved {
+            Response::Unsaved
+        } else {
+            Response::Done
+        })
     }
 
     fn manage(&self, action: &messages::command::Manage) -> Result<String, String> {
@@ -243,6 +287,22 @@ impl Duties for NodeServices {
     fn log(&self, cursor: u64) -> Page<LogLine> {
         self.log.after(cursor)
     }
+}
+
+/// Waits for an actor, on a blocking thread of the node's runtime.
+fn wait<T>(answer: impl Future<Output = T>) -> T {
+    tokio::runtime::Handle::current().block_on(answer)
+}
+
+/// The next messages that fit into an answer, and at least one.
+fn page(turns: impl Iterator<Item = Turn>, skip: u32) -> Response {
+    let mut bytes = 0;
+    let fits = |it: &Turn| {
+        let is_first = bytes == 0;
+        bytes += size_of::<Turn>() + it.content.len() + it.by.len();
+        is_first || bytes < RESPONSE_BYTES_MAX
+    };
+    Response::Turns(turns.skip(skip as usize).take_while(fits).collect())
 }
 
 /// The random part of a link.

@@ -1,16 +1,13 @@
 //! Stands in for the page and the command line, whose actions take several steps.
 
-use super::chat_disk::Disk;
-use actor::{Actor, Context, Driver, Name, NodeId, Outcome, Registration, Reply, Sender};
+use super::ledger::{Note, PAGE};
+use actor::{Actor, Context, Name, NodeId, Outcome, Registration, Reply, Sender};
 use chats::{Answer, CHATS, ChatId, Chats, Location, Request};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use transfers::TRANSFERS;
 
 pub(super) const USER: Name<User> = Name::new("user");
-const PAGE: Name<Driver<(ChatId, String), ()>> = Name::new("page");
 /// As long as a command waits.
 const WAIT: Duration = Duration::from_secs(15);
 
@@ -21,9 +18,24 @@ pub(super) struct User;
 pub(super) enum Command {
     /// The code is for this node.
     ShowCode(NodeId),
-    Say(ChatId, String),
+    /// After at most so many messages.
+    Say(ChatId, usize, String),
+    Delete(ChatId),
     Chats(Request),
     Transfers(transfers::Request),
+}
+
+/// What a reply leads to.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Next {
+    EnterCode(NodeId),
+    Stage(ChatId, usize, String),
+    Write(ChatId, String),
+    Collect(ChatId, u64, String),
+    Delete(ChatId),
+    CheckSaved(ChatId),
+    CheckLinked(ChatId),
+    Deleted(ChatId),
 }
 
 pub(super) fn registration() -> Registration {
@@ -33,13 +45,17 @@ pub(super) fn registration() -> Registration {
 impl Actor for User {
     type Message = Command;
     type Reply = ();
-    /// What the reply leads to.
-    type Tag = Option<Command>;
+    type Tag = Option<Next>;
 
     fn handle(&mut self, ctx: &mut Context<Self>, _: Sender<()>, command: Command) -> Outcome {
         match command {
-            Command::ShowCode(_) => ask(ctx, Request::Code, Some(command)),
-            Command::Say(chat, _) => ask(ctx, Request::Locate(chat), Some(command)),
+            Command::ShowCode(node) => ask(ctx, Request::Code, Some(Next::EnterCode(node))),
+            Command::Say(chat, after, text) => ask(
+                ctx,
+                Request::Locate(chat),
+                Some(Next::Stage(chat, after, text)),
+            ),
+            Command::Delete(chat) => note(ctx, &Note::Deleting(chat), Some(Next::Delete(chat))),
             Command::Chats(request) => ask(ctx, request, None),
             Command::Transfers(request) => {
                 let _ = ctx.ask(
@@ -53,21 +69,44 @@ impl Actor for User {
         Ok(())
     }
 
-    fn on_reply(
-        &mut self,
-        ctx: &mut Context<Self>,
-        next: Option<Command>,
-        reply: Reply,
-    ) -> Outcome {
+    fn on_reply(&mut self, ctx: &mut Context<Self>, next: Option<Next>, reply: Reply) -> Outcome {
+        let ticket = reply.read::<actor::Driver<Note, u64>>();
         match (next, reply.read::<Chats>()) {
-            (Some(Command::ShowCode(node)), Ok(Ok(Answer::Code(code)))) => {
+            (Some(Next::EnterCode(node)), Ok(Ok(Answer::Code(code)))) => {
                 let _ = ctx.tell(USER.at(node), &Command::Chats(Request::Link(code)));
             }
-            (Some(Command::Say(chat, text)), Ok(Ok(Answer::Location(Location::Here)))) => {
-                let changed = Some(Command::Chats(Request::Changed(chat)));
-                let _ = ctx.ask(PAGE.at(ctx.node()), &(chat, text), WAIT, changed);
+            (Some(Next::Stage(chat, after, text)), Ok(Ok(Answer::Location(Location::Here)))) => {
+                note(
+                    ctx,
+                    &Note::Stage(chat, after, text.clone()),
+                    Some(Next::Write(chat, text)),
+                )
             }
-            (Some(Command::Chats(request)), _) => ask(ctx, request, None),
+            (Some(Next::Write(chat, text)), _) => {
+                if let Ok(ticket) = ticket {
+                    ask(
+                        ctx,
+                        Request::Write(Some(chat), ticket),
+                        Some(Next::Collect(chat, ticket, text)),
+                    );
+                }
+            }
+            (Some(Next::Collect(chat, ticket, text)), _) => {
+                note(ctx, &Note::Collect(chat, ticket, text), None)
+            }
+            (Some(Next::Delete(chat)), _) if ticket.is_ok() => {
+                ask(ctx, Request::Delete(chat), Some(Next::CheckSaved(chat)))
+            }
+            (Some(Next::CheckSaved(chat)), Ok(Ok(_))) => {
+                ask(ctx, Request::IsSaved, Some(Next::CheckLinked(chat)))
+            }
+            (Some(Next::CheckLinked(chat)), Ok(Ok(Answer::Done))) => {
+                ask(ctx, Request::Names, Some(Next::Deleted(chat)))
+            }
+            (Some(Next::CheckLinked(chat) | Next::Deleted(chat)), answer) => {
+                let is_linked = matches!(answer, Ok(Ok(Answer::Names(all))) if !all.is_empty());
+                note(ctx, &Note::Deleted(chat, is_linked), None);
+            }
             _ => {}
         }
         Ok(())
@@ -75,7 +114,7 @@ impl Actor for User {
 }
 
 /// An action that fails is given up, as a user would.
-fn ask(ctx: &mut Context<User>, request: Request, next: Option<Command>) {
+fn ask(ctx: &mut Context<User>, request: Request, next: Option<Next>) {
     let _ = ctx.ask(
         CHATS.at(ctx.node()),
         &chats::Message::User(request),
@@ -84,46 +123,6 @@ fn ask(ctx: &mut Context<User>, request: Request, next: Option<Command>) {
     );
 }
 
-/// The messages that were stored in each chat; `None` once a user has tried to delete it.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Ledger(Arc<Mutex<Stored>>);
-
-type Stored = BTreeMap<ChatId, Option<Vec<String>>>;
-
-impl Ledger {
-    fn chats(&self) -> MutexGuard<'_, Stored> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn release(&self, chat: ChatId) {
-        self.chats().insert(chat, None);
-    }
-
-    pub(super) fn retain(&self, is_promised: impl Fn(&String) -> bool) {
-        self.chats()
-            .values_mut()
-            .flatten()
-            .for_each(|stored| stored.retain(&is_promised));
-    }
-
-    pub(super) fn promised(&self) -> Vec<String> {
-        self.chats().values().flatten().flatten().cloned().collect()
-    }
-
-    /// The driver that writes a message to a chat's file, as the page does.
-    pub(super) fn page(&self, disk: Disk) -> Registration {
-        let ledger = self.clone();
-        Registration::driver(PAGE, move || {
-            let (ledger, disk) = (ledger.clone(), disk.clone());
-            move |(chat, text): (ChatId, String)| {
-                let (mut files, mut all) = (disk.files(), ledger.chats());
-                if files.saved.contains_key(&chat) || !all.contains_key(&chat) {
-                    files.saved.entry(chat).or_default().say(&text);
-                    if let Some(stored) = all.entry(chat).or_insert_with(|| Some(Vec::new())) {
-                        stored.push(text);
-                    }
-                }
-            }
-        })
-    }
+fn note(ctx: &mut Context<User>, note: &Note, next: Option<Next>) {
+    let _ = ctx.ask(PAGE.at(ctx.node()), note, WAIT, next);
 }

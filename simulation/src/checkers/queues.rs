@@ -188,6 +188,7 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::Nostr(_)
         | Address::LendingStore
         | Address::IdleProbe
+        | Address::AccessStore
         | Address::Fetcher
         | Address::SplitStore
         | Address::StageRunner
@@ -197,6 +198,7 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         Address::Splitter => &[("models", 1)],
         Address::Exchange => &[("peers", 1_024)],
         Address::App(_) => &[("open", 4_096)],
+        Address::Access => &[("waiting", 256), ("browsers", 64), ("phones", 16)],
         Address::Steward => &[("changes", 64)],
         Address::StageHost => &[("loans", 64)],
         Address::Library => &[("models", 256), ("tasks", 1_024)],

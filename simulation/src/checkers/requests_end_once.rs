@@ -185,7 +185,7 @@ const fn request_of(mail: &Mail) -> Option<RequestId> {
             | Command::Verdict { .. }
             | Command::Chat(..)
             | Command::CancelChat(..)
-            | Command::Keys(_) => None,
+            | Command::LenderReady => None,
         },
         Mail::Signal(Signal::Down {
             who: Address::Proxy(request),

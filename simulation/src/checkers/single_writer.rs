@@ -173,6 +173,10 @@ fn is_written_by(who: Address, message: &Message) -> bool {
                 | Address::Library
                 | Address::Steward
         ),
+        Message::Access(messages::access::Input::Keys(_)) => who == Address::Lender,
+        Message::Access(messages::access::Input::Network(_)) => who == Address::Observer,
+        Message::Access(_) => who == Address::AccessStore,
+        Message::AccessStore(_) => who == Address::Access,
         Message::Lender(input) => lender_hears(who, input),
         Message::LendingStore(_) | Message::IdleProbe(_) => who == Address::Lender,
         Message::Library(messages::library::Input::Store(_)) => who == Address::ModelStore,
@@ -274,6 +278,7 @@ fn lender_hears(who: Address, input: &lender::Input) -> bool {
         Input::Close(work) => entrance(*work),
         Input::Models(_) => Address::Gateway,
         Input::Attach(network) => Address::Publisher(*network),
+        Input::AttachAccess => Address::Access,
         Input::AttachSplitter => Address::Splitter,
         Input::AttachStageHost => Address::StageHost,
         Input::Admin { .. } => Address::Control,
@@ -377,7 +382,7 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
         | Command::Failed { request, .. } => who == Address::Proxy(*request),
         Command::Models(_) => who == Address::Router,
         Command::Chat(actor, ..) | Command::CancelChat(actor, _) => who == Address::App(*actor),
-        Command::Verdict { .. } | Command::Keys(_) => who == Address::Lender,
+        Command::Verdict { .. } | Command::LenderReady => who == Address::Lender,
         Command::Answer { answer, .. } => match matches!(**answer, control::Answer::Snapshot(_)) {
             true => who == Address::Observer,
             false => matches!(

@@ -180,6 +180,8 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         | Address::Lender
         | Address::LendingStore
         | Address::IdleProbe
+        | Address::Access
+        | Address::AccessStore
         | Address::Library
         | Address::Downloader
         | Address::Fetcher

@@ -335,7 +335,7 @@ impl Gateway {
             }
             Command::Failed { request, why } => self.end(now, request, State::Failed(why)),
             // Its clients are the owner's, who needs no key and no verdict.
-            Command::Answer { .. } | Command::Verdict { .. } | Command::Keys(_) => {}
+            Command::Answer { .. } | Command::Verdict { .. } | Command::LenderReady => {}
             // The world gives it a request's id.
             Command::Chat(..) => {}
             Command::CancelChat(actor, id) => self.cancel_chats(actor, Some(id), out),

@@ -1,5 +1,6 @@
 //! The simulated drivers: the same ports, in virtual time.
 
+pub(crate) mod access;
 pub(crate) mod engine;
 pub(crate) mod fetcher;
 pub(crate) mod gateway;

@@ -172,6 +172,8 @@ pub(crate) struct Disk {
     pub(crate) downloads: super::fetcher::Files,
     /// And those of split models.
     pub(crate) splits: super::stages::Files,
+    /// And those of phones, guests and grants.
+    pub(crate) access: super::access::Files,
 }
 
 impl Disk {

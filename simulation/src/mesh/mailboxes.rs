@@ -118,6 +118,13 @@ fn late_update(who: Address) -> Option<Message> {
         Address::LendingStore => {
             Message::LendingStore(lending_store::Command::Terms(lending_store::Terms::NOTHING))
         }
+        Address::Access => Message::Access(messages::access::Input::Used(0)),
+        Address::AccessStore => {
+            Message::AccessStore(messages::ports::access_store::Command::Answer(
+                messages::QueryId(0),
+                messages::access::Answer::Busy,
+            ))
+        }
         Address::IdleProbe => Message::IdleProbe(idle_probe::Command::Measure),
         Address::Library => {
             let outcome = model_store::Outcome::Applied { is_saved: true };

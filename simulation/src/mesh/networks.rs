@@ -161,7 +161,7 @@ impl Mesh {
             label: Label::default(),
             ticket: TicketKey(secret.verifying_key().to_bytes()),
             name: Label::truncated("simulated"),
-            issued: Wall(0),
+            issued: self.forgot.get(&me).map_or(Wall(0), |(_, at)| *at),
             expires: after.map(|after| Wall(EPOCH_US + after.0)),
         };
         let joined = secret.sign(&grant.joining_bytes(me));
@@ -176,7 +176,7 @@ impl Mesh {
     /// the network.
     fn ticket(&self, owner: NodeIndex, me: NodeId) -> Digest {
         let owner_id = self.id(owner);
-        let forgot = self.forgot.get(&me).map(|times| times.to_le_bytes());
+        let forgot = self.forgot.get(&me).map(|(times, _)| times.to_le_bytes());
         let provider = match forgot {
             None if self.world.plan.one_ticket => owner_id,
             None | Some(_) => me,

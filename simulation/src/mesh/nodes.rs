@@ -2,6 +2,7 @@
 //! engines fail.
 
 use super::Mesh;
+use crate::apps::chat_disk::FolderChange;
 use crate::checkers::Seen;
 use crate::drivers::engine::{Engine, EngineFault};
 use crate::drivers::processes::{DEVICE, Process};
@@ -95,12 +96,19 @@ impl Mesh {
     pub fn forget(&mut self, node: NodeIndex) {
         self.world.show(node, &Seen::Spoiled);
         self.world.nodes[node].disk.leave(self.network);
-        *self.forgot.entry(self.id(node)).or_default() += 1;
+        self.world.plan.apps.forget(node);
+        let invited = self.clock(self.owner).wall;
+        let (times, at) = self.forgot.entry(self.id(node)).or_default();
+        (*times, *at) = (*times + 1, invited);
     }
 
     /// Somebody copies the folder of a node.
     pub fn copy(&mut self, node: NodeIndex) {
         self.world.nodes[node].disk.copy();
+        self.world
+            .plan
+            .apps
+            .change_folder(node, FolderChange::BackUp);
     }
 
     /// Whether a node is down and there is a copy of its folder.
@@ -112,6 +120,11 @@ impl Mesh {
     pub fn restore(&mut self, node: NodeIndex) {
         self.world.show(node, &Seen::Spoiled);
         self.world.nodes[node].disk.restore();
+        self.world
+            .plan
+            .apps
+            .change_folder(node, FolderChange::Restore);
+        self.world.plan.apps.forget(node);
     }
 
     /// Ends a node's process, and closes its connections.
@@ -233,6 +246,9 @@ impl Mesh {
 
     /// Sets the fault of a node's disk from now on.
     pub fn disk(&mut self, node: NodeIndex, fault: DiskFault) {
+        if let Some(chats) = self.world.plan.apps.disks.get(&node) {
+            chats.files().store.folder.is_full = fault == DiskFault::Full;
+        }
         if !matches!(fault, DiskFault::None | DiskFault::Slow(_)) {
             self.world.show(node, &Seen::Spoiled);
         }

@@ -230,6 +230,8 @@ impl World {
             | Address::Lender
             | Address::LendingStore
             | Address::IdleProbe
+            | Address::Access
+            | Address::AccessStore
             | Address::Library
             | Address::Downloader
             | Address::Splitter

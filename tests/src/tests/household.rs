@@ -358,7 +358,7 @@ fn whoever_joined_by_a_code_and_is_removed_has_no_link_left_as_root() {
     });
 }
 
-fn restart(node: &Node, actor: Address) {
+pub(super) fn restart(node: &Node, actor: Address) {
     let killed = driver_control::ask(node.home.path(), &Request::Restart { actor });
     assert_eq!(killed.unwrap(), Response::Done);
 }

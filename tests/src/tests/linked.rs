@@ -23,12 +23,12 @@ fn body(texts: &[&str]) -> String {
     json!({ "messages": Vec::from_iter(turns) }).to_string()
 }
 
-fn listed(node: &Node) -> Vec<Value> {
+pub(super) fn listed(node: &Node) -> Vec<Value> {
     let mut list = json_of(node, &["conversations", "list"]);
     serde_json::from_value(list["conversations"].take()).unwrap()
 }
 
-fn link_chats(shows: &Node, enters: &Node) {
+pub(super) fn link_chats(shows: &Node, enters: &Node) {
     let code = json_of(shows, &["conversations", "link"]);
     out(
         enters,
@@ -259,4 +259,65 @@ fn a_backup_warns_of_chats_elsewhere_and_a_removed_computer_can_be_unlinked() {
         &["conversations", "unlink", "laptop"],
         "No other computer is linked",
     );
+}
+
+#[test]
+fn five_thousand_turns_and_more_than_two_thousand_chats_are_saved_and_copied() {
+    let tower = anna();
+    let laptop = joined("laptop", &link(&tower, "anna"));
+    let (page, text) = (Client::page(&tower), "word ".repeat(800));
+    assert_eq!(page.store("/console", 1, "small").status, 200);
+    let small = files(&tower, "conversations").remove(0);
+    for id in 1_000..3_100 {
+        let name = small
+            .to_str()
+            .unwrap()
+            .replace("0000000000000001", &format!("{id:016x}"));
+        std::fs::copy(&small, name).unwrap();
+    }
+    assert_eq!(
+        page.send("PUT", &path(""), &body(&vec![&*text; 5_000]))
+            .status,
+        200
+    );
+    link_chats(&tower, &laptop);
+    until("the laptop lists all", || listed(&laptop).len() == 2_102);
+    let there = Client::page(&laptop);
+    let parent = there.send("GET", &path(""), "").json()["ids"][9_999].take();
+    let more = json!({ "parent": parent, "messages": [{ "role": "user", "content": SECRET }] });
+    assert_eq!(
+        there
+            .send("POST", &path("/messages"), &more.to_string())
+            .status,
+        200
+    );
+    assert_eq!(
+        json_of(&laptop, &["conversations", "show", ID])["messages"][10_000]["content"],
+        SECRET
+    );
+}
+
+#[test]
+fn a_deleted_chat_stays_deleted_when_its_file_is_put_back_without_a_link() {
+    for prefix in ["/console", ""] {
+        let tower = anna();
+        let page = if prefix.is_empty() {
+            Client::new(&tower.api, "any")
+        } else {
+            Client::page(&tower)
+        };
+        let route = format!("{prefix}/chat/conversations/{ID}");
+        assert_eq!(page.send("PUT", &route, &body(&[SECRET])).status, 200);
+        let file = files(&tower, "conversations").remove(0);
+        let backup = std::fs::read(&file).unwrap();
+        out(&tower, &["conversations", "delete", ID]);
+        std::fs::write(&file, backup).unwrap();
+        assert_eq!(
+            (page.send("GET", &route, "").status, listed(&tower).len()),
+            (404, 0)
+        );
+        until("its file is gone", || !file.exists());
+        assert_eq!(page.send("PUT", &route, &body(&["new"])).status, 200);
+        assert_eq!(listed(&tower)[0]["title"], "new");
+    }
 }

@@ -469,7 +469,7 @@ impl Rig {
             | gateway::Command::Verdict { .. }
             | gateway::Command::Chat(..)
             | gateway::Command::CancelChat(..)
-            | gateway::Command::Keys(_) => {
+            | gateway::Command::LenderReady => {
                 panic!("not a request's message: {command:?}")
             }
         }

@@ -253,6 +253,8 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     | Address::Lender
     | Address::LendingStore
     | Address::IdleProbe
+    | Address::Access
+    | Address::AccessStore
     | Address::Library
     | Address::Downloader
     | Address::Fetcher
@@ -287,6 +289,8 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     | Message::Lender(_)
     | Message::LendingStore(_)
     | Message::IdleProbe(_)
+    | Message::Access(_)
+    | Message::AccessStore(_)
     | Message::Library(_)
     | Message::Downloader(_)
     | Message::Fetcher(_)

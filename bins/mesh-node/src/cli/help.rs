@@ -13,7 +13,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Models", "models ps show rm devices together"),
     (
         "People and networks",
-        "members remove co-owner leave network ticket chat-link admin",
+        "members remove co-owner leave network ticket chat-link admin access",
     ),
     (
         "Sharing this computer",

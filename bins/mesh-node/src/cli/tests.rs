@@ -25,7 +25,8 @@ fn the_commands_are_those() {
                     (new list revoke) \
                     invite join members remove co-owner leave pause resume lend-memory \
                     together limit keys \
-                    (new list revoke) usage status console chat-link rewind conversations (list \
+                    (new list revoke) usage status console chat-link rewind \
+                    access (list revoke keep) conversations (list \
                     show delete folder link unlink computers copies pull push) send transfers \
                     (accept decline) admin (grant list revoke) doctor \
                     models (find fit unload load) \

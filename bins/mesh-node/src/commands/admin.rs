@@ -80,8 +80,22 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
 }
 
 fn list(home: &Path, admins: &Admins) -> Output {
-    let rows = admins.iter();
-    let rows = rows.map(|(node, role)| json!({ "node": node.to_string(), "role": role }));
+    let access = super::client(home)
+        .access()
+        .map(|it| it.value.access)
+        .unwrap_or_default();
+    let is_suspended = |node, role| {
+        access
+            .iter()
+            .any(|it| it.suspended && it.id == format!("{role}:{node}"))
+    };
+    let rows = admins.iter().map(|(node, role)| {
+        let mut row = json!({ "node": node.to_string(), "role": role });
+        if is_suspended(node, role) {
+            row["suspended"] = true.into();
+        }
+        row
+    });
     let names = snapshot_of(home)
         .map(|(_, it)| it.names())
         .unwrap_or_default();
@@ -89,6 +103,11 @@ fn list(home: &Path, admins: &Admins) -> Output {
         let name = names.nodes().find(|(of, _)| *of == node);
         let line = format!("{node} {role} {}", name.map_or("", |(_, name)| name));
         line.trim_end().to_owned()
+            + if is_suspended(node, role) {
+                " (suspended)"
+            } else {
+                ""
+            }
     });
     let json = json!({ "admins": rows.collect::<Vec<_>>() });
     Output::new(json, lines)

@@ -165,7 +165,10 @@ pub(super) fn restore(home: &Path, file: &Path, replaces: bool) -> Result<Output
     }
     let output =
         output.note("If you moved to a new computer, do not start mesh-node on the old one again.");
-    Ok(with_kept(output, &restored.kept))
+    Ok(super::access::with_restored(
+        home,
+        with_kept(output, &restored.kept),
+    ))
 }
 
 /// Adds which entries the home has kept as they were.

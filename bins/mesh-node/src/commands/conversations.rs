@@ -4,7 +4,7 @@ use super::{answer_of, client, node_of, other_answer};
 use crate::cli::{ConversationsCommand, Selection};
 use crate::print::Output;
 use anyhow::{Result, bail};
-use messages::{NodeId, Speaker};
+use messages::{NodeId, Speaker, Turn};
 use node::commands::{Error, Linked, Outcome, composed};
 use node::control::{Kept, Request, Response};
 use serde_json::{Value, json};
@@ -16,6 +16,7 @@ pub(super) fn run(home: &Path, command: ConversationsCommand) -> Result<Output> 
     Ok(match command {
         ConversationsCommand::List { node: None } => list(home)?,
         ConversationsCommand::List { node } => ask(home, node, Kept::List)?,
+        ConversationsCommand::Show { id, node: None } => show(home, id_of(id))?,
         ConversationsCommand::Show { id, node } => ask(home, node, Kept::Read(id_of(id)))?,
         ConversationsCommand::Delete { id } => ask(home, None, Kept::Delete(id_of(id)))?,
         ConversationsCommand::Folder { id, name } => {
@@ -58,8 +59,48 @@ fn ask(home: &Path, node: Option<String>, what: Kept) -> Result<Output> {
         return Ok(Output::new(json!({ "conversations": list }), lines));
     }
     let Response::Turns(turns) = &answer else {
-        return Ok(Output::new(json!({ "deleted": true }), ["deleted"]));
+        return Ok(Output::new(json!({ "deleted": true }), ["deleted"])
+            .unsaved(answer == Response::Unsaved));
     };
+    Ok(Output::new(json!({ "messages": turns }), lines_of(turns)))
+}
+
+fn show(home: &Path, id: String) -> Result<Output> {
+    let read = |others| -> Result<Vec<Turn>> {
+        let mut all = Vec::new();
+        loop {
+            let page = Kept::ReadFrom {
+                id: id.clone(),
+                skip: all.len().try_into()?,
+                others,
+            };
+            let Response::Turns(more) = client(home).ask(&Request::Conversations(page))? else {
+                return Err(other_answer());
+            };
+            if more.is_empty() {
+                return Ok(all);
+            }
+            all.extend(more);
+        }
+    };
+    // A node of an earlier release knows only the plain request.
+    let Ok(turns) = read(false) else {
+        return ask(home, None, Kept::Read(id));
+    };
+    let (others, mut lines, mut json) =
+        (read(true)?, lines_of(&turns), json!({ "messages": turns }));
+    if !others.is_empty() {
+        lines.extend(
+            ["In other versions of this chat:", ""]
+                .into_iter()
+                .chain(lines_of(&others)),
+        );
+        json["others"] = json!(others);
+    }
+    Ok(Output::new(json, lines))
+}
+
+fn lines_of(turns: &[Turn]) -> Vec<&str> {
     let mut lines = Vec::new();
     for turn in turns {
         lines.push(match turn.role {
@@ -69,7 +110,7 @@ fn ask(home: &Path, node: Option<String>, what: Kept) -> Result<Output> {
         lines.extend(turn.content.lines());
         lines.push("");
     }
-    Ok(Output::new(json!({ "messages": turns }), lines))
+    lines
 }
 
 pub(super) fn overview(home: &Path) -> Result<Vec<Value>> {

@@ -67,10 +67,14 @@ pub(super) fn import_state(home: &Path, file: &Path) -> Result<Output> {
     let home = Home::open(home)?;
     let state = State::open(&read(file, STATE_BYTES_MAX)?, node).with_context(|| at(file))?;
     let restored = node::store::backup::import_state(&home, &state, node)?;
-    Ok(super::backup::with_kept(
+    let output = super::backup::with_kept(
         imported("imported the state of", node, file),
         &restored.kept,
-    ))
+    );
+    // The list needs the folder's lock.
+    let folder = home.path().to_owned();
+    drop(home);
+    Ok(super::access::with_restored(&folder, output))
 }
 
 pub(super) fn check_state(home: &Path) -> Result<Output> {

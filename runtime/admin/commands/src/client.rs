@@ -33,6 +33,10 @@ pub trait ConfigFile: fmt::Debug + Send + Sync {
     fn add_public_relays(&self) -> Result<(), ConfigError>;
     /// The models that it names.
     fn models(&self) -> Vec<String>;
+    /// Whether it names an API key.
+    fn has_api_key(&self) -> bool {
+        false
+    }
 }
 
 /// Carries out commands for the node of one home.

@@ -300,7 +300,7 @@ impl Error {
             | Self::MayNotRemove { .. } => "not_allowed",
             Self::ListensLocally | Self::Offline | Self::NotConnected(_) => "not_reachable",
             Self::Chats(why) => match why {
-                Chats::NotFound => "chat_not_found",
+                Chats::Deleted | Chats::NotFound => "chat_not_found",
                 Chats::SourceOffline | Chats::Offline | Chats::Isolated => "not_reachable",
                 Chats::NotLinked | Chats::NoLinks => "not_linked",
                 Chats::InvalidCode | Chats::OwnCode | Chats::UnknownCode | Chats::WrongCode => {

@@ -10,6 +10,7 @@
 
 #![expect(clippy::missing_errors_doc, reason = "`Error` describes each failure")]
 
+mod access;
 pub mod advice;
 mod chat_link;
 mod client;
@@ -33,6 +34,7 @@ mod tickets;
 mod together;
 mod usage;
 
+pub use access::{AccessList, logout_of};
 pub use chat_link::ChatLinks;
 pub use client::{Client, ConfigError, ConfigFile, NodeStatus, lock_home, now};
 pub use error::Error;
@@ -100,6 +102,9 @@ impl Client {
             Command::Transfers => self.transfers()?.json(),
             Command::Accept { id } => self.accept_file(id)?.json(),
             Command::Cancel { id } => self.cancel_transfer(id)?.json(),
+            Command::Access => self.access()?.json(),
+            Command::RevokeAccess { id } => self.revoke_access(id)?.json(),
+            Command::KeepAccess => self.keep_access()?.json(),
             Command::Fit => self.fit()?.json(),
             Command::Load { model, loaded } => self.load(model, *loaded)?.json(),
             Command::Delete { model } => self.delete(model)?.json(),

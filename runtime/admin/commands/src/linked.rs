@@ -1,12 +1,19 @@
 //! The computers that share a user's chats, and moving chats between them.
 
-use crate::client::{Client, POLL};
+use crate::client::{Client, POLL, now};
 use crate::error::Error;
 use crate::names::composed;
 use crate::outcome::{Outcome, as_text};
-use chats::{Answer, CHATS, ChatId, Message, Progress, Reach, Request};
+use actor::runtime::{SAVED, decode, encode};
+use chats::{Answer, CHATS, ChatId, Message, Progress, Reach, Request, SavedLinks};
+use driver_store::{Database, Home, read_key};
+use kernel::Signer;
 use messages::NodeId;
+use messages::ports::store::app_key;
+use messages::wire::latest::actors::Payload;
+use platform::home::STATE;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a link waits for a computer that has only just connected.
@@ -58,7 +65,7 @@ pub struct Moved {
 /// The row that the database has on a computer that was ever linked.
 #[must_use]
 pub fn links_row() -> messages::ports::store::Key {
-    messages::ports::store::app_key(CHATS.untyped(), chats::GROUP)
+    app_key(CHATS.untyped(), chats::GROUP)
 }
 
 impl Client {
@@ -105,13 +112,57 @@ impl Client {
         patiently(link, |why| {
             matches!(why, Error::Chats(chats::Error::UnknownCode))
         })?;
-        self.linked()
+        Ok(self.linked()?.unsaved(self.are_links_unsaved()))
     }
 
     /// Ends a computer's link. This computer's own name ends all of its links.
     pub fn unlink(&self, computer: &str) -> Result<Outcome<Linked>, Error> {
-        self.ask_chats(Request::Unlink(self.linked_computer(computer)?))?;
-        self.linked()
+        let is_unsaved = self.end_link(self.linked_computer(computer)?)?;
+        Ok(self.linked()?.unsaved(is_unsaved))
+    }
+
+    /// Unlinks a computer, also on a stopped node. Returns whether that is still unsaved.
+    pub(crate) fn end_link(&self, node: NodeId) -> Result<bool, Error> {
+        match self.ask_chats(Request::Unlink(node)) {
+            Err(error) if error.is_not_running() => {}
+            done => return done.map(|_| self.are_links_unsaved()),
+        }
+        let home = Home::open(&self.home)?;
+        let database = Database::open(&home)?;
+        let mut links: SavedLinks = saved(&database, chats::GROUP)?;
+        links.unlink(node, Duration::from_micros(now().0));
+        let row = encode(SAVED, &links).map_err(|why| Error::Storage(why.to_string()))?;
+        database.commit(&[(links_row(), Some(row.0))])?;
+        Ok(false)
+    }
+
+    fn are_links_unsaved(&self) -> bool {
+        matches!(self.ask_chats(Request::IsSaved), Ok(Answer::Unsaved))
+    }
+
+    /// The linked computers with their last names, also on a stopped node.
+    pub(crate) fn links(&self) -> Result<Vec<(NodeId, String)>, Error> {
+        let me = match self.ask_chats(Request::Names) {
+            Ok(Answer::Names(all)) => return Ok(all),
+            Err(error) if error.is_not_running() => self.stored_id(),
+            other => return other.and(Err(Error::OtherAnswer)),
+        };
+        let Some(me) = me.filter(|_| self.home.join(STATE).exists()) else {
+            return Ok(Vec::new());
+        };
+        let home = Home::open(&self.home)?;
+        let database = Database::open(&home)?;
+        let mut names: BTreeMap<NodeId, String> = saved(&database, chats::NAMES)?;
+        let all = saved::<SavedLinks>(&database, chats::GROUP)?
+            .computers(me)
+            .into_iter();
+        Ok(all
+            .map(|node| (node, names.remove(&node).unwrap_or_else(|| node.short())))
+            .collect())
+    }
+
+    pub(crate) fn stored_id(&self) -> Option<NodeId> {
+        Some(read_key(&self.home).ok()??.node())
     }
 
     /// Has each linked computer keep a copy of every chat, or ends that.
@@ -120,7 +171,7 @@ impl Client {
             return Err(chats::Error::NoLinks.into());
         }
         self.ask_chats(Request::Copies(are_kept))?;
-        self.linked()
+        Ok(self.linked()?.unsaved(self.are_links_unsaved()))
     }
 
     /// This computer or a linked one, by its name or id.
@@ -186,6 +237,15 @@ impl Client {
             std::thread::sleep(POLL);
         }
     }
+}
+
+/// A value that the actor for chats has saved.
+fn saved<T: actor::Data + Default>(database: &Database, key: &str) -> Result<T, Error> {
+    let row = database.row(&app_key(CHATS.untyped(), key))?;
+    let value = row.map(|it| decode(SAVED, &Payload(it.into()))).transpose();
+    Ok(value
+        .map_err(|why| Error::Storage(why.to_string()))?
+        .unwrap_or_default())
 }
 
 /// Tries again for a moment: actors meet a little after their nodes have connected.

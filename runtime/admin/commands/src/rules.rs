@@ -122,7 +122,7 @@ impl Client {
         Ok(after)
     }
 
-    fn set_rule(&self, change: impl FnOnce(&mut Rules)) -> Result<RulesInForce, Error> {
+    pub(crate) fn set_rule(&self, change: impl FnOnce(&mut Rules)) -> Result<RulesInForce, Error> {
         self.edit_rules(|rules| {
             change(rules);
             Ok(())

@@ -19,7 +19,7 @@ const REST_MIN: u16 = 12;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 const HELP: &str = "\
-1 to 7, Tab     switch view             j k, arrows    move up or down
+1 to 8, Tab     switch view             j k, arrows    move up or down
 Enter           show details            Esc            back, or clear filter
 / TEXT          filter rows             : NAME         go to a view by name
 g G             first or last row       q, Ctrl-C      quit the console
@@ -135,14 +135,14 @@ fn title_of(model: &Model, style: Styles) -> Line<'static> {
 
 fn tabs_of(current: View) -> Line<'static> {
     let tab = |(place, view): (usize, View)| {
-        let name = format!(" {} {} ", place + 1, view.name());
+        let name = format!("{} {}", place + 1, view.name());
         let style = match view == current {
             true => Style::new().add_modifier(Modifier::REVERSED),
             false => Style::new(),
         };
-        Span::styled(name, style)
+        [" ".into(), Span::styled(name, style)]
     };
-    View::ALL.into_iter().enumerate().map(tab).collect()
+    View::ALL.into_iter().enumerate().flat_map(tab).collect()
 }
 
 /// The places of the columns for which there is room. On a narrow terminal the last ones are left
@@ -202,6 +202,8 @@ fn show_empty(frame: &mut Frame<'_>, (model, screen): (&Model, &Screen), body: R
         (false, _) => "No rows match. Press Esc to show all.",
         (true, View::Requests) => "No requests since mesh-node started.",
         (true, View::Log) => "Nothing has been logged since mesh-node started.",
+        (true, View::Access) if screen.is_remote => "Access can be viewed only on that computer.",
+        (true, View::Access) => "No key, browser, phone or other computer has access.",
         (true, View::Tickets) if screen.is_remote => {
             "Invitations can be viewed only on that computer."
         }

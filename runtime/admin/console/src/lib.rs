@@ -130,8 +130,11 @@ fn watch(
                     // Others make tickets too.
                     if screen.view == View::Tickets && !screen.is_remote {
                         link.order(screen::TICKETS);
+                    } else if screen.view == View::Access && !screen.is_remote {
+                        link.order(Request::Access);
                     }
                 }
+                (_, Ok(Response::Access(rows))) => model.access = rows,
                 (_, Ok(Response::Tickets(tickets))) => model.tickets = Some(tickets),
                 (_, Ok(Response::Shared(shared))) => {
                     add(&mut model.records, node, &request, &shared);

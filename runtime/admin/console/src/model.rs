@@ -33,6 +33,7 @@ pub(crate) struct Model {
     /// The newest last.
     pub(crate) requests: VecDeque<Request>,
     pub(crate) log: VecDeque<LogLine>,
+    pub(crate) access: Vec<messages::access::Row>,
     /// The number of the log's first line here, since the node began.
     pub(crate) log_begins: u64,
     /// Events that came too fast for this console.

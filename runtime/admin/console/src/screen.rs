@@ -180,7 +180,7 @@ impl Screen {
             KeyCode::BackTab | KeyCode::Left | KeyCode::Char('h') => {
                 return self.turn_to(View::ALL.len() - 1);
             }
-            KeyCode::Char(digit @ '1'..='7') => return self.show_number(digit),
+            KeyCode::Char(digit @ '1'..='8') => return self.show_number(digit),
             KeyCode::Char(letter) => {
                 let subject = rows.get(at).map_or(&Subject::None, |row| &row.subject);
                 if let (Subject::Peer(network, peer), 'c') = (subject, letter) {
@@ -205,7 +205,7 @@ impl Screen {
             KeyCode::Char('g') | KeyCode::Home => self.mode = Mode::Details(0),
             KeyCode::Char('G') | KeyCode::End => self.mode = Mode::Details(u16::MAX),
             KeyCode::Char('?') => self.mode = Mode::Help,
-            KeyCode::Char(digit @ '1'..='7') => return self.show_number(digit),
+            KeyCode::Char(digit @ '1'..='8') => return self.show_number(digit),
             KeyCode::Esc | KeyCode::Enter | KeyCode::Left | KeyCode::Backspace => {}
             _ => self.mode = Mode::Details(from),
         }
@@ -263,7 +263,7 @@ impl Screen {
         self.show(View::ALL[(place.unwrap_or(0) + steps) % View::ALL.len()])
     }
 
-    /// Shows the view of a key from 1 to 7.
+    /// Shows the view of a key from 1 to 8.
     fn show_number(&mut self, digit: char) -> Outcome {
         let place = digit.to_digit(10).map_or(0, |digit| digit as usize - 1);
         self.show(View::ALL[place])
@@ -279,8 +279,10 @@ impl Screen {
         }
         match view {
             View::Tickets if !self.is_remote => Outcome::Order(Box::new(TICKETS)),
+            View::Access if !self.is_remote => Outcome::Order(Box::new(Request::Access)),
             View::Records => Outcome::Read(None, None),
             View::Tickets
+            | View::Access
             | View::Actors
             | View::Peers
             | View::Models

@@ -1,6 +1,7 @@
 //! What each view of the console shows: plain tables, made from the model. Nothing here knows a
 //! terminal.
 
+mod access;
 mod actors;
 mod models;
 mod peers;
@@ -29,6 +30,8 @@ pub(crate) enum View {
     /// The tickets of this node's own network.
     Tickets,
     Records,
+    /// Who has access to this computer.
+    Access,
 }
 
 const LOG_COLUMNS: &[Column] = &[column("line", 0)];
@@ -61,6 +64,8 @@ pub(crate) enum Subject {
     Peer(NetworkId, NodeId),
     Network(NetworkId, Accepting),
     Ticket(TicketKey),
+    /// Its id, and who has it.
+    Access(String, String),
     /// A model of this node, and whether it is in memory or on its way there.
     Model(String, bool),
 }
@@ -103,7 +108,7 @@ pub(crate) struct Action {
 }
 
 impl View {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Actors,
         Self::Peers,
         Self::Models,
@@ -111,6 +116,7 @@ impl View {
         Self::Log,
         Self::Tickets,
         Self::Records,
+        Self::Access,
     ];
 
     /// Its name, its columns, and what makes its rows.
@@ -122,6 +128,7 @@ impl View {
             Self::Requests => ("requests", requests::COLUMNS, requests::rows),
             Self::Log => ("log", LOG_COLUMNS, log),
             Self::Tickets => ("tickets", tickets::COLUMNS, tickets::rows),
+            Self::Access => ("access", access::COLUMNS, access::rows),
             Self::Records => ("records", records::COLUMNS, records::rows),
         }
     }
@@ -185,6 +192,10 @@ impl Subject {
                 );
                 (question, request)
             }
+            (Self::Access(id, who), 'x') => (
+                format!("revoke this access: {who}"),
+                Request::RevokeAccess(id.clone()),
+            ),
             (Self::Ticket(ticket), 'x') => {
                 let name = ticket.to_string();
                 let short = name.get(..10).unwrap_or(&name);
@@ -209,6 +220,7 @@ impl Subject {
                 | Self::Peer(..)
                 | Self::Network(..)
                 | Self::Ticket(_)
+                | Self::Access(..)
                 | Self::Model(..),
                 _,
             ) => return None,

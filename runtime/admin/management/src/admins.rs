@@ -1,12 +1,11 @@
 //! The nodes that may look into this one: a file in the home, read at each question.
 
-use crate::grants::{Membership, Reports, State, member_of, review};
 use driver_control::Role;
 use driver_store::replace;
 use messages::NodeId;
+use messages::access::{Binding, Grants, Right};
 use messages::observer::Snapshot;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -14,17 +13,15 @@ const FILE: &str = platform::home::ADMINS;
 /// More would be a mistake: a person with so many nodes looks into them from one.
 const ADMINS_MAX: usize = 256;
 const HEAD: &str = "# Computers with access to this one: `viewer`, `operator` or `manager`.\n";
-const MANAGER: &str = "manager";
 /// Precedes a grant's memberships on its line. Earlier releases read them as a comment.
 const BOUND: &str = " # memberships: ";
-
-/// The memberships that each grant ends with, by its node and the name of its role.
-type Bindings = BTreeMap<(NodeId, &'static str), Vec<Membership>>;
+const SUSPENDED: &str = "suspended";
+const RIGHTS: [Right; 3] = [Right::Viewer, Right::Operator, Right::Manager];
 
 /// The nodes that may look into one, and what they may do there. Then those that may manage it,
 /// which is independent of that: a manager alone sees neither activity nor chats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Admins(BTreeMap<NodeId, Role>, BTreeSet<NodeId>, Bindings);
+pub struct Admins(Grants);
 
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -66,8 +63,11 @@ impl Admins {
         };
         let mut admins = Self::default();
         for (at, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
-            let held = line.split_once(BOUND).map_or("[]", |(_, held)| held);
-            let held = serde_json::from_str::<Vec<Membership>>(held).ok();
+            let binding = match line.split_once(BOUND).map(|(_, it)| it.trim()) {
+                None => Some(Binding::Unknown),
+                Some(SUSPENDED) => Some(Binding::Suspended),
+                Some(held) => serde_json::from_str(held).ok().map(Binding::Memberships),
+            };
             let line = line.split('#').next().unwrap_or_default();
             let mut words = line.split_whitespace();
             let (Some(node), role) = (words.next(), words.next()) else {
@@ -75,17 +75,13 @@ impl Admins {
             };
             let word = role.filter(|_| words.next().is_none());
             let node = node.to_lowercase().parse::<NodeId>().ok();
-            match (node.zip(held), word.and_then(role_of), word) {
-                (Some((node, held)), Some(role), _) => {
-                    admins.grant(node, role);
-                    admins.set_memberships(node, name_of(role), held);
-                }
-                (Some((node, held)), None, Some(word)) if word.eq_ignore_ascii_case(MANAGER) => {
-                    admins.set_manager(node, true);
-                    admins.set_memberships(node, MANAGER, held);
-                }
-                _ => return Err(AdminsError::Line { path, line: at + 1 }),
-            }
+            let right = RIGHTS
+                .into_iter()
+                .find(|it| word.is_some_and(|word| word.eq_ignore_ascii_case(it.name())));
+            let Some((key, binding)) = node.zip(right).zip(binding) else {
+                return Err(AdminsError::Line { path, line: at + 1 });
+            };
+            admins.insert(key, binding);
         }
         Ok(admins)
     }
@@ -110,7 +106,7 @@ impl Admins {
     /// [`AdminsError`].
     pub fn write_revocation(&self, home: &Path) -> Result<(), AdminsError> {
         let overwrite = || -> io::Result<()> {
-            let mut file = fs::File::options().write(true).open(home.join(FILE))?;
+            let mut file = File::options().write(true).open(home.join(FILE))?;
             let text = self.lines();
             io::Write::write_all(&mut file, text.as_bytes())?;
             file.set_len(text.len() as u64)?;
@@ -121,132 +117,152 @@ impl Admins {
     }
 
     fn lines(&self) -> String {
-        let line = |(node, role): (NodeId, &'static str)| match self.2.get(&(node, role)) {
-            Some(held) => format!("{node} {role}{BOUND}{}\n", serde_json::json!(held)),
-            None => format!("{node} {role}\n"),
+        let line = |((node, right), binding): (&(NodeId, Right), &Binding)| {
+            let comment = match binding {
+                Binding::Unknown => String::new(),
+                Binding::Memberships(held) => format!("{BOUND}{}", serde_json::json!(held)),
+                Binding::Suspended => format!("{BOUND}{SUSPENDED}"),
+            };
+            format!("{node} {}{comment}\n", right.name())
         };
-        self.iter().map(line).collect()
+        self.0.iter().map(line).collect()
     }
 
-    fn set_memberships(&mut self, node: NodeId, role: &'static str, held: Vec<Membership>) {
-        if !held.is_empty() {
-            self.2.insert((node, role), held);
+    /// All grants, with what each rests on.
+    #[must_use]
+    pub fn into_grants(self) -> Grants {
+        self.0
+    }
+
+    /// Writes the file of a home, unless a command has changed it or is about to. Returns whether
+    /// it has written.
+    ///
+    /// # Errors
+    /// [`AdminsError`].
+    pub fn update(home: &Path, before: &Grants, after: Grants) -> Result<bool, AdminsError> {
+        match try_lock(home) {
+            Some(_edit) if Self::read(home)?.0 == *before => Self(after).write(home).map(|()| true),
+            Some(_) | None => Ok(false),
         }
     }
 
     /// Binds new grants to the memberships that their computers have now.
     pub fn bind(&mut self, snapshot: &Snapshot) {
-        let unbound = Vec::from_iter(self.iter().filter(|it| !self.2.contains_key(it)));
-        for (node, role) in unbound {
-            let held = snapshot.members().filter_map(|(network, fact)| {
-                member_of(fact, node).map(|it| (network, it.person.clone(), it.basis))
-            });
-            self.set_memberships(node, role, held.collect());
-        }
-    }
-
-    /// The grants whose state `keeps` accepts, with their memberships brought up to date.
-    pub(crate) fn reviewed(&self, reports: &Reports, keeps: fn(State) -> bool) -> Self {
-        let mut next = Self::default();
-        for (node, name) in self.iter() {
-            let mut held = self.2.get(&(node, name)).cloned().unwrap_or_default();
-            if keeps(review(node, &mut held, reports)) {
-                match role_of(name) {
-                    Some(role) => next.grant(node, role),
-                    None => next.set_manager(node, true),
-                }
-                next.set_memberships(node, name, held);
+        for ((node, _), binding) in &mut self.0 {
+            if let Binding::Memberships(held) = binding
+                && held.is_empty()
+            {
+                held.extend(snapshot.members().filter_map(|(network, fact)| {
+                    let member = fact.members.iter().find(|it| it.node == *node)?;
+                    Some((network, member.person.clone(), member.basis))
+                }));
             }
         }
-        next
     }
 
     /// What was granted and revoked since an earlier state, a line each.
     pub(crate) fn changes_since(&self, before: &Self) -> Vec<String> {
-        let is_new = |(node, role): &(&NodeId, &Role)| before.0.get(*node) != Some(*role);
-        let granted = self.0.iter().filter(is_new);
-        let granted = granted.map(|(node, role)| {
-            format!(
+        let granted = self.0.keys().filter(|it| !before.0.contains_key(it));
+        let granted = granted.map(|(node, right)| match right {
+            Right::Manager => format!("{} may manage this computer", node.short()),
+            Right::Viewer | Right::Operator => format!(
                 "{} has access to this computer as {}",
                 node.short(),
-                name_of(*role)
-            )
+                right.name()
+            ),
         });
-        let is_gone = |node: &&NodeId| !self.0.contains_key(*node);
-        let revoked = before.0.keys().filter(is_gone);
-        let revoked =
-            revoked.map(|node| format!("{} no longer has access to this computer", node.short()));
-        let managers = self.1.symmetric_difference(&before.1).map(|node| {
-            let may = if self.is_manager(*node) {
-                "may"
-            } else {
-                "may not"
-            };
-            format!("{} {may} manage this computer", node.short())
+        let revoked = before.0.keys().filter(|it| !self.0.contains_key(it));
+        let revoked = revoked.filter_map(|(node, right)| match right {
+            Right::Manager => Some(format!("{} may not manage this computer", node.short())),
+            _ if self.role(*node).is_some() => None,
+            Right::Viewer | Right::Operator => Some(format!(
+                "{} no longer has access to this computer",
+                node.short()
+            )),
         });
-        granted.chain(revoked).chain(managers).collect()
+        granted.chain(revoked).collect()
     }
 
     /// What a node may do; nothing where it may not even look.
     #[must_use]
     pub fn role(&self, node: NodeId) -> Option<Role> {
-        self.0.get(&node).copied()
+        [Role::Operator, Role::Viewer]
+            .into_iter()
+            .find(|it| self.0.contains_key(&(node, right_of(*it))))
+    }
+
+    /// A node has one role at most.
+    fn insert(&mut self, (node, right): (NodeId, Right), binding: Binding) {
+        self.0
+            .retain(|(of, it), _| *of != node || [*it, right].contains(&Right::Manager));
+        self.0.insert((node, right), binding);
     }
 
     /// Lets a node look in.
     pub fn grant(&mut self, node: NodeId, role: Role) {
-        if let Some(before) = self.0.insert(node, role) {
-            self.2.remove(&(node, name_of(before)));
-        }
+        self.insert((node, right_of(role)), Binding::Memberships(Vec::new()));
     }
 
     /// Whether a node may get, load and delete models here, and pause this node.
     #[must_use]
     pub fn is_manager(&self, node: NodeId) -> bool {
-        self.1.contains(&node)
+        self.0.contains_key(&(node, Right::Manager))
     }
 
     /// Allows that, or ends it.
     pub fn set_manager(&mut self, node: NodeId, is_allowed: bool) {
-        self.2.remove(&(node, MANAGER));
+        self.revoke_right(node, Right::Manager);
         if is_allowed {
-            self.1.insert(node);
-        } else {
-            self.1.remove(&node);
+            self.insert((node, Right::Manager), Binding::Memberships(Vec::new()));
         }
     }
 
-    /// All managers.
+    /// All managers, except those that have to be granted again.
     pub fn managers(&self) -> impl Iterator<Item = NodeId> {
-        self.1.iter().copied()
+        let valid = self
+            .0
+            .iter()
+            .filter(|((_, right), it)| *right == Right::Manager && **it != Binding::Suspended);
+        valid.map(|((node, _), _)| *node)
+    }
+
+    /// Ends one right of a node. Says whether it had it.
+    pub fn revoke_right(&mut self, node: NodeId, right: Right) -> bool {
+        self.0.remove(&(node, right)).is_some()
     }
 
     /// Ends all access of a node. Says whether it had any.
     pub fn revoke(&mut self, node: NodeId) -> bool {
-        self.2.retain(|(of, _), _| *of != node);
-        self.0.remove(&node).is_some() | self.1.remove(&node)
+        RIGHTS.map(|it| self.revoke_right(node, it)).contains(&true)
     }
 
     /// All grants, by their nodes. A manager with a role has two.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, &'static str)> {
-        let roles = self.0.iter().map(|(node, role)| (*node, name_of(*role)));
-        roles.chain(self.managers().map(|node| (node, MANAGER)))
+        self.0.keys().map(|(node, right)| (*node, right.name()))
     }
 }
 
-fn role_of(word: &str) -> Option<Role> {
-    match word.to_lowercase().as_str() {
-        "viewer" => Some(Role::Viewer),
-        "operator" => Some(Role::Operator),
-        _ => None,
+impl From<Grants> for Admins {
+    fn from(grants: Grants) -> Self {
+        Self(grants)
     }
 }
 
-const fn name_of(role: Role) -> &'static str {
+const fn right_of(role: Role) -> Right {
     match role {
-        Role::Viewer => "viewer",
-        Role::Operator => "operator",
+        Role::Viewer => Right::Viewer,
+        Role::Operator => Right::Operator,
     }
+}
+
+/// Takes the same lock as `commands::lock_home`, unless a command holds it.
+fn try_lock(home: &Path) -> Option<File> {
+    #[cfg(unix)]
+    let file = File::open(home).ok()?;
+    #[cfg(windows)]
+    let file = File::create(home.join(platform::home::CONFIG_LOCK)).ok()?;
+    let is_taken = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+    (!is_taken).then_some(file)
 }
 
 #[cfg(test)]

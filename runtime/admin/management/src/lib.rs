@@ -5,7 +5,6 @@ mod admins;
 mod auto;
 #[cfg(test)]
 mod fixtures;
-mod grants;
 mod joining;
 mod keyring;
 mod monitor;
@@ -16,7 +15,6 @@ mod sharing;
 
 pub use admins::{Admins, AdminsError};
 pub use auto::auto_networks;
-pub use grants::Grants;
 pub use joining::{JoinError, close_community, learn_tickets, membership_of, opened_by};
 pub use keyring::{KeyError, Keyring, OwnNetwork, key_file};
 pub use monitor::{Monitor, MonitorConfig, Presence};

@@ -8,7 +8,6 @@ mod presence;
 mod refusals;
 
 use crate::admins::Admins;
-use crate::grants::Grants;
 use host::{Driver, LogTail, Port};
 use kernel::{Effect, Failure, Signal, StepInput};
 use messages::ports::monitor::Command;
@@ -41,8 +40,6 @@ pub struct MonitorConfig {
     pub listens: Arc<AtomicBool>,
     /// When members were last seen.
     pub presence: Arc<Presence>,
-    /// Decides which grants are in force.
-    pub grants: Arc<Grants>,
     /// The log, which writes members' names beside their ids.
     pub log: LogTail,
 }
@@ -88,7 +85,6 @@ impl Monitor {
                 self.config.log.set_names(&self.port.directory().names());
                 let others = fact.members.iter().skip(1).filter(|it| it.is_here);
                 let others: BTreeSet<NodeId> = others.map(|it| it.node).collect();
-                self.config.grants.set_members(id, *fact);
                 self.here.send_modify(|here| drop(here.insert(id, others)));
             }
         }
@@ -117,7 +113,7 @@ fn follow(port: &Port) {
     port.post(vec![Effect::Watch(Address::Observer), ask]);
 }
 
-/// Writes `seen.json`, updates the file of grants, and logs its changes.
+/// Writes `seen.json`, and logs the changes of grants.
 async fn keep_files(
     config: MonitorConfig,
     port: Port,
@@ -134,9 +130,6 @@ async fn keep_files(
         let (config, now) = (config.clone(), port.now().wall);
         let read = spawn_blocking(move || {
             config.presence.note(now, members);
-            if let Err(error) = config.grants.update_file(&config.home) {
-                tracing::debug!(target: "node", "the grants could not be updated: {error}");
-            }
             Admins::read(&config.home)
         });
         match read.await {

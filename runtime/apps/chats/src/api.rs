@@ -2,8 +2,8 @@
 
 use crate::NodeId;
 use crate::group::{Ended, Shared};
-use crate::record::Record;
-use crate::store::{Part, Parts};
+use crate::record::{Entry, Record};
+use crate::store::{Clock, Content, Digest, Part, Parts, Proof};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -12,6 +12,22 @@ use std::str::FromStr;
 /// The id of a chat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ChatId(pub u64);
+
+/// Any large odd number keeps remainders away from other ids.
+const REMAINDER_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+impl ChatId {
+    /// The chat for messages that were added to this one while it was deleted elsewhere.
+    #[must_use]
+    pub const fn remainder(self) -> Self {
+        Self(self.0.wrapping_add(REMAINDER_STEP))
+    }
+
+    /// The chat whose remainder this would be.
+    pub(crate) const fn original(self) -> Self {
+        Self(self.0.wrapping_sub(REMAINDER_STEP))
+    }
+}
 
 impl fmt::Display for ChatId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -55,7 +71,7 @@ pub enum Request {
     List(Option<ChatId>),
     /// [`Answer::Location`].
     Locate(ChatId),
-    /// The page has written this chat's file.
+    /// Read this chat's file again.
     Changed(ChatId),
     /// Delete a chat on all computers.
     Delete(ChatId),
@@ -73,6 +89,18 @@ pub enum Request {
     Progress(Job),
     /// [`Answer::Names`].
     Names,
+    /// Write the change that waits in the driver under this ticket. With an id it is a change of
+    /// one of the user's own chats, which is refused if linked computers know it as deleted.
+    Write(Option<ChatId>, u64),
+    /// Which of these chats have files although they were deleted. Those are removed:
+    /// [`Answer::Deleted`].
+    Deleted(Vec<ChatId>),
+    /// [`Answer::Unsaved`] while the disk has not taken an earlier change.
+    IsSaved,
+    /// Note whether another browser's chat is deleted. The id covers the browser too.
+    SetForeignDeleted(ChatId, bool),
+    /// Which of those chats are deleted: [`Answer::Deleted`].
+    ForeignDeleted(Vec<ChatId>),
 }
 
 /// Names the work of a [`Request::Open`] or a [`Request::Move`].
@@ -108,6 +136,10 @@ pub(crate) enum Ask {
     /// Move these chats here.
     Pull(Vec<ChatId>),
     Progress(u64),
+    /// Like `Manifest`, for a computer that has these leaves. Version 0.4 knows none from here on.
+    Delta(ChatId, Vec<Digest>),
+    /// Like `Confirm`, with what was found on the disk.
+    ReadBack(ChatId),
 }
 
 /// What computers answer each other.
@@ -127,12 +159,16 @@ pub(crate) enum Tell {
     Manifest(Record, Parts),
     Bytes(Bytes),
     Confirmed(Record),
+    /// `Changes` with the clock of each record. Version 0.4 knows none from here on.
+    WithClocks(Box<Self>, Vec<Option<Clock>>),
+    Delta(Entry, Parts, Content),
+    Proof(Entry, Proof),
 }
 
 /// A reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// The request was carried out, durably.
+    /// The request was carried out.
     Done,
     /// The linked computers.
     Status(Status),
@@ -150,6 +186,10 @@ pub enum Answer {
     Peer(Response),
     /// The linked computers with their last names, also those that are in no network any more.
     Names(Vec<(NodeId, String)>),
+    /// Chats that were deleted.
+    Deleted(Vec<ChatId>),
+    /// A restart would undo the latest changes.
+    Unsaved,
 }
 
 /// A user's computers, as one of them sees them.
@@ -268,4 +308,6 @@ pub enum Error {
     NotAllowed,
     #[error("{0}")]
     Disk(String),
+    #[error("This chat was deleted.")]
+    Deleted,
 }

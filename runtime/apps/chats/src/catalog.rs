@@ -1,7 +1,11 @@
 //! The records of all chats, and which versions are on this disk. Each change is saved in its step.
 
-use crate::record::{Live, NOWHERE, Record};
-use crate::store::{Digest, Label, Summary};
+mod deletions;
+mod released;
+
+use crate::record::{Entry, Head, Live, NOWHERE, Record};
+use crate::store::{Clock, Content, Digest, Label, Summary};
+use crate::tombstones::Tombstones;
 use crate::version::Version;
 use crate::{ChatId, Ctx};
 use actor::{Failure, Outcome};
@@ -9,16 +13,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// The 2,000 chats of each of 16 computers, and tombstones. Beyond it the oldest tombstone goes.
-/// The largest records then take two thirds of what an actor may save.
-const RECORDS_MAX: usize = 40_000;
+/// The chats of two full computers, or of one with as many tombstones. Beyond it the oldest
+/// tombstone goes.
+const RECORDS_MAX: usize = 100_000;
+/// After more writes apart, a deletion by version 0.4 spares only those of the current branch.
+const HISTORY_MAX: usize = 32;
 /// Bytes of records in one message.
 const PAGE_BYTES: usize = 128 << 10;
 
 const RECORD: &str = "record/";
 const HELD: &str = "held/";
 const DOOMED: &str = "doomed/";
-const EXPECTED: &str = "expected";
 const SHARED: &str = "shared";
 
 /// A chat's file on this disk.
@@ -26,6 +31,14 @@ const SHARED: &str = "shared";
 pub(crate) struct Held {
     pub(crate) version: Version,
     pub(crate) digest: Digest,
+    /// Unknown until the file of an earlier release has been read.
+    pub(crate) content: Option<Content>,
+    pub(crate) first: Clock,
+    /// The ranks of its last versions, each with its [`Content::messages`]. They tell what a
+    /// tombstone without a clock has deleted.
+    pub(crate) history: Vec<((u64, u64), u64)>,
+    /// Whether it was copied by or from version 0.4, and so may lack branches.
+    pub(crate) is_flat: bool,
     pub(crate) turns: u32,
     pub(crate) label: Label,
     /// The incarnation that has made its last edit, and so may continue that run. A restored backup
@@ -33,13 +46,28 @@ pub(crate) struct Held {
     writer: Option<u64>,
 }
 
-/// A file that the driver is about to write. After a crash it is recognized by its digest.
-pub(crate) type Expected = (ChatId, Digest, Version);
+impl Held {
+    pub(crate) fn is(&self, head: &Head) -> bool {
+        self.digest == head.digest && self.version == head.version
+    }
+
+    /// How many of a file's turns were here already. Nothing if the file has lost something.
+    fn turns_kept_in(&self, file: &Summary) -> Option<u32> {
+        let (before, now) = (self.content?, file.content);
+        let has_pictures =
+            now.pictures == before.pictures || now.picture_bytes > before.picture_bytes;
+        let earlier = file
+            .history
+            .iter()
+            .find(|(messages, _)| *messages == before.messages);
+        earlier.filter(|_| has_pictures).map(|(_, turns)| *turns)
+    }
+}
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Catalog {
     /// Each with the number of its last change here.
-    records: BTreeMap<ChatId, (u64, Record)>,
+    records: BTreeMap<ChatId, (u64, Entry)>,
     changes: BTreeMap<u64, ChatId>,
     latest: u64,
     /// The tombstones up to this number have gone to a linked computer.
@@ -47,7 +75,10 @@ pub(crate) struct Catalog {
     held: BTreeMap<ChatId, Held>,
     /// Chats that were deleted here, and whose files may still exist.
     doomed: BTreeSet<ChatId>,
-    expected: Option<Expected>,
+    /// The chats that were deleted without a link.
+    private: Tombstones,
+    /// Those of other browsers, which cannot crowd the user's own out.
+    pub(crate) foreign: Tombstones,
     incarnation: u64,
     /// Chats whose file may not be what their record asks for.
     pub(crate) unsettled: BTreeSet<ChatId>,
@@ -61,7 +92,8 @@ impl Catalog {
     pub(crate) fn load(ctx: &mut Ctx) -> Result<Self, Failure> {
         let mut catalog = Self {
             incarnation: ctx.random(),
-            expected: ctx.load(EXPECTED)?,
+            private: Tombstones::load(ctx, "private/")?,
+            foreign: Tombstones::load(ctx, "foreign/")?,
             shared: ctx.load(SHARED)?.unwrap_or(0),
             ..Self::default()
         };
@@ -69,9 +101,11 @@ impl Catalog {
             if let Some(id) = key.strip_prefix(RECORD) {
                 catalog
                     .records
-                    .extend(Some(id.parse()?).zip(ctx.load(key)?));
+                    .extend(Some(id.parse()?).zip(released::entry(ctx, key)?));
             } else if let Some(id) = key.strip_prefix(HELD) {
-                catalog.held.extend(Some(id.parse()?).zip(ctx.load(key)?));
+                catalog
+                    .held
+                    .extend(Some(id.parse()?).zip(released::held(ctx, key)?));
             } else if let Some(id) = key.strip_prefix(DOOMED) {
                 catalog.doomed.insert(id.parse()?);
             }
@@ -91,8 +125,16 @@ impl Catalog {
         self.records.len()
     }
 
+    pub(crate) fn entry(&self, id: ChatId) -> Option<&Entry> {
+        self.records.get(&id).map(|(_, entry)| entry)
+    }
+
+    pub(crate) fn clock(&self, id: ChatId) -> Option<&Clock> {
+        self.entry(id)?.clock.as_ref()
+    }
+
     pub(crate) fn record(&self, id: ChatId) -> Option<&Record> {
-        self.records.get(&id).map(|(_, record)| record)
+        self.entry(id).map(|it| &it.record)
     }
 
     pub(crate) fn live(&self, id: ChatId) -> Option<&Live> {
@@ -103,14 +145,19 @@ impl Catalog {
         self.held.get(&id)
     }
 
-    pub(crate) fn held_ids(&self) -> impl Iterator<Item = ChatId> {
-        self.held.keys().copied()
+    pub(crate) fn held_after(&self, after: Option<ChatId>) -> impl Iterator<Item = ChatId> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.held.range((from, Bound::Unbounded)).map(|(id, _)| *id)
+    }
+
+    pub(crate) fn held_count(&self) -> usize {
+        self.held.len()
     }
 
     /// The record of a chat whose newest version is on this disk.
     pub(crate) fn current(&self, id: ChatId) -> Option<&Live> {
         let held = self.held(id)?;
-        self.live(id).filter(|live| live.head.digest == held.digest)
+        self.live(id).filter(|live| held.is(&live.head))
     }
 
     pub(crate) fn live_after(
@@ -121,16 +168,16 @@ impl Catalog {
             after.map_or(Bound::Unbounded, Bound::Excluded),
             Bound::Unbounded,
         ));
-        all.filter_map(|(id, (_, record))| Some((*id, record.live()?)))
+        all.filter_map(|(id, (_, it))| Some((*id, it.record.live()?)))
     }
 
     pub(crate) fn unsettle_all(&mut self) {
         let live = self.live_after(None).map(|(id, _)| id);
-        self.unsettled = live.chain(self.held_ids()).collect();
+        self.unsettled = live.chain(self.held_after(None)).collect();
     }
 
     /// The next records after a cursor, the next cursor, and whether more follow.
-    pub(crate) fn page(&self, after: u64) -> (Vec<(ChatId, Record)>, u64, bool) {
+    pub(crate) fn page(&self, after: u64) -> (Vec<(ChatId, Entry)>, u64, bool) {
         // A cursor from the future has seen a state that a restore has undone.
         let after = if after > self.latest { 0 } else { after };
         let (mut page, mut cursor, mut bytes) = (Vec::new(), after, 0);
@@ -141,36 +188,10 @@ impl Catalog {
             if bytes >= PAGE_BYTES {
                 return (page, cursor, true);
             }
-            page.extend(self.record(*id).map(|record| (*id, record.clone())));
-            (cursor, bytes) = (*number, bytes + self.record(*id).map_or(0, Record::weight));
+            page.extend(self.entry(*id).map(|it| (*id, it.clone())));
+            (cursor, bytes) = (*number, bytes + self.entry(*id).map_or(0, Entry::weight));
         }
         (page, self.latest, false)
-    }
-
-    /// Notes that a page, which ends at `cursor`, goes to a linked computer.
-    pub(crate) fn mark_shared(
-        &mut self,
-        ctx: &mut Ctx,
-        page: &[(ChatId, Record)],
-        cursor: u64,
-    ) -> Outcome {
-        if cursor > self.shared && page.iter().any(|(_, it)| it.live().is_none()) {
-            self.shared = cursor;
-            ctx.save(SHARED, &cursor)?;
-        }
-        Ok(())
-    }
-
-    /// For a computer that has left, or learns of its own removal. What it deleted alone must stay
-    /// on the others, also after the next link.
-    pub(crate) fn forget_unshared_deletions(&mut self, ctx: &mut Ctx) {
-        let later = (self.changes).range((Bound::Excluded(self.shared), Bound::Unbounded));
-        let deleted = later
-            .map(|(_, id)| *id)
-            .filter(|id| self.live(*id).is_none());
-        for id in Vec::from_iter(deleted) {
-            self.forget(ctx, id);
-        }
     }
 
     /// Takes a record. Returns whether anything has changed.
@@ -178,11 +199,11 @@ impl Catalog {
         &mut self,
         ctx: &mut Ctx,
         id: ChatId,
-        other: &Record,
+        other: &Entry,
     ) -> Result<bool, Failure> {
-        let mut record = self.record(id).unwrap_or(other).clone();
-        record.merge(other);
-        if self.record(id) == Some(&record) {
+        let mut entry = self.entry(id).unwrap_or(other).clone();
+        entry.merge(other);
+        if self.entry(id) == Some(&entry) {
             return Ok(false);
         }
         if self.records.len() >= RECORDS_MAX && !self.records.contains_key(&id) {
@@ -192,13 +213,13 @@ impl Catalog {
             };
             self.forget(ctx, tombstone);
         }
-        if record.live().is_none() && self.live(id).is_some() {
-            self.unswept.insert(id);
+        if entry.record.live().is_none() {
+            self.on_tombstone(id);
         }
+        self.clear_private(ctx, id);
         // By the clock, so that changes after a restore are still beyond the others' cursors.
-        let now = u64::try_from(ctx.unix_time().as_micros()).unwrap_or(0);
-        self.latest = now.max(self.latest + 1);
-        let entry = (self.latest, record);
+        self.latest = micros(ctx).max(self.latest + 1);
+        let entry = (self.latest, entry);
         ctx.save(&format!("{RECORD}{id}"), &entry)?;
         if let Some((number, _)) = self.records.insert(id, entry) {
             self.changes.remove(&number);
@@ -209,8 +230,14 @@ impl Catalog {
     }
 
     /// Takes a change that was made on this computer.
-    fn publish(&mut self, ctx: &mut Ctx, id: ChatId, record: &Record) -> Outcome {
-        self.has_updates |= self.merge(ctx, id, record)?;
+    fn publish(
+        &mut self,
+        ctx: &mut Ctx,
+        id: ChatId,
+        record: Record,
+        clock: Option<Clock>,
+    ) -> Outcome {
+        self.has_updates |= self.merge(ctx, id, &Entry { record, clock })?;
         Ok(())
     }
 
@@ -225,7 +252,7 @@ impl Catalog {
             return Ok(());
         };
         change(&mut live);
-        self.publish(ctx, id, &Record::Live(live.into()))
+        self.publish(ctx, id, Record::Live(live.into()), None)
     }
 
     /// Makes this computer the place of a chat, if it has the newest version.
@@ -238,30 +265,21 @@ impl Catalog {
     }
 
     /// No computer has the newest version. The file here replaces it without descending from it,
-    /// so that a copy which turns up later is compared with that file, and not overwritten.
+    /// so that a copy which turns up later is merged with that file, and not overwritten.
     pub(crate) fn give_up_head(&mut self, ctx: &mut Ctx, id: ChatId) -> Outcome {
         let Some((held, live)) = self.held(id).zip(self.live(id)) else {
             return self.edit(ctx, id, |live| live.head.place.set(NOWHERE));
         };
-        let depth = live.head.version.rank().0.saturating_add(1);
-        let version = Version::unrelated(depth, ctx.random(), held.turns);
-        self.adopt(ctx, id, version)
-    }
-
-    pub(crate) fn delete(&mut self, ctx: &mut Ctx, id: ChatId) -> Outcome {
-        let head = self.live(id).map(|live| live.head.version.clone());
-        let held = self.held(id).map(|held| held.version.clone());
-        self.publish(
+        let version = live.head.version.rival(ctx.random(), held.turns);
+        self.hold(
             ctx,
             id,
-            &Record::Deleted(head.into_iter().chain(held).collect()),
-        )?;
-        self.doomed.insert(id);
-        Ok(ctx.save(&format!("{DOOMED}{id}"), &())?)
-    }
-
-    pub(crate) fn doomed(&self) -> impl Iterator<Item = ChatId> {
-        self.doomed.iter().copied()
+            Held {
+                version,
+                writer: None,
+                ..held.clone()
+            },
+        )
     }
 
     pub(crate) fn forget(&mut self, ctx: &mut Ctx, id: ChatId) {
@@ -280,30 +298,9 @@ impl Catalog {
         }
     }
 
-    pub(crate) fn expect(&mut self, ctx: &mut Ctx, expected: Expected) -> Outcome {
-        Ok(ctx.save(EXPECTED, self.expected.insert(expected))?)
-    }
-
-    /// Notes that a file has the content of this version.
-    pub(crate) fn adopt(&mut self, ctx: &mut Ctx, id: ChatId, version: Version) -> Outcome {
-        let Some(held) = self.held(id).cloned() else {
-            return Ok(());
-        };
-        let writer = None;
-        self.hold(
-            ctx,
-            id,
-            Held {
-                version,
-                writer,
-                ..held
-            },
-        )
-    }
-
     fn hold(&mut self, ctx: &mut Ctx, id: ChatId, held: Held) -> Outcome {
-        self.unsettled.insert(id);
         if self.held(id) != Some(&held) {
+            self.unsettled.insert(id);
             ctx.save(&format!("{HELD}{id}"), &held)?;
             self.held.insert(id, held);
         }
@@ -323,20 +320,35 @@ impl Catalog {
             return Ok(());
         };
         let (version, writer) = self.version_of(ctx, id, file);
-        // What the file's label was before its user may have changed it.
+        let is_flat = self.held(id).is_some_and(|it| it.is_flat);
+        self.observe_as(ctx, id, file, (version, writer), is_flat)
+    }
+
+    /// Takes a file whose version is known.
+    pub(crate) fn observe_as(
+        &mut self,
+        ctx: &mut Ctx,
+        id: ChatId,
+        file: &Summary,
+        (version, writer): (Version, Option<u64>),
+        is_flat: bool,
+    ) -> Outcome {
+        if self.private.contains(id) {
+            return self.doom(ctx, id);
+        }
+        // A restored file must not undo a rename. Version 0.4 renamed only the file between links.
         let before = match (self.held(id), self.live(id)) {
-            (Some(held), Some(live))
-                if held.version.is_related_to(&version) || file.updated > live.head.updated =>
-            {
-                held.label.clone()
-            }
+            (Some(held), Some(live)) if file.updated > live.head.updated => held.label.clone(),
             (_, Some(_)) => file.label.clone(),
             (_, None) => Label::default(),
         };
-        if (self.live(id)).is_none_or(|live| live.head.version.rank() < version.rank()) {
-            let live = Live::of(file, version.clone(), ctx.node());
-            self.publish(ctx, id, &Record::Live(live.into()))?;
-        }
+        let newest = self
+            .live(id)
+            .filter(|live| live.head.version.rank() >= version.rank());
+        let live = newest
+            .cloned()
+            .unwrap_or_else(|| Live::of(file, version.clone(), ctx.node()));
+        self.publish(ctx, id, Record::Live(live.into()), Some(file.last.clone()))?;
         self.edit(ctx, id, |live| {
             if file.label.title != before.title {
                 live.title.set(file.label.title.clone());
@@ -345,9 +357,18 @@ impl Catalog {
                 live.folder.set(file.label.folder.clone());
             }
         })?;
+        let grown = self.held(id).filter(|_| version.rank().0 > 0);
+        let mut history = grown.map(|it| it.history.clone()).unwrap_or_default();
+        history.push((version.rank(), file.content.messages));
+        history.dedup();
+        history.drain(..history.len().saturating_sub(HISTORY_MAX));
         let held = Held {
+            history,
+            is_flat,
             version,
             digest: file.digest,
+            content: Some(file.content),
+            first: file.first.clone(),
             turns: file.turns,
             label: file.label.clone(),
             writer,
@@ -355,39 +376,24 @@ impl Catalog {
         self.hold(ctx, id, held)
     }
 
-    fn version_of(&mut self, ctx: &mut Ctx, id: ChatId, file: &Summary) -> (Version, Option<u64>) {
-        let is_it = |(of, digest, _): &mut Expected| (*of, *digest) == (id, file.digest);
-        if let Some((.., version)) = self.expected.take_if(is_it) {
-            ctx.delete(EXPECTED);
-            return (version, None);
-        }
+    fn version_of(&self, ctx: &mut Ctx, id: ChatId, file: &Summary) -> (Version, Option<u64>) {
         let held = self.held(id);
-        if let Some(held) = held.filter(|held| held.digest == file.digest) {
+        let is_same =
+            |it: &&Held| it.digest == file.digest && it.content.is_none_or(|it| it == file.content);
+        if let Some(held) = held.filter(is_same) {
             return (held.version.clone(), held.writer);
         }
-        let edited = held.and_then(|held| Some((held, file.ancestors.kept_of(held.digest)?)));
-        let (parent, continues) = match (edited, self.record(id)) {
-            (_, Some(Record::Live(live))) if live.head.digest == file.digest => {
-                return (live.head.version.clone(), None);
-            }
-            // A run of its own records where the messages were cut.
-            (Some((held, kept)), _) if kept < held.turns => {
+        let (parent, continues) = match held.and_then(|it| Some((it, it.turns_kept_in(file)?))) {
+            // A run of its own records where the branch begins.
+            Some((held, kept)) if kept < held.turns => {
                 (held.version.next(ctx.random(), kept), false)
             }
-            (Some((held, _)), _) => (held.version.clone(), held.writer == Some(self.incarnation)),
-            (None, Some(Record::Deleted(all))) => (all.first().cloned().unwrap_or_default(), false),
-            // It was restored or damaged, and may have been continued since.
-            (None, Some(Record::Live(live))) => {
-                let kept = file
-                    .ancestors
-                    .kept_of_last()
-                    .filter(|_| file.updated > live.head.updated);
-                return (
-                    Version::unrelated(0, ctx.random(), kept.unwrap_or(file.turns)),
-                    None,
-                );
+            Some((held, _)) => (held.version.clone(), held.writer == Some(self.incarnation)),
+            // It was restored or damaged, and is published only after a merge.
+            None if self.record(id).is_some() => {
+                return (Version::unrelated(0, ctx.random(), file.turns), None);
             }
-            (None, None) => (Version::default(), false),
+            None => (Version::default(), false),
         };
         let run = if continues {
             parent.run()
@@ -396,4 +402,8 @@ impl Catalog {
         };
         (parent.next(run, file.turns), Some(self.incarnation))
     }
+}
+
+fn micros(ctx: &Ctx) -> u64 {
+    u64::try_from(ctx.unix_time().as_micros()).unwrap_or(0)
 }

@@ -2,11 +2,10 @@
 
 use crate::api::{Ask, Tell};
 use crate::jobs::Purpose;
-use crate::plan::make_branch;
-use crate::record::{Head, NOWHERE, Record};
-use crate::store::{Done, Fault, Install, Operation, Parts, Store};
+use crate::record::{Entry, Head, NOWHERE};
+use crate::store::{Content, Digest, Done, Install, Operation, Parts, Store, Summary};
 use crate::worker::Task;
-use crate::{Answer, ChatId, Chats, Ctx, Error, NodeId, Reach, Response};
+use crate::{ChatId, Chats, Ctx, Error, NodeId, Reach, holds_branches};
 use actor::{Outcome, Reply};
 use serde::{Deserialize, Serialize};
 
@@ -22,9 +21,12 @@ pub(crate) struct Fetch {
     error: Error,
     /// The computers that have said that they do not have it.
     lacking: Vec<NodeId>,
-    /// The version that is wanted, and once it is arriving, all of its parts.
+    /// The version that is wanted.
     head: Option<Head>,
-    manifest: Parts,
+    /// The branches that are here already.
+    leaves: Vec<Digest>,
+    /// All that the source holds, unless it runs version 0.4.
+    content: Option<Content>,
     /// The parts that are missing. The last one is arriving, and has `offset` bytes so far.
     parts: Parts,
     offset: u32,
@@ -36,12 +38,19 @@ impl Chats {
         let (purpose, pusher) = of.map_or((Purpose::Move, None), |it| (it.purpose, it.source));
         let place = self.catalog.live(id).map(|live| live.head.place.value);
         let mut sources = Vec::from_iter(self.peers.keys().copied());
-        sources.sort_by_key(|node| (Some(*node) == pusher, Some(*node) == place));
+        sources.sort_by_key(|node| {
+            (
+                Some(*node) == pusher,
+                Some(*node) == place,
+                holds_branches(ctx, *node),
+            )
+        });
+        let is_held = self.catalog.held(id).is_some();
         let is_isolated = place.is_some_and(|place| self.reach(ctx, place) == Reach::Isolated);
         let fetch = Fetch {
             id,
             job,
-            installs: purpose == Purpose::Move || self.group.shared.copies.value,
+            installs: is_held || purpose == Purpose::Move || self.group.shared.copies.value,
             sources,
             error: if is_isolated {
                 Error::Isolated
@@ -50,22 +59,30 @@ impl Chats {
             },
             lacking: Vec::new(),
             head: self.catalog.live(id).map(|live| live.head.clone()),
-            manifest: Parts::new(),
+            leaves: Vec::new(),
+            content: None,
             parts: Parts::new(),
             offset: 0,
         };
+        if is_held {
+            return self
+                .worker
+                .ask_disk(ctx, &Operation::Leaves(id), Task::Fetch(fetch.into()));
+        }
         self.ask_source(ctx, fetch)
     }
 
     fn ask_source(&mut self, ctx: &mut Ctx, mut fetch: Fetch) -> Outcome {
         fetch.sources.retain(|node| self.peers.contains_key(node));
         match fetch.sources.last().copied() {
-            Some(peer) => (self.worker).ask_peer(
-                ctx,
-                peer,
-                Ask::Manifest(fetch.id),
-                Task::Fetch(fetch.into()),
-            ),
+            Some(peer) => {
+                let ask = match holds_branches(ctx, peer) {
+                    true => Ask::Delta(fetch.id, fetch.leaves.clone()),
+                    false => Ask::Manifest(fetch.id),
+                };
+                self.worker
+                    .ask_peer(ctx, peer, ask, Task::Fetch(fetch.into()))
+            }
             None if self.is_lost(ctx.node(), &fetch) => {
                 self.catalog.give_up_head(ctx, fetch.id)?;
                 self.worker.inspect(fetch.id);
@@ -89,39 +106,28 @@ impl Chats {
         if from == ctx.node() {
             return self.on_stored(ctx, fetch, reply);
         }
-        let told = reply
-            .read::<Self>()
-            .ok()
-            .filter(|_| self.peers.contains_key(&from));
-        match told {
-            Some(Ok(Answer::Peer(Response(Tell::Manifest(record, parts))))) => {
-                self.catalog.merge(ctx, id, &record)?;
-                if let Record::Live(live) = record
-                    && self.is_newest(id, &live.head)
-                {
-                    (fetch.head, fetch.manifest) = (Some(live.head), parts.clone());
-
-                    let begin = Operation::Begin(id, parts);
-                    return (self.worker).ask_disk(ctx, &begin, Task::Fetch(fetch.into()));
-                }
+        match self.told(reply) {
+            Ok(Tell::Manifest(record, parts)) => {
+                return self.on_offer(ctx, fetch, &record.into(), parts, None);
             }
-            Some(Ok(Answer::Peer(Response(Tell::Bytes(bytes))))) => {
+            Ok(Tell::Delta(entry, parts, content)) => {
+                return self.on_offer(ctx, fetch, &entry, parts, Some(content));
+            }
+            Ok(Tell::Bytes(bytes)) => {
                 let end = u32::try_from(bytes.len())
                     .ok()
                     .and_then(|it| it.checked_add(fetch.offset));
                 if let Some(((part, length), end)) = fetch.parts.last().copied().zip(end)
                     && (fetch.offset + 1..=length).contains(&end)
                 {
-                    let write = Operation::Write(id, part, fetch.offset, bytes);
+                    let write = Operation::Write(part, fetch.offset, bytes);
                     fetch.offset = end;
                     return (self.worker).ask_disk(ctx, &write, Task::Fetch(fetch.into()));
                 }
                 fetch.error = Error::Changed;
             }
-            Some(Err(why @ (Error::Changed | Error::Disk(_) | Error::Restarting))) => {
-                fetch.error = why
-            }
-            Some(Err(Error::NotFound)) => {
+            Err(why @ (Error::Changed | Error::Disk(_) | Error::Restarting)) => fetch.error = why,
+            Err(Error::NotFound) => {
                 fetch.lacking.push(from);
                 if self
                     .catalog
@@ -131,14 +137,45 @@ impl Chats {
                     fetch.error = Error::NotFound;
                 }
             }
-            Some(_) | None => {}
+            Ok(_) | Err(_) => {}
         }
         fetch.sources.pop();
         self.ask_source(ctx, fetch)
     }
 
-    fn is_newest(&self, id: ChatId, head: &Head) -> bool {
-        (self.catalog.live(id)).is_some_and(|live| live.head.version == head.version)
+    fn on_offer(
+        &mut self,
+        ctx: &mut Ctx,
+        mut fetch: Fetch,
+        entry: &Entry,
+        parts: Parts,
+        content: Option<Content>,
+    ) -> Outcome {
+        let id = fetch.id;
+        self.catalog.merge(ctx, id, entry)?;
+        let both = entry.record.live().zip(self.catalog.live(id));
+        let Some((offered, live)) =
+            both.filter(|(it, known)| it.head.version == known.head.version)
+        else {
+            fetch.sources.pop();
+            return self.ask_source(ctx, fetch);
+        };
+        let install = fetch.installs.then(|| Install {
+            is_successor: self
+                .catalog
+                .held(id)
+                .is_some_and(|it| it.version.leads_to(&live.head.version)),
+            is_spare: fetch.job.is_none() && live.head.place.value != ctx.node(),
+            label: live.label(),
+            origin: Some(live.origin).filter(|node| *node != ctx.node()),
+            branch_of: live.branch_of,
+        });
+        (fetch.head, fetch.content) = (Some(offered.head.clone()), content);
+        self.worker.ask_disk(
+            ctx,
+            &Operation::Begin(id, parts, install),
+            Task::Fetch(fetch.into()),
+        )
     }
 
     fn on_stored(&mut self, ctx: &mut Ctx, mut fetch: Fetch, reply: &Reply) -> Outcome {
@@ -154,28 +191,15 @@ impl Chats {
                     fetch.offset = 0;
                 }
             }
-            Ok(Ok(Done::File(file))) => {
-                self.catalog.observe(ctx, id, file.as_ref())?;
-                // A picture that the other computer has lost is still here.
-                let both = file.zip(fetch.head.as_ref());
-                if fetch.installs && both.is_some_and(|(file, head)| file.digest != head.digest) {
-                    self.keep_file(ctx, &fetch, true)?;
-                }
-                return self.finish(id, job, Ok(()));
+            Ok(Ok(Done::Leaves(leaves))) => {
+                fetch.leaves = leaves;
+                return self.ask_source(ctx, fetch);
             }
-            Ok(Err(Fault::Changed)) => {
-                self.worker.inspect(id);
-                return self.finish(id, job, Err(Error::Changed));
+            Ok(Ok(Done::Merged(file, includes))) => {
+                return self.on_merged(ctx, fetch, &file, includes);
             }
-            Ok(Err(fault @ (Fault::Ahead | Fault::Diverged))) => {
-                self.finish(id, job, Err(Error::Changed))?;
-                return self.keep_file(ctx, &fetch, fault == Fault::Ahead);
-            }
-            Ok(Err(Fault::Disk(why))) => return self.finish(id, job, Err(Error::Disk(why))),
-            Ok(Ok(Done::Scanned(..) | Done::Checksum(_) | Done::Bytes(_))) | Err(_) => {
-                self.worker.on_lost();
-                return self.finish(id, job, Err(Error::Restarting));
-            }
+            Ok(Ok(Done::File(_))) => return self.finish(id, job, Ok(())),
+            Ok(_) | Err(_) => return self.on_fault(id, job, reply),
         }
         match (fetch.parts.last().copied(), fetch.sources.last().copied()) {
             (Some((part, _)), Some(peer)) if self.peers.contains_key(&peer) => {
@@ -183,43 +207,43 @@ impl Chats {
                 (self.worker).ask_peer(ctx, peer, read, Task::Fetch(fetch.into()))
             }
             (Some(_), _) => self.ask_source(ctx, fetch),
-            (None, _) => self.install(ctx, fetch),
+            (None, _) => {
+                let digest = fetch.head.as_ref().map(|it| it.digest).unwrap_or_default();
+                self.worker.ask_disk(
+                    ctx,
+                    &Operation::Finish(id, digest),
+                    Task::Fetch(fetch.into()),
+                )
+            }
         }
     }
 
-    /// The file here has something that the fetched version lacks.
-    fn keep_file(&mut self, ctx: &mut Ctx, fetch: &Fetch, is_ahead: bool) -> Outcome {
-        let Some((held, head)) = self.catalog.held(fetch.id).zip(fetch.head.as_ref()) else {
+    /// A union that has more than the source is published, so that the source fetches it in turn.
+    fn on_merged(
+        &mut self,
+        ctx: &mut Ctx,
+        fetch: Fetch,
+        file: &Summary,
+        includes: bool,
+    ) -> Outcome {
+        let Some(head) = fetch.head else {
             return Ok(());
         };
-        if !is_ahead {
-            let branch = make_branch(&self.catalog, fetch.id, held, &head.version);
-            return self.operate(ctx, fetch.id, &branch);
-        }
-        let version = head.version.next(ctx.random(), held.turns);
-        // That publishes it.
-        self.worker.inspect(fetch.id);
-        self.catalog.adopt(ctx, fetch.id, version)
-    }
-
-    fn install(&mut self, ctx: &mut Ctx, fetch: Fetch) -> Outcome {
-        let (id, held, head) = (fetch.id, self.catalog.held(fetch.id), fetch.head.clone());
-        let Some((head, live)) = head.zip(self.catalog.live(id)) else {
-            return self.finish(id, fetch.job, Err(Error::Changed));
+        let is_same =
+            file.digest == head.digest && fetch.content.is_none_or(|it| it == file.content);
+        let version = match (is_same, includes) {
+            (true, _) => head.version,
+            (false, true) => head.version.next(ctx.random(), file.turns),
+            // Version 0.4 then keeps its own branch as a separate chat.
+            (false, false) => head.version.rival(ctx.random(), file.turns),
         };
-        let install = fetch.installs.then(|| Install {
-            replaces: held.map(|it| it.digest),
-            compares: held.is_some_and(|it| {
-                !it.version.leads_to(&head.version) || it.version == head.version
-            }),
-            label: live.label(),
-            origin: Some(live.origin).filter(|node| *node != ctx.node()),
-            branch_of: live.branch_of,
-        });
-        if fetch.installs {
-            self.catalog.expect(ctx, (id, head.digest, head.version))?;
-        }
-        let finish = Operation::Finish(id, head.digest, fetch.manifest.clone(), install);
-        (self.worker).ask_disk(ctx, &finish, Task::Fetch(fetch.into()))
+        self.catalog.observe_as(
+            ctx,
+            fetch.id,
+            file,
+            (version, None),
+            fetch.content.is_none(),
+        )?;
+        self.finish(fetch.id, fetch.job, Ok(()))
     }
 }

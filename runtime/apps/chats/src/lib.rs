@@ -1,6 +1,6 @@
 //! Chats: one list of a person's chats on all of that person's computers.
 //!
-//! It uses only the public runtime. A driver has the files ([`store`]).
+//! It uses only the public runtime. Its driver ([`store`]) is the only writer of the files.
 //!
 //! # Role
 //! Each linked computer has a record of every chat: its title, its newest version, and where that
@@ -13,30 +13,33 @@
 //! | `sync`   | what they ask and answer each other             |
 //! | `catalog`| the records, and the versions on this disk      |
 //! | `plan`   | the next step for one chat                      |
-//! | `worker` | takes those steps; `fetch` gets a chat's parts  |
+//! | `worker` | takes those steps; see `fetch` and `release`    |
 //! | `jobs`   | what a user is waiting for                      |
 //!
 //! # Invariants
 //! Nothing about a chat goes to a computer that is not linked, or that `auto-gossip` isolates. A
-//! copy is deleted only after that version or a later one was read back from another file. A
-//! version that does not lead to the newest one becomes a branch. A file that its user has not
-//! written, as after a restore, is compared with the newest version by its content. A tombstone is
-//! final once a linked computer has it.
+//! chat is a tree of messages, and two copies merge into their union. A copy is deleted only after
+//! all that it holds was read back from another disk. A tombstone is final once a linked computer
+//! has it, and deletes only the messages that were known where it was made.
 //!
 //! # After restart
-//! It reads all files again before it answers for any. Jobs and the code are lost. Without a link
-//! it reads and saves nothing.
+//! It reads all files again before it answers for any. Jobs and the code are lost, and so are
+//! changes that a full disk has not taken. Without a link it saves only tombstones.
 
 mod api;
 mod catalog;
+mod clock;
 mod code;
 mod fetch;
 mod group;
 mod jobs;
+mod links;
 mod plan;
 mod record;
+mod release;
 pub mod store;
 mod sync;
+mod tombstones;
 mod user;
 mod version;
 mod worker;
@@ -46,6 +49,7 @@ pub use api::{
     Row, Status,
 };
 pub use jobs::MOVED_MAX;
+pub use links::SavedLinks;
 
 use actor::{Actor, Context, Event, Name, NodeId, Outcome, Registration, Reply, Sender};
 use catalog::Catalog;
@@ -60,6 +64,8 @@ use worker::Worker;
 
 /// The actor's name.
 pub const CHATS: Name<Chats> = Name::new("chats");
+/// Announces that a computer holds branches. Version 0.4 has no actor of this name.
+const BRANCHES: Name<Branches> = Name::new("chats.branches");
 
 /// How often linked computers compare cursors, and failed steps are tried again. It covers lost
 /// announcements, and changes that reach a computer through a third one.
@@ -71,7 +77,8 @@ const PEER_WAIT: Duration = Duration::from_secs(12);
 
 /// The key of the saved links. It has a value on a computer that was ever linked.
 pub const GROUP: &str = "group";
-const NAMES: &str = "names";
+/// The key of the linked computers' last names.
+pub const NAMES: &str = "names";
 
 type Ctx = Context<Chats>;
 type Answered = Result<Answer, Error>;
@@ -116,8 +123,28 @@ enum Awaited {
     Link(Asker),
     /// Another computer's reply, which goes to the user as it is.
     Forward(Asker),
-    /// The driver's reply for another computer about this chat, and the prepared answer.
-    Serve(Asker, ChatId, Option<api::Tell>),
+    /// The driver's reply for another computer about this chat, with its record at that time.
+    Serve(Asker, ChatId, sync::Wanted, Option<record::Entry>),
+    /// The driver's reply to a user's write.
+    Write(Asker, Option<ChatId>),
+}
+
+/// It does nothing: members see the names of shared actors, and that is its message.
+#[derive(Serialize, Deserialize)]
+struct Branches;
+
+impl Actor for Branches {
+    type Message = ();
+    type Reply = ();
+    type Tag = ();
+
+    fn handle(&mut self, _: &mut Context<Self>, _: Sender<()>, (): ()) -> Outcome {
+        Ok(())
+    }
+}
+
+fn holds_branches(ctx: &Ctx, node: NodeId) -> bool {
+    ctx.group(BRANCHES).contains(&BRANCHES.at(node))
 }
 
 impl Chats {
@@ -125,6 +152,13 @@ impl Chats {
     pub fn registration() -> Registration {
         let registration = Registration::new(CHATS, Self::default);
         registration.shared().in_all_networks()
+    }
+
+    /// Register this too, or other computers take this one for version 0.4.
+    pub fn announcement() -> Registration {
+        Registration::new(BRANCHES, || Branches)
+            .shared()
+            .in_all_networks()
     }
 
     fn is_linked(&self, me: NodeId) -> bool {
@@ -135,7 +169,7 @@ impl Chats {
     fn regroup(&mut self, ctx: &mut Ctx) -> Outcome {
         let me = ctx.node();
         if self.group.follow(me, ctx.members()) {
-            self.catalog.forget_unshared_deletions(ctx);
+            self.catalog.forget_unshared_deletions(ctx)?;
         }
         if self.group != self.saved {
             ctx.save(GROUP, &self.group)?;
@@ -185,6 +219,11 @@ impl Actor for Chats {
     type Reply = Answered;
     type Tag = Tag;
 
+    /// Four KiB for each of the most records, of which a chat usually takes one.
+    const STORAGE_BYTES: usize = 400 << 20;
+    /// Deleting and unlinking must work on a full disk. Losing them in a crash is like a restore.
+    const RETRIES_WRITES: bool = true;
+
     fn start(&mut self, ctx: &mut Ctx) -> Outcome {
         self.saved = ctx.load(GROUP)?.unwrap_or_default();
         self.names = ctx.load(NAMES)?.unwrap_or_default();
@@ -217,7 +256,7 @@ impl Actor for Chats {
             self.announce(ctx)?;
         } else {
             (self.is_ticking, self.worker.is_check_due) = (false, true);
-            self.worker.retry(&mut self.catalog);
+            self.worker.probe(&mut self.catalog);
             self.regroup(ctx)?;
             for peer in Vec::from_iter(self.peers.keys().copied()) {
                 self.sync(ctx, peer)?;
@@ -235,11 +274,20 @@ impl Actor for Chats {
                     .on_synced(ctx, peer, &reply)
                     .and_then(|()| self.settle(ctx));
             }
+            Awaited::Write(user, id) => {
+                id.into_iter().for_each(|id| self.worker.inspect(id));
+                (
+                    user,
+                    reply
+                        .read::<store::Store>()
+                        .map_or(Err(Error::Restarting), |_| Ok(Answer::Done)),
+                )
+            }
             Awaited::Link(user) => (user, self.on_linked(ctx, &reply)?),
             Awaited::Forward(user) => (user, reply.read::<Self>().unwrap_or(Err(Error::Offline))),
-            Awaited::Serve(peer, id, prepared) if self.peers.contains_key(&peer.node()) => {
-                let answer = sync::served(&reply, prepared);
-                // The page's report of a write may have been lost.
+            Awaited::Serve(peer, id, wanted, entry) if self.peers.contains_key(&peer.node()) => {
+                let answer = sync::served(&reply, wanted, entry);
+                // The file may have been changed by hand.
                 if answer == Err(Error::Changed) {
                     self.worker.inspect(id);
                 }
@@ -265,7 +313,7 @@ impl Actor for Chats {
         vec![
             ("computers online", self.peers.len().to_string()),
             ("records", self.catalog.len().to_string()),
-            ("chats here", self.catalog.held_ids().count().to_string()),
+            ("chats here", self.catalog.held_count().to_string()),
             ("unsettled", self.worker.backlog(&self.catalog).to_string()),
             ("announcements", self.announcements.to_string()),
             ("records received", self.received.to_string()),

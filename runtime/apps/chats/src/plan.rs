@@ -2,21 +2,21 @@
 
 use crate::catalog::{Catalog, Held};
 use crate::record::{Live, NOWHERE, Record};
-use crate::store::Operation;
+use crate::store::{Clock, Deleted, Operation};
 use crate::version::Version;
 use crate::{ChatId, NodeId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
     Nothing,
-    /// The file has the newest content under another version.
-    Adopt(Version),
+    /// It is the remainder of a chat, and has messages that this clock has deleted since.
+    Delete(Clock),
     /// Its place is not one of the user's computers.
     Claim,
     /// The newest version has left with an unlinked computer, and cannot be compared with this.
     GiveUpHead,
     Disk(Operation),
-    /// Fetch the newest version.
+    /// Fetch the newest version, and merge it into the file here.
     Fetch,
     /// Delete this copy once that computer has read the chat back from its disk.
     Release(NodeId),
@@ -34,11 +34,19 @@ pub(crate) struct Inputs {
     pub(crate) is_place_own: bool,
     pub(crate) is_place_unlinked: bool,
     pub(crate) may_claim: bool,
+    /// Whether its place is online, and holds branches.
+    pub(crate) has_branches_at_place: bool,
 }
 
 pub(crate) fn plan(catalog: &Catalog, id: ChatId, inputs: Inputs) -> Plan {
     match (catalog.record(id), catalog.held(id)) {
-        (Some(Record::Live(live)), Some(held)) => of_held(catalog, id, live, held, inputs),
+        (Some(Record::Live(live)), Some(held)) => {
+            let deleted = catalog.deleted_before(id);
+            match held.first.stamps().any(|it| deleted.covers(it)) {
+                true => Plan::Delete(deleted),
+                false => of_held(id, live, held, inputs),
+            }
+        }
         (Some(Record::Live(live)), None)
             if inputs.is_place_unlinked && live.origin == live.head.place.value =>
         {
@@ -58,103 +66,55 @@ fn wants(live: &Live, inputs: Inputs) -> bool {
     inputs.wants_copy || live.head.place.value == inputs.me
 }
 
-fn of_held(catalog: &Catalog, id: ChatId, live: &Live, held: &Held, inputs: Inputs) -> Plan {
+fn of_held(id: ChatId, live: &Live, held: &Held, inputs: Inputs) -> Plan {
     let head = &live.head;
-    let is_current = held.digest == head.digest;
-    let is_behind = held.version.leads_to(&head.version) && held.version != head.version;
-    let (is_lost, is_related) = (
-        head.place.value == NOWHERE,
-        held.version.is_related_to(&head.version),
-    );
-    if is_current && held.version != head.version {
-        Plan::Adopt(head.version.clone())
-    } else if is_current && is_lost {
+    let (is_current, is_lost) = (held.is(head), head.place.value == NOWHERE);
+    let is_behind = held.version.leads_to(&head.version);
+    let is_abandoned = !inputs.is_place_own && inputs.may_claim;
+    if is_current && (is_lost || is_abandoned) {
         Plan::Claim
-    } else if is_lost || !is_related && inputs.is_place_own {
-        Plan::Fetch
-    } else if !is_related && inputs.is_place_unlinked {
+    } else if is_abandoned && !is_behind && !is_lost {
         Plan::GiveUpHead
-    } else if !is_current && !is_behind {
-        Plan::Disk(make_branch(catalog, id, held, &head.version))
-    } else if !is_current && (wants(live, inputs) || inputs.is_place_own) {
-        // Also before a release: this copy may have a picture that the newest version has lost.
+    } else if held.is_flat && inputs.has_branches_at_place
+        || !is_current && (is_lost || inputs.is_place_own || wants(live, inputs))
+    {
+        // Also before a release: this copy may have something that the newest version lacks.
         Plan::Fetch
-    } else if !wants(live, inputs) && inputs.is_place_own {
-        Plan::Release(head.place.value)
-    } else if is_current && !inputs.is_place_own && inputs.may_claim {
-        Plan::Claim
     } else if held.label != live.label() {
         Plan::Disk(Operation::Relabel(id, live.label()))
+    } else if !wants(live, inputs) && inputs.is_place_own {
+        Plan::Release(head.place.value)
     } else {
         Plan::Nothing
     }
 }
 
-/// Moves a file that has diverged from the version `head` out of its way.
-pub(crate) fn make_branch(catalog: &Catalog, id: ChatId, held: &Held, head: &Version) -> Operation {
-    branch_off(catalog, id, derived(id, held.version.fork_from(head)), held)
-}
-
-/// Copies the file to the id of its branch, or reads that copy back if it exists. The worker then
-/// deletes the file.
-fn branch_off(catalog: &Catalog, id: ChatId, branch: ChatId, held: &Held) -> Operation {
-    let covers = |other: &Held| other.digest == held.digest || is_later(other, held);
-    // Another version may have that id already.
-    let spare = derived(
-        branch,
-        held.version.run().wrapping_add(held.version.rank().0),
-    );
-    let mut ids = [branch, spare].into_iter();
-    match ids.find(|to| catalog.held(*to).is_none_or(covers)) {
-        Some(to) => catalog.held(to).map_or_else(
-            || fork(id, held, to, 0),
-            |copy| Operation::Parts(to, copy.digest),
-        ),
-        None => branch_off(catalog, id, derived(spare, 0), held),
-    }
-}
-
-fn is_later(one: &Held, other: &Held) -> bool {
-    other.version.leads_to(&one.version) && other.version != one.version
-}
-
-/// The deleted messages go. Those that were added here meanwhile become a chat of their own.
-fn of_deleted(catalog: &Catalog, id: ChatId, deleted: &[Version], held: &Held) -> Operation {
-    let remove = Operation::Remove(id, Some(held.digest));
-    // Of a copy that is too far behind nobody can tell which messages are new.
+/// The deleted messages go. Those that were added meanwhile become a chat of their own.
+fn of_deleted(catalog: &Catalog, id: ChatId, versions: &[Version], held: &Held) -> Operation {
     let own = &held.version;
-    if (deleted.iter()).any(|it| own.leads_to(it) || own.is_forgotten_by(it)) {
-        return remove;
-    }
-    let mut branches = deleted
+    let is_known = versions.iter().any(|it| own.leads_to(it));
+    let clock = catalog.clock(id).filter(|_| !is_known).cloned();
+    let is_related = versions.iter().any(|it| own.is_related_to(it));
+    let common = held
+        .history
         .iter()
-        .map(|it| derived(id, held.version.fork_from(it)));
-    if let Some(branch) = branches.find(|branch| catalog.record(*branch).is_some()) {
-        return branch_off(catalog, id, branch, held);
-    }
-    let common = deleted.iter().map(|it| held.version.common_turns(it));
-    let skip = common.max().unwrap_or(0);
-    let [a, b, c, d, e, f, g, h, ..] = held.digest;
-    let rest = derived(id, u64::from_le_bytes([a, b, c, d, e, f, g, h]));
-    match held.turns <= skip || catalog.record(rest).is_some() {
-        true => remove,
-        false => fork(id, held, rest, skip),
-    }
-}
-
-const fn fork(from: ChatId, held: &Held, to: ChatId, skip: u32) -> Operation {
-    Operation::Fork {
-        from,
-        digest: held.digest,
-        to,
-        skip,
-    }
-}
-
-/// An id that every computer derives alike: a round of `SplitMix64`.
-pub(crate) const fn derived(id: ChatId, salt: u64) -> ChatId {
-    let mut bits = (id.0 ^ salt.rotate_left(32)).wrapping_add(0x9e37_79b9_7f4a_7c15);
-    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    ChatId(bits ^ (bits >> 31))
+        .rfind(|(rank, _)| versions.iter().any(|it| it.includes(*rank)));
+    // Of a restored file only what was added since is new. One that is too far behind has nothing.
+    let is_restored =
+        !is_related && clock.is_none() && !versions.iter().any(|it| own.is_forgotten_by(it));
+    let known = common.or_else(|| held.history.first().filter(|_| is_restored));
+    let known = known.filter(|_| !is_known).map(|(_, messages)| *messages);
+    let turns = versions.iter().map(|it| own.common_turns(it)).max();
+    let turns = turns
+        .filter(|_| !is_known && (is_related || known.is_some()))
+        .unwrap_or(u32::MAX);
+    Operation::Prune(
+        id,
+        held.content.unwrap_or_default(),
+        Deleted {
+            clock,
+            turns,
+            known,
+        },
+    )
 }

@@ -1,6 +1,6 @@
 //! What all of a person's computers know about a chat. Records merge in any order.
 
-use crate::store::{Digest, Label, Summary};
+use crate::store::{Clock, Digest, Label, Summary};
 use crate::version::Version;
 use crate::{ChatId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -141,6 +141,42 @@ impl Record {
             }
             Self::Deleted(all) => 20 + all.iter().map(Version::weight).sum::<usize>(),
         }
+    }
+}
+
+/// A record with what version 0.4 does not know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) record: Record,
+    /// The messages that are known of. A tombstone has those that were known where it was made.
+    pub(crate) clock: Option<Clock>,
+}
+
+impl From<Record> for Entry {
+    fn from(record: Record) -> Self {
+        Self {
+            record,
+            clock: None,
+        }
+    }
+}
+
+impl Entry {
+    pub(crate) fn merge(&mut self, other: &Self) {
+        match (self.record.live(), other.record.live()) {
+            (None, Some(_)) => return,
+            (Some(_), None) => self.clock = None,
+            _ => {}
+        }
+        self.record.merge(&other.record);
+        if let Some(clock) = &other.clock {
+            self.clock.get_or_insert_default().merge(clock);
+        }
+    }
+
+    /// About how many bytes it takes in a message, at most.
+    pub(crate) fn weight(&self) -> usize {
+        self.record.weight() + self.clock.as_ref().map_or(0, |it| it.stamps().len() * 15)
     }
 }
 

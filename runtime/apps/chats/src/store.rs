@@ -1,8 +1,9 @@
 //! What the actor asks of the driver that has the chats' files.
 //!
-//! The page writes the same files. So each operation that replaces or deletes one names the digest
-//! that it expects, and does nothing if the file has another.
+//! A user's write does not wait for the worker, and people restore files by hand. So an operation
+//! that deletes a file names the content that it expects, and does nothing if the file has another.
 
+pub use crate::clock::{Clock, Stamp};
 use crate::{ChatId, NodeId};
 use actor::{Driver, Name};
 use bytes::Bytes;
@@ -17,9 +18,12 @@ pub type Store = Driver<Operation, Result<Done, Fault>>;
 /// Bytes that are read, sent and written at a time. They fit into a message.
 pub const CHUNK_BYTES: usize = 192 << 10;
 /// Summaries in one reply. With the longest titles they fit into a message.
-pub const SCAN_MAX: usize = 128;
+pub const SCAN_MAX: usize = 64;
+/// Ids of chats or messages in one request or reply.
+pub const IDS_MAX: usize = 8_192;
 
-/// Of a chat's system prompt, its messages, and the keys and lengths of its pictures.
+/// A message's id, or the digest of a chat's current branch: its system prompt, its messages, and
+/// the keys and lengths of its pictures. Version 0.4 knows no other branch.
 pub type Digest = [u8; 16];
 
 /// What a user can change without changing the chat.
@@ -31,55 +35,36 @@ pub struct Label {
     pub folder: String,
 }
 
-/// The last versions that a file had before its user wrote to it, each with the number of its
-/// messages that are still unchanged. This tells an edit from a file that was restored or damaged.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ancestors(Vec<(Digest, u32)>);
-
-impl Ancestors {
-    /// Writes that the actor may miss in a row. After more, it compares the copies' contents.
-    const MAX: usize = 8;
-
-    /// Records a write that keeps the first `kept` messages of the version with this digest.
-    pub fn push(&mut self, digest: Digest, kept: usize) {
-        let kept = u32::try_from(kept).unwrap_or(u32::MAX);
-        self.0.push((digest, kept));
-        self.0.drain(..self.0.len().saturating_sub(Self::MAX));
-        self.0.iter_mut().for_each(|it| it.1 = it.1.min(kept));
-    }
-
-    /// Forgets a version that the file has again. Otherwise later damage would pass for an edit.
-    pub fn forget(&mut self, digest: Digest) {
-        self.0.retain(|it| it.0 != digest);
-    }
-
-    pub(crate) fn kept_of_last(&self) -> Option<u32> {
-        self.0.last().map(|it| it.1)
-    }
-
-    /// Whether there are none.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(crate) fn kept_of(&self, digest: Digest) -> Option<u32> {
-        self.0.iter().rfind(|it| it.0 == digest).map(|it| it.1)
-    }
+/// Identifies all that a chat holds, in all of its branches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Content {
+    /// A checksum of its messages' ids, in any order.
+    pub messages: u64,
+    /// A checksum of its pictures' keys and lengths.
+    pub pictures: u64,
+    /// The sum of those lengths.
+    pub picture_bytes: u64,
 }
 
-/// A number that changes when a chat is added to these or taken from them.
-pub fn checksum(ids: impl IntoIterator<Item = ChatId>) -> u64 {
-    ids.into_iter()
-        .fold(0, |sum, id| sum ^ crate::plan::derived(id, 0).0)
+/// What was found when a chat was read back from the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Proof {
+    /// Its content.
+    pub content: Content,
+    /// The digest of its pictures' bytes.
+    pub pictures: Digest,
+    /// Whether it has more than its current branch.
+    pub has_branches: bool,
 }
 
 /// A chat's file, without its messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Of its content.
+    /// Of its current branch.
     pub digest: Digest,
-    /// The number of its messages.
+    /// Of all its branches.
+    pub content: Content,
+    /// The number of messages in its current branch.
     pub turns: u32,
     /// The beginning of its first question.
     pub title: String,
@@ -91,17 +76,24 @@ pub struct Summary {
     pub origin: Option<NodeId>,
     /// The chat from which it has branched off.
     pub branch_of: Option<ChatId>,
-    /// The versions that its user has made it from.
-    pub ancestors: Ancestors,
+    /// Its latest values of [`Content::messages`], each with the number of turns that it had by
+    /// then. They tell a file that has grown from one that was restored or damaged.
+    pub history: Vec<(u64, u32)>,
+    /// Each writer's first message.
+    pub first: Clock,
+    /// Each writer's last message.
+    pub last: Clock,
 }
 
 /// One of a chat's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Part {
-    /// Its messages.
+    /// Its current branch, in the format of version 0.4.
     Text,
     /// The picture with this key.
     Picture(u64),
+    /// The messages that one computer lacks. The number names the offer.
+    Delta(u64),
 }
 
 /// Files of a chat, each with its length.
@@ -110,10 +102,10 @@ pub type Parts = Vec<(Part, u32)>;
 /// How a chat that has arrived is saved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Install {
-    /// The digest of the file that it replaces. Without one there must be no file.
-    pub replaces: Option<Digest>,
-    /// Whether that file is no known ancestor, and must stay unless the new one has all of it.
-    pub compares: bool,
+    /// Whether it was made from the version here, whatever the clocks say.
+    pub is_successor: bool,
+    /// Whether it is only a spare copy, which must leave room for new chats.
+    pub is_spare: bool,
     /// As in [`Summary`].
     pub label: Label,
     /// As in [`Summary`].
@@ -122,75 +114,91 @@ pub struct Install {
     pub branch_of: Option<ChatId>,
 }
 
-/// An operation on the chats of the node's own user. It never touches those of other browsers.
+/// Which messages of a chat its user has deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deleted {
+    /// Those that this clock covers. Version 0.4 deletes without a clock.
+    pub clock: Option<Clock>,
+    /// Without a clock or a stamp: so many turns of the current branch,
+    pub turns: u32,
+    /// and all that the file had at this value of [`Content::messages`], or else all branches.
+    pub known: Option<u64>,
+}
+
+/// An operation on the chats of the node's own user. Only `Apply` touches those of other browsers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
-    /// Summarize the next [`SCAN_MAX`] chats after this id: [`Done::Scanned`].
+    /// Write the change that waits under this ticket: [`Done::Written`].
+    Apply(u64, Stamp),
+    /// Summarize up to [`SCAN_MAX`] chats after this id: [`Done::Scanned`].
     Scan(Option<ChatId>),
-    /// The [`checksum`] of all chats that have a file: [`Done::Checksum`].
-    Checksum,
+    /// List the chats whose files have changed since the last time: [`Done::Changed`].
+    Changes,
     /// Summarize one: [`Done::File`].
     Inspect(ChatId),
-    /// Read one back, and list its parts if it has this digest: [`Done::Parts`].
-    Parts(ChatId, Digest),
+    /// List the last message of each branch: [`Done::Leaves`].
+    Leaves(ChatId),
+    /// Read a chat with this digest back, and all of its pictures: [`Done::Proof`].
+    ReadBack(ChatId, Digest),
+    /// Prepare a chat with this digest for a computer that has these leaves, or else for version
+    /// 0.4: [`Done::Offer`].
+    Offer(ChatId, Digest, Option<Vec<Digest>>),
     /// Read a part from this offset on: [`Done::Bytes`].
     Read(ChatId, Part, u32),
-    /// Prepare for a chat with these parts. [`Done::Parts`] has those that are not here yet.
-    Begin(ChatId, Parts),
-    /// Append to a part that is arriving, which has this length so far.
-    Write(ChatId, Part, u32, Bytes),
-    /// Check that these parts have arrived and have this digest, and let the page read them. With
-    /// an [`Install`] the chat is saved durably too. The reply is [`Done::File`].
-    Finish(ChatId, Digest, Parts, Option<Install>),
+    /// Prepare for a chat with these parts, which is saved if there is an [`Install`].
+    /// [`Done::Parts`] has those that are not here yet.
+    Begin(ChatId, Parts, Option<Install>),
+    /// Append to a part that is arriving, which has this length so far: [`Done::Written`].
+    Write(Part, u32, Bytes),
+    /// Check that what has arrived has this digest. It is then merged into the chat here
+    /// ([`Done::Merged`]), or kept for reading ([`Done::File`]).
+    Finish(ChatId, Digest),
     /// Give a chat this label: [`Done::File`].
     Relabel(ChatId, Label),
-    /// Copy a chat to a new id, without its first `skip` messages. [`Done::File`] is about the
-    /// copy.
-    Fork {
-        /// The chat.
-        from: ChatId,
-        /// Its digest.
-        digest: Digest,
-        /// An id without a file.
-        to: ChatId,
-        /// With none, the copy is marked as a branch.
-        skip: u32,
-    },
-    /// Delete a chat, if it has this digest or none is given, and what has arrived of it. The reply
-    /// is [`Done::File`].
-    Remove(ChatId, Option<Digest>),
-    /// Delete what is left of a deleted chat: what has arrived of it, pictures without their text,
-    /// and a damaged file. The reply is [`Done::File`].
+    /// Delete a chat with this content, and move the messages that its user has not deleted to
+    /// [`ChatId::remainder`]: [`Done::File`].
+    Prune(ChatId, Content, Deleted),
+    /// Delete a copy with this content: [`Done::File`].
+    Release(ChatId, Content),
+    /// Delete all files of a chat: [`Done::File`].
+    Remove(ChatId),
+    /// The same, unless its text can be read.
     Sweep(ChatId),
 }
 
 /// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
-    /// Chats in the order of their ids, the id after which the next scan begins, and up to
-    /// [`SCAN_MAX`] chats of which only remains are there.
-    Scanned(Vec<(ChatId, Summary)>, Option<ChatId>, Vec<ChatId>),
-    /// See [`checksum`].
-    Checksum(u64),
+    /// Chats in the order of their ids, and the id after which the next scan begins. A chat without
+    /// a summary has only pictures, or an unreadable text.
+    Scanned(Vec<(ChatId, Option<Summary>)>, Option<ChatId>),
+    /// Up to [`IDS_MAX`] chats. The others follow next time.
+    Changed(Vec<ChatId>),
     /// The file as it is now.
     File(Option<Summary>),
+    /// The same, and whether its current branch includes the one that has arrived.
+    Merged(Summary, bool),
+    /// The newest [`IDS_MAX`].
+    Leaves(Vec<Digest>),
+    /// The chat is on the disk.
+    Proof(Proof),
+    /// The parts to fetch, and all that the chat holds.
+    Offer(Parts, Content),
     /// Parts of a chat.
     Parts(Parts),
     /// Up to [`CHUNK_BYTES`].
     Bytes(Bytes),
-    /// The bytes are written.
+    /// The operation is done.
     Written,
 }
 
-/// Why an operation has done nothing.
+/// Why an operation has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fault {
     /// A file is not as expected.
     Changed,
-    /// The file has all that has arrived, and more.
-    Ahead,
-    /// The file and what has arrived each have something that the other lacks.
-    Diverged,
-    /// A sentence about the disk, or about the limits on saved chats.
+    /// There is no room for more chats. A sentence says why.
+    Full(String),
+    /// A sentence about this chat's files.
     Disk(String),
 }

@@ -3,15 +3,15 @@
 use crate::api::{Ask, Tell};
 use crate::group::Shared;
 use crate::jobs::Purpose;
-use crate::record::Record;
-use crate::store::{Done, Fault, Operation, Parts, STORE, Store};
+use crate::record::Entry;
+use crate::store::{Digest, Done, Fault, Operation, STORE, Store};
 use crate::{
     Answer, Answered, Asker, Awaited, CHATS, Chats, Ctx, Error, Message, NodeId, PEER_WAIT,
 };
-use crate::{ChatId, Question, Response, Tag};
+use crate::{ChatId, Question, Response, Tag, holds_branches};
 use actor::{Failure, Outcome, Reply};
 use serde::{Deserialize, Serialize};
-use std::collections::btree_map::Entry;
+use std::collections::btree_map::Entry::Vacant;
 
 /// Asks that may wait for the driver or another computer. Each computer has one or two open.
 const RELAYED_MAX: usize = 64;
@@ -38,27 +38,40 @@ impl Peer {
     }
 }
 
+/// The cursors of version 0.4 have other keys, because they have passed records without clocks.
 pub(crate) fn cursor_key(peer: NodeId) -> String {
-    format!("{CURSOR}{peer}")
+    format!("{CURSOR}2/{peer}")
 }
 
 fn tell(tell: Tell) -> Answered {
     Ok(Answer::Peer(Response(tell)))
 }
 
-/// Passes the driver's reply on to the computer that has asked. `prepared` is the answer if a chat
-/// was read back whole.
-pub(crate) fn served(reply: &Reply, prepared: Option<Tell>) -> Answered {
-    match (reply.read::<Store>(), prepared) {
-        (Ok(Ok(Done::Parts(parts))), Some(Tell::Manifest(record, _))) => {
-            tell(Tell::Manifest(record, parts))
-        }
-        (Ok(Ok(Done::Parts(_))), Some(confirmed)) => tell(confirmed),
-        (Ok(Ok(Done::Bytes(bytes))), _) => tell(Tell::Bytes(bytes)),
-        (Ok(Err(Fault::Changed | Fault::Ahead | Fault::Diverged)), _) => Err(Error::Changed),
-        (Ok(Err(Fault::Disk(why))), _) => Err(Error::Disk(why)),
-        (Ok(Ok(_)) | Err(_), _) => Err(Error::Restarting),
-    }
+/// What another computer wants of this disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Wanted {
+    Manifest,
+    Delta,
+    Confirmation,
+    Proof,
+    Bytes,
+}
+
+/// Passes the driver's reply on to the computer that has asked.
+pub(crate) fn served(reply: &Reply, wanted: Wanted, entry: Option<Entry>) -> Answered {
+    let done = reply.read::<Store>().map_err(|_| Error::Restarting)?;
+    let done = done.map_err(|fault| match fault {
+        Fault::Changed => Error::Changed,
+        Fault::Disk(why) | Fault::Full(why) => Error::Disk(why),
+    })?;
+    tell(match (wanted, done, entry) {
+        (Wanted::Manifest, Done::Offer(parts, _), Some(it)) => Tell::Manifest(it.record, parts),
+        (Wanted::Delta, Done::Offer(parts, content), Some(it)) => Tell::Delta(it, parts, content),
+        (Wanted::Confirmation, Done::Proof(_), Some(it)) => Tell::Confirmed(it.record),
+        (Wanted::Proof, Done::Proof(proof), Some(it)) => Tell::Proof(it, proof),
+        (Wanted::Bytes, Done::Bytes(bytes), _) => Tell::Bytes(bytes),
+        _ => return Err(Error::Restarting),
+    })
 }
 
 impl Chats {
@@ -79,10 +92,12 @@ impl Chats {
             .extract_if(.., |node, _| !now.contains(node))
             .count() as u64;
         for node in now {
-            if let Entry::Vacant(place) = self.peers.entry(node) {
+            if let Vacant(place) = self.peers.entry(node) {
                 place.insert(Peer::default());
                 self.revision += 1;
                 self.worker.retry(&mut self.catalog);
+                // It may have been upgraded.
+                self.catalog.unsettle_all();
                 self.sync(ctx, node)?;
             }
         }
@@ -143,9 +158,14 @@ impl Chats {
                 Ok(())
             };
         };
+        let (told, clocks) = if let Tell::WithClocks(told, clocks) = told {
+            (*told, clocks)
+        } else {
+            (told, Vec::new())
+        };
         if let Tell::Unlinked(ended) = told {
             if self.group.on_ended(me, node, ended) {
-                self.catalog.forget_unshared_deletions(ctx);
+                self.catalog.forget_unshared_deletions(ctx)?;
             }
             self.peers
                 .entry(node)
@@ -159,8 +179,10 @@ impl Chats {
         {
             self.group.merge(me, node, &group);
             self.received += records.len() as u64;
-            for (id, record) in &records {
-                self.catalog.merge(ctx, *id, record)?;
+            let mut clocks = clocks.into_iter();
+            for (id, record) in records {
+                let clock = clocks.next().flatten();
+                self.catalog.merge(ctx, id, &Entry { record, clock })?;
             }
             if ctx.load(&cursor_key(node))? != Some(cursor) {
                 ctx.save(&cursor_key(node), &cursor)?;
@@ -196,8 +218,8 @@ impl Chats {
         Ok(None)
     }
 
-    /// Asks the driver on behalf of another computer.
-    fn serve(
+    /// Asks the driver on behalf of the user or another computer.
+    pub(crate) fn serve(
         &mut self,
         ctx: &mut Ctx,
         operation: &Operation,
@@ -212,19 +234,45 @@ impl Chats {
     }
 
     /// Answers with a chat's record once the driver has found its newest version on the disk.
-    fn read_back(
+    fn serve_chat(
         &mut self,
         ctx: &mut Ctx,
         from: &Asker,
         id: ChatId,
-        answer: fn(Record) -> Tell,
+        wanted: Wanted,
+        leaves: Option<Vec<Digest>>,
     ) -> Result<Option<Answered>, Failure> {
-        let Some(live) = self.catalog.current(id) else {
-            return Ok(Some(Err(Error::NotFound)));
+        if !self.worker.is_scanned() {
+            return Ok(Some(Err(Error::Restarting)));
+        }
+        let confirms = matches!(wanted, Wanted::Confirmation | Wanted::Proof);
+        let operation = match self.catalog.current(id).map(|live| &live.head) {
+            Some(head) if !confirms => Operation::Offer(id, head.digest, leaves),
+            Some(head) if head.place.value == ctx.node() => Operation::ReadBack(id, head.digest),
+            Some(_) | None => return Ok(Some(Err(Error::NotFound))),
         };
-        let prepared = answer(Record::Live(live.clone().into()));
-        let awaited = Awaited::Serve(from.clone(), id, Some(prepared));
-        self.serve(ctx, &Operation::Parts(id, live.head.digest), awaited)
+        let awaited = Awaited::Serve(from.clone(), id, wanted, self.catalog.entry(id).cloned());
+        self.serve(ctx, &operation, awaited)
+    }
+
+    fn changes(&mut self, ctx: &mut Ctx, to: NodeId, after: u64) -> Result<Tell, Failure> {
+        let (entries, cursor, has_more) = self.catalog.page(after);
+        self.catalog.mark_shared(ctx, &entries, cursor)?;
+        let (records, clocks) = entries
+            .into_iter()
+            .map(|(id, it)| ((id, it.record), it.clock))
+            .unzip();
+        let changes = Tell::Changes {
+            group: self.group.export(ctx.node()),
+            records,
+            cursor,
+            has_more,
+        };
+        Ok(if holds_branches(ctx, to) {
+            Tell::WithClocks(changes.into(), clocks)
+        } else {
+            changes
+        })
     }
 
     /// Links a computer that has proved itself by a code.
@@ -277,7 +325,7 @@ impl Chats {
         from: &Asker,
         ask: Ask,
     ) -> Result<Option<Answered>, Failure> {
-        let (me, node) = (ctx.node(), from.node());
+        let node = from.node();
         if let Ask::Link { secret, group } = &ask {
             return self.on_link(ctx, node, secret, group).map(Some);
         }
@@ -300,35 +348,18 @@ impl Chats {
                 if peer.has_refused || !is_known && !peer.is_syncing {
                     self.sync(ctx, node)?;
                 }
-                let (group, (records, cursor, has_more)) =
-                    (self.group.export(me), self.catalog.page(after));
-                self.catalog.mark_shared(ctx, &records, cursor)?;
-                tell(Tell::Changes {
-                    group,
-                    records,
-                    cursor,
-                    has_more,
-                })
+                tell(self.changes(ctx, node, after)?)
             }
-            Ask::Manifest(_) | Ask::Confirm(_) if !self.worker.is_scanned() => {
-                Err(Error::Restarting)
+            Ask::Manifest(id) => return self.serve_chat(ctx, from, id, Wanted::Manifest, None),
+            Ask::Delta(id, leaves) => {
+                return self.serve_chat(ctx, from, id, Wanted::Delta, Some(leaves));
             }
-            Ask::Manifest(id) => {
-                return self.read_back(ctx, from, id, |it| Tell::Manifest(it, Parts::new()));
-            }
+            Ask::Confirm(id) => return self.serve_chat(ctx, from, id, Wanted::Confirmation, None),
+            Ask::ReadBack(id) => return self.serve_chat(ctx, from, id, Wanted::Proof, None),
             Ask::Read(id, part, offset) => {
-                let awaited = Awaited::Serve(from.clone(), id, None);
+                let awaited = Awaited::Serve(from.clone(), id, Wanted::Bytes, None);
                 return self.serve(ctx, &Operation::Read(id, part, offset), awaited);
             }
-            Ask::Confirm(id)
-                if self
-                    .catalog
-                    .live(id)
-                    .is_some_and(|it| it.head.place.value == me) =>
-            {
-                return self.read_back(ctx, from, id, Tell::Confirmed);
-            }
-            Ask::Confirm(_) => Err(Error::NotFound),
             Ask::Pull(ids) => self.jobs.add(ctx, ids, Purpose::Move, Some(node)),
             Ask::Progress(job) => self.jobs.progress(job),
         }))

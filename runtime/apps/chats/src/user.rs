@@ -4,6 +4,7 @@ use crate::api::{Ask, Tell};
 use crate::code::Code;
 use crate::jobs::Purpose;
 use crate::record::Record;
+use crate::store::{Operation, STORE};
 use crate::{
     Answer, Answered, Asker, Awaited, CHATS, ChatId, Chats, Ctx, Error, Location, Message,
 };
@@ -43,21 +44,25 @@ impl Chats {
             Request::List(after) => Ok(Answer::Rows(self.rows(me, after))),
             Request::Locate(id) => Ok(Answer::Location(self.locate(me, id))),
             Request::Changed(id) => {
-                if self.is_linked(me) {
-                    self.worker.inspect(id);
-                }
+                self.worker.inspect(id);
                 Ok(Answer::Done)
             }
-            Request::Delete(id) if self.group.links(me).next().is_some() => {
-                self.catalog.delete(ctx, id).map(done)?
+            Request::Write(id, ticket) => return self.write(ctx, user, id, ticket),
+            Request::Delete(id) => self.delete(ctx, id).map(done)?,
+            Request::Deleted(ids) => Ok(Answer::Deleted(self.find_deleted(ctx, ids)?)),
+            Request::SetForeignDeleted(id, true) => {
+                self.catalog.foreign.insert(ctx, id).map(done)?
             }
-            Request::Delete(id) => {
-                // A tombstone would delete the other computers' copies after the next link.
-                if self.catalog.live(id).is_some() {
-                    self.catalog.forget(ctx, id);
-                }
+            Request::SetForeignDeleted(id, false) => {
+                self.catalog.foreign.remove(ctx, id);
                 Ok(Answer::Done)
             }
+            Request::ForeignDeleted(mut ids) => {
+                ids.retain(|id| self.catalog.foreign.contains(*id));
+                Ok(Answer::Deleted(ids))
+            }
+            Request::IsSaved if ctx.is_unsaved() => Ok(Answer::Unsaved),
+            Request::IsSaved => Ok(Answer::Done),
             Request::Rename(id, _) | Request::SetFolder(id, _)
                 if self.catalog.live(id).is_none() =>
             {
@@ -81,6 +86,52 @@ impl Chats {
             }
         };
         Ok(Some(answer))
+    }
+
+    /// The driver takes operations in order, so a write needs no turn of the worker.
+    fn write(
+        &mut self,
+        ctx: &mut Ctx,
+        user: &Asker,
+        id: Option<ChatId>,
+        ticket: u64,
+    ) -> Result<Option<Answered>, Failure> {
+        if let Some(id) = id {
+            if self.catalog.has_tombstone(id) {
+                return Ok(Some(Err(Error::Deleted)));
+            }
+            if self.catalog.clear_private(ctx, id) {
+                ctx.tell(STORE.at(ctx.node()), &Operation::Remove(id))?;
+            }
+        }
+        let apply = Operation::Apply(ticket, self.catalog.stamp(ctx, id));
+        self.serve(ctx, &apply, Awaited::Write(user.clone(), id))
+    }
+
+    fn delete(&mut self, ctx: &mut Ctx, id: ChatId) -> Outcome {
+        if self.group.links(ctx.node()).next().is_some() {
+            return self.catalog.delete(ctx, id);
+        }
+        // A shared tombstone would delete the other computers' copies after the next link.
+        if !self.catalog.has_tombstone(id) {
+            self.catalog.forget_deleted(ctx, id)?;
+        }
+        self.catalog.doom(ctx, id)
+    }
+
+    fn find_deleted(
+        &mut self,
+        ctx: &mut Ctx,
+        mut ids: Vec<ChatId>,
+    ) -> Result<Vec<ChatId>, Failure> {
+        ids.retain(|id| self.catalog.is_deleted(*id));
+        for id in &ids {
+            match self.catalog.has_tombstone(*id) {
+                true => self.worker.inspect(*id),
+                false => self.catalog.doom(ctx, *id)?,
+            }
+        }
+        Ok(ids)
     }
 
     fn forward(
@@ -152,7 +203,7 @@ impl Chats {
         }
         if node == ctx.node() {
             self.group.leave(node);
-            self.catalog.forget_unshared_deletions(ctx);
+            self.catalog.forget_unshared_deletions(ctx)?;
         } else {
             self.group.unlink(node, ctx.unix_time());
         }
@@ -216,9 +267,11 @@ impl Chats {
             .collect()
     }
 
-    fn locate(&self, me: NodeId, id: ChatId) -> Location {
+    /// Where the newest version of a chat is.
+    #[must_use]
+    pub fn locate(&self, me: NodeId, id: ChatId) -> Location {
         match self.catalog.record(id) {
-            Some(Record::Deleted(_)) => Location::Deleted,
+            _ if self.catalog.is_deleted(id) => Location::Deleted,
             Some(Record::Live(live))
                 if live.head.place.value != me
                     && self.group.is_own(live.head.place.value)
@@ -227,7 +280,7 @@ impl Chats {
                 let origin = Some(live.origin).filter(|node| *node != me);
                 Location::Elsewhere { origin }
             }
-            Some(Record::Live(_)) | None => Location::Here,
+            Some(_) | None => Location::Here,
         }
     }
 }

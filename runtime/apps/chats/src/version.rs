@@ -1,12 +1,12 @@
 //! Versions of a chat, as paths in the tree of its edits.
 //!
 //! A run is a series of edits that one incarnation has made to its own copy. A version lists the
-//! runs that lead to it. A version vector would not do: a computer can give a chat away and later
-//! edit another branch of it, and its counter would then claim edits that this branch lacks.
+//! runs that lead to it. They say which copy is the newest. Release 0.4 overwrites its copy with
+//! any descendant, so a file that may have lost something gets an unrelated version.
 
 use serde::{Deserialize, Serialize};
 
-/// Runs that a version remembers. A copy that is further behind is compared by its content.
+/// Runs that a version remembers. A copy that is further behind counts as unrelated.
 const RUNS_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -26,6 +26,11 @@ impl Version {
     /// The version of a file whose history is unknown. At depth 0 it outranks no edit.
     pub(crate) fn unrelated(depth: u64, id: u64, turns: u32) -> Self {
         Self(vec![Run { depth, id, turns }])
+    }
+
+    /// A version that outranks this one without descending from it.
+    pub(crate) fn rival(&self, id: u64, turns: u32) -> Self {
+        Self::unrelated(self.tip().depth.saturating_add(1), id, turns)
     }
 
     /// Whether the two remember a common ancestor.
@@ -62,6 +67,15 @@ impl Version {
         (self.0.iter()).any(|own| own.id == run.id && own.depth >= run.depth)
     }
 
+    /// Whether the version with this rank leads to it.
+    pub(crate) fn includes(&self, (depth, id): (u64, u64)) -> bool {
+        self.has(Run {
+            depth,
+            id,
+            turns: 0,
+        })
+    }
+
     /// Whether it is `other`, or an ancestor of it.
     pub(crate) fn leads_to(&self, other: &Self) -> bool {
         other.has(self.tip())
@@ -81,24 +95,13 @@ impl Version {
             let theirs = other.0.iter().find(|it| it.id == own.id)?;
             Some((*own.min(theirs), at))
         });
-        // A file without history, as from a backup, is most likely an earlier state of the other.
-        // If it is this one, what was added after the restore is new.
-        let restored = self.0.iter().position(|run| run.depth == 0);
-        let (common, at) = ends
-            .max()
-            .unwrap_or_else(|| (other.tip(), restored.unwrap_or(self.0.len())));
+        let Some((common, at)) = ends.max() else {
+            return 0;
+        };
         self.0[at..]
             .iter()
             .map(|run| run.turns)
             .fold(common.turns, u32::min)
-    }
-
-    /// The id of the run in which it has left the path to `other`. Later edits of either do not
-    /// change it, so every computer that holds the branch gives the branch the same id.
-    pub(crate) fn fork_from(&self, other: &Self) -> u64 {
-        let common = self.0.iter().rposition(|run| other.has(*run));
-        let first = self.0.get(common.map_or(0, |at| at + 1));
-        first.map_or_else(|| self.run(), |run| run.id)
     }
 
     /// About how many bytes it takes in a message.
@@ -120,10 +123,8 @@ mod tests {
         assert!(!same_run.leads_to(&root) && !same_run.leads_to(&later));
         assert!(root.rank() < other.rank() && other.rank() < later.rank());
         assert_eq!(later.common_turns(&same_run), 2);
-        assert_eq!(later.common_turns(&Version::unrelated(9, 9, 6)), 6);
+        assert_eq!(later.common_turns(&Version::unrelated(9, 9, 6)), 0);
         assert_eq!(later.common_turns(&other), 4);
-        assert_eq!([&other, &later].map(|it| it.fork_from(&same_run)), [2, 2]);
-        assert_eq!(same_run.fork_from(&later), 1);
     }
 
     #[test]

@@ -1,12 +1,11 @@
-//! Makes the files agree with the records. It has one ask open at most, so nothing changes a file
-//! between a decision and its operation but the page, which the digests guard against.
+//! Makes the files agree with the records. It has one ask open at most.
 
 use crate::api::{Ask, Tell};
 use crate::catalog::Catalog;
 use crate::fetch::Fetch;
 use crate::jobs::Purpose;
 use crate::plan::{Inputs, Plan, plan};
-use crate::store::{Done, Fault, Operation, STORE, Store, checksum};
+use crate::store::{Done, Fault, IDS_MAX, Operation, Proof, STORE, Store};
 use crate::sync::cursor_key;
 use crate::{Answer, Awaited, CHATS, ChatId, Chats, Ctx, Error, Message, NodeId, PEER_WAIT};
 use crate::{Question, Response, Tag};
@@ -18,7 +17,10 @@ use std::time::Duration;
 /// The wait for the driver: the largest chats on a slow disk.
 const DISK_WAIT: Duration = Duration::from_secs(120);
 /// Changed chats that are remembered one by one. Beyond it all are read again.
-const CHANGED_MAX: usize = 4_096;
+const CHANGED_MAX: usize = 2 * IDS_MAX;
+/// Failed chats that are tried again at each tick, so that an idle computer stays quiet. After as
+/// many copies without room, no other is begun.
+const PROBES: usize = 16;
 /// Attempts at a chat that keeps changing, while a user waits for it.
 const RESTARTS_MAX: u8 = 3;
 
@@ -27,13 +29,12 @@ const RESTARTS_MAX: u8 = 3;
 pub(crate) enum Task {
     /// The chats after this id.
     Scan(Option<ChatId>),
-    /// An operation whose reply is about the file `target`, for the sake of the chat `id`.
-    Disk {
-        id: ChatId,
-        target: ChatId,
-    },
-    Checksum,
-    Release(ChatId),
+    /// An operation on this chat's files.
+    Disk(ChatId),
+    Changes,
+    /// Reading a chat back: first here, and then at its place.
+    Release(ChatId, Option<Proof>),
+    Compare(Box<crate::release::Comparison>),
     Fetch(Box<Fetch>),
 }
 
@@ -43,14 +44,15 @@ pub(crate) struct Worker {
     /// Whether all files have been read. If not, the scan continues after `scanned`.
     is_scanned: bool,
     scanned: Option<ChatId>,
-    /// Whether it is time to check for files that have appeared or vanished.
+    /// Whether it is time to check for files that were changed by hand.
     pub(crate) is_check_due: bool,
-    /// The checksums of the files and of the catalog when they last differed. A damaged file makes
-    /// them differ for good, and must not cause a scan at each check.
-    mismatch: Option<(u64, u64)>,
-    /// Chats that the page has written.
+    /// Copies in a row that have found no room.
+    refusals: usize,
+    /// The parked chats that the last tick has tried again. If one succeeds, all are tried.
+    probes: Vec<ChatId>,
+    /// Chats whose files have changed.
     changed: BTreeSet<ChatId>,
-    /// Chats whose last step has failed. They wait for the next tick, or for a computer to return.
+    /// Chats whose last step has failed. They wait for a tick, or for a computer to return.
     parked: BTreeSet<ChatId>,
     /// Whether the driver has failed. All work waits then.
     is_paused: bool,
@@ -80,8 +82,21 @@ impl Worker {
     }
 
     pub(crate) fn retry(&mut self, catalog: &mut Catalog) {
-        self.is_paused = false;
+        (self.is_paused, self.refusals) = (false, 0);
+        self.probes.clear();
         catalog.unsettled.append(&mut self.parked);
+    }
+
+    /// Tries the next few parked chats again.
+    pub(crate) fn probe(&mut self, catalog: &mut Catalog) {
+        (self.is_paused, self.refusals) = (false, 0);
+        let last = self.probes.last().copied();
+        let later = self.parked.iter().filter(|id| Some(**id) > last);
+        let earlier = self.parked.iter().filter(|id| Some(**id) <= last);
+        self.probes = later.chain(earlier).take(PROBES).copied().collect();
+        for id in &self.probes {
+            catalog.unsettled.extend(self.parked.take(id));
+        }
     }
 
     pub(crate) fn backlog(&self, catalog: &Catalog) -> usize {
@@ -134,7 +149,7 @@ impl Chats {
                 break;
             }
             if let Some(id) = doomed {
-                self.operate(ctx, id, &Operation::Remove(id, None))?;
+                self.operate(ctx, id, &Operation::Remove(id))?;
             } else if !self.worker.is_scanned {
                 let after = self.worker.scanned;
                 (self.worker).ask_disk(ctx, &Operation::Scan(after), Task::Scan(after))?;
@@ -149,7 +164,7 @@ impl Chats {
                 self.operate(ctx, id, &Operation::Sweep(id))?;
             } else if std::mem::take(&mut self.worker.is_check_due) {
                 self.worker
-                    .ask_disk(ctx, &Operation::Checksum, Task::Checksum)?;
+                    .ask_disk(ctx, &Operation::Changes, Task::Changes)?;
             } else {
                 break;
             }
@@ -168,7 +183,7 @@ impl Chats {
         }
     }
 
-    fn plan(&self, ctx: &Ctx, id: ChatId) -> Plan {
+    pub(crate) fn plan(&self, ctx: &Ctx, id: ChatId) -> Plan {
         let me = ctx.node();
         let place = self.catalog.live(id).map(|live| live.head.place.value);
         let inputs = Inputs {
@@ -176,6 +191,8 @@ impl Chats {
             wants_copy: self.group.shared.copies.value || self.jobs.is_moving(id),
             is_place_own: place.is_some_and(|place| place == me || self.group.is_own(place)),
             is_place_unlinked: place.is_some_and(|it| it != me && self.group.ended(it).is_some()),
+            has_branches_at_place: place
+                .is_some_and(|it| self.peers.contains_key(&it) && crate::holds_branches(ctx, it)),
             may_claim: !self.worker.claimed.contains(&id),
         };
         plan(&self.catalog, id, inputs)
@@ -184,28 +201,31 @@ impl Chats {
     fn carry_out(&mut self, ctx: &mut Ctx, id: ChatId, plan: Plan) -> Outcome {
         match plan {
             Plan::Nothing => Ok(()),
-            Plan::Adopt(version) => self.catalog.adopt(ctx, id, version),
+            Plan::Delete(clock) => self.catalog.delete_covered(ctx, id, clock),
             Plan::Claim => {
                 self.worker.claimed.insert(id);
                 self.catalog.claim(ctx, id).map(drop)
             }
             Plan::GiveUpHead => {
+                self.worker.claimed.insert(id);
                 self.worker.inspect(id);
                 self.catalog.give_up_head(ctx, id)
             }
             Plan::Disk(operation) => self.operate(ctx, id, &operation),
-            Plan::Fetch => self.fetch(ctx, id, None),
+            Plan::Fetch
+                if !self.peers.is_empty()
+                    && (self.worker.refusals < PROBES || self.catalog.held(id).is_some()) =>
+            {
+                self.fetch(ctx, id, None)
+            }
             Plan::Forget(place) => {
                 self.catalog.forget(ctx, id);
                 // If it is linked again, it has to list its chats from the beginning.
                 ctx.delete(&cursor_key(place));
                 Ok(())
             }
-            Plan::Release(place) if self.peers.contains_key(&place) => {
-                // Version 0.4 answers `Confirm` from its memory, but reads the disk for this.
-                (self.worker).ask_peer(ctx, place, Ask::Manifest(id), Task::Release(id))
-            }
-            Plan::Release(_) => {
+            Plan::Release(place) if self.peers.contains_key(&place) => self.release(ctx, id),
+            Plan::Fetch | Plan::Release(_) => {
                 self.worker.parked.insert(id);
                 Ok(())
             }
@@ -213,20 +233,10 @@ impl Chats {
     }
 
     pub(crate) fn operate(&mut self, ctx: &mut Ctx, id: ChatId, operation: &Operation) -> Outcome {
-        let mut target = id;
-        if let Operation::Fork {
-            to, digest, skip, ..
-        } = *operation
-        {
-            target = to;
-            if let Some(held) = self.catalog.held(id).filter(|_| skip == 0) {
-                self.catalog
-                    .expect(ctx, (to, digest, held.version.clone()))?;
-            }
-        } else if let Operation::Parts(copy, _) = *operation {
-            target = copy;
+        if matches!(operation, Operation::Prune(..)) {
+            self.worker.inspect(id.remainder());
         }
-        (self.worker).ask_disk(ctx, operation, Task::Disk { id, target })
+        (self.worker).ask_disk(ctx, operation, Task::Disk(id))
     }
 
     fn work_on_job(&mut self, ctx: &mut Ctx) -> Outcome {
@@ -245,27 +255,7 @@ impl Chats {
         if self.catalog.live(id).is_none() && !is_new {
             return self.finish(id, Some(job), Err(Error::NotFound));
         }
-        match self.plan(ctx, id) {
-            // The file here is a branch, and has to make room first.
-            Plan::Disk(operation @ (Operation::Fork { .. } | Operation::Parts(..))) => {
-                match self.worker.parked.contains(&id) {
-                    true => self.finish(
-                        id,
-                        Some(job),
-                        Err(self.worker.fault().map_or(Error::Changed, Error::Disk)),
-                    ),
-                    false => self.operate(ctx, id, &operation),
-                }
-            }
-            Plan::Disk(_)
-            | Plan::Nothing
-            | Plan::Adopt(_)
-            | Plan::Claim
-            | Plan::GiveUpHead
-            | Plan::Fetch
-            | Plan::Forget(_)
-            | Plan::Release(_) => self.fetch(ctx, id, Some(job)),
-        }
+        self.fetch(ctx, id, Some(job))
     }
 
     fn end_job(&mut self, ctx: &mut Ctx, id: u64) -> Outcome {
@@ -293,7 +283,13 @@ impl Chats {
         result: Result<(), Error>,
     ) -> Outcome {
         match &result {
-            Ok(()) => self.worker.fault = None,
+            Ok(()) => {
+                (self.worker.fault, self.worker.refusals) = (None, 0);
+                self.worker.parked.remove(&id);
+                if self.worker.probes.contains(&id) {
+                    self.worker.retry(&mut self.catalog);
+                }
+            }
             Err(Error::Disk(why)) => self.worker.fault = Some(why.clone()),
             Err(_) => {}
         }
@@ -308,103 +304,86 @@ impl Chats {
         Ok(())
     }
 
-    pub(crate) fn on_worked(&mut self, ctx: &mut Ctx, reply: &Reply) -> Outcome {
-        let (id, target) = match self.worker.task.take() {
-            None => return Ok(()),
-            Some(Task::Scan(after)) => return self.on_scanned(ctx, after, reply),
-            Some(Task::Checksum) => {
-                self.on_checksum(reply);
-                return Ok(());
+    /// Ends an attempt because the driver's reply is not the expected one.
+    pub(crate) fn on_fault(&mut self, id: ChatId, job: Option<u64>, reply: &Reply) -> Outcome {
+        let why = match reply.read::<Store>() {
+            Ok(Err(Fault::Changed)) => {
+                self.worker.inspect(id);
+                Error::Changed
             }
-            Some(Task::Release(id)) => return self.on_confirmed(ctx, id, reply),
-            Some(Task::Fetch(fetch)) => return self.on_fetched(ctx, *fetch, reply),
-            Some(Task::Disk { id, target }) => (id, target),
+            Ok(Err(Fault::Full(why))) => {
+                self.worker.refusals += 1;
+                Error::Disk(why)
+            }
+            Ok(Err(Fault::Disk(why))) => Error::Disk(why),
+            Ok(Ok(_)) | Err(_) => {
+                self.worker.on_lost();
+                Error::Restarting
+            }
         };
-        match reply.read::<Store>() {
-            Ok(Ok(Done::File(file))) => {
-                self.catalog.unsettled.insert(id);
-                self.catalog.observe(ctx, target, file.as_ref())?;
-                // A fork is finished at once. Its copy may be deleted or released in the next step.
-                if target != id && file.is_some() {
-                    return self.remove_file(ctx, id);
-                }
-            }
-            Ok(Ok(Done::Parts(_))) => return self.remove_file(ctx, id),
-            Ok(Err(Fault::Changed | Fault::Ahead | Fault::Diverged)) => {
-                self.worker.changed.extend([id, target]);
-                return Ok(());
-            }
-            Ok(Err(Fault::Disk(why))) => return self.finish(id, None, Err(Error::Disk(why))),
-            Ok(Ok(_)) | Err(_) => self.worker.on_lost(),
+        self.finish(id, job, Err(why))
+    }
+
+    /// What a computer has answered, if it is still linked.
+    pub(crate) fn told(&self, reply: &Reply) -> Result<Tell, Error> {
+        match reply.read::<Self>() {
+            _ if !self.peers.contains_key(&reply.from().node) => Err(Error::NotLinked),
+            Ok(Ok(Answer::Peer(Response(told)))) => Ok(told),
+            Ok(Err(why)) => Err(why),
+            Ok(Ok(_)) | Err(_) => Err(Error::Offline),
         }
-        Ok(())
     }
 
-    fn remove_file(&mut self, ctx: &mut Ctx, id: ChatId) -> Outcome {
-        let digest = self.catalog.held(id).map(|held| held.digest);
-        digest.map_or(Ok(()), |_| {
-            self.operate(ctx, id, &Operation::Remove(id, digest))
-        })
-    }
-
-    fn on_checksum(&mut self, reply: &Reply) {
-        if let Ok(Ok(Done::Checksum(found))) = reply.read::<Store>() {
-            let known = checksum(self.catalog.held_ids());
-            let mismatch = (found != known).then_some((found, known));
-            if std::mem::replace(&mut self.worker.mismatch, mismatch) != mismatch && found != known
-            {
-                self.worker.rescan();
+    pub(crate) fn on_worked(&mut self, ctx: &mut Ctx, reply: &Reply) -> Outcome {
+        match self.worker.task.take() {
+            None => Ok(()),
+            Some(Task::Scan(after)) => self.on_scanned(ctx, after, reply),
+            Some(Task::Changes) => {
+                if let Ok(Ok(Done::Changed(ids))) = reply.read::<Store>() {
+                    ids.into_iter().for_each(|id| self.worker.inspect(id));
+                }
+                Ok(())
+            }
+            Some(Task::Release(id, None)) => self.on_read_here(ctx, id, reply),
+            Some(Task::Release(id, Some(own))) => self.on_read_there(ctx, id, own, reply),
+            Some(Task::Compare(it)) => self.on_compared(ctx, *it, reply),
+            Some(Task::Fetch(fetch)) => self.on_fetched(ctx, *fetch, reply),
+            Some(Task::Disk(id)) => {
+                let Ok(Ok(Done::File(file))) = reply.read::<Store>() else {
+                    return self.on_fault(id, None, reply);
+                };
+                self.catalog.observe(ctx, id, file.as_ref())
             }
         }
     }
 
     fn on_scanned(&mut self, ctx: &mut Ctx, after: Option<ChatId>, reply: &Reply) -> Outcome {
         let reply = reply.read::<Store>();
-        let Ok(Ok(Done::Scanned(files, next, mut remains))) = reply else {
+        let Ok(Ok(Done::Scanned(files, next))) = reply else {
             if let Ok(Err(Fault::Disk(why))) = reply {
                 self.worker.fault = Some(why);
             }
             self.worker.on_lost();
             return Ok(());
         };
-        let is_covered = |id: &ChatId| Some(*id) > after && next.is_none_or(|next| *id <= next);
-        let held = self.catalog.held_ids().filter(is_covered);
+        let held = self
+            .catalog
+            .held_after(after)
+            .take_while(|id| next.is_none_or(|next| *id <= next));
         for id in Vec::from_iter(held.filter(|id| files.iter().all(|(of, _)| of != id))) {
             self.catalog.observe(ctx, id, None)?;
         }
         for (id, file) in &files {
-            self.catalog.observe(ctx, *id, Some(file))?;
+            self.catalog.observe(ctx, *id, file.as_ref())?;
+            // The text of a chat that is not deleted may be put back.
+            if file.is_none() && self.catalog.is_deleted(*id) {
+                self.catalog.unswept.insert(*id);
+            }
         }
-        // The text of a chat that is not deleted may be put back.
-        remains.retain(|id| {
-            self.catalog
-                .record(*id)
-                .is_some_and(|it| it.live().is_none())
-        });
-        self.catalog.unswept.extend(remains);
         // The scan may have begun again meanwhile.
         if self.worker.scanned == after {
             (self.worker.is_scanned, self.worker.scanned) = (next.is_none(), next);
         }
         Ok(())
-    }
-
-    fn on_confirmed(&mut self, ctx: &mut Ctx, id: ChatId, reply: &Reply) -> Outcome {
-        let place = reply.from().node;
-        let told = reply
-            .read::<Self>()
-            .ok()
-            .filter(|_| self.peers.contains_key(&place));
-        let Some(Ok(Answer::Peer(Response(Tell::Manifest(record, _))))) = told else {
-            return self.finish(id, None, Err(Error::Offline));
-        };
-        self.catalog.merge(ctx, id, &record)?;
-        // Only what that computer has confirmed counts, not what this one has heard since.
-        let heads = record.live().zip(self.catalog.live(id));
-        let is_confirmed = heads.is_some_and(|(theirs, known)| theirs.head == known.head);
-        if is_confirmed && self.plan(ctx, id) == Plan::Release(place) {
-            return self.remove_file(ctx, id);
-        }
-        self.finish(id, None, Err(Error::Changed))
     }
 }

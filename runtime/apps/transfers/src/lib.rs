@@ -28,6 +28,7 @@ mod sending;
 mod transfer;
 
 pub use api::{Answer, Error, Message, Request, Row, State, TransferId};
+pub use transfer::Saved as SavedTransfer;
 
 use actor::files::{self, FILES, Files, Key};
 use actor::{Actor, Context, Event, Name, NodeId, Outcome, Registration, Reply, Sender};

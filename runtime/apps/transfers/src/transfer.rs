@@ -10,9 +10,9 @@ use std::time::Duration;
 /// Bytes of a reason or a path in a list.
 const TEXT_BYTES_MAX: usize = 500;
 
-/// What outlasts a restart.
+/// What outlasts a restart of one transfer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Saved {
+pub struct Saved {
     pub(crate) peer: NodeId,
     pub(crate) key: Key,
     pub(crate) name: String,
@@ -26,6 +26,14 @@ pub(crate) struct Saved {
     pub(crate) since: u64,
     /// Whether it has ended, and the driver holds nothing of it.
     pub(crate) is_clean: bool,
+}
+
+impl Saved {
+    /// Whether it is offered or on its way.
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        !self.state.has_ended()
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -72,6 +72,8 @@ entries! {
     IMPORTING = "importing", Cache;
     /// Marks an unfinished restore.
     RESTORING = "restoring", Cache;
+    /// Marks a restore whose user has yet to review who has access.
+    RESTORED = "restored", Cache;
     /// The phones and the guest link that may connect. A backup would bring removed ones back.
     VISITORS = "visitors.json", Cache;
     /// The flags of the running node.

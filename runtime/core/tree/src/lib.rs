@@ -9,6 +9,7 @@
 //! ├─ downloader   which models it fetches; its fetcher
 //! ├─ splitter     who helps with its split models; its store
 //! ├─ stage-host   the stages that it computes for members; their runner
+//! ├─ access       who may use and manage this computer, with access-store
 //! ├─ steward      changes of membership that take several steps
 //! ├─ exchange     the messages of application actors; apps: those actors and their drivers
 //! ├─ monitor      readiness, when members were last seen, the log about networks
@@ -46,6 +47,7 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
         Seed::Worker(seed) => erased(::inference_worker::InferenceWorker::new(seed.clone(), ctx)),
         Seed::Scheduler(seed) => erased(::scheduler::Scheduler::new(*seed, ctx)),
         Seed::Observer => erased(::observer::Observer::new(ctx)),
+        Seed::Access => erased(::access::Access::default()),
         Seed::Lender => erased(::lender::Lender::new(ctx)),
         Seed::Library(seed) => erased(::library::Library::new(seed.clone(), ctx)),
         Seed::Downloader => erased(::downloader::Downloader::new(ctx)),
@@ -78,6 +80,8 @@ pub struct Plan {
     pub stages: bool,
     /// Whether it has a steward.
     pub steward: bool,
+    /// Whether it has the actor for access.
+    pub access: bool,
     /// Its application actors, and the handle if it has one.
     pub apps: Vec<app::Seed>,
 }
@@ -97,6 +101,10 @@ impl Plan {
             Child::driver(Address::IdleProbe),
             Child::new(Address::Lender, Seed::Lender),
         ];
+        if self.access {
+            children.push(Child::driver(Address::AccessStore));
+            children.push(Child::new(Address::Access, Seed::Access));
+        }
         if let Some(seed) = &self.library {
             children.push(Child::driver(Address::ModelStore));
             children.push(Child::new(Address::Library, Seed::Library(seed.clone())));

@@ -4,7 +4,9 @@
 use crate::body::Unread;
 pub(crate) use crate::body::Whole;
 use crate::budget::Room;
+use crate::caller::{Caller, while_admitted};
 use crate::completion::Arrival;
+use crate::config::ApiKey;
 use crate::error::ApiError;
 use crate::front::Side;
 use crate::in_progress::Gate;
@@ -48,9 +50,19 @@ pub(crate) fn service(gate: Arc<Gate>, side: Side) -> Router {
         .layer(from_fn_with_state(listener, identify))
 }
 
-/// Gives a request its id and its trace, and names both in the answer.
+/// Gives a request its caller, its id and its trace, and names the last two in the answer.
 async fn identify(State(listener): State<Listener>, mut request: Request, next: Next) -> Response {
-    let (name, key) = guard::named_key(&listener, request.headers()).unzip();
+    let key = guard::given(request.headers());
+    let caller = Caller::identify(&listener, key).await;
+    let key = key
+        .filter(|_| matches!(caller, Caller::Key(_) | Caller::Guest))
+        .map(ApiKey::digest);
+    let name = if let Caller::Key(name) = &caller {
+        Some(name.clone())
+    } else {
+        None
+    };
+    request.extensions_mut().insert(caller);
     let Listener { gate, side } = listener;
     let (id, at) = (gate.front.mint(), gate.port.now());
     let given = given_trace(request.headers());
@@ -78,7 +90,7 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
         parent: given,
         wish,
         room: Room::default(),
-        tenant: gate.front.tenant(side, key),
+        tenant: gate.front.tenant(key),
         account: match side {
             Side::Guests => Account::Guests,
             Side::Api | Side::Console | Side::Phone => name.map_or(Account::Owner, Account::Key),
@@ -103,15 +115,14 @@ async fn check(State(at): State<Listener>, mut request: Request, next: Next) -> 
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let id = request.extensions().get::<Arrival>();
     let id = id.map(|arrival| arrival.id);
-    let about = (&uri, request.version());
-    let mut response = match guard::host(&at, about, request.headers()) {
+    let mut response = match guard::host(&at, &request) {
         Ok(()) => {
             if let Some(moved) = at.gate.page.redirect(at.side, uri.path()) {
                 return moved;
             }
             *request.uri_mut() = with_single_slashes(&uri).unwrap_or_else(|| uri.clone());
             request.extensions_mut().insert(unread.clone());
-            next.run(request).await
+            while_admitted(&at, request, next).await
         }
         Err(error) => error.into_response(),
     };

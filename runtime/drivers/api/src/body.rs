@@ -176,7 +176,7 @@ pub async fn write_to(
 }
 
 /// Some programs on Windows begin every text with a byte-order mark.
-pub(crate) fn unmarked(text: Bytes) -> Bytes {
+pub fn unmarked(text: Bytes) -> Bytes {
     let rest = text.strip_prefix("\u{feff}".as_bytes());
     rest.map(|rest| text.slice_ref(rest)).unwrap_or(text)
 }

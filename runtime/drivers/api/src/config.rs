@@ -32,8 +32,8 @@ pub struct HttpConfig {
     pub version: String,
     /// The key of clients. Required where other machines can reach a listener.
     pub api_key: Option<ApiKey>,
-    /// The keys that have a name, until the lender sends them.
-    pub keys: messages::ports::gateway::NamedKeys,
+    /// Whether there are keys with a name at the start. They let the API listen beyond loopback.
+    pub has_named_keys: bool,
     /// Host names, besides `localhost`, under which clients may call.
     pub names: Vec<String>,
     /// Sites whose pages may call the API, as browsers write them (`http://localhost:3000`); `*`:
@@ -134,12 +134,7 @@ impl ApiKey {
     /// Whether `given` is the key. The time that it takes reveals nothing about the key: it
     /// compares digests, and all of their bytes.
     pub(crate) fn matches(&self, given: &str) -> bool {
-        self.is(&Self::digest(given))
-    }
-
-    /// The same for a key that is a digest already.
-    pub(crate) fn is(&self, given: &Self) -> bool {
-        let both = self.0.0.iter().zip(given.0.0);
+        let both = self.0.0.iter().zip(Self::digest_of(given).0);
         both.fold(0, |sum, (a, b)| sum | (a ^ b)) == 0
     }
 
@@ -152,10 +147,6 @@ impl ApiKey {
     #[must_use]
     pub fn digest_of(text: &str) -> Digest {
         Self::digest(text).0
-    }
-
-    pub(crate) const fn known_by(digest: Digest) -> Self {
-        Self(digest)
     }
 
     pub(crate) fn digest(text: &str) -> Self {
@@ -175,6 +166,8 @@ pub struct Readiness {
     why_not: Arc<Mutex<Option<String>>>,
     probe: Arc<OnceLock<Probe>>,
 }
+
+const STOPPING: &str = "the node is stopping";
 
 struct Probe(Box<dyn Fn() -> Option<String> + Send + Sync>);
 
@@ -208,6 +201,17 @@ impl Readiness {
     /// The node cannot serve, for this reason.
     pub fn set_not_ready(&self, why: &str) {
         *self.why_not.locked() = Some(why.to_owned());
+    }
+
+    /// The node has begun to stop.
+    pub fn set_stopping(&self) {
+        self.set_not_ready(STOPPING);
+    }
+
+    /// Whether it has.
+    #[must_use]
+    pub fn is_stopping(&self) -> bool {
+        self.why_not.locked().as_deref() == Some(STOPPING)
     }
 
     /// Why the node cannot serve; nothing where it can.

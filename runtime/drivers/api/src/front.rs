@@ -1,19 +1,18 @@
 //! State that outlives the driver: the listening sockets, the counters, the list of models.
 
+use crate::access;
 use crate::config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig};
 use crate::in_progress::Gate;
-use crate::links::Logins;
 use crate::metrics::Metrics;
 use crate::models::Models;
 use crate::visitor_ports::VisitorPorts;
 use host::Locked;
 use kernel::Entropy;
-use messages::ports::gateway::NamedKeys;
 use messages::{Digest, ModelAdvert, QueryId, RequestId, TraceContext, Wall};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::watch;
 
 /// The bound sockets and the other state that all incarnations of the driver share. Cheap to clone.
@@ -67,13 +66,11 @@ struct Shared {
     traces: Mutex<Entropy>,
     metrics: Metrics,
     ports: VisitorPorts,
-    logins: Mutex<Logins>,
+    access: access::Shared,
     models: Mutex<Arc<Models>>,
     models_changed: watch::Sender<()>,
     /// The running incarnation of the driver, for requests from inside the process.
     gate: watch::Sender<Weak<Gate>>,
-    /// A copy of the keys that the lender has last sent.
-    keys: Mutex<NamedKeys>,
 }
 
 impl Front {
@@ -130,8 +127,8 @@ impl Front {
     ) -> Self {
         let traces = Mutex::new(Entropy::from_seed(config.seed));
         Self(Arc::new(Shared {
-            keys: Mutex::new(config.keys.clone()),
-            ports: VisitorPorts::read(&*config.node, config.me),
+            access: access::Shared::read(&config),
+            ports: VisitorPorts::default(),
             config,
             listeners: Mutex::new(Some(listeners)),
             addresses,
@@ -139,7 +136,6 @@ impl Front {
             queries: AtomicU64::new(0),
             traces,
             metrics: Metrics::default(),
-            logins: Mutex::default(),
             models: Mutex::default(),
             models_changed: watch::Sender::new(()),
             gate: watch::Sender::default(),
@@ -154,11 +150,8 @@ impl Front {
 
     /// All clients with one key are one tenant, and so are this node's guests; clients of other
     /// nodes are others again.
-    pub(crate) fn tenant(&self, side: Side, named: Option<ApiKey>) -> Digest {
-        let key = match side {
-            Side::Guests => (self.visitors().guests.as_ref()).map(|it| ApiKey::known_by(it.digest)),
-            Side::Api | Side::Console | Side::Phone => named.or_else(|| self.config().api_key),
-        };
+    pub(crate) fn tenant(&self, given: Option<ApiKey>) -> Digest {
+        let key = given.or_else(|| self.config().api_key);
         let salt = key.as_ref().map_or(&[][..], |key| key.salt());
         Digest::of("mesh-node tenant", &[&self.config().me.0, salt])
     }
@@ -167,8 +160,8 @@ impl Front {
         &self.0.ports
     }
 
-    pub(crate) fn logins(&self) -> MutexGuard<'_, Logins> {
-        self.0.logins.locked()
+    pub(crate) fn access(&self) -> &access::Shared {
+        &self.0.access
     }
 
     pub(crate) fn metrics(&self) -> &Metrics {
@@ -231,10 +224,6 @@ impl Front {
         QueryId(self.0.queries.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    pub(crate) fn keys(&self) -> MutexGuard<'_, NamedKeys> {
-        self.0.keys.locked()
-    }
-
     /// The models that clients are shown.
     pub fn models(&self) -> Arc<Models> {
         Arc::clone(&self.0.models.locked())
@@ -272,7 +261,7 @@ fn other_loopback(at: SocketAddr) -> Option<TcpListener> {
 }
 
 fn listen(at: SocketAddr, flag: &str, config: &HttpConfig) -> Result<TcpListener, String> {
-    let has_named_keys = flag == API_FLAG && !config.keys.is_empty();
+    let has_named_keys = flag == API_FLAG && config.has_named_keys;
     if !at.ip().is_loopback() && config.api_key.is_none() && !has_named_keys {
         return Err(format!(
             "Other computers can reach {flag} {at}, so an API key is required. Set one, \

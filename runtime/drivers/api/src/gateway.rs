@@ -180,7 +180,7 @@ pub(crate) async fn run(
         match accepted {
             Ok((_, SocketAddr::V4(client)))
                 if matches!(side, Side::Guests | Side::Phone)
-                    && !gate.front.visitors().may_connect(*client.ip()) =>
+                    && !gate.front.last_table().clients.may_connect(*client.ip()) =>
             {
                 tracing::debug!(%client, "refused a connection from outside the local network");
             }

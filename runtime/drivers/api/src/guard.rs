@@ -1,18 +1,18 @@
 //! Decides which clients may send requests, before any part of the body is read, and which pages of
 //! other sites may call the API.
 
+use crate::access::Restarting;
 use crate::api::Listener;
-use crate::config::ApiKey;
+use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::front::{Front, Side};
+use crate::front::Side;
 use axum::extract::{Request, State};
 use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use axum::http::request::Parts;
-use axum::http::{Method, Uri, Version};
+use axum::http::{Method, Version};
 use axum::middleware::Next;
 use axum::response::Response;
 use lending::Key;
-use messages::Name;
 use platform::connection::Connection;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -22,11 +22,8 @@ use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
 /// Checks the host of a request, and that of the page that it comes from. Otherwise a page with a
 /// foreign name that resolves to this machine could send requests on behalf of its visitor.
-pub(crate) fn host(
-    at: &Listener,
-    (uri, version): (&Uri, Version),
-    headers: &HeaderMap,
-) -> Result<(), ApiError> {
+pub(crate) fn host(at: &Listener, request: &Request) -> Result<(), ApiError> {
+    let (uri, version, headers) = (request.uri(), request.version(), request.headers());
     let front = &at.gate.front;
     let bound = front.address(at.side);
     let mut hosts = headers.get_all(header::HOST).iter();
@@ -40,7 +37,8 @@ pub(crate) fn host(
     };
     let authority = uri.authority().map(|it| it.as_str().as_bytes());
     // A page that only claims to be of this node does not know its key.
-    let has_key = has_key(front, headers) || named_key(at, headers).is_some();
+    let caller = Caller::of(request.extensions());
+    let has_key = matches!(caller, Caller::ApiKey | Caller::Key(_));
     // On loopback the management port requires no key, and a foreign name may resolve to it.
     let names: &[String] = match at.side {
         Side::Console if bound.ip().is_loopback() => &[],
@@ -50,6 +48,9 @@ pub(crate) fn host(
     };
     for named in [Some(host.as_bytes()), authority].into_iter().flatten() {
         if !has_key && !is_ours(named, names, bound) {
+            if *caller == Caller::Unchecked {
+                return Err(Restarting.into());
+            }
             let message = "The Host header names another computer. Use localhost or this \
                            computer's address. Or add the name to `hosts` in config.toml, and \
                            restart mesh-node.";
@@ -86,44 +87,30 @@ pub fn check_json(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> 
 
 /// Whether the client may use this listener.
 pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
-    let (front, side, headers) = (&at.gate.front, at.side, request.headers());
-    let wanted = match side {
-        Side::Api if named_key(at, headers).is_some() => None,
-        Side::Api if front.config().api_key.is_none() => return without_key_file(at, request),
-        Side::Api => front.config().api_key,
-        Side::Guests => return guest(at, headers),
-        Side::Phone if phone_manages(at, headers).is_some() => None,
-        Side::Phone => return Err(not_logged_in(side)),
-        Side::Console if front.address(side).ip().is_loopback() => None,
-        Side::Console if is_logged_in(front, headers) => None,
-        Side::Console => front.config().api_key,
-    };
-    let Some(wanted) = wanted else { return Ok(()) };
-    let given = given(headers);
-    if given.is_some_and(|given| wanted.matches(given)) {
-        return Ok(());
-    }
-    let message = match given {
-        Some(_) => "This is not the API key of this computer.",
-        None => "This computer requires its API key. Send it as `Authorization: Bearer KEY`.",
+    let (front, side) = (&at.gate.front, at.side);
+    let is_keyed = front.config().api_key.is_some();
+    let message = match (side, Caller::of(request.extensions())) {
+        (Side::Console, _) if front.address(side).ip().is_loopback() => return Ok(()),
+        (_, Caller::Unchecked) => return Err(Restarting.into()),
+        (Side::Api, Caller::Unknown) if !is_keyed => return without_key_file(at, request),
+        (Side::Phone, Caller::Unknown) => return Err(not_logged_in(side)),
+        (Side::Guests, Caller::Unknown) => {
+            "This link has expired or is incomplete. Open the whole link, or ask for a new one."
+        }
+        (_, Caller::Unknown) => match given(request.headers()) {
+            Some(_) => "This is not the API key of this computer.",
+            None => "This computer requires its API key. Send it as `Authorization: Bearer KEY`.",
+        },
+        (
+            _,
+            Caller::ApiKey
+            | Caller::Key(_)
+            | Caller::Browser
+            | Caller::Phone { .. }
+            | Caller::Guest,
+        ) => return Ok(()),
     };
     Err(unknown_key(message))
-}
-
-fn guest(at: &Listener, headers: &HeaderMap) -> Result<(), ApiError> {
-    let (visitors, now) = (at.gate.front.visitors(), at.gate.port.now().wall);
-    if given(headers).is_some_and(|given| visitors.is_guest(now, given)) {
-        return Ok(());
-    }
-    Err(unknown_key(
-        "This link has expired or is incomplete. Open the whole link, or ask for a new one.",
-    ))
-}
-
-/// Whether a phone may manage at the moment; nothing if it is not logged in.
-fn phone_manages(at: &Listener, headers: &HeaderMap) -> Option<bool> {
-    let (mut visitors, now) = (at.gate.front.visitors(), at.gate.port.now().wall);
-    Some(visitors.use_phone(now, given(headers)?)?.manages(now))
 }
 
 /// Without a key file, a client on this computer is the owner's, whatever it sends in place of a
@@ -144,26 +131,21 @@ fn without_key_file(at: &Listener, request: &Request) -> Result<(), ApiError> {
     Err(unknown_key(message))
 }
 
-/// The named key that a client of the API presents.
-pub fn named_key(at: &Listener, headers: &HeaderMap) -> Option<(Name, ApiKey)> {
-    let given = given(headers).filter(|it| at.side == Side::Api && it.starts_with(Key::PREFIX))?;
-    let given = ApiKey::digest(given);
-    let keys = at.gate.front.keys();
-    let found = keys
-        .iter()
-        .find(|(_, key)| ApiKey::known_by(**key).is(&given));
-    found.map(|(name, _)| (name.clone(), given))
-}
-
 /// Whether the client is the node's own user, who has logged in, or knows its key. Another user of
 /// this computer may ask as well.
 pub(crate) fn login(at: &Listener, request: &Request) -> Result<(), ApiError> {
-    let is_in = is_owner(at, request.headers());
-    if !is_in && at.side == Side::Phone && phone_manages(at, request.headers()).is_some() {
+    let caller = Caller::of(request.extensions());
+    if *caller == Caller::Unchecked {
+        return Err(Restarting.into());
+    }
+    if matches!(caller, Caller::Phone { manages: false }) {
         let message = "This phone can only chat. To manage from it, allow that on the computer.";
         return Err(forbidden("chat_only", message));
     }
-    is_in.then_some(()).ok_or_else(|| not_logged_in(at.side))
+    caller
+        .is_owner()
+        .then_some(())
+        .ok_or_else(|| not_logged_in(at.side))
 }
 
 pub(crate) fn not_logged_in(side: Side) -> ApiError {
@@ -193,33 +175,14 @@ async fn is_own_user(parts: &Parts) -> bool {
 }
 
 /// Whether the client may change what the node publishes: its own user may, and who has the key.
-pub async fn change(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
+pub async fn change(parts: &Parts) -> Result<(), ApiError> {
     // A port that other computers reach has asked for the key already.
-    if is_owner(at, &parts.headers) || is_own_user(parts).await {
+    if Caller::of(&parts.extensions).is_owner() || is_own_user(parts).await {
         return Ok(());
     }
     let message = "mesh-node belongs to another user of this computer. Send its API key, or run \
                    your program as that user.";
     Err(forbidden("other_user", message))
-}
-
-/// A phone has a key of its own, which opens no other port.
-pub fn is_owner(at: &Listener, headers: &HeaderMap) -> bool {
-    let front = &at.gate.front;
-    if at.side == Side::Phone {
-        return phone_manages(at, headers) == Some(true);
-    }
-    has_key(front, headers) || is_logged_in(front, headers)
-}
-
-fn has_key(front: &Front, headers: &HeaderMap) -> bool {
-    let key = front.config().api_key;
-    key.is_some_and(|key| given(headers).is_some_and(|given| key.matches(given)))
-}
-
-/// Whether the request carries the key of a browser that has logged in.
-pub fn is_logged_in(front: &Front, headers: &HeaderMap) -> bool {
-    given(headers).is_some_and(|given| front.logins().knows(given))
 }
 
 fn unknown_key(message: &str) -> ApiError {

@@ -200,11 +200,7 @@ impl Gate {
                 self.tell_models();
             }
             Command::Verdict { request, verdict } => self.verdict(request, verdict),
-            Command::Keys(keys) => {
-                *self.front.keys() = keys;
-                // A lender that has restarted sends its keys first.
-                self.tell_models();
-            }
+            Command::LenderReady => self.tell_models(),
             Command::Answer { query, answer } => self.answer(query, *answer),
             // The driver has their tasks.
             Command::Chat(..) | Command::CancelChat(..) => {}
@@ -305,17 +301,18 @@ impl Gate {
         }
     }
 
-    /// The queue for a request's next piece of text. A request whose key was revoked ends instead.
+    /// Ends a request's completion, if it has one, because its client has lost its access.
+    pub(crate) fn revoke(&self, id: RequestId) {
+        if self.queue(id).is_some() {
+            self.break_off(id, Failure::KeyRevoked);
+        }
+    }
+
+    /// The queue for a request's next piece of text.
     fn queue_for_text(&self, id: RequestId) -> Option<Arc<ClientQueue>> {
         let mut calls = self.calls.locked();
         let open = calls.get_mut(&id)?;
         open.pieces += 1;
-        if matches!(&open.tab.account, Account::Key(name) if !self.front.keys().contains_key(name))
-        {
-            drop(calls);
-            self.break_off(id, Failure::KeyRevoked);
-            return None;
-        }
         Some(Arc::clone(&open.queue))
     }
 

@@ -7,15 +7,18 @@
 //! ```
 //!
 //! [`Front`] owns the two listening sockets and all that outlives a crash of the driver; a new
-//! incarnation of [`HttpGateway`] accepts from the same sockets. It decides who may use
-//! each port. The crate `driver-page` adds its routes through [`server`].
+//! incarnation of [`HttpGateway`] accepts from the same sockets. The actor for access
+//! decides who may use each port, and [`AccessStore`] is its driver.
+//! The crate `driver-page` adds its routes through [`server`].
 
+mod access;
 mod actor_chats;
 mod api;
 mod ask;
 mod auto;
 pub mod body;
 mod budget;
+mod caller;
 mod completion;
 mod config;
 mod downloads;
@@ -42,7 +45,6 @@ mod socket;
 mod sse;
 mod tabs;
 mod visitor_ports;
-mod visitors;
 
 // The tests share files with those of the page.
 #[cfg(test)]
@@ -50,9 +52,10 @@ extern crate self as driver_api;
 #[cfg(test)]
 mod tests;
 
+pub use access::{AccessStore, Restarting};
 pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits, Readiness};
 pub use front::{Addresses, Front};
 pub use gateway::HttpGateway;
 pub use local::{ChatStream, Delta, Done};
+pub use messages::access::LocalNetwork;
 pub use node_access::{CommandError, Links, Maintenance, NoAnswer, NodeAccess, links_of};
-pub use visitors::LocalNetwork;

@@ -7,7 +7,7 @@ use crate::ask::{Ask, Shape};
 use crate::budget::Room;
 use crate::completion::{self, Arrival};
 use crate::error::ApiError;
-use crate::front::{Front, Side};
+use crate::front::Front;
 use crate::in_progress::Gate;
 use axum::body::{Body, HttpBody};
 use lending::Account;
@@ -251,7 +251,7 @@ fn arrival(gate: &Gate) -> Arrival {
         trace: gate.front.begin_trace().under(id.span()),
         parent: None,
         wish: Ok(None),
-        tenant: gate.front.tenant(Side::Api, None),
+        tenant: gate.front.tenant(None),
         account: Account::Owner,
         room: Room::default(),
     }

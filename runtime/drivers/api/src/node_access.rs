@@ -1,6 +1,6 @@
 //! What the server and the page need of their node besides messages.
 
-use crate::visitors::LocalNetwork;
+use messages::access::{Grants, LocalNetwork};
 use messages::catalog_publisher::Machine;
 use messages::command::Command;
 use messages::observer::Snapshot;
@@ -67,6 +67,19 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     /// The system's.
     fn write_visitors(&self, _bytes: &[u8]) -> io::Result<()> {
         Ok(())
+    }
+
+    /// The file of grants.
+    ///
+    /// # Errors
+    /// A sentence.
+    fn read_grants(&self) -> Result<Grants, String> {
+        Ok(Grants::new())
+    }
+
+    /// Replaces that file if it is as before. Returns whether it has.
+    fn update_grants(&self, _before: &Grants, _after: Grants) -> bool {
+        false
     }
 
     /// The networks to which requests for the model `auto` may go. It reads the database.

@@ -2,6 +2,7 @@
 
 pub use crate::api::{Listener, Named, Sent, ok, reply};
 pub use crate::body::{Holds, Whole};
+pub use crate::caller::Caller;
 pub use crate::completion::Arrival;
 pub use crate::downloads::ask_downloader;
 pub use crate::error::ApiError;

@@ -320,7 +320,12 @@ impl Handler {
                 duties.ask_actor(name, message).await.map(Response::Actor)
             }
             Request::Introduced => self.introduced().await,
-            Request::Login => duties.login_link().map(Response::Link),
+            Request::Login => {
+                self.blocking(|it| it.login_link().map(Response::Link))
+                    .await
+            }
+            Request::Access => self.blocking(|it| it.access(None)).await,
+            Request::RevokeAccess(id) => self.blocking(move |it| it.access(Some(&id))).await,
             Request::At { node, question } => self.ask_node(node, question).await,
             Request::Disconnect { network, peer } => self.disconnect(network, peer),
             Request::TicketNew {
@@ -381,10 +386,10 @@ impl Handler {
     }
 
     /// The same for work that has an answer of its own.
-    pub(crate) async fn blocking(
+    pub(crate) async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&dyn Duties) -> Result<Response, String> + Send + 'static,
-    ) -> Result<Response, String> {
+        work: impl FnOnce(&dyn Duties) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
         let duties = Arc::clone(&self.config.duties);
         let done = spawn_blocking(move || work(&*duties)).await;
         done.map_err(|error| error.to_string())?

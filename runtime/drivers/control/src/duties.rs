@@ -46,13 +46,17 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn stop(&self);
     /// Lets guests on the local network chat; for no time: ends that.
     fn guests(&self, valid: Duration) -> Result<Response, String>;
-    /// Makes a link that logs a browser in to the management port.
+    /// Makes a link that logs a browser in to the management port. It blocks.
     fn login_link(&self) -> Result<String, String>;
-    /// What this node's user lets a peer do here.
+    /// What this node's user lets a peer do here. It blocks.
     fn role_of(&self, peer: NodeId) -> Option<Role>;
-    /// Whether this node's user lets a peer manage it.
+    /// Whether this node's user lets a peer manage it. It blocks.
     fn is_manager(&self, _peer: NodeId) -> bool {
         false
+    }
+    /// Lists who has access to this node, or ends the access with this id. It blocks.
+    fn access(&self, _revoked: Option<&str>) -> Result<Response, String> {
+        Err("This program does not offer that.".to_owned())
     }
     /// Carries out what a manager asks, and gives the answer as JSON. It blocks.
     fn manage(&self, _action: &messages::command::Manage) -> Result<String, String> {

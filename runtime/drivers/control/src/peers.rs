@@ -15,7 +15,9 @@ impl Handler {
     pub(crate) async fn answer_peer(self, ask: u64, peer: NodeId, request: Bytes) {
         let request: Option<Request> = body(&request).and_then(|body| decode(body).ok());
         let response = match request {
-            Some(Request::Manage(_)) if !self.config.duties.is_manager(peer) => {
+            Some(Request::Manage(_))
+                if self.blocking(move |it| Ok(it.is_manager(peer))).await != Ok(true) =>
+            {
                 Response::NotManager
             }
             Some(mut request) => match self.may_ask(peer, &mut request).await {
@@ -47,7 +49,7 @@ impl Handler {
         }
         let (wanted, _) = request.meaning();
         let own = self.config.duties.about().node.short();
-        match (self.config.duties.role_of(peer), wanted) {
+        match (self.blocking(move |it| Ok(it.role_of(peer))).await?, wanted) {
             // The caller has checked that the peer is a manager.
             _ if matches!(request, Request::Manage(_)) => {}
             (_, None) => {

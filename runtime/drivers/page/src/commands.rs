@@ -37,6 +37,11 @@ pub(crate) async fn run(
     let node = Arc::clone(&at.gate.front.config().node);
     let answer = spawn_blocking(move || (node.run(&command), turn).0).await;
     let answer = answer.map_err(|_| ApiError::lost())?;
+    if answer.is_err() && at.gate.front.config().ready.is_stopping() {
+        return Err(ApiError::overloaded(
+            "mesh-node is stopping. Try again later.",
+        ));
+    }
     let mut answer = answer.map_err(|why| refused(why.code, &why.message))?;
     // Capitals take the least room in a QR code, and an invitation may be written in them.
     let invitation = answer["link"].as_str().map(str::to_uppercase);

@@ -18,7 +18,7 @@ mod uploads;
 #[cfg(test)]
 mod tests;
 
-pub use conversations::{Conversations, Entry, Whose};
+pub use conversations::{ChatError, Conversations, Entry, Whose};
 pub use downloads::{downloads_json, progress_json};
 pub use records::{
     decision_name, edit_records, meant_network, mode_name, permission_json, permissions_json,
@@ -43,7 +43,7 @@ impl WebPage {
     /// The page of a server with this configuration.
     #[must_use]
     pub fn new(config: &HttpConfig) -> Self {
-        let open = |folder| Arc::new(Conversations::new(folder).linked(Arc::clone(&config.node)));
+        let open = |folder| Arc::new(Conversations::new(folder, Arc::clone(&config.node)));
         Self {
             conversations: config.conversations.clone().map(open),
         }

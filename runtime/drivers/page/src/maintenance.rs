@@ -11,7 +11,7 @@ use axum::routing::post;
 use driver_api::Maintenance;
 use driver_api::body;
 use driver_api::guard;
-use driver_api::server::{ApiError, Listener, Sent, Side, ok};
+use driver_api::server::{ApiError, Caller, Listener, Sent, Side, ok};
 use hyper::body::Frame;
 use platform::files;
 use serde::Deserialize;
@@ -42,7 +42,7 @@ pub(crate) async fn session(State(at): State<Listener>, parts: Parts) -> Respons
     let maintains = maintenance.is_some() && check(&at, &parts).await.is_ok();
     ok(&json!({
         "phone": at.side == Side::Phone,
-        "manages": guard::is_owner(&at, &parts.headers),
+        "manages": Caller::of(&parts.extensions).is_owner(),
         "maintains": maintains,
         "failure": maintenance.filter(|_| maintains).and_then(|(it, _)| it.failure()),
     }))
@@ -50,7 +50,7 @@ pub(crate) async fn session(State(at): State<Listener>, parts: Parts) -> Respons
 
 async fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
     // A forwarded port looks like a local browser, so the API key is not enough.
-    let is_in = at.side == Side::Console && guard::is_logged_in(&at.gate.front, &parts.headers);
+    let is_in = at.side == Side::Console && *Caller::of(&parts.extensions) == Caller::Browser;
     if is_in && guard::is_own_browser(parts).await {
         return Ok(());
     }

@@ -24,6 +24,8 @@ const BOTH: &[File] = files![
     "fit.js",
     "chat.js",
     "chat-list.js",
+    "chat-tree.js",
+    "access.js",
     "markdown.js",
     "marked.js"
 ];

@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use axum::routing::{get, post};
 use driver_api::guard::{self, check_json};
-use driver_api::server::{ApiError, Gate, Listener, Named, Sent, ok, reply, snapshot};
+use driver_api::server::{ApiError, Caller, Gate, Listener, Named, Sent, ok, reply, snapshot};
 use messages::gossip_store::{AdminRequest, Fact, PromptPolicy, Setting, Shared, Trusted};
 use messages::observer::Snapshot;
 use messages::ports::management::{Request, Response as Answer};
@@ -95,10 +95,10 @@ async fn list_prompts(records: Records) -> Result<Response, ApiError> {
 /// `GET /chat/prompts`: those that are in force in any network, for a chat page.
 pub(crate) async fn prompts_of_all_networks(
     axum::extract::State(at): axum::extract::State<Listener>,
-    headers: axum::http::HeaderMap,
+    axum::Extension(caller): axum::Extension<Caller>,
 ) -> Result<Response, ApiError> {
     // A named key is for answers: its holder need not be a member.
-    if driver_api::guard::named_key(&at, &headers).is_some() {
+    if matches!(caller, Caller::Key(_)) {
         return Ok(ok(&json!({ "prompts": [] })));
     }
     let mut all = Vec::new();
@@ -267,7 +267,7 @@ impl FromRequestParts<Listener> for Editable {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, at: &Listener) -> Result<Self, ApiError> {
-        guard::change(at, parts).await?;
+        guard::change(parts).await?;
         Records::from_request_parts(parts, at).await.map(Self)
     }
 }

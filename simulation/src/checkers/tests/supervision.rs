@@ -34,6 +34,7 @@ fn start(mesh: &mut Mesh) {
         splits: false,
         stages: false,
         steward: false,
+        access: false,
         apps: Vec::new(),
     };
     let children = plan.children().into_iter();

@@ -340,6 +340,10 @@ pub(crate) enum Actor {
     LendingStore,
     /// The driver that measures the idle time.
     IdleProbe,
+    /// Who may use and manage a node with `apps`.
+    Access,
+    /// Its driver.
+    AccessStore,
     /// The `Library`.
     Library,
     /// The driver of the library's files.

@@ -1,7 +1,7 @@
 //! Crashes at every step of a move, and seeded runs of everything at once.
 
 use super::chats::{CHAT, Home};
-use crate::apps::chat_disk::FolderChange::{BackUp, Lose, Restore};
+use crate::apps::chat_disk::FolderChange::{BackUp, Cut, Empty, Lose, Restore};
 use crate::{Mesh, millis, secs};
 use chats::{Answer, CHATS, ChatId, Location, Request};
 use kernel::Entropy;
@@ -71,11 +71,18 @@ impl Run {
         let node = self.below(COMPUTERS);
         let first = self.home.disks[node]
             .files()
-            .saved
+            .saved()
             .keys()
             .next()
             .map_or(0, |id| id.0);
-        let change = [BackUp, BackUp, Restore, Lose(first)][self.below(4)];
+        let change = [
+            BackUp,
+            BackUp,
+            Restore,
+            Lose(first),
+            Empty(first),
+            Cut(first),
+        ][self.below(6)];
         let disks = &self.home.disks;
         let is_stored = |text: &String| disks.iter().any(|it| it.files().has(text));
         let before = Vec::from_iter(self.said.iter().filter(|it| is_stored(it)).cloned());
@@ -90,31 +97,31 @@ impl Run {
             .home
             .disks
             .iter()
-            .flat_map(|it| it.files().saved.clone().into_keys());
+            .flat_map(|it| it.files().saved().into_keys());
         let ids = Vec::from_iter(files.chain([ChatId(step as u64)]));
         let (id, choice) = (ids[self.below(ids.len())], self.below(16));
         let (effects, wait) = (self.below(40) as u64, [0, 20, 300, 25_000][self.below(4)]);
         let home = &mut self.home;
-        let is_here = home.disks[node].files().saved.contains_key(&id) || id == ChatId(step as u64);
+        let is_here =
+            home.disks[node].files().saved().contains_key(&id) || id == ChatId(step as u64);
         match choice {
             0..6 if is_here => {
                 let location = home.try_ask(node, Request::Locate(id));
                 let is_there =
-                    home.disks[node].files().saved.contains_key(&id) || id == ChatId(step as u64);
+                    home.disks[node].files().saved().contains_key(&id) || id == ChatId(step as u64);
                 if is_there && location == Some(Ok(Answer::Location(Location::Here))) {
-                    self.said.insert(format!("m{step}"));
-                    home.say(node, id, &format!("m{step}"));
+                    let (text, after) =
+                        (format!("m{step}"), if choice == 0 { 1 } else { usize::MAX });
+                    self.said
+                        .extend(home.write(node, id, after, &text).then_some(text));
                 }
             }
             0..8 => drop(home.try_ask(node, Request::Pull(vec![id]))),
             8 => drop(home.try_ask(node, Request::Move(ids, home.mesh.id(other)))),
             9 => drop(home.try_ask(node, Request::Copies(effects % 2 == 0))),
             10 if is_here && effects % 2 == 0 => {
-                let all = home
-                    .disks
-                    .iter()
-                    .filter_map(|it| it.files().saved.get(&id).cloned());
-                self.at_risk.extend(all.flat_map(|it| it.turns));
+                let all = home.disks.iter().flat_map(|it| it.files().texts_of(id));
+                self.at_risk.extend(all.map(|(_, it)| it));
                 if home.try_ask(node, Request::Delete(id)) == Some(Ok(Answer::Done)) {
                     self.deleted.insert(id);
                 }
@@ -151,21 +158,26 @@ fn whatever_happens_no_message_is_lost_and_all_computers_agree() {
                 run.change_folder();
             }
         }
-        // A start finds the restored files that nobody has asked for.
-        (0..COMPUTERS)
-            .filter(|_| seed >= 40)
-            .for_each(|it| run.home.mesh.kill(it));
         let home = &mut run.home;
         home.mesh.disarm();
         (0..COMPUTERS).for_each(|it| home.mesh.start(it));
         home.heal();
         home.ask(0, Request::Copies(true)).unwrap();
         home.mesh.run_for(secs(100));
-        let files = home.disks[0].files().saved.clone();
+        let files = home.disks[0].files().saved();
         for node in 1..COMPUTERS {
             assert_eq!(home.texts(node), home.texts(0), "seed {seed}");
+            let own = home.disks[node].files().saved();
+            assert!(
+                files.iter().all(|(id, it)| own[id].head.tip == it.head.tip),
+                "seed {seed}"
+            );
         }
-        let kept = BTreeSet::from_iter(files.values().flat_map(|it| it.turns.clone()));
+        let kept = BTreeSet::from_iter(
+            files
+                .values()
+                .flat_map(|it| it.texts().map(|(_, it)| it.to_owned())),
+        );
         let lost = run
             .said
             .iter()
@@ -177,7 +189,7 @@ fn whatever_happens_no_message_is_lost_and_all_computers_agree() {
         );
         home.ask(0, Request::Copies(false)).unwrap();
         home.heal();
-        let copies = (0..COMPUTERS).flat_map(|it| home.texts(it));
+        let copies = (0..COMPUTERS).flat_map(|it| home.disks[it].files().saved());
         assert_eq!(copies.count(), files.len(), "seed {seed}");
         assert_eq!(home.texts(COMPUTERS), [""; 0]);
         assert_eq!(home.mesh.violations(), [], "seed {seed}");

@@ -1,9 +1,10 @@
 //! Chats whose files are restored, lost or edited while linked computers have copies.
 
 use super::chats::{CHAT, Home};
-use crate::Mesh;
-use crate::apps::chat_disk::FolderChange::{self, BackUp, Lose, Restore};
-use chats::{Reach, Request};
+use crate::apps::chat_disk::FolderChange::{self, BackUp, Cut, Empty, Lose, Restore};
+use crate::{DiskFault, Mesh};
+use chat_store::{Change, FileName};
+use chats::{Answer, ChatId, Location, Reach, Request};
 
 /// The tower, node 0, keeps "one two", and its backup has "one".
 fn linked(computers: usize, copies: bool) -> Home {
@@ -32,10 +33,7 @@ fn an_older_folder_gets_the_newer_messages_and_title_back() {
     home.settle();
     restart_after(&mut home, Restore);
     assert_eq!([0, 1].map(|it| home.texts(it)), [["one two"]; 2]);
-    assert_eq!(
-        home.disks[0].files().saved[&CHAT].label.title.as_deref(),
-        Some("New")
-    );
+    assert_eq!(home.disks[0].files().saved()[&CHAT].head.title, "New");
 }
 
 #[test]
@@ -52,7 +50,7 @@ fn an_older_file_that_is_continued_becomes_a_branch() {
 
 #[test]
 fn a_copy_is_not_deleted_for_a_file_that_is_lost_or_older() {
-    for change in [Lose(CHAT.0), Restore] {
+    for change in [Lose(CHAT.0), Empty(CHAT.0), Cut(CHAT.0), Restore] {
         let mut home = linked(2, true);
         home.disks[0].files().change(change);
         home.ask(0, Request::Copies(false)).unwrap();
@@ -91,7 +89,7 @@ fn a_lost_chat_is_not_listed_until_its_file_is_put_back() {
             (home.listed(1).len(), home.error(1, Request::Open(CHAT))),
             (1, None)
         );
-        assert_eq!(home.disks[1].files().opened[&CHAT].turns.len(), turns);
+        assert_eq!(home.opened(1).len(), turns);
     }
 }
 
@@ -105,12 +103,7 @@ fn an_edit_survives_a_deletion_elsewhere_and_the_deleted_messages_do_not() {
         home.settle();
         home.part(&[0], &[1]);
         home.ask(deletes, Request::Delete(CHAT)).unwrap();
-        home.disks[edits]
-            .files()
-            .saved
-            .entry(CHAT)
-            .or_default()
-            .edit(1, "a");
+        assert!(home.write(edits, CHAT, 1, "a"));
         for text in ["b", "c"] {
             home.say(edits, CHAT, text);
         }
@@ -148,7 +141,6 @@ fn what_is_added_to_a_restored_file_survives_a_deletion_elsewhere() {
     home.part(&[0], &[1]);
     home.ask(1, Request::Delete(CHAT)).unwrap();
     home.disks[0].files().change(Restore);
-    home.disks[0].files().saved.entry(CHAT).or_default().updated = 1;
     home.say(0, CHAT, "new");
     home.heal();
     assert_eq!([0, 1].map(|it| home.texts(it)), [["new"]; 2]);
@@ -160,13 +152,199 @@ fn a_chat_that_was_used_between_two_links_keeps_its_id_and_its_folder() {
     home.ask(1, Request::Unlink(home.mesh.id(0))).unwrap();
     home.settle();
     (0..20).for_each(|_| home.say(1, CHAT, "more"));
-    home.disks[1]
+    let ticket = home.disks[1]
         .files()
-        .saved
-        .entry(CHAT)
-        .and_modify(|it| (it.updated, it.label.folder) = (1, "New".to_owned()));
+        .store
+        .stage(FileName::own(CHAT), Change::Folder("New".to_owned()));
+    home.ask(1, Request::Write(Some(CHAT), ticket)).unwrap();
     home.link(1, 2);
     home.heal();
-    let file = home.disks[2].files().saved[&CHAT].clone();
-    assert_eq!((file.turns.len(), &*file.label.folder), (22, "New"));
+    let file = home.disks[2].files().saved()[&CHAT].clone();
+    assert_eq!((file.turns().len(), &*file.head.folder), (22, "New"));
+}
+
+#[test]
+fn what_was_added_apart_survives_many_later_edits_and_a_deletion() {
+    let mut home = linked(2, true);
+    home.part(&[0], &[1]);
+    home.say(1, CHAT, "unseen");
+    assert!((0..40).all(|n| home.write(0, CHAT, 1, &format!("edit {n}"))));
+    home.ask(0, Request::Delete(CHAT)).unwrap();
+    home.heal();
+    assert_eq!([0, 1].map(|it| home.texts(it)), [["unseen"]; 2]);
+}
+
+#[test]
+fn a_second_deletion_reaches_the_remainder_of_the_first() {
+    let mut home = linked(3, true);
+    home.part(&[0], &[1, 2]);
+    home.ask(0, Request::Delete(CHAT)).unwrap();
+    home.say(1, CHAT, "deleted later");
+    home.settle();
+    home.part(&[1], &[2]);
+    home.ask(1, Request::Delete(CHAT)).unwrap();
+    home.mesh.kill(1);
+    home.say(2, CHAT, "kept");
+    home.heal();
+    assert_eq!(home.texts(0), ["deleted later kept"]);
+    home.mesh.start(1);
+    home.heal();
+    assert_eq!([0, 1, 2].map(|it| home.texts(it)), [["kept"]; 3]);
+}
+
+#[test]
+fn a_deletion_without_a_link_outranks_a_restored_file_but_not_a_new_chat() {
+    let mut home = linked(1, false);
+    home.ask(0, Request::Delete(CHAT)).unwrap();
+    restart_after(&mut home, Restore);
+    assert_eq!(
+        home.ask(0, Request::Deleted(vec![CHAT, ChatId(2)])),
+        Ok(Answer::Deleted(vec![CHAT]))
+    );
+    home.settle();
+    assert_eq!(home.texts(0), [""; 0]);
+    home.disks[0].files().change(Restore);
+    assert!(home.write(0, CHAT, 0, "new"));
+    assert_eq!(home.texts(0), ["new"]);
+}
+
+#[test]
+fn deleting_and_unlinking_work_on_a_full_disk_and_are_stored_later() {
+    let mut home = linked(2, true);
+    home.mesh.disk(0, DiskFault::Full);
+    home.disks[0].files().store.folder.is_full = true;
+    for request in [Request::Delete(CHAT), Request::Unlink(home.mesh.id(1))] {
+        assert_eq!(
+            [request, Request::IsSaved].map(|it| home.ask(0, it)),
+            [Ok(Answer::Done), Ok(Answer::Unsaved)]
+        );
+        home.settle();
+    }
+    assert_eq!(
+        [0, 1].map(|it| home.texts(it).len() + home.computers(it).len()),
+        [0; 2]
+    );
+    home.mesh.disk(0, DiskFault::None);
+    home.mesh.kill(1);
+    home.heal();
+    restart_after(&mut home, Restore);
+    assert_eq!(
+        (home.ask(0, Request::Locate(CHAT)), home.computers(0)),
+        (Ok(Answer::Location(Location::Deleted)), vec![])
+    );
+    assert_eq!(home.mesh.crashes(), [""; 0]);
+}
+
+#[test]
+fn a_copy_gets_only_the_new_turn_and_a_full_computer_fetches_nothing() {
+    let mut home = linked(2, true);
+    home.say(0, CHAT, &"long ".repeat(2_000));
+    home.heal();
+    home.disks[0].files().bytes_sent = 0;
+    home.say(0, CHAT, "short");
+    home.settle();
+    assert_eq!(home.texts(0), home.texts(1));
+    home.disks[1].files().store.folder.is_full = true;
+    (10..110).for_each(|id| home.say(0, ChatId(id), "no room"));
+    home.heal();
+    home.disks[0].files().operations = 0;
+    home.heal();
+    let (sent, operations) = {
+        let files = home.disks[0].files();
+        (files.bytes_sent, files.operations)
+    };
+    assert!(sent < 500 && operations < 100, "{sent} {operations}");
+    home.disks[1].files().store.folder.is_full = false;
+    home.heal();
+    assert_eq!(home.texts(1).len(), 101);
+}
+
+#[test]
+fn a_computer_that_holds_no_branches_never_justifies_deleting_one() {
+    let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
+    for (id, after, text) in [
+        (CHAT, 0, "one"),
+        (CHAT, 1, "two"),
+        (CHAT, 1, "edited"),
+        (ChatId(2), 0, "plain"),
+    ] {
+        assert!(home.write(0, id, after, text));
+    }
+    home.settle();
+    assert_eq!(home.error(1, Request::Pull(vec![CHAT, ChatId(2)])), None);
+    home.say(1, CHAT, "more");
+    home.heal();
+    assert_eq!(
+        [0, 1].map(|it| home.texts(it)),
+        [["one edited more", "one two"], ["one edited more", "plain"]]
+    );
+    assert_eq!(home.fact(0, "unsettled"), 0);
+}
+
+#[test]
+fn a_deletion_without_a_clock_spares_the_branches_that_were_added_apart() {
+    let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
+    home.ask(0, Request::Copies(true)).unwrap();
+    ["one", "two"]
+        .into_iter()
+        .for_each(|it| home.say(0, CHAT, it));
+    home.settle();
+    home.part(&[0], &[1]);
+    home.ask(0, Request::Delete(CHAT)).unwrap();
+    for (after, text) in [(2, "three"), (1, "edited"), (1, "two")] {
+        assert!(home.write(1, CHAT, after, text));
+    }
+    home.heal();
+    assert_eq!(home.texts(1), ["edited", "three"]);
+}
+
+#[test]
+fn a_copy_stays_if_its_place_has_a_damaged_picture() {
+    for (start, is_damaged) in [Home::of, Home::flat]
+        .into_iter()
+        .flat_map(|it| [(it, false), (it, true)])
+    {
+        let (mut home, name) = (start(Mesh::seed(1).nodes(2), 2), FileName::own(CHAT));
+        home.ask(0, Request::Copies(true)).unwrap();
+        home.say(0, CHAT, "![picture](0000000000000007)");
+        let ticket = home.disks[0]
+            .files()
+            .store
+            .stage(name, Change::Picture(7, vec![0; 300]));
+        home.ask(0, Request::Write(Some(CHAT), ticket)).unwrap();
+        home.heal();
+        home.disks[0]
+            .files()
+            .store
+            .folder
+            .files
+            .get_mut(&(chat_store::Area::Pictures, name.picture(7)))
+            .unwrap()
+            .0[299] = is_damaged.into();
+        home.ask(0, Request::Copies(false)).unwrap();
+        home.heal();
+        assert_eq!(home.texts(1).len(), usize::from(is_damaged));
+    }
+}
+
+#[test]
+fn a_deletion_is_stored_although_the_store_crashes_during_its_write() {
+    let mut home = linked(1, false);
+    home.mesh.disk(0, DiskFault::Slow(crate::secs(1)));
+    home.mesh
+        .tell_actor(
+            0,
+            chats::CHATS,
+            &chats::Message::User(Request::Delete(CHAT)),
+        )
+        .unwrap();
+    home.mesh.run_for(crate::millis(100));
+    assert!(home.mesh.kill_actor(0, messages::Address::Store));
+    home.heal();
+    assert!(home.mesh.crashes().iter().all(|it| !it.contains("chats")));
+    restart_after(&mut home, Restore);
+    assert_eq!(
+        home.ask(0, Request::Locate(CHAT)),
+        Ok(Answer::Location(Location::Deleted))
+    );
 }

@@ -356,7 +356,6 @@ fn a_computer_that_is_linked_again_lists_only_the_chats_that_it_still_has() {
     home.settle();
     home.unlink(0, 2);
     home.delete(2, CHAT);
-    home.disks[2].files().saved.remove(&CHAT);
     home.link(0, 2);
     home.heal();
     for node in [0, 1] {
@@ -462,7 +461,8 @@ fn a_chat_that_is_deleted_on_an_unlinked_computer_stays_on_the_others() {
     home.ask(0, Request::Unlink(laptop)).unwrap();
     home.settle();
     home.ask(1, Request::Delete(CHAT)).unwrap();
-    home.disks[1].files().saved.clear();
+    home.settle();
+    assert_eq!(home.texts(1), [""; 0]);
     home.link(0, 1);
     home.heal();
     assert_eq!([0, 1].map(|it| home.texts(it)), [["mine"]; 2]);
@@ -472,12 +472,12 @@ fn a_chat_that_is_deleted_on_an_unlinked_computer_stays_on_the_others() {
 fn a_backup_from_before_the_link_does_not_bring_a_deleted_chat_back() {
     let mut home = Home::new(26, 2);
     home.say(0, CHAT, "secret");
-    let backup = home.disks[0].files().saved.clone();
+    let backup = home.disks[0].files().store.folder.clone();
     home.say(0, CHAT, "more");
     home.settle();
     home.ask(0, Request::Delete(CHAT)).unwrap();
     home.settle();
-    home.disks[2].files().saved = backup;
+    home.disks[2].files().store.folder = backup;
     home.link(2, 1);
     home.heal();
     assert_eq!([0, 1, 2].map(|it| home.texts(it).len()), [0; 3]);

@@ -2,8 +2,11 @@
 
 use super::{User, fact, try_ask};
 use crate::apps::chat_disk::Disk;
+use crate::apps::chat_disk::FolderChange::{BackUp, Restore};
 use crate::tests::met;
 use crate::{Mesh, MeshBuilder, millis, secs};
+use chat_store::Area;
+use chats::store::{Operation, Stamp};
 use chats::{Answer, CHATS, ChatId, Chats, Error, Location, Message, Progress, Reach, Request};
 use std::collections::BTreeMap;
 
@@ -16,7 +19,13 @@ pub(super) struct Home {
 
 impl Home {
     /// Links the first `linked` nodes, each to the one before it.
-    pub(super) fn of(mut builder: MeshBuilder, linked: usize) -> Self {
+    pub(super) fn of(builder: MeshBuilder, linked: usize) -> Self {
+        let all = 0..builder.nodes;
+        Self::flat(builder.actor(all, Chats::announcement()), linked)
+    }
+
+    /// Here the computers talk to each other as they do to version 0.4.
+    pub(super) fn flat(mut builder: MeshBuilder, linked: usize) -> Self {
         let disks = Vec::from_iter((0..builder.nodes).map(|_| Disk::default()));
         for (node, disk) in disks.iter().enumerate() {
             for it in [
@@ -75,13 +84,32 @@ impl Home {
 
     /// Adds a message, as the page does with a chat that is here.
     pub(super) fn say(&mut self, node: usize, id: ChatId, text: &str) {
-        self.disks[node]
+        assert!(self.write(node, id, usize::MAX, text), "{text}");
+    }
+
+    /// Adds it after at most so many others. Returns whether it is stored.
+    pub(super) fn write(&mut self, node: usize, id: ChatId, after: usize, text: &str) -> bool {
+        let ticket = self.disks[node].files().stage(id, after, text);
+        self.try_ask(node, Request::Write(Some(id), ticket));
+        matches!(self.disks[node].files().store.collect(ticket), Some(Ok(_)))
+    }
+
+    /// Adds it behind the actor's back.
+    pub(super) fn put(&self, node: usize, id: ChatId, text: &str) {
+        let mut files = self.disks[node].files();
+        let ticket = files.stage(id, usize::MAX, text);
+        files
+            .operate(Operation::Apply(ticket, Stamp::default()))
+            .unwrap();
+    }
+
+    /// The chat that was fetched for reading.
+    pub(super) fn opened(&self, node: usize) -> Vec<String> {
+        let chat = self.disks[node]
             .files()
-            .saved
-            .entry(id)
-            .or_default()
-            .say(text);
-        self.try_ask(node, Request::Changed(id));
+            .chat(Area::Incoming, CHAT)
+            .unwrap_or_default();
+        chat.turns().into_iter().map(|it| it.content).collect()
     }
 
     pub(super) fn run(&mut self, node: usize, request: Request) -> Option<Result<Progress, Error>> {
@@ -102,12 +130,9 @@ impl Home {
         (self.run(node, request).unwrap()).map_or_else(Some, |it| it.error)
     }
 
-    /// The text of each chat on a disk.
+    /// The text of each branch on a disk.
     pub(super) fn texts(&self, node: usize) -> Vec<String> {
-        let files = self.disks[node].files();
-        let mut all = Vec::from_iter(files.saved.values().map(|it| it.turns.join(" ")));
-        all.sort();
-        all
+        self.disks[node].files().branches()
     }
 
     /// The chats in a node's list that are kept elsewhere: their titles and places.
@@ -157,10 +182,7 @@ fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_is_kept() {
         [(); 2].map(|()| on("How long do eggs boil?", 0))
     );
     assert_eq!(home.error(2, Request::Open(CHAT)), None);
-    assert_eq!(
-        home.disks[2].files().opened[&CHAT].turns,
-        ["How long do eggs boil?"]
-    );
+    assert_eq!(home.opened(2), ["How long do eggs boil?"]);
     assert_eq!((home.texts(0).len(), home.texts(2).len()), (1, 0));
 
     home.ask(2, Request::Rename(CHAT, "Eggs".to_owned()))
@@ -168,11 +190,8 @@ fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_is_kept() {
     home.ask(1, Request::SetFolder(CHAT, "Food".to_owned()))
         .unwrap();
     home.settle();
-    let label = home.disks[0].files().saved[&CHAT].label.clone();
-    assert_eq!(
-        (label.title.as_deref(), &*label.folder),
-        (Some("Eggs"), "Food")
-    );
+    let label = home.disks[0].files().saved()[&CHAT].head.clone();
+    assert_eq!((&*label.title, &*label.folder), ("Eggs", "Food"));
 
     home.mesh.kill(0);
     home.mesh.run_for(secs(20));
@@ -183,7 +202,7 @@ fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_is_kept() {
     );
     home.ask(1, Request::Delete(CHAT)).unwrap();
     home.settle();
-    assert!(home.listed(2).is_empty() && home.disks[2].files().opened.is_empty());
+    assert!(home.listed(2).is_empty() && home.opened(2).is_empty());
     home.mesh.start(0);
     home.heal();
     assert_eq!(home.texts(0), [""; 0]);
@@ -220,15 +239,7 @@ fn moving_twenty_chats_is_one_announcement_in_either_direction() {
 #[test]
 fn a_computer_that_joins_late_or_returns_gets_the_difference() {
     let mut home = Home::of(Mesh::seed(4).nodes(2), 1);
-    (0..1_000).for_each(|id| {
-        home.disks[0]
-            .files()
-            .saved
-            .entry(ChatId(id))
-            .or_default()
-            .turns
-            .push("old".into())
-    });
+    (0..1_000).for_each(|id| home.put(0, ChatId(id), "old"));
     home.link(0, 1);
     home.heal();
     assert_eq!(
@@ -273,18 +284,16 @@ fn two_continuations_made_apart_are_both_kept_as_branches() {
     home.settle();
     home.part(&[0], &[1, 2]);
     home.say(0, CHAT, "left");
+    home.mesh.run_for(secs(60));
     home.say(1, CHAT, "right");
     home.settle();
     home.heal();
     for node in 0..3 {
         assert_eq!(home.texts(node), ["root left", "root right"]);
-        let files = home.disks[node].files().saved.clone();
+        let files = home.disks[node].files().saved();
         assert_eq!(
-            files
-                .values()
-                .filter(|it| it.branch_of == Some(CHAT))
-                .count(),
-            1
+            (files.len(), &*files[&CHAT].turns()[1].content),
+            (1, "right")
         );
     }
     home.mesh.assert_clean();
@@ -296,7 +305,7 @@ fn deleted_messages_stay_deleted_and_those_added_meanwhile_are_kept() {
     home.ask(0, Request::Copies(true)).unwrap();
     home.say(0, CHAT, "secret");
     home.settle();
-    let backup = home.disks[2].files().saved.clone();
+    home.disks[2].files().change(BackUp);
     home.part(&[0], &[1, 2]);
     home.ask(0, Request::Delete(CHAT)).unwrap();
     home.say(1, CHAT, "later");
@@ -307,7 +316,7 @@ fn deleted_messages_stay_deleted_and_those_added_meanwhile_are_kept() {
         Ok(Answer::Location(Location::Deleted))
     );
     home.mesh.kill(2);
-    home.disks[2].files().saved.extend(backup);
+    home.disks[2].files().change(Restore);
     home.mesh.start(2);
     home.heal();
     assert_eq!([0, 1, 2].map(|it| home.texts(it)), [["later"]; 3]);
@@ -320,13 +329,13 @@ fn a_computer_that_is_set_back_loses_nothing_and_deletes_nothing() {
     home.say(1, CHAT, "one");
     home.settle();
     home.mesh.copy(1);
-    let backup = home.disks[1].files().saved.clone();
+    home.disks[1].files().change(BackUp);
     home.say(1, CHAT, "two");
     home.say(1, ChatId(2), "other");
     home.settle();
     home.mesh.kill(1);
     home.mesh.restore(1);
-    home.disks[1].files().saved = backup;
+    home.disks[1].files().change(Restore);
     home.mesh.cut(&[0], &[1]);
     home.mesh.start(1);
     home.settle();
@@ -342,8 +351,11 @@ fn a_computer_that_is_set_back_loses_nothing_and_deletes_nothing() {
 fn a_full_disk_leaves_the_chat_where_it_is() {
     let mut home = Home::new(9, 2);
     home.say(0, CHAT, "one");
-    home.disks[1].files().is_full = true;
-    let (to, full) = (home.mesh.id(1), Error::Disk("The disk is full.".to_owned()));
+    home.disks[1].files().store.folder.is_full = true;
+    let (to, full) = (
+        home.mesh.id(1),
+        Error::Disk(chat_store::Error::Full(chat_store::Full::Disk).to_string()),
+    );
     assert_eq!(home.error(0, Request::Move(vec![CHAT], to)), Some(full));
     home.heal();
     assert_eq!((home.texts(0).len(), home.listed(1)), (1, on("one", 0)));
@@ -402,12 +414,7 @@ fn a_write_that_was_not_reported_is_found_when_another_computer_asks() {
     let mut home = Home::new(17, 2);
     home.say(0, CHAT, "one");
     home.settle();
-    home.disks[0]
-        .files()
-        .saved
-        .entry(CHAT)
-        .or_default()
-        .say("two");
+    home.put(0, CHAT, "two");
     assert_eq!(home.error(1, Request::Pull(vec![CHAT])), None);
     assert_eq!(home.texts(1), ["one two"]);
 }

@@ -88,6 +88,8 @@ fn every_mailbox_has_a_reserve_for_control_and_room_for_two_of_the_largest_jobs(
         Address::Lender,
         Address::LendingStore,
         Address::IdleProbe,
+        Address::Access,
+        Address::AccessStore,
         Address::Library,
         Address::ModelStore,
         Address::Downloader,

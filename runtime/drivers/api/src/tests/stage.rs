@@ -58,6 +58,8 @@ impl Stage {
             Child::new(Address::Router, Seed::Router),
             Child::driver(Address::LendingStore),
             Child::new(Address::Lender, Seed::Lender),
+            Child::driver(Address::AccessStore),
+            Child::new(Address::Access, Seed::Access),
             Child::driver(Address::Engine(DEVICE)),
             Child::new(Address::Worker(DEVICE), Seed::Worker(worker)),
         ];
@@ -232,7 +234,7 @@ pub(super) fn has(whole: &Value, part: &Value) -> bool {
 pub(super) fn config() -> HttpConfig {
     let any = "127.0.0.1:0".parse().expect("an address");
     HttpConfig {
-        keys: Default::default(),
+        has_named_keys: false,
         api: any,
         console: any,
         me: ME,
@@ -362,6 +364,8 @@ impl DriverFactory for Probes {
                 Arc::clone(&self.page),
                 port,
             ))
+        } else if child.at == Address::AccessStore {
+            Box::new(driver_api::AccessStore::new(self.front.clone(), port))
         } else if child.at == Address::Observer {
             Box::new(ProbeObserver(port))
         } else if child.at == Address::LendingStore {

@@ -1,60 +1,79 @@
 //! The owner's conversations, on any linked computer. The actor `chats` knows where each one is.
-//! The conversations of other browsers and of keys never reach it.
 
-use super::{Body, Client, Conversations, Entry, Head, OWNER, Own, Whose, Written};
-use super::{decode, is_id, known, newest_first};
-use axum::extract::State;
-use axum::response::Response;
-use chats::store::Part;
+use super::{ChatError, Conversations, Entry, Result, Whose, newest_first};
+use chat_store::{Area, Base, Change, Chat, FileName, Folder, Messages, Saved};
+use chats::store::IDS_MAX;
 use chats::{Answer, ChatId, Error, Location, Request, Status};
-use driver_api::server::{ApiError, Listener, Named, Sent, ok};
-use messages::{Turn, Wall};
-use platform::Locked;
-use serde::Deserialize;
+use messages::Wall;
 use std::collections::BTreeSet;
-use std::{fs, io};
 
 impl Conversations {
     /// Nothing if this node has no such actor.
-    fn ask(&self, request: Request) -> io::Result<Option<Answer>> {
-        let answer = self.node.as_ref().and_then(|node| node.chats(request));
-        answer.transpose().map_err(io::Error::other)
+    pub(super) fn ask(&self, request: Request) -> Result<Option<Answer>> {
+        Ok(self.node.chats(request).transpose()?)
     }
 
-    /// The id by which the actor knows a conversation, if it may be the owner's.
-    fn linked_id(&self, whose: Whose<'_>, id: &str) -> Option<ChatId> {
-        let is_owners = match whose {
-            Whose::Browser(secret) => secret == OWNER,
-            Whose::All => self.find(whose, id) == self.find(Whose::Browser(OWNER), id),
-            Whose::BegunHere => false,
-        };
-        id.parse().ok().filter(|_| is_owners && is_id(id))
+    pub(super) fn locate(&self, name: FileName) -> Result<Location> {
+        if name.is_own()
+            && let Some(Answer::Location(location)) = self.ask(Request::Locate(name.id))?
+        {
+            return Ok(location);
+        }
+        let is_deleted = !name.is_own() && !self.deleted(&[name]).is_empty();
+        Ok(if is_deleted {
+            Location::Deleted
+        } else {
+            Location::Here
+        })
     }
 
-    fn locate(&self, whose: Whose<'_>, id: &str) -> io::Result<Option<(ChatId, Location)>> {
-        let Some(id) = self.linked_id(whose, id) else {
-            return Ok(None);
+    /// Which of these were deleted. Files that were put back are removed again.
+    pub(super) fn deleted(&self, names: &[FileName]) -> BTreeSet<FileName> {
+        let owner = FileName::browser(chat_store::OWNER);
+        let (own, foreign): (Vec<_>, Vec<_>) =
+            names.iter().copied().partition(|it| it.browser == owner);
+        let mut deleted = self.among(&foreign, foreign_id, Request::ForeignDeleted);
+        for name in deleted.iter().filter(|it| self.has_file(**it)) {
+            // It stays hidden if this fails.
+            let _ = self.write(*name, Change::Delete, Wall::default());
+        }
+        deleted.append(&mut self.among(&own, |it| it.id, Request::Deleted));
+        deleted
+    }
+
+    fn among(
+        &self,
+        names: &[FileName],
+        id: fn(FileName) -> ChatId,
+        question: fn(Vec<ChatId>) -> Request,
+    ) -> BTreeSet<FileName> {
+        let ask = |names: &[FileName]| match self
+            .ask(question(names.iter().copied().map(id).collect()))
+        {
+            Ok(Some(Answer::Deleted(ids))) => ids,
+            Ok(_) | Err(_) => Vec::new(),
         };
-        let Some(Answer::Location(location)) = self.ask(Request::Locate(id))? else {
-            return Ok(None);
-        };
-        Ok(Some((id, location)))
+        let found = BTreeSet::from_iter(names.chunks(IDS_MAX).flat_map(ask));
+        names
+            .iter()
+            .copied()
+            .filter(|it| found.contains(&id(*it)))
+            .collect()
+    }
+
+    /// Whether a full disk has kept a deletion from being recorded.
+    #[must_use]
+    pub fn is_unsaved(&self) -> bool {
+        self.ask(Request::IsSaved) == Ok(Some(Answer::Unsaved))
     }
 
     /// The linked computers. There are none while the actor restarts.
     pub(super) fn status(&self, whose: Whose<'_>) -> Status {
-        let asked = matches!(whose, Whose::Browser(OWNER)).then(|| self.ask(Request::Status));
+        let asked = whose.includes_linked().then(|| self.ask(Request::Status));
         if let Some(Ok(Some(Answer::Status(status)))) = asked {
             return status;
         }
         Status::default()
-    }
-
-    /// Tells the actor of a write. One that restarts reads all files anyway.
-    pub(super) fn report(&self, whose: Whose<'_>, id: &str) {
-        if let Some(id) = self.linked_id(whose, id) {
-            let _ = self.ask(Request::Changed(id));
-        }
     }
 
     /// The conversations with their folders, the newest first. The owner's include those on linked
@@ -62,10 +81,10 @@ impl Conversations {
     ///
     /// # Errors
     /// The folder cannot be read.
-    pub fn overview(&self, whose: Whose<'_>) -> io::Result<Vec<Entry>> {
+    pub fn overview(&self, whose: Whose<'_>) -> Result<Vec<Entry>> {
         let (mut all, mut after) = (Vec::new(), None);
         // The actor is asked first: a conversation that arrives meanwhile is then listed once.
-        while matches!(whose, Whose::All | Whose::Browser(OWNER))
+        while whose.includes_linked()
             && let Ok(Some(Answer::Rows(rows))) = self.ask(Request::List(after))
             && let Some(last) = rows.last()
         {
@@ -78,7 +97,6 @@ impl Conversations {
                 branch_of: row.branch_of.map(|id| id.to_string()),
                 computer: Some(row.place.to_string()),
                 own: true,
-                is_foreign: true,
             }));
         }
         let elsewhere = BTreeSet::from_iter(all.iter().map(|it| it.id.clone()));
@@ -87,145 +105,106 @@ impl Conversations {
         Ok(all)
     }
 
-    /// What was said in a conversation, also on a linked computer.
+    /// A conversation, also from a linked computer.
     ///
     /// # Errors
-    /// That computer cannot be reached, and there is no copy here.
-    pub fn open(&self, whose: Whose<'_>, id: &str) -> io::Result<Option<Vec<Turn>>> {
-        Ok(self.open_all(whose, id)?.map(|(_, turns)| turns))
+    /// It does not exist, or that computer cannot be reached and there is no copy here.
+    pub fn open(&self, whose: Whose<'_>, id: &str) -> Result<Chat> {
+        let name = self.find(whose, id)?;
+        let chat = again_if_moved(|| match self.locate(name).unwrap_or(Location::Here) {
+            Location::Deleted => Err(ChatError::ABSENT),
+            Location::Elsewhere { .. } if whose.includes_linked() => self.fetch(name),
+            Location::Elsewhere { .. } | Location::Here => self.read(name),
+        })?;
+        whose
+            .includes(&chat.head)
+            .then_some(chat)
+            .ok_or(ChatError::ABSENT)
     }
 
-    pub(super) fn open_all(
-        &self,
-        whose: Whose<'_>,
-        id: &str,
-    ) -> io::Result<Option<(Head, Vec<Turn>)>> {
-        let location = self.locate(whose, id).unwrap_or_default();
-        let Some(((chat, Location::Elsewhere { .. }), node)) = location.zip(self.node.as_ref())
-        else {
-            return Ok(self.read_all(whose, id));
-        };
-        match node.fetch_chats(Request::Open(chat)) {
-            Ok(())
-                if matches!(
-                    self.locate(whose, id)?,
-                    Some((_, Location::Elsewhere { .. }))
-                ) =>
-            {
-                Ok(decode(&self.arrived(chat, Part::Text)))
-            }
-            Ok(()) => Ok(self.read_all(whose, id)),
-            // An older copy is better than none. Continuing it makes a branch.
-            Err(why) => self
-                .read_all(whose, id)
-                .map(Some)
-                .ok_or_else(|| io::Error::other(why)),
+    /// A copy here is brought up to date if possible. An older one is better than none.
+    fn fetch(&self, name: FileName) -> Result<Chat> {
+        let fetched = self.node.fetch_chats(Request::Open(name.id));
+        self.read(name).or_else(|_| {
+            fetched?;
+            Ok(self.disk.chat(Area::Incoming, name)?)
+        })
+    }
+
+    /// Adds messages to a conversation. One that is on another computer moves here first.
+    pub(super) fn save(&self, name: FileName, mut new: Messages, now: Wall) -> Result<Saved> {
+        let original = new.branch_of.map(|id| self.locate(FileName { id, ..name }));
+        if let Some(Location::Elsewhere { origin }) = original.transpose()? {
+            new.origin = origin;
         }
-    }
-
-    /// A picture of a conversation that was opened from another computer.
-    pub(super) fn fetched_picture(&self, browser: &str, id: &str, key: &str) -> Option<Vec<u8>> {
-        let (id, location) = self.locate(Whose::Browser(browser), id).ok()??;
-        let key = u64::from_str_radix(key, 16).ok().filter(|_| is_id(key))?;
-        let path = self.arrived(id, Part::Picture(key));
-        fs::read(path)
-            .ok()
-            .filter(|_| location != Location::Deleted)
-    }
-
-    /// Writes a conversation. One that is on another computer moves here first.
-    pub(super) fn save(
-        &self,
-        client: &Client,
-        id: &str,
-        mut body: Body,
-        now: Wall,
-    ) -> io::Result<Written> {
-        let whose = Whose::Browser(&client.browser);
-        match self.locate(whose, id)?.zip(self.node.as_ref()) {
-            Some(((_, Location::Deleted), _)) => return Ok(Written::Deleted),
-            Some(((chat, Location::Elsewhere { .. }), node)) => {
-                if node.fetch_chats(Request::Pull(vec![chat])).is_err() {
-                    return Ok(Written::Unavailable);
+        again_if_moved(|| {
+            match self.locate(name)? {
+                // Without a link, a whole conversation may take a deleted id. The actor decides.
+                Location::Deleted if !matches!(new.base, Base::Whole(_)) => {
+                    return Err(Error::Deleted.into());
                 }
+                Location::Elsewhere { .. } => {
+                    if self.node.fetch_chats(Request::Pull(vec![name.id])).is_err()
+                        && !self.has_file(name)
+                    {
+                        return Err(ChatError::Unavailable);
+                    }
+                }
+                Location::Deleted if !name.is_own() => {
+                    drop(self.ask(Request::SetForeignDeleted(foreign_id(name), false))?)
+                }
+                Location::Deleted | Location::Here => {}
             }
-            Some(((_, Location::Here), _)) | None => {}
-        }
-        let parent = body.branch_of.as_ref().map(|id| self.locate(whose, id));
-        if let Some((_, Location::Elsewhere { origin })) = parent.transpose()?.flatten() {
-            body.origin = origin;
-        }
-        let written = self.write(client, id, &body, now);
-        self.report(whose, id);
-        written
+            self.write(name, Change::Messages(new.clone().into()), now)
+        })
+        // Its file is lost. The page then sends what it has.
+        .map_err(|why| {
+            if why == ChatError::ABSENT {
+                chat_store::Error::Changed.into()
+            } else {
+                why
+            }
+        })
     }
 
-    /// Deletes a conversation, the owner's on all linked computers. Returns whether it existed.
+    /// Changes a conversation that has a file here and is not deleted.
+    pub(super) fn amend(&self, name: FileName, change: Change) -> Result<()> {
+        if self.locate(name)? == Location::Deleted {
+            return Err(ChatError::ABSENT);
+        }
+        self.write(name, change, Wall::default()).map(drop)
+    }
+
+    /// Deletes a conversation, the owner's on all linked computers.
     ///
     /// # Errors
-    /// The file cannot be removed, or the deletion cannot be recorded.
-    pub fn delete(&self, whose: Whose<'_>, id: &str) -> io::Result<bool> {
-        let is_here = self.find(whose, id).is_some();
-        let is_known = |(_, location): &(ChatId, Location)| {
-            is_here || matches!(location, Location::Elsewhere { .. })
-        };
-        let linked = self.locate(whose, id)?.filter(is_known);
-        if let Some((id, _)) = linked {
-            self.ask(Request::Delete(id))?;
+    /// It does not exist, or its files cannot be removed.
+    pub fn delete(&self, whose: Whose<'_>, id: &str) -> Result<()> {
+        let name = self.find(whose, id)?;
+        if !self.has_file(name) && !matches!(self.locate(name)?, Location::Elsewhere { .. }) {
+            return Err(ChatError::ABSENT);
         }
-        let is_removed = self.remove(&mut self.writing.locked(), whose, id)?;
-        if let Some((id, _)) = linked {
-            self.sweep_files(id)?;
-        }
-        Ok(is_removed || linked.is_some())
-    }
-
-    /// Sends a new title or folder to the other computers. Returns whether the chat exists.
-    pub(super) fn relabel(
-        &self,
-        whose: Whose<'_>,
-        id: &str,
-        is_here: bool,
-        request: impl FnOnce(ChatId) -> Request,
-    ) -> io::Result<bool> {
-        if is_here {
-            self.report(whose, id);
-            return Ok(true);
-        }
-        let Some((id, Location::Elsewhere { .. })) = self.locate(whose, id)? else {
-            return Ok(false);
-        };
-        self.ask(request(id)).map(|_| true)
+        self.ask(if name.is_own() {
+            Request::Delete(name.id)
+        } else {
+            Request::SetForeignDeleted(foreign_id(name), true)
+        })?;
+        self.write(name, Change::Delete, Wall::default()).map(drop)
     }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Target {
-    /// Without one: this computer.
-    computer: Option<String>,
+/// A file can leave for another computer just after the actor has said that it is here.
+fn again_if_moved<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {
+    attempt().or_else(|why| {
+        if why == ChatError::ABSENT {
+            attempt()
+        } else {
+            Err(why)
+        }
+    })
 }
 
-/// `POST /chat/conversations/{id}/computer`: moves one of the owner's conversations.
-pub(super) async fn move_to(
-    own: Own,
-    id: Named,
-    State(at): State<Listener>,
-    Sent(Target { computer }): Sent<Target>,
-) -> Result<Response, ApiError> {
-    let (id, me) = (known(id)?, at.gate.front.config().me);
-    let to = computer.map_or(Ok(me), |text| text.parse());
-    let to = to.map_err(|_| ApiError::value("computer", "Use the computer's full id."))?;
-    let moved = own.wait_for(move |kept, client| {
-        let found = kept
-            .linked_id(Whose::Browser(&client.browser), &id)
-            .zip(kept.node.as_ref());
-        let moved = found.map(|(id, node)| node.fetch_chats(Request::Move(vec![id], to)));
-        moved
-            .unwrap_or(Err(Error::NotFound))
-            .map_err(io::Error::other)
-    });
-    moved
-        .await
-        .map(|()| ok(&serde_json::json!({ "done": true })))
+/// What the actor calls a conversation of another browser than the owner's.
+fn foreign_id(name: FileName) -> ChatId {
+    ChatId(messages::Digest::of("mesh-node chat", &[name.text().as_bytes()]).short())
 }

@@ -3,12 +3,16 @@
 import { Refusal, ask, call, random, silence } from "./api.js";
 import { Tray, dataUrl, forModel, join, keysOf, pictures, shown, split } from "./attachments.js";
 import { grouped, organize } from "./chat-list.js";
+import { changeOf, identified, nextVersion, withTip } from "./chat-tree.js";
 import * as dom from "./dom.js";
 import { Growing, markdown } from "./markdown.js";
 
 const { actions, button, copyButton, dialog, field, fill, make, sentence } = dom;
 
-const fresh = () => ({ id: random(8), turns: [], system: "", stored: [], leftOut: 0 });
+// How many chats are listed at first, and how many messages shown. A button adds as many again.
+const PAGE = 200;
+let listLimit = PAGE;
+const fresh = () => ({ id: random(8), turns: [], system: "", stored: [], others: [], leftOut: 0, showLimit: PAGE });
 let chat = fresh();
 // What the paths of the node's routes begin with, and `chat-host.js` if the user can get models.
 let [base, host] = ["", null];
@@ -140,17 +144,19 @@ const thoughts = (thought) =>
 
 function article(turn, at, turns) {
   const { role, content, by, thought } = turn;
+  const tip = turns === chat.turns && content === chat.stored[at]?.content && nextVersion(chat, at);
+  const other = tip && button("Other version", () => showVersion(tip), { class: "small" });
   if (role === "user") {
     const { said, parts } = split(content);
     const editing = button("Edit", () => edit(at), { class: "small" });
     const words = said && make("div", { class: "raw", text: said });
-    const all = [...parts.map(shown), words, actions(copyButton(said, "the message"), editing)];
+    const all = [...parts.map(shown), words, actions(copyButton(said, "the message"), editing, other)];
     return make("article", { class: "own", "aria-label": "You" }, all);
   }
   const copy = copyButton(content, "the message");
   const again = () => void answer(turns.slice(0, at));
   const last = at === turns.length - 1 && button("Regenerate", again, { class: "small" });
-  const footer = make("footer", {}, [make("span", { text: by }), actions(copy, last)]);
+  const footer = make("footer", {}, [make("span", { text: by }), actions(copy, last, other)]);
   const parts = [thought && thoughts(thought), markdown(content), footer];
   return make("article", { "aria-label": "Answer" }, parts);
 }
@@ -159,7 +165,26 @@ function showTurns(turns) {
   const empty = make("p", { class: "empty", text: "What can I help with?" }, [
     make("small", { text: "Answers come from the computers in your network." }),
   ]);
-  fill(talk, turns.length ? turns.map(article) : [empty]);
+  const from = Math.max(0, turns.length - chat.showLimit);
+  const showEarlier = () => running || ((chat.showLimit += PAGE), showTurns(turns));
+  const earlier = from ? [actions(button("Show earlier messages", showEarlier))] : [];
+  const articles = turns.slice(from).map((it, at) => article(it, from + at, turns));
+  fill(talk, turns.length ? [...earlier, ...articles] : [empty]);
+}
+
+async function showVersion(tip) {
+  const [of, tree] = [chat, withTip(chat, tip)];
+  await fetchPictures(of.id, tree.stored);
+  if (running || of.isUnsaved || of !== chat) return;
+  Object.assign(of, tree, { turns: [...tree.stored], leftOut: 0 });
+  showTurns(of.turns);
+  await keep(of);
+}
+
+async function fetchChat(id) {
+  const { messages, ids, others, system, updated } = await ask(`${base}chat/conversations/${id}`);
+  await fetchPictures(id, messages);
+  return { stored: identified(messages, ids), others, system, storedSystem: system, updated };
 }
 
 // Has a model write into `written`, and shows it while it grows. Returns why it has ended.
@@ -276,7 +301,7 @@ async function answer(turns) {
   const isNew = turns.at(-1) !== of.turns[turns.length - 1];
   // A part of an answer does not take the place of a whole one: both chats are kept.
   const isForked = failure && written.content && of.turns.length >= turns.length;
-  if (isForked) Object.assign(of, { id: random(8), stored: [], branchOf: of.id });
+  if (isForked) Object.assign(of, { id: random(8), stored: [], others: [], branchOf: of.id });
   // A question that was left is there when its chat is opened again.
   const isLeft = of !== chat && of.turns.length < turns.length;
   if (written.content) of.turns = [...turns, written];
@@ -322,7 +347,7 @@ async function send() {
 
 function edit(at) {
   const earlier = chat.turns.slice(0, at);
-  const hint = "The new answer replaces everything after this message.";
+  const hint = keeps ? "The chat continues from here. Its earlier version is kept." : "The new answer replaces everything after this message.";
   const { said: value, parts } = split(chat.turns[at]?.content ?? "");
   const submit = ({ content }) => {
     chat.leftOut = Math.min(chat.leftOut, at);
@@ -353,15 +378,22 @@ async function instruct() {
 async function keep(of) {
   [of.isUnsaved, of.canRetry] = [true, false];
   if (!keeps || of.isDeleted) return;
-  const messages = of.turns.map(({ role, content, by }) => ({ role, content, by }));
+  const [{ parent, messages }, { system }] = [changeOf(of, of.turns), of];
   try {
-    const body = { messages, system: of.system, replaces: of.stored, branch_of: of.branchOf };
-    await call(`${base}chat/conversations/${of.id}`, { method: "PUT", body });
+    const body = { parent, messages, branch_of: of.branchOf };
+    if (!parent || system !== of.storedSystem) body.system = system;
+    const { ids, updated } = await ask(`${base}chat/conversations/${of.id}/messages`, { body });
+    Object.assign(of, withTip(of, ids.at(-1) ?? parent, identified(messages, ids, parent)), { storedSystem: system, updated });
+    if (of === chat && of.others.length && stopping.hidden) follow(() => showTurns(of.turns));
     // The node takes the pictures that a kept chat names.
-    of.stored = messages;
     await keepPictures(of);
   } catch (error) {
     of.canRetry = error.code === "silent" || error.code === "login_required" || error.status === 503;
+    // Its file is lost or older, and lacks the message that these follow.
+    if (error.status === 409 && !error.reason && parent) {
+      keptPictures.clear();
+      return keep(Object.assign(of, { stored: [], others: [] }));
+    }
     if (error.status !== 409) return say(`This chat could not be saved. ${sentence(error.message)}`, "fault");
     if (error.reason === "deleted") {
       // What was deleted stays so. The new messages are kept, from their question on.
@@ -374,10 +406,8 @@ async function keep(of) {
       if (from < 0) return void ((of.isUnsaved = false), unsaved.delete(of));
       return keep(of);
     }
-    // It went on in another tab: both are kept.
-    Object.assign(of, { id: random(8), stored: [], branchOf: of.id });
-    const why = error.reason ? "is on a computer that is offline" : "was continued elsewhere at the same time";
-    if (of === chat) say(`This chat ${why}. Your version is saved as a new chat.`);
+    Object.assign(of, { id: random(8), stored: [], others: [], branchOf: of.id });
+    if (of === chat) say("This chat is on a computer that is offline. Your version is saved as a new chat.");
     return keep(of);
   }
   of.isUnsaved = false;
@@ -385,7 +415,7 @@ async function keep(of) {
   if (state.textContent.startsWith("This chat could not be saved")) say("");
   // It is there again after a reload.
   if (of === chat) sessionStorage.setItem("conversation", of.id);
-  await listKept();
+  void listKept();
 }
 
 const pathsOf = (id, turns) =>
@@ -417,13 +447,15 @@ async function listKept() {
   const words = search.value.trim();
   // A path takes no dots alone.
   const path = words ? `search/${encodeURIComponent(`${words} `)}` : "conversations";
-  const answer = await ask(`${base}chat/${path}`).catch(() => ({}));
+  const answer = await ask(`${base}chat/${path}?limit=${listLimit}`).catch(() => ({}));
   const { conversations } = answer;
   if (conversations === undefined || words !== search.value.trim()) return [];
   if (answer.computers) saved = answer;
   [keeps, knowsIfKeeps] = [conversations !== null, true];
   list.hidden = listing.hidden = !keeps;
   const groups = grouped(conversations ?? [], saved.computers, chat.id, { open: ({ id }) => open(id).catch(showUnavailable), rename, forget });
+  const showOlder = () => ((listLimit += PAGE), listKept());
+  if (conversations?.filter((it) => words || !it.folder).length >= listLimit) groups.push(actions(button("Show older chats", showOlder)));
   const none = words ? "No chats found." : "Your chats will appear here.";
   fill(kept, groups.length ? groups : [dom.note(none)]);
   return conversations ?? [];
@@ -442,30 +474,30 @@ async function followChanges() {
   if (latest === revision || running) return;
   const [of, { id, stored }] = [chat, chat];
   const isUntouched = () => of === chat && of.stored === stored && !running && !of.isUnsaved && !of.isDeleted;
-  await listKept();
-  if (stored.length && isUntouched()) {
-    const { conversations } = await ask(`${base}chat/conversations`);
+  const conversations = await listKept();
+  const isAsListed = conversations.some((it) => it.id === id && it.updated === of.updated);
+  if (stored.length && isUntouched() && !isAsListed) {
     // A chat whose computer has gone offline stays on the screen as it is.
-    const unless = (error) => (error.code === "unavailable" ? { messages: stored, system: of.system } : Promise.reject(error));
-    const now = conversations.some((it) => it.id === id) && (await ask(`${base}chat/conversations/${id}`).catch(unless));
-    if (now) await fetchPictures(id, now.messages);
+    const unless = (error) => (error.code === "unavailable" ? of : error.status === 404 ? null : Promise.reject(error));
+    const isUnlisted = saved.conversations === conversations && conversations.length < listLimit && conversations.every((it) => it.id !== id);
+    const now = !isUnlisted && (await fetchChat(id).catch(unless));
     if (!isUntouched()) return;
     const said = (turns) => JSON.stringify(turns.map(({ role, content }) => [role, content]));
     if (!now) {
       if (text.value || tray.parts.length) drafts.set("", { text: text.value, ...tray.swap() });
       show(fresh());
       say("That chat was deleted elsewhere.");
-    } else if (said(now.messages) !== said(stored) || now.system !== of.system) {
-      const turns = now.messages.at(-1)?.role === "user" ? now.messages.slice(0, -1) : now.messages;
+    } else if (said(now.stored) !== said(stored) || now.system !== of.system || now.others.length !== of.others.length) {
+      const turns = now.stored.at(-1)?.role === "user" ? now.stored.slice(0, -1) : now.stored;
       const leftOut = of.leftOut < turns.length ? of.leftOut : 0;
-      Object.assign(of, { turns, stored: now.messages, system: now.system, leftOut });
+      Object.assign(of, now, { turns, leftOut });
       instructing.classList.toggle("set", Boolean(of.system));
       follow(() => showTurns(turns));
-      const isOther = said(now.messages.slice(0, stored.length)) !== said(stored);
+      const isOther = said(now.stored.slice(0, stored.length)) !== said(stored);
       if (isOther && conversations.some((it) => it.branch_of === id)) {
         say("This chat was also continued on another computer. Your version is in the list as a branch.");
-      }
-    }
+      } else if (isOther) say("This chat was changed elsewhere. Choose “Other version” to see yours.");
+    } else of.updated = now.updated;
   }
   revision = latest;
 }
@@ -476,11 +508,12 @@ function forget({ id, title }) {
     const shown = id === chat.id ? chat : {};
     shown.isDeleted = true;
     if (shown === chat) running?.stop.abort();
-    await call(`${base}chat/conversations/${id}`, { method: "DELETE" }).catch((error) => {
+    const { stored } = await ask(`${base}chat/conversations/${id}`, { method: "DELETE" }).catch((error) => {
       shown.isDeleted = false;
       throw error;
     });
     await (shown === chat ? begin() : listKept());
+    if (stored === false) say("The chat is deleted, but the disk is full. Free some space before mesh-node restarts.", "fault");
   });
 }
 
@@ -513,10 +546,9 @@ function show(next) {
 async function open(id) {
   if (id === chat.id) return showList(false);
   opening = id;
-  const { messages, system } = await ask(`${base}chat/conversations/${id}`);
-  await fetchPictures(id, messages);
+  const found = await fetchChat(id);
   // Somebody may have asked for another one, or sent a question.
-  if (opening === id) show({ ...fresh(), id, turns: [...messages], stored: messages, system });
+  if (opening === id) show({ ...fresh(), id, ...found, turns: [...found.stored] });
   await listKept();
 }
 
@@ -644,6 +676,7 @@ export async function enter(parent, routes = "", manager = null) {
   showTurns([]);
   showList(false);
   await poll();
-  const isThere = (await listKept()).some(({ id }) => id === last);
+  const newest = await listKept();
+  const isThere = last && (newest.length >= listLimit || newest.some(({ id }) => id === last));
   if (isThere && !chat.turns.length && !running) await open(last).catch((error) => say(sentence(error.message), "fault"));
 }

@@ -1,5 +1,6 @@
 // The view of the computers in this one's networks, and of its user's phones.
 
+import * as access from "./access.js";
 import * as computer from "./computer.js";
 import { actions, button, dialog, field, head, make, sentence, table } from "./dom.js";
 import * as inventory from "./inventory.js";
@@ -17,6 +18,7 @@ export const load = (id) =>
     removable.load(inventory.members().length),
     id ? computer.load(id) : phones.load(),
     !id && linked.load(),
+    !id && access.load(),
   ]);
 
 function row(network, member) {
@@ -88,8 +90,10 @@ export function show(id) {
   return [
     head("h1", "Computers", phone, button("Join a network", join), adding),
     make("div", {}, [nextStep(), together.summary()]),
+    access.section(true),
     ...networks().map(section),
     linked.section(),
     phones.section(),
+    access.section(false),
   ];
 }

@@ -27,7 +27,8 @@ async function route() {
   const [, name, rest] = location.hash.split("/");
   if (name === "welcome" || links.some(({ hash }) => hash === `#/${name}`)) return [name, rest];
   const { hash } = location;
-  const first = (await import("./welcome.js")).isNeeded() ? "welcome" : "chat";
+  const usual = (await import("./welcome.js")).isNeeded() ? "welcome" : "chat";
+  const first = (await (await import("./access.js")).isReviewDue()) ? "computers" : usual;
   // The user may have chosen a view meanwhile.
   if (location.hash !== hash) return route();
   history.replaceState(null, "", `#/${first}`);

@@ -284,7 +284,11 @@ fn the_network_that_is_meant_is_the_only_joined_one_or_the_own() {
 /// A client that opened a link of the node's user, and the header that it sends from then on.
 async fn logged_in(stage: &Stage) -> (Client, String) {
     let mut client = stage.console().await;
-    let link = stage.front.login_link("0123456789abcdef").expect("a link");
+    let link = stage
+        .front
+        .login_link("0123456789abcdef")
+        .await
+        .expect("a link");
     let (at, secret) = link.split_once("/#").expect("a secret");
     assert_eq!(at, format!("http://{}", stage.at.console));
     let body = json!({ "link": secret }).to_string();
@@ -518,9 +522,9 @@ const JSON: &str = "Content-Type: application/json";
 
 const KEY: &str = "0123456789abcdef";
 
-fn invite(stage: &Stage, valid: Duration) -> SocketAddr {
+async fn invite(stage: &Stage, valid: Duration) -> SocketAddr {
     let key = ApiKey::new(KEY).expect("a key");
-    let port = stage.front.invite(key, valid).expect("a port");
+    let port = stage.front.invite(key, valid).await.expect("a port");
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
@@ -537,7 +541,7 @@ async fn closed(at: SocketAddr) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_guest_with_the_link_chats_and_does_nothing_else() {
     let stage = Stage::with(|config| config.conversations = Some("nowhere".into())).await;
-    let at = invite(&stage, Duration::from_secs(60));
+    let at = invite(&stage, Duration::from_secs(60)).await;
     let known = format!("Authorization: Bearer {KEY}");
     let chat = r#"{"model":"builtin","messages":[{"role":"user","content":"say A|B"}]}"#;
     for (method, path, headers, body, status) in [
@@ -566,15 +570,15 @@ async fn a_guest_with_the_link_chats_and_does_nothing_else() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_ends_by_itself_by_its_owner_and_by_the_next_one() {
     let stage = Stage::new().await;
-    closed(invite(&stage, Duration::from_millis(50))).await;
-    let first = invite(&stage, Duration::from_secs(60));
+    closed(invite(&stage, Duration::from_millis(50)).await).await;
+    let first = invite(&stage, Duration::from_secs(60)).await;
     drop(Client::connect(first).await);
-    let second = invite(&stage, Duration::from_secs(60));
+    let second = invite(&stage, Duration::from_secs(60)).await;
     closed(first).await;
     drop(Client::connect(second).await);
-    assert_eq!(stage.front.dismiss(), Ok(true));
+    assert_eq!(stage.front.dismiss().await, Ok(true));
     closed(second).await;
-    assert_eq!(stage.front.dismiss(), Ok(false));
+    assert_eq!(stage.front.dismiss().await, Ok(false));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -604,6 +608,31 @@ async fn a_browser_finds_its_conversations_again() {
     assert_eq!(read["messages"][1]["content"], "So.", "{read}");
     let none = ask("GET", list, other, "").await.json();
     assert_eq!(none["conversations"], json!([]));
+    regenerate(&stage, one, own, &read).await;
+    let edited = ask("GET", one, own, "").await.json();
+    assert_eq!(
+        [
+            &edited["messages"][1]["content"],
+            &edited["others"][0]["content"]
+        ],
+        ["Größer.", "So."]
+    );
+    for (path, browser, count) in [
+        ("/chat/search/GR%C3%96%20so", own, 1),
+        ("/chat/search/why%20not", own, 0),
+        ("/chat/search/why", other, 0),
+        ("/chat/conversations?limit=0", own, 0),
+    ] {
+        assert_eq!(
+            ask("GET", path, browser, "").await.json()["conversations"]
+                .as_array()
+                .unwrap()
+                .len(),
+            count,
+            "{path}"
+        );
+    }
+    assert_eq!(ask("DELETE", one, other, "").await.json()["deleted"], false);
     for (method, path, browser, body, status) in [
         ("GET", one, other, "", 404),
         ("GET", list, "short", "", 400),
@@ -640,5 +669,47 @@ async fn a_task_reaches_the_node_as_a_typed_command_and_its_error_keeps_its_code
         json!({ "task": "limit", "per_day": 3 }),
     ] {
         assert_eq!(send(unknown).await.status(), 400);
+    }
+    stage.front.config().ready.set_stopping();
+    assert_eq!(send(json!({ "task": "access" })).await.status(), 503);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_key_is_admitted_while_the_actor_for_access_is_down() {
+    let stage = Stage::new().await;
+    let (mut client, known) = logged_in(&stage).await;
+    client.get("/api/phones", &known).await.is("200");
+    let stop = kernel::Effect::Stop(messages::Address::Access, kernel::How::Drain);
+    stage
+        .system
+        .directory()
+        .apply(kernel::Source::World, &mut vec![stop]);
+    while stage.front.read_access().await.is_ok() {}
+    client
+        .get("/api/phones", &known)
+        .await
+        .is("503 unavailable");
+    stage.get("/v1/models").await.is("200");
+}
+
+/// Adds a second answer to the first question of a chat.
+async fn regenerate(stage: &Stage, one: &str, own: &str, read: &serde_json::Value) {
+    let (add, json) = (
+        format!("{one}/messages"),
+        format!("X-Mesh-Browser: {own}\n{JSON}"),
+    );
+    for (parent, status) in [
+        (json!("0".repeat(32)), 409),
+        (json!("x"), 400),
+        (read["ids"][0].clone(), 200),
+    ] {
+        let answer = json!({ "role": "assistant", "content": "Größer." });
+        let body = json!({ "parent": parent, "messages": [answer] });
+        assert_eq!(
+            Client::once(stage.at.api, "POST", &add, &json, body.to_string())
+                .await
+                .status(),
+            status
+        );
     }
 }

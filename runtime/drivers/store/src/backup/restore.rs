@@ -16,8 +16,8 @@ use kernel::Signer;
 use messages::{NetworkId, NodeId};
 use platform::files;
 use platform::home::{
-    ADMINS, CONVERSATIONS, ENTRIES, IDENTITY, Kind, REPLACED, RESTORING, RULES, SEEN, STATE, USAGE,
-    kind_of,
+    ADMINS, CONVERSATIONS, ENTRIES, IDENTITY, Kind, REPLACED, RESTORED, RESTORING, RULES, SEEN,
+    STATE, USAGE, kind_of,
 };
 use std::fs;
 use std::io::{BufReader, Read, Seek};
@@ -55,6 +55,9 @@ impl<'a> Target<'a> {
         let is_used = !has(RESTORING) && (OF_USE.into_iter().any(has) || has_run());
         if !is_used {
             put(home, RESTORING, b"")?;
+        } else if !has_run() {
+            // Its links come back with its database.
+            put(home, RESTORED, b"")?;
         }
         let kept = Vec::new();
         Ok(Self {
@@ -79,7 +82,8 @@ impl<'a> Target<'a> {
     fn finish(self, node: NodeId, left: Vec<NetworkId>) -> Result<Restored, HomeError> {
         if !self.is_used {
             let marker = self.home.path().join(RESTORING);
-            let removed = fs::remove_file(&marker).and_then(|()| files::sync(self.home.path()));
+            let removed = fs::rename(&marker, marker.with_file_name(RESTORED))
+                .and_then(|()| files::sync(self.home.path()));
             removed.map_err(HomeError::io(&marker))?;
         }
         let kept = self.kept;

@@ -1,0 +1,90 @@
+//! Logs browsers, phones and guests in and out.
+
+use messages::access::{Clients, LINK_TIME, PHONES_MAX, Phone, Request, after};
+use messages::{Now, Wall};
+
+/// Links that nobody has opened yet. Beyond that, the oldest is forgotten.
+pub(crate) const LINKS_MAX: usize = 8;
+/// Browsers that are logged in until the node stops. Beyond that, the oldest is logged out.
+pub(crate) const BROWSERS_MAX: usize = 64;
+
+/// Forgets what has ended.
+pub(crate) fn expire(clients: &mut Clients, now: Now) {
+    let has_ended = |until: Wall| until <= now.wall;
+    clients.links.retain(|(_, until)| now.mono < *until);
+    clients.code.take_if(|(it, _)| has_ended(it.until));
+    clients.visitors.guests.take_if(|it| has_ended(it.until));
+    clients.visitors.phones.retain(|it| !has_ended(it.ends()));
+}
+
+/// Nothing if the request is refused.
+pub(crate) fn apply(clients: &mut Clients, now: Now, request: Request) -> Option<()> {
+    expire(clients, now);
+    let Clients {
+        visitors,
+        code: shown,
+        links,
+        browsers,
+        logouts,
+    } = clients;
+    match request {
+        Request::Read => {}
+        Request::NewLink(link) => push(links, (link, now.mono + LINK_TIME), LINKS_MAX),
+        Request::LogIn { link, key } => {
+            if let Some(link) = link {
+                remove(links, |(it, _)| *it == link)?;
+            }
+            browsers.retain(|it| *it != key);
+            push(browsers, key, BROWSERS_MAX);
+        }
+        Request::LogOut(id) => {
+            remove(browsers, |it| it.short() == id)?;
+            *logouts += 1;
+        }
+        Request::Guests(Some((link, port))) => {
+            (visitors.guests, visitors.guest_port) = (Some(link), port)
+        }
+        Request::Guests(None) => drop(visitors.guests.take()?),
+        Request::NewCode(..) if visitors.phones.len() >= PHONES_MAX => return None,
+        Request::NewCode(link, port, manages) => {
+            (*shown, visitors.phone_port) = (Some((link, manages)), port)
+        }
+        Request::AddPhone {
+            code,
+            earlier,
+            key,
+            name,
+        } => {
+            let (link, manages) = shown.take_if(|(it, _)| it.digest == code)?;
+            visitors.phones.retain(|it| Some(it.digest) != earlier);
+            visitors.phones_made += 1;
+            visitors.phones.push(Phone {
+                id: visitors.phones_made,
+                name,
+                digest: key,
+                used: now.wall,
+                manages_until: after(now.wall, manages),
+                networks: link.networks,
+            });
+        }
+        Request::Manage(id, time) => {
+            visitors
+                .phones
+                .iter_mut()
+                .find(|it| it.id == id)?
+                .manages_until = after(now.wall, time)
+        }
+        Request::RemovePhone(Some(id)) => remove(&mut visitors.phones, |it| it.id == id)?,
+        Request::RemovePhone(None) => (visitors.phones, *shown) = (Vec::new(), None),
+    }
+    Some(())
+}
+
+fn push<T>(all: &mut Vec<T>, new: T, most: usize) {
+    all.push(new);
+    all.drain(..all.len().saturating_sub(most));
+}
+
+fn remove<T>(all: &mut Vec<T>, is_it: impl Fn(&T) -> bool) -> Option<()> {
+    all.iter().position(is_it).map(|at| drop(all.remove(at)))
+}

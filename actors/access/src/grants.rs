@@ -1,0 +1,230 @@
+//! Ends a grant with the membership that it was given to.
+//!
+//! A renewal and a new invitation both replace a revoked ticket. A renewal is issued just before
+//! the revocation, and a new invitation after it. Both times are signed, so a computer that was off
+//! can tell the two apart.
+
+use messages::access::{Binding, Grants, Membership};
+use messages::{Basis, MemberFact, MembersFact, Micros, NetworkId, NodeId, TicketKey, Wall};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The longest time from a renewal to the revocation. An older ticket is another invitation.
+const RENEWAL: Micros = Micros::from_secs(60);
+/// The most memberships of one grant. A member that may invite can give itself any number.
+const MEMBERSHIPS_MAX: usize = 256;
+
+/// What a network's roster has last reported.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Report {
+    members: Vec<MemberFact>,
+    issued: Vec<(NodeId, Wall)>,
+    revoked: Vec<(TicketKey, Wall)>,
+}
+
+impl From<MembersFact> for Report {
+    fn from(fact: MembersFact) -> Self {
+        Self {
+            members: fact.members.into_vec(),
+            issued: fact.issued,
+            revoked: fact.revoked,
+        }
+    }
+}
+
+pub(crate) type Reports = BTreeMap<NetworkId, Report>;
+
+/// Splits grants into those in force and those that are suspended. The others have ended.
+/// `is_settled` says that the reports have all members that this node knows.
+pub(crate) fn sort(grants: Grants, reports: &Reports, is_settled: bool) -> (Grants, Grants) {
+    let (mut valid, mut suspended) = (Grants::new(), Grants::new());
+    let has_removals = reports.values().any(|it| !it.revoked.is_empty());
+    for (key, binding) in grants {
+        let mut held = if let Binding::Memberships(held) = &binding {
+            held.clone()
+        } else {
+            Vec::new()
+        };
+        let state = review(key.0, &mut held, reports);
+        match (binding, state) {
+            (Binding::Unknown, _) if held.is_empty() && !is_settled => {
+                suspended.insert(key, Binding::Unknown)
+            }
+            // Earlier releases keep the grant of a removed computer.
+            (Binding::Unknown, _) if held.is_empty() && has_removals => {
+                suspended.insert(key, Binding::Suspended)
+            }
+            (Binding::Suspended, _) | (_, State::Unproven) => {
+                suspended.insert(key, Binding::Suspended)
+            }
+            (_, State::Valid) => valid.insert(key, Binding::Memberships(held)),
+            (_, State::Suspended) => suspended.insert(key, Binding::Memberships(held)),
+            (_, State::Ended) => None,
+        };
+    }
+    (valid, suspended)
+}
+
+/// The state of a grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Valid,
+    /// The computer is not a member now, but may return with a renewed ticket.
+    Suspended,
+    /// It has returned with an earlier ticket of the same person, which may be a renewal.
+    Unproven,
+    /// The computer has returned with another invitation after its removal.
+    Ended,
+}
+
+/// Decides the state of a grant, and updates its memberships. A grant without any is bound to the
+/// first ones that are reported.
+fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State {
+    let is_unbound = held.is_empty();
+    let (mut is_valid, mut is_unproven, mut current) = (is_unbound, false, Vec::new());
+    // The record of an absent computer may be stale, so it extends the grant to no other network.
+    let mut is_confirmed = is_unbound;
+    for (network, fact) in reports {
+        let Some(member) = fact.members.iter().find(|it| it.node == node) else {
+            continue;
+        };
+        let now = (*network, member.person.clone(), member.basis);
+        let earlier = || held.iter().filter(|(of, ..)| of == network);
+        let ends = earlier().filter_map(|(_, person, basis)| Some((person, end_of(basis, fact)?)));
+        let ends = Vec::from_iter(ends);
+        let mut is_kept = false;
+        if ends.is_empty() {
+            // A ticket can also end without a revocation.
+            is_kept = earlier()
+                .any(|(_, person, basis)| *basis == member.basis || *person == member.person);
+        } else if let Some(&(_, issued)) = fact.issued.iter().find(|(of, _)| *of == node) {
+            let may_be_renewal = ends
+                .iter()
+                .all(|&(person, end)| *person == member.person && issued <= end);
+            let is_related =
+                held.contains(&now) || ends.iter().all(|(_, end)| end.since(issued) <= RENEWAL);
+            is_kept = may_be_renewal && is_related;
+            is_unproven |= may_be_renewal;
+            held.retain(|(of, ..)| of != network);
+        }
+        is_valid |= is_kept;
+        is_confirmed |= is_kept && member.is_here;
+        // Anybody with a ticket can present a credential for an absent computer.
+        if member.is_here || is_unbound {
+            current.push(now);
+        }
+    }
+    if is_confirmed {
+        current.retain(|it| !held.contains(it));
+        held.extend(current);
+    }
+    match (is_valid, held.len()) {
+        (true, 0..=MEMBERSHIPS_MAX) => State::Valid,
+        (false, 0) if is_unproven => State::Unproven,
+        (true, _) | (false, 0) => State::Ended,
+        (false, _) => State::Suspended,
+    }
+}
+
+/// When a membership was revoked, if it was.
+fn end_of(basis: &Basis, fact: &Report) -> Option<Wall> {
+    let ends = fact.revoked.iter().filter(|(it, _)| basis.depends_on(*it));
+    ends.map(|(_, at)| *at).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use messages::{List, Name, Rank};
+
+    const NODE: NodeId = NodeId([1; 32]);
+
+    /// A ticket's number is the second in which it was issued. Ticket 1 may be revoked at 100.
+    fn reports(person: &str, ticket: u8, is_revoked: bool) -> Reports {
+        let at = |secs: u8| Wall(u64::from(secs) * 1_000_000);
+        let member = MemberFact {
+            node: NODE,
+            person: Name::new(person),
+            computer: Name::default(),
+            rank: Rank::Member,
+            basis: Basis {
+                own: Some(TicketKey([ticket; 32])),
+                ..Basis::default()
+            },
+            expires: None,
+            is_here: true,
+        };
+        let fact = MembersFact {
+            members: List::truncated([member]),
+            issued: vec![(NODE, at(ticket))],
+            revoked: Vec::from_iter(is_revoked.then(|| (TicketKey([1; 32]), at(100)))),
+            ..MembersFact::default()
+        };
+        [(NetworkId([2; 32]), fact.into())].into()
+    }
+
+    #[test]
+    fn only_a_renewal_keeps_a_grant_after_a_revocation() {
+        for (person, ticket, expected) in [
+            ("ben", 99, State::Valid),
+            ("ben", 101, State::Ended),
+            ("ben", 2, State::Unproven),
+            ("dora", 99, State::Ended),
+        ] {
+            let mut held = Vec::new();
+            review(NODE, &mut held, &reports("ben", 1, false));
+            assert_eq!(review(NODE, &mut held, &Reports::new()), State::Suspended);
+            let state = review(NODE, &mut held, &reports(person, ticket, true));
+            assert_eq!(state, expected, "{person} {ticket}");
+        }
+    }
+
+    #[test]
+    fn a_released_grant_is_bound_at_the_upgrade_or_suspended_if_its_computer_may_be_removed() {
+        let grant =
+            |node, binding| Grants::from([((node, messages::access::Right::Operator), binding)]);
+        let (absent, waiting) = (NodeId([9; 32]), Binding::Memberships(Vec::new()));
+        let in_force =
+            |grants, has_removals| sort(grants, &reports("ben", 7, has_removals), true).0.len();
+        assert_eq!(in_force(grant(NODE, Binding::Unknown), true), 1);
+        assert_eq!(in_force(grant(absent, Binding::Unknown), false), 1);
+        assert_eq!(in_force(grant(absent, waiting), true), 1);
+        assert_eq!(in_force(grant(NODE, Binding::Suspended), true), 0);
+        for (is_settled, after) in [(false, Binding::Unknown), (true, Binding::Suspended)] {
+            let sorted = sort(
+                grant(absent, Binding::Unknown),
+                &reports("ben", 7, true),
+                is_settled,
+            );
+            assert_eq!(sorted.1, grant(absent, after));
+        }
+    }
+
+    #[test]
+    fn another_person_inherits_no_grant_after_an_expiry_or_through_another_network() {
+        let (mut held, mut both) = (Vec::new(), reports("ben", 1, false));
+        review(NODE, &mut held, &both);
+        assert_eq!(
+            review(NODE, &mut held, &reports("dora", 101, false)),
+            State::Suspended
+        );
+        both.values_mut()
+            .for_each(|it| it.members[0].is_here = false);
+        both.extend(
+            reports("dora", 101, false)
+                .into_values()
+                .map(|it| (NetworkId([3; 32]), it)),
+        );
+        review(NODE, &mut held, &both);
+        assert_eq!(held.len(), 1);
+    }
+
+    #[test]
+    fn a_revocation_that_arrives_after_the_new_ticket_ends_the_grant() {
+        let mut held = Vec::new();
+        let steps = [(1, false), (101, false), (101, true)];
+        let states =
+            steps.map(|(it, is_revoked)| review(NODE, &mut held, &reports("ben", it, is_revoked)));
+        assert_eq!(states, [State::Valid, State::Valid, State::Ended]);
+    }
+}

@@ -1,0 +1,150 @@
+use crate::clients::{BROWSERS_MAX, LINKS_MAX, apply, expire};
+use messages::access::{Clients, LINK_TIME, Link, LocalNetwork, PHONES_MAX, Request};
+use messages::{Digest, Micros, Mono, Now, Wall};
+use std::net::Ipv4Addr;
+
+const HOUR: u64 = 3_600_000_000;
+const DAY: u64 = 24 * HOUR;
+const START: u64 = 100 * DAY;
+const HOME: LocalNetwork = LocalNetwork {
+    address: Ipv4Addr::new(192, 168, 1, 20),
+    prefix: 24,
+    router: Some([1; 6]),
+};
+
+const fn at(micros: u64) -> Wall {
+    Wall(START + micros)
+}
+
+fn now(micros: u64) -> Now {
+    Now {
+        mono: Mono(micros),
+        wall: at(micros),
+    }
+}
+
+fn digest(text: &str) -> Digest {
+    Digest::of("key", &[text.as_bytes()])
+}
+
+fn show_code(clients: &mut Clients) {
+    let link = Link {
+        digest: digest("code"),
+        until: at(HOUR),
+        networks: vec![HOME],
+    };
+    apply(clients, now(0), Request::NewCode(link, 1, Micros(HOUR)));
+}
+
+fn log_in(clients: &mut Clients, key: &str, earlier: Option<&str>) -> bool {
+    let request = Request::AddPhone {
+        code: digest("code"),
+        earlier: earlier.map(digest),
+        key: digest(key),
+        name: "iPhone".into(),
+    };
+    apply(clients, now(0), request).is_some()
+}
+
+fn with_phone() -> Clients {
+    let mut clients = Clients::default();
+    show_code(&mut clients);
+    assert!(log_in(&mut clients, "the-secret", None));
+    clients
+}
+
+#[test]
+fn a_phone_manages_briefly_and_chats_until_it_is_unused_for_thirty_days() {
+    let mut clients = with_phone();
+    assert!(!log_in(&mut clients, "second", None), "a code works once");
+    let manages = |now| Some(clients.phone(now, digest("the-secret"))?.manages(now));
+    assert_eq!(manages(at(HOUR - 1)), Some(true));
+    assert_eq!(manages(Wall(START - 2 * DAY)), Some(false));
+    assert_eq!(manages(at(HOUR)), Some(false));
+    assert_eq!(manages(at(29 * DAY)), Some(false));
+    assert_eq!(manages(at(30 * DAY)), None);
+    assert_eq!(clients.next_end(), Some(at(30 * DAY)));
+    expire(&mut clients, now(30 * DAY));
+    assert!(clients.for_phones(&[HOME]).is_empty() && clients.next_end().is_none());
+}
+
+#[test]
+fn a_port_is_open_only_in_the_network_where_its_link_was_made() {
+    let clients = with_phone();
+    let new_lease = Ipv4Addr::new(192, 168, 1, 77);
+    let open = |address, router| {
+        let present = LocalNetwork {
+            address,
+            router,
+            ..HOME
+        };
+        clients.for_phones(&[present]).contains(&address)
+    };
+    assert!(open(HOME.address, HOME.router) && open(new_lease, HOME.router));
+    assert!(
+        !open(HOME.address, Some([2; 6])),
+        "a café with the same subnet"
+    );
+    assert!(!open(HOME.address, None) && !open(Ipv4Addr::new(10, 0, 0, 2), HOME.router));
+    assert!(clients.for_phones(&[]).is_empty() && clients.for_guests(&[HOME]).is_empty());
+}
+
+#[test]
+fn a_phone_that_scans_again_is_listed_once_and_the_list_is_bounded() {
+    let mut clients = with_phone();
+    show_code(&mut clients);
+    assert!(log_in(&mut clients, "new", Some("the-secret")));
+    assert!(clients.phone(at(0), digest("the-secret")).is_none());
+    for n in 1..=PHONES_MAX {
+        show_code(&mut clients);
+        assert_eq!(log_in(&mut clients, &n.to_string(), None), n < PHONES_MAX);
+    }
+}
+
+#[test]
+fn a_bridge_keeps_no_port_open_elsewhere_and_the_internet_cannot_connect() {
+    let network = |address: [u8; 4], router| LocalNetwork {
+        address: address.into(),
+        prefix: 24,
+        router,
+    };
+    let campus = network([198, 51, 100, 7], Some([1; 6]));
+    let bridge = network([172, 17, 0, 1], None);
+    let mut clients = with_phone();
+    clients.visitors.phones[0].networks = vec![campus, bridge];
+    assert_eq!(clients.for_phones(&[campus, bridge]).len(), 3);
+    assert!(clients.for_phones(&[HOME, bridge]).is_empty());
+    for nearby in [[198, 51, 100, 9], [10, 1, 2, 3], [100, 70, 0, 1]] {
+        assert!(clients.may_connect(nearby.into()), "{nearby:?}");
+    }
+    assert!(!clients.may_connect([203, 0, 113, 5].into()));
+}
+
+#[test]
+fn a_link_works_once_and_not_for_long_and_the_newest_browsers_stay() {
+    let mut clients = Clients::default();
+    let key = |n: usize| digest(&n.to_string());
+    for n in 0..=LINKS_MAX {
+        apply(&mut clients, now(0), Request::NewLink(key(n)));
+    }
+    let mut opens = |link: Option<usize>, n, at| {
+        apply(
+            &mut clients,
+            now(at),
+            Request::LogIn {
+                link: link.map(key),
+                key: key(n),
+            },
+        )
+        .is_some()
+    };
+    assert_eq!(
+        [(0, 0), (1, 0), (1, 0), (2, LINK_TIME.0)].map(|(link, at)| opens(Some(link), 0, at)),
+        [false, true, false, false]
+    );
+    assert!((1..=BROWSERS_MAX).all(|n| opens(None, n, 0)));
+    assert_eq!(
+        clients.browsers,
+        Vec::from_iter((1..=BROWSERS_MAX).map(key))
+    );
+}

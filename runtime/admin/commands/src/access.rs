@@ -1,0 +1,269 @@
+//! Who has access to this computer, and revoking it. Both work on a stopped node too, so that
+//! nobody gets in between a restore and its review.
+
+use crate::client::{Client, lock_home, now};
+use crate::error::Error;
+use crate::names::composed;
+use crate::outcome::{Done, Outcome};
+use driver_control::{Request, Response};
+use management::Admins;
+use messages::access::{self, Binding, Clients, Grants, Right, Row, Table};
+use messages::{Names, NodeId};
+use platform::home::{RESTORED, VISITORS};
+use serde::Serialize;
+use std::fs;
+
+const API_KEY: &str = "api-key";
+
+/// Everybody who has access.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct AccessList {
+    /// A row for each party and right.
+    pub access: Vec<Row>,
+    /// Whether a restore has brought these back, and its user has yet to review them.
+    pub restored: bool,
+}
+
+/// The request that ends the access of a browser, a phone or the guests.
+#[must_use]
+pub fn logout_of(id: &str) -> Option<access::Request> {
+    Some(match id.split_once(':').unwrap_or((id, "")) {
+        ("guests", "") => access::Request::Guests(None),
+        ("phone", id) => access::Request::RemovePhone(Some(id.parse().ok()?)),
+        ("browser", id) => access::Request::LogOut(u64::from_str_radix(id, 16).ok()?),
+        _ => return None,
+    })
+}
+
+fn row(id: String, who: &str, rights: &str, basis: &str) -> Row {
+    Row {
+        id,
+        who: who.to_owned(),
+        rights: rights.to_owned(),
+        basis: basis.to_owned(),
+        ..Row::default()
+    }
+}
+
+fn client_rows(
+    Clients {
+        visitors, browsers, ..
+    }: &Clients,
+) -> impl Iterator<Item = Row> {
+    let browsers = browsers.iter().map(|it| {
+        row(
+            format!("browser:{:016x}", it.short()),
+            "A browser",
+            "everything",
+            "this run of mesh-node",
+        )
+    });
+    let phones = visitors.phones.iter().map(|it| {
+        let rights = if it.manages(now()) {
+            "your chats, managing"
+        } else {
+            "your chats"
+        };
+        Row {
+            until: Some(it.ends()),
+            ..row(format!("phone:{}", it.id), &it.name, rights, "")
+        }
+    });
+    let guests = visitors.guests.iter().map(|it| Row {
+        until: Some(it.until),
+        ..row(
+            "guests".to_owned(),
+            "Guests with the chat link",
+            "models",
+            "",
+        )
+    });
+    browsers.chain(phones).chain(guests)
+}
+
+fn grant_rows(grants: &Grants, names: &Names, suspended: bool) -> impl Iterator<Item = Row> {
+    grants.iter().map(move |((node, right), binding)| {
+        let basis = match binding {
+            Binding::Memberships(held) => held.last().map(|(network, person, _)| match &**person {
+                "" => format!("its membership in {}", names.network(*network)),
+                person => format!("{person}'s membership in {}", names.network(*network)),
+            }),
+            Binding::Unknown | Binding::Suspended => None,
+        };
+        let (id, suspended) = (
+            format!("{}:{node}", right.name()),
+            suspended || *binding == Binding::Suspended,
+        );
+        Row {
+            suspended,
+            ..row(
+                id,
+                &names.node(*node),
+                right.name(),
+                basis.as_deref().unwrap_or("its membership"),
+            )
+        }
+    })
+}
+
+impl Client {
+    /// Everybody who has access, or will have at the node's next start.
+    pub fn access(&self) -> Result<Outcome<AccessList>, Error> {
+        let access = match self.ask_if_running(&Request::Access)? {
+            Some(Response::Access(rows)) => rows,
+            Some(_) => return Err(Error::OtherAnswer),
+            None => self.access_rows(&self.stored_table()?, true)?,
+        };
+        Ok(Outcome::new(AccessList {
+            access,
+            restored: self.home.join(RESTORED).exists(),
+        }))
+    }
+
+    fn stored_table(&self) -> Result<Table, Error> {
+        let (visitors, me) = (
+            fs::read(self.home.join(VISITORS)).unwrap_or_default(),
+            self.stored_id(),
+        );
+        let visitors = serde_json::from_slice::<access::Visitors>(&visitors)
+            .ok()
+            .filter(|it| it.node == me);
+        Ok(Table {
+            has_api_key: self.config.as_ref().is_some_and(|it| it.has_api_key()),
+            keys: None,
+            clients: Clients {
+                visitors: visitors.unwrap_or_default(),
+                ..Clients::default()
+            },
+            grants: Admins::read(&self.home)?.into_grants(),
+            suspended: Grants::new(),
+        })
+    }
+
+    /// A table in words, and the linked computers. An embedded node can link none.
+    pub fn access_rows(&self, table: &Table, can_link: bool) -> Result<Vec<Row>, Error> {
+        let names = self
+            .snapshot()
+            .map(|it| it.snapshot.names())
+            .unwrap_or_default();
+        let api_key = table.has_api_key.then(|| {
+            row(
+                API_KEY.to_owned(),
+                "The API key",
+                "everything",
+                "the setting api_key_file",
+            )
+        });
+        let keys = table
+            .keys
+            .clone()
+            .map_or_else(|| self.rules().map(|it| it.rules.key_digests()), Ok)?;
+        let keys = keys.keys().map(|name| {
+            row(
+                format!("key:{name}"),
+                &format!("The key {name}"),
+                "models",
+                "",
+            )
+        });
+        let grants = grant_rows(&table.grants, &names, false).chain(grant_rows(
+            &table.suspended,
+            &names,
+            true,
+        ));
+        let links = if can_link { self.links()? } else { Vec::new() };
+        let links = links.into_iter().map(|(node, name)| {
+            row(
+                format!("link:{node}"),
+                &name,
+                "your chats",
+                "its membership",
+            )
+        });
+        Ok(api_key
+            .into_iter()
+            .chain(keys)
+            .chain(grants)
+            .chain(links)
+            .chain(client_rows(&table.clients))
+            .collect())
+    }
+
+    /// Ends the access with this id. A computer's id may be shortened.
+    pub fn revoke_access(&self, text: &str) -> Result<Outcome<Done>, Error> {
+        let (text, mut rows) = (
+            composed(text.trim()).to_lowercase(),
+            self.access()?.value.access,
+        );
+        let node_of = |id: &str| id.split_once(':')?.1.parse::<NodeId>().ok();
+        let is_short = text
+            .split_once(':')
+            .is_some_and(|(_, rest)| !rest.is_empty());
+        rows.retain(|it| {
+            it.id.to_lowercase() == text
+                || is_short && node_of(&it.id).is_some() && it.id.starts_with(&text)
+        });
+        let [Row { id, .. }] = &rows[..] else {
+            return Err(Error::Refused(
+                "Enter one of the ids that `mesh-node access` lists.".to_owned(),
+            ));
+        };
+        let is_unsaved = match (id.split_once(':').unwrap_or((id, "")), node_of(id)) {
+            (("key", name), _) => {
+                self.set_rule(|it| it.keys.retain(|key, _| &**key != name))?
+                    .is_unsaved
+            }
+            (("link", _), Some(node)) => self.end_link(node)?,
+            ((role, _), Some(node)) => {
+                let _edit = lock_home(&self.home)?;
+                let mut admins = Admins::read(&self.home)?;
+                for right in [Right::Viewer, Right::Operator, Right::Manager]
+                    .into_iter()
+                    .filter(|it| it.name() == role)
+                {
+                    admins.revoke_right(node, right);
+                }
+                admins.write_revocation(&self.home)?;
+                false
+            }
+            _ if logout_of(id).is_some() => self.log_out(id)?,
+            _ => {
+                return Err(Error::Refused(
+                    "To replace the API key, change its file and restart mesh-node.".to_owned(),
+                ));
+            }
+        };
+        Ok(Outcome::done().unsaved(is_unsaved))
+    }
+
+    /// Ends the access of a browser, a phone or the guests. Returns whether that is still unsaved.
+    fn log_out(&self, id: &str) -> Result<bool, Error> {
+        match self.store(&Request::RevokeAccess(id.to_owned())) {
+            Err(error) if error.is_not_running() => {}
+            is_stored => return Ok(!is_stored?),
+        }
+        let (_stopped, file) = (
+            driver_store::Home::open(&self.home)?,
+            self.home.join(VISITORS),
+        );
+        let mut visitors = self.stored_table()?.clients.visitors;
+        visitors
+            .phones
+            .retain(|it| logout_of(id) != Some(access::Request::RemovePhone(Some(it.id))));
+        visitors
+            .guests
+            .take_if(|_| logout_of(id) == Some(access::Request::Guests(None)));
+        driver_store::replace(&file, serde_json::json!(visitors).to_string().as_bytes())
+            .map_err(Error::file(&file))?;
+        Ok(false)
+    }
+
+    /// Notes that the access after a restore has been reviewed.
+    pub fn keep_access(&self) -> Result<Outcome<Done>, Error> {
+        let marker = self.home.join(RESTORED);
+        if marker.exists() {
+            fs::remove_file(&marker).map_err(Error::file(&marker))?;
+        }
+        Ok(Outcome::done())
+    }
+}

@@ -1,0 +1,87 @@
+//! What users were promised about their chats.
+
+use super::chat_disk::{Disk, Texts};
+use crate::event::NodeIndex;
+use actor::{Driver, Name, Registration};
+use chats::ChatId;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Its reply is a ticket, where one is needed.
+pub(super) const PAGE: Name<Driver<Note, u64>> = Name::new("page");
+
+/// What the page does around its requests to the actor.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Note {
+    Stage(ChatId, usize, String),
+    Collect(ChatId, u64, String),
+    Deleting(ChatId),
+    /// Whether its tombstone is on the disk, and is meant for linked computers.
+    Deleted(ChatId, bool),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Promises {
+    /// Acknowledged messages that no user can have deleted.
+    pub(super) kept: Texts,
+    /// Messages that are being written, and that no deletion has overtaken.
+    pub(super) staged: Texts,
+    /// What was on the disk where each chat was deleted. Nothing after a second deletion, which a
+    /// computer that knows of the first may not have heard of.
+    pub(super) deleted: BTreeMap<ChatId, Texts>,
+    /// The computers that have stored a tombstone.
+    pub(super) tombstones: BTreeSet<(NodeIndex, ChatId)>,
+    /// Deletions without an answer.
+    deleting: Vec<ChatId>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Ledger(Arc<Mutex<Promises>>);
+
+impl Ledger {
+    pub(super) fn promises(&self) -> MutexGuard<'_, Promises> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn page(&self, node: NodeIndex, disk: Disk) -> Registration {
+        let ledger = self.clone();
+        Registration::driver(PAGE, move || {
+            let (ledger, disk) = (ledger.clone(), disk.clone());
+            move |note| ledger.note(node, &disk, note)
+        })
+    }
+
+    fn note(&self, node: NodeIndex, disk: &Disk, note: Note) -> u64 {
+        let (mut files, mut all) = (disk.files(), self.promises());
+        match note {
+            Note::Stage(chat, after, text) => {
+                if !all.deleting.contains(&chat) {
+                    all.staged.insert((chat, text.clone()));
+                }
+                return files.stage(chat, after, &text);
+            }
+            Note::Collect(chat, ticket, text) => {
+                let staged = all.staged.take(&(chat, text));
+                all.kept
+                    .extend(staged.filter(|_| matches!(files.store.collect(ticket), Some(Ok(_)))));
+            }
+            Note::Deleting(chat) => {
+                all.deleting.push(chat);
+                all.kept.retain(|(of, _)| *of != chat);
+                all.staged.retain(|(of, _)| *of != chat);
+                all.deleted
+                    .entry(chat)
+                    .and_modify(Texts::clear)
+                    .or_insert_with(|| &files.texts_of(chat) & &files.inspected);
+            }
+            Note::Deleted(chat, is_stored) => {
+                if let Some(at) = all.deleting.iter().position(|it| *it == chat) {
+                    all.deleting.remove(at);
+                }
+                all.tombstones.extend(is_stored.then_some((node, chat)));
+            }
+        }
+        0
+    }
+}

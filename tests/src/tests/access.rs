@@ -1,0 +1,189 @@
+//! Who has access: the list, revocations on a full disk, and what a restore brings back.
+
+use super::household::{anna, joined, link, restart};
+use super::linked::{link_chats, listed};
+use super::rules::Client;
+use super::{build_lan, in_own_network};
+use crate::{CHAT, Folder, Node, chat, json_of, out, post, refused_with, run, scripted, until};
+use messages::Address;
+use serde_json::json;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+
+fn ids(home: impl AsRef<Path>) -> Vec<String> {
+    let list = json_of(home, &["access"]);
+    list["access"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it["id"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+fn phone(node: &Node) -> Client {
+    let offered = Client::page(node).send("POST", "/api/phone", "{}").json();
+    let (address, code) = Client::of_link(offered["links"][0].as_str().unwrap());
+    let login = post(address, "/api/login", &json!({ "link": code }).to_string());
+    Client::new(address, login.json()["key"].as_str().unwrap())
+}
+
+/// An answer that has begun, and would go on for a minute.
+fn streaming(Client { address, bearer }: &Client, prefix: &str) -> TcpStream {
+    let (mut stream, body) = (TcpStream::connect(address).unwrap(), chat(7, 1_200, true));
+    let headers = format!("Host: {address}\r\nAuthorization: {bearer}\r\nConnection: close");
+    write!(
+        stream,
+        "POST {prefix}{CHAT} HTTP/1.1\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
+    .unwrap();
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).unwrap();
+    assert_eq!(&status, b"HTTP/1.1 200");
+    stream
+}
+
+#[test]
+fn revoking_ends_answers_and_links_and_a_chat_is_deleted_on_a_full_disk_as_root() {
+    in_own_network(|| {
+        build_lan();
+        let (folder, mut mount) = (Folder::new(), Command::new("mount"));
+        mount.args(["-t", "tmpfs", "-o", "size=40m,mode=700", "small"]);
+        assert!(mount.arg(folder.path()).status().unwrap().success());
+        let mut tower = scripted(&folder, "20", &[]);
+        out(&tower, &["network", "set", "name", "Home"]);
+        let laptop = joined("laptop", &link(&tower, "anna"));
+        link_chats(&tower, &laptop);
+        let (page, removed, kept) = (Client::page(&tower), phone(&tower), phone(&tower));
+        let (key, guest) = (
+            Client::with_key(&tower, "editor", &[]),
+            Client::guest(&tower),
+        );
+        assert_eq!(
+            Client::page(&laptop).store("/console", 1, "old").status,
+            200
+        );
+        until("the tower lists it", || listed(&tower).len() == 1);
+        let browser = ids(&tower)
+            .into_iter()
+            .find(|it| it.starts_with("browser"))
+            .unwrap();
+        let filler = folder.path().join("filler");
+        assert!(fs::write(&filler, vec![1; 40 << 20]).is_err());
+
+        for (client, prefix, id) in [
+            (&removed, "/console", "phone:1"),
+            (&key, "", "KEY:Editor"),
+            (&guest, "", "guests"),
+            (&page, "/console", &browser),
+        ] {
+            let (mut stream, mut text) = (streaming(client, prefix), String::new());
+            out(&tower, &["access", "revoke", id]);
+            let _ = stream.read_to_string(&mut text);
+            assert!(
+                text.contains("revoked") && !text.contains(r#""length""#),
+                "{id}: {text}"
+            );
+        }
+        Client::page(&tower);
+        for actor in [Address::Access, Address::AccessStore] {
+            restart(&tower, actor);
+            let statuses =
+                [&removed, &page, &kept].map(|it| it.send("GET", "/console/v1/models", "").status);
+            assert_eq!((statuses, key.ask(1).status), ([401, 401, 200], 401));
+        }
+        out(&tower, &["conversations", "delete", "0000000000000001"]);
+        until("it is deleted there", || listed(&laptop).is_empty());
+        out(&tower, &["conversations", "unlink", "laptop"]);
+
+        fs::remove_file(filler).unwrap();
+        until("all is stored", || {
+            let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
+            read("visitors.json").contains(r#""guests":null"#)
+                && !read("rules.json").contains("editor")
+        });
+        tower.kill();
+        out(&folder, &["access", "revoke", "phone:2"]);
+        assert!(ids(&folder).iter().all(|it| !it.starts_with("phone")));
+    });
+}
+
+#[test]
+fn a_restore_lists_who_has_access_again_and_brings_no_offer_back() {
+    let mut tower = anna();
+    let laptop = joined("laptop", &link(&tower, "ben"));
+    link_chats(&tower, &laptop);
+    let key = out(&tower, &["keys", "new", "--name", "editor"]);
+    out(
+        &tower,
+        &["admin", "grant", &laptop.id, "--role", "operator"],
+    );
+    let (outside, home) = (Folder::new(), Folder::new());
+    let [file, backup] =
+        ["photo", "backup"].map(|it| outside.path().join(it).display().to_string());
+    fs::write(&file, "a photo").unwrap();
+    out(&tower, &["send", &file, "ben", "--no-wait"]);
+    out(&tower, &["backup", &backup]);
+    tower.kill();
+
+    let said = String::from_utf8(run(&home, &["restore", &backup]).stderr).unwrap();
+    assert!(
+        said.contains("access again") && said.contains("ben/laptop"),
+        "{said}"
+    );
+    refused_with(&home, &["access", "revoke", "link:"], "one of the ids");
+    for id in [
+        "key:editor".to_owned(),
+        format!("operator:{}", &laptop.id[..10]),
+        format!("link:{}", &laptop.id[..10]),
+    ] {
+        assert!(said.contains(&id), "{id}: {said}");
+        out(&home, &["access", "revoke", &id]);
+    }
+    let tower = scripted(&home, "0", &[]);
+    assert_eq!(
+        json_of(&tower, &["access"]),
+        json!({ "access": [], "restored": true })
+    );
+    assert_eq!(Client::new(&tower.api, &key).ask(1).status, 401);
+    assert_eq!(json_of(&tower, &["transfers"])["transfers"], json!([]));
+    out(&tower, &["access", "keep"]);
+    assert_eq!(json_of(&tower, &["access"])["restored"], false);
+
+    // A folder that has lost only its database gets its links back too.
+    let used = Folder::new();
+    fs::create_dir(used.path().join("conversations")).unwrap();
+    assert_eq!(
+        json_of(&used, &["restore", &backup])["access"][0]["who"],
+        "ben/laptop"
+    );
+}
+
+#[test]
+fn a_released_grant_of_a_removed_computer_is_suspended_until_it_is_granted_again() {
+    let tower = anna();
+    let mut laptop = joined("laptop", &link(&tower, "ben"));
+    out(&tower, &["remove", "ben"]);
+    until("it is no member", || {
+        !out(&tower, &["members"]).contains("ben")
+    });
+    let file = tower.home.path().join("admins");
+    fs::write(&file, format!("{} operator\n", laptop.id)).unwrap();
+    until("that is stored", || {
+        fs::read_to_string(&file).unwrap().contains("suspended")
+    });
+    laptop.kill();
+    let laptop = Node::serve(&laptop.home, &["--join", &link(&tower, "dora")]);
+    laptop.wait_for_peers(1);
+    let read = ["conversations", "list", "--node", &tower.id];
+    refused_with(&laptop, &read, "has not given");
+    assert!(out(&tower, &["admin", "list"]).contains("(suspended)"));
+    out(
+        &tower,
+        &["admin", "grant", &laptop.id, "--role", "operator"],
+    );
+    out(&laptop, &read);
+}
