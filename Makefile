@@ -5,7 +5,7 @@ SHELL := bash
 .PHONY: help setup fmt check test programs lint rust-lint scripts unit docs once real gpu clients \
   openai package cuda try debian windows systems service install household \
   natlab acme browser nostr deny quick sim fresh demo bench speed split-speed looking \
-  alone long long-agents long-short released
+  alone long long-agents long-short released chats
 
 # A login shell may not have run since Rust was installed.
 export PATH := $(HOME)/.cargo/bin:$(PATH)
@@ -251,6 +251,10 @@ looking: ## What a console costs a node, in instructions; needs valgrind
 	python3 tools/bench/looking.py "$(TARGET)/release/mesh-node"
 
 # BEFORE names the program of the release 859949f6, whose stages take turns.
+chats: ## 20,000 chats and one of 5,000 turns on two linked nodes; needs Linux
+	cargo build --locked --release -p mesh-node
+	unshare --map-root-user --net python3 -u tools/bench/chats.py "$(TARGET)/release/mesh-node"
+
 split-speed: ## A model that is split over several nodes: speed, memory and pauses
 	cargo build --locked --release -p mesh-node
 	tools/models/fetch.sh "$(MESH_MODELS)"
