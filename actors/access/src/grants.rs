@@ -69,7 +69,7 @@ pub(crate) fn sort(grants: Grants, reports: &Reports, is_settled: bool) -> (Gran
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Valid,
-    /// The computer is not a member now, but may return with a renewed ticket.
+    /// The computer lacks its membership now, but may prove to have a renewed ticket.
     Suspended,
     /// It has returned with an earlier ticket of the same person, which may be a renewal.
     Unproven,
@@ -94,15 +94,13 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
         let ends = Vec::from_iter(ends);
         let mut is_kept = false;
         if ends.is_empty() {
-            // A ticket can also end without a revocation.
-            is_kept = earlier()
-                .any(|(_, person, basis)| *basis == member.basis || *person == member.person);
+            // Another ticket proves to be a renewal only when the old one is revoked.
+            is_kept = earlier().any(|(.., basis)| *basis == member.basis);
         } else if let Some(&(_, issued)) = fact.issued.iter().find(|(of, _)| *of == node) {
             let may_be_renewal = ends
                 .iter()
                 .all(|&(person, end)| *person == member.person && issued <= end);
-            let is_related =
-                held.contains(&now) || ends.iter().all(|(_, end)| end.since(issued) <= RENEWAL);
+            let is_related = ends.iter().all(|(_, end)| end.since(issued) <= RENEWAL);
             is_kept = may_be_renewal && is_related;
             is_unproven |= may_be_renewal;
             held.retain(|(of, ..)| of != network);
@@ -220,11 +218,19 @@ mod tests {
     }
 
     #[test]
+    fn a_renewal_that_arrives_before_its_revocation_is_suspended_until_then() {
+        let mut held = Vec::new();
+        let states = [(1, false), (99, false), (99, true)]
+            .map(|(it, is_revoked)| review(NODE, &mut held, &reports("ben", it, is_revoked)));
+        assert_eq!(states, [State::Valid, State::Suspended, State::Valid]);
+    }
+
+    #[test]
     fn a_revocation_that_arrives_after_the_new_ticket_ends_the_grant() {
         let mut held = Vec::new();
         let steps = [(1, false), (101, false), (101, true)];
         let states =
             steps.map(|(it, is_revoked)| review(NODE, &mut held, &reports("ben", it, is_revoked)));
-        assert_eq!(states, [State::Valid, State::Valid, State::Ended]);
+        assert_eq!(states, [State::Valid, State::Suspended, State::Ended]);
     }
 }
