@@ -71,7 +71,7 @@ pub enum Request {
     List(Option<ChatId>),
     /// [`Answer::Location`].
     Locate(ChatId),
-    /// Read this chat's file again.
+    /// Read this chat's file again. Only version 0.4 sends this.
     Changed(ChatId),
     /// Delete a chat on all computers.
     Delete(ChatId),

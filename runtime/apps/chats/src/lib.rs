@@ -219,7 +219,7 @@ impl Actor for Chats {
     type Reply = Answered;
     type Tag = Tag;
 
-    /// Four KiB for each of the most records, of which a chat usually takes one.
+    /// Room for 100,000 chats of 4 KiB each. A usual one takes 1 KiB.
     const STORAGE_BYTES: usize = 400 << 20;
     /// Deleting and unlinking must work on a full disk. Losing them in a crash is like a restore.
     const RETRIES_WRITES: bool = true;

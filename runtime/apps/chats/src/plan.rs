@@ -99,7 +99,7 @@ fn of_deleted(catalog: &Catalog, id: ChatId, versions: &[Version], held: &Held) 
         .history
         .iter()
         .rfind(|(rank, _)| versions.iter().any(|it| it.includes(*rank)));
-    // Of a restored file only what was added since is new. One that is too far behind has nothing.
+    // In a restored file, only later additions count as new. In one too far behind, nothing does.
     let is_restored =
         !is_related && clock.is_none() && !versions.iter().any(|it| own.is_forgotten_by(it));
     let known = common.or_else(|| held.history.first().filter(|_| is_restored));

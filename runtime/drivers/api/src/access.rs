@@ -4,17 +4,17 @@
 use crate::config::HttpConfig;
 use crate::error::ApiError;
 use crate::front::Front;
+use crate::queries::Queries;
 use host::{Driver, Locked, Port};
 use kernel::{Effect, Failure, Signal, StepInput};
 use messages::access::{Answer, Clients, Grants, Input, Request, Table, Visitors};
 use messages::ports::access_store::Command;
-use messages::{Address, Message, QueryId, Token};
-use std::collections::BTreeMap;
+use messages::{Address, Message, Token};
 use std::io::ErrorKind;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
@@ -55,7 +55,7 @@ pub(crate) struct Published {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) published: watch::Sender<Published>,
-    waiting: Mutex<BTreeMap<QueryId, oneshot::Sender<Answer>>>,
+    waiting: Queries<Answer>,
     /// The content of `visitors.json`. It is locked while either file is read or written.
     files: Mutex<Visitors>,
 }
@@ -87,14 +87,14 @@ impl Shared {
         });
         Self {
             published: watch::Sender::new(Published { table, port: None }),
-            waiting: Mutex::default(),
+            waiting: Queries::default(),
             files: Mutex::new(visitors),
         }
     }
 
     fn close(&self) {
         self.published.send_modify(|it| it.port = None);
-        self.waiting.locked().clear();
+        self.waiting.clear();
     }
 }
 
@@ -128,14 +128,9 @@ impl Front {
     /// It does not answer.
     pub async fn ask_access(&self, request: Request) -> Result<Answer, Restarting> {
         let (_, port) = self.table(|_| true).await?;
-        let (query, (sender, answer)) = (self.mint_query(), oneshot::channel());
-        {
-            let mut waiting = self.access().waiting.locked();
-            waiting.retain(|_, it| !it.is_closed());
-            waiting.insert(query, sender);
-        }
-        port.tell(Message::Access(Input::Request(query, request.into())));
-        let answer = timeout(ANSWER_WAIT, answer).await.ok().and_then(Result::ok);
+        let query = self.mint_query();
+        let send = || port.tell(Message::Access(Input::Request(query, request.into())));
+        let answer = self.access().waiting.ask(query, send, ANSWER_WAIT).await;
         answer.filter(|it| *it != Answer::Busy).ok_or(Restarting)
     }
 
@@ -235,9 +230,7 @@ impl AccessStore {
                 .work
                 .send_modify(|it| it.update = Some((before, after))),
             Command::Answer(query, answer) => {
-                let waiter = self.front.access().waiting.locked().remove(&query);
-                // A client that has left needs no answer.
-                let _ = waiter.map(|it| it.send(answer));
+                self.front.access().waiting.answer(query, answer);
             }
         }
     }

@@ -11,11 +11,36 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 /// The requests that wait for an actor: one for each connection at most.
-#[derive(Debug, Default)]
-pub(crate) struct Queries(Mutex<BTreeMap<QueryId, oneshot::Sender<Answer>>>);
+#[derive(Debug)]
+pub(crate) struct Queries<A = Answer>(Mutex<BTreeMap<QueryId, oneshot::Sender<A>>>);
 
-impl Queries {
-    pub(crate) fn answer(&self, query: QueryId, answer: Answer) {
+impl<A> Default for Queries<A> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<A> Queries<A> {
+    /// Has a query sent, and waits for its answer for this time at most.
+    pub(crate) async fn ask(
+        &self,
+        query: QueryId,
+        send: impl FnOnce(),
+        wait: Duration,
+    ) -> Option<A> {
+        let (sender, receiver) = oneshot::channel();
+        self.0.locked().insert(query, sender);
+        let _waiting = Waiting(self, query);
+        send();
+        timeout(wait, receiver).await.ok()?.ok()
+    }
+
+    /// Ends all waits.
+    pub(crate) fn clear(&self) {
+        self.0.locked().clear();
+    }
+
+    pub(crate) fn answer(&self, query: QueryId, answer: A) {
         let waiter = self.0.locked().remove(&query);
         if let Some(waiter) = waiter {
             // A client that has left needs no answer.
@@ -30,9 +55,9 @@ impl Queries {
 }
 
 /// Forgets a query when its client leaves.
-struct Waiting<'a>(&'a Queries, QueryId);
+struct Waiting<'a, A>(&'a Queries<A>, QueryId);
 
-impl Drop for Waiting<'_> {
+impl<A> Drop for Waiting<'_, A> {
     fn drop(&mut self) {
         self.0.forget(self.1);
     }
@@ -44,9 +69,8 @@ pub(crate) async fn ask(
     message: impl FnOnce(QueryId) -> Message,
     wait: Duration,
 ) -> Option<Answer> {
-    let (query, (sender, receiver)) = (gate.front.mint_query(), oneshot::channel());
-    gate.queries.0.locked().insert(query, sender);
-    let _waiting = Waiting(&gate.queries, query);
-    gate.port.tell(message(query));
-    timeout(wait, receiver).await.ok()?.ok()
+    let query = gate.front.mint_query();
+    gate.queries
+        .ask(query, || gate.port.tell(message(query)), wait)
+        .await
 }
