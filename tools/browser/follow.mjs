@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { readFileSync, readdirSync, rmSync } from "node:fs";
 import { engine, folder, inBrowser, look, press, run, serve, start } from "./nodes.mjs";
 import { ask, buttonOf, expectFailed, fillIn, go, gone, row, say } from "./steps.mjs";
 
@@ -85,6 +85,40 @@ await inBrowser(async (open, faults) => {
   assert.equal(await chat(laptop, "eggs").count(), 1);
   await look(laptop, "branches");
   await chats(mac).getByText("Your chats will appear here.").waitFor();
+
+  // A tab saves its whole chat again if the file is lost during an answer.
+  await ask(mac, "First question");
+  await chat(mac, "First question").waitFor();
+  const saved = `${folder}/home-mac/conversations`;
+  const loseFile = (route) => (rmSync(`${saved}/${readdirSync(saved)[0]}`), route.continue());
+  await mac.route("**/chat/completions", loseFile, { times: 1 });
+  const resent = mac.waitForResponse((it) => it.url().endsWith("/messages") && it.ok());
+  await ask(mac, "Second question");
+  assert.equal((await (await resent).json()).ids.length, 4);
+
+  // Long lists and chats are shown in parts, and a chat of 5,000 turns can be continued.
+  await mac.evaluate(async () => {
+    const { call } = await import(
+      performance.getEntriesByType("resource").find((it) => it.name.includes("/api.js")).name
+    );
+    for (let id = 1; id <= 200; id++) {
+      const messages = Array.from({ length: id < 200 ? 2 : 10_000 }, (_, at) => ({
+        role: at % 2 ? "assistant" : "user",
+        content: `Chat ${id}. ${"word ".repeat(100)}`,
+      }));
+      const path = `console/chat/conversations/${String(id).padStart(16, "0")}/messages`;
+      await call(path, { body: { messages } });
+    }
+  });
+  await chat(mac, "Chat 200.").getByRole("button").first().click();
+  await press(mac, "Show earlier messages");
+  assert.equal(await mac.getByRole("article").count(), 400);
+  assert.equal(await chat(mac, "First question").count(), 0);
+  await press(mac, "Show older chats");
+  await chat(mac, "First question").waitFor();
+  await say(mac, "And now?");
+  await buttonOf(mac, "Leave out the oldest messages").waitFor();
+  expectFailed(faults, new RegExp(`${OFFLINE.source}|413`));
 
   // A chat that is deleted during an answer keeps only the new messages.
   const id = await laptop.evaluate(() => sessionStorage.getItem("conversation"));

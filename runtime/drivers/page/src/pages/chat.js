@@ -250,7 +250,7 @@ function explain({ name, code, reason, message }, turns) {
   const choose = () => (model.focus(), model.showPicker?.());
   const other = model.length > 1 && button("Choose another model", choose);
   if (name === "AbortError") return say("Stopped.");
-  if (code === "context_length_exceeded" || code === "length") {
+  if (code === "context_length_exceeded" || code === "payload_too_large" || code === "length") {
     const earlier = (turns.length - 1 - chat.leftOut) / 2;
     const shorten = () => {
       chat.leftOut += 2 * Math.ceil(earlier / 2);
