@@ -1,5 +1,6 @@
 use crate::clients::{BROWSERS_MAX, LINKS_MAX, apply, expire};
-use messages::access::{Clients, LINK_TIME, Link, LocalNetwork, PHONES_MAX, Request};
+use kernel::Machine;
+use messages::access::{Clients, Input, LINK_TIME, Link, LocalNetwork, PHONES_MAX, Request};
 use messages::{Digest, Micros, Mono, Now, Wall};
 use std::net::Ipv4Addr;
 
@@ -147,4 +148,21 @@ fn a_link_works_once_and_not_for_long_and_the_newest_browsers_stay() {
         clients.browsers,
         Vec::from_iter((1..=BROWSERS_MAX).map(key))
     );
+}
+
+#[test]
+fn each_use_gives_a_phone_thirty_more_days() {
+    let mut access = crate::Access::default();
+    let mut end_after = |day, input| {
+        access
+            .handle(now(day * DAY), input, &mut kernel::Outbox::default())
+            .unwrap();
+        access.table.clients.next_end()
+    };
+    end_after(0, Input::Loaded(with_phone().into(), false));
+    assert_eq!(
+        [29, 58].map(|day| end_after(day, Input::Used(1))),
+        [59, 88].map(|day| Some(at(day * DAY)))
+    );
+    assert_eq!(end_after(88, Input::Used(2)), None);
 }

@@ -588,3 +588,23 @@ fn keys_leave_it_from_everywhere() {
     assert_eq!(press(&mut Screen::default(), &model, "q"), Outcome::Quit);
     assert_eq!(press(&mut Screen::default(), &model, ":q\n"), Outcome::Quit);
 }
+
+#[test]
+fn access_is_listed_and_revoked_after_a_question() {
+    let (mut model, mut screen, id) = (model(), Screen::default(), "key:editor".to_owned());
+    model.access = vec![messages::access::Row {
+        id: id.clone(),
+        who: "editor".to_owned(),
+        suspended: true,
+        ..Default::default()
+    }];
+    assert_eq!(
+        press(&mut screen, &model, "8"),
+        Outcome::Order(Request::Access.into())
+    );
+    check(&shown(&model, &mut screen), &["editor", "suspended"]);
+    assert_eq!(
+        press(&mut screen, &model, "xy"),
+        Outcome::Order(Request::RevokeAccess(id).into())
+    );
+}

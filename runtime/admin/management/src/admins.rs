@@ -312,6 +312,18 @@ mod tests {
     }
 
     #[test]
+    fn a_suspended_manager_is_not_shown_as_one() {
+        let (home, node) = (Folder::new("suspended"), NodeId([1; 32]));
+        fs::write(
+            home.0.join(FILE),
+            format!("{node} manager # memberships: suspended"),
+        )
+        .unwrap();
+        let admins = Admins::read(&home.0).unwrap();
+        assert_eq!((admins.iter().count(), admins.managers().count()), (1, 0));
+    }
+
+    #[test]
     fn the_file_may_be_written_by_hand() {
         let home = Folder::new("hand");
         let node = NodeId([7; 32]);

@@ -348,3 +348,27 @@ fn a_deletion_is_stored_although_the_store_crashes_during_its_write() {
         Ok(Answer::Location(Location::Deleted))
     );
 }
+
+#[test]
+fn a_copy_gets_the_other_branches_after_an_upgrade() {
+    let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
+    home.ask(0, Request::Copies(true)).unwrap();
+    home.mesh.kill(1);
+    assert!(
+        ["first", "edited"]
+            .iter()
+            .all(|it| home.write(0, CHAT, 0, it))
+    );
+    home.mesh.start(1);
+    home.heal();
+    assert_eq!(home.texts(1), ["edited"]);
+    home.mesh
+        .world
+        .plan
+        .actors
+        .entry(0)
+        .or_default()
+        .push(chats::Chats::announcement());
+    restart_after(&mut home, BackUp);
+    assert_eq!(home.texts(1), ["edited", "first"]);
+}

@@ -101,3 +101,29 @@ impl Folder for Disk {
             .unwrap_or(u64::MAX)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chat_store::{FileName, Store};
+    use chats::store::Operation;
+
+    #[test]
+    fn a_failed_write_leaves_no_file_and_pictures_go_only_after_their_text() {
+        let folder = std::env::temp_dir().join(format!("mesh-chat-disk-{}", std::process::id()));
+        let (mut disk, name) = (Disk(folder.clone()), FileName::own(chats::ChatId(1)));
+        // A folder can be neither replaced nor removed like a file.
+        fs::create_dir_all(folder.join(name.text())).unwrap();
+        assert!(disk.replace(Area::Chats, &name.text(), b"text").is_err());
+        assert_eq!(disk.list(Area::Chats), Ok(vec![name.text()]));
+        disk.replace(Area::Pictures, &name.picture(7), b"png")
+            .unwrap();
+        assert!(
+            Store::new(disk.clone())
+                .operate(Operation::Remove(name.id))
+                .is_err()
+        );
+        assert_eq!(disk.list(Area::Pictures), Ok(vec![name.picture(7)]));
+        fs::remove_dir_all(folder).unwrap();
+    }
+}

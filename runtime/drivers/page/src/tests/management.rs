@@ -713,3 +713,29 @@ async fn regenerate(stage: &Stage, one: &str, own: &str, read: &serde_json::Valu
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keys_request_ends_when_the_actor_for_access_stays_down() {
+    let stage = Stage::new().await;
+    while stage.front.read_access().await.unwrap().keys.is_none() {}
+    let keys = [("editor".into(), ApiKey::digest_of("mesh-key-1"))].into();
+    stage
+        .system
+        .tell(messages::Message::Access(messages::access::Input::Keys(
+            keys,
+        )));
+    stage.front.read_access().await.unwrap();
+    let headers = "Host: localhost\r\nAuthorization: Bearer mesh-key-1\r\nExpect: 100-continue";
+    let mut client = stage
+        .send(format!(
+            "POST {CHAT} HTTP/1.1\r\n{headers}\r\nContent-Length: 9\r\n\r\n"
+        ))
+        .await;
+    assert_eq!(client.response(true).await.status(), 100);
+    let stop = kernel::Effect::Stop(Address::Access, kernel::How::Drain);
+    stage
+        .system
+        .directory()
+        .apply(kernel::Source::World, &mut vec![stop]);
+    client.response(false).await.is("503 unavailable");
+}
