@@ -103,16 +103,26 @@ fn claude(at: &Endpoint) -> Setup {
         ("CLAUDE_CODE_MAX_CONTEXT_TOKENS", at.context.to_string()),
         // Otherwise each system prompt begins differently, and no conversation is recognised.
         ("CLAUDE_CODE_ATTRIBUTION_HEADER", "0".to_owned()),
-        // These would send the project to a cloud, whatever the URL is.
-        ("CLAUDE_CODE_USE_BEDROCK", String::new()),
-        ("CLAUDE_CODE_USE_VERTEX", String::new()),
-        ("CLAUDE_CODE_USE_FOUNDRY", String::new()),
+        // Its reminder of the tokens left counts as a question in some templates.
+        ("CLAUDE_CODE_TOTAL_TOKENS_REMINDER", "off".to_owned()),
     ];
+    // These would send the project to a cloud, whatever the URL is.
+    let clouds = [
+        "CLAUDE_CODE_USE_BEDROCK",
+        "CLAUDE_CODE_USE_VERTEX",
+        "CLAUDE_CODE_USE_FOUNDRY",
+        "CLAUDE_CODE_USE_ANTHROPIC_AWS",
+        "CLAUDE_CODE_USE_ANTHROPIC_GOOGLE_CLOUD",
+        "CLAUDE_CODE_USE_MANTLE",
+        "CLAUDE_CODE_USE_GATEWAY",
+    ];
+    variables.extend(clouds.map(|name| (name, String::new())));
     // It asks other models for titles and for the work of its subagents.
     let roles = [
         "ANTHROPIC_DEFAULT_HAIKU_MODEL",
         "ANTHROPIC_DEFAULT_SONNET_MODEL",
         "ANTHROPIC_DEFAULT_OPUS_MODEL",
+        "ANTHROPIC_DEFAULT_FABLE_MODEL",
         "CLAUDE_CODE_SUBAGENT_MODEL",
     ];
     variables.extend(roles.map(|name| (name, at.model.clone())));
