@@ -164,6 +164,12 @@ pub enum Step {
         /// Providers that were not chosen.
         others: List<Other, OTHERS_MAX>,
     },
+    /// It is answered without some of the client's fields. Consoles before version 0.5 cannot
+    /// decode this step.
+    Ignored {
+        /// Their names.
+        names: Label<REASON_BYTES_MAX>,
+    },
 }
 
 impl Activity {
@@ -223,6 +229,7 @@ impl Step {
             Self::Failed { .. } => "failed",
             Self::Refused { .. } => "refused",
             Self::Abandoned => "abandoned",
+            Self::Ignored { .. } => "ignored",
         }
     }
 
@@ -275,6 +282,7 @@ impl Step {
             | Self::Failed { .. }
             | Self::Refused { .. }
             | Self::RoutedWithTime { .. }
+            | Self::Ignored { .. }
             | Self::Abandoned => {}
         }
     }
@@ -294,6 +302,7 @@ impl Step {
             | Self::Finished { .. }
             | Self::Failed { .. }
             | Self::Refused { .. }
+            | Self::Ignored { .. }
             | Self::Abandoned => None,
         }
     }
@@ -325,6 +334,7 @@ impl Step {
             | Self::Sent { .. }
             | Self::Computed { .. }
             | Self::Lost { .. }
+            | Self::Ignored { .. }
             | Self::FirstText => false,
         }
     }
@@ -335,6 +345,7 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Received { model } => f.write_str(model),
+            Self::Ignored { names } => f.write_str(names),
             Self::Routed { why, .. } => write!(f, "{why}"),
             Self::RoutedWithTime { why, time, .. } => {
                 write!(f, "{why}")?;

@@ -1,10 +1,12 @@
 //! One inference job and its results.
 
+mod controls;
 mod infill;
 mod media;
 mod options;
 mod segment;
 
+pub use controls::{Controls, Dry, Xtc};
 pub use infill::{Infill, SourceFile};
 pub use media::{Attachment, Media, MediaKind, OtherBytes, Passage};
 pub use options::{Form, JobLevel, Options, Output};

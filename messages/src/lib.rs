@@ -54,6 +54,8 @@ pub mod model_name;
 pub mod observer;
 pub mod peer_session;
 pub mod ports;
+pub mod preset;
+pub mod reasoning;
 pub mod relay_signaler;
 pub mod request_proxy;
 pub mod roster;
@@ -80,9 +82,9 @@ pub use ids::{
 };
 pub use invitation::{Basis, Mark, Origin, Rank, plain_name};
 pub use job::{
-    Attachment, ChatMessage, Compute, Counted, DailyLimit, EndReason, Form, Infill, Job, JobLevel,
-    Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal, Role, Sampling,
-    Segment, SourceFile, TokenBatch, TokenId, TokenPiece, Usage, Word,
+    Attachment, ChatMessage, Compute, Controls, Counted, DailyLimit, Dry, EndReason, Form, Infill,
+    Job, JobLevel, Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal, Role,
+    Sampling, Segment, SourceFile, TokenBatch, TokenId, TokenPiece, Usage, Word, Xtc,
 };
 pub use meeting::{Meeting, OFFERS_NAMED_MAX, PUBLIC_DIGITS};
 pub use members::{MemberFact, MembersFact, Names, NotFound};

@@ -23,11 +23,20 @@ pub const BATCH_TOKENS_MAX: usize = 256;
 pub const TOKEN_BYTES_MAX: usize = 1024;
 /// Bytes of one piece of a tool call's preview: seconds of the fastest engine's output.
 pub const PREVIEW_BYTES_MAX: usize = 16 * 1024;
-/// Stop strings of one request: OpenAI's API allows 4; a few clients send more.
-pub const STOPS_MAX: usize = 16;
+/// Stop strings of one request: OpenAI's API allows 4; role-play apps send dozens.
+pub const STOPS_MAX: usize = 128;
+/// Bytes of a control token's name in a stop string: published ones have under 40.
+pub const STOP_TOKEN_BYTES_MAX: usize = 64;
+/// Sequence breakers of the DRY sampler: clients send four, and the names of their characters.
+pub const BREAKERS_MAX: usize = 128;
+/// Bytes of one of them: llama.cpp cuts them to this length.
+pub const BREAKER_BYTES_MAX: usize = 40;
+/// Bytes of a model's preset: a system prompt of 8,000 tokens.
+pub const PRESET_BYTES_MAX: usize = 32 * 1024;
 /// Bytes of one stop string.
 pub const STOP_BYTES_MAX: usize = 256;
 /// Bytes of a schema or grammar that an answer must match: fifty tools with all their parameters.
+/// A job's form, the schema beside it and its deferred tools share this limit.
 pub const FORM_BYTES_MAX: usize = 128 * 1024;
 /// Bytes of the variables that a request sets in a chat template: published ones know under ten.
 pub const VARIABLES_BYTES_MAX: usize = 4 * 1024;
@@ -113,6 +122,8 @@ const _: () = assert!(
             + FORM_BYTES_MAX
             + VARIABLES_BYTES_MAX
             + BIASES_MAX * 2 * NUMBER_BYTES_MAX
+            + STOPS_MAX * (1 + STOP_TOKEN_BYTES_MAX)
+            + BREAKERS_MAX * (1 + BREAKER_BYTES_MAX)
             + ATTACHMENTS_MAX * (1 + 32 + NUMBER_BYTES_MAX)
             <= JOB_FRAME_BYTES_MAX,
     "a job that was taken could not be resumed elsewhere"

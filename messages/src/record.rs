@@ -107,6 +107,8 @@ impl Kind {
     pub const LIMIT: Self = Self(8);
     /// What a computer has served a person who has such a limit: [`SharedUsage`].
     pub const USAGE: Self = Self(9);
+    /// A part of a model's [`crate::preset::Preset`].
+    pub const PRESET: Self = Self(10);
 
     /// Whether the lender reads records of this kind.
     #[must_use]
@@ -118,7 +120,7 @@ impl Kind {
     /// together.
     #[must_use]
     pub const fn is_offer(self) -> bool {
-        matches!(self, Self::MODEL | Self::ADDRESSES)
+        matches!(self, Self::MODEL | Self::ADDRESSES | Self::PRESET)
     }
 }
 

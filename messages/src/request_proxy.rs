@@ -1,7 +1,8 @@
 //! Messages to a request in progress.
 
 use crate::bounded::{Label, List};
-use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX, STOP_BYTES_MAX, STOPS_MAX};
+use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
+use crate::preset::{Given, Stops};
 use crate::router::{Choice, NoRoute, OTHERS_MAX, Other, Wish};
 use crate::wire::latest::JobReply;
 use crate::{
@@ -37,9 +38,13 @@ pub struct Seed {
     /// Tokens of the answer at most; absent: up to the context's end.
     pub max_tokens: Option<u32>,
     /// Texts that end the answer and are not part of it.
-    pub stops: List<Label<STOP_BYTES_MAX>, STOPS_MAX>,
+    pub stops: Stops,
     /// Further options of the answer.
     pub options: Options,
+    /// Which of these the client has set. The model's preset overrides the others.
+    pub given: Given,
+    /// The names of the client's fields that have no effect, for the request's steps.
+    pub ignored: Label<REASON_BYTES_MAX>,
     /// Which computer the client wants.
     pub wish: Option<Wish>,
     /// What the model `auto` may be, if the client has asked for that.

@@ -135,6 +135,8 @@ pub struct Query {
     pub context_above: u32,
     /// Which jobs the provider must take.
     pub level: JobLevel,
+    /// A provider below this level drops some parameters, so it is chosen only if no other can be.
+    pub preferred_level: JobLevel,
     /// What the provider's model must take besides text.
     pub media: Option<MediaKind>,
     /// Which computer the client wants.
@@ -191,6 +193,7 @@ impl Query {
             exclude: List::new(),
             context_above: 0,
             level: JobLevel::Plain,
+            preferred_level: JobLevel::Plain,
             media: None,
             wish: None,
             auto: None,
@@ -419,6 +422,10 @@ impl Loss {
 /// The provider for a request, and the reason for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Choice {
+    /// The level of the options that the provider applies.
+    pub level: JobLevel,
+    /// The model's defaults, under the name that the client has used.
+    pub preset: crate::preset::Preset,
     /// How it is reached.
     pub via: Via,
     /// What it serves.

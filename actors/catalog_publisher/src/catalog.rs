@@ -5,6 +5,7 @@ use messages::catalog_publisher::{Machine, Seed};
 use messages::gossip_store::Fact;
 use messages::limits::{ADDRS_MAX, MODELS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
 use messages::ports::nostr::{Lent, ServedModels};
+use messages::preset::Advertised;
 use messages::wire::latest::Load;
 use messages::{
     Accepting, Capabilities, Condition, DeviceId, Hold, Kind, Label, Lineage, List, ModelAdvert,
@@ -225,7 +226,10 @@ impl Catalog {
             return Vec::new();
         }
         let mut names: BTreeMap<ModelId, Vec<ModelAdvert>> = BTreeMap::new();
-        for model in all.llms {
+        let presets = all.llms.iter().filter_map(|it| it.details.preset.get());
+        let presets = BTreeMap::from_iter(presets.flat_map(|it| it.parts()));
+        let presets = (presets.into_iter()).map(|(id, part)| public(Kind::PRESET, id, part));
+        for model in with_short_presets(all.llms, 0) {
             names.entry(model.model).or_default().push(model);
         }
         let models = names.into_iter().filter_map(|(model, names)| {
@@ -238,7 +242,7 @@ impl Catalog {
                     details: if index == 0 {
                         model.details.clone()
                     } else {
-                        Box::default()
+                        Box::new(model.details.only_preset())
                     },
                     ..model.clone()
                 });
@@ -254,25 +258,31 @@ impl Catalog {
             ..Capabilities::default()
         };
         let reached = fact(Kind::ADDRESSES, Label::default(), &reached);
-        models.chain(reached).collect()
+        presets.chain(models).chain(reached).collect()
     }
 
     /// The value of this node's own record, which introduces it to its neighbours. What has no room
-    /// in it is left out: first the details of models, then how fast it computes, hardware, from
-    /// the last entry on, features, the names of speech models, families and modes, and at last
-    /// models, which have records of their own as well.
+    /// in it is left out: first the details of models, then their presets but for the keys, how
+    /// fast it computes, hardware, from the last entry on, features, the names of speech models,
+    /// families and modes, and at last models, which have records of their own as well.
     pub(crate) fn own(&self) -> Bytes {
         let mut all = self.capabilities();
+        all.llms = with_short_presets(all.llms, INLINE_PRESET_BYTES_MAX);
         loop {
             if let Ok(value) = all.encode() {
                 return value;
             }
             if all.llms.iter().any(|model| model.details.are_known()) {
                 let brief = all.llms.into_iter().map(|model| ModelAdvert {
-                    details: Box::default(),
+                    details: Box::new(model.details.only_preset()),
                     ..model
                 });
                 all.llms = List::truncated(brief);
+                continue;
+            }
+            let is_inline = |it: &ModelAdvert| matches!(it.details.preset, Advertised::Whole(_));
+            if all.llms.iter().any(is_inline) {
+                all.llms = with_short_presets(all.llms, 0);
                 continue;
             }
             if !std::mem::take(&mut all.paces).is_empty() {
@@ -309,13 +319,27 @@ impl Catalog {
     }
 }
 
+/// The models with only the keys of presets that have more than so many bytes.
+fn with_short_presets(models: Models, bytes_max: usize) -> Models {
+    let mut models = models.into_vec();
+    (models.iter_mut()).for_each(|it| it.details.preset.shorten(bytes_max));
+    List::truncated(models)
+}
+
 fn fact(kind: Kind, id: Label<NAME_BYTES_MAX>, value: &Capabilities) -> Option<Fact> {
-    Some(Fact {
+    Some(public(kind, id, value.encode().ok()?))
+}
+
+const fn public(kind: Kind, id: Label<NAME_BYTES_MAX>, value: Bytes) -> Fact {
+    Fact {
         class: RecordClass::Public,
         kind,
         id,
-        value: Some(value.encode().ok()?),
+        value: Some(value),
         after: Stamp(0),
         expects: None,
-    })
+    }
 }
+
+/// Sampling values and a few stop strings fit, so neighbours need not wait for other records.
+const INLINE_PRESET_BYTES_MAX: usize = 128;

@@ -113,7 +113,8 @@ fn valid_offer(now: Wall, author: NodeId, registers: &Registers) -> Vec<SignedRe
         };
         registers.offers_of(author).filter(is_valid).take(most)
     };
-    let models = of(Kind::MODEL, MODELS_MAX);
+    let presets = of(Kind::PRESET, MODELS_MAX * messages::preset::PARTS_MAX);
+    let models = of(Kind::MODEL, MODELS_MAX).chain(presets);
     models.chain(of(Kind::ADDRESSES, 1)).cloned().collect()
 }
 

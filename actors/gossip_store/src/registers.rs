@@ -562,6 +562,7 @@ pub(crate) const fn class_of(kind: Kind) -> Option<RecordClass> {
         | Kind::MODEL
         | Kind::LIMIT
         | Kind::USAGE
+        | Kind::PRESET
         | Kind::ADDRESSES => Some(RecordClass::Public),
         Kind::PROMPT | Kind::TOOL_PERMISSION => Some(RecordClass::OptIn),
         Kind(_) => None,

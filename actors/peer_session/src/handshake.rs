@@ -237,6 +237,8 @@ impl Handshake {
     pub(crate) fn peer_level(&self) -> JobLevel {
         if !self.peer_has(Hello::OPTIONS) {
             JobLevel::Plain
+        } else if self.peer_has(Hello::CONTROLS) {
+            JobLevel::Controls
         } else if self.peer_has(Hello::TASKS) {
             JobLevel::Tasks
         } else {
@@ -266,6 +268,7 @@ const fn own_hello(boot: u64, answers: bool) -> Hello {
             | Hello::TREE
             | Hello::TASKS
             | Hello::PROGRESS
+            | Hello::CONTROLS
             | if answers { Hello::ANSWER } else { 0 },
         boot,
     }

@@ -6,6 +6,7 @@ use messages::limits::{MODELS_MAX, NAME_BYTES_MAX};
 use messages::observer::PeerFact;
 use messages::observer::{Inventory, ModelUse};
 use messages::ports::transport::PathInfo;
+use messages::preset;
 use messages::router::PeerState;
 use messages::wire::latest::{Introduction, Load};
 use messages::{
@@ -102,7 +103,7 @@ impl Advertised {
         let is_cut = self.capabilities.hardware.is_empty() && self.models.len() >= CUT_FROM;
         let detailed = |advert: ModelAdvert| self.with_details(advert);
         if !is_cut {
-            return List::truncated(self.models.iter().cloned().map(detailed));
+            return List::truncated(self.models.iter().cloned().filter_map(detailed));
         }
         let is_new = |offer: &&ModelAdvert| {
             let mut known = self.models.iter();
@@ -121,7 +122,7 @@ impl Advertised {
             }
         };
         let all = self.models.iter().map(whole).chain(offers.cloned());
-        List::truncated(all.map(detailed))
+        List::truncated(all.filter_map(detailed))
     }
 
     /// The inventory, with the sizes that only the models' own records had room for.
@@ -137,14 +138,22 @@ impl Advertised {
         Box::new(inventory)
     }
 
-    /// A message without room drops the details of models first. The model's own record has them.
-    fn with_details(&self, mut advert: ModelAdvert) -> ModelAdvert {
+    /// A message without room drops details and presets first. Records have them. Nothing until a
+    /// model's preset has arrived: without its system prompt, it would give wrong answers.
+    fn with_details(&self, mut advert: ModelAdvert) -> Option<ModelAdvert> {
+        let mut own = std::mem::take(&mut advert.details.preset);
         if !advert.details.are_known()
             && let Some(offer) = self.offers.iter().find(|it| it.model == advert.model)
         {
             advert.details.clone_from(&offer.details);
         }
-        advert
+        if let preset::Advertised::Key(key) = own {
+            let mut known = self.offers.iter().filter(|it| it.model == advert.model);
+            let found = known.find(|it| it.details.preset.get().is_some_and(|it| it.key() == key));
+            own = found?.details.preset.clone();
+        }
+        advert.details.preset = own;
+        Some(advert)
     }
 }
 

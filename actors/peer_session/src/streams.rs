@@ -4,8 +4,8 @@ use kernel::{Awaited, Reasons};
 use messages::limits::JOBS_PER_PEER_MAX;
 use messages::request_proxy::NotOpened;
 use messages::{
-    Accepting, DeviceId, Job, JobLevel, Micros, ModelId, Mono, Options, Refusal, RequestId,
-    StreamId,
+    Accepting, Controls, DeviceId, Job, JobLevel, Micros, ModelId, Mono, Options, Refusal,
+    RequestId, StreamId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -66,6 +66,9 @@ impl Streams {
             kernel::sometimes!(true, "session: a job is to go to a silent or full peer");
             Err(why_not_opened(is_full))
         } else {
+            if gate.level < JobLevel::Controls {
+                job.options.controls = Controls::default();
+            }
             if gate.level == JobLevel::Plain {
                 // The prompt repeats the options that are left, or the model does without them.
                 job.options = Options::default();

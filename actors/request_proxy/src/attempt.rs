@@ -7,7 +7,7 @@ use kernel::{Deadline, Outbox};
 use messages::inference_worker::{self, Sink};
 use messages::ports::stream;
 use messages::request_proxy::Flow;
-use messages::router::{self, Outcome, Via};
+use messages::router::{self, Choice, Outcome, Via};
 use messages::{
     Address, Compute, Job, Message, Micros, ModelAdvert, Mono, RequestId, StreamId, peer_session,
 };
@@ -21,6 +21,8 @@ pub(crate) struct Attempt {
     pub(crate) via: Via,
     /// What it serves.
     pub(crate) advert: ModelAdvert,
+    /// The names of the parameters that it answers without.
+    pub(crate) ignored: String,
     request: RequestId,
     /// When it was asked.
     pub(crate) begun: Mono,
@@ -70,12 +72,13 @@ impl Attempt {
     /// Asks the provider.
     pub(crate) fn begin(
         now: Mono,
-        via: Via,
-        advert: ModelAdvert,
+        choice: Choice,
         job: Box<Job>,
         (suspicions, patience): (u32, Micros),
         out: &mut Outbox,
     ) -> Self {
+        let (via, advert) = (choice.via, choice.advert);
+        let ignored = job.options.dropped_at(choice.level).join(", ");
         let (request, number) = (job.id.request, job.id.attempt);
         let has_media = job.options.media.kind().is_some();
         let bytes = job.prompt.len() + job.options.media.length();
@@ -114,6 +117,7 @@ impl Attempt {
             number,
             via,
             advert,
+            ignored,
             request,
             begun: now,
             stream: None,

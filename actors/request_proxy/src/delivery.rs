@@ -79,7 +79,8 @@ impl RequestProxy {
         let known = self.delivery.previewed.checked_sub(preview.offset as usize);
         let new = known.and_then(|known| preview.text.0.get(known..));
         // A stop string may cut the call, and a longer call would not fit into the next prompt.
-        let is_wanted = self.seed.stops.is_empty() && self.delivery.previewed < PROMPT_BYTES_MAX;
+        let is_wanted =
+            self.request().stops.is_empty() && self.delivery.previewed < PROMPT_BYTES_MAX;
         if let Some(new) = new.filter(|_| is_wanted && !self.log.is_empty()) {
             self.delivery.previewed += new.len();
             self.delivery.preview.extend_from_slice(new);

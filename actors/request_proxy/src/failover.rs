@@ -43,12 +43,15 @@ impl RequestProxy {
             exclude: self.search.excluded(now, suspected),
             context_above: self.length_known(),
             level: self.level(),
+            preferred_level: JobLevel::applying(&self.request().options),
             media: self.seed.options.media.kind(),
             wish: self.seed.wish,
             auto: self.seed.auto.clone(),
             turn: turn(&self.seed),
-            prompt: self.length_known().max(self.seed.prompt.estimated_tokens()),
-            answer: self.seed.max_tokens,
+            prompt: self
+                .length_known()
+                .max(self.request().prompt.estimated_tokens()),
+            answer: self.request().max_tokens,
             waits_at: None,
             prefill: None,
         }
@@ -64,7 +67,7 @@ impl RequestProxy {
             // A running answer does not wait in a queue.
             return self.fall_back(now, Loss::Queued, true, out);
         }
-        let tokens = self.seed.prompt.estimated_tokens();
+        let tokens = self.request().prompt.estimated_tokens();
         let Phase::Serving(attempt, None) = &mut self.phase else {
             return;
         };
@@ -467,6 +470,9 @@ impl RequestProxy {
     }
 
     pub(crate) fn begin(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
+        if let Err(why) = self.resolve(&choice) {
+            return self.fail(why, out);
+        }
         if (self.stalled.as_ref()).is_some_and(|it| it.attempt.via == choice.via) {
             self.release_stalled(out);
         }
@@ -474,9 +480,10 @@ impl RequestProxy {
         self.limits.on_asked(choice.via.node());
         self.counted += 1;
         let span = self.entropy.number();
-        let job = Box::new(self.job(&choice, span));
+        let mut job = Box::new(self.job(&choice, span));
+        self.adapt(&mut job, choice.level);
         let waits = (self.suspicions, self.seed.silence);
-        let attempt = Attempt::begin(now, choice.via, choice.advert, job, waits, out);
+        let attempt = Attempt::begin(now, choice, job, waits, out);
         if self.full {
             attempt.flow(Flow::Full, out);
         }
@@ -484,7 +491,7 @@ impl RequestProxy {
     }
 
     fn job(&self, choice: &Choice, span: u64) -> Job {
-        let seed = &self.seed;
+        let seed = self.request();
         let expect = self.first.as_ref().map(|(accepted, _)| accepted.prompt);
         let mut prompt = seed.prompt.clone();
         if let Prompt::Infill(infill) = &mut prompt {
@@ -503,7 +510,7 @@ impl RequestProxy {
             sampling: Sampling {
                 temperature_e6: seed.temperature_e6,
                 top_p_e6: seed.top_p_e6,
-                seed: self.draw,
+                seed: seed.seed.unwrap_or(self.draw),
             },
             max_tokens: seed.max_tokens,
             resume: self.log.resume(),

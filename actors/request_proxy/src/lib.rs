@@ -14,8 +14,8 @@
 //! # Output
 //! To the router `Route` and one `Outcome` for each attempt; to a provider the job, the client's
 //! flow and the cancel; to the gateway `Started` once, then `Delta`s, then exactly one `Finished`
-//! or `Failed`, unless the client went away. A job carries the request's trace, under a span
-//! that is the attempt's alone.
+//! or `Failed`, unless the client went away. `Ignored` announces a provider that drops parameters.
+//! A job carries the request's trace, under a span that is the attempt's alone.
 //!
 //! A `Delta` waits until the one before it is `Taken`, and carries all text that arrived meanwhile.
 //! At the end of the answer the waiting text is sent at once. So a slow gateway has at most two of
@@ -133,9 +133,11 @@ mod failover;
 mod handover;
 mod limits;
 mod log;
+mod preset;
 mod progress;
 mod reading;
 mod replies;
+mod scores;
 mod search;
 mod stalled;
 mod text;
@@ -150,7 +152,9 @@ use messages::limits::REASON_BYTES_MAX;
 use messages::ports::{gateway, stream};
 use messages::request_proxy::{Failure, GaveUp, Input, Seed};
 use messages::wire::latest::Accepted;
-use messages::{Address, EndReason, Label, Message, ModelAdvert, Mono, NodeId, Now, Usage, router};
+use messages::{
+    Address, EndReason, Label, Message, ModelAdvert, ModelId, Mono, NodeId, Now, Usage, router,
+};
 use router::{Loss, Outcome};
 use search::{ProviderSearch, Question, Why};
 use serde::{Deserialize, Serialize};
@@ -165,7 +169,13 @@ pub const ATTEMPTS_MAX: u32 = 16;
 /// One request, from its arrival to the end of its answer. See the crate's page.
 #[derive(Serialize, Deserialize)]
 pub struct RequestProxy {
+    /// The request as the client made it.
     seed: Seed,
+    /// The same with the defaults of a model. They are resolved once for each model, so every
+    /// provider of an answer gets the same job.
+    resolved: Option<(ModelId, Option<Box<Seed>>)>,
+    /// Whether the answer began at a provider that cannot defer tools.
+    describes_all_tools: bool,
     /// Seeds the sampling of every attempt.
     draw: u64,
     /// Draws the span of each attempt.
@@ -266,8 +276,10 @@ impl RequestProxy {
         Self {
             draw: seed.seed.unwrap_or_else(|| ctx.entropy.number()),
             log: Log::new(seed.max_tokens),
-            text: Pipeline::new(seed.stops.iter().map(|stop| &**stop)),
+            text: Pipeline::of(&seed),
             seed,
+            resolved: None,
+            describes_all_tools: false,
             entropy: ctx.entropy,
             expires: None,
             phase: Phase::Routing(Question::Held),

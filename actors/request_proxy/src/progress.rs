@@ -11,7 +11,7 @@ impl RequestProxy {
     /// The tokens that a provider has to read, if it claims that the prompt has so many. No token
     /// is shorter than a byte.
     pub(crate) fn tokens_to_read(&self, claimed: u32) -> u32 {
-        let (prompt, options) = (&self.seed.prompt, &self.seed.options);
+        let (prompt, options) = (&self.request().prompt, &self.request().options);
         let marks = TEMPLATE_TOKENS + prompt.texts().len() * MESSAGE_TOKENS;
         let pictures = options.media.files.len() * PICTURE_TOKENS;
         let most = prompt.len() + options.weight() + marks + pictures;

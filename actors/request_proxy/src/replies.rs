@@ -7,7 +7,7 @@ use kernel::Outbox;
 use messages::ports::gateway;
 use messages::router::Loss;
 use messages::wire::latest::{Accepted, End, JobReply};
-use messages::{EndReason, Message, Mono, TokenBatch, TokenPiece};
+use messages::{EndReason, Label, Message, Mono, TokenBatch, TokenPiece};
 
 impl RequestProxy {
     pub(crate) fn on_reply(&mut self, now: Mono, reply: JobReply, out: &mut Outbox) {
@@ -77,6 +77,13 @@ impl RequestProxy {
         *question = None;
         let advert = attempt.advert.clone();
         let (request, served_by) = (self.seed.request, attempt.via.node());
+        if !attempt.ignored.is_empty() {
+            let names = Label::truncated(&attempt.ignored);
+            out.tell(Message::Gateway(gateway::Command::Ignored {
+                request,
+                names,
+            }));
+        }
         out.tell(Message::Gateway(match begins {
             true => gateway::Command::Started {
                 request,

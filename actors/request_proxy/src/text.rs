@@ -3,6 +3,11 @@
 //! The output depends on the bytes alone, not on how they were cut into tokens, batches or
 //! attempts. That makes a resume point invisible.
 
+use crate::scores::Lines;
+use messages::reasoning::Section;
+use messages::request_proxy::Seed;
+use messages::tools::THOUGHTS_CLOSE;
+use messages::{Output, Prompt};
 use serde::{Deserialize, Serialize};
 
 /// Assembles characters and looks for stop strings.
@@ -14,18 +19,39 @@ pub(crate) struct Pipeline {
     held: String,
     /// Texts that end the answer; an empty one ends none.
     stops: Vec<String>,
-    /// Which of them ended it.
+    /// Stop strings apply to the answer itself, not to the reasoning before it.
+    section: Section,
+    /// The beginning of a chat, until it is known whether it opens the reasoning.
+    start: String,
+    /// Set if the tokens are lines with probabilities.
+    lines: Option<Lines>,
+    /// Which stop string ended it.
     pub(crate) stopped_by: Option<u16>,
 }
 
 impl Pipeline {
+    /// For a text without reasoning.
     pub(crate) fn new<'a>(stops: impl IntoIterator<Item = &'a str>) -> Self {
         Self {
             partial: Vec::new(),
             held: String::new(),
             stops: stops.into_iter().map(str::to_owned).collect(),
+            section: Section::Answer,
+            start: String::new(),
+            lines: None,
             stopped_by: None,
         }
+    }
+
+    pub(crate) fn of(seed: &Seed) -> Self {
+        let mut new = Self::new(seed.stops.iter().map(|stop| &**stop));
+        if let Prompt::Chat(_) = seed.prompt {
+            new.section = Section::START;
+        }
+        if matches!(seed.options.output, Output::Scores(_)) && !new.stops.is_empty() {
+            new.lines = Some(Lines::default());
+        }
+        new
     }
 
     /// Takes the bytes of one token and adds to `out` what may be sent. Returns whether a stop
@@ -34,6 +60,17 @@ impl Pipeline {
     /// The stop string that is complete first ends the answer; of those that are complete with the
     /// same character, the longest.
     pub(crate) fn feed(&mut self, token: &[u8], out: &mut String) -> bool {
+        let Some(mut lines) = self.lines.take() else {
+            return self.feed_bytes(token, out);
+        };
+        let mut text = String::new();
+        let is_over = (lines.push(token).iter()).any(|it| self.feed_bytes(it, &mut text));
+        lines.release(text.len(), is_over, out);
+        self.lines = Some(lines);
+        is_over
+    }
+
+    fn feed_bytes(&mut self, token: &[u8], out: &mut String) -> bool {
         self.partial.extend_from_slice(token);
         let mut bytes = std::mem::take(&mut self.partial);
         self.partial = bytes.split_off(bytes.len() - begun_character(&bytes));
@@ -48,7 +85,15 @@ impl Pipeline {
     /// The answer ended: returns held-back text, without half a character.
     pub(crate) fn finish(&mut self) -> String {
         self.partial.clear();
-        std::mem::take(&mut self.held)
+        let (start, mut text) = (std::mem::take(&mut self.start), String::new());
+        self.search(&start, &mut text);
+        text.push_str(&std::mem::take(&mut self.held));
+        let Some(mut lines) = self.lines.take() else {
+            return text;
+        };
+        let mut out = String::new();
+        lines.release(text.len(), true, &mut out);
+        out
     }
 
     pub(crate) fn invariants(&self) {
@@ -65,6 +110,34 @@ impl Pipeline {
             out.push_str(text);
             return false;
         }
+        for (at, character) in text.char_indices() {
+            let before = self.section;
+            let bytes = text[at..at + character.len_utf8()].bytes();
+            self.section = bytes.fold(before, Section::after);
+            match self.section {
+                Section::Answer => {
+                    let start = std::mem::take(&mut self.start);
+                    return self.search(&start, out) || self.search(&text[at..], out);
+                }
+                Section::Start { .. } => self.start.push(character),
+                Section::Reasoning(_) | Section::Gap => {
+                    out.extend(self.start.drain(..).chain([character]));
+                }
+            }
+            // A client that wants only the reasoning stops at its end.
+            if self.section == Section::Gap && before != Section::Gap {
+                let mut stops = (0..).zip(&self.stops);
+                self.stopped_by = stops.find(|it| it.1 == THOUGHTS_CLOSE).map(|it| it.0);
+                if self.stopped_by.is_some() {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// Holds more text of the answer itself. Returns whether a stop string is complete.
+    fn search(&mut self, text: &str, out: &mut String) -> bool {
         for character in text.chars() {
             self.held.push(character);
             let stops = (0..).zip(&self.stops);

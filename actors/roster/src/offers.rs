@@ -237,6 +237,8 @@ fn read(records: &[SignedRecord]) -> (Models, Addrs) {
             _ => {}
         }
     }
+    models.truncate(MODELS_MAX);
+    messages::preset::restore(&mut models, records);
     (List::truncated(models), addrs)
 }
 

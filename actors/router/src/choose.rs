@@ -7,7 +7,7 @@ use kernel::Entropy;
 use messages::router::{
     Because, Choice, Contact, NoRoute, OTHERS_MAX, Other, Prefill, Query, Via, Why, WhyNot,
 };
-use messages::{Accepting, Compute, Micros, ModelAdvert, ModelId, Mono, Pace};
+use messages::{Accepting, Compute, JobLevel, Micros, ModelAdvert, ModelId, Mono, Pace};
 use std::cmp::Ordering;
 
 /// The chosen provider, or why there is none.
@@ -46,6 +46,8 @@ pub(crate) fn choose(
         return Err(NoRoute::Busy { retry_after_ms });
     }
     let choice = Choice {
+        level: chosen.level,
+        preset: crate::preset::of(table, query, chosen.via, chosen.advert.model),
         via: chosen.via,
         advert: chosen.advert.clone(),
         why: Why {
@@ -82,6 +84,8 @@ fn draw<'a, 'b>(entropy: &mut Entropy, equals: &'b [Candidate<'a>]) -> &'b Candi
 struct Candidate<'a> {
     via: Via,
     advert: &'a ModelAdvert,
+    /// The level of the options that it applies.
+    level: JobLevel,
     other_compute: bool,
     failed_lately: bool,
     remote: bool,
@@ -369,6 +373,7 @@ fn best_of<'a>(
         }
     }
     kernel::sometimes!(is_full, "router: a provider is full");
+    ranked.left_out += keep_capable(&mut fit, table, query, others);
     count_others(&mut fit);
     if let Some(prefill) = &query.prefill {
         let rival = table.providers.get(&prefill.at).zip(query.pinned);
@@ -402,6 +407,45 @@ fn best_of<'a>(
     } else {
         NoRoute::NoneLeft
     })
+}
+
+/// Leaves out providers that would drop parameters which another candidate applies, or which the
+/// provider applies that has the job already. Returns their number.
+fn keep_capable(
+    fit: &mut Vec<Candidate<'_>>,
+    table: &Table,
+    query: &Query,
+    others: &mut Vec<Other>,
+) -> u32 {
+    let has_older = fit.iter().any(|it| it.level < JobLevel::Controls);
+    let Some(newest) = fit.iter().max_by_key(|it| it.level).filter(|_| has_older) else {
+        return 0;
+    };
+    let model = newest.advert.model;
+    let preset = crate::preset::of(table, query, newest.via, model);
+    let preferred = query.preferred_level.max(preset.level());
+    let current = query.waits_at.map(|(at, _)| at);
+    let current = current.or_else(|| query.prefill.as_ref().map(|it| it.at));
+    let current = current.and_then(|at| {
+        let report = &table.providers.get(&at)?.report;
+        let advert = report.models.iter().find(|it| it.model == model)?;
+        Some(level_of(report, advert))
+    });
+    let best = fit.iter().map(|it| it.level).chain(current).max();
+    let least = preferred.min(best.unwrap_or_default());
+    let dropping = fit.extract_if(.., |it| it.level < least);
+    dropping.fold(0, |count, it| {
+        add(others, it.via, WhyNot::Outdated);
+        count + 1
+    })
+}
+
+/// A server behind a node reports no token ids, and nobody knows which controls it applies.
+fn level_of(report: &Report, advert: &ModelAdvert) -> JobLevel {
+    match advert.compute.resumable {
+        true => report.level,
+        false => report.level.min(JobLevel::Tasks),
+    }
 }
 
 /// Makes sure that `others` names a paused provider of the model, if there is one. A request that
@@ -555,6 +599,7 @@ fn candidate<'a>(
     Candidate {
         via,
         advert,
+        level: level_of(&provider.report, advert),
         other_compute: query.resumable && query.prefer.is_some_and(is_other),
         failed_lately,
         remote: matches!(via, Via::Peer(..)),

@@ -16,6 +16,9 @@
 //! A request for `auto` first gets a model (`auto.rs`), and then a provider like any other. It
 //! never goes to a network that its question does not list, not even after a failure.
 //!
+//! A provider that would drop some of a request's parameters is chosen only if no other can be. A
+//! choice carries the model's defaults for the name that the client has used (`preset.rs`).
+//!
 //! # Inputs
 //! `router::Input`: `Peer` and `PeerGone` from sessions, `Local` from workers, `Offered` from
 //! rosters, `Route` and `Outcome` from requests. After `Down` of a session or a worker nothing is
@@ -86,6 +89,7 @@ mod choose;
 mod conversations;
 mod gone;
 mod names;
+mod preset;
 mod room;
 mod table;
 

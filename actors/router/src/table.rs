@@ -201,7 +201,7 @@ impl Table {
             paces,
             standing: Standing::Current,
             accepting: Accepting::Available,
-            level: JobLevel::Tasks,
+            level: JobLevel::Controls,
             load,
             in_flight: 0,
             rtt: Micros::ZERO,

@@ -2,7 +2,7 @@
 
 use crate::bounded::{List, TooLong};
 use crate::limits::{BIASES_MAX, FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
-use crate::{Media, Prompt, Text, TokenId};
+use crate::{Controls, Media, Prompt, Text, TokenId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -33,6 +33,8 @@ pub struct Options {
     pub variables: Text,
     /// Pictures or a recording. Only a provider whose model takes them is asked.
     pub media: Media,
+    /// What only providers of [`JobLevel::Controls`] apply.
+    pub controls: Controls,
     /// Whether the asking peer has announced that it reads the reply `Usage`. The provider's
     /// session sets this; no frame carries it.
     pub peer_reads_usage: bool,
@@ -50,6 +52,8 @@ pub enum JobLevel {
     Options,
     /// Reranking, infill and the times of words.
     Tasks,
+    /// Jobs with [`Controls`]. No job requires this level, but some prefer it.
+    Controls,
 }
 
 impl JobLevel {
@@ -61,6 +65,18 @@ impl JobLevel {
         {
             Self::Tasks
         } else if options.are_needed() {
+            Self::Options
+        } else {
+            Self::Plain
+        }
+    }
+
+    /// The lowest level that drops none of these options.
+    #[must_use]
+    pub fn applying(options: &Options) -> Self {
+        if options.has_controls() {
+            Self::Controls
+        } else if options.are_needed() || !options.dropped_at(Self::Plain).is_empty() {
             Self::Options
         } else {
             Self::Plain
@@ -84,6 +100,8 @@ pub(crate) struct OptionFields {
     variables: Text,
     #[serde(skip)]
     media: Media,
+    #[serde(skip)]
+    controls: Controls,
     #[serde(skip)]
     peer_reads_usage: bool,
     #[serde(skip)]
@@ -149,9 +167,9 @@ impl Options {
         *self == Self::default()
     }
 
-    /// Whether only a provider that knows options can serve the request. The form of tool calls and
-    /// the variables do not count: the prompt describes the form as well, and many templates use no
-    /// variables.
+    /// Whether only a provider that knows options can serve the request. Those that
+    /// [`Self::dropped_at`] names do not count: the prompt describes the form of calls as well, and
+    /// many templates use no variables.
     #[must_use]
     pub fn are_needed(&self) -> bool {
         let form = match &self.form {
@@ -161,9 +179,50 @@ impl Options {
         let needed = Self {
             form,
             variables: Text::default(),
+            controls: Controls::default(),
             ..self.clone()
         };
         !needed.are_none()
+    }
+
+    /// The parameters that a provider of this level answers without, by their names for clients.
+    #[must_use]
+    pub fn dropped_at(&self, level: JobLevel) -> Vec<&'static str> {
+        let it = &self.controls;
+        let has_window = self.has_repeat_penalty() && it.repeat_last_n.is_some();
+        let has_calls = matches!(self.form, Form::Calls { .. });
+        let [options, controls] = [JobLevel::Options, JobLevel::Controls].map(|it| level < it);
+        let all = [
+            ("tool_choice", options && has_calls),
+            (
+                "chat_template_kwargs",
+                options && !self.variables.is_empty(),
+            ),
+            ("repeat_last_n", controls && has_window),
+            ("dry_multiplier", controls && it.dry.is_some()),
+            ("xtc_probability", controls && it.xtc.is_on()),
+            ("budget_tokens", controls && it.reasoning_budget.is_some()),
+            (
+                "stop.control_tokens",
+                controls && !it.stop_tokens.is_empty(),
+            ),
+            ("response_format", controls && !it.schema.is_empty()),
+            ("defer_loading", controls && !it.deferred_tools.is_empty()),
+        ];
+        let dropped = all.into_iter().filter(|(_, is_dropped)| *is_dropped);
+        dropped.map(|(name, _)| name).collect()
+    }
+
+    /// Whether one of the controls changes the answer.
+    #[must_use]
+    pub fn has_controls(&self) -> bool {
+        !self.dropped_at(JobLevel::Tasks).is_empty()
+    }
+
+    /// Whether the repeat penalty changes any logit.
+    #[must_use]
+    pub const fn has_repeat_penalty(&self) -> bool {
+        !matches!(self.repeat_penalty_e6, 0 | 1_000_000)
     }
 
     /// About how many bytes they take in a queue. The bytes of media are shared, and count against
@@ -174,6 +233,7 @@ impl Options {
             Form::Free => 0,
             Form::Json(text) | Form::Grammar(text) | Form::Calls { tools: text, .. } => text.len(),
         };
-        form + self.variables.len() + self.biases.len() * 8 + self.media.files.len() * 72
+        let controls = self.controls.schema.len() + self.controls.deferred_tools.len();
+        form + controls + self.variables.len() + self.biases.len() * 8 + self.media.files.len() * 72
     }
 }

@@ -72,6 +72,13 @@ pub enum Command {
         /// The node that serves it now.
         served_by: NodeId,
     },
+    /// Before `Started` or `Moved`: that provider answers without some parameters.
+    Ignored {
+        /// The request.
+        request: RequestId,
+        /// Their names, with commas between them.
+        names: crate::Label<{ crate::limits::REASON_BYTES_MAX }>,
+    },
     /// From the lender: whether a request may begin.
     Verdict {
         /// The request.
@@ -152,6 +159,7 @@ impl Command {
             Self::CancelChat(..)
             | Self::Started { .. }
             | Self::Moved { .. }
+            | Self::Ignored { .. }
             | Self::Finished { .. }
             | Self::Failed { .. }
             | Self::Verdict { .. }

@@ -7,6 +7,7 @@ use crate::limits::{
     ADDRS_MAX, CAPABILITIES_BYTES_MAX, FEATURES_MAX, HARDWARE_MAX, MODELS_MAX, NAME_BYTES_MAX,
     RELAYS_MAX,
 };
+use crate::preset::Advertised;
 use crate::wire::latest::Load;
 use crate::{Compute, ModelId, Name, NostrKey, Pace, Relay, Wall};
 use bytes::Bytes;
@@ -220,9 +221,16 @@ impl Capabilities {
         fields.extend(sees.contains(&true).then(|| field(20, &sees)));
         let details = loaded.iter().chain(&resting).map(|of| &*of.details);
         let details: Vec<&ModelDetails> = details.collect();
-        let tools = Vec::from_iter(details.iter().map(|it| it.calls_tools));
         let has_details = details.iter().any(|it| it.are_known());
         fields.extend(has_details.then(|| field(21, &details)));
+        fields.extend(self.later_fields(&details));
+        encode_fields(&fields, CAPABILITIES_BYTES_MAX)
+    }
+
+    /// The fields from 22 on. `details` are in the order of the fields 1 and 14.
+    fn later_fields(&self, details: &[&ModelDetails]) -> Vec<Field> {
+        let mut fields = Vec::new();
+        let tools = Vec::from_iter(details.iter().map(|it| it.calls_tools));
         let splits = self.llms.iter().map(|of| (of.model, &of.details.split));
         let splits = Vec::from_iter(splits.filter(|(_, it)| **it != SplitDetails::default()));
         fields.extend((!splits.is_empty()).then(|| field(22, &splits)));
@@ -231,7 +239,10 @@ impl Capabilities {
         let diarizing = self.llms.iter().filter(|of| of.lineage.diarizes);
         let diarizing = Vec::from_iter(diarizing.map(|of| of.model));
         fields.extend((!diarizing.is_empty()).then(|| field(25, &diarizing)));
-        encode_fields(&fields, CAPABILITIES_BYTES_MAX)
+        let presets = Vec::from_iter(details.iter().map(|it| &it.preset));
+        let has_presets = presets.iter().any(|it| **it != Advertised::None);
+        fields.extend(has_presets.then(|| field(26, &presets)));
+        fields
     }
 
     /// Reads a record value field by field: a field that is missing, malformed or unknown leaves
@@ -269,6 +280,7 @@ impl Capabilities {
                 23 => read.condition = value(body),
                 24 => models.tools = value(body),
                 25 => models.diarizing = value(body),
+                26 => models.presets = value(body),
                 _ => {}
             }
         }
@@ -294,6 +306,7 @@ struct ModelFields {
     diarizing: List<ModelId, MODELS_MAX>,
     details: List<ModelDetails, MODELS_MAX>,
     splits: List<(ModelId, SplitDetails), MODELS_MAX>,
+    presets: List<Advertised, MODELS_MAX>,
 }
 
 impl ModelFields {
@@ -309,6 +322,7 @@ impl ModelFields {
             diarizing,
             details,
             splits,
+            presets,
         } = self;
         if lineage.len() != llms.len() {
             // It belongs to other models.
@@ -344,6 +358,9 @@ impl ModelFields {
         }
         if tools.len() == all.len() {
             (all.iter_mut().zip(tools)).for_each(|(model, it)| model.details.calls_tools = it);
+        }
+        if presets.len() == all.len() {
+            (all.iter_mut().zip(presets)).for_each(|(model, it)| model.details.preset = it);
         }
         for model in &mut all {
             model.lineage.diarizes = diarizing.contains(&model.model);

@@ -1,10 +1,11 @@
-//! What clients list about a model. No decision of a node depends on it.
+//! What clients list about a model, and its defaults for their requests.
 
 pub(super) mod codec;
 
 use crate::NodeId;
 use crate::bounded::{Label, List};
 use crate::limits::{LINEAGE_BYTES_MAX, REASON_BYTES_MAX};
+use crate::preset::Advertised;
 use crate::splitter::HELPERS_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +42,9 @@ pub struct ModelDetails {
     /// Whether its chat template describes tools. Records have it in a field of its own.
     #[serde(skip)]
     pub calls_tools: bool,
+    /// Its defaults under this name. Records have it in a field of its own.
+    #[serde(skip)]
+    pub preset: Advertised,
 }
 
 /// What a model can do besides continuing text.
@@ -89,6 +93,15 @@ impl ModelDetails {
     /// Whether its provider has said anything. Earlier releases do not.
     #[must_use]
     pub fn are_known(&self) -> bool {
-        *self != Self::default()
+        *self != self.only_preset()
+    }
+
+    /// What stays where a record has no room for details: answers depend on the preset.
+    #[must_use]
+    pub fn only_preset(&self) -> Self {
+        Self {
+            preset: self.preset.clone(),
+            ..Self::default()
+        }
     }
 }

@@ -376,6 +376,7 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
     match command {
         Command::Started { request, .. }
         | Command::Moved { request, .. }
+        | Command::Ignored { request, .. }
         | Command::Interim(request, _)
         | Command::Delta { request, .. }
         | Command::Finished { request, .. }

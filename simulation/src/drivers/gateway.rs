@@ -7,10 +7,12 @@ use super::DriverOut;
 use crate::event::{Driven, Time};
 use kernel::{Effect, Signal};
 use messages::ports::gateway::{Command, Place, Resumption};
+use messages::preset::Given;
 use messages::request_proxy::{Failure, Flow, Input, Seed};
 use messages::{
-    Address, Attachment, ChatMessage, Digest, EndReason, Label, List, Media, MediaKind, Message,
-    Micros, ModelAdvert, NodeId, Options, Prompt, RequestId, Role, Text, TraceContext, Usage, Wall,
+    Address, Attachment, ChatMessage, Controls, Digest, EndReason, Label, List, Media, MediaKind,
+    Message, Micros, ModelAdvert, NodeId, Options, Prompt, RequestId, Role, Text, TraceContext,
+    Usage, Wall,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ pub struct Ask {
     max_tokens: Option<u32>,
     stops: Vec<String>,
     top_k: u32,
+    reasoning_budget: Option<u32>,
     media: Media,
     silence: Micros,
 }
@@ -57,6 +60,7 @@ impl Ask {
             max_tokens: None,
             stops: Vec::new(),
             top_k: 0,
+            reasoning_budget: None,
             media: Media::default(),
             silence: PATIENCE,
         }
@@ -108,6 +112,12 @@ impl Ask {
         self
     }
 
+    /// Limits the model's reasoning, which providers before version 0.5 do not.
+    pub const fn reasoning_budget(mut self, tokens: Option<u32>) -> Self {
+        self.reasoning_budget = tokens;
+        self
+    }
+
     /// Adds a picture of so many bytes.
     pub fn picture(mut self, bytes: usize) -> Self {
         self.media = Media::of([Attachment::new(MediaKind::Picture, vec![1; bytes].into())]);
@@ -149,8 +159,14 @@ impl Ask {
             options: Options {
                 top_k: self.top_k,
                 media: self.media.clone(),
+                controls: Controls {
+                    reasoning_budget: self.reasoning_budget,
+                    ..Controls::default()
+                },
                 ..Options::default()
             },
+            given: Given::default(),
+            ignored: Label::default(),
             wish: None,
             auto: None,
             tenant: Digest::default(),
@@ -304,7 +320,7 @@ impl Gateway {
                 }
             }
             // Clients ask which provider began.
-            Command::Moved { .. } => {}
+            Command::Moved { .. } | Command::Ignored { .. } => {}
             Command::Interim(request, _) => {
                 out.tell(Address::Gateway, Message::Proxy(request, Input::Taken));
             }

@@ -443,6 +443,8 @@ pub(crate) struct AskPart {
     /// Limits the choice of each token, which nodes of version 0.1 cannot do.
     #[serde(default)]
     pub(crate) top_k: u32,
+    /// The tokens that the model may reason for. Earlier releases answer without this limit.
+    pub(crate) reasoning_budget: Option<u32>,
     /// Bytes of a picture that comes with the prompt.
     pub(crate) picture: Option<usize>,
     /// Bytes of the prompt, or of a conversation's first question. Four bytes are a token. By
@@ -479,6 +481,7 @@ impl AskPart {
             tokens: None,
             stop: None,
             top_k: 0,
+            reasoning_budget: None,
             picture: None,
             prompt: None,
             model: None,

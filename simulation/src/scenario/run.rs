@@ -336,6 +336,7 @@ impl<'a> Run<'a> {
         let seed = part.text.unwrap_or_else(own);
         let seed = seed.wrapping_add(u64::from(turn) << 32);
         let mut ask = Ask::new(seed).top_k(part.top_k);
+        ask = ask.reasoning_budget(part.reasoning_budget);
         if let Some(bytes) = part.picture {
             ask = ask.picture(bytes);
         }

@@ -6,6 +6,7 @@ mod flow;
 mod handover;
 mod log;
 mod page;
+mod parameters;
 mod progress;
 mod resume;
 mod search;
@@ -18,6 +19,7 @@ use messages::inference_worker::Input as ToWorker;
 use messages::peer_session::Input as ToSession;
 use messages::ports::gateway::Resumption;
 use messages::ports::{gateway, stream};
+use messages::preset::{Given, Preset};
 use messages::request_proxy::{Failure, Flow, GaveUp, Input, Seed};
 use messages::router::{Because, Choice, Input as ToRouter, NoRoute, Outcome, Query, Via, Why};
 use messages::wire::latest::{
@@ -62,6 +64,8 @@ pub(super) fn seed() -> Seed {
         max_tokens: None,
         stops: List::new(),
         options: Options::default(),
+        given: Given::default(),
+        ignored: Label::default(),
         wish: None,
         auto: None,
         tenant: Digest([3; 32]),
@@ -71,6 +75,8 @@ pub(super) fn seed() -> Seed {
 
 pub(super) fn choice(via: Via) -> Choice {
     Choice {
+        level: messages::JobLevel::Controls,
+        preset: Preset::default(),
         via,
         advert: scripted::advert(),
         why: Why {
@@ -107,6 +113,8 @@ pub(super) struct Rig {
     /// What the client read.
     pub(super) text: String,
     pub(super) interims: Vec<gateway::Interim>,
+    /// The parameters that each provider has answered without, if there are any.
+    pub(super) ignored: Vec<String>,
     /// Whether the response began.
     pub(super) begun: bool,
     pub(super) ended: Option<Ended>,
@@ -153,6 +161,7 @@ impl Rig {
             on: kernel::Bench { actor, now },
             text: String::new(),
             interims: Vec::new(),
+            ignored: Vec::new(),
             begun: false,
             ended: None,
             stopped: false,
@@ -441,6 +450,7 @@ impl Rig {
                 assert!(!self.begun && self.text.is_empty(), "it begins twice");
                 self.begun = true;
             }
+            gateway::Command::Ignored { names, .. } => self.ignored.push(names.to_string()),
             gateway::Command::Moved { .. } => assert!(self.begun, "it moves and has not begun"),
             gateway::Command::Interim(_, interim) => {
                 assert!(self.begun, "news before the response began");
@@ -501,7 +511,7 @@ fn name(effect: &Effect) -> Option<&'static str> {
 fn name_of_message(message: &Message) -> Option<&'static str> {
     match message {
         Message::Router(ToRouter::Route(_)) => Some("route"),
-        Message::Router(_) => None,
+        Message::Router(_) | Message::Gateway(gateway::Command::Ignored { .. }) => None,
         Message::Worker(_, ToWorker::Job { .. }) | Message::Session(..) => Some("ask"),
         Message::Worker(_, ToWorker::Cancel { .. })
         | Message::Stream(_, stream::Command::Cancel) => Some("cancel"),

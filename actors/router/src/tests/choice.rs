@@ -977,3 +977,52 @@ fn a_later_turn_does_not_return_to_a_provider_that_had_lost_its_cache() {
         []
     );
 }
+
+#[test]
+fn a_provider_that_would_drop_parameters_is_chosen_only_if_no_other_can_be() {
+    let level = messages::JobLevel::Controls;
+    let new = PeerState {
+        level,
+        ..busy(2, load(3, 0))
+    };
+    let mut rig = knowing([peer(1, &m()), new]);
+    let with_controls = |n| Query {
+        preferred_level: level,
+        ..query(n, "m")
+    };
+    assert_eq!(rig.route(with_controls(1)).unwrap().via, peer_via(2));
+    assert_eq!(rig.route(query(2, "m")).unwrap().via, peer_via(1));
+    let last = rig.route(without([2], with_controls(3))).unwrap();
+    assert_eq!(
+        (last.via, last.level),
+        (peer_via(1), messages::JobLevel::Tasks)
+    );
+}
+
+#[test]
+fn a_preset_follows_its_name_to_every_provider_of_the_weights() {
+    let mut preset = messages::preset::Preset::default();
+    (preset.of_file).set(messages::preset::Parameter::Temperature, 0.5);
+    preset.system = "Arr.".into();
+    let mut pirate = advert("pirate", 1, "a");
+    pirate.details.preset = preset.clone().into();
+    let new = PeerState {
+        level: messages::JobLevel::Controls,
+        ..peer(1, &[pirate])
+    };
+    let mut rig = knowing([new, peer(2, &m())]);
+    let elsewhere = rig
+        .route(without([1], pinned(1, query(1, "pirate"))))
+        .unwrap();
+    assert_eq!((elsewhere.via, &elsewhere.preset), (peer_via(2), &preset));
+    assert_eq!(rig.route(query(2, "m")).unwrap().preset, preset.unnamed());
+    // No member can give this node's own model a system prompt.
+    rig.tell(local(0, &[advert("pirate", 1, "a")], load(0, 0)));
+    assert!(
+        rig.route(query(3, "pirate"))
+            .unwrap()
+            .preset
+            .system
+            .is_empty()
+    );
+}

@@ -41,6 +41,8 @@ impl Hello {
     pub const ACTORS: u64 = 16;
     /// The sender reads the replies `Progress` and `Preview`.
     pub const PROGRESS: u64 = 32;
+    /// The sender takes jobs of [`crate::JobLevel::Controls`].
+    pub const CONTROLS: u64 = 64;
 
     /// The highest version that both know, or nothing.
     #[must_use]

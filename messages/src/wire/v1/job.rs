@@ -5,8 +5,8 @@ use super::frame::frames;
 use crate::job::{OptionFields, bounded, bounded_prompt};
 use crate::limits::{JOB_FRAME_BYTES_MAX, PREVIEW_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
 use crate::{
-    Compute, DailyLimit, Digest, EndReason, Job, JobId, List, Media, ModelId, Options, Prompt,
-    Refusal, Sampling, Text, TokenBatch, TokenId, TraceContext, Usage, Wall,
+    Compute, Controls, DailyLimit, Digest, EndReason, Job, JobId, List, Media, ModelId, Options,
+    Prompt, Refusal, Sampling, Text, TokenBatch, TokenId, TraceContext, Usage, Wall,
 };
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -21,7 +21,13 @@ pub enum JobRequest {
     OpenWith(Box<JobWithOptions>),
     /// A job with media, for peers whose model takes them. The bytes of its files follow the frame.
     OpenWithMedia(Box<MediaJob>),
+    /// A job with controls, for peers that announce [`super::control::Hello::CONTROLS`].
+    OpenWithControls(Box<ControlledJob>),
 }
+
+/// Either kind of job with options, and its controls.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ControlledJob(JobWithOptions, Option<Files>, Controls);
 
 /// A [`Job`] without media.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +35,10 @@ pub struct JobWithOptions(PlainJob, #[serde(with = "OptionFields")] Options);
 
 /// A [`Job`] whose files have no bytes yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MediaJob(JobWithOptions, #[serde(deserialize_with = "valid")] Media);
+pub struct MediaJob(JobWithOptions, Files);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Files(#[serde(deserialize_with = "valid")] Media);
 
 fn valid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Media, D::Error> {
     let media = Some(Media::deserialize(deserializer)?).filter(Media::is_valid);
@@ -61,9 +70,15 @@ struct PlainFields {
 impl From<Box<Job>> for JobRequest {
     fn from(mut job: Box<Job>) -> Self {
         let mut options = std::mem::take(&mut job.options);
-        let (media, plain) = (std::mem::take(&mut options.media), PlainJob(*job));
-        if !media.files.is_empty() {
-            Self::OpenWithMedia(Box::new(MediaJob(JobWithOptions(plain, options), media)))
+        let (has_controls, plain) = (options.has_controls(), PlainJob(*job));
+        let controls = std::mem::take(&mut options.controls);
+        let files = Some(Files(std::mem::take(&mut options.media)));
+        let files = files.filter(|it| !it.0.files.is_empty());
+        if has_controls {
+            let job = JobWithOptions(plain, options);
+            Self::OpenWithControls(Box::new(ControlledJob(job, files, controls)))
+        } else if let Some(files) = files {
+            Self::OpenWithMedia(Box::new(MediaJob(JobWithOptions(plain, options), files)))
         } else if options.are_none() {
             Self::Open(Box::new(plain))
         } else {
@@ -76,12 +91,17 @@ impl JobRequest {
     /// The job that is asked for.
     #[must_use]
     pub fn into_job(self) -> Box<Job> {
-        let (JobWithOptions(PlainJob(job), options), media) = match self {
+        let ControlledJob(JobWithOptions(PlainJob(job), options), files, controls) = match self {
             Self::Open(plain) => return Box::new(plain.0),
-            Self::OpenWith(with) => (*with, Media::default()),
-            Self::OpenWithMedia(with) => (with.0, with.1),
+            Self::OpenWith(with) => ControlledJob(*with, None, Controls::default()),
+            Self::OpenWithMedia(with) => ControlledJob(with.0, Some(with.1), Controls::default()),
+            Self::OpenWithControls(with) => *with,
         };
-        let options = Options { media, ..options };
+        let options = Options {
+            media: files.map(|it| it.0).unwrap_or_default(),
+            controls,
+            ..options
+        };
         Box::new(Job { options, ..job })
     }
 }
@@ -276,6 +296,7 @@ frames!(JobRequest, JOB_FRAME_BYTES_MAX, {
     1 => Open(Box<PlainJob>),
     2 => OpenWith(Box<JobWithOptions>),
     3 => OpenWithMedia(Box<MediaJob>),
+    4 => OpenWithControls(Box<ControlledJob>),
 });
 
 frames!(JobReply, REPLY_FRAME_BYTES_MAX, {

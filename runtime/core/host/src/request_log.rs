@@ -99,6 +99,10 @@ impl RequestLog {
                     let model = seed.model.clone();
                     let step = Step::Received { model };
                     self.keep(clock, seed.request, step);
+                    if !seed.ignored.is_empty() {
+                        let names = seed.ignored.clone();
+                        self.keep(clock, seed.request, Step::Ignored { names });
+                    }
                 }
             }
             Effect::Stop(Address::Proxy(request), _) => self.stopped(clock, *request),
@@ -284,6 +288,9 @@ fn answered(command: &Command) -> Option<(RequestId, Step)> {
             providers: resumption.providers,
         };
         Some((*request, step))
+    } else if let Command::Ignored { request, names } = command {
+        let names = names.clone();
+        Some((*request, Step::Ignored { names }))
     } else if let Command::Failed { request, why } = command {
         // Released consoles cannot decode the newer reason.
         let why = if let Failure::LimitedOrPaused(_) = why {
@@ -362,8 +369,7 @@ fn write(request: RequestId, step: &Step) {
             );
         }
         Step::Lost { provider, why } => {
-            let provider = provider.short();
-            debug!(target: REQUEST, %request, %provider, %why, "lost");
+            debug!(target: REQUEST, %request, provider = %provider.short(), %why, "lost");
         }
         Step::FirstText => debug!(target: REQUEST, %request, "first text"),
         Step::Finished {
@@ -372,6 +378,7 @@ fn write(request: RequestId, step: &Step) {
             providers,
         } => debug!(target: REQUEST, %request, ?reason, tokens, providers, "finished"),
         Step::Failed { why } => debug!(target: REQUEST, %request, %why, "failed"),
+        Step::Ignored { names } => debug!(target: REQUEST, %request, names = &**names, "ignored"),
         Step::Abandoned => debug!(target: REQUEST, %request, "abandoned"),
         // Only the transport sees these, which logs them.
         Step::Refused { .. } => {}
@@ -409,6 +416,8 @@ mod tests {
     fn a_choice_has_the_expected_time_where_there_is_one() {
         for time in [0, 7_000] {
             let choice = Choice {
+                level: messages::JobLevel::Controls,
+                preset: messages::preset::Preset::default(),
                 via: Via::Local(NodeId([1; 32]), DeviceId(0)),
                 advert: scripted::advert(),
                 why: Why {

@@ -217,7 +217,9 @@ impl<T: DeserializeOwned> FromRequest<Listener> for Sent<T> {
     async fn from_request(request: Request, at: &Listener) -> Result<Self, ApiError> {
         guard::check_json(request.method(), request.headers())?;
         let Whole(body) = Whole::from_request(request, at).await?;
-        let body = serde_json::from_slice(&body).map_err(|error| {
+        let repaired = crate::unicode::repair(&body);
+        let body = repaired.as_deref().map_or(&*body, str::as_bytes);
+        let body = serde_json::from_slice(body).map_err(|error| {
             let message = format!("the request body is not valid for this route: {error}");
             ApiError::new(400, "invalid_body", &message)
         })?;

@@ -1,10 +1,12 @@
 //! Reads client requests strictly: a wrong type or value is an error that names its parameter, and
-//! an unknown field is skipped.
+//! a field that has no effect is noted in [`Ask::ignored`].
 
 mod anthropic;
 mod chat;
+mod context;
 mod fields;
 mod gbnf;
+mod ignored;
 mod infill;
 mod language;
 mod ollama;
@@ -13,25 +15,30 @@ mod pictures;
 mod prompt;
 mod rerank;
 mod responses;
+mod sampling;
 mod speech;
+mod tools;
+mod truncate;
 
 use crate::completion::AT_ONCE;
 use crate::error::ApiError;
 use crate::parts::Offered;
+pub(crate) use context::pack as pack_context;
 use fields::{Fields, Kind};
-use messages::limits::{
-    MESSAGES_MAX, NAME_BYTES_MAX, PROMPT_BYTES_MAX, STOP_BYTES_MAX, STOPS_MAX, TOKENS_MAX,
-};
-use messages::tools::RESULT_OPEN;
-use messages::{
-    ChatMessage, Form, Label, List, Media, ModelAdvert, Options, Output, Passage, Prompt, Role,
-    Text,
-};
+pub(crate) use ignored::Ignored;
+use messages::limits::{FORM_BYTES_MAX, NAME_BYTES_MAX, PROMPT_BYTES_MAX};
+use messages::preset::{Given, Parameter, Stops};
+use messages::{Form, Label, List, ModelAdvert, Options, Output, Prompt, Text};
 use options::Variables;
-use prompt::{Conversation, Tools};
+use prompt::Conversation;
 pub(crate) use rerank::Ranking;
+use sampling::known;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+pub(crate) use tools::Declared;
+use tools::Tools;
+use truncate::cut;
 
 /// The route of a completion (see [`crate::routes::COMPLETIONS`]), which determines the form of
 /// request and answer.
@@ -86,7 +93,14 @@ pub(crate) struct Ask {
     pub(crate) stream: bool,
     pub(crate) include_usage: bool,
     pub(crate) tools: Offered,
+    /// How the client knows the tools that are no plain functions, by their names for the model.
+    pub(crate) declared: BTreeMap<String, Declared>,
+    /// Whether the client has sent `functions`, and so expects a `function_call`.
+    pub(crate) has_functions: bool,
     pub(crate) options: Options,
+    /// What the client has set. The model's own defaults apply to the rest.
+    pub(crate) given: Given,
+    pub(crate) ignored: Ignored,
     /// How many answers are wanted.
     pub(crate) choices: u32,
     /// Settings that the answer repeats.
@@ -135,43 +149,53 @@ impl Shape {
     }
 }
 
+/// Reads the body of a route.
+type Read = fn(Shape, &Fields<'_>) -> Result<Ask, ApiError>;
+
 impl Ask {
     /// Reads a request's body.
     ///
     /// # Errors
     /// 400, or 404 for a model that no node can have, with the parameter named where there is one.
     pub(crate) fn parse(shape: Shape, body: &[u8]) -> Result<Self, ApiError> {
-        match shape {
-            Shape::Chat => Self::chat(&top_level(body, KNOWN)?),
-            Shape::Text => Self::text(&top_level(body, KNOWN)?),
-            Shape::Responses => responses::ask(&top_level(body, responses::KNOWN)?),
-            Shape::Messages => anthropic::ask(&top_level(body, anthropic::KNOWN)?),
-            Shape::Count => {
-                let mut ask = anthropic::ask(&top_level(body, anthropic::KNOWN)?)?;
-                (ask.shape, ask.max_tokens, ask.stream) = (shape, None, false);
-                // A prompt that is longer than the context has a count too.
-                ask.options.output = Output::Tokens;
-                Ok(ask)
-            }
-            Shape::OllamaChat | Shape::OllamaText => {
-                ollama::ask(shape, &top_level(body, ollama::KNOWN)?)
-            }
-            Shape::Vectors | Shape::OllamaVectors | Shape::OllamaVector => {
-                Self::vectors(shape, &top_level(body, KNOWN_OF_TEXTS)?)
-            }
-            Shape::Tokens => Self::tokens(&top_level(body, KNOWN_OF_TEXTS)?),
-            Shape::Rerank => rerank::ask(&top_level(body, rerank::KNOWN)?),
-            Shape::Infill => infill::ask(&top_level(body, infill::KNOWN)?),
-            Shape::Transcript(_) => Err(speech::no_form()),
+        let malformed = |message: &str| ApiError::new(400, "invalid_json", message);
+        if body.is_empty() {
+            return Err(malformed("the body is empty: send a JSON object"));
         }
+        let text = crate::unicode::repair(body);
+        let text = text.ok_or_else(|| malformed("the body is not UTF-8 text"))?;
+        let (known, read): (_, Read) = match shape {
+            Shape::Chat => (KNOWN, |_, it| Self::chat(it)),
+            Shape::Text => (KNOWN, |_, it| Self::text(it)),
+            Shape::Responses => (responses::KNOWN, |_, it| responses::ask(it)),
+            Shape::Messages | Shape::Count => (anthropic::KNOWN, anthropic::ask),
+            Shape::OllamaChat | Shape::OllamaText => (ollama::KNOWN, ollama::ask),
+            Shape::Vectors | Shape::OllamaVectors | Shape::OllamaVector => {
+                (KNOWN_OF_TEXTS, Self::vectors)
+            }
+            Shape::Tokens => (KNOWN_OF_TEXTS, |_, it| Self::tokens(it)),
+            Shape::Rerank => (rerank::KNOWN, |_, it| rerank::ask(it)),
+            Shape::Infill => (infill::KNOWN, |_, it| infill::ask(it)),
+            Shape::Transcript(_) => return Err(speech::no_form()),
+        };
+        let fields = Fields::parse(&text, known).map_err(|error| {
+            malformed(&format!(
+                "the body is not a valid JSON object for this API: {error}"
+            ))
+        })?;
+        let mut ask = read(shape, &fields)?;
+        ask.ignored = fields.finish();
+        Ok(ask)
     }
 
     fn chat(fields: &Fields<'_>) -> Result<Self, ApiError> {
         let mut ask = Self::new(Shape::Chat, fields)?;
-        ask.converse(chat::messages(fields)?, chat::tools(fields)?)?;
+        ask.converse(fields, chat::messages(fields)?, chat::tools(fields)?)?;
         ask.of_openai(fields)?;
         ask.parse_logprobs(fields)?;
-        ask.set_template_variables(Variables::of_openai(fields)?)?;
+        let mut variables = Variables::of_openai(fields)?;
+        ask.parse_reasoning(fields, &mut variables);
+        ask.set_template_variables(variables)?;
         Ok(ask)
     }
 
@@ -188,6 +212,7 @@ impl Ask {
             return Err(ApiError::value("prompt", &message));
         }
         ask.max_tokens = ask.max_tokens.or(Some(TEXT_TOKENS));
+        ask.given.insert(Parameter::MaxTokens);
         ask.parse_logprobs(fields)?;
         Ok(ask)
     }
@@ -217,7 +242,7 @@ impl Ask {
         ask.stream = false;
         ask.options.output = Output::Tokens;
         if fields.raw("messages").is_some() {
-            ask.converse(chat::messages(fields)?, chat::tools(fields)?)?;
+            ask.converse(fields, chat::messages(fields)?, chat::tools(fields)?)?;
             ask.set_template_variables(Variables::of_openai(fields)?)?;
             return Ok(ask);
         }
@@ -254,6 +279,10 @@ impl Ask {
             stream: false,
             include_usage: false,
             tools: Vec::new(),
+            declared: BTreeMap::new(),
+            has_functions: false,
+            given: Given::default(),
+            ignored: Ignored::default(),
             options: Options::default(),
             choices: 1,
             echo: Map::new(),
@@ -267,24 +296,12 @@ impl Ask {
         }
     }
 
-    fn parse_sampling(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
-        if let Some(temperature) = fields.number("temperature", 0.0, 2.0)? {
-            self.temperature_e6 = millionths(temperature);
-        }
-        if let Some(top_p) = fields.number("top_p", 0.0, 1.0)? {
-            // Keeping no mass at all means keeping the likeliest token.
-            self.top_p_e6 = millionths(top_p).max(1);
-        }
-        self.seed = fields.integer("seed")?.or(self.seed);
-        self.parse_token_weights(fields)
-    }
-
     /// What both older routes of OpenAI's API have.
     fn of_openai(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
         // The newer name wins where both are given.
-        let newer = tokens(fields, "max_completion_tokens")?;
-        self.max_tokens = newer.or(tokens(fields, "max_tokens")?);
-        self.stops = stops(fields, "stop")?;
+        self.parse_max_tokens(fields, "max_tokens")?;
+        self.parse_max_tokens(fields, "max_completion_tokens")?;
+        self.parse_stops(fields, "stop")?;
         self.include_usage = include_usage(fields, self.stream)?;
         if let Some(choices) = fields.whole("n", 1, CHOICES_MAX)? {
             self.choices = choices.unsigned_abs();
@@ -295,22 +312,34 @@ impl Ask {
     /// Asks for the next message of a conversation.
     fn converse(
         &mut self,
+        fields: &Fields<'_>,
         mut conversation: Conversation,
         tools: Tools<'_>,
     ) -> Result<(), ApiError> {
-        let (names, mut instructions, calls) = tools.instructions()?;
-        if !names.iter().any(|(_, may)| *may) {
+        let mut offer = tools.offer()?;
+        let controls = &mut self.options.controls;
+        if !offer.names.iter().any(|(_, may)| *may) {
             // A form that the client sets has no room for calls.
             if self.options.form == Form::Free {
-                self.options.form = calls;
+                self.options.form = offer.form;
             }
         } else {
-            match std::mem::replace(&mut self.options.form, calls) {
+            controls.deferred_tools = offer.deferred.into();
+            match std::mem::replace(&mut self.options.form, offer.form) {
                 Form::Free | Form::Calls { .. } => {}
-                // The schema cannot constrain a text that is no call: the instructions demand it.
                 Form::Json(schema) => {
-                    instructions.push_str(WITHOUT_CALL);
-                    instructions.push_str(&String::from_utf8_lossy(&schema.0));
+                    // The model cannot choose well between two forms of which it knows one.
+                    offer.instructions += WITHOUT_CALL;
+                    offer.instructions += &String::from_utf8_lossy(&schema.0);
+                    match self.options.form {
+                        Form::Calls { required: true, .. } => {}
+                        _ if offer.bytes + schema.len() <= FORM_BYTES_MAX => {
+                            controls.schema = schema;
+                        }
+                        Form::Calls { .. } | Form::Free | Form::Json(_) | Form::Grammar(_) => {
+                            fields.ignore("response_format");
+                        }
+                    }
                 }
                 Form::Grammar(_) => {
                     let message = "`grammar` is not supported together with tools: leave one out";
@@ -318,12 +347,16 @@ impl Ask {
                 }
             }
         }
-        conversation.instruct(&instructions);
-        self.tools = names;
+        conversation.instruct(offer.instructions);
+        (self.tools, self.declared) = (offer.names, offer.declared);
+        self.has_functions = offer.has_functions;
         self.ask_about(conversation)
     }
 
     fn ask_about(&mut self, mut conversation: Conversation) -> Result<(), ApiError> {
+        if conversation.has_system {
+            self.given.insert(Parameter::System);
+        }
         let mut pictures = std::mem::take(&mut conversation.pictures);
         self.asked_picture = pictures.asked.take();
         let (newest, older) = pictures.split();
@@ -371,48 +404,6 @@ impl Ask {
         Ok(())
     }
 
-    /// The same request with a shorter prompt, where its client lets it be cut. `context` is how
-    /// many tokens there is room for, and `prompt` how many it has. Nothing where too little is
-    /// left.
-    pub(crate) fn shortened(mut self, (context, prompt): (u32, u32)) -> Option<Self> {
-        if prompt == 0 {
-            return None;
-        }
-        // A quarter stays free for the answer, and for what was estimated too low.
-        let keep = |length: usize| length * context as usize / prompt as usize * 3 / 4;
-        // Of several texts the longest one is too long, and others may be.
-        let longest = keep(self.prompts.iter().map(Prompt::len).max()?);
-        let asked_about = self.pictures_of_last();
-        for asked in &mut self.prompts {
-            *asked = match asked {
-                Prompt::Raw(_) => cut(asked, longest, &self.options.output)?,
-                Prompt::Chat(_) | Prompt::Pair { .. } | Prompt::Infill(_) => {
-                    cut(asked, keep(asked.len()), &self.options.output)?
-                }
-            };
-        }
-        if let Some(Prompt::Chat(messages)) = self.prompts.first() {
-            let files = self.options.media.files.iter().cloned();
-            self.options.media = Media::of(files.filter(|file| {
-                let alone = Media::of([file.clone()]);
-                messages.iter().any(|it| alone.is_in(&it.content))
-            }));
-        }
-        // An answer without the picture of its question would be made up.
-        (self.pictures_of_last() == asked_about).then_some(self)
-    }
-
-    fn pictures_of_last(&self) -> usize {
-        let Some(Prompt::Chat(messages)) = self.prompts.first() else {
-            return 0;
-        };
-        let text = messages.last().map_or(&[][..], |it| &it.content.0);
-        let text = String::from_utf8_lossy(text);
-        let passages = self.options.media.passages(&text);
-        let is_picture = |it: &&Passage<'_>| matches!(it, Passage::Picture(_));
-        passages.iter().filter(is_picture).count()
-    }
-
     /// With a `suffix`, the model fills the gap between each text and that one.
     fn ask_for_each(&mut self, texts: Vec<String>, suffix: Option<&Text>) -> Result<(), ApiError> {
         for text in texts.into_iter().map(Text::from) {
@@ -442,90 +433,6 @@ impl Ask {
         self.prompts.push(prompt);
         Ok(())
     }
-}
-
-/// What of a prompt fits into `most` bytes, as far as that is possible: a conversation without its
-/// oldest messages, or only the end of its last one; the beginning of a text that becomes a vector,
-/// and the end of one that the model continues.
-fn cut(prompt: &Prompt, most: usize, output: &Output) -> Option<Prompt> {
-    match prompt {
-        Prompt::Raw(text) => {
-            let whole = String::from_utf8_lossy(&text.0);
-            let most = most.min(whole.len());
-            Some(Prompt::Raw(Text::from(match output {
-                Output::Embedding | Output::Relevance => &whole[..whole.floor_char_boundary(most)],
-                Output::Text | Output::Scores(_) | Output::Tokens | Output::Words => {
-                    &whole[whole.ceil_char_boundary(whole.len() - most)..]
-                }
-            })))
-        }
-        Prompt::Chat(messages) => {
-            let newest = without_oldest(messages, most);
-            let left: &[ChatMessage] = newest.as_deref().unwrap_or(messages);
-            end_of_last(left, most).or(newest).map(Prompt::Chat)
-        }
-        Prompt::Pair { .. } | Prompt::Infill(_) => None,
-    }
-}
-
-/// The messages with only the end of the last one, so that all have `most` bytes. Nothing where the
-/// others leave no room for it.
-fn end_of_last(messages: &[ChatMessage], most: usize) -> Option<List<ChatMessage, MESSAGES_MAX>> {
-    let (last, others) = messages.split_last()?;
-    let others: usize = others.iter().map(|it| it.content.len()).sum();
-    let text = String::from_utf8_lossy(&last.content.0);
-    // The result of a call is still one.
-    let mark = if text.starts_with(RESULT_OPEN) {
-        format!("{RESULT_OPEN}\n")
-    } else {
-        String::new()
-    };
-    let room = most
-        .checked_sub(others + mark.len())
-        .filter(|room| *room > 0)?;
-    let from = text
-        .len()
-        .checked_sub(room)
-        .filter(|from| *from > mark.len())?;
-    let end = &text[text.ceil_char_boundary(from)..];
-    let mut kept = messages.to_vec();
-    kept.last_mut()?.content = Text::from(format!("{mark}{end}"));
-    Some(List::truncated(kept))
-}
-
-/// The system's messages with the newest ones of the conversation, in `most` bytes as far as that
-/// is possible. Results go with their calls.
-fn without_oldest(
-    messages: &[ChatMessage],
-    most: usize,
-) -> Option<List<ChatMessage, MESSAGES_MAX>> {
-    let is_kept = |it: &ChatMessage| it.role == Role::System;
-    let is_result = |it: &ChatMessage| it.content.0.starts_with(RESULT_OPEN.as_bytes());
-    let last = messages.len().checked_sub(1)?;
-    let mut length: usize = messages.iter().map(|it| it.content.len()).sum();
-    let mut from = 0;
-    while from < last && (length > most || from == 0 || is_result(&messages[from])) {
-        let left_out = !is_kept(&messages[from]);
-        length -= usize::from(left_out) * messages[from].content.len();
-        from += 1;
-    }
-    let kept = messages.iter().enumerate();
-    let kept = kept.filter(|(at, it)| *at >= from || is_kept(it));
-    let kept: Vec<ChatMessage> = kept.map(|(_, it)| it.clone()).collect();
-    (kept.len() < messages.len()).then(|| List::truncated(kept))
-}
-
-fn top_level<'a>(body: &'a [u8], known: &'static str) -> Result<Fields<'a>, ApiError> {
-    let malformed = |message: &str| ApiError::new(400, "invalid_json", message);
-    if body.is_empty() {
-        return Err(malformed("the body is empty: send a JSON object"));
-    }
-    let text = std::str::from_utf8(body).map_err(|_| malformed("the body is not UTF-8 text"))?;
-    Fields::parse(text, known).map_err(|error| {
-        malformed(&format!(
-            "the body is not a valid JSON object for this API: {error}"
-        ))
-    })
 }
 
 fn texts(fields: &Fields<'_>, name: &str) -> Result<Vec<String>, ApiError> {
@@ -564,40 +471,8 @@ fn model(shape: Shape, fields: &Fields<'_>) -> Result<Label<NAME_BYTES_MAX>, Api
         .map_err(|_| ApiError::unknown_model(&Label::<NAME_BYTES_MAX>::truncated(&name)))
 }
 
-/// How many tokens an answer may have.
-fn tokens(fields: &Fields<'_>, name: &str) -> Result<Option<u32>, ApiError> {
-    let must = "be a whole number, or -1 for as many as fit";
-    match fields.typed::<f64>(name, must)? {
-        None => Ok(None),
-        // No context holds more tokens than this, so the model's context is the limit.
-        Some(-1.0) => Ok(Some(TOKENS as u32)),
-        // In Ollama's API that is another way to say so.
-        Some(-2.0) if name == "num_predict" => Ok(Some(TOKENS as u32)),
-        Some(given) if given >= 0.0 && given.fract() == 0.0 => Ok(Some(given.min(TOKENS) as u32)),
-        Some(_) => Err(fields.wrong(name, must)),
-    }
-}
-
-type Stops = List<Label<STOP_BYTES_MAX>, STOPS_MAX>;
-
-fn stops(fields: &Fields<'_>, name: &str) -> Result<Stops, ApiError> {
-    let must = format_args!(
-        "be a string or an array of at most {STOPS_MAX} strings, each of 1 to {STOP_BYTES_MAX} \
-         bytes"
-    );
-    let stops: Stops = match fields.kind(name) {
-        Some(Kind::Text) => List::truncated(fields.typed(name, must)?),
-        Some(_) | None => fields.typed(name, must)?.unwrap_or_default(),
-    };
-    if stops.iter().any(|stop| stop.is_empty()) {
-        Err(fields.wrong(name, must))
-    } else {
-        Ok(stops)
-    }
-}
-
 fn include_usage(fields: &Fields<'_>, stream: bool) -> Result<bool, ApiError> {
-    let options = fields.object("stream_options", "include_usage include_obfuscation")?;
+    let options = fields.object("stream_options", "include_usage")?;
     let Some(options) = options else {
         return Ok(false);
     };
@@ -605,7 +480,6 @@ fn include_usage(fields: &Fields<'_>, stream: bool) -> Result<bool, ApiError> {
         let message = "`stream_options` is only for `stream: true`";
         return Err(ApiError::value("stream_options", message));
     }
-    options.flag("include_obfuscation")?;
     Ok(options.flag("include_usage")?.unwrap_or(false))
 }
 
@@ -619,7 +493,6 @@ fn millionths(fraction: f64) -> u32 {
 const TEMPERATURE: f64 = 0.8;
 const TOP_P: f64 = 0.95;
 
-const TOKENS: f64 = TOKENS_MAX as f64;
 /// Texts of one request: the API's own limit.
 const TEXTS_MAX: usize = 2_048;
 /// Some clients count tokens with the vocabulary of a model of OpenAI's.
@@ -634,13 +507,16 @@ const CHOICES_MAX: i32 = AT_ONCE as i32;
 /// because a model that only continues text seldom ends by itself.
 const TEXT_TOKENS: u32 = 16;
 
-/// The parameters that are read. All others are skipped.
-const KNOWN: &str = "audio best_of chat_template_kwargs echo enable_thinking frequency_penalty \
-    function_call functions grammar guided_choice guided_grammar guided_json guided_regex \
-    ignore_eos json_schema logit_bias logprobs max_completion_tokens max_tokens messages min_p \
-    min_tokens modalities model n parallel_tool_calls presence_penalty prompt reasoning_effort \
-    repeat_penalty repetition_penalty response_format seed stop stream stream_options \
-    structured_outputs suffix temperature tool_choice tools top_k top_logprobs top_p typical_p";
+/// The parameters that are read. All others are ignored.
+const KNOWN: &str = known!(
+    "audio best_of chat_template_kwargs echo enable_thinking frequency_penalty function_call \
+     functions grammar guided_choice guided_grammar guided_json guided_regex ignore_eos \
+     json_schema logit_bias logprobs max_completion_tokens max_tokens messages min_p min_tokens \
+     modalities model n parallel_tool_calls presence_penalty prompt reasoning reasoning_effort \
+     repeat_penalty repetition_penalty response_format seed stop stream stream_options \
+     structured_outputs suffix temperature thinking tool_choice tools top_k top_logprobs top_p \
+     typical_p"
+);
 const KNOWN_OF_TEXTS: &str = "chat_template_kwargs content dimensions enable_thinking \
     encoding_format input keep_alive messages model prompt reasoning_effort tool_choice tools \
     truncate";

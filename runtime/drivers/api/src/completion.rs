@@ -1,7 +1,7 @@
 //! One completion, from its start to the answer's head, or to the whole answer.
 
 use crate::api::{STEPS, WISH, reply};
-use crate::ask::Ask;
+use crate::ask::{Ask, Ignored, Shape};
 use crate::auto;
 use crate::budget::Room;
 use crate::error::ApiError;
@@ -15,9 +15,10 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 use messages::model_name::is_spelling_of;
+use messages::preset::Parameter;
 use messages::request_proxy::{Failure, Seed};
 use messages::router::{BadWish, Wish};
-use messages::{Digest, Micros, Now, Pace, Prompt, RequestId, TraceContext};
+use messages::{Digest, Label, Micros, Now, Pace, Prompt, RequestId, TraceContext};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -35,6 +36,7 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 const SERVED_BY: HeaderName = HeaderName::from_static("x-mesh-served-by");
 const HELPED_BY: HeaderName = HeaderName::from_static("x-mesh-helped-by");
+const IGNORED: HeaderName = HeaderName::from_static("x-mesh-ignored");
 
 /// The most requests that are started at once for one client request: its other texts wait.
 pub(crate) const AT_ONCE: usize = 16;
@@ -62,8 +64,10 @@ pub struct Arrival {
 pub(crate) async fn run(
     gate: &Arc<Gate>,
     mut arrival: Arrival,
-    mut ask: Ask,
+    ask: Ask,
 ) -> Result<Response, ApiError> {
+    // Each future below keeps room for what it is passed, for as long as the request waits.
+    let mut ask = Box::new(ask);
     if ask.model.is_empty() {
         ask.model = gate.front.models().any_for(ask.shape)?;
     }
@@ -95,9 +99,9 @@ pub(crate) async fn run(
 }
 
 /// Answers a request that only frees a model's memory, or says why the model stays.
-async fn unload(gate: &Arc<Gate>, arrival: Arrival, ask: Ask) -> Result<Response, ApiError> {
+async fn unload(gate: &Arc<Gate>, arrival: Arrival, ask: Box<Ask>) -> Result<Response, ApiError> {
     let (model, models) = (ask.model.clone(), gate.front.models());
-    let own = Answer::new(ask.clone(), 0, String::new(), arrival.at.wall);
+    let own = Answer::new(*ask.clone(), 0, String::new(), arrival.at.wall);
     // The request must not load the model first.
     if (models.find(&model)).is_some_and(|advert| !advert.compute.is_loaded()) {
         return Ok(reply(200, own.unloaded(None)));
@@ -123,7 +127,7 @@ async fn unload(gate: &Arc<Gate>, arrival: Arrival, ask: Ask) -> Result<Response
 async fn shortened(
     gate: &Arc<Gate>,
     arrival: &mut Arrival,
-    mut ask: Ask,
+    mut ask: Box<Ask>,
     first: RequestId,
 ) -> Result<Response, ApiError> {
     for _ in 0..SHORTENED_MAX {
@@ -134,7 +138,7 @@ async fn shortened(
         };
         let shortened = asked.zip(error.exceeded);
         ask = match shortened.and_then(|(asked, length)| asked.shortened(length)) {
-            Some(shorter) => shorter,
+            Some(shorter) => Box::new(shorter),
             None => return Err(error),
         };
         arrival.id = gate.front.mint();
@@ -144,17 +148,17 @@ async fn shortened(
     answer(gate, arrival, ask).await
 }
 
-async fn answer(gate: &Arc<Gate>, arrival: &Arrival, ask: Ask) -> Result<Response, ApiError> {
+async fn answer(gate: &Arc<Gate>, arrival: &Arrival, ask: Box<Ask>) -> Result<Response, ApiError> {
     if ask.stream {
-        stream(gate, arrival, &each(gate, ask)).await
+        stream(gate, arrival, &each(gate, *ask)).await
     } else {
-        whole(gate, arrival, &each(gate, ask)).await
+        whole(gate, arrival, &each(gate, *ask)).await
     }
 }
 
 /// The head of a stream waits for a provider: an error before that has its own status.
 async fn stream(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Response, ApiError> {
-    let mut calls = Vec::new();
+    let mut calls = Vec::with_capacity(asks.len());
     for (index, ask) in asks.iter().enumerate() {
         calls.push(start(gate, arrival, index, ask).await?);
     }
@@ -164,14 +168,15 @@ async fn stream(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Res
         begun?;
     }
     let (provider, content_type) = (answer.provider.clone(), answer.content_type());
-    let has_several_prompts = answer.ask.has_several_prompts;
+    let (has_several_prompts, ignored) =
+        (answer.ask.has_several_prompts, answer.ask.ignored.clone());
     // The requests may wait for each other's slots, so all are read from now on.
     let streams = calls.into_iter().map(|(call, mut answer)| {
         answer.provider.clone_from(&provider);
         EventStream::new(call, answer)
     });
     let body = Choices::new(streams.collect(), has_several_prompts);
-    Ok(served_by(body.response(content_type), provider))
+    Ok(described(body.response(content_type), provider, &ignored))
 }
 
 /// All answers in one body.
@@ -191,25 +196,24 @@ async fn whole(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Resp
     }
     all.sort_by_key(|completed| completed.answer.index);
     let mut body = reply(200, Answer::whole(&all)?);
-    let first = all.into_iter().next();
-    if let Some(kind) = first.as_ref().and_then(|it| it.answer.type_of_whole()) {
+    let first = all.into_iter().next().ok_or_else(ApiError::lost)?.answer;
+    if let Some(kind) = first.type_of_whole() {
         (body.headers_mut()).insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     }
-    Ok(served_by(
-        body,
-        first.and_then(|completed| completed.answer.provider),
-    ))
+    Ok(described(body, first.provider, &first.ask.ignored))
 }
 
-/// Names the nodes that serve a request, so that users see where its answer came from.
-fn served_by(mut response: Response, provider: Option<Provider>) -> Response {
-    let Some((node, model)) = provider else {
-        return response;
-    };
-    let helpers = Vec::from_iter(model.details.split.helpers.iter().map(ToString::to_string));
+/// Names the nodes that serve a request, and what its answer is made without.
+fn described(mut response: Response, provider: Option<Provider>, ignored: &Ignored) -> Response {
+    let helpers = provider.iter().flat_map(|it| &it.1.details.split.helpers);
+    let helpers = Vec::from_iter(helpers.map(ToString::to_string));
     for (name, text) in [
-        (SERVED_BY, node.to_string()),
+        (
+            SERVED_BY,
+            provider.map(|it| it.0.to_string()).unwrap_or_default(),
+        ),
         (HELPED_BY, helpers.join(", ")),
+        (IGNORED, ignored.to_string()),
     ] {
         if let Some(value) = HeaderValue::from_str(&text)
             .ok()
@@ -229,6 +233,10 @@ fn each(gate: &Gate, mut ask: Ask) -> Vec<Ask> {
     }
     let (prompts, choices) = (std::mem::take(&mut ask.prompts), ask.choices);
     ask.choices = choices.saturating_mul(u32::try_from(prompts.len()).unwrap_or(u32::MAX));
+    if choices > 1 {
+        // With a seed of the model's own, all choices would be the same.
+        ask.given.insert(Parameter::Seed);
+    }
     // Each choice draws its own tokens, and the first one as if it were alone.
     let one = &|prompt: &Prompt, index| Ask {
         prompts: vec![prompt.clone()],
@@ -267,6 +275,10 @@ async fn start(
     let mut ask = ask.clone();
     // The answer keeps the rest for as long as its client reads.
     let prompt = ask.prompts.pop().ok_or_else(ApiError::lost)?;
+    if ask.shape == Shape::OllamaText {
+        // Its `context` repeats the conversation.
+        ask.prompts.push(ask.options.media.unseen_in(&prompt));
+    }
     // Released nodes and upstream servers read without reporting progress. Two may have to try.
     let reading = Pace::slowest(0..prompt.estimated_tokens()).times(2);
     let silence = silence.max(reading.min(READING_MAX).0.into());
@@ -284,6 +296,8 @@ async fn start(
         max_tokens: ask.max_tokens,
         stops: ask.stops.clone(),
         options: ask.options.clone(),
+        given: ask.given,
+        ignored: Label::truncated(&ask.ignored.to_string()),
         wish,
         auto: ask.auto.clone(),
         tenant: arrival.tenant,
@@ -301,7 +315,12 @@ async fn start(
 
 /// Waits until a provider accepts the request.
 async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
-    let failure = match call.next().await {
+    let mut event = call.next().await;
+    while let Some(Event::Ignored(names)) = event {
+        answer.ignore(&names);
+        event = call.next().await;
+    }
+    let failure = match event {
         Some(Event::Started { served_by, model }) => {
             if answer.ask.auto.is_some() {
                 answer.ask.model = model.name.clone();
@@ -312,6 +331,7 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
         Some(Event::Failed(failure)) => failure,
         Some(
             Event::Moved(_)
+            | Event::Ignored(_)
             | Event::Interim(_)
             | Event::Helped(_)
             | Event::Text(_)
@@ -357,6 +377,7 @@ async fn read(mut call: Call, mut answer: Answer) -> Result<Completed, ApiError>
     while let Some(event) = call.next().await {
         match event {
             Event::Started { .. } | Event::Moved(_) | Event::Interim(_) => {}
+            Event::Ignored(names) => answer.ignore(&names),
             Event::Helped(last) => {
                 if let Some((_, model)) = &mut answer.provider {
                     let all = &mut model.details.split.helpers;

@@ -275,7 +275,8 @@ pub(crate) async fn share(State(at): State<Listener>, request: Request, next: Ne
     response
 }
 
-const SHOWN: [&str; 4] = [
+const SHOWN: [&str; 5] = [
+    "x-mesh-ignored",
     "x-request-id",
     "traceresponse",
     "openai-processing-ms",

@@ -156,6 +156,11 @@ impl Gate {
                 served_by,
                 model,
             } => self.started(request, served_by, model, prompt_tokens),
+            Command::Ignored { request, names } => {
+                if let Some(queue) = self.queue(request) {
+                    queue.push(Event::Ignored(names.to_string()));
+                }
+            }
             Command::Moved { request, served_by } => {
                 if let Some(queue) = self.queue(request) {
                     queue.push(Event::Moved(served_by));
@@ -455,6 +460,8 @@ pub(crate) enum Event {
     },
     /// Another provider goes on with it.
     Moved(NodeId),
+    /// The next provider answers without these parameters.
+    Ignored(String),
     /// Before the end: the helpers that its model has now.
     Helped(Vec<NodeId>),
     Interim(Interim),

@@ -44,6 +44,7 @@ pub mod server;
 mod socket;
 mod sse;
 mod tabs;
+mod unicode;
 mod visitor_ports;
 
 // The tests share files with those of the page.

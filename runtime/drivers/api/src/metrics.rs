@@ -113,6 +113,7 @@ impl Metrics {
             Some(
                 Event::Started { .. }
                 | Event::Moved(_)
+                | Event::Ignored(_)
                 | Event::Interim(_)
                 | Event::Helped(_)
                 | Event::Text(_)

@@ -107,7 +107,9 @@ impl Models {
 
     /// What the router takes for exactly this model, whether or not it is listed yet.
     pub(crate) fn name_for(&self, name: &str, id: ModelId) -> Label<NAME_BYTES_MAX> {
-        if let Some(listed) = self.iter().find(|it| it.model == id) {
+        // Names of the same weights may differ in their system prompts.
+        let same = self.iter().filter(|it| it.model == id);
+        if let Some(listed) = same.min_by_key(|it| *it.name != *name) {
             return listed.name.clone();
         }
         let is_other = |it: &ModelAdvert| it.model != id && is_spelling_of(name, &it.name);

@@ -251,9 +251,13 @@ async fn show(State(at): State<Listener>, Whole(body): Whole) -> Result<Response
     for (key, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
         info[key] = number.into();
     }
+    let preset = advert.details.preset.get().cloned().unwrap_or_default();
+    let numbers = (preset.of_name.named()).map(|(name, value)| format!("{name} {value}"));
+    let stops = (preset.stops.iter()).map(|it| format!("stop {}", json!(&**it)));
     Ok(ok(&json!({
         "modelfile": "",
-        "parameters": "",
+        "parameters": Vec::from_iter(numbers.chain(stops)).join("\n"),
+        "system": String::from_utf8_lossy(&preset.system.0),
         "template": "",
         "details": details(advert),
         "model_info": info,

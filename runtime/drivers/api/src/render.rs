@@ -6,6 +6,7 @@ mod ollama;
 mod openai;
 mod rerank;
 mod responses;
+mod scores;
 mod speech;
 mod texts;
 
@@ -13,10 +14,11 @@ pub(crate) use ollama::date;
 
 use crate::ask::{Ask, Shape, TranscriptForm};
 use crate::error::ApiError;
-use crate::parts::{Part, Reader, Whole};
+use crate::parts::{Call, Part, Reader, Whole};
 use messages::ports::gateway::Resumption;
 use messages::request_proxy::Failure;
-use messages::{EndReason, Micros, ModelAdvert, NodeId, Usage, Wall};
+use messages::{EndReason, Micros, ModelAdvert, NodeId, Output, Usage, Wall};
+use scores::{Lines, Scored};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::borrow::Cow;
@@ -108,9 +110,27 @@ impl Completed {
         String::from_utf8_lossy(&self.text)
     }
 
+    /// Its tokens with their probabilities, if the client wants those.
+    fn scored(&self) -> Option<Vec<(String, Scored)>> {
+        Some(self.answer.lines()?.feed(&self.text()))
+    }
+
+    /// The same in the format of the APIs for chats.
+    fn logprobs(&self) -> Option<Vec<Value>> {
+        Some(self.scored()?.iter().map(|it| it.1.of_chat()).collect())
+    }
+
+    /// Its text without probabilities.
+    fn plain(&self) -> Cow<'_, str> {
+        match self.scored() {
+            Some(scored) => scored.into_iter().map(|(text, _)| text).collect(),
+            None => self.text(),
+        }
+    }
+
     /// The parts of its text.
     fn parts(&self) -> Whole {
-        Whole::read(&self.text(), &self.answer.ask.tools, self.ending.reason)
+        Whole::read(&self.plain(), &self.answer.ask.tools, self.ending.reason)
     }
 }
 
@@ -124,6 +144,31 @@ impl Answer {
             created,
             provider: None,
         }
+    }
+
+    /// Notes the parameters that its provider answers without.
+    pub(crate) fn ignore(&mut self, names: &str) {
+        names.split(", ").for_each(|it| self.ask.ignored.add(it));
+    }
+
+    /// The reader of its tokens, if it reports their probabilities.
+    fn lines(&self) -> Option<Lines> {
+        matches!(self.ask.options.output, Output::Scores(_)).then(Lines::default)
+    }
+
+    /// The text for a custom tool, if this calls one.
+    fn custom_input(&self, call: &Call) -> Option<String> {
+        self.ask
+            .declared
+            .get(&call.name)
+            .filter(|it| it.is_custom)?;
+        let arguments = call.object();
+        Some(
+            arguments["input"]
+                .as_str()
+                .unwrap_or(&call.arguments)
+                .to_owned(),
+        )
     }
 
     /// Identifies the provider's computation: it shows a client when a seed may give other text.
@@ -210,7 +255,7 @@ impl Answer {
             Shape::Infill => Box::new(infill::Stream(self)),
             Shape::Responses => Box::new(responses::Stream::new(self)),
             Shape::Messages | Shape::Count => Box::new(anthropic::Stream::new(self)),
-            Shape::OllamaChat | Shape::OllamaText => Box::new(ollama::Stream(self)),
+            Shape::OllamaChat | Shape::OllamaText => Box::new(ollama::Stream::new(self)),
             Shape::Transcript(form) => Box::new(speech::Stream::new(form)),
         }
     }

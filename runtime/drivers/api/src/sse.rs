@@ -68,7 +68,7 @@ impl Writer {
         {
             match event {
                 // The first one is in the answer's head.
-                Event::Started { .. } => {}
+                Event::Started { .. } | Event::Ignored(_) => {}
                 Event::Moved(to) => events.moved(to, out),
                 Event::Helped(helpers) => events.helped(&helpers, out),
                 Event::Text(text) => events.text(&String::from_utf8_lossy(&text), reader, out),

@@ -8,7 +8,7 @@ use crate::place::{Listener, Socket, Stream, finish, is_ours};
 use bytes::Buf;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput};
-use messages::activity::{Activity, Cursor};
+use messages::activity::{Activity, Cursor, Step};
 use messages::gossip_store::Input as Records;
 use messages::library;
 use messages::observer::Asker;
@@ -442,9 +442,14 @@ impl Handler {
         let directory = self.port.directory();
         let mut actors = directory.work(true);
         actors.retain(|work| work.address.is_among(types));
+        let mut steps = directory.request_steps(after.steps);
+        // This step came with the same version as that address.
+        if !Address::Access.is_among(types) {
+            (steps.events).retain(|it| !matches!(it.step, Step::Ignored { .. }));
+        }
         let activity = Activity {
             actors,
-            steps: directory.request_steps(after.steps),
+            steps,
             log: self.config.duties.log(after.lines),
         };
         Ok(Response::View(about, snapshot, Box::new(activity)))

@@ -5,8 +5,8 @@ use data_encoding::BASE64;
 use dialogue::Dialogue;
 use messages::tools::RESULT_OPEN;
 use messages::{
-    ChatMessage, Form, Infill, Job, Label, Media, Output, Passage, Prompt, Refusal, SourceFile,
-    Text,
+    ChatMessage, Controls, Form, Infill, Job, Label, Media, Output, Passage, Prompt, Refusal,
+    SourceFile, Text,
 };
 use serde_json::{Map, Value, json};
 
@@ -172,9 +172,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
             ));
         }
     };
-    let mut set = |field: &str, value: Value| {
-        body.insert(field.to_owned(), value);
-    };
+    let mut set = |field: &str, value: Value| drop(body.insert(field.to_owned(), value));
     set("model", name.into());
     set("stream", true.into());
     let mut stream = json!({ "include_usage": true });
@@ -186,6 +184,7 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
     }
     set("stream_options", stream);
     set_sampling(job, kind, &mut set);
+    set_controls(&job.options.controls, kind, &mut set);
     Ok(Request {
         path,
         body: Value::Object(body),
@@ -292,6 +291,35 @@ fn set_sampling(job: &Job, kind: Kind, set: &mut dyn FnMut(&str, Value)) {
     }
     if let Ok(variables @ Value::Object(_)) = serde_json::from_slice(&options.variables.0) {
         set("chat_template_kwargs", variables);
+    }
+}
+
+/// Sets the controls for llama.cpp's server. Others may refuse a request that has them.
+fn set_controls(controls: &Controls, kind: Kind, set: &mut dyn FnMut(&str, Value)) {
+    if kind != Kind::LlamaCpp {
+        return;
+    }
+    if let Some(tokens) = controls.reasoning_budget {
+        set("thinking_budget_tokens", tokens.into());
+    }
+    let window = |tokens: u32| messages::limits::TOKENS_MAX.min(tokens as usize).into();
+    if let Some(tokens) = controls.repeat_last_n {
+        set("repeat_last_n", window(tokens));
+    }
+    if controls.xtc.is_on() {
+        set("xtc_probability", millionths(controls.xtc.probability_e6));
+        set("xtc_threshold", millionths(controls.xtc.threshold_e6));
+    }
+    if let Some(dry) = &controls.dry {
+        set("dry_multiplier", millionths(dry.multiplier_e6));
+        set("dry_base", millionths(dry.base_e6));
+        set("dry_allowed_length", dry.allowed_length.into());
+        set("dry_penalty_last_n", window(dry.last_n));
+        // It refuses an empty list.
+        if !dry.breakers.is_empty() {
+            let breakers = dry.breakers.iter().map(|it| &**it);
+            set("dry_sequence_breakers", breakers.collect());
+        }
     }
 }
 
@@ -453,6 +481,18 @@ mod tests {
             json!({ "enable_thinking": false })
         );
         assert_eq!(body["logit_bias"], json!({ "7": -100.0 }));
+    }
+
+    #[test]
+    fn controls_go_to_the_servers_that_know_them() {
+        let mut asked = job(&[(Role::User, "Hi")]);
+        let controls = &mut asked.options.controls;
+        (controls.reasoning_budget, controls.xtc.probability_e6) = (Some(9), 500_000);
+        controls.set_repeat_last_n(-1);
+        let llama = request(&asked, "m", Kind::LlamaCpp).unwrap().body;
+        let fields = ["thinking_budget_tokens", "xtc_probability", "repeat_last_n"];
+        assert_eq!(json!(fields.map(|it| &llama[it])), json!([9, 0.5, 131_072]));
+        assert!(fields.iter().all(|it| body(&asked).get(it).is_none()));
     }
 
     #[test]

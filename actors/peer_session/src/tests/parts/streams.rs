@@ -86,3 +86,16 @@ fn a_new_kind_of_job_goes_only_to_a_peer_that_has_announced_it() {
         assert_eq!(request(JobLevel::Tasks), Ok(()));
     }
 }
+
+#[test]
+fn controls_go_only_to_a_peer_that_has_announced_them() {
+    for (level, sent) in [(JobLevel::Controls, Some(9)), (JobLevel::Tasks, None)] {
+        let mut job = job(ME, 1);
+        job.options.controls.reasoning_budget = Some(9);
+        let opened = Streams::default().request(ms(0), &mut job, Gate { level, ..OPEN });
+        assert_eq!(
+            (opened, job.options.controls.reasoning_budget),
+            (Ok(()), sent)
+        );
+    }
+}

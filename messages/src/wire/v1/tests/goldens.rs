@@ -129,7 +129,7 @@ fn kinds_of_a_later_version_are_skipped_whatever_their_body() {
         for kind in (15..=u16::MAX).chain([0]) {
             assert_eq!(ControlFrame::decode_body(kind, body), Ok(None));
         }
-        for kind in [0, 4, 5, 99, u16::MAX] {
+        for kind in [0, 5, 6, 99, u16::MAX] {
             assert_eq!(JobRequest::decode_body(kind, body), Ok(None));
         }
         for kind in [0, 12, 13, 99, u16::MAX] {

@@ -231,3 +231,30 @@ fn a_jobs_frame_names_its_files_without_their_bytes_and_within_their_limit() {
     assert_eq!(read(&[MediaKind::Sound]), Some(true));
     assert_eq!(read(&[MediaKind::Sound; 2]), None);
 }
+
+#[test]
+fn only_a_job_with_controls_takes_the_frame_that_released_nodes_cannot_read() {
+    let [plain, ..] = super::samples::requests();
+    let mut job = plain.into_job();
+    // Neither changes an answer.
+    (
+        job.options.controls.repeat_last_n,
+        job.options.controls.xtc.threshold_e6,
+    ) = (Some(1), 1);
+    assert_eq!(JobRequest::from(job.clone()).kind(), 1);
+    let controls = &mut job.options.controls;
+    controls.dry = Some(crate::Dry {
+        multiplier_e6: 2,
+        base_e6: 3,
+        allowed_length: 4,
+        last_n: 5,
+        breakers: crate::List::truncated([crate::Label::truncated(":")]),
+    });
+    (controls.reasoning_budget, controls.schema) = (Some(6), "{}".into());
+    controls.find_stop_tokens(["<a>"]);
+    let frame = JobRequest::from(job.clone()).encode().unwrap();
+    let golden = b"\x00\x01\x01\x01\x02\x03\x04\x05\x01\x01:\x00\x01\x01\x06\x01\x03<a>\x02{}\x00";
+    assert!(frame.ends_with(golden), "{frame:?}");
+    let read = JobRequest::decode_body(4, &frame[HEADER_BYTES..]).unwrap();
+    assert_eq!(read.unwrap().into_job(), job);
+}

@@ -139,6 +139,7 @@ pub(super) fn requests() -> [JobRequest; 3] {
     let with = Job {
         options: Options {
             media: crate::Media::default(),
+            controls: crate::Controls::default(),
             peer_reads_usage: false,
             peer_reads_progress: false,
             output: Output::Scores(5),

@@ -14,8 +14,9 @@ pub(super) const COLUMNS: &[Column] = &[
 ];
 
 /// The kinds that members share, and what users call them.
-pub(crate) const KINDS: [(Kind, &str); 5] = [
+pub(crate) const KINDS: [(Kind, &str); 6] = [
     (Kind::MODEL, "model"),
+    (Kind::PRESET, "preset"),
     (Kind::ADDRESSES, "addresses"),
     (Kind::SESSION_CATALOG, "session"),
     (Kind::PROMPT, "prompt"),

@@ -2,7 +2,8 @@
 
 use super::fields::{Fields, Kind, is_empty, kind};
 use super::pictures::Pictures;
-use super::prompt::{Choice, Conversation, Tools, join};
+use super::prompt::{Conversation, join};
+use super::tools::{Choice, Tool, Tools, custom_arguments, qualified_name};
 use crate::error::ApiError;
 use messages::limits::MESSAGES_MAX;
 use messages::{List, Role};
@@ -20,52 +21,99 @@ pub(super) fn messages(fields: &Fields<'_>) -> Result<Conversation, ApiError> {
     }
     let mut conversation = Conversation::default();
     for (at, value) in raw.iter().enumerate() {
-        message(at, value, at + 1 == raw.len(), &mut conversation)?;
+        let fields = fields.parse_at(format!("messages[{at}]"), value, KNOWN)?;
+        message(&fields, at + 1 == raw.len(), &mut conversation)?;
     }
     Ok(conversation)
 }
 
-/// Reads `tools`, `tool_choice` and `parallel_tool_calls`.
+/// Reads `tools`, `tool_choice` and `parallel_tool_calls`, or the older `functions` and
+/// `function_call`.
 pub(super) fn tools<'a>(fields: &Fields<'a>) -> Result<Tools<'a>, ApiError> {
     let mut tools = Tools::default();
-    for tool in list(fields, "tools", "function type")? {
-        // Tools of other types run at the provider of the model; a model can do without them.
-        if matches!(tool.string("type")?.as_deref(), Some("function") | None) {
-            let function = tool.object("function", FUNCTION)?;
-            let wanted = "a tool must have a `function`";
-            let function = function.ok_or_else(|| ApiError::value(&tool.path("function"), wanted));
-            tools.read(&function?, "parameters")?;
+    let newer = list(fields, "tools", "custom function type")?;
+    for tool in &newer {
+        let inner = |name| {
+            let wanted = format!("a tool must have a `{name}`");
+            let inner = tool.object(name, "description format name parameters")?;
+            inner.ok_or_else(|| ApiError::value(&tool.path(name), &wanted))
+        };
+        match tool.string("type")?.as_deref() {
+            Some("function") | None => {
+                tools.add(Tool::function(&inner("function")?, "parameters")?)
+            }
+            Some("custom") if tool.raw("custom").is_some() => {
+                tools.add(Tool::custom(&inner("custom")?)?);
+            }
+            // These run at the provider of the model; a model can do without them.
+            Some(other) => tool.ignore_type(other),
         }
     }
     tools.several = fields.flag("parallel_tool_calls")?;
-    if !allowed(fields, &mut tools)? {
-        tools.choice = choice(fields)?;
+    for function in list(fields, "functions", "description name parameters")? {
+        let Ok(tool) = Tool::function(&function, "parameters") else {
+            fields.ignore("functions");
+            continue;
+        };
+        tools.add(tool);
+        if newer.is_empty() {
+            // The answer has room for one call.
+            (tools.has_functions, tools.several) = (true, Some(false));
+        }
+    }
+    for name in ["function_call", "tool_choice"] {
+        read_choice(fields, name, &mut tools)?;
     }
     Ok(tools)
 }
 
-/// Reads a choice among some of the tools. Returns whether there is one.
-pub(super) fn allowed(fields: &Fields<'_>, tools: &mut Tools<'_>) -> Result<bool, ApiError> {
-    if fields.kind("tool_choice") != Some(Kind::Object) {
-        return Ok(false);
+/// Reads which tools the model may or must call, in the formats of both APIs of OpenAI.
+pub(super) fn read_choice(
+    fields: &Fields<'_>,
+    name: &str,
+    tools: &mut Tools<'_>,
+) -> Result<(), ApiError> {
+    let must = "be \"none\", \"auto\", \"required\" or a function by its name";
+    let wrong = || fields.wrong(name, must);
+    if fields.kind(name) == Some(Kind::Text) {
+        tools.choice = match fields.string(name)?.as_deref() {
+            Some("auto") => Choice::Auto,
+            Some("none") => Choice::None,
+            Some("required" | "any") if name == "tool_choice" => Choice::Any,
+            Some(_) | None => return Err(wrong()),
+        };
+        return Ok(());
     }
-    let chosen = fields.within("tool_choice", ALLOWED)?;
-    if chosen.string("type")?.as_deref() != Some("allowed_tools") {
-        return Ok(false);
+    let Some(chosen) = fields.object(name, CHOSEN)? else {
+        return Ok(());
+    };
+    match chosen.string("type")?.as_deref() {
+        Some("allowed_tools") => {
+            // The newer route has them in the choice itself.
+            let inner = chosen.object("allowed_tools", CHOSEN)?;
+            let inner = inner.as_ref().unwrap_or(&chosen);
+            let mut names = Vec::new();
+            for tool in list(inner, "tools", CHOSEN)? {
+                tool.keep_quiet();
+                names.extend(chosen_name(&tool)?);
+            }
+            tools.allowed = Some(names);
+            if inner.string("mode")?.as_deref() == Some("required") {
+                tools.choice = Choice::Any;
+            }
+        }
+        Some("function" | "custom" | "tool") | None => {
+            tools.choice = Choice::One(chosen_name(&chosen)?.ok_or_else(wrong)?);
+        }
+        Some(other) => chosen.ignore_type(other),
     }
-    // The newer route has them in the choice itself.
-    let inner = chosen.object("allowed_tools", ALLOWED)?;
-    let inner = inner.as_ref().unwrap_or(&chosen);
-    let mut names = Vec::new();
-    for tool in list(inner, "tools", "function name")? {
-        let function = tool.object("function", FUNCTION)?;
-        names.extend(function.as_ref().unwrap_or(&tool).string("name")?);
-    }
-    tools.allow(names);
-    if inner.string("mode")?.as_deref() == Some("required") {
-        tools.choice = Choice::Any;
-    }
-    Ok(true)
+    Ok(())
+}
+
+fn chosen_name(chosen: &Fields<'_>) -> Result<Option<String>, ApiError> {
+    let inner = chosen.object("function", "name")?;
+    let inner = inner.or(chosen.object("custom", "name")?);
+    qualified_name(inner.as_ref().unwrap_or(chosen))
 }
 
 /// The objects of an array: messages, tools, calls.
@@ -78,50 +126,22 @@ pub(super) fn list<'a>(
     let must = format_args!("be an array of at most {MESSAGES_MAX} objects");
     let raw: Option<List<&RawValue, MESSAGES_MAX>> = fields.typed(name, must)?;
     let raw = raw.unwrap_or_default().into_vec().into_iter().enumerate();
-    raw.map(|(at, value)| Fields::parse_at(format!("{path}[{at}]"), value, known))
+    raw.map(|(at, value)| fields.parse_at(format!("{path}[{at}]"), value, known))
         .collect()
 }
 
-pub(super) fn choice(fields: &Fields<'_>) -> Result<Choice, ApiError> {
-    const NAME: &str = "tool_choice";
-    let wrong = || {
-        let must = "be \"none\", \"auto\", \"required\" or a function by its name";
-        fields.wrong(NAME, must)
-    };
-    match fields.kind(NAME) {
-        None => Ok(Choice::Auto),
-        Some(Kind::Text) => match fields.string(NAME)?.as_deref() {
-            Some("auto") => Ok(Choice::Auto),
-            Some("none") => Ok(Choice::None),
-            Some("required" | "any") => Ok(Choice::Any),
-            Some(_) | None => Err(wrong()),
-        },
-        Some(_) => {
-            let chosen = fields.within(NAME, "function")?;
-            let function = chosen.within("function", "name")?;
-            function.string("name")?.map(Choice::One).ok_or_else(wrong)
-        }
-    }
-}
-
-fn message(
-    at: usize,
-    value: &RawValue,
-    is_last: bool,
-    into: &mut Conversation,
-) -> Result<(), ApiError> {
-    let fields = Fields::parse_at(format!("messages[{at}]"), value, KNOWN)?;
+fn message(fields: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<(), ApiError> {
     let has_audio = fields.raw("audio").is_some_and(|value| !is_empty(value));
     if has_audio && is_last {
         return Err(ApiError::unsupported(&fields.path("audio"), NO_SOUND));
     }
-    let role = role(&fields)?;
+    let role = role(fields)?;
     // A picture that a tool has found ends nothing: a model that cannot see is told of it.
     let is_asked = is_last && role != Role::Tool;
-    let mut content = into.pictures.list(&fields, is_asked)?;
+    let mut content = into.pictures.list(fields, is_asked)?;
     content += &match fields.kind("content") {
         Some(Kind::Text) => fields.string("content")?.unwrap_or_default(),
-        Some(Kind::Array) => parts(&fields, "content", &["text"], is_asked, &mut into.pictures)?,
+        Some(Kind::Array) => parts(fields, "content", &["text"], is_asked, &mut into.pictures)?,
         None if matches!(role, Role::Assistant | Role::Tool) || !content.is_empty() => {
             String::new()
         }
@@ -130,45 +150,64 @@ fn message(
         }
     };
     if has_audio {
+        fields.ignore("audio");
         join(&mut content, stand_in("audio"));
     }
     if role == Role::Tool {
-        into.result(&content, id(&fields, "tool_call_id").as_deref());
+        let tool = id(fields, "tool_name").or_else(|| id(fields, "name"));
+        into.result(
+            content,
+            id(fields, "tool_call_id").as_deref(),
+            tool.as_deref(),
+        );
         return Ok(());
     }
+    content.extend(id(fields, "refusal"));
+    read_thoughts(fields, into);
+    into.add(role, content);
+    read_calls(fields, into)
+}
+
+fn read_thoughts(fields: &Fields<'_>, into: &mut Conversation) {
     // Servers, and programs that go on from their answers, have names of their own for it.
-    let thoughts = ["reasoning_content", "reasoning", "thinking"];
-    let mut thoughts = thoughts.iter().filter_map(|name| id(&fields, name));
+    let thoughts = ["reasoning_content", "reasoning", "thinking"].map(|name| id(fields, name));
+    let mut thoughts = thoughts.into_iter().flatten();
     into.think(&thoughts.find(|it| !it.is_empty()).unwrap_or_default());
-    if fields.kind("content") == Some(Kind::Array) {
-        for part in list(&fields, "content", "text thinking type").unwrap_or_default() {
-            if matches!(id(&part, "type").as_deref(), Some("thinking" | "reasoning")) {
-                let text = id(&part, "thinking").or_else(|| id(&part, "text"));
-                let within = || {
-                    parts(
-                        &part,
-                        "thinking",
-                        &["text"],
-                        false,
-                        &mut Pictures::default(),
-                    )
-                    .ok()
-                };
-                into.think(&text.or_else(within).unwrap_or_default());
-            }
+    if fields.kind("content") != Some(Kind::Array) {
+        return;
+    }
+    for part in list(&fields.peek(), "content", "text thinking type").unwrap_or_default() {
+        if matches!(id(&part, "type").as_deref(), Some("thinking" | "reasoning")) {
+            let text = id(&part, "thinking").or_else(|| id(&part, "text"));
+            let within = || {
+                parts(
+                    &part,
+                    "thinking",
+                    &["text"],
+                    false,
+                    &mut Pictures::default(),
+                )
+            };
+            into.think(&text.or_else(|| within().ok()).unwrap_or_default());
         }
     }
-    into.add(role, content);
+}
+
+fn read_calls(fields: &Fields<'_>, into: &mut Conversation) -> Result<(), ApiError> {
     let mut calls = Vec::new();
-    for call in list(&fields, "tool_calls", "function id")? {
-        let function = call.object("function", CALL)?;
-        calls.extend(function.map(|function| (function, id(&call, "id"))));
+    for call in list(fields, "tool_calls", "custom function id type")? {
+        // The inner object tells the type.
+        call.raw("type");
+        let inner = call.object("function", CALL)?;
+        let inner = inner.or(call.object("custom", CALL)?);
+        calls.extend(inner.map(|inner| (inner, id(&call, "id"))));
     }
     let older = fields.object("function_call", CALL)?;
     calls.extend(older.map(|function| (function, None)));
     for (call, id) in calls {
         let arguments = match call.kind("arguments") {
             Some(Kind::Text) => call.string("arguments")?,
+            None if call.raw("input").is_some() => Some(custom_arguments(&call)?),
             Some(_) | None => call.raw("arguments").map(|json| json.get().to_owned()),
         };
         let name = call.string("name")?.unwrap_or_default();
@@ -225,10 +264,11 @@ pub(super) fn parts(
         if kind(part) != Kind::Object {
             return Err(fields.wrong(name, must).about(&path));
         }
-        let part = Fields::parse_at(path, part, "image_url refusal source text type")?;
+        let part = fields.parse_at(path, part, "image_url refusal source text type")?;
         let kind = part.string("type")?;
         // Output of models: reasoning, which is read apart, and refusals.
         if matches!(kind.as_deref(), Some("thinking" | "reasoning")) {
+            part.keep_quiet();
             continue;
         }
         let is_picture = matches!(kind.as_deref(), Some("image" | "image_url" | "input_image"));
@@ -243,6 +283,7 @@ pub(super) fn parts(
         }
         if !kind.as_deref().is_some_and(|kind| types.contains(&kind)) {
             if let Some(kind) = kind.filter(|_| !is_last) {
+                part.ignore_type(&kind);
                 join(&mut text, stand_in(&kind));
                 continue;
             }
@@ -265,9 +306,8 @@ pub(super) fn parts(
     Ok(text)
 }
 
-const KNOWN: &str = "audio content function_call images reasoning reasoning_content role thinking \
-    tool_call_id tool_calls";
+const KNOWN: &str = "audio content function_call images name reasoning reasoning_content refusal \
+    role thinking tool_call_id tool_calls tool_name";
 const NO_SOUND: &str = "`audio` in a message is not supported: use /v1/audio/transcriptions";
-const FUNCTION: &str = "description name parameters";
-const ALLOWED: &str = "allowed_tools mode tools type";
-const CALL: &str = "arguments name";
+const CHOSEN: &str = "allowed_tools custom function mode name namespace tools type";
+const CALL: &str = "arguments input name";

@@ -1,19 +1,48 @@
 //! The known fields of a JSON object, each as the text that it was written in. Nothing is kept of
 //! what is not asked for, so that a small body cannot become a large tree.
+//!
+//! A field that nobody has read when its object is dropped is noted as ignored. So no parser can
+//! lose a field in silence.
 
+use super::ignored::{Ignored, NAMES_MAX};
 use crate::error::ApiError;
 use serde::de::{Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::cell::{Cell, RefCell};
 use std::fmt;
+use std::rc::Rc;
 
 /// The known fields of one object. One that is `null` counts as absent.
 #[derive(Debug, Default)]
 pub(super) struct Fields<'a> {
     /// The object's name in errors: empty for the body itself.
     path: String,
-    found: Vec<(&'static str, Option<&'a RawValue>)>,
+    found: Vec<Field<'a>>,
+    unknown: Vec<Cow<'a, str>>,
+    /// Whether its fields are left out of `ignored`.
+    is_quiet: Cell<bool>,
+    /// Shared by all objects of a body.
+    ignored: Rc<RefCell<Ignored>>,
+}
+
+#[derive(Clone, Debug)]
+struct Field<'a> {
+    name: &'static str,
+    value: Option<&'a RawValue>,
+    is_read: Cell<bool>,
+}
+
+impl Drop for Fields<'_> {
+    fn drop(&mut self) {
+        let unread = self.found.iter();
+        let unread = unread.filter(|it| it.value.is_some() && !it.is_read.get());
+        let names = unread.map(|it| it.name);
+        if !self.is_quiet.get() {
+            (names.chain(self.unknown.iter().map(|it| &**it))).for_each(|it| self.ignore(it));
+        }
+    }
 }
 
 /// What sort of value a field has.
@@ -30,24 +59,64 @@ impl<'a> Fields<'a> {
     /// Reads the fields of an object that have one of the `known` names, which spaces separate.
     pub(super) fn parse(text: &'a str, known: &'static str) -> Result<Self, serde_json::Error> {
         let mut reader = serde_json::Deserializer::from_str(text);
-        let found = reader.deserialize_map(Known(known))?;
+        let fields = reader.deserialize_map(Known(known))?;
         reader.end()?;
-        Ok(Self {
-            path: String::new(),
-            found,
-        })
+        Ok(fields)
     }
 
+    /// Reads an object within this one.
     pub(super) fn parse_at(
+        &self,
         path: String,
         value: &'a RawValue,
         known: &'static str,
     ) -> Result<Self, ApiError> {
-        let fields = Self::parse(value.get(), known).map_err(|error| {
+        let mut fields = Self::parse(value.get(), known).map_err(|error| {
             let message = format!("`{path}` is not a valid object: {error}");
             ApiError::value(&path, &message)
-        });
-        Ok(Self { path, ..fields? })
+        })?;
+        (fields.path, fields.ignored) = (path, Rc::clone(&self.ignored));
+        Ok(fields)
+    }
+
+    /// A copy for a second look, in which nothing counts as read or as ignored.
+    pub(super) fn peek(&self) -> Self {
+        let mut copy = Self::default();
+        (copy.path, copy.found) = (self.path.clone(), self.found.clone());
+        copy.keep_quiet();
+        copy
+    }
+
+    /// Notes none of its fields, because they are read elsewhere.
+    pub(super) fn keep_quiet(&self) {
+        self.is_quiet.set(true);
+    }
+
+    /// Notes a field that has no effect, although it has been read.
+    pub(super) fn ignore(&self, name: &str) {
+        self.ignored.borrow_mut().add(&self.path(name));
+    }
+
+    /// Notes the whole object by its type, as in `tools[].web_search`.
+    pub(super) fn ignore_type(&self, kind: &str) {
+        self.ignore(kind);
+        self.keep_quiet();
+    }
+
+    /// Reads a field that releases have skipped. A wrong value is ignored, and refuses nothing.
+    pub(super) fn lenient<T>(
+        &self,
+        name: &str,
+        read: impl FnOnce(&Self, &str) -> Result<Option<T>, ApiError>,
+    ) -> Option<T> {
+        read(self, name).inspect_err(|_| self.ignore(name)).ok()?
+    }
+
+    /// What has been ignored in a whole body.
+    pub(super) fn finish(self) -> Ignored {
+        let ignored = Rc::clone(&self.ignored);
+        drop(self);
+        ignored.take()
     }
 
     /// A field's name in errors.
@@ -59,8 +128,9 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn raw(&self, name: &str) -> Option<&'a RawValue> {
-        let found = self.found.iter().find(|(found, _)| *found == name);
-        found.and_then(|(_, value)| *value)
+        let found = self.found.iter().find(|it| it.name == name)?;
+        found.is_read.set(true);
+        found.value
     }
 
     pub(super) fn kind(&self, name: &str) -> Option<Kind> {
@@ -131,7 +201,7 @@ impl<'a> Fields<'a> {
 
     pub(super) fn object(&self, name: &str, known: &'static str) -> Result<Option<Self>, ApiError> {
         let value = self.raw(name);
-        let object = value.map(|value| Self::parse_at(self.path(name), value, known));
+        let object = value.map(|value| self.parse_at(self.path(name), value, known));
         object.transpose()
     }
 
@@ -181,25 +251,32 @@ fn known(names: &'static str, name: &str) -> Option<&'static str> {
 struct Known(&'static str);
 
 impl<'de> Visitor<'de> for Known {
-    type Value = Vec<(&'static str, Option<&'de RawValue>)>;
+    type Value = Fields<'de>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut found: Self::Value = Vec::new();
+        let mut fields = Fields::default();
         while let Some(Name(name)) = map.next_key()? {
             let Some(name) = known(self.0, &name) else {
-                map.next_value::<IgnoredAny>()?;
+                let is_set = map.next_value::<Option<IgnoredAny>>()?.is_some();
+                if is_set && fields.unknown.len() <= NAMES_MAX {
+                    fields.unknown.push(name);
+                }
                 continue;
             };
-            if found.iter().any(|(other, _)| *other == name) {
+            if fields.found.iter().any(|other| other.name == name) {
                 let message = format_args!("`{name}` appears twice");
                 return Err(A::Error::custom(message));
             }
-            found.push((name, map.next_value()?));
+            fields.found.push(Field {
+                name,
+                value: map.next_value()?,
+                is_read: Cell::new(false),
+            });
         }
-        Ok(found)
+        Ok(fields)
     }
 }

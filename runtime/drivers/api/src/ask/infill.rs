@@ -1,7 +1,8 @@
 //! Requests for a completion in the middle of code: `/infill` of llama.cpp's server, and `suffix`.
 
 use super::fields::Fields;
-use super::{Ask, Shape, stops, tokens};
+use super::sampling::known;
+use super::{Ask, Shape};
 use crate::error::ApiError;
 use messages::limits::INFILL_FILES_MAX;
 use messages::{Infill, List, Prompt, SourceFile, Text};
@@ -16,8 +17,9 @@ struct Extra {
 
 pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
     let mut ask = Ask::new(Shape::Infill, fields)?;
-    ask.max_tokens = tokens(fields, "n_predict")?.or(tokens(fields, "max_tokens")?);
-    ask.stops = stops(fields, "stop")?;
+    ask.parse_max_tokens(fields, "max_tokens")?;
+    ask.parse_max_tokens(fields, "n_predict")?;
+    ask.parse_stops(fields, "stop")?;
     let required = |name| {
         let text = fields.string(name)?.map(Text::from);
         text.ok_or_else(|| fields.wrong(name, "be a string, which may be empty"))
@@ -54,6 +56,8 @@ pub(super) fn between(prefix: Text, suffix: Text) -> Prompt {
 
 /// What llama.cpp's server calls a file without a name.
 const UNNAMED: &str = "tmp";
-pub(super) const KNOWN: &str = "frequency_penalty grammar ignore_eos input_extra input_prefix \
-    input_suffix json_schema logit_bias max_tokens min_p model n_predict presence_penalty prompt \
-    repeat_penalty seed stop stream temperature top_k top_p typical_p";
+pub(super) const KNOWN: &str = known!(
+    "frequency_penalty grammar ignore_eos input_extra input_prefix input_suffix json_schema \
+     logit_bias max_tokens min_p model n_predict presence_penalty prompt repeat_penalty seed stop \
+     stream temperature top_k top_p typical_p"
+);

@@ -3,8 +3,10 @@
 use super::fields::{Fields, Kind, is_empty};
 use super::options::Variables;
 use super::prompt::Conversation;
-use super::{Ask, Shape, chat, infill, options, stops, tokens};
+use super::sampling::{count, known};
+use super::{Ask, Shape, chat, context, infill, options};
 use crate::error::ApiError;
+use messages::preset::Parameter;
 use messages::{Form, Prompt, Role, Text};
 
 pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
@@ -25,19 +27,7 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
         let message = "`images` belongs in a message, or with a prompt that is not `raw`";
         return Err(ApiError::unsupported("images", message));
     }
-    if let Some(options) = fields.object("options", OPTIONS)? {
-        options::check(shape, &options)?;
-        ask.parse_sampling(&options)?;
-        ask.max_tokens = tokens(&options, "num_predict")?;
-        ask.stops = stops(&options, "stop")?;
-    }
-    ask.keep_alive = keep_alive(fields)?;
-    let mut variables = Variables::default();
-    match fields.kind("think") {
-        Some(Kind::Flag) => variables.think(fields.flag("think")? == Some(true)),
-        Some(_) | None => variables.set_effort(fields, "think"),
-    }
-    ask.set_template_variables(variables)?;
+    read_options(&mut ask, fields)?;
     // A request without a prompt only loads the model, if it is not in memory.
     let asked = if shape == Shape::OllamaChat {
         fields.raw("messages").is_some_and(|all| !is_empty(all))
@@ -50,12 +40,14 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
         // Any prompt will do where no answer is wanted.
         ask.ask_for(Prompt::Raw(Text::from(" ")))?;
         ask.max_tokens = Some(0);
+        ask.given.insert(Parameter::MaxTokens);
         ask.stream = false;
         return Ok(ask);
     }
     ask.truncates = fields.flag("truncate")?.unwrap_or(true);
+    ask.parse_logprobs(fields)?;
     if shape == Shape::OllamaChat {
-        ask.converse(chat::messages(fields)?, chat::tools(fields)?)?;
+        ask.converse(fields, chat::messages(fields)?, chat::tools(fields)?)?;
         return Ok(ask);
     }
     let prompt = fields.string("prompt")?.unwrap_or_default();
@@ -64,13 +56,38 @@ pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
         return Ok(ask);
     }
     let mut conversation = Conversation::default();
+    let mut earlier = context::unpack(fields)?;
     if let Some(system) = fields.string("system")?.filter(|system| !system.is_empty()) {
         conversation.add(Role::System, system);
+        earlier.retain(|(role, _)| *role != Role::System);
+    }
+    for (role, text) in earlier {
+        conversation.add(role, text);
     }
     let marks = conversation.pictures.list(fields, true)?;
     conversation.add(Role::User, marks + &prompt);
     ask.ask_about(conversation)?;
     Ok(ask)
+}
+
+/// Reads `options`, `keep_alive` and `think`.
+fn read_options(ask: &mut Ask, fields: &Fields<'_>) -> Result<(), ApiError> {
+    let mut variables = Variables::default();
+    ask.parse_reasoning(fields, &mut variables);
+    if let Some(options) = fields.object("options", OPTIONS)? {
+        options::check(ask.shape, &options)?;
+        ask.parse_sampling(&options)?;
+        ask.parse_max_tokens(&options, "num_predict")?;
+        ask.parse_stops(&options, "stop")?;
+        ask.parse_reasoning(&options, &mut variables);
+    }
+    ask.keep_alive = keep_alive(fields)?;
+    match fields.kind("think") {
+        Some(Kind::Flag) => variables.think(fields.flag("think")? == Some(true)),
+        Some(Kind::Number) => ask.limit_reasoning(count(fields, "think")),
+        Some(_) | None => variables.set_effort(fields, "think"),
+    }
+    ask.set_template_variables(variables)
 }
 
 fn is_nothing(value: &str) -> bool {
@@ -128,10 +145,14 @@ pub(super) fn keep_alive(fields: &Fields<'_>) -> Result<Option<u64>, ApiError> {
     }
 }
 
-pub(super) const KNOWN: &str = "format images keep_alive messages model options prompt raw stream \
-    suffix system think tools truncate";
-const OPTIONS: &str = "frequency_penalty min_p num_predict presence_penalty repeat_penalty seed \
-    stop temperature top_k top_p typical_p";
+pub(super) const KNOWN: &str = known!(
+    "context format images keep_alive logprobs messages model options prompt raw stream suffix \
+     system think tools top_logprobs truncate"
+);
+const OPTIONS: &str = known!(
+    "frequency_penalty min_p num_predict presence_penalty repeat_penalty seed stop temperature \
+     top_k top_p typical_p"
+);
 
 #[cfg(test)]
 mod tests {

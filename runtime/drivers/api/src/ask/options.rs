@@ -1,46 +1,17 @@
-//! Further options of a request: how tokens are weighted, which format the text has, and what the
-//! model's chat template is told. What is not supported is an error.
+//! Further options of a request: which format the text has, and what the model's chat template is
+//! told. What is not supported is an error.
 
-use super::fields::{Fields, Kind, kind};
+use super::fields::{Fields, Kind};
 use super::gbnf::to_lark;
-use super::{Ask, Shape, millionths};
+use super::{Ask, Shape};
 use crate::error::ApiError;
 use crate::render::quoted;
-use messages::limits::{BIASES_MAX, FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
-use messages::{Form, List, Output, Text, TokenId};
+use messages::limits::{FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
+use messages::{Form, List, Output, Text};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
 
 impl Ask {
-    /// Reads how tokens are weighted, by the parameter names of all servers that clients know.
-    pub(super) fn parse_token_weights(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
-        let options = &mut self.options;
-        // Some clients send -1 for all tokens.
-        if let Some(top_k) = fields.whole("top_k", -1, i32::MAX)? {
-            options.top_k = top_k.max(0).unsigned_abs();
-        }
-        if let Some(min_p) = fields.number("min_p", 0.0, 1.0)? {
-            options.min_p_e6 = Some(millionths(min_p));
-        }
-        let signed = |name| fields.number(name, -2.0, 2.0);
-        if let Some(penalty) = signed("frequency_penalty")? {
-            options.frequency_penalty_e6 = (penalty * 1e6).round() as i32;
-        }
-        if let Some(penalty) = signed("presence_penalty")? {
-            options.presence_penalty_e6 = (penalty * 1e6).round() as i32;
-        }
-        for name in ["repeat_penalty", "repetition_penalty"] {
-            if let Some(penalty) = fields.number(name, 0.01, 10.0)? {
-                let penalty = millionths(penalty);
-                // Many clients always send 1, which changes nothing.
-                options.repeat_penalty_e6 = if penalty == 1_000_000 { 0 } else { penalty };
-            }
-        }
-        options.biases = biases(fields)?;
-        Ok(())
-    }
-
     /// Reads the format of the answer, by the parameter names of the same servers.
     pub(super) fn parse_response_format(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
         if let Some(text) = fields.string("grammar")?.filter(|text| !text.is_empty()) {
@@ -129,7 +100,22 @@ impl Ask {
 
     /// Reads whether the client wants the tokens' probabilities.
     pub(super) fn parse_logprobs(&mut self, fields: &Fields<'_>) -> Result<(), ApiError> {
-        let most = if self.shape == Shape::Chat {
+        let most = if matches!(self.shape, Shape::OllamaChat | Shape::OllamaText) {
+            let wants = fields.lenient("logprobs", Fields::flag) == Some(true);
+            let top = wants.then(|| fields.whole("top_logprobs", 0, SCORES_MAX));
+            top.transpose()?.map(|top| top.unwrap_or(0))
+        } else if self.shape == Shape::Responses {
+            let top = fields.lenient("top_logprobs", |it, name| it.whole(name, 0, SCORES_MAX));
+            let included = |it: &Fields<'_>, name: &str| it.typed::<List<String, 64>>(name, "");
+            let mut wants = top.is_some_and(|top| top > 0);
+            for name in fields.lenient("include", included).into_iter().flatten() {
+                match name == "message.output_text.logprobs" {
+                    true => wants = true,
+                    false => fields.ignore("include"),
+                }
+            }
+            wants.then(|| top.unwrap_or(0))
+        } else if self.shape == Shape::Chat {
             let top = fields.whole("top_logprobs", 0, SCORES_MAX)?;
             let wants = fields.flag("logprobs")? == Some(true);
             if top.is_some_and(|top| top > 0) && !wants {
@@ -138,17 +124,14 @@ impl Ask {
             }
             wants.then(|| top.unwrap_or(0))
         } else if fields.kind("logprobs") == Some(Kind::Flag) {
-            None
+            // This route takes a number, but clients send what the route for chats takes.
+            (fields.flag("logprobs")? == Some(true)).then_some(0)
         } else {
             fields.whole("logprobs", 0, SCORES_MAX)?
         };
         let Some(most) = most else {
             return Ok(());
         };
-        if !self.stops.is_empty() {
-            let message = "`stop` is not supported together with `logprobs`: leave one out";
-            return Err(ApiError::unsupported("stop", message));
-        }
         self.options.output = Output::Scores(u8::try_from(most).unwrap_or(u8::MAX));
         Ok(())
     }
@@ -248,28 +231,6 @@ fn depth(text: &str) -> usize {
     deepest
 }
 
-/// Tokens whose likelihood is changed: by their ids, as an object or as pairs.
-fn biases(fields: &Fields<'_>) -> Result<List<(TokenId, i32), BIASES_MAX>, ApiError> {
-    const NAME: &str = "logit_bias";
-    let must =
-        format_args!("have token ids with a bias from -100 to 100 each, {BIASES_MAX} at most");
-    let pairs: Vec<(u32, f64)> = match fields.kind(NAME) {
-        None => return Ok(List::new()),
-        Some(Kind::Array) => fields.typed(NAME, must)?.unwrap_or_default(),
-        Some(_) => {
-            let given: Option<BTreeMap<u32, f64>> = fields.typed(NAME, must)?;
-            given.into_iter().flatten().collect()
-        }
-    };
-    let biased = |(id, bias): (u32, f64)| {
-        let is_in_range = (-100.0..=100.0).contains(&bias);
-        is_in_range.then(|| (TokenId(id), (bias * 1e6).round() as i32))
-    };
-    let pairs: Option<Vec<_>> = pairs.into_iter().map(biased).collect();
-    let pairs = pairs.and_then(|pairs| List::try_from(pairs).ok());
-    pairs.ok_or_else(|| fields.wrong(NAME, must))
-}
-
 /// The variables that a request sets in the model's chat template: mostly whether the model thinks
 /// first, and how much.
 ///
@@ -307,9 +268,21 @@ impl Variables {
             Some("medium") => "medium",
             Some("high" | "xhigh") => "high",
             Some("max") => "max",
+            Some(_) | None if fields.raw(name).is_some() => return fields.ignore(name),
             Some(_) | None => return,
         };
         self.set("reasoning_effort", effort.into());
+    }
+
+    /// Reads Anthropic's `thinking.type`.
+    pub(super) fn set_mode(&mut self, thinking: &Fields<'_>) {
+        match thinking.lenient("type", Fields::string).as_deref() {
+            Some("enabled") => self.think(true),
+            Some("disabled") => self.think(false),
+            // The model decides.
+            Some("adaptive") | None => {}
+            Some(other) => thinking.ignore_type(other),
+        }
     }
 
     pub(super) fn think(&mut self, thinks: bool) {
@@ -346,11 +319,11 @@ pub(super) fn check(shape: Shape, fields: &Fields<'_>) -> Result<(), ApiError> {
     let own = if shape == Shape::Text { TEXT } else { CHAT };
     for (name, neutral) in COMMON.iter().chain(own) {
         let is_neutral = |value: &RawValue| match *name {
-            // The older parameters for `tools`: a model may answer without them, and does.
-            "functions" => kind(value) == Kind::Array,
             // Ollama takes it from every program, and its engine does not use it.
-            "typical_p" if matches!(shape, Shape::OllamaChat | Shape::OllamaText) => true,
-            "function_call" => matches!(value.get(), "\"none\"" | "\"auto\""),
+            "typical_p" if matches!(shape, Shape::OllamaChat | Shape::OllamaText) => {
+                fields.ignore(name);
+                true
+            }
             "modalities" => {
                 let given: Result<[&str; 1], _> = serde_json::from_str(value.get());
                 given.is_ok_and(|given| given == ["text"])
@@ -376,12 +349,7 @@ const COMMON: &[(&str, &str)] = &[
     ("ignore_eos", "false"),
     ("min_tokens", "0"),
 ];
-const CHAT: &[(&str, &str)] = &[
-    ("functions", "a list"),
-    ("function_call", "\"none\" or \"auto\""),
-    ("modalities", "[\"text\"]"),
-    ("audio", "null"),
-];
+const CHAT: &[(&str, &str)] = &[("modalities", "[\"text\"]"), ("audio", "null")];
 const TEXT: &[(&str, &str)] = &[("best_of", "1"), ("echo", "false")];
 
 const GIVEN: &str = "chat_template_kwargs";

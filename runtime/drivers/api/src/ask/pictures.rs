@@ -24,7 +24,10 @@ impl Pictures {
         match source(part) {
             Ok((param, text)) => self.add(&param, &text, is_asked),
             Err(error) if is_asked => Err(error),
-            Err(_) => Ok(Attachment::UNSEEN.to_owned()),
+            Err(_) => {
+                part.ignore("url");
+                Ok(Attachment::UNSEEN.to_owned())
+            }
         }
     }
 
@@ -78,10 +81,12 @@ impl Pictures {
 fn source(part: &Fields<'_>) -> Result<(String, String), ApiError> {
     let (fields, name) = match (part.kind("image_url"), part.kind("source")) {
         (Some(Kind::Object), _) => (Some(part.within("image_url", "url")?), "url"),
-        (None, Some(Kind::Object)) => (Some(part.within("source", "data")?), "data"),
+        (None, Some(Kind::Object)) => (Some(part.within("source", "data type")?), "data"),
         _ => (None, "image_url"),
     };
     let fields = fields.as_ref().unwrap_or(part);
+    // The bytes tell the type.
+    fields.raw("type");
     let (param, text) = (fields.path(name), fields.string(name)?);
     let text = text.ok_or_else(|| ApiError::value(&param, NOT_FETCHED))?;
     Ok((param, text))

@@ -2,10 +2,11 @@
 
 use super::fields::{Fields, Kind};
 use super::options::Variables;
-use super::prompt::{Choice, Conversation, Tools};
-use super::{Ask, Shape, chat, tokens};
+use super::prompt::Conversation;
+use super::sampling::known;
+use super::tools::{Tools, custom_arguments, qualified_name};
+use super::{Ask, Shape, chat};
 use crate::error::ApiError;
-use crate::render::quoted;
 use messages::Role;
 
 pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
@@ -19,6 +20,15 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
             return Err(ApiError::unsupported(name, &message));
         }
     }
+    if fields.kind("prompt") == Some(Kind::Object) {
+        let message = "mesh-node does not store prompts: send the text as `instructions`";
+        return Err(ApiError::unsupported("prompt", message));
+    }
+    ask.truncates = chat::id(fields, "truncation").as_deref() == Some("auto");
+    let mut tools = Tools::default();
+    tools.read_flat(fields)?;
+    tools.several = fields.flag("parallel_tool_calls")?;
+    chat::read_choice(fields, "tool_choice", &mut tools)?;
     ask.parse_format_object(&fields.within("text", "format")?, "format")?;
     let mut conversation = Conversation::default();
     if let Some(instructions) = fields.string("instructions")? {
@@ -28,7 +38,7 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
         Some(Kind::Array) => {
             let items = chat::list(fields, "input", ITEM)?;
             for (at, item) in items.iter().enumerate() {
-                read(item, at + 1 == items.len(), &mut conversation)?;
+                read(item, at + 1 == items.len(), &mut conversation, &mut tools)?;
             }
         }
         Some(_) | None => {
@@ -36,10 +46,11 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
             conversation.add(Role::User, text.unwrap_or_default());
         }
     }
-    ask.converse(conversation, tools(fields)?)?;
-    ask.max_tokens = tokens(fields, "max_output_tokens")?;
+    ask.converse(fields, conversation, tools)?;
+    ask.parse_max_tokens(fields, "max_output_tokens")?;
+    ask.parse_logprobs(fields)?;
     let mut variables = Variables::default();
-    variables.set_effort(&fields.within("reasoning", "effort")?, "effort");
+    ask.parse_reasoning(fields, &mut variables);
     ask.set_template_variables(variables)?;
     for name in ECHOED.split(' ') {
         if let Ok(Some(value)) = fields.typed(name, "") {
@@ -49,28 +60,35 @@ pub(super) fn ask(fields: &Fields<'_>) -> Result<Ask, ApiError> {
     Ok(ask)
 }
 
-fn read(item: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<(), ApiError> {
+fn read<'a>(
+    item: &Fields<'a>,
+    is_last: bool,
+    into: &mut Conversation,
+    tools: &mut Tools<'a>,
+) -> Result<(), ApiError> {
     match item.string("type")?.as_deref() {
         Some("message") | None => {
             let role = chat::role(item)?;
             let text = text(item, "content", is_last, into)?;
             into.add(role, text);
         }
-        Some("function_call") => {
-            let name = item.string("name")?.unwrap_or_default();
-            let arguments = item.string("arguments")?.unwrap_or_default();
+        Some(kind @ ("function_call" | "custom_tool_call")) => {
+            let arguments = match kind {
+                "function_call" => item.string("arguments")?.unwrap_or_default(),
+                _ => custom_arguments(item)?,
+            };
+            let name = qualified_name(item)?.unwrap_or_default();
             into.call(&name, &arguments, chat::id(item, "call_id"));
         }
         Some("function_call_output" | "custom_tool_call_output") => {
-            let id = chat::id(item, "call_id");
+            let (id, tool) = (
+                chat::id(item, "call_id"),
+                qualified_name(item).ok().flatten(),
+            );
             let output = text(item, "output", false, into)?;
-            into.result(&output, id.as_deref());
+            into.result(output, id.as_deref(), tool.as_deref());
         }
-        Some("custom_tool_call") => {
-            let name = item.string("name")?.unwrap_or_default();
-            let input = quoted(&item.string("input")?.unwrap_or_default());
-            into.call(&name, &input, chat::id(item, "call_id"));
-        }
+        Some("additional_tools" | "tool_search_output") => tools.read_flat(item)?,
         Some("item_reference") => {
             let message = "mesh-node does not store items: send each one in full";
             return Err(ApiError::unsupported(&item.path("type"), message));
@@ -78,17 +96,18 @@ fn read(item: &Fields<'_>, is_last: bool, into: &mut Conversation) -> Result<(),
         Some("reasoning") => {
             // A summary stands for the rest where a server keeps that to itself.
             for name in ["content", "summary"] {
-                let parts = chat::list(item, name, "text type").unwrap_or_default();
+                let parts = chat::list(&item.peek(), name, "text").unwrap_or_default();
                 let texts = parts.iter().filter_map(|part| chat::id(part, "text"));
                 let texts: Vec<String> = texts.collect();
                 if !texts.is_empty() {
+                    item.raw(name);
                     into.think(&texts.join("\n"));
                     break;
                 }
             }
         }
         // Other tools run elsewhere.
-        Some(_) => {}
+        Some(other) => item.ignore_type(other),
     }
     Ok(())
 }
@@ -106,32 +125,12 @@ fn text(
     }
 }
 
-fn tools<'a>(fields: &Fields<'a>) -> Result<Tools<'a>, ApiError> {
-    let mut tools = Tools::default();
-    for tool in chat::list(fields, "tools", "description name parameters type")? {
-        // Tools of other types run at OpenAI, or want an answer of another form than JSON.
-        if tool.string("type")?.as_deref() == Some("function") {
-            tools.read(&tool, "parameters")?;
-        }
-    }
-    tools.several = fields.flag("parallel_tool_calls")?;
-    if chat::allowed(fields, &mut tools)? {
-        return Ok(tools);
-    }
-    tools.choice = match fields.kind("tool_choice") {
-        Some(Kind::Object) => {
-            let chosen = fields.within("tool_choice", "name")?;
-            chosen.string("name")?.map_or(Choice::Auto, Choice::One)
-        }
-        Some(_) | None => chat::choice(fields)?,
-    };
-    Ok(tools)
-}
-
 /// The settings of a request that its answer repeats.
 const ECHOED: &str = "instructions max_output_tokens metadata parallel_tool_calls reasoning \
     temperature text tool_choice tools top_p";
-pub(super) const KNOWN: &str = "conversation input instructions max_output_tokens metadata model \
-    parallel_tool_calls previous_response_id reasoning stream temperature text tool_choice tools \
-    top_p";
-const ITEM: &str = "arguments call_id content input name output role summary type";
+pub(super) const KNOWN: &str = known!(
+    "conversation include input instructions max_output_tokens metadata model parallel_tool_calls \
+     previous_response_id prompt reasoning stream temperature text tool_choice tools top_logprobs \
+     top_p truncation"
+);
+const ITEM: &str = "arguments call_id content input name namespace output role summary tools type";

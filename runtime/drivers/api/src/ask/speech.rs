@@ -41,6 +41,11 @@ impl Ask {
             Label::try_from(field("model")).map_err(|_| wrong("model", "a model's name"))?;
         let mut ask = Self::plain(Shape::Transcript(form), model);
         ask.stream = flag("stream")?;
+        for name in fields.keys().filter_map(|it| it.split('[').next()) {
+            if KNOWN.split(' ').all(|it| it != name) {
+                ask.ignored.add(name);
+            }
+        }
         let temperature = match field("temperature") {
             "" => Some(0.0),
             text => text.parse().ok().filter(|it| (0.0..=1.0).contains(it)),
@@ -153,6 +158,8 @@ pub(super) fn no_form() -> ApiError {
     ApiError::new(400, "invalid_body", message)
 }
 
+const KNOWN: &str =
+    "diarize language model prompt response_format stream temperature timestamp_granularities";
 const GRANULARITIES: &str = "timestamp_granularities";
 /// The API has a dozen.
 const FIELDS_MAX: usize = 64;

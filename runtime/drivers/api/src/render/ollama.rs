@@ -1,20 +1,26 @@
 //! Answers of Ollama's API: an object in each line.
 
+use super::scores::Lines;
 use super::{Answer, Completed, Ending, Events};
-use crate::ask::Shape;
+use crate::ask::{Shape, pack_context};
 use crate::error::ApiError;
-use crate::parts::{Call, Part, Whole};
-use messages::{EndReason, Micros, Wall};
+use crate::parts::{Part, Reader, Whole};
+use messages::{EndReason, Micros, Prompt, Wall};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 pub(super) fn whole(completed: &Completed) -> Value {
-    last(&completed.answer, &completed.parts(), completed.ending)
+    let (answer, parts) = (&completed.answer, completed.parts());
+    let mut last = line(answer, completed.ending.at, &parts, 0);
+    if let Some(logprobs) = completed.logprobs() {
+        last["logprobs"] = logprobs.into();
+    }
+    finish(last, answer, &parts.text, completed.ending)
 }
 
 pub(super) fn unloaded(answer: &Answer, stays: Option<&str>) -> Value {
-    let mut line = line(answer, answer.created, &Whole::default());
+    let mut line = line(answer, answer.created, &Whole::default(), 0);
     line["done"] = true.into();
     line["done_reason"] = stays.map_or("unload", |_| "load").into();
     if let Some(why) = stays {
@@ -23,7 +29,8 @@ pub(super) fn unloaded(answer: &Answer, stays: Option<&str>) -> Value {
     line
 }
 
-fn line(answer: &Answer, at: Wall, parts: &Whole) -> Value {
+/// `calls` have come in earlier lines.
+fn line(answer: &Answer, at: Wall, parts: &Whole, calls: usize) -> Value {
     let mut line = json!({ "model": answer.ask.model, "created_at": date(at), "done": false });
     let place = match answer.ask.shape == Shape::OllamaText {
         true => {
@@ -39,18 +46,20 @@ fn line(answer: &Answer, at: Wall, parts: &Whole) -> Value {
         place["thinking"] = parts.thoughts.as_str().into();
     }
     if !parts.calls.is_empty() {
-        place["tool_calls"] = parts.calls.iter().map(called).collect();
+        let all = (calls..).zip(&parts.calls).map(|(at, call)| {
+            let function = json!({ "index": at, "name": call.name, "arguments": call.object() });
+            json!({ "id": answer.call_id(at), "function": function })
+        });
+        place["tool_calls"] = all.collect();
     }
     line
 }
 
-fn called(call: &Call) -> Value {
-    json!({ "function": { "name": call.name, "arguments": call.object() } })
-}
-
-/// The line that ends an answer.
-fn last(answer: &Answer, parts: &Whole, ending: Ending) -> Value {
-    let mut last = line(answer, ending.at, parts);
+/// Makes a line the one that ends an answer with this text.
+fn finish(mut last: Value, answer: &Answer, text: &str, ending: Ending) -> Value {
+    if let Some(Prompt::Chat(messages)) = answer.ask.prompts.first() {
+        last["context"] = pack_context(messages, text).into();
+    }
     let took = took(answer, ending);
     last["done"] = true.into();
     last["done_reason"] = match ending.reason {
@@ -88,19 +97,62 @@ pub(crate) fn date(at: Wall) -> String {
 }
 
 #[derive(Debug)]
-pub(super) struct Stream(pub(super) Answer);
+pub(super) struct Stream {
+    answer: Answer,
+    calls: usize,
+    /// The text so far, if the answer ends with a context.
+    text: String,
+    lines: Option<Lines>,
+    /// The probabilities that no line has reported yet.
+    logprobs: Vec<Value>,
+}
+
+impl Stream {
+    pub(super) fn new(answer: Answer) -> Self {
+        Self {
+            lines: answer.lines(),
+            answer,
+            calls: 0,
+            text: String::new(),
+            logprobs: Vec::new(),
+        }
+    }
+
+    fn line(&mut self, at: Wall, parts: &Whole) -> Value {
+        let mut line = line(&self.answer, at, parts, self.calls);
+        self.calls += parts.calls.len();
+        if !self.logprobs.is_empty() {
+            line["logprobs"] = std::mem::take(&mut self.logprobs).into();
+        }
+        line
+    }
+}
 
 impl Events for Stream {
     fn begin(&mut self, _: &mut Vec<u8>) {}
 
+    fn text(&mut self, text: &str, reader: &mut Reader, out: &mut Vec<u8>) {
+        let Some(lines) = &mut self.lines else {
+            return reader.feed(text, &mut |part| self.part(part, out));
+        };
+        for (text, scored) in lines.feed(text) {
+            self.logprobs.push(scored.of_chat());
+            reader.feed(&text, &mut |part| self.part(part, out));
+        }
+    }
+
     fn part(&mut self, part: Part<'_>, out: &mut Vec<u8>) {
         let mut parts = Whole::default();
         parts.add(part);
-        write_line(&line(&self.0, self.0.created, &parts), out);
+        if !self.answer.ask.prompts.is_empty() {
+            self.text.push_str(&parts.text);
+        }
+        write_line(&self.line(self.answer.created, &parts), out);
     }
 
     fn end(&mut self, ending: Ending, out: &mut Vec<u8>) {
-        write_line(&last(&self.0, &Whole::default(), ending), out);
+        let last = self.line(ending.at, &Whole::default());
+        write_line(&finish(last, &self.answer, &self.text, ending), out);
     }
 
     fn error(&mut self, error: &ApiError, out: &mut Vec<u8>) {
@@ -108,13 +160,13 @@ impl Events for Stream {
     }
 
     fn status(&mut self, status: &str, out: &mut Vec<u8>) {
-        let mut line = line(&self.0, self.0.created, &Whole::default());
+        let mut line = self.line(self.answer.created, &Whole::default());
         line["mesh"] = json!({ "status": status });
         write_line(&line, out);
     }
 
     fn keep_alive(&mut self, out: &mut Vec<u8>) {
-        write_line(&line(&self.0, self.0.created, &Whole::default()), out);
+        write_line(&self.line(self.answer.created, &Whole::default()), out);
     }
 }
 

@@ -1,13 +1,12 @@
-//! Chats and texts of OpenAI's API, also with the probability of each token, as its provider writes
-//! it: see [`messages::Output`].
+//! Chats and texts of OpenAI's API.
 
+use super::scores::{Lines, Scored, of_text};
 use super::{Answer, Completed, Ending, Events, quoted, resumption};
 use crate::ask::Shape;
 use crate::error::ApiError;
 use crate::parts::{Call, Part, Reader, Whole};
 use crate::sse::total;
-use data_encoding::BASE64;
-use messages::{EndReason, NodeId, Output, Usage};
+use messages::{EndReason, NodeId, Usage};
 use serde_json::{Value, json};
 use std::io::Write;
 
@@ -31,37 +30,23 @@ pub(super) fn whole(answer: &Answer, all: &[Completed]) -> Value {
 
 fn choice(completed: &Completed) -> Value {
     let (answer, why) = (&completed.answer, completed.ending.reason);
-    let mut text = completed.text();
-    let mut scored = Vec::new();
-    if is_scored(answer) {
-        scored = Lines::default().feed(&text);
-        text = scored.iter().map(|(text, _)| &**text).collect();
-    }
     let mut choice = match is_text(answer) {
-        true => json!({ "text": text, "finish_reason": reason(why, false) }),
+        true => json!({ "text": completed.plain(), "finish_reason": reason(answer, why, false) }),
         false => {
-            let parts = Whole::read(&text, &answer.ask.tools, why);
+            let parts = completed.parts();
             json!({
                 "message": message(answer, &parts),
-                "finish_reason": reason(why, !parts.calls.is_empty()),
+                "finish_reason": reason(answer, why, !parts.calls.is_empty()),
             })
         }
     };
     choice["index"] = answer.index.into();
-    choice["logprobs"] = match is_scored(answer) {
-        true => logprobs(answer, &scored, 0),
-        false => Value::Null,
-    };
+    choice["logprobs"] = completed.scored().map(|it| logprobs(answer, &it, 0)).into();
     choice
 }
 
 fn is_text(answer: &Answer) -> bool {
     answer.ask.shape == Shape::Text
-}
-
-/// Whether it reports the probabilities of its tokens.
-const fn is_scored(answer: &Answer) -> bool {
-    matches!(answer.ask.options.output, Output::Scores(_))
 }
 
 fn logprobs(answer: &Answer, scored: &[(String, Scored)], offset: usize) -> Value {
@@ -81,7 +66,9 @@ fn message(answer: &Answer, parts: &Whole) -> Value {
     if !parts.thoughts.is_empty() {
         message["reasoning_content"] = parts.thoughts.as_str().into();
     }
-    if !parts.calls.is_empty() {
+    if let Some(call) = parts.calls.first().filter(|_| answer.ask.has_functions) {
+        message["function_call"] = called(answer, 0, call)["function"].take();
+    } else if !parts.calls.is_empty() {
         let calls = parts.calls.iter().enumerate();
         message["tool_calls"] = calls.map(|(at, call)| called(answer, at, call)).collect();
     }
@@ -89,6 +76,10 @@ fn message(answer: &Answer, parts: &Whole) -> Value {
 }
 
 fn called(answer: &Answer, at: usize, call: &Call) -> Value {
+    if let Some(input) = answer.custom_input(call) {
+        let custom = json!({ "name": call.name, "input": input });
+        return json!({ "id": answer.call_id(at), "type": "custom", "custom": custom });
+    }
     json!({
         "id": answer.call_id(at),
         "type": "function",
@@ -104,7 +95,7 @@ pub(super) struct Stream {
     calls: usize,
     /// The bytes that were sent of an unfinished call's arguments.
     sent: Option<usize>,
-    lines: Lines,
+    lines: Option<Lines>,
     /// Tokens that no chunk has reported yet, and where their text begins.
     scored: Vec<(String, Scored)>,
     offset: usize,
@@ -139,10 +130,10 @@ impl Events for Stream {
     }
 
     fn text(&mut self, text: &str, reader: &mut Reader, out: &mut Vec<u8>) {
-        if !is_scored(&self.answer) {
+        let Some(lines) = &mut self.lines else {
             return self.add(text, reader, out);
-        }
-        for (text, scored) in self.lines.feed(text) {
+        };
+        for (text, scored) in lines.feed(text) {
             self.scored.push((text.clone(), scored));
             if !text.is_empty() {
                 self.add(&text, reader, out);
@@ -151,14 +142,30 @@ impl Events for Stream {
     }
 
     fn part(&mut self, part: Part<'_>, out: &mut Vec<u8>) {
+        let has_functions = self.answer.ask.has_functions;
+        let calls = if has_functions {
+            "function_call"
+        } else {
+            "tool_calls"
+        };
+        // The text for a custom tool is known only when its call is whole.
+        let is_custom = |name: &str| self.answer.ask.declared.contains_key(name);
         let (field, value) = match &part {
             Part::Thoughts(text) => ("reasoning_content", quoted(text)),
             Part::Text(text) => ("content", quoted(text)),
-            Part::Arguments { name, more } => ("tool_calls", self.arguments(name, more)),
+            Part::Arguments { .. } | Part::Call(_) if has_functions && self.calls > 0 => return,
+            Part::Arguments { name, .. } if is_custom(name) => return,
+            Part::Arguments { name, more } => (calls, self.arguments(name, more)),
+            Part::Call(call) if is_custom(&call.name) => {
+                let mut whole = called(&self.answer, self.calls, call);
+                whole["index"] = self.calls.into();
+                self.calls += 1;
+                (calls, json!([whole]).to_string())
+            }
             Part::Call(call) => {
                 let rest = self.arguments(&call.name, &call.arguments[self.sent.unwrap_or(0)..]);
                 (self.calls, self.sent) = (self.calls + 1, None);
-                ("tool_calls", rest)
+                (calls, rest)
             }
         };
         self.choice(out, &format!("{{\"{field}\":{value}}}"), None, None);
@@ -166,7 +173,7 @@ impl Events for Stream {
 
     fn end(&mut self, ending: Ending, out: &mut Vec<u8>) {
         let mesh = resumption(ending.resumption);
-        let reason = reason(ending.reason, self.calls > 0);
+        let reason = reason(&self.answer, ending.reason, self.calls > 0);
         self.choice(out, self.nothing(), Some(reason), mesh.as_ref());
         if self.answer.ask.choices == 1 {
             self.finish(ending.usage, mesh.as_ref(), out);
@@ -199,11 +206,11 @@ impl Stream {
             quoted(&answer.fingerprint()),
         );
         Self {
+            lines: answer.lines(),
             answer,
             before,
             calls: 0,
             sent: None,
-            lines: Lines::default(),
             scored: Vec::new(),
             offset: 0,
         }
@@ -223,7 +230,10 @@ impl Stream {
         piece["index"] = self.calls.into();
         piece["function"]["arguments"] = more.into();
         *self.sent.get_or_insert(0) += more.len();
-        json!([piece]).to_string()
+        match self.answer.ask.has_functions {
+            true => piece["function"].to_string(),
+            false => json!([piece]).to_string(),
+        }
     }
 
     fn add(&mut self, text: &str, reader: &mut Reader, out: &mut Vec<u8>) {
@@ -289,9 +299,10 @@ fn id(answer: &Answer) -> String {
     format!("{prefix}-{}", answer.key)
 }
 
-const fn reason(reason: EndReason, calls: bool) -> &'static str {
+const fn reason(answer: &Answer, reason: EndReason, calls: bool) -> &'static str {
     match reason {
         EndReason::Length => "length",
+        EndReason::Stop if calls && answer.ask.has_functions => "function_call",
         EndReason::Stop if calls => "tool_calls",
         EndReason::Stop => "stop",
     }
@@ -304,143 +315,4 @@ fn usage(usage: Usage) -> Value {
         "total_tokens": u64::from(usage.prompt) + u64::from(usage.completion),
         "prompt_tokens_details": { "cached_tokens": usage.cached },
     })
-}
-
-/// A token, and others that were likely in its place.
-#[derive(Clone, Debug, PartialEq)]
-struct Scored {
-    token: Likely,
-    others: Vec<Likely>,
-}
-
-/// A token and the natural logarithm of its probability.
-#[derive(Clone, Debug, PartialEq)]
-struct Likely {
-    bytes: Vec<u8>,
-    score: f64,
-}
-
-/// Reads an answer that has a line for each token, in pieces of any length.
-#[derive(Debug, Default)]
-struct Lines {
-    held: String,
-    /// The beginning of a character whose rest is in the next token.
-    partial: Vec<u8>,
-}
-
-impl Lines {
-    /// The tokens that a piece completes, each with the whole characters that it adds.
-    fn feed(&mut self, text: &str) -> Vec<(String, Scored)> {
-        self.held.push_str(text);
-        let whole = self.held.rfind('\n').map_or(0, |at| at + 1);
-        let rest = self.held.split_off(whole);
-        let lines = std::mem::replace(&mut self.held, rest);
-        let scored = lines.lines().filter_map(Scored::parse);
-        scored
-            .map(|scored| (self.characters(&scored.token.bytes), scored))
-            .collect()
-    }
-
-    fn characters(&mut self, bytes: &[u8]) -> String {
-        self.partial.extend_from_slice(bytes);
-        let valid = match std::str::from_utf8(&self.partial) {
-            Err(error) if error.error_len().is_none() => error.valid_up_to(),
-            Ok(_) | Err(_) => self.partial.len(),
-        };
-        let rest = self.partial.split_off(valid);
-        let whole = std::mem::replace(&mut self.partial, rest);
-        String::from_utf8_lossy(&whole).into_owned()
-    }
-}
-
-impl Scored {
-    /// Reads a line; nothing where it is malformed.
-    fn parse(line: &str) -> Option<Self> {
-        let mut all = line.split(' ').map(Likely::parse);
-        Some(Self {
-            token: all.next()??,
-            others: all.collect::<Option<_>>()?,
-        })
-    }
-
-    /// The token in the format of OpenAI's chat API.
-    fn of_chat(&self) -> Value {
-        let mut value = self.token.json();
-        value["top_logprobs"] = self.others.iter().map(Likely::json).collect();
-        value
-    }
-}
-
-impl Likely {
-    fn parse(text: &str) -> Option<Self> {
-        let (bytes, score) = text.split_once(':')?;
-        Some(Self {
-            bytes: BASE64.decode(bytes.as_bytes()).ok()?,
-            // JSON has no infinite numbers.
-            score: score.parse::<f64>().ok()?.clamp(LEAST, 0.0),
-        })
-    }
-
-    fn text(&self) -> String {
-        String::from_utf8_lossy(&self.bytes).into_owned()
-    }
-
-    fn json(&self) -> Value {
-        json!({ "token": self.text(), "logprob": self.score, "bytes": self.bytes })
-    }
-}
-
-/// The tokens of a text in the format of OpenAI's older API. `offset` is where the text begins.
-fn of_text(scored: &[(String, Scored)], mut offset: usize) -> Value {
-    let mut offsets = Vec::new();
-    for (text, _) in scored {
-        offsets.push(offset);
-        offset += text.chars().count();
-    }
-    let tokens = scored.iter().map(|(_, scored)| scored);
-    let likely = |scored: &Scored| {
-        // The token itself is one of them, however unlikely it was.
-        let others = scored.others.iter().chain([&scored.token]);
-        Value::from_iter(others.map(|other| (other.text(), other.score)))
-    };
-    json!({
-        "tokens": tokens.clone().map(|it| it.token.text()).collect::<Vec<_>>(),
-        "token_logprobs": tokens.clone().map(|it| it.token.score).collect::<Vec<_>>(),
-        "top_logprobs": tokens.map(likely).collect::<Vec<_>>(),
-        "text_offset": offsets,
-    })
-}
-
-/// The score that is reported for a token that could not be drawn.
-const LEAST: f64 = -9_999.0;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tokens_come_with_their_text_however_the_lines_are_cut() {
-        // "a", then the two halves of "\u{e4}", then a malformed line.
-        let text = "YQ==:-0.50000 YQ==:-0.50000 Yg==:-1.00000\nww==:-0.10000\npA==:-inf\nno\n";
-        for length in 1..=text.len() {
-            let mut lines = Lines::default();
-            let pieces: Vec<String> = text
-                .as_bytes()
-                .chunks(length)
-                .map(|piece| String::from_utf8(piece.to_vec()).unwrap())
-                .collect();
-            let read: Vec<_> = pieces.iter().flat_map(|piece| lines.feed(piece)).collect();
-            let texts: Vec<&str> = read.iter().map(|(text, _)| &**text).collect();
-            assert_eq!(texts, ["a", "", "\u{e4}"]);
-            let first = read[0].1.of_chat();
-            assert_eq!(first["logprob"], -0.5);
-            assert_eq!(first["top_logprobs"][1]["token"], "b");
-            let all = of_text(&read, 7);
-            assert_eq!(all["text_offset"], json!([7, 8, 8]));
-            assert_eq!(all["token_logprobs"], json!([-0.5, -0.1, LEAST]));
-            assert_eq!(all["top_logprobs"][0]["b"], -1.0);
-            // The token itself, though it was not among the likeliest.
-            assert_eq!(all["top_logprobs"][1]["\u{fffd}"], -0.1);
-        }
-    }
 }

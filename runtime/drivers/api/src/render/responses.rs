@@ -1,8 +1,9 @@
 //! Responses of OpenAI's newer API.
 
+use super::scores::Lines;
 use super::{Answer, Completed, Ending, Events, write_event};
 use crate::error::ApiError;
-use crate::parts::{Call, Part};
+use crate::parts::{Call, Part, Reader};
 use messages::{EndReason, Usage};
 use serde_json::{Value, json};
 
@@ -17,7 +18,11 @@ pub(super) fn whole(completed: &Completed) -> Value {
             true => status(completed.ending.reason),
             false => "completed",
         };
-        items.push(Kind::Text.item(answer, items.len(), &parts.text, status));
+        let mut item = Kind::Text.item(answer, items.len(), &parts.text, status);
+        if let Some(logprobs) = completed.logprobs() {
+            item["content"][0]["logprobs"] = logprobs.into();
+        }
+        items.push(item);
     }
     for (at, call) in parts.calls.iter().enumerate() {
         items.push(called(answer, items.len(), at, call));
@@ -72,14 +77,22 @@ fn usage(usage: Usage) -> Value {
 }
 
 fn called(answer: &Answer, at: usize, number: usize, call: &Call) -> Value {
-    json!({
+    let declared = answer.ask.declared.get(&call.name);
+    let mut item = json!({
         "type": "function_call",
         "id": item_id(answer, "fc", at),
         "call_id": answer.call_id(number),
-        "name": call.name,
-        "arguments": call.arguments,
+        "name": declared.map_or(&call.name, |it| &it.name),
         "status": "completed",
-    })
+    });
+    if let Some(namespace) = declared.and_then(|it| it.namespace.as_deref()) {
+        item["namespace"] = namespace.into();
+    }
+    match answer.custom_input(call) {
+        Some(input) => (item["type"], item["input"]) = ("custom_tool_call".into(), input.into()),
+        None => item["arguments"] = call.arguments.as_str().into(),
+    }
+    item
 }
 
 fn item_id(answer: &Answer, sort: &str, at: usize) -> String {
@@ -143,6 +156,9 @@ pub(super) struct Stream {
     /// The bytes that were sent of an unfinished call's arguments.
     sent: Option<usize>,
     events: u64,
+    lines: Option<Lines>,
+    /// The probabilities of the open item's tokens, and how many of them were sent.
+    logprobs: (Vec<Value>, usize),
 }
 
 impl Events for Stream {
@@ -153,10 +169,20 @@ impl Events for Stream {
         }
     }
 
+    fn text(&mut self, text: &str, reader: &mut Reader, out: &mut Vec<u8>) {
+        let Some(lines) = &mut self.lines else {
+            return reader.feed(text, &mut |part| self.part(part, out));
+        };
+        for (text, scored) in lines.feed(text) {
+            self.logprobs.0.push(scored.of_chat());
+            reader.feed(&text, &mut |part| self.part(part, out));
+        }
+    }
+
     fn part(&mut self, part: Part<'_>, out: &mut Vec<u8>) {
         match part {
-            Part::Thoughts(text) => self.text(Kind::Thoughts, &text, out),
-            Part::Text(text) => self.text(Kind::Text, &text, out),
+            Part::Thoughts(text) => self.add(Kind::Thoughts, &text, out),
+            Part::Text(text) => self.add(Kind::Text, &text, out),
             Part::Arguments { name, more } => self.arguments(name, more, out),
             Part::Call(call) => self.call(&call, out),
         }
@@ -186,8 +212,10 @@ impl Events for Stream {
 }
 
 impl Stream {
-    pub(super) const fn new(answer: Answer) -> Self {
+    pub(super) fn new(answer: Answer) -> Self {
         Self {
+            lines: answer.lines(),
+            logprobs: (Vec::new(), 0),
             answer,
             done: Vec::new(),
             open: None,
@@ -204,7 +232,7 @@ impl Stream {
         write_event(&event, out);
     }
 
-    fn text(&mut self, kind: Kind, more: &str, out: &mut Vec<u8>) {
+    fn add(&mut self, kind: Kind, more: &str, out: &mut Vec<u8>) {
         if self.open.as_ref().is_none_or(|(open, _)| *open != kind) {
             self.close("completed", out);
             self.open = Some((kind, String::new()));
@@ -235,7 +263,13 @@ impl Stream {
         // The macro would copy the text once more for each token.
         event[field] = value;
         if !is_part {
-            event["logprobs"] = json!([]);
+            let (all, sent) = &mut self.logprobs;
+            let from = if field == "delta" {
+                std::mem::replace(sent, all.len())
+            } else {
+                0
+            };
+            event["logprobs"] = all[from..].into();
         }
         self.event(name, event, out);
     }
@@ -253,7 +287,12 @@ impl Stream {
             kind.part(&text),
             out,
         );
-        let item = kind.item(&self.answer, self.done.len(), &text, status);
+        let mut item = kind.item(&self.answer, self.done.len(), &text, status);
+        let (all, sent) = &mut self.logprobs;
+        let logprobs = Vec::from_iter(all.drain(..std::mem::take(sent)));
+        if self.lines.is_some() && kind == Kind::Text {
+            item["content"][0]["logprobs"] = logprobs.into();
+        }
         self.item_done(item, out);
     }
 
@@ -268,6 +307,10 @@ impl Stream {
             self.event("response.output_item.added", event, out);
         }
         *self.sent.get_or_insert(0) += more.len();
+        // The text for a custom tool is known only when its call is whole.
+        if (self.answer.ask.declared.get(name)).is_some_and(|it| it.is_custom) {
+            return;
+        }
         let id = item_id(&self.answer, "fc", at);
         let event = json!({ "item_id": id, "output_index": at, "delta": more });
         self.event("response.function_call_arguments.delta", event, out);
@@ -278,9 +321,21 @@ impl Stream {
         let at = self.done.len();
         let done = called(&self.answer, at, self.calls, call);
         (self.calls, self.sent) = (self.calls + 1, None);
-        let event =
-            json!({ "item_id": done["id"], "output_index": at, "arguments": call.arguments });
-        self.event("response.function_call_arguments.done", event, out);
+        let mut event = |name: &str, field: &str, value: &Value| {
+            let event = json!({ "item_id": done["id"], "output_index": at, field: value });
+            self.event(name, event, out);
+        };
+        match done.get("input") {
+            Some(input) => {
+                event("response.custom_tool_call_input.delta", "delta", input);
+                event("response.custom_tool_call_input.done", "input", input);
+            }
+            None => event(
+                "response.function_call_arguments.done",
+                "arguments",
+                &done["arguments"],
+            ),
+        }
         self.item_done(done, out);
     }
 

@@ -69,14 +69,14 @@ async fn what_a_client_asks_is_what_the_worker_is_asked() {
                 { "type": "text", "text": "say " }, { "type": "text", "text": "x" },
             ]},
         ],
-        "temperature": 0.25, "top_p": 0.5, "seed": -1, "max_tokens": 3,
+        "temperature": 0.25, "top_p": 0.5, "seed": -2, "max_tokens": 3,
         "max_completion_tokens": 9,
     });
     let job = stage.job_of(CHAT, &body).await;
     let expected = Sampling {
         temperature_e6: 250_000,
         top_p_e6: 500_000,
-        seed: u64::MAX,
+        seed: u64::MAX - 1,
     };
     assert_eq!(job.sampling, expected);
     assert_eq!(job.max_tokens, Some(9));
@@ -208,8 +208,12 @@ async fn clients_learn_how_likely_tokens_were() {
         scored.as_array()
     });
     assert_eq!(scored.flatten().count(), 2);
-    let both = json!({ "prompt": "x", "logprobs": 1, "stop": "y" });
-    assert_eq!(stage.post(TEXT, &both).await.status(), 400);
+    let both = json!({ "prompt": "say YQ==:-1\n|Yg==:-1\n", "logprobs": 1, "stop": "b" });
+    let stopped = &stage.told(TEXT, &both).await["choices"][0];
+    assert_eq!(
+        (&stopped["text"], &stopped["logprobs"]["tokens"]),
+        (&json!("a"), &json!(["a"]))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -23,7 +23,7 @@ fn read(shape: Shape, body: &Value) -> Result<Ask, String> {
 }
 
 /// Reads a request with these fields too.
-fn with(shape: Shape, fields: &Value) -> Result<Ask, String> {
+pub(super) fn with(shape: Shape, fields: &Value) -> Result<Ask, String> {
     let mut body = base(shape);
     for (name, value) in fields.as_object().expect("fields") {
         body[name] = value.clone();
@@ -57,7 +57,11 @@ fn check(shapes: &[Shape], table: &Value) {
                 .as_array()
                 .map(|values| values.iter().chain([&Value::Null]));
             for value in ignored.into_iter().flatten() {
-                let ask = parse(*shape, name, value);
+                let ask = parse(*shape, name, value).map(|ask| Ask {
+                    given: plain.given,
+                    ignored: plain.ignored.clone(),
+                    ..ask
+                });
                 assert_eq!(ask.as_ref(), Ok(&plain), "{name}: {value}");
             }
             for value in row[2].as_array().into_iter().flatten() {
@@ -74,7 +78,7 @@ const TEXT: &[Shape] = &[Shape::Text];
 
 #[test]
 fn values_that_change_nothing_are_taken_and_wrong_ones_named() {
-    let (biases, stops, long) = (vec![[1, 1]; 301], vec!["x"; 17], "x".repeat(200_000));
+    let (biases, stops, long) = (vec![[1, 1]; 301], vec!["x"; 129], "x".repeat(200_000));
     let both = json!([
         ["n", [1, 1.0], [0, 17, "1", 1.5]],
         ["presence_penalty", [0, 0.0], [2.5, -3, "0", []]],
@@ -85,8 +89,8 @@ fn values_that_change_nothing_are_taken_and_wrong_ones_named() {
         ["top_p", [], ["1", true, [], {}, -0.1, 1.1]],
         ["max_tokens", [], [-2, 1.5, "5"]],
         ["max_completion_tokens", [], [-2, 1.5, "5"]],
-        ["seed", [], [1.5, "1", 1e30, []]],
-        ["stop", [[]], ["", ["a", ""], stops, "x".repeat(257), 1, [1]]],
+        ["seed", [-1, u32::MAX], [1.5, "1", 1e30, []]],
+        ["stop", [[], "", [""]], [stops, "x".repeat(257), 1, [1]]],
         ["stream", [], ["true", 1]],
         ["stream_options", [], [{ "include_usage": true }, 1, []]],
         ["model", null, ["", 1, ["m"], null]],
@@ -315,8 +319,8 @@ fn prompts_are_texts() {
         assert_eq!(refused, Err(format!("messages[0]{place}")));
     }
     let lone = br#"{"model":"m","prompt":"\ud800"}"#;
-    let error = Ask::parse(Shape::Text, lone).expect_err("half a character");
-    assert_eq!(error.param.as_deref(), Some("prompt"));
+    let read = Ask::parse(Shape::Text, lone).expect("half a character");
+    assert_eq!(*read.prompts[0].texts()[0], "\u{fffd}".into());
 }
 
 #[test]

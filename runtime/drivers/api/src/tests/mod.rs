@@ -10,6 +10,7 @@ mod costs;
 mod errors;
 mod hostile;
 mod media;
+mod parameters;
 mod probes;
 mod snapshot;
 mod stage;

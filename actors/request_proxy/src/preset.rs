@@ -1,0 +1,55 @@
+//! Makes a job of the request: with the model's defaults, and as its provider can take it.
+
+use crate::RequestProxy;
+use crate::log::Log;
+use crate::text::Pipeline;
+use messages::limits::PROMPT_BYTES_MAX;
+use messages::preset::Preset;
+use messages::request_proxy::{Failure, Seed};
+use messages::router::Choice;
+use messages::{Job, JobLevel};
+
+impl RequestProxy {
+    /// The request as providers get it.
+    pub(crate) fn request(&self) -> &Seed {
+        let resolved = self.resolved.as_ref().and_then(|(_, it)| it.as_deref());
+        resolved.unwrap_or(&self.seed)
+    }
+
+    /// Fits a job to a provider of this level.
+    pub(crate) fn adapt(&mut self, job: &mut Job, level: JobLevel) {
+        if level == JobLevel::Plain {
+            // The options of a preset would make it refuse what the client's request allows.
+            job.options.clone_from(&self.seed.options);
+        }
+        // Whoever resumes an answer must read the prompt that it began with.
+        if self.log.is_empty() {
+            self.describes_all_tools = level < JobLevel::Controls;
+        }
+        if self.describes_all_tools {
+            job.describe_deferred_tools();
+        }
+    }
+
+    /// Takes the defaults that come with a choice, unless its model's are known. The model can
+    /// change only until a provider has accepted the job.
+    pub(crate) fn resolve(&mut self, choice: &Choice) -> Result<(), Failure> {
+        let model = choice.advert.model;
+        if self.first.is_some() || self.resolved.as_ref().is_some_and(|it| it.0 == model) {
+            return Ok(());
+        }
+        let filled = (choice.preset != Preset::default()).then(|| {
+            let mut seed = Box::new(self.seed.clone());
+            choice.preset.fill(&mut seed);
+            seed
+        });
+        self.resolved = Some((model, filled));
+        let seed = self.request();
+        if seed.prompt.len() > PROMPT_BYTES_MAX {
+            let (context, prompt) = (choice.advert.context, seed.prompt.estimated_tokens());
+            return Err(Failure::ContextExceeded { context, prompt });
+        }
+        (self.log, self.text) = (Log::new(seed.max_tokens), Pipeline::of(seed));
+        Ok(())
+    }
+}

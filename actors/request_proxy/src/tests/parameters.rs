@@ -1,0 +1,156 @@
+//! Stop strings, the model's defaults, and providers that drop parameters.
+
+use super::{Rig, choice, peer, seed};
+use crate::text::Pipeline;
+use messages::preset::{Parameter, Preset};
+use messages::request_proxy::Seed;
+use messages::router::Choice;
+use messages::{ChatMessage, JobLevel, Label, List, Output, Prompt, Role};
+
+fn chat(stop: &str) -> Seed {
+    let (role, content) = (Role::User, "Hi".into());
+    Seed {
+        prompt: Prompt::Chat(List::truncated([ChatMessage { role, content }])),
+        stops: List::truncated([Label::truncated(stop)]),
+        ..seed()
+    }
+}
+
+/// Checks the output for an answer that comes in pieces of any length.
+#[track_caller]
+fn check(seed: &Seed, answer: &str, expected: &str) {
+    for length in 1..=answer.len() {
+        let (mut pipeline, mut out) = (Pipeline::of(seed), String::new());
+        if !(answer.as_bytes().chunks(length)).any(|it| pipeline.feed(it, &mut out)) {
+            out += &pipeline.finish();
+        }
+        assert_eq!(out, expected, "{length}");
+    }
+}
+
+#[test]
+fn a_stop_string_ends_the_answer_and_not_the_reasoning() {
+    let thought = "<think>Then END.</think>";
+    check(
+        &chat("END"),
+        &format!("{thought}4 END more"),
+        &format!("{thought}4 "),
+    );
+    check(
+        &chat("\n"),
+        "<think>\na\n</think>\n\n4\n5",
+        "<think>\na\n</think>\n\n4",
+    );
+    check(&chat("END"), "4 <think> END", "4 <think> ");
+    check(&chat("<th"), "<thing>", "");
+    check(&chat("END"), "<th", "<th");
+    check(&chat("</think>"), &format!("{thought}4"), thought);
+    let text = Seed {
+        prompt: seed().prompt,
+        ..chat("END")
+    };
+    check(&text, thought, "<think>Then ");
+}
+
+#[test]
+fn a_stop_string_cuts_the_tokens_that_come_with_probabilities() {
+    let mut seed = chat("bc");
+    seed.options.output = Output::Scores(0);
+    // The tokens are "x", "ab" and "c", or "d".
+    check(&seed, "eA==:-1\nYWI=:-2\nYw==:-3\n", "eA==:-1\nYQ==:-2\n");
+    let whole = "eA==:-1\nYWI=:-2\nZA==:-3\n";
+    check(&seed, whole, whole);
+}
+
+#[test]
+fn defaults_are_resolved_once_so_every_provider_gets_the_same_job() {
+    let with = |via, temperature| {
+        let mut preset = Preset {
+            system: format!("At {temperature}").into(),
+            ..Preset::default()
+        };
+        preset.of_file.set(Parameter::Temperature, temperature);
+        preset.of_file.set(Parameter::TopP, 0.1);
+        Ok(Choice {
+            preset,
+            ..choice(via)
+        })
+    };
+    let mut seed = chat("never");
+    seed.given.insert(Parameter::TopP);
+    let mut rig = Rig::new(seed);
+    rig.routed(with(peer(1), 0.5));
+    rig.opened(1);
+    rig.accept();
+    rig.stream_tokens(0..3);
+    rig.stream_ended();
+    rig.routed(with(peer(2), 1.5));
+    let [(_, first), (_, second)] = &rig.jobs[..] else {
+        panic!("{:?}", rig.jobs)
+    };
+    let sampling = first.sampling;
+    assert_eq!(
+        (sampling.temperature_e6, sampling.top_p_e6),
+        (500_000, 1_000_000)
+    );
+    assert_eq!(*first.prompt.texts()[0], "At 0.5".into());
+    assert_eq!((second.sampling, &second.prompt), (sampling, &first.prompt));
+}
+
+#[test]
+fn the_client_learns_what_a_released_provider_drops() {
+    let mut seed = seed();
+    seed.options.controls.reasoning_budget = Some(9);
+    let mut rig = Rig::new(seed);
+    let query = rig.query.as_ref().unwrap();
+    assert_eq!(
+        (query.level, query.preferred_level),
+        (JobLevel::Plain, JobLevel::Controls)
+    );
+    rig.accepted(peer(1));
+    rig.stream_tokens(0..3);
+    rig.stream_ended();
+    assert!(rig.ignored.is_empty());
+    rig.routed(Ok(Choice {
+        level: JobLevel::Tasks,
+        ..choice(peer(2))
+    }));
+    rig.opened(2);
+    rig.accept();
+    assert_eq!(rig.ignored, ["budget_tokens"]);
+}
+
+#[test]
+fn an_answer_with_deferred_tools_and_a_preset_moves_between_versions_with_one_prompt() {
+    let mut preset = Preset::default();
+    preset.of_file.set(Parameter::TopK, 20.0);
+    for levels in [
+        [JobLevel::Plain, JobLevel::Controls],
+        [JobLevel::Controls, JobLevel::Plain],
+    ] {
+        let (role, content) = (Role::System, messages::tools::TOOLS_CLOSE.into());
+        let mut seed = seed();
+        seed.prompt = Prompt::Chat(List::truncated([ChatMessage { role, content }]));
+        seed.options.controls.deferred_tools = "lamp\n".into();
+        let mut rig = Rig::new(seed);
+        for (at, level) in (1..).zip(levels) {
+            let (preset, via) = (preset.clone(), peer(at as u8));
+            rig.routed(Ok(Choice {
+                level,
+                preset,
+                ..choice(via)
+            }));
+            assert_eq!(rig.job().options.are_needed(), level == JobLevel::Controls);
+            rig.opened(at);
+            rig.accept();
+            rig.stream_tokens(at - 1..at);
+            rig.stream_ended();
+        }
+        let [first, second] = [0, 1].map(|at| &rig.jobs[at].1.prompt);
+        assert_eq!(first, second);
+        assert_eq!(
+            first.texts()[0].0.starts_with(b"lamp"),
+            levels[0] == JobLevel::Plain
+        );
+    }
+}

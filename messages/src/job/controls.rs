@@ -1,0 +1,144 @@
+//! The options that came with version 0.5. A provider that lacks them still answers without them.
+
+use super::bounded;
+use crate::limits::{
+    BREAKER_BYTES_MAX, BREAKERS_MAX, FORM_BYTES_MAX, PROMPT_BYTES_MAX, STOP_TOKEN_BYTES_MAX,
+    STOPS_MAX,
+};
+use crate::tools::TOOLS_CLOSE;
+use crate::{Job, Label, List, Prompt, Text};
+use serde::{Deserialize, Serialize};
+
+/// Each one depends only on the job and the tokens so far, so any provider can resume with it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Controls {
+    /// How many recent tokens the repeat penalty covers; absent: [`Self::REPEAT_LAST_N`].
+    pub repeat_last_n: Option<u32>,
+    /// Penalises tokens that would extend a repeated sequence.
+    pub dry: Option<Dry>,
+    /// Sometimes excludes the likeliest tokens.
+    pub xtc: Xtc,
+    /// The number of reasoning tokens after which the reasoning is closed.
+    pub reasoning_budget: Option<u32>,
+    /// Control tokens whose names are written into the answer, so that a stop string can match.
+    pub stop_tokens: List<Label<STOP_TOKEN_BYTES_MAX>, STOPS_MAX>,
+    /// The JSON schema of an answer that calls no tool.
+    #[serde(deserialize_with = "bounded::<_, FORM_BYTES_MAX>")]
+    pub schema: Text,
+    /// Callable tools that a later message describes instead of the first one, as lines of JSON.
+    #[serde(deserialize_with = "bounded::<_, FORM_BYTES_MAX>")]
+    pub deferred_tools: Text,
+}
+
+/// The DRY sampler. A token that would extend a repeat of `n` tokens loses
+/// `multiplier * base ^ (n - allowed_length)` of its logit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Dry {
+    /// In millionths.
+    pub multiplier_e6: u32,
+    /// In millionths.
+    pub base_e6: u32,
+    /// Shorter repeats are free.
+    pub allowed_length: u32,
+    /// How many recent tokens are searched.
+    pub last_n: u32,
+    /// No repeat reaches across one of these texts.
+    pub breakers: List<Label<BREAKER_BYTES_MAX>, BREAKERS_MAX>,
+}
+
+/// The XTC sampler. Of the tokens above a threshold, only the least likely one stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Xtc {
+    /// The share of positions at which it applies, in millionths.
+    pub probability_e6: u32,
+    /// A token's probability, in millionths.
+    pub threshold_e6: u32,
+}
+
+impl Default for Xtc {
+    /// Off, with llama.cpp's threshold.
+    fn default() -> Self {
+        Self {
+            probability_e6: 0,
+            threshold_e6: 100_000,
+        }
+    }
+}
+
+impl Xtc {
+    /// Whether it can exclude anything: two tokens cannot both be above one half.
+    #[must_use]
+    pub const fn is_on(self) -> bool {
+        self.probability_e6 > 0 && self.threshold_e6 <= 500_000
+    }
+}
+
+impl Controls {
+    /// llama.cpp's default.
+    pub const REPEAT_LAST_N: u32 = 64;
+
+    /// Sets the repeat penalty's window. A negative one is the whole context.
+    pub fn set_repeat_last_n(&mut self, tokens: i64) {
+        let tokens = u32::try_from(tokens).unwrap_or(u32::MAX);
+        self.repeat_last_n = Some(tokens).filter(|it| *it != Self::REPEAT_LAST_N);
+    }
+
+    /// Notes what looks like a control token in these stop strings, such as `<|im_end|>` or
+    /// `[INST]`. Only the provider knows the vocabulary.
+    pub fn find_stop_tokens<'a>(&mut self, stops: impl IntoIterator<Item = &'a str>) {
+        let mut names = Vec::new();
+        for stop in stops {
+            for (at, open) in stop.match_indices(['<', '[']) {
+                let close = stop[at..].find(if open == "<" { '>' } else { ']' });
+                let name = close.and_then(|end| Label::try_from(&stop[at..=at + end]).ok());
+                let name = name.filter(|it| names.len() < STOPS_MAX && !names.contains(it));
+                names.extend(name);
+            }
+        }
+        self.stop_tokens = List::truncated(names);
+    }
+}
+
+impl Job {
+    /// Describes the deferred tools with the others, for a provider that knows only those.
+    pub fn describe_deferred_tools(&mut self) {
+        let lines = std::mem::take(&mut self.options.controls.deferred_tools);
+        let fits = self.prompt.len() + lines.len() <= PROMPT_BYTES_MAX;
+        if let Prompt::Chat(messages) = &mut self.prompt
+            && fits
+            && !lines.is_empty()
+        {
+            let mut all = std::mem::take(messages).into_vec();
+            if let Some(first) = all.first_mut() {
+                let mut text = String::from_utf8_lossy(&first.content.0).into_owned();
+                if let Some(at) = text.rfind(TOOLS_CLOSE) {
+                    text.insert_str(at, &String::from_utf8_lossy(&lines.0));
+                    first.content = text.into();
+                }
+            }
+            *messages = List::truncated(all);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_tokens_are_found_anywhere_in_stop_strings() {
+        let mut controls = Controls::default();
+        let long = format!("<{}>", "x".repeat(STOP_TOKEN_BYTES_MAX));
+        let stops = [
+            "END",
+            "\n<|im_start|>user",
+            "[INST]</s>",
+            "</s>",
+            "a < b",
+            &long,
+        ];
+        controls.find_stop_tokens(stops);
+        let names = Vec::from_iter(controls.stop_tokens.iter().map(|it| &**it));
+        assert_eq!(names, ["<|im_start|>", "[INST]", "</s>"]);
+    }
+}

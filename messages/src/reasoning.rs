@@ -1,0 +1,79 @@
+//! Follows an answer's text to tell the model's reasoning from the answer itself. Pure.
+
+use crate::tools::{THOUGHTS_CLOSE, THOUGHTS_OPEN};
+use serde::{Deserialize, Serialize};
+
+/// Blanks that may come before the reasoning.
+pub const BLANKS_MAX: usize = 64;
+
+/// Where the text so far ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Section {
+    /// Reasoning may still begin.
+    Start {
+        /// The blanks so far.
+        blanks: usize,
+        /// The bytes of the opening tag that followed them.
+        matched: usize,
+    },
+    /// In the reasoning, after so many bytes of the closing tag.
+    Reasoning(usize),
+    /// In the blanks after the reasoning, which no client gets.
+    Gap,
+    /// In the answer itself.
+    Answer,
+}
+
+impl Section {
+    /// Before a chat's first byte.
+    pub const START: Self = Self::Start {
+        blanks: 0,
+        matched: 0,
+    };
+
+    /// The section after one more byte.
+    #[must_use]
+    pub const fn after(self, byte: u8) -> Self {
+        let (open, close) = (THOUGHTS_OPEN.as_bytes(), THOUGHTS_CLOSE.as_bytes());
+        let is_blank = byte.is_ascii_whitespace();
+        match self {
+            Self::Start { blanks, matched } if byte == open[matched] => match matched + 1 {
+                matched if matched < open.len() => Self::Start { blanks, matched },
+                _ => Self::Reasoning(0),
+            },
+            Self::Start { blanks, matched: 0 } if is_blank && blanks < BLANKS_MAX => Self::Start {
+                blanks: blanks + 1,
+                matched: 0,
+            },
+            Self::Reasoning(matched) if byte == close[matched] => match matched + 1 {
+                matched if matched < close.len() => Self::Reasoning(matched),
+                _ => Self::Gap,
+            },
+            // The tag's first byte occurs nowhere else in it.
+            Self::Reasoning(_) => Self::Reasoning((byte == close[0]) as usize),
+            Self::Gap if is_blank => Self::Gap,
+            Self::Start { .. } | Self::Gap | Self::Answer => Self::Answer,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Section;
+
+    #[test]
+    fn reasoning_stands_only_at_the_beginning() {
+        for (text, expected) in [
+            ("\n<think>a", Section::Reasoning(0)),
+            ("<think>a <</th", Section::Reasoning(4)),
+            ("<think>a<</think>\n\n", Section::Gap),
+            ("<think></think> 4", Section::Answer),
+            ("4 <think>", Section::Answer),
+            ("<thing>", Section::Answer),
+            ("< think>", Section::Answer),
+        ] {
+            let section = text.bytes().fold(Section::START, Section::after);
+            assert_eq!(section, expected, "{text}");
+        }
+    }
+}
