@@ -287,3 +287,25 @@ fn what_the_running_node_uses_is_shown_beside_the_configuration() {
         "this name. The models are: plain",
     );
 }
+
+#[test]
+fn stop_strings_and_budgets_follow_the_reasoning_of_each_format_at_another_node() {
+    let a = serve(&["think.gguf", "spread.gguf"]);
+    let b = Node::serve(&Folder::new(), &["--join", &ticket(&a)]);
+    for model in ["think", "spread"] {
+        b.wait_for_model(model, true);
+        let said = |field: &str, value: Value| {
+            let messages = json!([{ "role": "user", "content": "Hi" }]);
+            let body = json!({ "model": model, "messages": messages, field: value });
+            let message = answer(&b.api, &body)["choices"][0]["message"].take();
+            ["reasoning_content", "content"]
+                .map(|it| message[it].as_str().unwrap().trim().to_owned())
+        };
+        assert_eq!(said("stop", json!(["mm", "lo"])), ["Hmm", "Hel"], "{model}");
+        assert_eq!(
+            said("thinking_budget_tokens", json!(1)),
+            ["H", "Hello"],
+            "{model}"
+        );
+    }
+}

@@ -1,10 +1,12 @@
 //! One job: its tokens, how many of them are read, and what was drawn.
 
+use super::budget::Budget;
 use super::calls::Calls;
 use super::form::Held;
 use super::llama::narrow;
 use super::no_calls::NoCalls;
 use super::reader::Reader;
+use super::schema_or_call::SchemaOrCall;
 use super::sight::{Pictures, Shown};
 use super::speculation::TextKind;
 use super::transcript::Turn;
@@ -56,6 +58,11 @@ pub(super) struct Running {
     pub(super) biases: Option<Biases>,
     /// The constraint of its answer; nothing if it is free.
     pub(super) form: Option<Held>,
+    /// Set until the answer has chosen between its schema and a call.
+    pub(super) schema_or_call: Option<SchemaOrCall>,
+    pub(super) budget: Option<Budget>,
+    /// The special tokens whose names the client's stop strings have.
+    pub(super) stop_tokens: Vec<i32>,
     pub(super) output: Output,
     /// Whether the prompt is a chat's: its answer begins without the vocabulary's own blank, unless
     /// it continues a begun answer.
@@ -105,6 +112,9 @@ impl Running {
         let wanted = wanted.and_then(Result::ok).unwrap_or(usize::MAX);
         let end = prompt.saturating_add(wanted);
         let marks = asked.no_calls.as_ref().map(|it| it.marks.clone());
+        let chat = matches!(job.prompt, Prompt::Chat(_));
+        let budget = job.options.controls.reasoning_budget;
+        let budget = budget.filter(|_| chat && !asked.goes_on);
         Self {
             slot: None,
             prompt,
@@ -120,11 +130,15 @@ impl Running {
                 position: 0,
                 top_k: job.options.top_k,
                 min_p_e6: job.options.min_p_e6,
+                xtc: job.options.controls.xtc,
             },
             biases: Biases::new(&job.options),
             form: None,
+            schema_or_call: None,
+            budget: budget.map(|tokens| Budget::new(tokens, asked.thinks)),
+            stop_tokens: Vec::new(),
             output: job.options.output,
-            chat: matches!(job.prompt, Prompt::Chat(_)),
+            chat,
             goes_on: asked.goes_on,
             reader: Reader::new(asked.thinks, asked.calls.is_some()),
             calls: asked.calls,
@@ -186,6 +200,11 @@ impl Running {
         let read = self.read.max(self.read_for_it);
         let is_reading = self.over.is_none() && self.awaits.is_none() && !self.is_decoding();
         (is_reading && self.reported.replace(read) != Some(read)).then(|| narrow(read))
+    }
+
+    /// Whether a form constrains the next token of the answer itself.
+    pub(super) fn is_held(&self) -> bool {
+        self.schema_or_call.is_some() || self.form.as_ref().is_some_and(Held::holds)
     }
 
     /// Whether only the last token is unread.

@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod allocations;
+mod budget;
 mod calls;
 mod chat;
 mod context;
@@ -32,6 +33,7 @@ mod prompt;
 mod reader;
 mod sampling;
 mod sandbox;
+mod schema_or_call;
 mod sequences;
 mod serve;
 mod sight;

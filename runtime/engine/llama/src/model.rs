@@ -1,5 +1,8 @@
 //! One loaded model: its sequences, its computations, its answers.
 
+mod controls;
+
+use super::budget::Budget;
 use super::calls::{Arguments, written};
 use super::chat::Chat;
 use super::form::{Forms, Held};
@@ -19,7 +22,7 @@ use messages::limits::TOKEN_BYTES_MAX;
 use messages::ports::engine::Drawn;
 use messages::{
     Digest, EndReason, Form, Job, Label, Output, Prompt, Refusal, Sampling, Text, TokenId,
-    TokenPiece,
+    TokenPiece, Xtc,
 };
 use models::ipc::protocol::{FromChild, ModelSetup, Placed, Purpose, Setup};
 use serde_json::json;
@@ -117,8 +120,12 @@ impl Model {
         if *form == Form::Free {
             return Ok(None);
         }
+        self.forms()?.hold(form)
+    }
+
+    fn forms(&self) -> Result<&Forms, Refusal> {
         let forms = self.forms.get_or_init(|| Forms::new(&self.tokenizer));
-        forms.as_ref().map_err(failed)?.hold(form)
+        forms.as_ref().map_err(failed)
     }
 
     /// Runs one computation for the jobs that need it: reads some of their tokens, and draws the
@@ -405,11 +412,14 @@ impl Model {
     }
 
     fn choose(&self, job: &mut Running, row: usize) -> Result<i32, Refusal> {
+        if let Some(token) = job.budget.as_ref().and_then(Budget::forced) {
+            return Ok(token);
+        }
         let draw = Draw {
             position: job.position(),
             ..job.draw
         };
-        let is_held = job.form.as_ref().is_some_and(Held::holds);
+        let is_held = job.is_held();
         if job.biases.is_none() && !is_held {
             let first = self.llama.draw(row, draw).map_err(failed)?;
             if self.may_follow(job, first) {
@@ -418,7 +428,8 @@ impl Model {
         }
         let mut logits = self.llama.logits(row);
         if let Some(biases) = &job.biases {
-            biases.apply(&mut logits, &job.tokens);
+            let text = |token| self.vocabulary.piece(token, true);
+            biases.apply(&mut logits, &job.tokens, text);
         }
         let pick = |logits: &[f32]| pick(logits, draw).map_err(failed);
         let first = pick(&logits)?;
@@ -431,6 +442,14 @@ impl Model {
             return pick(&logits);
         }
         let is_held = is_held && self.is_answer(job, first);
+        if let Some(either) = job.schema_or_call.as_mut().filter(|_| is_held) {
+            let text = |token| self.vocabulary.piece(token, true);
+            if either.allows(first, &text(first))? {
+                return Ok(first);
+            }
+            either.limit(&mut logits, text)?;
+            return pick(&logits);
+        }
         let Some(form) = job.form.as_mut().filter(|_| is_held) else {
             return Ok(first);
         };
@@ -450,7 +469,7 @@ impl Model {
         }
         let recipient = job.reader.recipient().zip(job.calls.as_ref());
         if self.vocabulary.ends(token) {
-            let is_held = job.form.as_ref().is_some_and(Held::holds);
+            let is_held = job.is_held();
             let thinks = job.chat && job.reader.next(&self.tokenizer.marks) == Next::Thoughts;
             return recipient.is_none() && !(is_held && thinks);
         }
@@ -496,6 +515,13 @@ impl Model {
     /// Adds a token to an answer. Returns the text for the client.
     fn add(&self, job: &mut Running, id: i32) -> Vec<u8> {
         let is_answer = self.is_answer(job, id);
+        let mut text = self.read(job, id, is_answer);
+        self.apply_controls(job, id, is_answer, &mut text);
+        text
+    }
+
+    /// Passes a token through the job's form, its reader and its parser of calls.
+    fn read(&self, job: &mut Running, id: i32, is_answer: bool) -> Vec<u8> {
         let bytes = self.vocabulary.piece(id, false);
         if let Some(form) = job.form.as_mut().filter(|_| is_answer) {
             form.take(id, &bytes);
@@ -515,6 +541,9 @@ impl Model {
         let marks = &self.tokenizer.marks;
         let mut text = job.reader.text(marks, id, bytes.clone(), name.as_deref());
         let mut is_first = job.reader.take_first();
+        if is_first || job.reader.call().is_some() {
+            job.schema_or_call = None;
+        }
         if let Some(form) = job.form.as_mut().filter(|_| is_first) {
             // A form that does not allow a call begins after it.
             is_first = !form.holds() || form.allows(id).unwrap_or(false);
@@ -549,9 +578,8 @@ impl Model {
             Some(Arguments::Begin(Some(tool), begun)) => {
                 let none = json!({ "type": "object", "properties": {} });
                 let schema = tool.get("parameters").unwrap_or(&none);
-                let schema = Form::Json(Text::from(schema.to_string()));
                 // Without this form, only the template defines the format of a call.
-                job.form = self.hold(&schema).ok().flatten();
+                job.form = self.forms().ok().and_then(|it| it.hold_arguments(schema));
                 if let Some(form) = &mut job.form {
                     form.take_text(&begun);
                 }
@@ -718,6 +746,7 @@ fn probe(llama: &mut Llama, token: i32) -> Result<(), String> {
         position: 0,
         top_k: 0,
         min_p_e6: None,
+        xtc: Xtc::default(),
     };
     let drawn = llama.draw(0, draw);
     llama.keep(0, 0);

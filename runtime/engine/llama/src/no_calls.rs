@@ -62,6 +62,6 @@ impl NoCalls {
 }
 
 /// Llama 3 may write this token before a call that has no marks.
-const BEFORE_BARE: &str = "<|python_tag|>";
+pub(super) const BEFORE_BARE: &str = "<|python_tag|>";
 /// The role, and the channels of thoughts and of the answer.
 const HEADERS: [&[u8]; 3] = [b"assistant", b"analysis", b"final"];

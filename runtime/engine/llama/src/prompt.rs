@@ -265,6 +265,8 @@ impl Tokenizer {
         if is_read_here {
             let names = names_of(tools)?;
             let mut offered = reading.dialogue.tools.clone();
+            let deferred = lossy(&job.options.controls.deferred_tools);
+            offered.extend(deferred.lines().flat_map(serde_json::from_str::<Value>));
             offered.retain(|tool| names.iter().any(|name| tool["function"]["name"] == **name));
             reading.calls = Some(Calls::new(form.clone(), offered, several));
         }

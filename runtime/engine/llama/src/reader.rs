@@ -156,6 +156,11 @@ impl Reader {
         std::mem::replace(&mut self.ended_by_call, false)
     }
 
+    /// Whether the last token was part of a tag or a header that has not ended.
+    pub(super) fn is_in_mark(&self, marks: &Marks) -> bool {
+        !self.tag.is_empty() || self.header(marks).is_some()
+    }
+
     /// The header of the call that is being written.
     pub(super) fn call(&self) -> Option<&[u8]> {
         (self.calls && self.in_message).then_some(&self.name)

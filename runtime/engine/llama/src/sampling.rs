@@ -7,11 +7,12 @@
 //! computed before. All arithmetic is IEEE addition, multiplication and division in a fixed order:
 //! the logarithm and the exponential are implemented here, because those of the platforms differ.
 
+mod dry;
 #[cfg(test)]
 mod tests;
 
-use messages::{Options, Sampling};
-use std::collections::{BTreeMap, BTreeSet};
+use messages::{Controls, Options, Sampling, Xtc};
+use std::collections::BTreeMap;
 
 /// The parameters of one draw: the sampling of one job at one position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,15 +26,19 @@ pub(crate) struct Draw {
     /// The minimum probability of those tokens relative to the most likely one, in millionths.
     /// Absent: a twentieth if top-p excludes any.
     pub(crate) min_p_e6: Option<u32>,
+    pub(crate) xtc: Xtc,
 }
 
 /// The token at a position; absent if no logit is a number.
 pub(crate) fn sample(logits: &[f32], draw: Draw) -> Option<u32> {
     let temperature = draw.sampling.temperature_e6.min(TEMPERATURE_E6_MAX);
-    if temperature == 0 {
+    // No token has this id, so the chance is independent of their noise.
+    let chance = || Noise::new(draw).uniform(u32::MAX) as f64 / UNIT * f64::from(WHOLE);
+    let excludes = draw.xtc.is_on() && chance() < f64::from(draw.xtc.probability_e6);
+    if temperature == 0 && !excludes {
         return likeliest(logits).map(|(id, _)| id);
     }
-    let scale = 1e6 / f64::from(temperature);
+    let scale = 1e6 / f64::from(if temperature == 0 { WHOLE } else { temperature });
     let mass = draw.sampling.top_p_e6;
     let least = match draw.min_p_e6 {
         Some(part) => f64::from(part.min(WHOLE)) / f64::from(WHOLE),
@@ -44,11 +49,30 @@ pub(crate) fn sample(logits: &[f32], draw: Draw) -> Option<u32> {
         0 => usize::MAX,
         most => usize::try_from(most).unwrap_or(usize::MAX),
     };
-    if mass >= WHOLE && least == 0.0 && most == usize::MAX {
-        return best(entries(logits), scale, draw);
+    let mut kept = match mass >= WHOLE && least == 0.0 && most == usize::MAX {
+        true if !excludes => return best(entries(logits), scale, draw),
+        true => entries(logits).collect(),
+        false => nucleus(logits, scale, mass, (least, most)),
+    };
+    if excludes {
+        exclude_top_choices(&mut kept, draw.xtc.threshold_e6);
     }
-    let nucleus = nucleus(logits, scale, mass, (least, most));
-    best(nucleus.into_iter(), scale, draw)
+    if temperature == 0 {
+        keep_likeliest(&mut kept, 1);
+    }
+    best(kept.into_iter(), scale, draw)
+}
+
+/// XTC: of the tokens whose probability reaches the threshold, only the least likely one stays.
+fn exclude_top_choices(kept: &mut Vec<(u32, f64)>, threshold_e6: u32) {
+    let top = kept.iter().fold(f64::NEG_INFINITY, |top, it| top.max(it.1));
+    let total: f64 = kept.iter().map(|it| exp(it.1 - top)).sum();
+    let least = total * f64::from(threshold_e6) / f64::from(WHOLE);
+    let above = kept.iter().filter(|it| exp(it.1 - top) >= least);
+    let last = above.min_by(|one, other| one.1.total_cmp(&other.1).then(other.0.cmp(&one.0)));
+    if let Some(&(id, logit)) = last {
+        kept.retain(|it| it.0 == id || it.1 < logit);
+    }
 }
 
 /// The tokens that top-p keeps: the most likely ones, up to and including the one that reaches the
@@ -245,7 +269,8 @@ impl Biases {
     pub(crate) fn new(options: &Options) -> Option<Self> {
         let is_neutral = options.frequency_penalty_e6 == 0
             && options.presence_penalty_e6 == 0
-            && matches!(options.repeat_penalty_e6, 0 | WHOLE)
+            && !options.has_repeat_penalty()
+            && options.controls.dry.is_none()
             && options.biases.is_empty();
         (!is_neutral).then(|| Self {
             options: options.clone(),
@@ -260,23 +285,33 @@ impl Biases {
         }
     }
 
-    /// Changes the logits of the token after these, which include the prompt.
-    pub(crate) fn apply(&self, logits: &mut [f32], read: &[i32]) {
+    /// Changes the logits of the token after these, which include the prompt. `text` gives a
+    /// token's text.
+    pub(crate) fn apply(&self, logits: &mut [f32], read: &[i32], text: impl Fn(i32) -> Vec<u8>) {
+        let controls = &self.options.controls;
         let part = |e6: i32| e6 as f32 / 1e6;
         let frequency = part(self.options.frequency_penalty_e6);
         let presence = part(self.options.presence_penalty_e6);
-        if !matches!(self.options.repeat_penalty_e6, 0 | WHOLE) {
+        if self.options.has_repeat_penalty() {
             let repeat = self.options.repeat_penalty_e6 as f32 / 1e6;
-            let lately = read[read.len().saturating_sub(LATELY)..].iter();
-            let lately = lately.filter_map(|token| usize::try_from(*token).ok());
-            for token in lately.collect::<BTreeSet<usize>>() {
-                if let Some(logit) = logits.get_mut(token) {
+            let window = controls.repeat_last_n.unwrap_or(Controls::REPEAT_LAST_N);
+            let mut seen = vec![false; logits.len()];
+            for token in last(read, window)
+                .iter()
+                .flat_map(|it| usize::try_from(*it))
+            {
+                if let Some(logit) = logits.get_mut(token)
+                    && !std::mem::replace(&mut seen[token], true)
+                {
                     *logit *= match *logit > 0.0 {
                         true => 1.0 / repeat,
                         false => repeat,
                     };
                 }
             }
+        }
+        if let Some(dry) = &controls.dry {
+            dry::apply(dry, logits, last(read, dry.last_n), text);
         }
         let penalties = self.counts.iter();
         let penalties = penalties.map(|(token, times)| (*token, -(presence + frequency * times)));
@@ -290,6 +325,10 @@ impl Biases {
     }
 }
 
+fn last(tokens: &[i32], count: u32) -> &[i32] {
+    &tokens[tokens.len().saturating_sub(count as usize)..]
+}
+
 /// All of the mass, in millionths.
 const WHOLE: u32 = 1_000_000;
 /// The maximum that [`Sampling`] allows; a frame may contain more.
@@ -300,8 +339,6 @@ const UNIT: f64 = 4_503_599_627_370_496.0;
 const DOMAIN: u64 = 0x6D65_7368_6472_6177;
 /// An odd number of random bits: neighbouring ids differ in many bits before they are mixed.
 const SPREAD: u64 = 0xD6E8_FEB8_6659_FD93;
-/// The number of last tokens in which a token counts as repeated, as in llama.cpp.
-const LATELY: usize = 64;
 /// The reciprocals of the numbers from 1 on: a division takes as long as ten multiplications, and
 /// this is needed for each token of a vocabulary.
 const PARTS: [f64; 14] = {

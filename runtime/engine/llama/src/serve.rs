@@ -264,7 +264,10 @@ impl Engine {
             running.form = model.hold(&form)?;
         }
         match output {
-            Output::Text | Output::Scores(_) | Output::Words => model.resume(&mut running, job)?,
+            Output::Text | Output::Scores(_) | Output::Words => {
+                model.begin_controls(&mut running, job);
+                model.resume(&mut running, job)?;
+            }
             Output::Embedding | Output::Relevance => {
                 running.end = usize::MAX;
                 // These are the pieces that were sent already.

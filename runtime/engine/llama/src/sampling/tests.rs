@@ -12,6 +12,7 @@ fn draw(temperature_e6: u32, top_p_e6: u32, seed: u64, position: u32) -> Draw {
         position,
         top_k: 0,
         min_p_e6: None,
+        xtc: Xtc::default(),
     }
 }
 
@@ -195,7 +196,7 @@ fn penalties_are_for_what_was_said_and_biases_for_any_token() {
         let mut all = Biases::new(&options).unwrap();
         [1, 1, 2].into_iter().for_each(|token| all.count(token));
         let mut logits = vec![4.0, 4.0, -4.0, 4.0];
-        all.apply(&mut logits, &[3, 1, 1, 2]);
+        all.apply(&mut logits, &[3, 1, 1, 2], |_| Vec::new());
         logits
     };
     let frequency = of(|it| it.frequency_penalty_e6 = 500_000);
@@ -204,8 +205,27 @@ fn penalties_are_for_what_was_said_and_biases_for_any_token() {
     assert_eq!(presence, [4.0, 3.0, -5.0, 4.0]);
     let repeat = of(|it| it.repeat_penalty_e6 = 2_000_000);
     assert_eq!(repeat, [4.0, 2.0, -8.0, 2.0], "the prompt counts");
+    let lately = of(|it| (it.repeat_penalty_e6, it.controls.repeat_last_n) = (2_000_000, Some(3)));
+    assert_eq!(lately, [4.0, 2.0, -8.0, 4.0]);
     let biases = of(|it| {
         it.biases = List::truncated([(TokenId(0), -100_000_000), (TokenId(9), 1)]);
     });
     assert_eq!(biases, [-96.0, 4.0, -4.0, 4.0]);
+}
+
+#[test]
+fn xtc_leaves_the_least_likely_of_the_top_choices_at_its_share_of_positions() {
+    let logits = [0.5_f32, 0.3, 0.15, 0.05].map(f32::ln);
+    let counts = |temperature, top_p, probability_e6| {
+        let mut counts = [0; 4];
+        for position in 0..1_000 {
+            let mut draw = draw(temperature, top_p, 5, position);
+            draw.xtc.probability_e6 = probability_e6;
+            counts[sample(&logits, draw).unwrap() as usize] += 1;
+        }
+        counts
+    };
+    assert!(matches!(counts(WHOLE, WHOLE, WHOLE), [0, 0, 700..800, _]));
+    assert_eq!(counts(WHOLE, 700_000, WHOLE), [0, 1_000, 0, 0]);
+    assert!(matches!(counts(0, WHOLE, 250_000), [700..800, 0, _, 0]));
 }

@@ -4,7 +4,7 @@ use crate::home::resumed;
 use crate::world::{Answer, World, says};
 use messages::limits::TOKENS_MAX;
 use messages::ports::engine::Command;
-use messages::{EndReason, Form, Job, List, Options, Output, Prompt, Text, TokenId};
+use messages::{Dry, EndReason, Form, Job, List, Options, Output, Prompt, Text, TokenId};
 use serde_json::{Value, json};
 
 /// Longer than any of these answers.
@@ -260,4 +260,66 @@ async fn an_answer_tells_how_likely_its_tokens_were_and_a_text_its_tokens() {
     let asked = hello(&mut world, output(Output::Embedding));
     let why = world.unsupported(&asked).await;
     assert!(why.contains("it is not an embedding model"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dry_xtc_and_the_window_of_the_repeat_penalty_change_an_answer_that_can_be_resumed() {
+    let mut world = World::ready("tiny", |_| {}).await;
+    let dry = Dry {
+        multiplier_e6: 100_000_000,
+        base_e6: 1_750_000,
+        allowed_length: 2,
+        last_n: u32::MAX,
+        breakers: List::new(),
+    };
+    let usual = with(|it| it.repeat_penalty_e6 = 2_000_000);
+    let mut narrow = usual.clone();
+    narrow.controls.repeat_last_n = Some(1);
+    let xtc = |it: &mut Options| {
+        (it.top_k, it.controls.xtc.probability_e6) = (4, 500_000);
+        it.controls.xtc.threshold_e6 = 0;
+    };
+    // This model repeats one letter if it may.
+    let repeating = with(|it| it.biases = List::truncated([(TokenId(97), 50_000_000)]));
+    let mut varied = repeating.clone();
+    varied.controls.dry = Some(dry);
+    for (before, after) in [
+        (repeating, varied),
+        (usual, narrow),
+        (with(|it| it.top_k = 4), with(xtc)),
+    ] {
+        let [mut before, mut after] = [before, after].map(|it| hello(&mut world, it));
+        (before.max_tokens, after.max_tokens) = (Some(40), Some(40));
+        let changed = world.answer(&after, MANY).await;
+        assert_ne!(world.answer(&before, MANY).await.ids, changed.ids);
+        resumes(&mut world, &after, &changed).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tool_with_a_mistake_leaves_the_others_their_grammar() {
+    let mut world = World::ready("builtin", |_| {}).await;
+    let number = json!({ "type": "integer", "maximum": 1e19 });
+    let read = json!({ "required": ["file"], "properties": {
+        "file": { "enum": ["a"] }, "end": number, "start": number,
+    } });
+    let odd = json!({ "properties": { "a": { "pattern": "(" }, "b": { "$ref": "#/none" } } });
+    let tools =
+        json!([{ "name": "odd", "parameters": odd }, { "name": "read", "parameters": read }]);
+    let begun = "<tool_call>{\"name\": \"read\", \"arguments\": {\"start\": 1, \"end\": 2,";
+    for required in [false, true] {
+        let tools = Text::from(tools.to_string());
+        let calls = Form::Calls {
+            tools,
+            required,
+            several: false,
+        };
+        let mut asked = hello(&mut world, form(calls));
+        asked.resume = tokens(&mut world, begun).await;
+        let call = called(&(begun.to_owned() + &world.answer(&asked, MANY).await.text()));
+        assert_eq!(
+            call["arguments"],
+            json!({ "start": 1, "end": 2, "file": "a" })
+        );
+    }
 }

@@ -6,7 +6,7 @@ use crate::world::{World, chat};
 use messages::ports::engine::{Command, Drawn};
 use messages::tools::{TOOLS_CLOSE, TOOLS_OPEN};
 use messages::{
-    ChatMessage, EndReason, Form, Job, List, Options, Output, Prompt, Role, Text, TokenId,
+    ChatMessage, EndReason, Form, Job, Label, List, Options, Output, Prompt, Role, Text, TokenId,
 };
 use serde_json::{Value, json};
 
@@ -40,11 +40,12 @@ const DESCRIBES: &str = "{% if tools %}Tools: {{ tools | tojson }} <tool_call>\
 const PLAIN: &str = "{% for message in messages %}{{ message.role }}: {{ message.content }}\n\
     {% endfor %}<tool_call>";
 /// Tokens in place of bytes that no text of these tests contains. `<|end|>` would end an answer.
-const MARKS: [(&str, u8); 4] = [
+const MARKS: [(&str, u8); 5] = [
     ("<|start|>", 1),
     ("<|channel|>", 2),
     ("<|message|>", 3),
     ("<tool_call>", 4),
+    ("<|user|>", 5),
 ];
 /// More than any of these answers has.
 const MANY: usize = 2_000;
@@ -508,4 +509,81 @@ async fn a_long_call_in_the_models_own_form_has_a_preview_that_the_whole_call_be
             "{preview}\n{text}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_with_a_schema_and_tools_matches_the_schema_or_calls() {
+    for (template, mark, call) in [
+        (template(""), b'<', "<tool_call>"),
+        (template(AS_JSON), b'[', "[CALLS]"),
+        (template(BARE), b'{', "{\"name\": \"now\""),
+    ] {
+        let mut world = world_of(&template, LONG).await;
+        let mut answer = async |begun: &str, letter: u8, more: usize| {
+            let mut asked = job(&mut world, "");
+            asked.resume = List::truncated(begun.bytes().map(|it| TokenId(it.into())));
+            asked.options.controls.schema = Text::from(json!({ "enum": ["yes"] }).to_string());
+            prefer(&mut asked, letter, more);
+            let ids = world.answer(&asked, MANY).await.ids;
+            String::from_utf8_lossy(&Vec::from_iter(ids.iter().map(|it| it.0 as u8))).into_owned()
+        };
+        assert_eq!(answer("\n\n", b'"', 99).await, "\"yes\"", "{template}");
+        assert_ne!(answer("", b'x', 1).await, "x");
+        assert_eq!(answer("", mark, 1).await, call[..1]);
+        let (begun, last) = call.split_at(call.len() - 1);
+        assert_eq!(answer(begun, b'x', 1).await, last, "the mark is completed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deferred_tool_can_be_called_and_is_not_in_the_prompt() {
+    let mut world = world_of(&template(TAGGED), LONG).await;
+    let mut asked = job(&mut world, "<call>\n<function=lamp>\n</function>\n</call>");
+    let prompt = world.answer(&asked, MANY).await.prompt;
+    let lamp = json!({ "name": "lamp", "parameters": {} });
+    let line = json!({ "type": "function", "function": lamp });
+    asked.options.controls.deferred_tools = Text::from(format!("{line}\n"));
+    asked.options.form = form(&json!([lamp]), false, true);
+    let answer = world.answer(&asked, MANY).await;
+    assert_eq!(answer.prompt, prompt);
+    assert_eq!(
+        calls(&answer.text()),
+        json!([{ "name": "lamp", "arguments": {} }])
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reasoning_is_closed_when_its_budget_is_spent_wherever_it_is_resumed() {
+    let channel = "<|channel|>analysis<|message|>";
+    for (template, begun, expected) in [
+        (template(""), "<think>", "xxx\n</think>xx"),
+        (
+            HEADERS.replace("{{ tools | tojson }}", ""),
+            channel,
+            "xxx</think>xx",
+        ),
+    ] {
+        let mut world = world_of(&template, LONG).await;
+        let mut asked = job(&mut world, begun);
+        asked.options.form = Form::Free;
+        asked.options.controls.reasoning_budget = Some(3);
+        prefer(&mut asked, b'x', 40);
+        let answer = world.answer(&asked, MANY).await;
+        let text = answer.text().replace("<|end|>", "");
+        assert!(text.starts_with(expected), "{text}");
+        for known in 1..20 {
+            let rest = resumed(&asked, asked.resume.iter().chain(&answer.ids[..known]));
+            assert_eq!(world.answer(&rest, MANY).await.ids, answer.ids[known..]);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_control_token_is_written_only_if_a_stop_string_names_it() {
+    let mut world = world_of(&(template("") + "{# <|user|> #}"), LONG).await;
+    let mut asked = job(&mut world, "a");
+    prefer(&mut asked, 5, 1);
+    assert_eq!(world.answer(&asked, MANY).await.text(), "");
+    asked.options.controls.stop_tokens = List::truncated([Label::truncated("<|user|>")]);
+    assert_eq!(world.answer(&asked, MANY).await.text(), "<|user|>");
 }
