@@ -155,6 +155,77 @@ fn a_model_of_ollama_is_served_by_its_name_from_where_it_is() {
 }
 
 #[test]
+fn a_name_of_ollama_has_its_system_prompt_and_parameters_at_every_node() {
+    let (home, ollama) = (Folder::new(), Folder::new());
+    let folder = ollama
+        .path()
+        .join("manifests/registry.ollama.ai/library/tiny");
+    fs::create_dir_all(&folder).unwrap();
+    fs::create_dir(ollama.path().join("blobs")).unwrap();
+    let layer = |digit: u8, kind: &str, content: &[u8]| {
+        fs::write(
+            ollama.path().join(format!("blobs/sha256-{digit:064}")),
+            content,
+        )
+        .unwrap();
+        let kind = format!("application/vnd.ollama.image.{kind}");
+        json!({ "mediaType": kind, "digest": format!("sha256:{digit:064}") })
+    };
+    let (weights, long) = (layer(0, "model", MODEL), "Be brief. ".repeat(3_000));
+    for (tag, layers) in [
+        ("base", json!([weights])),
+        (
+            "short",
+            json!([weights, layer(1, "params", br#"{"num_predict": 2}"#)]),
+        ),
+        (
+            "wordy",
+            json!([weights, layer(2, "system", long.as_bytes())]),
+        ),
+        ("tuned", json!([weights, layer(3, "adapter", b"GGUF")])),
+    ] {
+        fs::write(folder.join(tag), json!({ "layers": layers }).to_string()).unwrap();
+    }
+    let mut serve = crate::serving(&home, &[]);
+    let node = Node::start(&home, serve.env("OLLAMA_MODELS", ollama.path()));
+    let other = Node::serve(&Folder::new(), &["--join", &ticket(&node)]);
+    let load = |name| {
+        finish(command(&home, &["models", "load", name]).env("OLLAMA_MODELS", ollama.path()))
+    };
+    for name in ["tiny:base", "tiny:short", "tiny:wordy"] {
+        assert!(load(name).status.success());
+        other.wait_for_model(name, true);
+    }
+    let why = String::from_utf8(load("tiny:tuned").stderr).unwrap();
+    assert!(why.contains("it has an adapter"), "{why}");
+    for api in [&node.api, &other.api] {
+        let messages = json!([{ "role": "user", "content": PONG }]);
+        let ask = |path, model, field: &str, value: Value| {
+            let body = json!({ "model": model, "messages": messages, field: value });
+            post(api, path, &body.to_string()).json()
+        };
+        let says = |model, field, value: u32| {
+            ask(crate::CHAT, model, field, value.into())["choices"][0]["message"]["content"].clone()
+        };
+        assert_eq!(says("tiny:base", "temperature", 0), "PONG");
+        assert_eq!(says("tiny:short", "temperature", 0), "PO");
+        assert_eq!(says("tiny:short", "max_tokens", 3), "PON");
+        assert_eq!(says("tiny:tuned", "temperature", 0), Value::Null);
+        // A token of this model is a byte.
+        let count = |system: &str| {
+            let counted = ask(
+                "/v1/messages/count_tokens",
+                "tiny:wordy",
+                "system",
+                system.into(),
+            );
+            counted["input_tokens"].as_u64().unwrap()
+        };
+        assert!(count("") > 30_000 && count("Mine.") < 200);
+    }
+}
+
+#[test]
 fn a_file_that_only_ollama_can_load_leads_to_upstream() {
     let (home, ollama) = (Folder::new(), Folder::new());
     let blob = ollama.path().join("blobs/sha256-ab");

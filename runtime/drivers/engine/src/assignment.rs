@@ -185,10 +185,14 @@ impl Version {
 fn remarks(config: &LlamaConfig, model: &ModelFile) -> Vec<String> {
     let (name, path) = (&model.name, model.path.display());
     let is_ambiguous = config.models.iter().filter(|it| it.name == *name).count() > 1;
+    let unused = model.modelfiles.values().flat_map(|it| &it.unused);
+    let unused = std::collections::BTreeSet::from_iter(unused.map(String::as_str));
+    let unused = Vec::from_iter(unused).join(", ");
     let all = [
         is_ambiguous.then(|| format!("{name}@{} in {path}", model.id().short())),
         (!model.also.is_empty()).then(|| format!("also called {}", model.also.join(", "))),
         config.advice.get(name).cloned(),
+        (!unused.is_empty()).then(|| format!("ignores Ollama's {unused}")),
     ];
     all.into_iter().flatten().collect()
 }

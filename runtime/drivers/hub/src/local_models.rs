@@ -364,20 +364,8 @@ fn of_ollama(root: &Path) -> Vec<LocalModel> {
     let found = files_below_any(&manifests, 4).into_iter();
     let model = |manifest: PathBuf| {
         let inside = manifest.strip_prefix(&manifests).ok()?;
-        let parts: Vec<&str> = inside.iter().filter_map(|part| part.to_str()).collect();
-        let [registry, namespace, model, tag] = parts[..] else {
-            return None;
-        };
+        let name = OllamaManifest::name(inside)?;
         let blob = OllamaManifest::read(&manifest)?.weights()?;
-        let short = match (registry, namespace) {
-            ("registry.ollama.ai", "library") => model.to_owned(),
-            ("registry.ollama.ai", _) => format!("{namespace}/{model}"),
-            _ => format!("{registry}/{namespace}/{model}"),
-        };
-        let name = match tag {
-            "latest" => short,
-            _ => format!("{short}:{tag}"),
-        };
         kept(name, root.join("blobs").join(blob), Owner::Ollama)
     };
     found.filter_map(model).collect()

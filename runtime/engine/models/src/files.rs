@@ -7,10 +7,12 @@ use digests::Digests;
 use draft::Draft;
 use find::{model_name, named, parts_of};
 use messages::limits::REASON_BYTES_MAX;
+use messages::preset::Preset;
 use messages::wire::files::FileHasher;
 use messages::{Compute, Digest, Label, Lineage, ModelAdvert, ModelDetails, ModelId};
 use platform::{durable, files};
 use projector::Projector;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
@@ -33,8 +35,8 @@ pub use companions::{is_companion, is_draft, is_mtp_file};
 pub use draft::is_named_after;
 pub use find::{downloads, in_home, locate, real_path, repo_of};
 pub use find::{downloads_folder, home_files};
-pub use ollama::OllamaManifest;
 pub use ollama::with_advice_for_ollama;
+pub use ollama::{Modelfile, OllamaManifest};
 pub use speakers::SpeakerModel;
 pub use speakers::{SPEAKERS_FILE, SPEAKERS_FOLDER, speaker_model};
 
@@ -49,6 +51,8 @@ pub struct ModelFile {
     pub name: String,
     /// The names of other files with the same bytes, which refer to the same model.
     pub also: Vec<String>,
+    /// What Ollama keeps for some of these names. It is no part of the model's id.
+    pub modelfiles: BTreeMap<String, Modelfile>,
     /// Its path: the first file of a split model, by whose name llama.cpp finds the others.
     pub path: PathBuf,
     /// All its files in order, the first among them.
@@ -258,6 +262,7 @@ impl ModelFile {
         Self {
             name: String::new(),
             also: Vec::new(),
+            modelfiles: BTreeMap::new(),
             path: PathBuf::new(),
             parts: Vec::new(),
             digest: Digest([0; 32]),
@@ -356,7 +361,6 @@ impl ModelFile {
     /// The records to publish about it, one for each of its names, once an engine of this `compute`
     /// serves it with this context.
     pub fn adverts(&self, context: u32, compute: Compute, sees: bool) -> Vec<ModelAdvert> {
-        let details = Box::new(self.details());
         let names = std::iter::once(&self.name).chain(&self.also);
         let advert = |name: &String| ModelAdvert {
             model: self.id(),
@@ -364,13 +368,18 @@ impl ModelFile {
             compute,
             context,
             lineage: self.lineage().seeing(sees),
-            details: details.clone(),
+            details: Box::new(self.details(name)),
         };
         names.map(advert).collect()
     }
 
-    fn details(&self) -> ModelDetails {
+    fn details(&self, name: &str) -> ModelDetails {
         let (header, summary) = (&self.header, &self.header.summary);
+        let of_name = self.modelfiles.get(name).map(|it| it.preset.clone());
+        let preset = Preset {
+            of_file: summary.sampling.clone(),
+            ..of_name.unwrap_or_default()
+        };
         let modified = self.stamps.iter().filter_map(|it| it.modified).max();
         let modified = modified.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
         ModelDetails {
@@ -386,6 +395,7 @@ impl ModelFile {
             embedding_length: header.shape.embedding_length,
             infills: summary.infills,
             calls_tools: messages::Abilities::describes_tools(header.chat_template.as_deref()),
+            preset: preset.into(),
             ..ModelDetails::default()
         }
     }
@@ -426,12 +436,14 @@ fn inspect(name: String, path: &Path) -> Result<Surveyed, String> {
         let path = path.display();
         return Err(format!("{path}: the path is too long or not UTF-8"));
     }
+    let modelfile = ollama::modelfile(&name, path)?;
     let stamps = of_each(&files, Stamp::of)?;
     let header = joint_header(&files, &stamps)?;
     let writes = !header.reranks() && !header.embeds()? && !header.hears();
     let projector = writes.then(|| projector::beside(&files, &header)).flatten();
     let place = parts[0].as_os_str().as_encoded_bytes();
     let provisional = ModelFile {
+        modelfiles: modelfile.map(|it| (name.clone(), it)).into_iter().collect(),
         name,
         also: Vec::new(),
         path: parts[0].clone(),

@@ -390,3 +390,62 @@ fn a_model_of_ollama_sees_by_the_projector_of_its_own_manifest() {
     assert_eq!(projector_of("1"), Some(blob("3").canonicalize().unwrap()));
     assert_eq!(projector_of("2"), None);
 }
+
+#[test]
+fn a_model_has_the_defaults_of_its_file_and_those_that_ollama_keeps_for_its_name() {
+    let home = Home::new("modelfile");
+    let blob = |digit: usize| home.0.join(format!("blobs/sha256-{digit:064}"));
+    let mut weights = Forge::tiny(1);
+    weights.set("general.sampling.temp", Value::F32(0.6));
+    weights.set("general.sampling.penalty_last_n", Value::I32(-1));
+    fs::create_dir(home.0.join("blobs")).unwrap();
+    fs::write(blob(0), weights.bytes()).unwrap();
+    let folder = home.0.join("manifests/registry.ollama.ai/library/tiny");
+    fs::create_dir_all(&folder).unwrap();
+    let with = |tag: &str, layers: &[(&str, &str)]| {
+        let layer = |at: usize, kind: &str| {
+            let kind = format!("application/vnd.ollama.image.{kind}");
+            serde_json::json!({ "mediaType": kind, "digest": format!("sha256:{at:064}") })
+        };
+        let mut all = vec![layer(0, "model")];
+        for (at, (kind, content)) in (1..).zip(layers) {
+            fs::write(blob(at), content).unwrap();
+            all.push(layer(at, kind));
+        }
+        let manifest = serde_json::json!({ "layers": all });
+        fs::write(folder.join(tag), manifest.to_string()).unwrap();
+        resolve(&format!("tiny:{tag}={}", blob(0).display()), &home.0)
+    };
+    let parameters = r#"{"temperature": 0, "stop": ["END"], "num_ctx": 4096}"#;
+    let said = r#"[{"role": "assistant", "content": "Arr"}]"#;
+    let layers = [
+        ("system", "Be a pirate."),
+        ("params", parameters),
+        ("messages", said),
+    ];
+    let (pirate, base) = (
+        with("pirate", &layers).unwrap(),
+        with("latest", &[]).unwrap(),
+    );
+    assert_eq!(pirate.id(), base.id());
+    assert_eq!(pirate.modelfiles["tiny:pirate"].unused, ["num_ctx"]);
+    let [pirate, base] = [pirate, base].map(|it| it.details(&it.name).preset);
+    let [pirate, base] = [pirate.get().unwrap(), base.get().unwrap()];
+    assert_eq!(*base, pirate.unnamed());
+    let of_file = [("temperature", 0.6), ("repeat_last_n", -1.0)];
+    assert!(base.of_file.named().eq(of_file));
+    assert!(pirate.of_name.named().eq([("temperature", 0.0)]));
+    assert_eq!(pirate.system, "Be a pirate.".into());
+    assert_eq!((&*pirate.stops[0], pirate.messages.len()), ("END", 1));
+    for (layer, why) in [
+        (("adapter", "GGUF"), "it has an adapter"),
+        (("system", &*"x".repeat(40_000)), "longer than 32 KiB"),
+        (("params", "{"), "`params` is damaged"),
+    ] {
+        let refused = with("other", &[layer]).unwrap_err();
+        assert!(
+            refused.contains(why) && refused.contains("--upstream"),
+            "{refused}"
+        );
+    }
+}

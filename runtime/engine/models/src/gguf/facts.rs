@@ -1,8 +1,9 @@
 //! Reads a file from its beginning, and never past its end; and its key-value pairs.
 
 use super::cache::{Cache, LAYERS_MAX};
-use super::summary::{INFILL_KEYS, INFILL_TOKENS, Summary, quantization};
+use super::summary::{INFILL_KEYS, INFILL_TOKENS, Summary, quantization, sampling_parameter};
 use super::{DOWNLOAD_AGAIN, GgufError, Header, Shape, Split, damaged, unsupported};
+use messages::preset::Values;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Take};
 
@@ -133,6 +134,7 @@ pub(super) struct Facts {
     texts: BTreeMap<String, String>,
     /// Whether one of its tokens has a name of [`INFILL_TOKENS`].
     has_infill_token: bool,
+    sampling: Values,
 }
 
 impl Facts {
@@ -152,6 +154,14 @@ impl Facts {
         };
         if kind != wanted {
             return damaged(&format!("the key '{key}' has a value of the wrong type"));
+        }
+        if let (Some(parameter), U32 | I32 | F32) = (sampling_parameter(&key), kind) {
+            let value = match (kind, source.u32()?) {
+                (F32, bits) => f32::from_bits(bits).into(),
+                (_, bits) => bits.cast_signed().into(),
+            };
+            self.sampling.set(parameter, value);
+            return Ok(());
         }
         let text = TEXTS
             .iter()
@@ -257,6 +267,7 @@ impl Facts {
             parameters: 0,
             quantization: self.number("general.file_type").and_then(quantization),
             infills: has_key || self.has_infill_token,
+            sampling: self.sampling.clone(),
         }
     }
 
@@ -367,7 +378,7 @@ fn bytes_min(kind: u32) -> Result<u64, GgufError> {
     Ok(match kind {
         0 | 1 | BOOL => 1,
         U16 | 3 => 2,
-        U32 | I32 | 6 => 4,
+        U32 | I32 | F32 => 4,
         // The length of a text is before it.
         TEXT | 10..=12 => 8,
         _ => return damaged(&format!("the value type {kind} is unknown")),
@@ -378,6 +389,7 @@ fn bytes_min(kind: u32) -> Result<u64, GgufError> {
 const U16: u32 = 2;
 const U32: u32 = 4;
 const I32: u32 = 5;
+const F32: u32 = 6;
 const BOOL: u32 = 7;
 const TEXT: u32 = 8;
 const ARRAY: u32 = 9;

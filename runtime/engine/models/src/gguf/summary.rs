@@ -1,5 +1,7 @@
 //! What a header says about a model beyond what is needed to run it.
 
+use messages::preset::{Parameter, Values};
+
 /// Facts that clients list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
@@ -9,6 +11,23 @@ pub struct Summary {
     pub quantization: Option<&'static str>,
     /// Whether its vocabulary has a token that begins the code before a gap.
     pub infills: bool,
+    /// The sampling that its makers recommend.
+    pub sampling: Values,
+}
+
+/// The parameter of a key, as llama.cpp's server reads it.
+pub(super) fn sampling_parameter(key: &str) -> Option<Parameter> {
+    Some(match key.strip_prefix("general.sampling.")? {
+        "temp" => Parameter::Temperature,
+        "top_k" => Parameter::TopK,
+        "top_p" => Parameter::TopP,
+        "min_p" => Parameter::MinP,
+        "xtc_probability" => Parameter::XtcProbability,
+        "xtc_threshold" => Parameter::XtcThreshold,
+        "penalty_last_n" => Parameter::RepeatLastN,
+        "penalty_repeat" => Parameter::RepeatPenalty,
+        _ => return None,
+    })
 }
 
 /// The keys by which a file names that token.

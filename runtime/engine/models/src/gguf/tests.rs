@@ -237,6 +237,7 @@ fn only_the_first_part_of_a_split_model_describes_it() {
     let first = read(&parts[0].bytes()).unwrap();
     let expected = Header {
         summary: Summary {
+            sampling: messages::preset::Values::default(),
             parameters: 0,
             ..whole.summary.clone()
         },

@@ -63,11 +63,13 @@ impl Found {
         if known.name != model.name && !known.also.contains(&model.name) {
             known.also.push(model.name.clone());
         }
+        known.modelfiles.append(&mut model.modelfiles);
         // Its file was deleted and is there again, or its projector has come since.
         let has_gained = known.unchanged_projector().is_none() && model.projector().is_some();
         if has_gained || known.unchanged().is_err() {
             model.name.clone_from(&known.name);
             model.also.clone_from(&known.also);
+            model.modelfiles.clone_from(&known.modelfiles);
             *known = model;
         }
     }
