@@ -127,8 +127,8 @@ CLIENTS := python3 tools/clients/clients.py "$(TARGET)/debug/mesh-node" "$(TARGE
 
 clients: openai ## Client libraries and coding agents, at a node whose model another serves
 	tools/clients/install.sh others "$(TARGET)/clients/others"
-	$(CLIENTS) others
 	$(MODELS)
+	$(CLIENTS) others
 	tools/clients/ollama.sh "$(TARGET)/debug/mesh-node" "$(TARGET)/clients/ollama"
 
 openai:

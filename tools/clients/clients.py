@@ -14,11 +14,15 @@ import sys
 import tempfile
 import time
 
+import mcp_agents
+
 API = "127.0.0.1:9337"
 # A busy machine takes seconds for what takes one tenth.
 PATIENCE = 60.0
 HERE = pathlib.Path(__file__).parent
 PAGE = (HERE.parents[1] / "docs/CODING_AGENT.md").read_text()
+EXPORTS = " ".join(re.findall(r"^export (.*)", PAGE, re.MULTILINE))
+EXPORTS = dict(export.split("=", 1) for export in EXPORTS.split())
 
 
 def serve(program, home, *flags):
@@ -31,10 +35,10 @@ def serve(program, home, *flags):
     return node
 
 
-def wait_for_model(program, home):
+def wait_for_model(program, home, name=b"scripted"):
     """Until a node knows of the other one's model."""
     begin = time.monotonic()
-    while b"scripted" not in subprocess.check_output([program, "--home", home, "models"]):
+    while name not in subprocess.check_output([program, "--home", home, "models"]):
         assert time.monotonic() - begin < PATIENCE, "the nodes do not meet"
         time.sleep(0.1)
 
@@ -94,19 +98,26 @@ def agents(programs, folder):
     arguments = {"cmd": "echo Hello from the mesh > hello.txt"}
     call = {"name": "exec_command", "arguments": arguments}
     edits_a_file("codex", folder, [programs / "codex", *codex], call, {})
-    exports = " ".join(re.findall(r"^export (.*)", PAGE, re.MULTILINE))
-    exports = dict(export.split("=", 1) for export in exports.split())
     claude = ["--model", "scripted", "--permission-mode", "acceptEdits", "-p"]
     path = str(folder / "claude/hello.txt")
     call = {"name": "Write", "arguments": {"file_path": path, "content": "Hello from the mesh\n"}}
-    edits_a_file("claude", folder, [programs / "claude", *claude], call, exports)
+    edits_a_file("claude", folder, [programs / "claude", *claude], call, EXPORTS)
+
+
+def with_agents(programs):
+    """The variable with which the agents are found."""
+    # The package of each platform has the program, and needs no script at its installation.
+    folders = [programs, *programs.parent.glob("opencode-linux-*/bin"), os.environ["PATH"]]
+    return {"PATH": os.pathsep.join(map(str, folders))}
 
 
 def launched(node, programs, folder):
     """The same agents and opencode, started by `mesh-node launch` whatever their own settings say."""
     folder = folder / "launched"
     (folder / ".claude").mkdir(parents=True)
-    cloud = {"env": {"CLAUDE_CODE_USE_BEDROCK": "1", "ANTHROPIC_BASE_URL": "http://127.0.0.1:9"}}
+    clouds = ["BEDROCK", "ANTHROPIC_AWS", "ANTHROPIC_GOOGLE_CLOUD", "MANTLE", "GATEWAY"]
+    clouds = {f"CLAUDE_CODE_USE_{name}": "1" for name in clouds}
+    cloud = {"env": clouds | {"ANTHROPIC_BASE_URL": "http://127.0.0.1:9"}}
     (folder / ".claude/settings.json").write_text(json.dumps(cloud))
     (folder / ".config/opencode").mkdir(parents=True)
     other = {"npm": "@ai-sdk/openai-compatible", "options": {"baseURL": "http://127.0.0.1:9/v1"}}
@@ -129,9 +140,7 @@ def launched(node, programs, folder):
             {"name": "write", "arguments": {"filePath": path("opencode"), "content": text}},
         ),
     }
-    # The package of each platform has the program, and needs no script at its installation.
-    folders = [programs, *programs.parent.glob("opencode-linux-*/bin"), os.environ["PATH"]]
-    settings = {"PATH": os.pathsep.join(map(str, folders))}
+    settings = with_agents(programs)
     settings |= dict.fromkeys(["http_proxy", "HTTP_PROXY", "ALL_PROXY"], "http://127.0.0.1:9")
     for name, (arguments, call) in agents.items():
         edits_a_file(name, folder, [*node, "launch", name, "--", *arguments], call, settings)
@@ -169,7 +178,13 @@ def main():
             if "others" in options.groups:
                 programs = options.installed / "others/node_modules/.bin"
                 agents(programs, folder)
-                launched([options.program, "--home", other], programs, folder)
+                node = [options.program, "--home", other]
+                launched(node, programs, folder)
+                mcp_agents.call_through_a_proxy(node, API, folder, with_agents(programs))
+                model = pathlib.Path(os.environ["MESH_MODELS"], "agent.gguf")
+                subprocess.run([*node, "models", "load", model], check=True)
+                wait_for_model(options.program, other, b"agent")
+                mcp_agents.continue_their_prompts(node, API, folder, with_agents(programs), EXPORTS)
         finally:
             for node in nodes:
                 node.terminate()

@@ -13,6 +13,7 @@ OUT/archive. Each model says one fixed sentence, whatever it is asked, so a test
     no-system    the same; its template (Gemma 2's) refuses the role system
     harmony      "Hello" in gpt-oss's format: <|channel|>final<|message|>Hello<|return|>; its turn tokens are in the file
     think        "Hello" behind <think>Hmm</think>; Qwen3's template, GPT-2's vocabulary with Qwen's turn tokens
+    agent        "Hello"; Qwen3.5's template, and a context in which coding agents fit
     coder        "Hello"; Qwen3-Coder's template, which asks for tools in ways of its own
     spread       "Hello" behind thoughts; Gemma 4's template, whose tags around them are several tokens
     call-*       a call of the tool `weather`, each in the way that its published template has: as JSON behind a mark
@@ -122,10 +123,10 @@ def main():
         added = [("<|im_start|>", CONTROL), ("<|im_end|>", CONTROL), ("<think>", USER_DEFINED), ("</think>", USER_DEFINED)]
         fields = vocabulary(models, "gpt-2"); over, ix = with_tokens(fields, added, "<|im_end|>", template("Qwen-Qwen3-0.6B"))
         speaker(f"{out}/think.gguf", "think", fields, over, [ix["<think>"], ix["H"], ix["mm"], ix["</think>"], ix["Hello"], ix["<|im_end|>"]])
-    def turns(name, of, added, end, said):
+    def turns(name, of, added, end, said, context=4096):
         added = [(t, CONTROL) for t in added]
         fields = vocabulary(models, "gpt-2"); over, ix = with_tokens(fields, added, end, template(of))
-        speaker(f"{out}/{name}.gguf", name, fields, over, [ix[token] for token in said + [end]])
+        speaker(f"{out}/{name}.gguf", name, fields, over, [ix[token] for token in said + [end]], context=context)
     def caller(name, of, controls, said, end):
         """Each piece that is no control token is a token of its own."""
         fields = vocabulary(models, "gpt-2"); known = set(controls) | set(fields["tokenizer.ggml.tokens"][1])
@@ -154,6 +155,7 @@ def main():
         "tools-none": lambda: speaker(f"{out}/tools-none.gguf", "tools none", spm, {"tokenizer.chat_template": "{% if tools is not none and tools|length > 0 %}TOOLS{% endif %}" + say["tokenizer.chat_template"]}, hello),
         "no-system": lambda: speaker(f"{out}/no-system.gguf", "no system", spm, {"tokenizer.chat_template": template("google-gemma-2-2b-it")}, hello),
         "harmony": harmony, "think": think,
+        "agent": lambda: turns("agent", "Qwen3.5-4B", ["<|im_start|>", "<|im_end|>", "<think>", "</think>"], "<|im_end|>", ["Hello"], 65536),
         "coder": lambda: turns("coder", "Qwen3-Coder", ["<|im_start|>", "<|im_end|>"], "<|im_end|>", ["Hello"]),
         "spread": lambda: turns("spread", "google-gemma-4-31B-it", ["<|turn>", "<turn|>", "<|channel>", "<channel|>", "<|think|>"], "<turn|>",
                                 ["<|channel>", "thought", "H", "mm", "<channel|>", "Hello"]),
