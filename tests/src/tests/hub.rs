@@ -154,9 +154,27 @@ fn a_model_of_ollama_is_served_by_its_name_from_where_it_is() {
     assert!(Path::new(&ollama.path().join(format!("blobs/sha256-{digest}"))).is_file());
 }
 
-#[test]
-fn a_name_of_ollama_has_its_system_prompt_and_parameters_at_every_node() {
-    let (home, ollama) = (Folder::new(), Folder::new());
+const SEEDED: &[u8] = br#"{"seed": 42, "temperature": 2, "top_p": 1, "num_predict": 3}"#;
+
+/// A model's own seed repeats an answer, but several choices still differ.
+fn check_seed(api: &str) {
+    let texts = |n: u32| {
+        let messages = json!([{ "role": "user", "content": "Qz wv?" }]);
+        let mut body = json!({ "model": "tiny:seeded", "messages": messages, "n": n });
+        // The model is sure of an answer that begins with "I". Without that letter, it guesses.
+        body["logit_bias"] = json!({ "73": -100 });
+        let reply = post(api, crate::CHAT, &body.to_string()).json();
+        let choices = reply["choices"].as_array().unwrap().iter();
+        Vec::from_iter(choices.map(|it| it["message"].clone()))
+    };
+    assert_eq!(texts(1), texts(1));
+    let all = texts(16);
+    assert!(all.iter().any(|it| *it != all[0]), "{all:?}");
+}
+
+/// A folder of Ollama in which several names share the same weights.
+fn names_of_ollama() -> Folder {
+    let ollama = Folder::new();
     let folder = ollama
         .path()
         .join("manifests/registry.ollama.ai/library/tiny");
@@ -182,17 +200,25 @@ fn a_name_of_ollama_has_its_system_prompt_and_parameters_at_every_node() {
             "wordy",
             json!([weights, layer(2, "system", long.as_bytes())]),
         ),
+        ("seeded", json!([weights, layer(4, "params", SEEDED)])),
         ("tuned", json!([weights, layer(3, "adapter", b"GGUF")])),
     ] {
         fs::write(folder.join(tag), json!({ "layers": layers }).to_string()).unwrap();
     }
-    let mut serve = crate::serving(&home, &[]);
+    ollama
+}
+
+#[test]
+fn a_name_of_ollama_has_its_system_prompt_and_parameters_at_every_node() {
+    let (home, ollama) = (Folder::new(), names_of_ollama());
+    // Otherwise a cached prompt rounds differently, and one seed may give two texts.
+    let mut serve = crate::serving(&home, &["--exact"]);
     let node = Node::start(&home, serve.env("OLLAMA_MODELS", ollama.path()));
     let other = Node::serve(&Folder::new(), &["--join", &ticket(&node)]);
     let load = |name| {
         finish(command(&home, &["models", "load", name]).env("OLLAMA_MODELS", ollama.path()))
     };
-    for name in ["tiny:base", "tiny:short", "tiny:wordy"] {
+    for name in ["tiny:base", "tiny:short", "tiny:wordy", "tiny:seeded"] {
         assert!(load(name).status.success());
         other.wait_for_model(name, true);
     }
@@ -211,6 +237,11 @@ fn a_name_of_ollama_has_its_system_prompt_and_parameters_at_every_node() {
         assert_eq!(says("tiny:short", "temperature", 0), "PO");
         assert_eq!(says("tiny:short", "max_tokens", 3), "PON");
         assert_eq!(says("tiny:tuned", "temperature", 0), Value::Null);
+        assert_eq!(
+            ask("/api/show", "tiny:short", "verbose", false.into())["parameters"],
+            "num_predict 2"
+        );
+        check_seed(api);
         // A token of this model is a byte.
         let count = |system: &str| {
             let counted = ask(

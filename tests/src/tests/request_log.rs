@@ -140,3 +140,15 @@ fn why_a_request_went_nowhere_is_in_the_log() {
     assert_eq!(early[1]["status"], 400);
     assert_eq!(early[1]["code"], refused.json()["error"]["code"]);
 }
+
+#[test]
+fn the_steps_name_what_a_request_is_answered_without() {
+    let node = followed(&SCRIPTED);
+    let body = chat(5, 8, false).replacen('{', r#"{"mirostat":2,"#, 1);
+    assert_eq!(post(&node.api, CHAT, &body).status, 200);
+    until("the step is logged", || {
+        let lines = logged(&node.home, "request");
+        let mut steps = lines.iter().map(|line| &line["fields"]);
+        steps.any(|it| it["message"] == "ignored" && it["names"] == "mirostat")
+    });
+}

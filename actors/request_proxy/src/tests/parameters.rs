@@ -154,3 +154,21 @@ fn an_answer_with_deferred_tools_and_a_preset_moves_between_versions_with_one_pr
         );
     }
 }
+
+#[test]
+fn a_call_that_a_presets_stop_string_may_cut_has_no_preview() {
+    let preset = Preset {
+        stops: chat("END").stops,
+        ..Preset::default()
+    };
+    let mut rig = Rig::new(seed());
+    rig.routed(Ok(Choice {
+        preset,
+        ..choice(peer(1))
+    }));
+    rig.opened(1);
+    rig.accept();
+    rig.stream_tokens(0..2);
+    rig.preview(0, "abc");
+    assert_eq!(rig.interims, []);
+}

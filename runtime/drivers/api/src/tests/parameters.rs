@@ -365,3 +365,23 @@ fn words_of_the_user_or_the_system_after_a_result_stay_messages_of_their_own() {
         );
     }
 }
+
+#[test]
+fn documents_errors_and_refusals_reach_the_model_and_stored_state_is_refused() {
+    let source = json!({ "type": "text", "data": "The text." });
+    let content = json!([
+        { "type": "tool_result", "content": "No file.", "is_error": true },
+        { "type": "document", "title": "Notes", "source": source },
+    ]);
+    let body = json!({ "messages": [{ "role": "user", "content": content }] });
+    let said = texts(&read(Shape::Messages, &body));
+    assert!(
+        said[0].contains("Error: No file.") && said[1] == "Notes\nThe text.",
+        "{said:?}"
+    );
+    let body = json!({ "messages": [{ "role": "assistant", "refusal": "No." }] });
+    assert_eq!(texts(&read(Shape::Chat, &body)), ["No."]);
+    assert!(read(Shape::Responses, &json!({ "truncation": "auto" })).truncates);
+    let thread = json!({ "thread": { "type": "continue", "previous_message_id": "a" } });
+    assert_eq!(with(Shape::Messages, &thread), Err("thread".to_owned()));
+}

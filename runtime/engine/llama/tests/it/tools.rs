@@ -536,6 +536,15 @@ async fn an_answer_with_a_schema_and_tools_matches_the_schema_or_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schema_that_does_not_compile_leaves_the_tools_usable() {
+    let mut world = world_of(&template(AS_JSON), LONG).await;
+    let mut asked = job(&mut world, "[CALLS]{\"name\": \"now\", \"arguments\": {}}");
+    asked.options.controls.schema = Text::from(json!({ "type": "nonsense" }).to_string());
+    let answer = world.answer(&asked, MANY).await;
+    assert_eq!(calls(&answer.text())[0]["name"], "now");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deferred_tool_can_be_called_and_is_not_in_the_prompt() {
     let mut world = world_of(&template(TAGGED), LONG).await;
     let mut asked = job(&mut world, "<call>\n<function=lamp>\n</function>\n</call>");

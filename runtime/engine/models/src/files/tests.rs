@@ -422,13 +422,17 @@ fn a_model_has_the_defaults_of_its_file_and_those_that_ollama_keeps_for_its_name
         ("system", "Be a pirate."),
         ("params", parameters),
         ("messages", said),
+        ("template", "{{ .Prompt }}"),
     ];
     let (pirate, base) = (
         with("pirate", &layers).unwrap(),
         with("latest", &[]).unwrap(),
     );
     assert_eq!(pirate.id(), base.id());
-    assert_eq!(pirate.modelfiles["tiny:pirate"].unused, ["num_ctx"]);
+    assert_eq!(
+        pirate.modelfiles["tiny:pirate"].unused,
+        ["template", "num_ctx"]
+    );
     let [pirate, base] = [pirate, base].map(|it| it.details(&it.name).preset);
     let [pirate, base] = [pirate.get().unwrap(), base.get().unwrap()];
     assert_eq!(*base, pirate.unnamed());
