@@ -28,6 +28,8 @@ mod household;
 #[cfg(feature = "llama")]
 mod hub;
 #[cfg(feature = "llama")]
+mod kernels;
+#[cfg(feature = "llama")]
 mod library;
 mod linked;
 mod local;

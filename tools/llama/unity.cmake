@@ -1,9 +1,12 @@
 # .cargo/config.toml has CMake include this file in llama.cpp's project.
-if(NOT PROJECT_NAME STREQUAL "llama.cpp" OR CMAKE_VERSION VERSION_LESS 3.19)
+if(NOT PROJECT_NAME STREQUAL "llama.cpp")
   return()
 endif()
+if(CMAKE_VERSION VERSION_LESS 3.19)
+  message(FATAL_ERROR "mesh-node needs CMake 3.19 or later.")
+endif()
 
-include("${CMAKE_CURRENT_LIST_DIR}/attention.cmake")
+include("${CMAKE_CURRENT_LIST_DIR}/kernels.cmake")
 
 # The rest shortens the build without changing its optimisation. Packages build shared libraries,
 # and compile each file by itself.

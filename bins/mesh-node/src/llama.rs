@@ -4,15 +4,17 @@ use crate::units;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use node::commands::{bytes_of, composed};
-use node::{CacheChoice, Helpers, InUse, LlamaSettings, ModelSettings, Speculation, Tuning};
+use node::{
+    CacheChoice, Helpers, InUse, Kernels, LlamaSettings, ModelSettings, Speculation, Tuning,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 #[cfg(test)]
 mod tests;
 
-/// Keys of the table. All but the last three stand in the table of a single model too.
-pub(crate) const KEYS: [&str; 14] = [
+/// Keys of the table. All but the last four stand in the table of a single model too.
+pub(crate) const KEYS: [&str; 15] = [
     "threads",
     "context",
     "parallel",
@@ -26,9 +28,10 @@ pub(crate) const KEYS: [&str; 14] = [
     "with",
     "idle_unload",
     "disk_cache",
+    "kernels",
     "models",
 ];
-const OF_MODELS: usize = KEYS.len() - 3;
+const OF_MODELS: usize = KEYS.len() - 4;
 
 /// What is said; all else follows the machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
@@ -88,6 +91,11 @@ pub(crate) struct Llama {
     /// [default: 4GiB].
     #[arg(long, value_name = "SIZE", value_parser = bytes)]
     pub(crate) disk_cache: Option<u64>,
+    /// Whose code computes on the processor [default: auto, which times both and takes the
+    /// faster].
+    #[arg(long, value_name = "WHOSE", ignore_case = true)]
+    #[arg(value_parser = PossibleValuesParser::new(Kernels::WORDS))]
+    pub(crate) kernels: Option<String>,
     /// What holds for single models instead, by their names.
     #[arg(skip)]
     pub(crate) models: BTreeMap<String, OfModel>,
@@ -183,6 +191,10 @@ impl Llama {
             tuning.models.insert(name.clone(), of(own));
         }
         tuning.disk_cache = self.disk_cache.or(file.disk_cache);
+        let kernels = self.kernels.as_ref().or(file.kernels.as_ref());
+        tuning.kernels = kernels
+            .and_then(|word| word.parse().ok())
+            .unwrap_or_default();
         tuning
     }
 
@@ -273,6 +285,7 @@ fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
             "idle_unload: models stay in memory".to_owned(),
         ),
         ("disk_cache", "disk_cache = \"4GiB\"".to_owned()),
+        ("kernels", "kernels = \"auto\"".to_owned()),
     ]
 }
 

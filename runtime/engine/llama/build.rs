@@ -79,6 +79,10 @@ mod chat {
     pub(super) fn compile() -> Result<(), Box<dyn Error>> {
         let llama = source()?;
         let folders = ["common", "src", "include", "ggml/include", "vendor"];
+        // Without this project's .cargo/config.toml, ggml has none of our kernels to choose.
+        let choice = cached("MESH_KERNELS")?
+            .is_none()
+            .then_some("kernels/choice.cpp");
         cc::Build::new()
             .cpp(true)
             .std("c++17")
@@ -89,12 +93,19 @@ mod chat {
             .includes(folders.map(|folder| llama.join(folder)))
             .files(["chat", "tools"].map(|name| format!("src/chat/{name}.cpp")))
             .file("src/speculation/nextn.cpp")
+            .files(choice)
             .compile("mesh_chat");
         Ok(())
     }
 
     /// The source that the bindings were built from, as recorded by CMake.
     pub(super) fn source() -> Result<PathBuf, Box<dyn Error>> {
+        let source = cached("CMAKE_HOME_DIRECTORY")?;
+        Ok(source.ok_or("CMake names no source of llama.cpp")?.into())
+    }
+
+    /// An internal variable of llama.cpp's build.
+    fn cached(name: &str) -> Result<Option<String>, Box<dyn Error>> {
         // The variable is OUT/lib/cmake, and CMake worked in OUT/build.
         let packages = PathBuf::from(env::var("DEP_LLAMA_GGML_CMAKE_DIR")?);
         let out = packages
@@ -102,9 +113,8 @@ mod chat {
             .nth(2)
             .ok_or("no folder of llama.cpp")?;
         let notes = fs::read_to_string(out.join("build/CMakeCache.txt"))?;
-        let source = notes
-            .lines()
-            .find_map(|line| line.strip_prefix("CMAKE_HOME_DIRECTORY:INTERNAL="));
-        Ok(source.ok_or("CMake names no source of llama.cpp")?.into())
+        let prefix = format!("{name}:INTERNAL=");
+        let value = notes.lines().find_map(|line| line.strip_prefix(&prefix));
+        Ok(value.map(str::to_owned))
     }
 }

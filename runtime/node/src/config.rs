@@ -4,7 +4,9 @@ use host::LogTail;
 use management::Called;
 use messages::{Neighbourhood, RelayAccess};
 pub use models::ModelSettings;
-pub use models::plan::{CacheChoice, Helpers, LlamaSettings, ModelTuning, Speculation, Tuning};
+pub use models::plan::{
+    CacheChoice, Helpers, Kernels, LlamaSettings, ModelTuning, Speculation, Tuning,
+};
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

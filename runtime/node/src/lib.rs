@@ -32,7 +32,7 @@ pub use ::models::{
 pub use actor;
 pub use builder::Builder;
 pub use commands;
-pub use config::{CacheChoice, ModelTuning, Speculation, Tuning};
+pub use config::{CacheChoice, Kernels, ModelTuning, Speculation, Tuning};
 pub use config::{Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings};
 pub use driver_api::{ApiKey, ChatStream, Delta, Done, Maintenance};
 pub use driver_control as control;

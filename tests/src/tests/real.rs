@@ -267,7 +267,7 @@ fn what_the_running_node_uses_is_shown_beside_the_configuration() {
     let status = node.status();
     let context = status["models"][0]["context"].as_u64().expect("a number");
     let shown = out(&node, &["config", "show"]);
-    let line = format!("# in use for plain: on the processor, context {context}\n");
+    let line = format!("# in use for plain: on the processor, context {context}, kernels ");
     assert!(shown.contains(&line), "no {line}: {shown}");
     let threads = "# llama.threads = 1, set by a flag at startup\n";
     assert!(shown.contains(threads), "{shown}");

@@ -2,7 +2,7 @@
 
 use super::read_collector;
 use crate::{llama, units};
-use node::{CacheChoice, Speculation};
+use node::{CacheChoice, Kernels, Speculation};
 use std::ops::Range;
 use toml::{Table, Value};
 use toml_edit::{Item, TableLike};
@@ -70,7 +70,7 @@ const KEYS: [Key; 22] = [
     ("llama", Kind::Llama, "{ threads = 6 }"),
 ];
 
-const LLAMA_KEYS: [Key; 14] = [
+const LLAMA_KEYS: [Key; 15] = [
     ("threads", U32, "6"),
     ("context", Kind::Context, "32768"),
     ("parallel", U32, "4"),
@@ -84,6 +84,7 @@ const LLAMA_KEYS: [Key; 14] = [
     ("with", Kind::Texts, r#"["anna"]"#),
     ("idle_unload", Kind::Time, r#""10min""#),
     ("disk_cache", Kind::Size, r#""4GiB""#),
+    ("kernels", Kind::Word(&Kernels::WORDS), r#""llama.cpp""#),
     ("models", Kind::Models, "{ NAME = { context = 8192 } }"),
 ];
 

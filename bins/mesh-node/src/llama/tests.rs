@@ -57,6 +57,7 @@ fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
         "# llama.with: no model is split",
         "# llama.idle_unload: models stay in memory",
         "# llama.disk_cache = \"4GiB\"",
+        "# llama.kernels = \"auto\"",
     ];
     assert_eq!(file.others(&Llama::default(), &used), left);
     assert_eq!(
@@ -68,6 +69,7 @@ fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
 #[test]
 fn tuning_is_read_in_any_case_and_a_wrong_word_names_the_right_ones() {
     let text = "[llama]\ncache_type = 'Q8_0'\nspeculation = 'off'\ndisk_cache = 0\n\
+                kernels = 'Llama.cpp'\n\
                 [llama.models.big]\ndraft = 'small'\nspeculation = ' Always'";
     let file = crate::file::File::parse(text).unwrap().0.llama;
     let flags = Llama {
@@ -86,6 +88,7 @@ fn tuning_is_read_in_any_case_and_a_wrong_word_names_the_right_ones() {
         (Some("small"), Some(Speculation::Always))
     );
     assert_eq!(tuning.disk_cache, Some(0));
+    assert_eq!(tuning.kernels, Kernels::LlamaCpp);
     let refused = format!(
         "{:?}",
         crate::file::File::parse("llama.cache_type = 'q8'").unwrap_err()

@@ -2,6 +2,7 @@
 //! llama.cpp sees any.
 
 use super::heartbeat::Heartbeat;
+use super::kernels::Chosen;
 use super::llama::{Fault, Llama, Place, State, Weights, narrow, wide};
 use super::native;
 use super::speculation::RECURRENT_ANSWERS;
@@ -40,8 +41,10 @@ pub(super) fn run(
     calls: impl Iterator<Item = Pass>,
 ) -> Result<(), String> {
     heartbeat.begin_loading();
+    let kernels = heartbeat.during(|| Chosen::new(setup.kernels, model.run.exact))?;
     let mut helper = heartbeat.during(|| Helper::load(model, setup, stage, heartbeat))?;
-    heartbeat.loaded(Ok(helper.llama.placed), &native::build(&setup.gpus));
+    let placed = kernels.report(helper.llama.placed);
+    heartbeat.loaded(Ok(placed), &native::build(&setup.gpus));
     for call in calls {
         let (rows, last) = heartbeat.during(|| helper.call(&call))?;
         for piece in rows.chunks(PIECE_BYTES) {

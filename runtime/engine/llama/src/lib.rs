@@ -20,6 +20,7 @@ mod form;
 mod heartbeat;
 mod helper;
 mod job;
+mod kernels;
 mod llama;
 mod model;
 mod native;
@@ -214,6 +215,7 @@ fn load(
     if let Some(why) = lacking(&native::instructions()) {
         return Err(why);
     }
+    let kernels = kernels::Chosen::new(setup.kernels, model.run.exact)?;
     if model.hears {
         let encoder = model.speakers.as_deref().and_then(speakers::read_encoder);
         let placed = Placed {
@@ -225,7 +227,7 @@ fn load(
             ..Placed::default()
         };
         let listener = speech::listen((model, encoder), setup, heartbeat, inputs)?;
-        return Ok((Served::Speech(listener), placed));
+        return Ok((Served::Speech(listener), kernels.report(placed)));
     }
     let weights = Weights::read(model, setup, heartbeat)?;
     let weights = match &model.stage {
@@ -233,7 +235,7 @@ fn load(
         None => weights,
     };
     let model = Model::new(weights, model, setup, chat)?;
-    let placed = model.placed();
+    let placed = kernels.report(model.placed());
     Ok((Served::Model(Box::new(model)), placed))
 }
 

@@ -92,7 +92,7 @@ const HOLD_ALONE: Duration = Duration::from_secs(2);
 /// The minimum that a slow model reads at once: the pace is measured from this number on. With 32,
 /// answers came five times slower while a prompt was read on a busy processor.
 const PROMPT_MIN: usize = LEARN_FROM;
-/// The same if no answer waits. On a processor, ggml's attention is five times slower for fewer
+/// The same if no answer waits. llama.cpp's attention on a processor is five times slower for fewer
 /// tokens. Deep in a prompt, a smaller batch would lower the pace and so shrink the next one too.
 const ALONE_MIN: usize = 64;
 

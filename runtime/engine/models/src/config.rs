@@ -3,6 +3,7 @@
 use crate::files::{Checked, ModelFile};
 use crate::gguf::{Cache, Sequences};
 use crate::ipc::process::Device;
+use crate::kernels::KernelConfig;
 use messages::memory::{self, COMPUTING};
 use messages::{DeviceId, Micros, ModelId};
 use serde::{Deserialize, Serialize};
@@ -69,6 +70,8 @@ pub struct LlamaConfig {
     pub environment: Vec<(String, String)>,
     /// Whether the child runs in a sandbox.
     pub is_confined: bool,
+    /// Whose kernels compute on the processor.
+    pub kernels: KernelConfig,
     /// The models that their user has unloaded.
     pub unloaded: BTreeSet<ModelId>,
     /// With whom it serves its one model; nothing if it computes its models alone.
@@ -155,6 +158,7 @@ impl LlamaConfig {
             silence_max: SILENCE_MAX,
             environment: Vec::new(),
             is_confined: true,
+            kernels: KernelConfig::default(),
             unloaded: BTreeSet::new(),
             split: None,
             advice: BTreeMap::new(),

@@ -1,17 +1,19 @@
 //! Model files: what they hold, where they are, and how they fit a computer. It needs no C++.
 //!
-//! | module     | its job                                                              |
-//! |------------|----------------------------------------------------------------------|
-//! | [`gguf`]   | checks a file in safe Rust, before llama.cpp is told of it           |
-//! | [`files`]  | finds and digests the files of a model reference                     |
-//! | [`plan`]   | assigns models to devices, by the computer and the user's settings   |
-//! | [`config`] | the settings of one device, and the context that each model gets     |
-//! | [`ipc`]    | starts an engine's process and talks to it; a plan needs its devices |
+//! | module      | its job                                                              |
+//! |-------------|----------------------------------------------------------------------|
+//! | [`gguf`]    | checks a file in safe Rust, before llama.cpp is told of it           |
+//! | [`files`]   | finds and digests the files of a model reference                     |
+//! | [`plan`]    | assigns models to devices, by the computer and the user's settings   |
+//! | [`config`]  | the settings of one device, and the context that each model gets     |
+//! | [`ipc`]     | starts an engine's process and talks to it; a plan needs its devices |
+//! | [`kernels`] | remembers which kernels are faster on this processor                 |
 
 pub mod config;
 pub mod files;
 pub mod gguf;
 pub mod ipc;
+pub mod kernels;
 pub mod plan;
 
 pub use config::{

@@ -20,7 +20,7 @@ pub use settings::{Helpers, LlamaSettings};
 pub use splits::helpers_of;
 pub use splits::{Computer, can_split, least, read_group};
 pub use tuning::Tuner;
-pub use tuning::{CacheChoice, ModelTuning, Speculation, Tuning};
+pub use tuning::{CacheChoice, Kernels, ModelTuning, Speculation, Tuning};
 
 mod fit;
 mod found;
@@ -352,6 +352,7 @@ pub fn computer(
         command: command.to_vec(),
         environment: settings.environment.clone(),
         home: home.to_owned(),
+        ..Computer::default()
     })
 }
 

@@ -74,6 +74,7 @@ impl Launch {
             disk_cache,
             files: model.files(),
             is_unconfined: !config.is_confined,
+            kernels: config.kernels.setup(),
         };
         let file = file.clone();
         Ok(Self {

@@ -63,8 +63,6 @@ impl Placement {
         // Released nodes know only 16 bits, and compare their digests with this one.
         let cache_type = Some(placed.room.cache_type).filter(|it| *it != CacheType::F16);
         unique.extend(cache_type.map_or("", CacheType::name).bytes());
-        // tools/llama/attention.h changes the rounding of chunked attention, even of an exact one.
-        unique.extend((model.header.architecture == "llama4").then_some(1));
         let projector = model.projector.iter().filter(|_| placed.sees);
         let weights = projector.fold(model.digest.0.to_vec(), |all, it| {
             [&all, &it.digest.0[..]].concat()
@@ -143,7 +141,7 @@ fn place(
         (false, true) => ", cannot see pictures: its mmproj file did not load",
         (false, false) => "",
     };
-    let tuning = tuning(config, model, placed);
+    let tuning = tuning(config, model, placed) + kernels(placed);
     (
         is_whole,
         format!("{at}, context {context}{why}{tuning}{sight}{memory}"),
@@ -171,6 +169,17 @@ fn tuning(config: &LlamaConfig, model: &ModelFile, placed: Placed) -> String {
     cache + &speculation
 }
 
+/// Whose kernels compute the layers that are on the processor.
+const fn kernels(placed: Placed) -> &'static str {
+    match (placed.kernels.attention, placed.kernels.matmul) {
+        (true, true) => ", kernels mesh-node",
+        (true, false) => ", kernels mesh-node for attention",
+        (false, true) => ", kernels mesh-node for matrices",
+        (false, false) if placed.layers < placed.layers_all => ", kernels llama.cpp",
+        (false, false) => "",
+    }
+}
+
 pub(super) fn gigabytes(bytes: u64) -> String {
     format!("{:.1} GB", bytes as f64 / 1e9)
 }
@@ -190,6 +199,23 @@ mod tests {
     fn the_memory_of_gpus_is_told_as_their_makers_do() {
         let text = in_use((20_060_000_000, 24_000_000_000));
         assert_eq!(text, ", 20.1 of 24.0 GB in use");
+    }
+
+    #[test]
+    fn the_status_names_the_kernels_unless_gpus_compute_everything() {
+        let said = |layers, attention, matmul| {
+            kernels(Placed {
+                layers,
+                layers_all: 9,
+                kernels: models::kernels::KernelSet { attention, matmul },
+                ..Placed::default()
+            })
+        };
+        assert_eq!(said(0, true, true), ", kernels mesh-node");
+        assert_eq!(said(0, true, false), ", kernels mesh-node for attention");
+        assert_eq!(said(4, false, true), ", kernels mesh-node for matrices");
+        assert_eq!(said(4, false, false), ", kernels llama.cpp");
+        assert_eq!(said(9, false, false), "");
     }
 
     #[test]

@@ -269,6 +269,7 @@ impl Session {
     fn on_loaded(&self, launch: &Launch, placed: Placed, build: &str) -> Result<(), Failed> {
         // Another file may have taken its place while it rested.
         launch.file.unchanged()?;
+        launch.config.kernels.remember(placed.timing);
         let (incarnation, now) = (self.link.port.incarnation(), self.link.port.now());
         let (build, identity) = (
             build.to_owned(),

@@ -108,6 +108,7 @@ impl StageProcess {
                 .as_ref()
                 .map(|path| path.to_string_lossy().into_owned()),
             files: model.files(),
+            kernels: computer.kernels.setup(),
         };
         let environment = process::environment(&computer.environment, cache.as_deref());
         let command = computer.command.clone();
@@ -117,7 +118,8 @@ impl StageProcess {
             .send(&ToChild::Load(Box::new((setup, model))))
             .await?;
         loop {
-            if let FromChild::Loaded { build, .. } = process.next().await? {
+            if let FromChild::Loaded { placed, build } = process.next().await? {
+                (computer.kernels).remember(placed.ok().and_then(|it| it.timing));
                 let settings = [computer.threads, stage.span.layers]
                     .map(u32::to_le_bytes)
                     .concat();

@@ -11,6 +11,7 @@ use messages::library::{Entry, Inventory};
 use messages::ports::model_store::{Outcome, Purpose, Rejection};
 use messages::{DeviceId, Micros, ModelId};
 use models::files::SpeakerModel;
+use models::kernels::KernelConfig;
 use models::plan::{Capacity, Found, LlamaSettings, Tuner, engines, helpers_of};
 use models::{Checked, LlamaConfig, ModelFile, read_group};
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ pub struct Engines {
     /// Marked at each change of the inventory.
     changes: watch::Sender<()>,
     is_confined: bool,
+    kernels: KernelConfig,
     pub(super) files: Files,
     /// The progress of the digests that the start has left for later.
     checked: Checked,
@@ -118,6 +120,7 @@ impl Engines {
         );
         let all = Self {
             splits: helpers_of(&config.helpers, &found)?,
+            kernels: KernelConfig::new(config.tuning.kernels, &config.home),
             tuner: Tuner::new(config.tuning, &found, &config.home),
             home: config.home,
             command: config.command,
@@ -185,6 +188,7 @@ impl Engines {
         planned.extend(idle.map(|device| LlamaConfig::new(device, Vec::new(), command.clone())));
         for engine in &mut planned {
             engine.is_confined = self.is_confined;
+            engine.kernels = self.kernels.clone();
             let ids = engine.models.iter().map(ModelFile::id);
             engine.unloaded = ids.filter(|id| models.inventory.is_unloaded(*id)).collect();
         }

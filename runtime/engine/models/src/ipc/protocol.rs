@@ -8,6 +8,7 @@
 use crate::config::{Room, Rooms, Run};
 use crate::gguf::{CacheType, Table, View};
 use crate::ipc::process::Device;
+use crate::kernels::{KernelSet, KernelSetup, Timing};
 use crate::plan::Speculation;
 use bytes::Bytes;
 use messages::limits::REASON_BYTES_MAX;
@@ -105,6 +106,7 @@ pub struct Setup {
     pub files: Vec<String>,
     /// Whether the user has turned the sandbox off.
     pub is_unconfined: bool,
+    pub kernels: KernelSetup,
 }
 
 /// One model, with the metadata of its file.
@@ -211,6 +213,10 @@ pub struct Placed {
     pub sees: bool,
     /// Whether its speaker model is loaded.
     pub diarizes: bool,
+    /// Those of our kernels that have computed its first token.
+    pub kernels: KernelSet,
+    /// The result, if the process has timed the kernels.
+    pub timing: Option<Timing>,
 }
 
 /// A message from the child.

@@ -24,6 +24,8 @@ pub struct Computer {
     pub environment: Vec<(String, String)>,
     /// The node's folder.
     pub home: PathBuf,
+    /// Whose kernels compute on its processor.
+    pub kernels: crate::kernels::KernelConfig,
 }
 
 impl Computer {

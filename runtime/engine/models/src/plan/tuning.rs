@@ -18,6 +18,8 @@ pub struct Tuning {
     pub models: BTreeMap<String, ModelTuning>,
     /// Bytes of disk for the caches of unloaded models; 0 keeps none. The default is 4 GiB.
     pub disk_cache: Option<u64>,
+    /// Whose kernels compute on the processor, also for the stages of other members' models.
+    pub kernels: Kernels,
 }
 
 /// How a model is tuned. What is absent is left to the engine.
@@ -54,6 +56,23 @@ pub enum Speculation {
     Off,
 }
 
+/// Whose kernels compute on the processor. An exact model always has llama.cpp's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Kernels {
+    /// Those that are measured to be faster on this computer.
+    #[default]
+    Auto,
+    /// mesh-node's, for all operations that they support.
+    MeshNode,
+    /// llama.cpp's.
+    LlamaCpp,
+}
+
+impl Kernels {
+    /// The words for it in settings.
+    pub const WORDS: [&str; 3] = ["auto", "mesh-node", "llama.cpp"];
+}
+
 impl CacheChoice {
     /// The words for it in settings.
     pub const WORDS: [&str; 4] = ["auto", "f16", "q8_0", "q4_0"];
@@ -84,6 +103,18 @@ impl FromStr for Speculation {
 
     fn from_str(word: &str) -> Result<Self, String> {
         of_word(word, Self::WORDS, [Self::Auto, Self::Always, Self::Off])
+    }
+}
+
+impl FromStr for Kernels {
+    type Err = String;
+
+    fn from_str(word: &str) -> Result<Self, String> {
+        of_word(
+            word,
+            Self::WORDS,
+            [Self::Auto, Self::MeshNode, Self::LlamaCpp],
+        )
     }
 }
 

@@ -86,6 +86,7 @@ impl Engines {
     pub(crate) fn computer_now(&self, model: &str) -> Result<Computer, String> {
         let machine = Capacity::of_this_machine(&self.command, &self.settings)?;
         let mut now = computer(model, &self.command, (&self.settings, &machine), &self.home)?;
+        now.kernels = self.kernels.clone();
         // Whole models may load at the same time, so the free memory does not show them.
         let whole = self.whole();
         let whole = whole

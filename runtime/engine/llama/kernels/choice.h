@@ -1,0 +1,25 @@
+// Which kernels compute. The engine and every processor variant of ggml link with ggml-base, so the
+// choice lives there. src/kernels.rs mirrors this file.
+#pragma once
+
+#include "ggml.h"
+
+#include <atomic>
+#include <cstdint>
+
+namespace mesh {
+
+constexpr uint32_t ATTENTION = 1, MATMUL = 2;
+
+struct Choice {
+    // The kernels that may compute. It must not change while a graph is planned or computed.
+    std::atomic<uint32_t> allowed;
+    // The kernels that have computed since this was cleared.
+    std::atomic<uint32_t> used;
+};
+
+}  // namespace mesh
+
+extern "C" {
+GGML_API mesh::Choice * mesh_kernel_choice();
+}

@@ -1,0 +1,44 @@
+// What the seam needs of each kernel.
+#pragma once
+
+#include "ggml-cpu-impl.h"
+
+#include <cstddef>
+#include <cstdint>
+
+#if defined(__AVX2__) && defined(__FMA__) && defined(__F16C__)
+#define MESH_AVX2
+#elif defined(__ARM_NEON) && defined(__aarch64__)
+#define MESH_NEON
+#endif
+
+#if defined(__GNUC__)
+#define MESH_INLINE inline __attribute__((always_inline))
+#define MESH_NO_INLINE __attribute__((noinline))
+// Arrays of vectors stay in registers only if the loops over them are unrolled.
+#define MESH_UNROLL _Pragma("GCC unroll 16")
+#define MESH_NO_UNROLL _Pragma("GCC unroll 1")
+#else
+#define MESH_INLINE __forceinline
+#define MESH_NO_INLINE __declspec(noinline)
+#define MESH_UNROLL
+#define MESH_NO_UNROLL
+#endif
+
+namespace mesh {
+
+// The bytes of scratch memory that an operation needs, or 0 if the kernel does not support it.
+size_t attention_scratch(const ggml_tensor * op, int threads);
+size_t matmul_scratch(const ggml_tensor * op);
+
+// All threads call these together, with scratch memory that begins at a cache line.
+void attention(const ggml_compute_params & params, ggml_tensor * op, char * scratch);
+void matmul(const ggml_compute_params & params, ggml_tensor * op, char * scratch);
+
+constexpr int CACHE_LINE = 64;
+
+constexpr int64_t ceil_div(int64_t count, int64_t part) { return (count + part - 1) / part; }
+
+constexpr int64_t round_up(int64_t count, int64_t part) { return ceil_div(count, part) * part; }
+
+}  // namespace mesh

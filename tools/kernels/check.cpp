@@ -1,0 +1,361 @@
+// Compares the kernels with plain arithmetic in f64, and with llama.cpp's, over seeded cases.
+//
+//     check FIRST_SEED COUNT
+#include "choice.h"
+#include "ggml-alloc.h"
+#include "ggml-backend.h"
+#include "ggml-cpp.h"
+
+#include <algorithm>
+#include <cmath>
+#include <cstdlib>
+#include <cstring>
+#include <random>
+#include <string>
+#include <vector>
+
+namespace {
+
+using Floats = std::vector<float>;
+using Doubles = std::vector<double>;
+
+template <typename Function> Function * function_of_backend(const char * name) {
+    return reinterpret_cast<Function *>(
+        ggml_backend_reg_get_proc_address(ggml_backend_reg_by_name("CPU"), name));
+}
+
+bool has_feature(const std::string & name) {
+    auto * features = function_of_backend<ggml_backend_feature *(ggml_backend_reg_t)>(
+        "ggml_backend_get_features");
+    for (auto * it = features(ggml_backend_reg_by_name("CPU")); it->name; it++) {
+        if (name == it->name) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// One operation with random tensors.
+struct Case {
+    std::string name;
+    std::mt19937 random;
+    ggml_context_ptr context{ ggml_init({ 1 << 20, nullptr, true }) };
+    std::vector<ggml_backend_buffer_ptr> buffers;
+    int threads;
+
+    Case(const std::string & kind, int seed) :
+        name(kind + ", seed " + std::to_string(seed)), random(seed),
+        threads(pick({ 1, 2, 2, 3, 4, 7, 16, 64 })) {}
+
+    int between(int low, int high) { return low + random() % (high - low + 1); }
+    bool one_in(int count) { return random() % count == 0; }
+    template <typename T> T pick(std::initializer_list<T> all) {
+        return all.begin()[random() % all.size()];
+    }
+
+    Floats numbers(size_t count, float size) {
+        Floats all(count);
+        for (float & it : all) {
+            const uint32_t bits = random();
+            it = (int(bits >> 16) - int(bits & 0xffff)) * size / 26000;
+        }
+        return all;
+    }
+
+    // Each tensor has its own memory, so that the sanitizer sees its ends.
+    ggml_tensor * place(ggml_tensor * tensor,
+                        ggml_backend_buffer_type_t type = ggml_backend_cpu_buffer_type()) {
+        buffers.emplace_back(ggml_backend_buft_alloc_buffer(type, ggml_nbytes(tensor)));
+        ggml_backend_tensor_alloc(buffers.back().get(), tensor,
+                                  ggml_backend_buffer_get_base(buffers.back().get()));
+        return tensor;
+    }
+
+    ggml_tensor * tensor(ggml_type type, int64_t a, int64_t b, int64_t c = 1, int64_t d = 1) {
+        return ggml_new_tensor_4d(context.get(), type, a, b, c, d);
+    }
+
+    // Afterwards the numbers are what the tensor holds.
+    static void fill(ggml_tensor * tensor, Floats & numbers) {
+        std::vector<char> bytes(ggml_nbytes(tensor));
+        ggml_quantize_chunk(tensor->type, numbers.data(), bytes.data(), 0, ggml_nrows(tensor),
+                            tensor->ne[0], nullptr);
+        ggml_backend_tensor_set(tensor, bytes.data(), 0, bytes.size());
+        if (tensor->type != GGML_TYPE_F32) {
+            ggml_get_type_traits(tensor->type)
+                ->to_float(bytes.data(), numbers.data(), numbers.size());
+        }
+    }
+
+    // A new backend has exactly the scratch memory that the operation has asked for.
+    Floats compute(ggml_tensor * op, uint32_t kernels, int thread_count) {
+        ggml_backend_ptr backend(ggml_backend_init_by_type(GGML_BACKEND_DEVICE_TYPE_CPU, nullptr));
+        function_of_backend<void(ggml_backend_t, int)>("ggml_backend_set_n_threads")(backend.get(),
+                                                                                     thread_count);
+        ggml_cgraph * graph = ggml_new_graph_custom(context.get(), 32, false);
+        ggml_build_forward_expand(graph, op);
+        mesh_kernel_choice()->allowed = kernels;
+        mesh_kernel_choice()->used = 0;
+        const auto result = static_cast<float *>(op->data);
+        std::fill_n(result, ggml_nelements(op), NAN);
+        require(ggml_backend_graph_compute(backend.get(), graph) == GGML_STATUS_SUCCESS,
+                "it failed");
+        return Floats(result, result + ggml_nelements(op));
+    }
+
+    void require(bool is_so, const std::string & otherwise) const {
+        if (!is_so) {
+            fprintf(stderr, "FAILED: %s, %d threads: %s\n", name.c_str(), threads,
+                    otherwise.c_str());
+            exit(1);
+        }
+    }
+};
+
+// The root of the mean square, relative to that of the exact result.
+double error_of(const Floats & result, const Doubles & exact) {
+    double errors = 0, squares = 1e-30;
+    for (size_t at = 0; at < exact.size(); at++) {
+        errors += std::pow(result[at] - exact[at], 2);
+        squares += std::pow(exact[at], 2);
+    }
+    return std::sqrt(errors / squares);
+}
+
+struct Errors {
+    double ours = 0, theirs = 0;
+    int cases = 0;
+
+    // Errors below `floor` are the rounding of f32, and either side may have the smaller one.
+    // Rounded inputs differ by chance too, which `slack` allows for.
+    Floats compare(Case & it, ggml_tensor * op, const Doubles & exact, uint32_t kernel,
+                   double floor, double slack) {
+        const Floats own = it.compute(op, ~0u, it.threads);
+        it.require(mesh_kernel_choice()->used == kernel,
+                   kernel ? "the kernel was not used" : "the kernel was used");
+        const Floats other = it.compute(op, 0, kernel ? 2 : it.threads);
+        it.require(mesh_kernel_choice()->used == 0, "a kernel was used although none is allowed");
+        it.require(kernel || own == other, "llama.cpp's result has changed");
+        if (kernel) {
+            const double error = error_of(own, exact), limit = error_of(other, exact);
+            char text[99];
+            snprintf(text, sizeof text, "the error is %.2g, and llama.cpp's %.2g", error, limit);
+            it.require(error <= std::max(limit * slack, floor), text);
+            ours += error, theirs += limit, cases++;
+        }
+        return own;
+    }
+
+    void report(const char * name) const {
+        if (cases == 0) {
+            printf("ok  %s: llama.cpp's, as this variant has no kernel\n", name);
+        } else {
+            printf("ok  %s: %d cases, mean error %.1e, llama.cpp's %.1e\n", name, cases,
+                   ours / cases, theirs / cases);
+        }
+    }
+};
+
+// Conversations lie in runs of cells. A token sees its own up to some cell, perhaps in a window.
+Floats mask_of(Case & it, int cells, int rows) {
+    const int sequences = it.pick({ 1, 1, 2, 5 }), run = it.pick({ 1, 7, 100 });
+    const int window = it.pick({ cells, cells, 128, 5 });
+    const bool has_bias = it.one_in(8);
+    std::vector<int> owners(cells);
+    for (int cell = 0; cell < cells; cell++) {
+        owners[cell] = cell % run ? owners[cell - 1] : it.between(0, sequences - 1);
+    }
+    Floats mask = it.numbers(rows * cells, has_bias);
+    for (int row = 0; row < rows; row++) {
+        const int own = it.between(0, sequences - 1),
+                  last = it.one_in(2) ? cells - 1 : it.between(0, cells - 1);
+        for (int cell = 0; cell < cells; cell++) {
+            const bool is_seen = owners[cell] == own && cell <= last && cell > last - window;
+            mask[row * cells + cell] = !is_seen   ? -INFINITY
+                                       : has_bias ? mask[row * cells + cell]
+                                                  : 0;
+        }
+    }
+    return mask;
+}
+
+void check_attention(int seed, bool has_kernel, Errors & errors) {
+    Case it("attention", seed);
+    // Those of Llama, Phi, Qwen, Gemma, DeepSeek and the encoders of pictures.
+    using Sizes = std::pair<int, int>;
+    const auto [key_size, value_size] = it.pick<Sizes>({ { 64, 64 },
+                                                         { 64, 64 },
+                                                         { 128, 128 },
+                                                         { 128, 128 },
+                                                         { 96, 96 },
+                                                         { 256, 256 },
+                                                         { 512, 512 },
+                                                         { 192, 128 },
+                                                         { 576, 512 },
+                                                         { 80, 80 },
+                                                         { 72, 72 },
+                                                         { 8, 8 } });
+    const auto cache_type = [&, size = key_size] {
+        return size % 32
+                   ? GGML_TYPE_F16
+                   : it.pick({ GGML_TYPE_F16, GGML_TYPE_F16, GGML_TYPE_Q8_0, GGML_TYPE_Q4_0 });
+    };
+    const ggml_type key_type = cache_type(), value_type = it.one_in(6) ? cache_type() : key_type;
+    const int group = it.pick({ 1, 2, 3, 4, 5, 8, 16 }), kv_heads = it.pick({ 1, 2, 3, 8 }),
+              heads = group * kv_heads;
+    const int tokens = it.pick({ 1, 1, 1, 2, 4, 8, 33, 64, 150 }),
+              streams = it.pick({ 1, 1, 1, 3 });
+    // The reference is slow.
+    const int most = std::clamp(int(2e7 / key_size / heads / tokens / streams), 40, 1500);
+    const int cells = it.one_in(2) ? it.between(1, most) : most / 32 * 32;
+    const float scale = 1 / std::sqrt(key_size), cap = it.one_in(4) ? it.pick({ 50.0f, 2.0f }) : 0;
+    const bool has_mask = !it.one_in(8), has_sinks = it.one_in(4),
+               has_alibi = has_mask && it.one_in(25);
+
+    // As in llama.cpp, the heads of a token or a cell lie together.
+    const auto make = [&](ggml_type type, int size, int head_count, int count, Floats & numbers,
+                          float spread) {
+        ggml_tensor * whole = it.place(it.tensor(type, size, head_count, count, streams));
+        Case::fill(whole, numbers = it.numbers(ggml_nelements(whole), spread));
+        ggml_tensor * view = ggml_permute(it.context.get(), whole, 0, 2, 1, 3);
+        ggml_backend_view_init(view);
+        return view;
+    };
+    Floats queries, keys, values, mask = mask_of(it, cells, tokens * streams),
+                                  sinks = it.numbers(heads, 4);
+    ggml_tensor * q =
+        make(GGML_TYPE_F32, key_size, heads, tokens, queries, it.pick({ 1.0f, 4.0f, 12.0f }));
+    ggml_tensor * k = make(key_type, key_size, kv_heads, cells, keys, 1);
+    ggml_tensor * v = make(value_type, value_size, kv_heads, cells, values, 1);
+    ggml_tensor * m = it.place(it.tensor(GGML_TYPE_F16, cells, tokens, 1, streams));
+    ggml_tensor * s = it.place(it.tensor(GGML_TYPE_F32, heads, 1));
+    const int spoilt = it.between(0, cells - 1);
+    for (int row = 0; has_mask && row < tokens * streams; row++) {
+        mask[row * cells + spoilt] = -INFINITY;
+    }
+    Case::fill(m, mask), Case::fill(s, sinks);
+    ggml_tensor * op = it.place(ggml_flash_attn_ext(
+        it.context.get(), q, k, v, has_mask ? m : nullptr, scale, has_alibi * 8, cap));
+    ggml_flash_attn_ext_add_sinks(op, has_sinks ? s : nullptr);
+
+    Doubles exact(ggml_nelements(op));
+    for (int row = 0; row < streams * tokens * heads; row++) {
+        const int head = row % heads, token = row / heads;
+        double total = has_sinks ? std::exp(double(sinks[head])) : 0;
+        for (int cell = 0; cell < cells; cell++) {
+            const int at = (token / tokens * cells + cell) * kv_heads + head / group;
+            const double bias = has_mask ? mask[token * cells + cell] : 0;
+            double score = 0;
+            if (std::isinf(bias)) {
+                continue;
+            }
+            for (int i = 0; i < key_size; i++) {
+                score += double(queries[row * key_size + i]) * keys[at * key_size + i] * scale;
+            }
+            const double weight = std::exp((cap ? cap * std::tanh(score / cap) : score) + bias);
+            for (int i = 0; i < value_size; i++) {
+                exact[row * value_size + i] += weight * values[at * value_size + i];
+            }
+            total += weight;
+        }
+        std::for_each_n(&exact[row * value_size], value_size,
+                        [&](double & sum) { sum /= total ? total : 1; });
+    }
+    const uint32_t kernel = has_kernel && !has_alibi ? mesh::ATTENTION : 0;
+    const Floats result = errors.compare(it, op, exact, kernel, 1e-5, 1);
+    if (kernel) {
+        it.require(error_of(result, exact) < 1e-5, "it is less precise than f32");
+        for (ggml_tensor * cache : { k, v }) {
+            // These bytes are NaN, as numbers and as scales.
+            memset(static_cast<char *>(cache->data) + spoilt * cache->nb[1], 0xff,
+                   has_mask ? cache->nb[1] : 0);
+        }
+        it.require(it.compute(op, ~0u, it.threads) == result,
+                   "a hidden cell or chance changes the result");
+    }
+}
+
+ggml_backend_buffer_type_t repacking() {
+    auto * extras = function_of_backend<ggml_backend_buffer_type_t *(ggml_backend_dev_t)>(
+        "ggml_backend_dev_get_extra_bufts");
+    auto * types = extras(ggml_backend_dev_by_type(GGML_BACKEND_DEVICE_TYPE_CPU));
+    while (strcmp(ggml_backend_buft_name(*types), "CPU_REPACK") != 0) {
+        types++;
+    }
+    return *types;
+}
+
+void check_matmul(int seed, bool has_kernel, Errors & errors) {
+    Case it("matmul", seed);
+    const ggml_type type =
+        it.pick({ GGML_TYPE_Q4_K, GGML_TYPE_Q4_K, GGML_TYPE_Q5_K, GGML_TYPE_Q6_K, GGML_TYPE_Q8_0 });
+    const bool is_repacked = has_kernel && type == GGML_TYPE_Q4_K && it.one_in(2),
+               is_mixture = it.one_in(3);
+    const int size = 256 * it.between(1, 3),
+              rows = is_repacked ? 8 * it.between(1, 9) : it.between(5, 72);
+    const int tokens = it.pick({ 1, 2, 3, 4, 5, 8, 11, 70, 131 }),
+              experts = is_mixture ? it.between(2, 5) : 1;
+    // A mixture's experts of a token, or else the planes of the input.
+    const int used = it.between(1, 2), inputs = is_mixture && it.one_in(2) ? 1 : used;
+
+    Floats weights = it.numbers(size * rows * experts, 1),
+           source = it.numbers(size * inputs * tokens, 3);
+    if (it.one_in(4)) {
+        // The largest sums that there can be.
+        for (size_t at = 0; at < weights.size(); at++) {
+            weights[at] = at % 32 == 31 ? 0 : at / size % 2 ? 1 : -1;
+        }
+        for (float & number : source) {
+            number = seed % 2 ? 2 : -2;
+        }
+    }
+    std::fill_n(source.begin(), size > 256 && it.one_in(4) ? 256 : 0, 0.0f);
+    ggml_tensor * w = it.place(it.tensor(type, size, rows, experts),
+                               is_repacked ? repacking() : ggml_backend_cpu_buffer_type());
+    ggml_tensor * x = it.place(it.tensor(GGML_TYPE_F32, size, inputs, tokens));
+    // llama.cpp takes the first few of all experts, in a view.
+    ggml_tensor * ranks = it.place(it.tensor(GGML_TYPE_I32, experts, tokens));
+    const auto ids = static_cast<int32_t *>(ranks->data);
+    for (int at = 0; at < experts * tokens; at++) {
+        ids[at] = at % experts ? (ids[at - 1] + 1) % experts : it.between(0, experts - 1);
+    }
+    Case::fill(w, weights), Case::fill(x, source);
+    ggml_context * context = it.context.get();
+    ggml_tensor * op = nullptr;
+    if (is_mixture) {
+        ggml_tensor * chosen = ggml_view_2d(context, ranks, used, tokens, ranks->nb[1], 0);
+        ggml_backend_view_init(chosen);
+        op = it.place(ggml_mul_mat_id(context, w, x, chosen));
+    } else {
+        op = it.place(ggml_mul_mat(context, w, x));
+    }
+
+    Doubles exact(ggml_nelements(op));
+    for (int at = 0; at < used * tokens; at++) {
+        const int expert = is_mixture ? ids[at / used * experts + at % used] : 0;
+        const int input = at / used * inputs + at % used % inputs;
+        for (int i = 0; i < rows * size; i++) {
+            exact[at * rows + i / size] +=
+                double(weights[expert * rows * size + i]) * source[input * size + i % size];
+        }
+    }
+    const uint32_t kernel = has_kernel && type != GGML_TYPE_Q8_0 && rows >= 8 ? mesh::MATMUL : 0;
+    const Floats result = errors.compare(it, op, exact, kernel, 1e-5, 1.01);
+    it.require(!kernel || it.compute(op, ~0u, 1) == result,
+               "the number of threads changes the result");
+}
+
+}  // namespace
+
+int main(int count, char ** arguments) {
+    GGML_ASSERT(count == 3 && "see the head of check.cpp");
+    ggml_log_set([](ggml_log_level, const char *, void *) {}, nullptr);
+    Errors attention, matmul;
+    const int first = atoi(arguments[1]);
+    for (int seed = first; seed < first + atoi(arguments[2]); seed++) {
+        check_attention(seed, has_feature("AVX2") || has_feature("NEON"), attention);
+        check_matmul(seed, has_feature("AVX2"), matmul);
+    }
+    attention.report("attention");
+    matmul.report("matmul");
+}

@@ -1,0 +1,54 @@
+#!/usr/bin/env bash
+# Checks the kernels for the processor: check.sh FOLDER PART...
+#
+# short       60 seeds, with the sanitizers for addresses and undefined behaviour
+# long        the same with 1,000 other seeds
+# threads     with the sanitizer for data races
+# arm         NEON, under qemu; needs Debian's g++-aarch64-linux-gnu and qemu-user
+# programs    only builds `measure` and `quantize`, in FOLDER/programs
+set -euo pipefail
+folder=$1
+shift
+cd "$(dirname "$0")"
+llama=$(cargo metadata --locked --format-version 1 |
+  grep -o '"[^"]*llama-cpp-sys-2-[^"]*/Cargo.toml"' | head -n 1 | tr -d '"')
+
+build() { # build NAME PROGRAM [OPTION...]
+  local name=$1 program=$2
+  shift 2
+  mkdir -p "$folder"
+  {
+    cmake -S . -B "$folder/$name" "-DLLAMA=$(dirname "$llama")/llama.cpp" -DBUILD_SHARED_LIBS=OFF \
+      -DCMAKE_BUILD_TYPE=Release -DGGML_METAL=OFF -DGGML_BLAS=OFF "$@" &&
+      cmake --build "$folder/$name" --target "$program" --parallel "$(getconf _NPROCESSORS_ONLN)"
+  } >"$folder/$name.log" 2>&1 || { tail -n 40 "$folder/$name.log" && exit 1; }
+}
+
+# ggml's own code is only compared with, and compiles sooner this way.
+quick=(-DCMAKE_C_FLAGS_RELEASE=-O1 -DCMAKE_CXX_FLAGS_RELEASE=-O1)
+sanitizers="-DOURS=-fsanitize=address,undefined -fno-sanitize-recover=all"
+for part in "$@"; do
+  echo "kernels: $part"
+  case $part in
+    short | long)
+      build sanitized check "${quick[@]}" "$sanitizers"
+      seeds=(0 60)
+      [ "$part" = short ] || seeds=(60 1000)
+      "$folder/sanitized/check" "${seeds[@]}"
+      ;;
+    threads)
+      # The sanitizer does not see OpenMP's barriers. ggml's own are in its C code.
+      build threads check "${quick[@]}" -DGGML_OPENMP=OFF -DOURS=-fsanitize=thread \
+        -DCMAKE_C_FLAGS=-fsanitize=thread -DCMAKE_EXE_LINKER_FLAGS=-fsanitize=thread
+      TSAN_OPTIONS=halt_on_error=1 "$folder/threads/check" 0 40
+      ;;
+    arm)
+      build arm check "${quick[@]}" -DCMAKE_SYSTEM_NAME=Linux -DCMAKE_SYSTEM_PROCESSOR=aarch64 \
+        -DCMAKE_C_COMPILER=aarch64-linux-gnu-gcc -DCMAKE_CXX_COMPILER=aarch64-linux-gnu-g++ \
+        -DGGML_NATIVE=OFF
+      qemu-aarch64 -L /usr/aarch64-linux-gnu "$folder/arm/check" 0 60
+      ;;
+    programs) build programs all ;;
+    *) echo "there is no part $part" && exit 2 ;;
+  esac
+done

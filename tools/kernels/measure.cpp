@@ -1,0 +1,123 @@
+// Compares the kernels with llama.cpp's in a real model, in turns in one process.
+//
+//     measure MODEL.gguf TEXT f16|q8_0|q4_0 perplexity TOKENS
+//     measure MODEL.gguf TEXT f16|q8_0|q4_0 steps CONTEXT...
+#include "choice.h"
+#include "llama.h"
+
+#include <algorithm>
+#include <cmath>
+#include <cstdlib>
+#include <fstream>
+#include <string>
+#include <thread>
+#include <vector>
+
+namespace {
+
+constexpr uint32_t OURS = mesh::ATTENTION | mesh::MATMUL;
+constexpr int BATCH = 512;
+
+struct Run {
+    llama_context * context;
+    std::vector<llama_token> tokens;
+    int vocabulary;
+
+    // Returns the seconds that it took.
+    double read(uint32_t kernels, int first, int count, bool wants_all) const {
+        mesh_kernel_choice()->allowed = kernels;
+        llama_batch batch = llama_batch_init(count, 0, 1);
+        for (int at = 0; at < count; at++, batch.n_tokens++) {
+            batch.token[at] = tokens.at(first + at);
+            batch.pos[at] = first + at;
+            batch.n_seq_id[at] = 1;
+            batch.seq_id[at][0] = 0;
+            batch.logits[at] = wants_all || at == count - 1;
+        }
+        const int64_t begin = ggml_time_us();
+        GGML_ASSERT(llama_decode(context, batch) == 0);
+        llama_batch_free(batch);
+        return (ggml_time_us() - begin) / 1e6;
+    }
+
+    void keep(int count) const { llama_memory_seq_rm(llama_get_memory(context), 0, count, -1); }
+
+    // Batches of all sizes take turns, as each size has its own code on both sides.
+    double perplexity(uint32_t kernels, int count) const {
+        const int sizes[] = { 1, 2, 3, 8, 23, 219 };
+        double loss = 0;
+        keep(0);
+        for (int first = 0, turn = 0; first < count; turn++) {
+            const int size = std::min(sizes[turn % std::size(sizes)], count - first);
+            read(kernels, first, size, true);
+            for (int row = 0; row < size; row++) {
+                const float * logits = llama_get_logits_ith(context, row);
+                const double largest = *std::max_element(logits, logits + vocabulary);
+                double sum = 0;
+                std::for_each(logits, logits + vocabulary,
+                              [&](double it) { sum += exp(it - largest); });
+                loss += largest + log(sum) - logits[tokens.at(++first)];
+            }
+        }
+        return exp(loss / count);
+    }
+
+    // Tokens a second, as medians. Drafts and parallel answers need the logits of each token.
+    void steps(int depth) const {
+        for (const int size : { 1, 2, 4, 8, 64 }) {
+            std::vector<double> seconds[2];
+            for (int round = 0; round < (size < 8 ? 9 : 3); round++) {
+                for (const int side : { round % 2, 1 - round % 2 }) {
+                    seconds[side].push_back(read(side ? OURS : 0, depth, size, size <= 8));
+                    keep(depth);
+                }
+            }
+            double rates[2];
+            for (const int side : { 0, 1 }) {
+                std::sort(seconds[side].begin(), seconds[side].end());
+                rates[side] = size / seconds[side][seconds[side].size() / 2];
+            }
+            printf(
+                "context %5d, step of %2d: llama.cpp %6.1f, mesh-node %6.1f tokens/s, ratio %.2f\n",
+                depth, size, rates[0], rates[1], rates[1] / rates[0]);
+            fflush(stdout);
+        }
+    }
+};
+
+}  // namespace
+
+int main(int count, char ** arguments) {
+    GGML_ASSERT(count >= 6 && "see the head of measure.cpp");
+    llama_log_set([](ggml_log_level, const char *, void *) {}, nullptr);
+    llama_model * model = llama_model_load_from_file(arguments[1], llama_model_default_params());
+    std::ifstream file(arguments[2]);
+    GGML_ASSERT(model && file);
+    const std::string text{ std::istreambuf_iterator<char>(file), {} }, cache = arguments[3];
+
+    auto params = llama_context_default_params();
+    params.n_ctx = atoi(arguments[count - 1]) + BATCH;
+    params.n_threads = params.n_threads_batch = std::thread::hardware_concurrency();
+    params.type_k = params.type_v = cache == "q8_0"   ? GGML_TYPE_Q8_0
+                                    : cache == "q4_0" ? GGML_TYPE_Q4_0
+                                                      : GGML_TYPE_F16;
+    const llama_vocab * vocab = llama_model_get_vocab(model);
+    Run run{ llama_init_from_model(model, params), std::vector<llama_token>(text.size()),
+             llama_vocab_n_tokens(vocab) };
+    run.tokens.resize(llama_tokenize(vocab, text.data(), text.size(), run.tokens.data(),
+                                     text.size(), true, false));
+
+    if (std::string(arguments[4]) == "perplexity") {
+        const double theirs = run.perplexity(0, atoi(arguments[5]));
+        const double ours = run.perplexity(OURS, atoi(arguments[5]));
+        printf("perplexity with %s: llama.cpp %.4f, mesh-node %.4f, %+.2f %%\n", cache.c_str(),
+               theirs, ours, (ours / theirs - 1) * 100);
+        return mesh_kernel_choice()->used != 0 && std::abs(ours / theirs - 1) < 0.005 ? 0 : 1;
+    }
+    for (int at = 5, done = 0; at < count; at++) {
+        for (int part; (part = std::min(BATCH, atoi(arguments[at]) - done)) > 0; done += part) {
+            run.read(OURS, done, part, false);
+        }
+        run.steps(done);
+    }
+}

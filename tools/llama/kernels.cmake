@@ -1,0 +1,40 @@
+# Compiles runtime/engine/llama/kernels into every processor variant of ggml, without changing
+# llama.cpp's files. seam.cpp there describes the two calls that are redirected.
+function(mesh_add_kernels)
+  set(ggml "${PROJECT_SOURCE_DIR}/ggml/src")
+  get_filename_component(kernels
+    "${CMAKE_CURRENT_FUNCTION_LIST_DIR}/../../runtime/engine/llama/kernels" ABSOLUTE)
+
+  # The kernels depend on how these files call accelerators, define the two operations, and lay out
+  # weights and caches.
+  set(pinned
+    ggml-cpu/ggml-cpu.c 45b22f8c83b2cbccabfc2f81a38ef8a5810223e1ce366b7c6f77d42faa5cc6f3
+    ggml-cpu/ops.cpp 215d16e7ebbb4066920e2d7a5f7ea6c46636d298aedd553e00f0b3ebb0d59305
+    ggml-cpu/repack.cpp 5fa9f24cc2631609f40fa47a64078f77dccbe9f327711af91af671cd29b8b87d
+    ggml-common.h 0061131b615c5721fc88a78feeb22c1f8c450f1c2646a317d80796a653bf595c)
+  while(pinned)
+    list(POP_FRONT pinned name expected)
+    file(SHA256 "${ggml}/${name}" digest)
+    if(NOT digest STREQUAL expected)
+      message(FATAL_ERROR "ggml's ${name} has changed. Read what has changed, put ${digest} into "
+                          "tools/llama/kernels.cmake, and run `make kernels`.")
+    endif()
+  endwhile()
+
+  set_property(SOURCE "${ggml}/ggml-cpu/ggml-cpu.c" DIRECTORY "${ggml}" APPEND
+    PROPERTY COMPILE_DEFINITIONS
+    ggml_cpu_extra_work_size=mesh_work_size ggml_cpu_extra_compute_forward=mesh_compute_forward)
+  target_sources(ggml-base PRIVATE "${kernels}/choice.cpp")
+  get_property(variants DIRECTORY "${ggml}" PROPERTY BUILDSYSTEM_TARGETS)
+  list(FILTER variants INCLUDE REGEX "^ggml-cpu")
+  list(FILTER variants EXCLUDE REGEX "-feats$")
+  foreach(variant IN LISTS variants)
+    target_sources(${variant} PRIVATE
+      "${kernels}/seam.cpp" "${kernels}/attention.cpp" "${kernels}/matmul.cpp")
+  endforeach()
+  # For the build script of the crate `llama`.
+  set(MESH_KERNELS ON CACHE INTERNAL "")
+endfunction()
+
+# The targets exist only at the end of llama.cpp's own file.
+cmake_language(DEFER CALL mesh_add_kernels)
