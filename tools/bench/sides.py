@@ -22,8 +22,11 @@ PORTS = itertools.count(19440 + os.getpid() % 100 * 100)
 EMBEDDED = """
 import sys, time, xllamacpp
 params = xllamacpp.CommonParams()
-params.model.path, draft = sys.argv[1:3]
-threads, params.n_parallel, params.n_ctx, params.port = map(int, sys.argv[3:])
+params.model.path, draft, cache_type, flash = sys.argv[1:5]
+threads, params.n_parallel, params.n_ctx, params.port = map(int, sys.argv[5:])
+params.cache_type_k = params.cache_type_v = xllamacpp.ggml_type[f"GGML_TYPE_{cache_type.upper()}"]
+if flash == "off":
+    params.flash_attn_type = xllamacpp.llama_flash_attn_type.LLAMA_FLASH_ATTN_TYPE_DISABLED
 for of in (params, params.speculative.draft):
     of.cpuparams.n_threads = of.cpuparams_batch.n_threads = threads
 if draft:
@@ -132,17 +135,26 @@ class Lab:
             quiet = subprocess.DEVNULL
             self.children.append(subprocess.Popen(command, stdin=quiet, stdout=log, stderr=log))
 
-    def server(self, name: str, slots: int, draft: str = "", tokens: int = 8192) -> Side:
+    def server(
+        self,
+        name: str,
+        slots: int,
+        draft: str = "",
+        tokens: int = 8192,
+        attention: tuple[str, str] = ("f16", "auto"),
+    ) -> Side:
+        """`attention` has the type of the cache, and the setting for flash attention."""
         port, program = next(PORTS), os.environ.get("LLAMA_SERVER")
         threads, context = self.threads, str(tokens)
         if program:
             command = [program, "-m", self.model, "-t", threads, "-np", str(slots), "-c", context]
             command += ["--host", "127.0.0.1", "--port", str(port), "-kvu"]
+            command += ["-ctk", attention[0], "-ctv", attention[0], "-fa", attention[1]]
             command += ["-md", draft, "--spec-type", "draft-simple"] if draft else []
             shown = subprocess.run([program, "--version"], capture_output=True, text=True).stderr
             version = next(it for it in shown.splitlines() if it.startswith("version"))
         else:
-            command = [sys.executable, "-c", EMBEDDED, self.model, draft, threads]
+            command = [sys.executable, "-c", EMBEDDED, self.model, draft, *attention, threads]
             command += [str(slots), context, str(port)]
             version = f"xllamacpp {importlib.metadata.version('xllamacpp')}"
         print(f"({name}: {version})")

@@ -77,25 +77,30 @@ def edit(seed: int) -> str:
     return f"{task} Output the complete file with all 20 functions.\n```python\n{lines}```"
 
 
+def in_turns(sides: list[Side], rounds: int, measure: Measure) -> list[list[float]]:
+    figures: list[list[float]] = [[] for _ in sides]
+    for turn in range(rounds):
+        for step in range(len(sides)):
+            at = (turn + step) % len(sides)
+            figures[at].append(measure(sides[at], turn + 1))
+    return figures
+
+
+def report(name: str, sides: list[Side], figures: list[list[float]]) -> None:
+    is_time = name.endswith(", s")
+    print(f"{name}\n  {sides[-1].name:24}{spread(figures[-1], 2)}")
+    for side, own in zip(sides[:-1], figures, strict=False):
+        pairs = zip(own, figures[-1], strict=True)
+        ratios = [other / last if is_time else last / other for other, last in pairs]
+        print(f"  {side.name:24}{spread(own, 2):28}ratio {spread(ratios, 2)}", flush=True)
+
+
 class Run:
     def __init__(self, given: argparse.Namespace, lab: Lab) -> None:
         self.given, self.lab = given, lab
 
     def compare(self, name: str, sides: list[Side], measure: Measure) -> None:
-        figures: list[list[float]] = [[] for _ in sides]
-        for turn in range(self.given.rounds):
-            for step in range(len(sides)):
-                at = (turn + step) % len(sides)
-                figures[at].append(measure(sides[at], turn + 1))
-        self.report(name, sides, figures)
-
-    def report(self, name: str, sides: list[Side], figures: list[list[float]]) -> None:
-        is_time = name.endswith(", s")
-        print(f"{name}\n  {sides[-1].name:24}{spread(figures[-1], 2)}")
-        for side, own in zip(sides[:-1], figures, strict=False):
-            pairs = zip(own, figures[-1], strict=True)
-            ratios = [other / last if is_time else last / other for other, last in pairs]
-            print(f"  {side.name:24}{spread(own, 2):28}ratio {spread(ratios, 2)}", flush=True)
+        report(name, sides, in_turns(sides, self.given.rounds, measure))
 
     def rivals(self, slots: int = 32) -> list[Side]:
         """The server, any other build of the node, and the node with its defaults."""
@@ -130,7 +135,7 @@ class Run:
 
         self.compare("editing 100 lines, tokens/s", sides, measure)
         whole = [[it.tokens / it.times[-1] for it in own] for own in answers.values()]
-        self.report("the same with its prompt, tokens/s", sides, whole)
+        report("the same with its prompt, tokens/s", sides, whole)
         print("  tokens of the answers:", [it.tokens for own in answers.values() for it in own])
 
     def drafts(self) -> None:
