@@ -263,12 +263,18 @@ impl Hub {
                 })
             }
             StatusCode::NOT_FOUND => HubError::Unknown(self.missing(repo)),
-            status if status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error() => {
-                let wait = wait_of(answer.headers());
-                HubError::Busy(self.endpoint.clone(), wait.unwrap_or(BUSY_SECS))
-            }
-            status => self.odd(&format!("it returned {status}")),
+            _ => self.refusal(&answer),
         })
+    }
+
+    /// The error for a status that means the same whatever was asked.
+    fn refusal(&self, answer: &Response) -> HubError {
+        let status = answer.status();
+        if status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error() {
+            let wait = wait_of(answer.headers());
+            return HubError::Busy(self.endpoint.clone(), wait.unwrap_or(BUSY_SECS));
+        }
+        self.odd(&format!("it returned {status}"))
     }
 
     /// The sentence for a model that is not there, with those of similar names.
@@ -318,8 +324,9 @@ impl Hub {
         let url = Url::parse_with_params(&format!("{}/api/models", self.endpoint), query);
         let url = url.map_err(|why| HubError::Odd(why.to_string()))?;
         let answer = self.ask(self.client.get(url))?;
-        let answer = answer.error_for_status();
-        let answer = answer.map_err(|error| self.unreached(&error))?;
+        if !answer.status().is_success() {
+            return Err(self.refusal(&answer));
+        }
         self.read_json(answer)
     }
 

@@ -520,11 +520,14 @@ fn a_busy_hub_is_waited_for_as_long_as_it_says() {
         ("ratelimit: \"api\";r=0;t=soon\r\n", 30),
     ] {
         let server = Server::new(move |_, _, out| say(out, "429 Too Many Requests", headers, b""));
-        let why = server.hub(None).files("org/a").unwrap_err().to_string();
-        assert!(
-            why.ends_with(&format!("Try again in {expected} s")),
-            "{why}"
-        );
+        let hub = server.hub(None);
+        for why in [hub.files("org/a").err(), hub.find("qwen").err()] {
+            let why = why.unwrap().to_string();
+            assert!(
+                why.ends_with(&format!("Try again in {expected} s")),
+                "{why}"
+            );
+        }
     }
 }
 
