@@ -306,22 +306,29 @@ impl OfModel {
 
 /// What the user tells the drivers of GPUs.
 pub(crate) fn for_drivers() -> Vec<(String, String)> {
-    let set = |name: &str| {
-        #[expect(clippy::disallowed_methods, reason = "binaries read the environment")]
-        let value = std::env::var(name).ok()?;
-        Some((name.to_owned(), value))
-    };
-    OF_DRIVERS.into_iter().filter_map(set).collect()
+    let all = std::env::vars_os();
+    let all =
+        all.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    all.filter(|(name, _)| is_for_drivers(name)).collect()
+}
+
+/// Windows ignores the case of names. llama.cpp has dozens of switches for each back end, with
+/// which users work around a driver's faults.
+fn is_for_drivers(name: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    let is_switch = ["GGML_METAL_", "GGML_VK_", "GGML_CUDA_"]
+        .iter()
+        .any(|it| name.starts_with(it));
+    is_switch || OF_DRIVERS.contains(&&*name)
 }
 
 /// Variables by which people tell a GPU's driver what to use, and where it is.
-const OF_DRIVERS: [&str; 9] = [
+const OF_DRIVERS: [&str; 8] = [
     "CUDA_VISIBLE_DEVICES",
     "CUDA_DEVICE_ORDER",
     "HIP_VISIBLE_DEVICES",
     "ROCR_VISIBLE_DEVICES",
     "HSA_OVERRIDE_GFX_VERSION",
-    "GGML_VK_VISIBLE_DEVICES",
     "VK_DRIVER_FILES",
     "VK_ICD_FILENAMES",
     "LD_LIBRARY_PATH",

@@ -98,3 +98,18 @@ fn tuning_is_read_in_any_case_and_a_wrong_word_names_the_right_ones() {
         "{refused}"
     );
 }
+
+#[test]
+fn an_engine_gets_the_switches_of_gpus_and_no_other_variables() {
+    for (name, is_passed) in [
+        ("GGML_METAL_NO_RESIDENCY", true),
+        ("GGML_VK_DISABLE_COOPMAT", true),
+        ("GGML_VK_VISIBLE_DEVICES", true),
+        ("GGML_CUDA_DISABLE_GRAPHS", true),
+        ("Cuda_Visible_Devices", true),
+        ("GGML_BACKEND_PATH", false),
+        ("HF_TOKEN", false),
+    ] {
+        assert_eq!(is_for_drivers(name), is_passed, "{name}");
+    }
+}
