@@ -16,6 +16,7 @@ import multiprocessing
 import os
 import statistics
 import tempfile
+import threading
 import time
 from contextlib import closing
 from dataclasses import replace
@@ -30,20 +31,21 @@ from speed import Measure, at_once, in_turns, prose, report, words
 STEP = 1_000
 
 
-def read_memory(_: int) -> float:
+def read_memory(size: int, start: threading.Barrier) -> float:
     """Bytes a second. The C library's search is faster than any memory."""
-    memory = b"a" * (1 << 29)
-    times = []
+    memory, times = b"a" * size, []
     for _ in range(9):
+        start.wait()
         begin = time.perf_counter()
         memory.find(b"b")
         times.append(time.perf_counter() - begin)
-    return len(memory) / statistics.median(times)
+    return size / statistics.median(times)
 
 
 def bandwidth(threads: int) -> float:
-    with multiprocessing.Pool(threads) as pool:
-        return sum(pool.map(read_memory, range(threads), 1))
+    with multiprocessing.Manager() as manager, multiprocessing.Pool(threads) as pool:
+        share = (2**30 // threads, manager.Barrier(threads))
+        return sum(pool.starmap(read_memory, [share] * threads, 1))
 
 
 def bytes_read(model: str) -> tuple[float, int]:

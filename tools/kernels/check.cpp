@@ -201,13 +201,18 @@ void check_attention(int seed, bool has_kernel, Errors & errors) {
                    : it.pick({ GGML_TYPE_F16, GGML_TYPE_F16, GGML_TYPE_Q8_0, GGML_TYPE_Q4_0 });
     };
     const ggml_type key_type = cache_type(), value_type = it.one_in(6) ? cache_type() : key_type;
-    const int group = it.pick({ 1, 2, 3, 4, 5, 8, 16 }), kv_heads = it.pick({ 1, 2, 3, 8 }),
+    // A step of a long conversation, and DeepSeek's values, which are a part of its keys.
+    const bool is_long = key_size <= 128 && it.one_in(6), is_latent = key_size == 576;
+    const int group = is_latent ? it.pick({ 16, 128 }) : it.pick({ 1, 2, 3, 4, 5, 8, 16 });
+    const int kv_heads = is_latent || is_long ? 1 : it.pick({ 1, 2, 3, 8 }),
               heads = group * kv_heads;
-    const int tokens = it.pick({ 1, 1, 1, 2, 4, 8, 33, 64, 150 }),
-              streams = it.pick({ 1, 1, 1, 3 });
+    const int tokens =
+        is_long || group == 128 ? it.pick({ 1, 1, 4 }) : it.pick({ 1, 1, 1, 2, 4, 8, 33, 64, 150 });
+    const int streams = is_long ? 1 : it.pick({ 1, 1, 1, 3 });
     // The reference is slow.
-    const int most = std::clamp(int(2e7 / key_size / heads / tokens / streams), 40, 1500);
-    const int cells = it.one_in(2) ? it.between(1, most) : most / 32 * 32;
+    const int most =
+        is_long ? 9000 : std::clamp(int(2e7 / key_size / heads / tokens / streams), 40, 1500);
+    const int cells = it.one_in(2) ? it.between(is_long ? 5000 : 1, most) : most / 32 * 32;
     const float scale = 1 / std::sqrt(key_size), cap = it.one_in(4) ? it.pick({ 50.0f, 2.0f }) : 0;
     const bool has_mask = !it.one_in(8), has_sinks = it.one_in(4),
                has_alibi = has_mask && it.one_in(25);
@@ -227,6 +232,14 @@ void check_attention(int seed, bool has_kernel, Errors & errors) {
         make(GGML_TYPE_F32, key_size, heads, tokens, queries, it.pick({ 1.0f, 4.0f, 12.0f }));
     ggml_tensor * k = make(key_type, key_size, kv_heads, cells, keys, 1);
     ggml_tensor * v = make(value_type, value_size, kv_heads, cells, values, 1);
+    if (is_latent) {
+        v = ggml_view_4d(it.context.get(), k, value_size, cells, 1, streams, k->nb[1], k->nb[2],
+                         k->nb[3], 0);
+        ggml_backend_view_init(v);
+        for (int cell = 0; cell < cells * streams; cell++) {
+            std::copy_n(&keys[cell * key_size], value_size, &values[cell * value_size]);
+        }
+    }
     ggml_tensor * m = it.place(it.tensor(GGML_TYPE_F16, cells, tokens, 1, streams));
     ggml_tensor * s = it.place(it.tensor(GGML_TYPE_F32, heads, 1));
     const int spoilt = it.between(0, cells - 1);
@@ -312,14 +325,21 @@ void check_matmul(int seed, bool has_kernel, Errors & errors) {
     std::fill_n(source.begin(), size > 256 && it.one_in(4) ? 256 : 0, 0.0f);
     ggml_tensor * w = it.place(it.tensor(type, size, rows, experts),
                                is_repacked ? repacking() : ggml_backend_cpu_buffer_type());
-    ggml_tensor * x = it.place(it.tensor(GGML_TYPE_F32, size, inputs, tokens));
+    // The inputs may be a part of longer rows.
+    ggml_tensor * x =
+        it.place(it.tensor(GGML_TYPE_F32, size + it.pick({ 0, 0, 24 }), inputs, tokens));
+    for (int at = 0; at < inputs * tokens; at++) {
+        ggml_backend_tensor_set(x, &source[at * size], at * x->nb[1], size * sizeof(float));
+    }
+    x = ggml_view_3d(it.context.get(), x, size, inputs, tokens, x->nb[1], x->nb[2], 0);
+    ggml_backend_view_init(x);
     // llama.cpp takes the first few of all experts, in a view.
     ggml_tensor * ranks = it.place(it.tensor(GGML_TYPE_I32, experts, tokens));
     const auto ids = static_cast<int32_t *>(ranks->data);
     for (int at = 0; at < experts * tokens; at++) {
         ids[at] = at % experts ? (ids[at - 1] + 1) % experts : it.between(0, experts - 1);
     }
-    Case::fill(w, weights), Case::fill(x, source);
+    Case::fill(w, weights);
     ggml_context * context = it.context.get();
     ggml_tensor * op = nullptr;
     if (is_mixture) {

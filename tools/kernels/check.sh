@@ -17,6 +17,9 @@ build() { # build NAME PROGRAM [OPTION...]
   local name=$1 program=$2
   shift 2
   mkdir -p "$folder"
+  # CMake refuses a folder that another clone has used.
+  grep -qsxF "CMAKE_HOME_DIRECTORY:INTERNAL=$PWD" "$folder/$name/CMakeCache.txt" ||
+    rm -rf "${folder:?}/$name"
   {
     cmake -S . -B "$folder/$name" "-DLLAMA=$(dirname "$llama")/llama.cpp" -DBUILD_SHARED_LIBS=OFF \
       -DCMAKE_BUILD_TYPE=Release -DGGML_METAL=OFF -DGGML_BLAS=OFF "$@" &&

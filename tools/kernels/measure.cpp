@@ -15,7 +15,7 @@
 
 namespace {
 
-constexpr uint32_t OURS = mesh::ATTENTION | mesh::MATMUL;
+constexpr uint32_t OURS = ~0u;
 constexpr int BATCH = 512;
 
 struct Run {

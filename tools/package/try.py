@@ -7,13 +7,13 @@ one that the installer has put there.
 
 import os
 import pathlib
-import re
 import shutil
 import subprocess
 import sys
 import tempfile
 
 from nodes import Node, answers, is_kept, sees_and_hears, until
+from variants import try_variants
 
 
 def kept(packages, program, folder):
@@ -27,33 +27,6 @@ def kept(packages, program, folder):
     is_kept(Node([installed / "mesh-node.exe"], folder / "kept"))
     subprocess.run([installed / "uninstall.exe", "/S"], check=True)
     until("it is removed", lambda: not installed.exists())
-
-
-def variants(program, folder):
-    """Each of llama.cpp's libraries for a kind of processor has our kernels, and computes with
-    them if this processor can run it."""
-    libraries = sorted(program.with_name("lib").glob("*ggml-cpu*"))
-    assert libraries
-    for library in libraries:
-        assert b"mesh_kernel_choice" in library.read_bytes(), library.name
-        shutil.move(library, folder)
-    node, ran = Node([program], folder / "variants"), 0
-    for library in libraries:
-        shutil.move(folder / library.name, library)
-        node.serve("--model=builtin", "--kernels=mesh-node")
-        try:
-            until("it loads", lambda: re.search("kernels|not served|failed", node.run("status")))
-            found = re.search("kernels (mesh-node|llama.cpp)", node.run("status"))
-            if found:
-                lacks_avx2 = re.search("x64|sse42|bridge|piledriver", library.name)
-                assert found[1] == ("llama.cpp" if lacks_avx2 else "mesh-node"), library.name
-                assert node.ask()[0] == "PONG"
-                ran += 1
-            print(f"ok  {library.name}: {found[0] if found else 'not for this processor'}")
-        finally:
-            node.stop()
-        shutil.move(library, folder)
-    assert ran
 
 
 def main():
@@ -79,7 +52,7 @@ def main():
             server.stop()
             if sys.platform != "linux":
                 kept(pathlib.Path(sys.argv[1]).resolve(), program, folder)
-            variants(program, folder)
+            try_variants(program, folder)
         finally:
             for node in (client, server):
                 if node.process:

@@ -28,8 +28,8 @@ fn a_timing_is_remembered_and_a_setting_or_exact_overrides_it() {
     starts_with(&home, &[], "kernels");
     let read = || serde_json::from_slice::<Value>(&fs::read(&file).expect("a file")).expect("JSON");
     let mut timing = read();
-    for (is_faster, kernels) in [(false, THEIRS), (true, OURS)] {
-        timing["faster"]["attention"] = is_faster.into();
+    for (is_ours, kernels) in [(false, THEIRS), (true, OURS)] {
+        timing["ours"][0]["attention"] = is_ours.into();
         fs::write(&file, timing.to_string()).expect("written");
         starts_with(&home, &[], kernels);
         assert_eq!(read(), timing);

@@ -12,7 +12,8 @@ namespace mesh {
 constexpr uint32_t ATTENTION = 1, MATMUL = 2;
 
 struct Choice {
-    // The kernels that may compute. It must not change while a graph is planned or computed.
+    // The kernels that may compute: two bits for one token, two for fewer than 64, and two for
+    // more. It must not change while a graph is planned or computed.
     std::atomic<uint32_t> allowed;
     // The kernels that have computed since this was cleared.
     std::atomic<uint32_t> used;

@@ -2,8 +2,8 @@
 //
 // ggml unpacks the weights again for each token, or for each four, so that eight tokens cost almost
 // eight times as much as one. Here a panel of weights is unpacked once, into the first-level cache,
-// and all tokens are multiplied with it. The inputs are rounded to eight bits, as ggml's are. A
-// token's result does not depend on the other tokens, or on the number of threads.
+// and all tokens are multiplied with it. The inputs are rounded to eight bits, as ggml's are. The
+// result does not depend on the number of threads.
 //
 // It needs AVX2. On ARM, ggml has kernels for the processors' own matrix instructions.
 #include "kernels.h"

@@ -90,9 +90,10 @@ struct SixBits {
 // Fetches one of `parts` shares of some memory. The next weights are fetched a little at a time:
 // in bursts, the processor would wait for them.
 MESH_INLINE void fetch(const char * memory, int bytes, int64_t part, int parts) {
+    const int share = bytes / parts;
     MESH_UNROLL
-    for (int at = 0; at < bytes / parts; at += CACHE_LINE) {
-        simd::prefetch(memory + part * (bytes / parts) + at);
+    for (int at = 0; at < share; at += CACHE_LINE) {
+        simd::prefetch(memory + part * share + at);
     }
 }
 

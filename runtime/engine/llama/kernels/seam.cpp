@@ -7,6 +7,11 @@
 #include "kernels.h"
 #include "traits.h"
 
+extern "C" {
+decltype(ggml_cpu_extra_work_size) mesh_work_size;
+decltype(ggml_cpu_extra_compute_forward) mesh_compute_forward;
+}
+
 namespace {
 
 struct Plan {
@@ -15,13 +20,15 @@ struct Plan {
 };
 
 Plan plan(const ggml_tensor * op, int threads) {
-    const auto is_allowed = [](uint32_t kernel) {
-        return (mesh_kernel_choice()->allowed.load(std::memory_order_relaxed) & kernel) != 0;
+    const auto is_allowed = [](uint32_t kernel, int64_t tokens) {
+        const uint32_t allowed = mesh_kernel_choice()->allowed.load(std::memory_order_relaxed);
+        return (allowed >> (tokens == 1 ? 0 : tokens < 64 ? 2 : 4) & kernel) != 0;
     };
-    if (op->op == GGML_OP_FLASH_ATTN_EXT && is_allowed(mesh::ATTENTION)) {
+    if (op->op == GGML_OP_FLASH_ATTN_EXT && is_allowed(mesh::ATTENTION, op->ne[2])) {
         return { mesh::ATTENTION, mesh::attention_scratch(op, threads) };
     }
-    if ((op->op == GGML_OP_MUL_MAT || op->op == GGML_OP_MUL_MAT_ID) && is_allowed(mesh::MATMUL)) {
+    if ((op->op == GGML_OP_MUL_MAT && is_allowed(mesh::MATMUL, ggml_nrows(op))) ||
+        (op->op == GGML_OP_MUL_MAT_ID && is_allowed(mesh::MATMUL, op->ne[2]))) {
         return { mesh::MATMUL, mesh::matmul_scratch(op) };
     }
     return {};

@@ -33,85 +33,98 @@ impl Chosen {
     /// Call it before anything computes.
     pub(super) fn new(setup: KernelSetup, is_exact: bool) -> Result<Self, String> {
         llama::backend()?;
-        let program = [env!("CARGO_PKG_VERSION"), &native::build(&[])];
+        let revision = option_env!("GGML_MESH_REVISION").unwrap_or_default();
+        let program = [env!("CARGO_PKG_VERSION"), revision, &native::build(&[])];
         let key = Digest::of("mesh-node kernels", &program.map(str::as_bytes)).short();
-        let (allowed, timing) = choose(setup, is_exact, key, || KernelSet {
-            attention: is_faster(ATTENTION, Trial::attention),
-            matmul: is_faster(MATMUL, Trial::matmul),
-        });
-        allow(u32::from(allowed.attention) * ATTENTION + u32::from(allowed.matmul) * MATMUL);
+        let (allowed, timing) = choose(setup, is_exact, key, time);
+        allow(allowed);
         Ok(Self(timing))
     }
 
     /// Adds what the parent shows and remembers.
     pub(super) fn report(self, placed: Placed) -> Placed {
-        let kernels = KernelSet {
-            attention: was_used(ATTENTION),
-            matmul: was_used(MATMUL),
-        };
         Placed {
-            kernels,
+            kernels: used(),
             timing: self.0,
             ..placed
         }
     }
 }
 
+/// The kernels that may compute each of `BATCHES`.
+type Allowed = [KernelSet; 3];
+
 /// The kernels that may compute, and the timing if there is a new one.
 fn choose(
     setup: KernelSetup,
     is_exact: bool,
     key: u64,
-    time: impl FnOnce() -> KernelSet,
-) -> (KernelSet, Option<Timing>) {
-    let both = |is_ours| KernelSet {
-        attention: is_ours,
-        matmul: is_ours,
-    };
+    time: impl FnOnce() -> Option<Allowed>,
+) -> (Allowed, Option<Timing>) {
     match (setup.choice, setup.timing.filter(|it| it.key == key)) {
         // Another computer, or another release, must give the same bits.
-        _ if is_exact => (both(false), None),
-        (Kernels::LlamaCpp, _) => (both(false), None),
-        (Kernels::MeshNode, _) => (both(true), None),
-        (Kernels::Auto, Some(known)) => (known.faster, None),
+        _ if is_exact => (all(false), None),
+        (Kernels::LlamaCpp, _) => (all(false), None),
+        (Kernels::MeshNode, _) => (all(true), None),
+        (Kernels::Auto, Some(known)) => (known.ours, None),
         (Kernels::Auto, None) => {
-            let faster = time();
-            (faster, Some(Timing { key, faster }))
+            let timing = time().map(|ours| Timing { key, ours });
+            (timing.map_or(all(false), |it| it.ours), timing)
         }
     }
 }
 
-/// Whether this processor variant has a kernel, and the geometric mean of its speed is higher.
-fn is_faster(kernel: u32, trial: fn(i64) -> Option<Trial>) -> bool {
-    let ratio = |tokens| {
-        let mut trial = trial(tokens)?;
-        let (mut theirs, mut ours) = (f64::MAX, f64::MAX);
-        for _ in 0..ROUNDS {
-            allow(kernel);
-            ours = ours.min(trial.seconds()?);
-            was_used(kernel).then_some(())?;
-            allow(0);
-            theirs = theirs.min(trial.seconds()?);
-        }
-        Some(theirs / ours)
-    };
-    let ratios = BATCHES.into_iter().map(ratio);
-    ratios.product::<Option<f64>>().is_some_and(|it| it > 1.0)
+/// Nothing if this build or processor variant has none of our kernels.
+fn time() -> Option<Allowed> {
+    let [one, few, many] = BATCHES.map(|(tokens, least)| {
+        Some(KernelSet {
+            attention: speedup(Trial::attention(tokens))? > least,
+            matmul: speedup(Trial::matmul(tokens)).is_some_and(|it| it > least),
+        })
+    });
+    Some([one?, few?, many?])
 }
 
-fn allow(kernels: u32) {
-    mesh_kernel_choice().allowed.store(kernels, Relaxed);
+/// How many times as fast our kernel is; nothing if there is none for the trial.
+fn speedup(trial: Option<Trial>) -> Option<f64> {
+    let (mut trial, mut theirs, mut ours) = (trial?, f64::MAX, f64::MAX);
+    for _ in 0..ROUNDS {
+        allow(all(true));
+        ours = ours.min(trial.seconds()?);
+        (used() != KernelSet::default()).then_some(())?;
+        allow(all(false));
+        theirs = theirs.min(trial.seconds()?);
+    }
+    Some(theirs / ours)
+}
+
+const fn all(are_ours: bool) -> Allowed {
+    [KernelSet {
+        attention: are_ours,
+        matmul: are_ours,
+    }; 3]
+}
+
+fn allow(allowed: Allowed) {
+    let bits = allowed.iter().rev().fold(0, |bits, set| {
+        bits << 2 | u32::from(set.matmul) << 1 | u32::from(set.attention)
+    });
+    mesh_kernel_choice().allowed.store(bits, Relaxed);
     mesh_kernel_choice().used.store(0, Relaxed);
 }
 
-fn was_used(kernel: u32) -> bool {
-    mesh_kernel_choice().used.load(Relaxed) & kernel != 0
+fn used() -> KernelSet {
+    let bits = mesh_kernel_choice().used.load(Relaxed);
+    KernelSet {
+        attention: bits & 1 != 0,
+        matmul: bits & 2 != 0,
+    }
 }
 
-const ATTENTION: u32 = 1;
-const MATMUL: u32 = 2;
-/// The tokens of an answer's step, of drafts or parallel answers, and of a prompt's chunk.
-const BATCHES: [i64; 3] = [1, 8, 64];
+/// The tokens of an answer's step, of drafts or parallel answers, and of a prompt's chunk, each
+/// with the speedup that our kernel needs. A real step of one token waits for the memory, which a
+/// trial does not, so there only a clear loss counts.
+const BATCHES: [(i64, f64); 3] = [(1, 0.7), (8, 1.0), (64, 1.0)];
 /// The shortest round counts, so that another program does not decide. All take a tenth of a
 /// second.
 const ROUNDS: usize = 4;
@@ -122,24 +135,54 @@ mod tests {
 
     #[test]
     fn only_auto_times_and_only_once_for_each_program_and_processor() {
-        let set = |attention, matmul| KernelSet { attention, matmul };
-        let timing = |key, faster| Some(Timing { key, faster });
+        let set = |attention, matmul| [KernelSet { attention, matmul }; 3];
+        let timing = |key, ours| Some(Timing { key, ours });
         let (known, measured) = (set(false, true), set(true, false));
         let timed = (measured, timing(7, measured));
-        let (none, all) = ((set(false, false), None), (set(true, true), None));
+        let (none, every) = ((all(false), None), (all(true), None));
         for (choice, timing, is_exact, expected) in [
             (Kernels::Auto, None, false, timed),
             (Kernels::Auto, timing(8, known), false, timed),
             (Kernels::Auto, timing(7, known), false, (known, None)),
             (Kernels::Auto, timing(7, known), true, none),
             (Kernels::Auto, None, true, none),
-            (Kernels::MeshNode, timing(7, known), false, all),
+            (Kernels::MeshNode, timing(7, known), false, every),
             (Kernels::MeshNode, None, true, none),
             (Kernels::LlamaCpp, timing(7, known), false, none),
         ] {
             let setup = KernelSetup { choice, timing };
-            let chosen = choose(setup, is_exact, 7, || measured);
+            let chosen = choose(setup, is_exact, 7, || Some(measured));
             assert_eq!(chosen, expected, "{setup:?}, exact: {is_exact}");
         }
+        assert_eq!(choose(KernelSetup::default(), false, 7, || None), none);
+    }
+
+    /// The choice holds for the whole process, so this test starts one of its own.
+    #[test]
+    fn each_trial_reaches_its_kernel_only_where_that_is_allowed() {
+        const ALONE: &str = "--test-threads=1";
+        if !std::env::args().any(|it| it == ALONE) {
+            let name = std::thread::current().name().unwrap().to_owned();
+            let mut own = std::process::Command::new(std::env::current_exe().unwrap());
+            let run = own.args(["--exact", &name, ALONE]).output().unwrap();
+            let said = String::from_utf8_lossy(&run.stdout);
+            return assert!(said.contains("ok. 1 passed"), "{said}");
+        }
+        llama::backend().unwrap();
+        for only in 0..BATCHES.len() {
+            for (at, (tokens, _)) in BATCHES.into_iter().enumerate() {
+                allow(std::array::from_fn(|index| all(index == only)[0]));
+                Trial::attention(tokens).unwrap().seconds().unwrap();
+                assert!(!used().matmul);
+                Trial::matmul(tokens).unwrap().seconds().unwrap();
+                let expected = KernelSet {
+                    attention: at == only,
+                    matmul: at == only && cfg!(target_arch = "x86_64"),
+                };
+                assert_eq!(used(), expected, "{tokens} tokens");
+            }
+        }
+        assert!(time().is_some());
+        allow(all(false));
     }
 }

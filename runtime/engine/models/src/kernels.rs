@@ -40,8 +40,8 @@ pub struct KernelSet {
 pub struct Timing {
     /// A digest of the program and the processor. With another one, the timing does not count.
     pub key: u64,
-    /// Where ours were faster.
-    pub faster: KernelSet,
+    /// Which of ours to use for one token, for fewer than 64, and for more.
+    pub ours: [KernelSet; 3],
 }
 
 impl KernelConfig {
@@ -82,5 +82,5 @@ impl KernelConfig {
 }
 
 const FILE: &str = "kernels";
-/// A timing takes under a hundred bytes.
+/// A timing takes under two hundred bytes.
 const BYTES_MAX: u64 = 1_024;

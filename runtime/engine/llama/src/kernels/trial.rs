@@ -34,15 +34,18 @@ impl Trial {
         trial.ending_in(result)
     }
 
-    /// Weights in Q4_K, in the layout that llama.cpp gives them on this processor.
+    /// The types of a Q4_K_M file, in the layouts that llama.cpp gives them on this processor.
     pub(super) fn matmul(tokens: i64) -> Option<Self> {
         let mut trial = Self::new()?;
-        let weights = trial.tensor(sys::GGML_TYPE_Q4_K, [2_048, 256, 1]);
-        trial.place(weights, repacking(), FILLER)?;
         let inputs = trial.input(sys::GGML_TYPE_F32, [2_048, tokens, 1], FILLER)?;
-        // SAFETY: the shapes are those that the operation asserts.
-        let result = unsafe { sys::ggml_mul_mat(trial.context, weights, inputs) };
-        trial.ending_in(result)
+        for (kind, rows) in [(sys::GGML_TYPE_Q4_K, 384), (sys::GGML_TYPE_Q6_K, 128)] {
+            let weights = trial.tensor(kind, [2_048, rows, 1]);
+            trial.place(weights, repacking(), FILLER)?;
+            // SAFETY: the shapes are those that the operation asserts.
+            let result = unsafe { sys::ggml_mul_mat(trial.context, weights, inputs) };
+            trial = trial.ending_in(result)?;
+        }
+        Some(trial)
     }
 
     pub(super) fn seconds(&mut self) -> Option<f64> {
@@ -140,7 +143,7 @@ fn function(name: &CStr) -> Option<(sys::ggml_backend_dev_t, *mut c_void)> {
     }
 }
 
-/// The type of memory in which llama.cpp interleaves the rows of weights.
+/// The type of memory in which llama.cpp interleaves the rows of those weights that gain by it.
 fn repacking() -> Option<sys::ggml_backend_buffer_type_t> {
     type List =
         unsafe extern "C" fn(sys::ggml_backend_dev_t) -> *mut sys::ggml_backend_buffer_type_t;

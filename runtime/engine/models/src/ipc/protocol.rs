@@ -213,7 +213,7 @@ pub struct Placed {
     pub sees: bool,
     /// Whether its speaker model is loaded.
     pub diarizes: bool,
-    /// Those of our kernels that have computed its first token.
+    /// Those of our kernels that have computed its first token. A stage has computed none.
     pub kernels: KernelSet,
     /// The result, if the process has timed the kernels.
     pub timing: Option<Timing>,
