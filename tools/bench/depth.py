@@ -7,8 +7,8 @@ sweep      one conversation: the time to read it, and an answer's speed at each 
 parallel   four conversations of 2,000 tokens that answer at once
 q8_0       the time to read the longest context, with that cache on both sides
 
-The server runs with its defaults and with `-fa off`. Each round asks the first one twice, which
-shows the noise. Ratios are as in speed.py.
+The server runs with its defaults and with `-fa off`. Each round asks the first one twice, and
+rounds are added until it is within 5 % of itself. Ratios are as in speed.py.
 """
 
 import argparse
@@ -29,6 +29,8 @@ from speed import Measure, at_once, in_turns, prose, report, words
 
 # A long prompt grows by so many tokens at a time, so that the sides read it in turns too.
 STEP = 1_000
+# A computer that is still too noisy after so many times the rounds is busy with something else.
+BATCHES_MAX = 4
 
 
 def read_memory(size: int, start: threading.Barrier) -> float:
@@ -77,7 +79,7 @@ class Run:
         node = self.lab.node("mesh-node", *flags)
         print(node.run("status").partition("on the processor, ")[2].partition("\n")[0])
         self.base = node.ask(prose(0), 1).prompt
-        self.per_word = (node.ask(f"{words(200, 99)} {prose(0)}", 1).prompt - self.base) / 200
+        self.per_word = (node.ask(f"{words(600, 99)} {prose(0)}", 1).prompt - self.base) / 600
         return [*servers, node]
 
     def prompt(self, tokens: int, seed: int = 0) -> str:
@@ -94,11 +96,15 @@ class Run:
     def compare(self, name: str, sides: list[Side], measure: Measure) -> list[float]:
         """Returns each side's median."""
         twin = replace(sides[0], name="server again")
-        *figures, again = in_turns([*sides, twin], self.given.rounds, measure)
+        every: list[list[float]] = [[] for _ in [*sides, twin]]
+        for _ in range(BATCHES_MAX):
+            more = in_turns([*sides, twin], self.given.rounds, measure)
+            *figures, again = every = [old + new for old, new in zip(every, more, strict=True)]
+            noise = statistics.median(a / b for a, b in zip(again, figures[0], strict=True))
+            if abs(noise - 1) <= 0.05:
+                break
         report(name, sides, figures)
-        noise = statistics.median(one / other for one, other in zip(again, figures[0], strict=True))
-        advice = "" if abs(noise - 1) <= 0.05 else ": use more rounds"
-        print(f"  the server against itself: {noise:.2f}{advice}", flush=True)
+        print(f"  the server against itself: {noise:.2f}, in {len(again)} rounds", flush=True)
         return [statistics.median(it) for it in figures]
 
     def sweep(self) -> None:
