@@ -49,7 +49,7 @@ test demo: export CARGO_INCREMENTAL := 0
 test demo: export CARGO_PROFILE_DEV_CODEGEN_UNITS := 1
 
 # The tests of the crates come last, so that their counts are the last lines.
-test: setup programs openai nostr once long-short kernels-short unit ## Build once, and run the tests
+test: setup programs openai nostr once long-short kernels-short unit ## Build, and run the tests
 
 # Everything that tests run. The models that some of them take are fetched meanwhile.
 programs:
@@ -274,7 +274,7 @@ granite:
 # The models do not know this text by heart.
 TEXT := docs/ARCHITECTURE.md
 
-kernels: granite ## Our kernels beside exact results and llama.cpp's; needs qemu-user and g++ for ARM
+kernels: granite ## Our kernels against f64 and llama.cpp's; needs qemu-user and g++ for ARM
 	$(KERNELS) long threads arm
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	$(MEASURE) "$(GRANITE)" $(TEXT) f16 perplexity 2048
@@ -287,7 +287,7 @@ kernels-short:
 # files of SmolLM2-1.7B-Instruct and SmolLM3-3B in Q4_K_M; those that are missing are downloaded.
 LARGE ?= $(TARGET)/speed/smollm2-1.7b-instruct-q4_k_m.gguf
 DENSE ?= $(TARGET)/speed/smollm3-3b-q4_k_m.gguf
-DOWNLOAD = [ -f "$(1)" ] || { curl -fL -o "$(1).part" https://huggingface.co/$(2)/resolve/main/$(3) \
+GET = [ -f "$(1)" ] || { curl -fL -o "$(1).part" https://huggingface.co/$(2)/resolve/main/$(3) \
   && mv "$(1).part" "$(1)"; }
 SERVER = python3 -m venv "$(TARGET)/speed" && "$(TARGET)/speed/bin/python" -m pip install --quiet \
   xllamacpp==2026.10.11549 gguf==0.19.0 matplotlib==3.10.7
@@ -300,12 +300,12 @@ speed: granite
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	$(SERVER)
 	$(SPEED) "$(MESH_MODELS)/smol.gguf" one several prompts
-	$(call DOWNLOAD,$(LARGE),HuggingFaceTB/SmolLM2-1.7B-Instruct-GGUF,smollm2-1.7b-instruct-q4_k_m.gguf)
+	$(call GET,$(LARGE),HuggingFaceTB/SmolLM2-1.7B-Instruct-GGUF,smollm2-1.7b-instruct-q4_k_m.gguf)
 	$(SPEED) "$(LARGE)" --draft "$(MESH_MODELS)/smol.gguf" --parallel 4 8 -- \
 	  one several edit drafts unload pause
 	$(DEPTH) "$(GRANITE)" sweep parallel q8_0 --plot docs/context.png
 	$(DEPTH) "$(MESH_MODELS)/long/hybrid.gguf" sweep --contexts 200 4000
-	$(call DOWNLOAD,$(DENSE),ggml-org/SmolLM3-3B-GGUF,SmolLM3-Q4_K_M.gguf)
+	$(call GET,$(DENSE),ggml-org/SmolLM3-3B-GGUF,SmolLM3-Q4_K_M.gguf)
 	$(DEPTH) "$(DENSE)" sweep --contexts 200 4000
 	$(MEASURE) "$(DENSE)" $(TEXT) f16 steps 200
 

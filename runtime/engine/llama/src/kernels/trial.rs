@@ -62,8 +62,8 @@ impl Trial {
             no_alloc: true,
         };
         let (device, set_threads) = function(c"ggml_backend_set_n_threads")?;
-        // SAFETY: the function has the type `ggml_backend_set_n_threads_t`, and the context has room
-        // for a graph of this size. ggml aborts if it gets no memory.
+        // SAFETY: the function has the type `ggml_backend_set_n_threads_t`, and the context has
+        // room for a graph of this size. ggml aborts if it gets no memory.
         unsafe {
             let set_threads: unsafe extern "C" fn(sys::ggml_backend_t, c_int) =
                 std::mem::transmute(set_threads);
