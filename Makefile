@@ -271,8 +271,8 @@ granite:
 	[ -f "$(GRANITE)" ] || { "$(TARGET)/kernels/programs/quantize" \
 	  "$(MESH_MODELS)/long/granite.gguf" "$(GRANITE).part" && mv "$(GRANITE).part" "$(GRANITE)"; }
 
-# The models do not know this text by heart.
-TEXT := docs/ARCHITECTURE.md
+# Code and prose that the models do not know by heart.
+TEXT = <(cat examples/{client,ping,queue,serve}.rs docs/{ARCHITECTURE,PROTOCOL}.md)
 
 kernels: granite ## Our kernels against f64 and llama.cpp's; needs qemu-user and g++ for ARM
 	$(KERNELS) long threads arm

@@ -1,6 +1,6 @@
 // Compares the kernels with llama.cpp's in a real model, in turns in one process.
 //
-//     measure MODEL.gguf TEXT f16|q8_0|q4_0 perplexity TOKENS
+//     measure MODEL.gguf TEXT f16|q8_0|q4_0 perplexity CONTEXT
 //     measure MODEL.gguf TEXT f16|q8_0|q4_0 steps CONTEXT...
 #include "choice.h"
 #include "llama.h"
@@ -17,6 +17,9 @@ namespace {
 
 constexpr uint32_t OURS = ~0u;
 constexpr int BATCH = 512;
+// Rounding alone moves the perplexity of 2,048 tokens by 0.25 %, also between two sizes of batch in
+// llama.cpp. Four times as many halve that.
+constexpr int PASSAGES = 4;
 
 struct Run {
     llama_context * context;
@@ -108,8 +111,13 @@ int main(int count, char ** arguments) {
                                      text.size(), true, false));
 
     if (std::string(arguments[4]) == "perplexity") {
-        const double theirs = run.perplexity(0, atoi(arguments[5]));
-        const double ours = run.perplexity(OURS, atoi(arguments[5]));
+        const int length = atoi(arguments[5]);
+        double theirs = 1, ours = 1;
+        for (int passage = 0; passage < PASSAGES; passage++) {
+            theirs *= std::pow(run.perplexity(0, length), 1.0 / PASSAGES);
+            ours *= std::pow(run.perplexity(OURS, length), 1.0 / PASSAGES);
+            run.tokens.erase(run.tokens.begin(), run.tokens.begin() + length);
+        }
         printf("perplexity with %s: llama.cpp %.4f, mesh-node %.4f, %+.2f %%\n", cache.c_str(),
                theirs, ours, (ours / theirs - 1) * 100);
         return mesh_kernel_choice()->used != 0 && std::abs(ours / theirs - 1) < 0.005 ? 0 : 1;
