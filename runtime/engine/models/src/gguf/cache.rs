@@ -18,7 +18,7 @@ pub struct Cache {
     pub state_bytes: u64,
     /// Whether llama.cpp can take the last tokens back out of that state.
     pub rolls_back: bool,
-    /// Whether keys and values fill whole blocks of a quantised type.
+    /// Whether llama.cpp can store keys and values in a quantised type.
     pub quantizes: bool,
     /// Bytes for each token in the layers that predict further tokens (MTP), if they can be used.
     pub head_bytes_per_token: u64,
@@ -149,7 +149,9 @@ impl Cache {
         );
         let (mut cache, state) = (Self::default(), model.state_bytes());
         cache.rolls_back = ROLL_BACK.contains(&architecture);
-        cache.quantizes = model.quantizes();
+        // A quantised cache adds operations. With Granite's mixtures they do not fit in the graph
+        // that llama.cpp has planned, and it aborts.
+        cache.quantizes = model.quantizes() && architecture != "granitemoe";
         if drafting == Some(1) && HEADS.contains(&architecture) {
             cache.head_bytes_per_token = model.token_bytes(layers, false);
         }
@@ -416,6 +418,25 @@ mod tests {
                 assert_eq!(cache.bytes(u64::MAX, sequences), u64::MAX);
                 assert_eq!(cache.cells(1 << 40, sequences), 0);
             }
+        }
+    }
+
+    #[test]
+    fn a_mixture_of_granite_keeps_its_cache_in_f16() {
+        for (architecture, quantizes) in [("granite", true), ("granitemoe", false)] {
+            let mut forge = Forge::tiny(1);
+            forge.set("general.architecture", Value::Text(architecture.into()));
+            for key in [
+                "context_length",
+                "attention.key_length",
+                "attention.value_length",
+            ] {
+                forge.set(&format!("{architecture}.{key}"), Value::U32(64));
+            }
+            forge.set(&format!("{architecture}.block_count"), Value::U32(2));
+            let file = forge.bytes();
+            let cache = read_header(&file[..], file.len() as u64).unwrap().cache;
+            assert_eq!(cache.quantizes, quantizes, "{architecture}");
         }
     }
 
