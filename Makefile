@@ -303,7 +303,8 @@ speed: granite
 	$(call GET,$(LARGE),HuggingFaceTB/SmolLM2-1.7B-Instruct-GGUF,smollm2-1.7b-instruct-q4_k_m.gguf)
 	$(SPEED) "$(LARGE)" --draft "$(MESH_MODELS)/smol.gguf" --parallel 4 8 -- \
 	  one several edit drafts unload pause
-	$(DEPTH) "$(GRANITE)" sweep parallel q8_0 --plot docs/context.png
+	$(DEPTH) "$(GRANITE)" sweep parallel --plot docs/context.png
+	$(DEPTH) "$(MESH_MODELS)/smol.gguf" q8_0 --contexts 4000
 	$(DEPTH) "$(MESH_MODELS)/long/hybrid.gguf" sweep --contexts 200 4000
 	$(call GET,$(DENSE),ggml-org/SmolLM3-3B-GGUF,SmolLM3-Q4_K_M.gguf)
 	$(DEPTH) "$(DENSE)" sweep --contexts 200 4000
