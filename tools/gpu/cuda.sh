@@ -8,24 +8,8 @@ set -euo pipefail
 folder=$1
 [ ! -f "$folder/.made" ] || exit 0
 
-if ! command -v zstd >/dev/null; then
-  as_root=()
-  [ "$(id -u)" -eq 0 ] || as_root=(sudo)
-  "${as_root[@]}" apt-get update -q </dev/null
-  "${as_root[@]}" apt-get install -q -y --no-install-recommends zstd </dev/null
-fi
-
 rm -rf "$folder"
-mkdir -p "$folder"
-# Without -r a backslash joins two lines.
-while read path digest; do
-  package=$folder/$(basename "$path" .conda)
-  curl -fsS --retry 3 -o "$package.zip" "https://conda.anaconda.org/conda-forge/$path"
-  echo "$digest  $package.zip" | sha256sum --check --quiet
-  python3 -m zipfile -e "$package.zip" "$package"
-  tar -C "$folder" --zstd -xf "$package"/pkg-*.tar.zst
-  rm -rf "$package"{,.zip}
-done <<'PACKAGES'
+"$(dirname "$0")/conda.sh" "$folder" <<'PACKAGES'
 noarch/cuda-cccl_linux-64-12.2.140-ha770c72_0.conda \
   85145c32367162bbb6819e0e229e9e7f773d3ae8c74e96c6700c6b545ed60fb8
 noarch/cuda-crt-dev_linux-64-12.2.140-ha770c72_1.conda \

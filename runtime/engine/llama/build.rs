@@ -1,4 +1,5 @@
-//! Compiles whisper.cpp, and the calls for chat and MTP that llama.cpp's bindings lack.
+//! Compiles whisper.cpp, and the calls for chat and MTP that llama.cpp's bindings lack. Checks
+//! the shaders for Vulkan.
 
 use std::error::Error;
 
@@ -8,10 +9,49 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=src/speculation/nextn.cpp");
     #[cfg(feature = "llama")]
     chat::compile()?;
+    #[cfg(feature = "gpu")]
+    shaders::check(&chat::build_folder()?)?;
     println!("cargo::rerun-if-changed=src/whisper");
     #[cfg(feature = "llama")]
     whisper::compile(&chat::source()?.join("ggml/include"))?;
     Ok(())
+}
+
+/// llama.cpp silently leaves out the shaders that `glslc` cannot compile.
+#[cfg(feature = "gpu")]
+mod shaders {
+    use std::path::Path;
+
+    /// The definitions by which its build records what `glslc` can do.
+    const FEATURES: [(&str, &str); 4] = [
+        ("COOPMAT", "cooperative matrices"),
+        ("COOPMAT2", "NVIDIA's cooperative matrices"),
+        ("INTEGER_DOT", "integer dot products"),
+        ("BFLOAT16", "bfloat16"),
+    ];
+
+    pub(super) fn check(build: &Path) -> Result<(), String> {
+        let generator =
+            "ggml/src/ggml-vulkan/vulkan-shaders-gen-prefix/src/vulkan-shaders-gen-build";
+        let Ok(cache) = std::fs::read_to_string(build.join(generator).join("CMakeCache.txt"))
+        else {
+            return Ok(());
+        };
+        let lacks = |name| !cache.contains(&format!("GGML_VULKAN_{name}_GLSLC_SUPPORT:"));
+        let lacking = FEATURES.into_iter().filter(|(name, _)| lacks(*name));
+        let lacking = Vec::from_iter(lacking.map(|(_, words)| words)).join(", ");
+        let why = format!(
+            "glslc cannot compile {lacking}, so graphics cards will read prompts slowly. Install \
+             a current shaderc, run `cargo clean -p llama-cpp-sys-2` for this profile, and build \
+             again"
+        );
+        match lacking.is_empty() {
+            true => {}
+            false if cfg!(feature = "portable") => return Err(why),
+            false => println!("cargo::warning={why}"),
+        }
+        Ok(())
+    }
 }
 
 /// A program has room for one ggml, and the bindings of whisper.cpp bring their own. So only their
@@ -104,15 +144,17 @@ mod chat {
         Ok(source.ok_or("CMake names no source of llama.cpp")?.into())
     }
 
+    /// Where CMake has built llama.cpp.
+    pub(super) fn build_folder() -> Result<PathBuf, Box<dyn Error>> {
+        // The variable is OUT/lib/cmake.
+        let packages = PathBuf::from(env::var("DEP_LLAMA_GGML_CMAKE_DIR")?);
+        let out = packages.ancestors().nth(2);
+        Ok(out.ok_or("no folder of llama.cpp")?.join("build"))
+    }
+
     /// An internal variable of llama.cpp's build.
     fn cached(name: &str) -> Result<Option<String>, Box<dyn Error>> {
-        // The variable is OUT/lib/cmake, and CMake worked in OUT/build.
-        let packages = PathBuf::from(env::var("DEP_LLAMA_GGML_CMAKE_DIR")?);
-        let out = packages
-            .ancestors()
-            .nth(2)
-            .ok_or("no folder of llama.cpp")?;
-        let notes = fs::read_to_string(out.join("build/CMakeCache.txt"))?;
+        let notes = fs::read_to_string(build_folder()?.join("CMakeCache.txt"))?;
         let prefix = format!("{name}:INTERNAL=");
         let value = notes.lines().find_map(|line| line.strip_prefix(&prefix));
         Ok(value.map(str::to_owned))
