@@ -2,6 +2,7 @@
 #![expect(unsafe_code, reason = "the C API of Windows")]
 
 pub(crate) mod disk;
+pub(crate) mod hardware;
 pub(crate) mod input;
 pub mod job;
 pub mod pipe;
