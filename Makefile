@@ -119,8 +119,9 @@ GPU := --package mesh-node --package system-tests \
 
 # The first build of the back end takes a quarter of an hour.
 gpu: ## Two GPUs, for which the processor stands in, and the loss of one; needs Debian 12
-	tools/gpu/setup.sh "$(TARGET)/vulkan"
-	export VULKAN_SDK="$(TARGET)/vulkan" && cargo build --locked $(GPU) --bins && \
+	tools/gpu/setup.sh "$(TARGET)/package/vulkan"
+	tools/models/fetch.sh "$(MESH_MODELS)"
+	export VULKAN_SDK="$(TARGET)/package/vulkan" && cargo build --locked $(GPU) --bins && \
 	  cargo clippy --locked $(GPU) --all-targets -- -D warnings && .ci/tests $(GPU) gpu::
 
 CLIENTS := python3 tools/clients/clients.py "$(TARGET)/debug/mesh-node" "$(TARGET)/clients"

@@ -79,6 +79,13 @@ pub enum Command {
     },
     /// Read how the models on this disk fit this computer, and which ones to download.
     Fit,
+    /// The same, after measuring this computer's speed if that is not known.
+    Measure,
+    /// Read the header of a model on the hub. It fails if the model cannot be split.
+    CanSplit {
+        /// The model's repository.
+        repository: String,
+    },
     /// Load or unload a model.
     Load {
         /// Its name.

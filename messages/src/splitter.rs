@@ -91,6 +91,8 @@ pub struct Model {
     pub requirements: Requirements,
     /// Whether helpers of version 1 cannot compute it.
     pub needs_v2: bool,
+    /// Its architecture, if only helpers that announce it can compute it.
+    pub needs_announced: Option<String>,
     /// Whether it has a projector for pictures.
     pub has_projector: bool,
     /// The plan of an earlier splitter, if the engine has loaded its layers by one.

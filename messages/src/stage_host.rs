@@ -24,8 +24,8 @@ pub enum Input {
         peer: NodeId,
         /// The networks that have admitted it.
         networks: Vec<NetworkId>,
-        /// Whether it has version 2 of the protocol.
-        is_v2: bool,
+        /// The version of the protocol on this connection.
+        version: u8,
     },
     /// From the transport: an event of such a connection.
     Link(Token, stage_link::Event<ToHelper>),

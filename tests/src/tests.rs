@@ -6,6 +6,8 @@ mod awake;
 mod backup;
 mod bad_input;
 #[cfg(feature = "llama")]
+mod bench;
+#[cfg(feature = "llama")]
 mod builtin;
 mod codes;
 mod command_line;

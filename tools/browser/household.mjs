@@ -40,6 +40,7 @@ await inBrowser(async (open, faults) => {
   await look(desk, "welcome");
   await introduce(desk, "Anna", "desk");
   await desk.getByText("Recommended").waitFor();
+  await desk.getByText(/Expect .* a second/).first().waitFor();
   await look(desk, "first-model");
 
   // A model. The hub is asked only when Anna searches.
@@ -80,6 +81,10 @@ await inBrowser(async (open, faults) => {
   await go(desk, "Models");
   await row(desk, /Tiny.*Loaded.*Fits on desk and laptop/).waitFor();
   await look(desk, "models");
+  await row(desk, /Tiny.*Loaded/).getByRole("button", { name: /^Test speed/ }).click();
+  assert.match(await desk.getByLabel("Report", { exact: true }).innerText(), /reads \d+, writes/);
+  await look(desk, "speed");
+  await press(desk.getByRole("dialog"), "Close");
 
   // A friend, with a limit. He can remove nobody, so that is not offered to him.
   const invitation = await invite(desk, { Name: "Ben", "Requests a day": "1" });

@@ -35,6 +35,12 @@ await inBrowser(async (open) => {
   await press(anna.getByRole("dialog"), "Get");
   const offer = anna.getByRole("button", { name: /together with \w+, \w+, and \w+/ }).first();
   await offer.waitFor();
+  // Once Anna may manage a computer that holds the model alone, that comes first.
+  const eves = await open(`${nodes.eve.management}/#/computers/${nodes.anna.node}`);
+  await eves.getByRole("switch", { name: /^Let .* manage/ }).click();
+  await anna.getByRole("button", { name: /^Get it on / }).waitFor();
+  assert.match(await anna.locator(".download .actions").innerText(), /^Get it on [^]*together/);
+  await eves.close();
   await look(anna, "offer");
   await offer.click();
   await look(anna, "consent");

@@ -29,7 +29,7 @@ windows() {
   cp "$built"/mesh-node{,-background}.exe "$new"
   # Windows looks for libraries beside the program alone.
   cp "$llama"/bin/*.dll "$new"
-  for library in libstdc++-6 libgcc_s_seh-1 libgomp-1 libwinpthread-1; do
+  for library in libstdc++-6 libgcc_s_seh-1 libwinpthread-1; do
     cp "$(x86_64-w64-mingw32-g++-posix -print-file-name=$library.dll)" "$new"
   done
   cp "$llama"/backends/*.dll "$new/lib"

@@ -7,11 +7,13 @@ one that the installer has put there.
 
 import os
 import pathlib
+import platform
 import shutil
 import subprocess
 import sys
 import tempfile
 
+from gpu import has_shaders, is_confined
 from nodes import Node, answers, is_kept, sees_and_hears, until
 from variants import try_variants
 
@@ -52,6 +54,9 @@ def main():
             server.stop()
             if sys.platform != "linux":
                 kept(pathlib.Path(sys.argv[1]).resolve(), program, folder)
+            if sys.platform != "darwin" and platform.machine() in ("x86_64", "AMD64"):
+                has_shaders(program.parent)
+                is_confined(program, Node([program], folder / "gpu"))
             try_variants(program, folder)
         finally:
             for node in (client, server):

@@ -15,6 +15,7 @@ import subprocess
 import sys
 import time
 
+from gpu import has_shaders
 from nodes import Node, sees_and_hears, until
 
 # A folder as people have them.
@@ -118,6 +119,10 @@ def stories(windows, member, source, client):
     owner = windows.facts["node"]
     assert windows.ask() == ("PONG", owner)
     told("Windows answers")
+    report = windows.run("bench", "builtin")
+    assert "tokens a second" in report and "OPENMP" not in report, report
+    told("Windows measures its model")
+    assert windows.ask() == ("PONG", owner)
     engine = [line for line in windows.run("doctor", may_fail=True).splitlines() if "engine:" in line]
     assert "starts no program" in engine[0], engine
     told(f"the doctor there: {engine[0]}")
@@ -262,6 +267,9 @@ def main():
     # To Wine, folders of its user alone are what a profile is to Windows.
     os.umask(0o077)
     (program,) = folder.glob("*/mesh-node.exe")
+    has_shaders(program.parent)
+    # Its threads would sleep at every barrier.
+    assert not any(b"libgomp" in it.read_bytes() for it in program.parent.rglob("*.dll"))
     library(program.parent)
     subprocess.run(["wineboot", "--init"], check=True)
     # Windows that nobody sees need no screen.

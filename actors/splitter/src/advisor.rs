@@ -52,6 +52,8 @@ struct Member {
     failures: u32,
     /// Whether it has version 2 of the protocol.
     is_v2: bool,
+    /// The architectures that it has announced.
+    architectures: Vec<String>,
     /// When it last answered or failed to, and how long it is left alone after that.
     asked: Option<(Mono, Micros)>,
 }
@@ -69,6 +71,7 @@ struct Question {
     peer: NodeId,
     until: Mono,
     is_v2: bool,
+    architectures: Vec<String>,
 }
 
 impl Member {
@@ -176,6 +179,10 @@ impl Advisor {
             self.finish(Some(Memory::NotLent(*room)), step);
         } else if let Event::Frame(FromHelper::Holds(_)) = event {
             self.question.iter_mut().for_each(|it| it.is_v2 = true);
+        } else if let Event::Frame(FromHelper::Architectures(all)) = event {
+            if let Some(question) = &mut self.question {
+                question.architectures = all.iter().map(ToString::to_string).collect();
+            }
         } else if !matches!(event, Event::Frame(FromHelper::Alive) | Event::Sent) {
             self.finish(None, step);
         }
@@ -196,6 +203,7 @@ impl Advisor {
             };
             self.is_outdated |= member.memory != memory || member.asked.is_none();
             (member.failures, member.is_v2) = (failures, question.is_v2);
+            member.architectures = question.architectures;
             (member.memory, member.asked) = (memory, Some((step.now, wait)));
         }
     }
@@ -255,6 +263,7 @@ impl Advisor {
                 peer,
                 until,
                 is_v2: false,
+                architectures: Vec::new(),
             });
         }
         self.advise(step);
@@ -311,7 +320,11 @@ fn helpers_for<'a>(model: &Oversized, all: &[(NodeId, &'a Member)]) -> Option<Ve
     };
     // Only a computer that lends memory shows its version.
     let is_v2 = |member: &Member| member.is_v2 || !member.lends();
-    let able = all.iter().map(|(_, member)| *member);
+    let knows = |member: &&Member| {
+        let needed = model.needs_announced.as_ref();
+        !member.lends() || needed.is_none_or(|it| member.architectures.contains(it))
+    };
+    let able = all.iter().map(|(_, member)| *member).filter(knows);
     let able = Vec::from_iter(able.filter(|it| is_v2(it) || !model.needs_v2));
     let own = Offer {
         speed: 1,

@@ -43,6 +43,7 @@ pub(crate) fn model(with: &str) -> Model {
             snapshots: 0,
         },
         needs_v2: false,
+        needs_announced: None,
         has_projector: false,
         plan: None,
         has_served: false,

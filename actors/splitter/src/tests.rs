@@ -209,6 +209,7 @@ fn the_advice_names_who_has_room_and_a_member_that_has_refused_is_asked_again() 
     let big = model("");
     rig.store(Stored::Oversized(vec![Oversized {
         needs_v2: false,
+        needs_announced: None,
         name: big.name,
         costs: Ok(big.costs),
         context: 4_096,

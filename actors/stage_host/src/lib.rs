@@ -112,9 +112,9 @@ impl StageHost {
                 link,
                 peer,
                 networks,
-                is_v2,
+                version,
             } => {
-                let mut loan = Loan::new(now, link, peer, networks, is_v2);
+                let mut loan = Loan::new(now, link, peer, networks, version);
                 if self.loans.len() < LOANS_MAX {
                     self.loans.insert(link, loan);
                 } else {

@@ -9,10 +9,10 @@ use messages::ports::stage_link::{Command, End, Link, UNSENT_MAX};
 use messages::ports::stage_runner::{self, Operation, Outcome};
 use messages::splitter::{Computed, Costs, Pass};
 use messages::wire::stage::{
-    Ask, CONTEXT_MAX, FromHelper, Holdings, Offer, PIECE_BYTES, Picture, Reply, SLOTS_MAX,
-    SNAPSHOTS_MAX, Sample, Span, Stage, TOKENS_MAX, ToHelper,
+    ANNOUNCED_ARCHITECTURES, Ask, CONTEXT_MAX, FromHelper, Holdings, Offer, PIECE_BYTES, Picture,
+    Reply, SLOTS_MAX, SNAPSHOTS_MAX, Sample, Span, Stage, TOKENS_MAX, ToHelper,
 };
-use messages::{Label, Message, Micros, ModelId, Mono, NetworkId, NodeId, Token};
+use messages::{Label, List, Message, Micros, ModelId, Mono, NetworkId, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use split::{ALIVE_EVERY, Planner, state_cache};
 
@@ -36,8 +36,9 @@ pub(crate) struct Loan {
     ask: Option<Ask>,
     pub(crate) phase: Phase,
     offer: Offer,
-    /// `None` if the owner has version 1 of the protocol.
-    holdings: Option<Holdings>,
+    /// The version of the protocol on its connection.
+    version: u8,
+    holdings: Holdings,
     /// What has arrived of the next call's input.
     input: Input,
     /// They count until the runner reports that they are free.
@@ -100,7 +101,7 @@ impl Loan {
         link: Token,
         owner: NodeId,
         networks: Vec<NetworkId>,
-        is_v2: bool,
+        version: u8,
     ) -> Self {
         Self {
             link,
@@ -109,7 +110,8 @@ impl Loan {
             ask: None,
             phase: Phase::Connected,
             offer: Offer::default(),
-            holdings: is_v2.then(Holdings::default),
+            version,
+            holdings: Holdings::default(),
             input: Input::default(),
             bytes: 0,
             span: Span::default(),
@@ -179,8 +181,16 @@ impl Loan {
 
     pub(crate) fn make_offer(&mut self, now: Mono, speed: u64, out: &mut Outbox) {
         (self.offer.speed, self.phase) = (speed, Phase::Offered);
-        let holds = self.holdings.map(FromHelper::Holds).into_iter();
-        let frames = holds.chain([FromHelper::Offer(self.offer)]);
+        let architectures = List::truncated(ANNOUNCED_ARCHITECTURES.map(Label::truncated));
+        let frames = [
+            (3, FromHelper::Architectures(architectures)),
+            (2, FromHelper::Holds(self.holdings)),
+            (1, FromHelper::Offer(self.offer)),
+        ];
+        let known = frames
+            .into_iter()
+            .filter(|(since, _)| self.version >= *since);
+        let frames = known.map(|(_, frame)| frame);
         self.send(now, frames.collect(), out);
     }
 
@@ -262,7 +272,7 @@ impl Loan {
         match (outcome, self.phase) {
             (Outcome::Failed(why), _) => return Err(Refusal::Failed(why)),
             (Outcome::Inspected(free, holdings), Phase::Inspecting) => {
-                self.holdings = self.holdings.and(Some(holdings));
+                self.holdings = holdings;
                 self.on_inspected(now, free, budget, out);
             }
             (Outcome::Measured(speed), Phase::Measuring(_)) => self.make_offer(now, speed, out),

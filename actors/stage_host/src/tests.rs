@@ -14,6 +14,8 @@ use messages::{
 const GIB: u64 = 1 << 30;
 const FAMILY: NetworkId = NetworkId([1; 32]);
 const ANNA: NodeId = NodeId([1; 32]);
+/// The connection of an owner that has version 2.
+const SECOND: u64 = 77;
 /// The connection of an owner that has version 1.
 const RELEASED: u64 = 99;
 const STAGE: Stage = Stage {
@@ -124,7 +126,11 @@ impl Rig {
             link: Token(link),
             peer: ANNA,
             networks: vec![FAMILY],
-            is_v2: link != RELEASED,
+            version: match link {
+                RELEASED => 1,
+                SECOND => 2,
+                _ => 3,
+            },
         });
         let ask = Ask {
             model: ModelId([model; 32]),
@@ -402,16 +408,22 @@ fn a_released_owner_gets_no_frame_of_version_2() {
     let mut rig = Rig::new(&[]);
     rig.offer(RELEASED, 1);
     rig.offer(1, 2);
-    let holds = |link| {
-        rig.sent.iter().any(|message| {
+    rig.offer(SECOND, 3);
+    let first = |link| {
+        rig.sent.iter().find_map(|message| {
             let Message::Transport(transport::Command::Stage(command)) = message else {
-                return false;
+                return None;
             };
-            matches!(command, Command::ToOwner(to, frames)
-                if to.0 == link && matches!(frames[0], FromHelper::Holds(_)))
+            let Command::ToOwner(to, frames) = command else {
+                return None;
+            };
+            let offers = matches!(frames.last(), Some(FromHelper::Offer(_)));
+            (to.0 == link && offers).then(|| (frames[0].clone(), frames.len()))
         })
     };
-    assert!(holds(1) && !holds(RELEASED));
+    assert!(matches!(first(RELEASED), Some((FromHelper::Offer(_), 1))));
+    assert!(matches!(first(SECOND), Some((FromHelper::Holds(_), 2))));
+    assert!(matches!(first(1), Some((FromHelper::Architectures(_), 3))));
     assert!(matches!(rig.last(RELEASED), Some(FromHelper::Offer(_))));
 }
 

@@ -321,6 +321,15 @@ pub(crate) enum Command {
     /// List the GPUs and the processor, with their memory.
     #[command(after_help = "Example: mesh-node devices")]
     Devices,
+    /// Measure how fast a model runs on this computer, and check the GPU's results.
+    ///
+    /// It takes a few minutes. A running node frees the memory of its models for it. The
+    /// report has no names, and is not sent anywhere.
+    #[command(after_help = "Example: mesh-node bench")]
+    Bench {
+        /// A model on this computer, or a file [default: the model in use].
+        model: Option<String>,
+    },
     /// Manage the prompts shared in a network.
     #[command(after_help = "Example: mesh-node prompts add --name Tutor --system 'Explain slowly'")]
     Prompts {

@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod backup;
+mod bench;
 mod chat_link;
 mod community;
 mod config;
@@ -72,6 +73,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Serve(arguments) => return serve::run(&home?, &arguments, cli.json),
         Command::Run { model, words } => return run::run(&home?, &model, &words, cli.json),
         Command::Pull { model } => pull::run(&home?, &model, cli.json)?,
+        Command::Bench { model } => bench::run(&home?, model.as_deref(), cli.json)?,
         Command::List => library::list(&home?),
         Command::Ps => library::running(&home?)?,
         Command::Show { model } => library::show(&home?, &model)?,

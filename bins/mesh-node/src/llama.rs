@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 mod tests;
 
 /// Keys of the table. All but the last four stand in the table of a single model too.
-pub(crate) const KEYS: [&str; 15] = [
+pub(crate) const KEYS: [&str; 16] = [
     "threads",
     "context",
     "parallel",
@@ -22,6 +22,7 @@ pub(crate) const KEYS: [&str; 15] = [
     "devices",
     "memory",
     "exact",
+    "batch",
     "cache_type",
     "speculation",
     "draft",
@@ -38,7 +39,7 @@ const OF_MODELS: usize = KEYS.len() - 4;
 #[command(next_help_heading = "Models and hardware")]
 #[serde(default)]
 pub(crate) struct Llama {
-    /// The number of threads to use [default: this computer's number of cores].
+    /// The number of threads to use [default: this computer's number of performance cores].
     #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
     pub(crate) threads: Option<u32>,
     /// The maximum number of tokens in a request and its answer combined [default: as many as the
@@ -65,6 +66,10 @@ pub(crate) struct Llama {
     /// same build, processor and settings. This is much slower when several requests run at once.
     #[arg(long)]
     pub(crate) exact: bool,
+    /// How many tokens of a prompt are computed at once. More can be faster, and take more memory
+    /// [default: 512; 2048 for a mixture of experts that is larger than the graphics card].
+    #[arg(long, value_name = "TOKENS", value_parser = units::batch)]
+    pub(crate) batch: Option<u32>,
     /// How a model stores its context. q8_0 needs about half the memory of f16, and q4_0 a quarter
     /// [default: auto, which uses q8_0 if there is too little memory for a long context].
     #[arg(long, value_name = "TYPE", ignore_case = true)]
@@ -118,6 +123,8 @@ pub(crate) struct OfModel {
     memory: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     exact: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    batch: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cache_type: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -173,22 +180,25 @@ impl Llama {
 
     /// How the engines are tuned: a flag wins over the file. Both have checked their words.
     pub(crate) fn tuning(&self, file: &Self) -> Tuning {
-        let of = |[cache_type, speculation, draft]: [Option<&String>; 3]| {
+        let of = |[cache_type, speculation, draft]: [Option<&String>; 3], batch| {
             let mut tuning = node::ModelTuning::default();
             tuning.cache_type = cache_type.and_then(|word| word.parse().ok());
             tuning.speculation = speculation.and_then(|word| word.parse().ok());
-            tuning.draft = draft.cloned();
+            (tuning.draft, tuning.batch) = (draft.cloned(), batch);
             tuning
         };
         let mut tuning = Tuning::default();
-        tuning.all = of([
-            self.cache_type.as_ref().or(file.cache_type.as_ref()),
-            self.speculation.as_ref().or(file.speculation.as_ref()),
-            self.draft.as_ref().or(file.draft.as_ref()),
-        ]);
+        tuning.all = of(
+            [
+                self.cache_type.as_ref().or(file.cache_type.as_ref()),
+                self.speculation.as_ref().or(file.speculation.as_ref()),
+                self.draft.as_ref().or(file.draft.as_ref()),
+            ],
+            self.batch.or(file.batch),
+        );
         for (name, own) in &file.models {
-            let own = [&own.cache_type, &own.speculation, &own.draft].map(Option::as_ref);
-            tuning.models.insert(name.clone(), of(own));
+            let words = [&own.cache_type, &own.speculation, &own.draft].map(Option::as_ref);
+            tuning.models.insert(name.clone(), of(words, own.batch));
         }
         tuning.disk_cache = self.disk_cache.or(file.disk_cache);
         let kernels = self.kernels.as_ref().or(file.kernels.as_ref());
@@ -273,6 +283,10 @@ fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
         ("devices", devices),
         ("memory", memory),
         ("exact", "exact = false".to_owned()),
+        (
+            "batch",
+            "batch: 512, or 2048 for a mixture that is larger than the GPU".to_owned(),
+        ),
         ("cache_type", "cache_type = \"auto\"".to_owned()),
         ("speculation", "speculation = \"auto\"".to_owned()),
         (

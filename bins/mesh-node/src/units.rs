@@ -2,6 +2,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use node::{BATCH_MAX, BATCH_MIN};
+
 /// A whole number, also with separators between thousands, or with `k` or `M` for 1,000 and
 /// 1,000,000.
 pub(crate) fn count<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
@@ -14,6 +16,14 @@ pub(crate) fn context(text: &str) -> Result<u32, String> {
         scaled(text, 1_024),
         "enter a number of tokens, for example 32768",
     )
+}
+
+/// A number of tokens of a batch, written in the same way.
+pub(crate) fn batch(text: &str) -> Result<u32, String> {
+    let tokens = context(text)
+        .ok()
+        .filter(|it| (BATCH_MIN..=BATCH_MAX).contains(it));
+    tokens.ok_or_else(|| format!("enter a number of tokens from {BATCH_MIN} to {BATCH_MAX}"))
 }
 
 fn in_range<T: TryFrom<u64>>(number: Option<u64>, wanted: &str) -> Result<T, String> {

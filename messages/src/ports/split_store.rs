@@ -85,6 +85,8 @@ pub struct Oversized {
     pub name: String,
     /// Whether helpers of version 1 cannot compute it.
     pub needs_v2: bool,
+    /// Its architecture, if only helpers that announce it can compute it.
+    pub needs_announced: Option<String>,
     /// What its parts cost, or why it cannot be split.
     pub costs: Result<Costs, String>,
     /// The longest context that it was trained for.

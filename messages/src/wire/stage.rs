@@ -5,7 +5,7 @@
 //! each token, the hidden state. The first stage gets token ids; later ones also get the rows of
 //! the stage before them.
 //!
-//! Version 1 has only first stages and no pictures. Version 2 adds variants, and changes none.
+//! Version 1 has only first stages and no pictures. Later versions add variants, and change none.
 
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::{Digest, Label, List, ModelId};
@@ -14,8 +14,14 @@ use serde::{Deserialize, Serialize};
 
 /// The ALPN of version 1.
 pub const STAGE_ALPN_V1: &[u8] = b"mesh-node/stage/1";
-/// The ALPN of version 2. An owner offers both, and a helper takes the newer one that it knows.
-pub const STAGE_ALPN: &[u8] = b"mesh-node/stage/2";
+/// The ALPN of version 2.
+pub const STAGE_ALPN_V2: &[u8] = b"mesh-node/stage/2";
+/// The ALPN of version 3. An owner offers all, and a helper takes the newest one that it knows.
+pub const STAGE_ALPN: &[u8] = b"mesh-node/stage/3";
+/// The architectures that this release computes and a helper of version 2 does not.
+pub const ANNOUNCED_ARCHITECTURES: [&str; 1] = ["granitemoe"];
+/// Architectures in one announcement: more than llama.cpp has.
+pub const ARCHITECTURES_MAX: usize = 256;
 /// Bytes of rows or of a file in one frame. Each frame is a sign of life, and a path of 200 kbit/s
 /// carries one before the other end is given up.
 pub const PIECE_BYTES: usize = 64 << 10;
@@ -87,6 +93,9 @@ pub enum FromHelper {
     NotLent(u64),
     /// Version 2: it comes before Offer, and tells the owner that the helper has that version.
     Holds(Holdings),
+    /// Version 3: it comes before Holds, and names the architectures that the helper computes
+    /// beyond those of version 2.
+    Architectures(List<Label<NAME_BYTES_MAX>, ARCHITECTURES_MAX>),
 }
 
 /// The model for which an owner looks for a helper.

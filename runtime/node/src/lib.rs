@@ -24,6 +24,7 @@ mod readiness;
 mod services;
 mod traces;
 
+pub use ::models::config::{BATCH_MAX, BATCH_MIN};
 pub use ::models::plan::{Capacity, Fit, InUse, check as check_llama, fit_of, fits_of, in_use};
 pub use ::models::{
     BUILTIN, CONTEXT_USUAL, Confinement, Device, DeviceKind, ENGINE_MARKER, HAS_GPU, confinement,

@@ -44,6 +44,7 @@ fn carry_out(commands: &Client, front: &Front, action: &Manage) -> Result<Value,
         Manage::Show => {
             let mut json = downloads(Request::List)?;
             json["models"] = json!(commands.managed_models().map_err(text)?);
+            json["advised"] = json!(commands.advice_for_manager());
             json["paused"] = commands.rules().map_err(text)?.rules.is_paused.into();
             Ok(json)
         }

@@ -126,6 +126,7 @@ impl Purpose {
             speakers: hub::SpeakersSource::default(),
             places: options.places.clone(),
             llama: llama.clone(),
+            tuning: options.tuning.clone(),
             engine_command: config.engine_command.clone(),
         };
         (self == Self::Clients).then(|| Arc::new(config))
@@ -570,6 +571,11 @@ fn commands_of(config: &Config, options: &Options, computer: Computer) -> Client
         .with_models(&options.hub, options.places.clone())
         .with_config_file(options.config_file.clone())
         .with_computer(computer)
+        .with_engine(commands::Engine {
+            command: config.engine_command.clone(),
+            tuning: options.tuning.clone(),
+            is_unconfined: options.is_unconfined,
+        })
 }
 
 /// A machine with the memory that its models may use.

@@ -49,6 +49,17 @@ impl NodeAccess for LocalAccess {
         self.commands.run(command).map_err(|error| refusal(&error))
     }
 
+    fn bench(
+        &self,
+        model: Option<&str>,
+        watch: &mut dyn FnMut(&'static str, u8) -> bool,
+    ) -> Result<serde_json::Value, String> {
+        let report = (self.commands).bench(model, &mut |it| watch(it.step, it.percent));
+        report
+            .map(|it| it.json())
+            .map_err(|error| error.to_string())
+    }
+
     fn chats(&self, request: chats::Request) -> Option<Result<chats::Answer, chats::Error>> {
         (self.has_apps).then(|| self.commands.ask_chats(request).map_err(about_chats))
     }

@@ -186,7 +186,7 @@ impl StageLinks {
                 link,
                 peer,
                 networks,
-                is_v2: true,
+                version: 3,
             };
             out.tell(Address::Transport, Message::StageHost(accepted));
         }

@@ -53,6 +53,7 @@ pub(crate) fn model(with: Vec<String>, layers: u32) -> Model {
             snapshots: 0,
         },
         needs_v2: false,
+        needs_announced: None,
         repo: None,
         has_projector: false,
         plan: None,

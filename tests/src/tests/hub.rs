@@ -67,6 +67,17 @@ fn mtp_head() -> Vec<u8> {
     parts.concat()
 }
 
+/// The built-in model under the name of an architecture that nobody knows.
+pub(super) fn of_unknown_architecture() -> Vec<u8> {
+    let mut model = MODEL.to_vec();
+    for at in 0..2_048 {
+        if model[at..].starts_with(b"llama") {
+            model[at + 4] = b'z';
+        }
+    }
+    model
+}
+
 fn answer(mut stream: TcpStream, files: &Value, log: &Asked) {
     let lines = BufReader::new(stream.try_clone().unwrap()).lines();
     let mut lines = lines.map_while(Result::ok);
@@ -76,6 +87,9 @@ fn answer(mut stream: TcpStream, files: &Value, log: &Asked) {
     let is_asked = |file: &&Value| first.contains(&format!("/{} ", file["path"].as_str().unwrap()));
     let (body, length) = match files.as_array().unwrap().iter().find(is_asked) {
         Some(file) if file["is_head"] == true => (mtp_head(), file["size"].as_u64()),
+        Some(file) if file["is_unknown"] == true => {
+            (of_unknown_architecture(), file["size"].as_u64())
+        }
         Some(file) => (MODEL.to_vec(), file["size"].as_u64()),
         None => (files.to_string().into_bytes(), None),
     };

@@ -1,8 +1,14 @@
 //! A model that runs together with a group that its user has agreed to, without flags.
 
 use super::builtin::{COUNT, chat, children};
+use super::hub::hub_with;
+use super::rules::Client;
 use super::split::{counting, helper, is_whole, member, says, stages};
-use crate::{CHAT, Folder, Node, json_of, out, post, refused_with, ticket, until};
+use crate::{
+    CHAT, Folder, Node, command, finish, json_of, out, post, refused_with, serving, ticket, until,
+    why_failed,
+};
+use serde_json::json;
 
 /// Starts three computers that lend memory. Nothing runs on them until `owner` names them.
 fn helpers_of(owner: &Node, host: &Node) -> [Node; 3] {
@@ -77,4 +83,28 @@ fn a_group_serves_its_own_network_without_a_restart_and_only_it_replaces_a_helpe
     family.wait_for_model("builtin", false);
     out(&anna, &["models", "load", "builtin"]);
     is_whole(counting(&club));
+}
+
+#[test]
+fn a_model_that_cannot_be_split_is_refused_by_its_header() {
+    let file = |is_unknown: bool| {
+        let mut file = json!({ "type": "file", "path": "Big-Q4_0.gguf", "size": 1_u64 << 40 });
+        file["is_unknown"] = json!(is_unknown);
+        hub_with(json!([file])).0
+    };
+    let start = |hub: &str| {
+        let home = Folder::new();
+        Node::start(&home, serving(&home, &[]).env("HF_ENDPOINT", hub))
+    };
+    let task = json!({ "task": "can_split", "repository": "org/Big-GGUF" }).to_string();
+    let ask = |node: &Node| Client::page(node).send("POST", "/api/tasks", &task);
+    assert_eq!(ask(&start(&file(false))).json()["done"], true);
+    let (hub, why) = (file(true), "llamz architecture cannot be split");
+    let anna = start(&hub);
+    assert!(ask(&anna).text().contains(why));
+    let _ben = helper("ben", &anna);
+    until("ben lends", || out(&anna, &["together"]).contains("ben"));
+    out(&anna, &["together", "org/Big-GGUF", "--with", "ben"]);
+    let pull = finish(command(&anna, &["pull", "org/Big-GGUF:Q4_0"]).env("HF_ENDPOINT", &hub));
+    assert!(why_failed(&pull).contains(why), "{pull:?}");
 }

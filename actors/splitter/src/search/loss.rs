@@ -17,7 +17,7 @@ pub(crate) enum Loss {
     NotLent,
     NotAllowed,
     NotShared,
-    /// It lacks version 2 of the protocol.
+    /// It lacks version 2 of the protocol, or the model's architecture.
     TooOld,
     /// It has done nothing wrong, but its offer is old or another one is better.
     Outdated,

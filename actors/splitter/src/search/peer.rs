@@ -30,6 +30,8 @@ pub(super) struct Peer {
     phase: Phase,
     offer: Offer,
     holdings: Option<Holdings>,
+    /// Whether it has announced the architecture that the model needs.
+    has_announced: bool,
     /// The shortest time that a row has taken.
     trip: Micros,
     told: Mono,
@@ -73,6 +75,7 @@ impl Peer {
             who,
             stage,
             is_suspect: false,
+            has_announced: false,
             heard: now,
             assigned: now,
             phase: Phase::Asking,
@@ -176,9 +179,14 @@ impl Peer {
             (FromHelper::Refused(why), _) => return Err(Loss::Refused(why.to_string())),
             (FromHelper::NotLent(_), _) => return Err(Loss::NotLent),
             (FromHelper::Holds(holdings), Phase::Asking) => self.holdings = Some(holdings),
+            (FromHelper::Architectures(all), Phase::Asking) => {
+                let needed = model.needs_announced.as_deref();
+                self.has_announced = all.iter().any(|it| Some(&**it) == needed);
+            }
             (FromHelper::Offer(offer), Phase::Asking) => {
                 let needs_v2 = model.needs_v2 || model.plan.is_some_and(|plan| plan.sees);
-                if needs_v2 && self.holdings.is_none() {
+                let is_unknown = model.needs_announced.is_some() && !self.has_announced;
+                if needs_v2 && self.holdings.is_none() || is_unknown {
                     return Err(Loss::TooOld);
                 }
                 self.offer = offer;

@@ -172,6 +172,23 @@ fn a_released_helper_has_the_first_stage_unless_the_model_needs_more_of_it() {
 }
 
 #[test]
+fn a_later_architecture_goes_only_to_a_helper_that_announces_it() {
+    let world = |health, architecture: &str| {
+        let needs = Some(architecture.to_owned());
+        let mut world = World::new(&[health], offer(32), |it| {
+            it.needs_announced.clone_from(&needs)
+        });
+        world.meet();
+        world
+    };
+    for (health, architecture) in [(Released, "known"), (Well, "newer")] {
+        let why = waits(&mut world(health, architecture));
+        assert!(why.contains("pc0: it needs a newer version"), "{why}");
+    }
+    world(Well, "known").until(|it| matches!(it, Effect::Planned(_)).then_some(()));
+}
+
+#[test]
 fn a_frozen_helper_costs_two_seconds_and_a_killed_one_less() {
     for (health, seconds) in [(Killed, 0), (Frozen, 2)] {
         let mut world = World::of_two(&[Well, Well]);

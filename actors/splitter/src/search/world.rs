@@ -333,7 +333,12 @@ impl World {
             (ToHelper::Ask(_), Health::Released) => frames.push(FromHelper::Offer(offer)),
             (ToHelper::Ask(_), _) => {
                 holdings.has_model |= health == Health::Mistaken;
-                frames = vec![FromHelper::Holds(holdings), FromHelper::Offer(offer)]
+                let known = messages::List::truncated([messages::Label::truncated("known")]);
+                frames = vec![
+                    FromHelper::Architectures(known),
+                    FromHelper::Holds(holdings),
+                    FromHelper::Offer(offer),
+                ]
             }
             (ToHelper::Echo(_), _) => frames.push(FromHelper::Echo(Bytes::new())),
             (ToHelper::Rows(rows), _) => self.link(at).input.extend(rows),

@@ -10,7 +10,7 @@ use std::io::{IsTerminal, stdin, stdout};
 /// Each visible command is in one group.
 const GROUPS: [(&str, &str); 7] = [
     ("Start here", "open run pull list invite join status stop"),
-    ("Models", "models ps show rm devices together"),
+    ("Models", "models ps show rm devices bench together"),
     (
         "People and networks",
         "members remove co-owner leave network ticket chat-link admin access",

@@ -30,7 +30,7 @@ fn the_commands_are_those() {
                     show delete folder link unlink computers copies pull push) send transfers \
                     (accept decline) admin (grant list revoke) doctor \
                     models (find fit unload load) \
-                    devices prompts (add edit remove list show) permissions (show set check) \
+                    devices bench prompts (add edit remove list show) permissions (show set check) \
                     network (add show set) stop service (install status uninstall) uninstall \
                     config (check show set unset) identity (show nostr export import) backup \
                     restore state (check export import) completions man-pages version)";

@@ -59,7 +59,7 @@ pub(super) fn run(home: &Path) -> Output {
     findings.extend(system::engine(
         is_set_off || running.is_ok() && sandbox::is_off(home),
     ));
-    findings.extend(system::model());
+    findings.extend(system::model(home));
     findings.extend(system::firewall());
     findings.extend(system::local_network(
         running.as_ref().ok().map(|(_, it)| it),

@@ -7,17 +7,44 @@ use crate::print::Output;
 use anyhow::{Error, Result};
 use hub::gigabytes;
 use node::Capacity;
-use node::commands::{Computer, ModelFit};
+use node::commands::{Client, Computer, Engine, Fits, ModelFit};
 use std::path::Path;
 
-pub(super) fn show(home: &Path) -> Result<Output> {
+/// A client that knows this computer's devices and the user's settings.
+pub(super) fn planning_client(home: &Path) -> Result<Client> {
     let (config, _) = File::read(home)?;
-    let settings = config.llama.settings(&config.llama);
-    let capacity = Capacity::of_this_machine(&file::engine_command()?, &settings);
-    let capacity = capacity.map_err(Error::msg)?;
-    let outcome = client(home)
-        .with_computer(Computer { capacity, settings })
-        .fit()?;
+    let (settings, command) = (
+        config.llama.settings(&config.llama),
+        file::engine_command()?,
+    );
+    let capacity = Capacity::of_this_machine(&command, &settings).map_err(Error::msg)?;
+    let engine = Engine {
+        command,
+        tuning: config.llama.tuning(&config.llama),
+        is_unconfined: config.is_unconfined(),
+    };
+    let computer = Computer { capacity, settings };
+    Ok(client(home).with_computer(computer).with_engine(engine))
+}
+
+/// The recommended model, and how fast it should be.
+pub(super) fn recommendation(fits: &Fits) -> String {
+    let best = fits.advised.iter().find(|it| it.best);
+    let speed = best
+        .and_then(|it| it.expect.as_ref())
+        .map(|it| format!(" ({it})"));
+    let busy =
+        || (!fits.measured).then(|| " by its memory; it is too busy for a speed test".to_owned());
+    let speed = speed.or_else(busy);
+    format!(
+        "{} suits this computer{}",
+        fits.best.name,
+        speed.unwrap_or_default()
+    )
+}
+
+pub(super) fn show(home: &Path) -> Result<Output> {
+    let outcome = planning_client(home)?.measure()?;
     let line = |it: &ModelFit| {
         [
             it.model.name.clone(),
@@ -25,12 +52,10 @@ pub(super) fn show(home: &Path) -> Result<Output> {
             in_words(it),
         ]
     };
-    let (lines, best) = (outcome.value.models.iter().map(line), outcome.value.best);
-    let output = Output::of(&outcome, columns(lines.collect()));
-    Ok(output.note(format!(
-        "{} suits this computer: {}",
-        best.name, best.command
-    )))
+    let fits = &outcome.value;
+    let mut output = Output::of(&outcome, columns(fits.models.iter().map(line).collect()));
+    output.notes.extend(fits.unused_gpu.clone());
+    Ok(output.note(format!("{}: {}", recommendation(fits), fits.best.command)))
 }
 
 fn in_words(fit: &ModelFit) -> String {

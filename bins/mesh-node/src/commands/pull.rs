@@ -69,6 +69,7 @@ pub(super) fn pull(home: &Path, named: &str, form: Form) -> Result<Downloaded> {
         speakers: hub::SpeakersSource::default(),
         places: places(),
         llama: file.llama.settings(&file.llama),
+        tuning: file.llama.tuning(&file.llama),
         engine_command: file::engine_command()?,
     };
     let (members, mut shown) = (Arc::new(ThroughNode(home.to_owned())), Shown::new(form));

@@ -10,6 +10,8 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
 /// One of the commands that keep a node running, if the first of them started it.
 pub(super) struct Session<'a> {
@@ -73,6 +75,9 @@ fn serve(home: &Path) -> Result<Command> {
     Ok(command)
 }
 
+/// A usual start takes a few seconds.
+const SLOW_START: Duration = Duration::from_secs(30);
+
 /// Waits until a node answers. Returns whether it is the one of this command.
 fn start(home: &Path, command: &mut Command) -> Result<bool> {
     let log = home.join(platform::home::RUN_LOG);
@@ -84,7 +89,15 @@ fn start(home: &Path, command: &mut Command) -> Result<bool> {
         .take()
         .context("Could not read the output of mesh-node.")?;
     let mut lines = BufReader::new(lines).lines().map_while(Result::ok);
-    if lines.any(|line| line == READY || line.starts_with(NOT_READY)) {
+    let (starting, started) = mpsc::channel::<()>();
+    std::thread::spawn(move || {
+        if started.recv_timeout(SLOW_START) == Err(mpsc::RecvTimeoutError::Timeout) {
+            print::note("mesh-node is still starting. A graphics driver can take a few minutes.");
+        }
+    });
+    let is_up = lines.any(|line| line == READY || line.starts_with(NOT_READY));
+    drop(starting);
+    if is_up {
         return Ok(true);
     }
     let _ = node.wait();

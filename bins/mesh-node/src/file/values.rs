@@ -2,7 +2,7 @@
 
 use super::read_collector;
 use crate::{llama, units};
-use node::{CacheChoice, Kernels, Speculation};
+use node::{BATCH_MAX, BATCH_MIN, CacheChoice, Kernels, Speculation};
 use std::ops::Range;
 use toml::{Table, Value};
 use toml_edit::{Item, TableLike};
@@ -24,6 +24,7 @@ enum Kind {
     /// A whole number up to this one.
     Count(u64),
     Context,
+    Batch,
     Size,
     Time,
     HttpAddress,
@@ -70,7 +71,7 @@ const KEYS: [Key; 22] = [
     ("llama", Kind::Llama, "{ threads = 6 }"),
 ];
 
-const LLAMA_KEYS: [Key; 15] = [
+const LLAMA_KEYS: [Key; 16] = [
     ("threads", U32, "6"),
     ("context", Kind::Context, "32768"),
     ("parallel", U32, "4"),
@@ -78,6 +79,7 @@ const LLAMA_KEYS: [Key; 15] = [
     ("devices", Kind::Texts, r#"["CUDA0"]"#),
     ("memory", Kind::Size, r#""6GiB""#),
     ("exact", Kind::Flag, "true"),
+    ("batch", Kind::Batch, "2048"),
     ("cache_type", Kind::Word(&CacheChoice::WORDS), r#""q8_0""#),
     ("speculation", Kind::Word(&Speculation::WORDS), r#""off""#),
     ("draft", Kind::Text, r#""smollm2-135m""#),
@@ -151,6 +153,7 @@ impl Kind {
                 number(units::count(text).ok().filter(|it| *it <= most))
             }
             (Self::Context, Some(text), _) => number(units::context(text).ok().map(u64::from)),
+            (Self::Batch, Some(text), _) => number(units::batch(text).ok().map(u64::from)),
             (Self::Size, Some(text), _) => number(llama::bytes(text).ok()),
             (Self::Time, Some(text), _) => number(units::seconds(text).ok()),
             (Self::HttpAddress, Some(text), _) => address(units::http_address(text)),
@@ -169,6 +172,7 @@ impl Kind {
             }
             Self::Count(_) => "a whole number, zero or more",
             Self::Context => "a number of tokens",
+            Self::Batch => return format!("a number of tokens from {BATCH_MIN} to {BATCH_MAX}"),
             Self::Size => "a size",
             Self::Time => "a time",
             Self::HttpAddress => "an IP address and a port from 0 to 65535",

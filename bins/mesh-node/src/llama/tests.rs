@@ -51,6 +51,7 @@ fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
         "# llama.parallel = 4",
         "# llama.gpu_layers = 0",
         "# llama.devices: the processor, because no GPU can be used",
+        "# llama.batch: 512, or 2048 for a mixture that is larger than the GPU",
         "# llama.cache_type = \"auto\"",
         "# llama.speculation = \"auto\"",
         "# llama.draft: a model's own MTP head, if it has one",
@@ -70,7 +71,7 @@ fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
 fn tuning_is_read_in_any_case_and_a_wrong_word_names_the_right_ones() {
     let text = "[llama]\ncache_type = 'Q8_0'\nspeculation = 'off'\ndisk_cache = 0\n\
                 kernels = 'Llama.cpp'\n\
-                [llama.models.big]\ndraft = 'small'\nspeculation = ' Always'";
+                [llama.models.big]\nbatch = '2k'\ndraft = 'small'\nspeculation = ' Always'";
     let file = crate::file::File::parse(text).unwrap().0.llama;
     let flags = Llama {
         speculation: Some("AUTO".to_owned()),
@@ -87,6 +88,9 @@ fn tuning_is_read_in_any_case_and_a_wrong_word_names_the_right_ones() {
         (big.draft.as_deref(), big.speculation),
         (Some("small"), Some(Speculation::Always))
     );
+    assert_eq!((tuning.all.batch, big.batch), (None, Some(2_048)));
+    let refused = crate::file::File::parse("llama.batch = 9").unwrap_err();
+    assert!(format!("{refused:?}").contains("from 32 to 8192"));
     assert_eq!(tuning.disk_cache, Some(0));
     assert_eq!(tuning.kernels, Kernels::LlamaCpp);
     let refused = format!(

@@ -3,6 +3,7 @@
 use crate::error::Error;
 use crate::fit::Computer;
 use crate::names::NameKey;
+use crate::speed::Engine;
 use actor::runtime::{decode, encode};
 use actor::{Actor, Name};
 use driver_control::{About, LocalClient, Request, Response};
@@ -49,6 +50,7 @@ pub struct Client {
     pub(crate) hub: hub::Settings,
     pub(crate) places: Places,
     pub(crate) computer: Option<Arc<Computer>>,
+    pub(crate) engine: Arc<Engine>,
 }
 
 /// A running node as it is.
@@ -71,6 +73,7 @@ impl Client {
             hub: hub::Settings::default(),
             places: Places::default(),
             computer: None,
+            engine: Arc::default(),
         }
     }
 
@@ -99,6 +102,13 @@ impl Client {
     #[must_use]
     pub fn with_computer(mut self, computer: Computer) -> Self {
         self.computer = Some(Arc::new(computer));
+        self
+    }
+
+    /// Has it start engines like this, to measure this computer.
+    #[must_use]
+    pub fn with_engine(mut self, engine: Engine) -> Self {
+        self.engine = Arc::new(engine);
         self
     }
 

@@ -23,6 +23,8 @@ pub enum Error {
     /// The node's own sentence.
     #[error("{0}")]
     Refused(String),
+    #[error("This computer's speed is being measured already. Try again in a few minutes.")]
+    Measuring,
     #[error("mesh-node gave an unexpected answer.")]
     OtherAnswer,
     #[error(transparent)]
@@ -250,6 +252,7 @@ impl Error {
         match self {
             Self::Socket(ClientError::NotRunning(_)) => "not_running",
             Self::Local(LocalError::Closed)
+            | Self::Measuring
             | Self::Steward(Steward::Busy)
             | Self::Library(Library::Busy) => "busy",
             Self::Socket(ClientError::Io { .. })

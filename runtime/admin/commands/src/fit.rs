@@ -1,16 +1,17 @@
 //! How the models on this disk fit this computer, and which ones to get.
 
-use crate::advice::{ALL, Advice, for_memory};
+use crate::advice::{ALL, Advice, expectation, for_memory, for_speeds};
 use crate::client::Client;
 use crate::error::Error;
 use crate::models::ModelRow;
-use crate::outcome::Outcome;
+use crate::outcome::{Done, Outcome};
+use crate::speed::Speeds;
 use hub::{Found, Hub, LocalModel};
 use messages::Abilities;
-use models::gguf::{Header, read_header};
+use models::ModelFile;
 use models::plan::{Capacity, LlamaSettings, can_split, memory_limit};
 use serde::Serialize;
-use std::io::BufReader;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// What models are planned for.
 #[derive(Clone, Debug)]
@@ -31,6 +32,10 @@ pub struct Fits {
     /// The largest of them that suits this computer.
     #[serde(skip)]
     pub best: Advice,
+    /// Whether the speed is known. Otherwise only the memory counts: see [`Client::measure`].
+    pub measured: bool,
+    /// Why models do not use a GPU that this computer has.
+    pub unused_gpu: Option<String>,
 }
 
 /// How a model fits.
@@ -62,8 +67,12 @@ pub struct Advised {
     pub gpu_gb: u64,
     /// Whether this computer has either.
     pub fits: bool,
-    /// Whether it is the largest that fits.
+    /// Whether it is the largest that fits and is fast enough.
     pub best: bool,
+    /// How fast it should write here, by the measured speed of this computer.
+    pub tokens_per_second: Option<u32>,
+    /// The same in words.
+    pub expect: Option<String>,
     /// About the size of its download, with four bits a weight.
     pub bytes: u64,
     /// What it can do.
@@ -83,57 +92,96 @@ const SEARCH_CHARS_MAX: usize = 200;
 impl Client {
     /// Plans each model on this disk by itself.
     pub fn fit(&self) -> Result<Outcome<Fits>, Error> {
-        let (capacity, settings) = match self.computer.as_deref() {
-            Some(it) => (it.capacity.refreshed(), it.settings.clone()),
-            None => (
-                Capacity::new(0, Vec::new()).refreshed(),
-                LlamaSettings::default(),
-            ),
-        };
-        let fit = |model: &LocalModel| {
-            let header = header_of(model)?;
-            let fit = capacity.fit(&header, model.bytes, &settings);
+        Ok(Outcome::new(self.fits(self.known_speeds())))
+    }
+
+    /// The same after measuring this computer, if that is due. It takes a few seconds.
+    pub fn measure(&self) -> Result<Outcome<Fits>, Error> {
+        Ok(Outcome::new(self.fits(self.speeds())))
+    }
+
+    fn fits(&self, speeds: Option<Speeds>) -> Fits {
+        let ((capacity, settings), served) = (self.planned_for(), self.served());
+        let local = self.models_with(&served);
+        let served = local
+            .models
+            .iter()
+            .filter(|it| served.iter().any(|own| own.name == it.name));
+        let largest = served.max_by_key(|it| it.bytes).map(|it| &it.path);
+        let fit = |local: &LocalModel| {
+            let mut model = models::survey(&local.reference(), &self.home)
+                .ok()?
+                .provisional;
+            let is_largest = largest == Some(&local.path);
+            self.engine
+                .tuning
+                .apply_with_draft(&mut model, is_largest, &self.home);
+            let (can_split, abilities) = (can_split(&model.header), abilities_of(&model));
+            let fit = capacity.fit_file(model, &settings);
             Some(ModelFit {
-                model: model.into(),
+                model: local.into(),
                 context: fit.context,
                 on_gpu: fit.is_on_gpu,
-                can_split: can_split(&header),
-                abilities: self.abilities_of(model, &header),
+                can_split,
+                abilities,
             })
         };
-        let memory = memory_limit().min(settings.memory.unwrap_or(u64::MAX));
-        let best = for_memory(memory, capacity.gpus());
-        let advised = ALL.iter().map(|advice| Advised {
-            name: advice.name,
-            repository: advice.command.rsplit(' ').next(),
-            memory_gb: advice.computer,
-            gpu_gb: advice.gpu,
-            fits: advice.computer <= best.computer,
-            best: *advice == best,
-            bytes: advice.megabytes * 1_000_000,
-            abilities: Advice::ABILITIES,
-        });
-        Ok(Outcome::new(Fits {
+        let (best, advised) = self.advice(speeds.unwrap_or_default());
+        Fits {
             models: self
                 .models_on_disk()
                 .models
                 .iter()
                 .filter_map(fit)
                 .collect(),
-            advised: advised.collect(),
+            advised,
             best,
-        }))
+            measured: speeds.is_some(),
+            unused_gpu: capacity.unused_gpu().map(str::to_owned),
+        }
     }
 
-    fn abilities_of(&self, model: &LocalModel, header: &Header) -> Abilities {
-        let surveyed = models::survey(&model.reference(), &self.home);
-        let vectors = header.embeds() == Ok(true);
-        Abilities {
-            pictures: surveyed.is_ok_and(|it| it.provisional.projector().is_some()),
-            tools: !vectors && Abilities::describes_tools(header.chat_template.as_deref()),
-            speech: header.hears(),
-            vectors,
+    fn advice(&self, speeds: Speeds) -> (Advice, Vec<Advised>) {
+        let (capacity, settings) = self.planned_for();
+        let memory = memory_limit().min(settings.memory.unwrap_or(u64::MAX));
+        let largest = for_memory(memory, capacity.gpus());
+        let best = for_speeds(largest, speeds);
+        let advised = ALL.iter().map(|advice| {
+            let fits = advice.computer <= largest.computer;
+            let tokens_per_second = advice.tokens_per_second(speeds).filter(|_| fits);
+            Advised {
+                name: advice.name,
+                repository: advice.command.rsplit(' ').next(),
+                memory_gb: advice.computer,
+                gpu_gb: advice.gpu,
+                fits,
+                best: *advice == best,
+                tokens_per_second,
+                expect: tokens_per_second.map(expectation),
+                bytes: advice.megabytes * 1_000_000,
+                abilities: Advice::ABILITIES,
+            }
+        });
+        (best, advised.collect())
+    }
+
+    /// The models to download, for a manager; nothing until this computer is measured. A manager's
+    /// question has no time for that, so it starts in the background.
+    pub fn advice_for_manager(&self) -> Option<Vec<Advised>> {
+        static LAST_MINUTE: AtomicU64 = AtomicU64::new(0);
+        let (known, minute) = (self.known_speeds(), crate::now().0 / 60_000_000);
+        // A manager's page asks every second.
+        if known.is_none() && LAST_MINUTE.swap(minute, Ordering::Relaxed) != minute {
+            let client = self.clone();
+            std::thread::spawn(move || client.speeds());
         }
+        known.map(|speeds| self.advice(speeds).1)
+    }
+
+    /// Reads the header of a model on the hub, and fails if the model cannot be split.
+    pub fn can_split(&self, repository: &str) -> Result<Outcome<Done>, Error> {
+        let checked = Hub::new(self.hub.clone())?.check_splittable(repository);
+        checked.map(|()| Outcome::done()).map_err(Error::Refused)
     }
 
     /// Searches the hub. Nothing is asked of it unless a user searches or downloads.
@@ -147,8 +195,12 @@ impl Client {
     }
 }
 
-fn header_of(model: &LocalModel) -> Option<Header> {
-    let file = std::fs::File::open(&model.path).ok()?;
-    let length = file.metadata().ok()?.len();
-    read_header(BufReader::new(file), length).ok()
+fn abilities_of(model: &ModelFile) -> Abilities {
+    let (header, vectors) = (&model.header, model.embeds());
+    Abilities {
+        pictures: model.projector().is_some(),
+        tools: !vectors && Abilities::describes_tools(header.chat_template.as_deref()),
+        speech: header.hears(),
+        vectors,
+    }
 }

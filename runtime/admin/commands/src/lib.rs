@@ -12,6 +12,7 @@
 
 mod access;
 pub mod advice;
+mod bench;
 mod chat_link;
 mod client;
 mod error;
@@ -30,11 +31,13 @@ mod remove;
 mod renewal;
 mod rules;
 mod sending;
+mod speed;
 mod tickets;
 mod together;
 mod usage;
 
 pub use access::{AccessList, logout_of};
+pub use bench::{Agreement, BenchProgress, BenchReport};
 pub use chat_link::ChatLinks;
 pub use client::{Client, ConfigError, ConfigFile, NodeStatus, lock_home, now};
 pub use error::Error;
@@ -52,6 +55,7 @@ pub use outcome::{Done, Outcome, UNSAVED};
 pub use remove::{Guest, Obstacle, Rejoin, Removable, Removal};
 pub use rules::{LentMemory, Limits, Paused, bytes_of};
 pub use sending::{Receiver, Transfer, Transfers};
+pub use speed::{Engine, Speeds};
 pub use tickets::{TicketInfo, Tickets};
 pub use together::{Agreed, Helping, Lender, Pool, Together};
 pub use usage::{Column, Usage, UsageSum};
@@ -106,6 +110,8 @@ impl Client {
             Command::RevokeAccess { id } => self.revoke_access(id)?.json(),
             Command::KeepAccess => self.keep_access()?.json(),
             Command::Fit => self.fit()?.json(),
+            Command::Measure => self.measure()?.json(),
+            Command::CanSplit { repository } => self.can_split(repository)?.json(),
             Command::Load { model, loaded } => self.load(model, *loaded)?.json(),
             Command::Delete { model } => self.delete(model)?.json(),
             Command::NameComputer { name } => self.rename(NameKey::Computer, name)?.json(),

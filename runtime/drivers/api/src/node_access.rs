@@ -32,6 +32,19 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     /// Why it was not carried out.
     fn run(&self, command: &Command) -> Result<serde_json::Value, CommandError>;
 
+    /// Measures a model, and gives the report. `watch` gets each step with the percentage of all,
+    /// and returns whether to go on.
+    ///
+    /// # Errors
+    /// A sentence.
+    fn bench(
+        &self,
+        _model: Option<&str>,
+        _watch: &mut dyn FnMut(&'static str, u8) -> bool,
+    ) -> Result<serde_json::Value, String> {
+        Err("This computer cannot run models.".to_owned())
+    }
+
     /// The text of a document, of at most `most` bytes, and what it lacks.
     ///
     /// # Errors

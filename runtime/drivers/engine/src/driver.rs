@@ -6,7 +6,9 @@
 //! | `session`          | one process, and the frames to and from it      |
 //! | `split`, `partner` | a process that helpers compute some layers for  |
 //! | `report`, `failure` | the words for a loaded model, and for a failure |
+//! | `bench`            | a process that measures a model, for a command  |
 
+pub mod bench;
 mod failure;
 mod launch;
 mod partner;

@@ -25,6 +25,6 @@ mod store;
 
 pub use assignment::Assignment;
 pub use disk_cache::DiskCache;
-pub use driver::LlamaEngine;
-pub use split::{SplitStore, StageRunner, Stages, remove_stages};
+pub use driver::{LlamaEngine, bench};
+pub use split::{SplitStore, StageRunner, Stages, measure_speed, remove_stages};
 pub use store::{Engines, EnginesConfig, ModelStore, SaveLines};

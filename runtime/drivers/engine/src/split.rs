@@ -11,6 +11,7 @@ mod runner;
 mod store;
 
 pub use files::remove_stages;
+pub use process::measure_speed;
 pub use runner::{StageRunner, Stages};
 pub use store::SplitStore;
 

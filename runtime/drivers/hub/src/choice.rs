@@ -4,9 +4,11 @@
 //! a weight cost little quality, and fewer cost much.
 
 use crate::listing::Variant;
+use messages::wire::files::model_name;
+use models::files::draft::Draft;
 use models::gguf::Header;
-use models::plan::{Capacity, LlamaSettings};
-use models::{CONTEXT_USUAL, Device, DeviceKind};
+use models::plan::{Capacity, LlamaSettings, Speculation, Tuning};
+use models::{CONTEXT_USUAL, Device, DeviceKind, ModelFile};
 
 #[cfg(test)]
 mod tests;
@@ -37,28 +39,57 @@ impl Precision {
     }
 }
 
+/// What all variants of a repository have in common.
+#[derive(Clone, Debug)]
+pub(crate) struct Common {
+    pub(crate) header: Header,
+    /// The length of the projector that comes with them; 0 without one.
+    pub(crate) projector: u64,
+    /// The MTP file that comes with them.
+    pub(crate) draft: Option<Draft>,
+    pub(crate) tuning: Tuning,
+}
+
+impl Common {
+    /// A variant as a node would serve it, if its files were so many times as long.
+    pub(crate) fn model(&self, variant: &Variant, times: u64) -> ModelFile {
+        let model = ModelFile::planned(self.header.clone(), variant.bytes().saturating_mul(times));
+        let mut model = model.with_planned_projector(self.projector.saturating_mul(times));
+        let file = variant.files.first();
+        model.name = file.map(|it| model_name(&it.path)).unwrap_or_default();
+        model.draft.clone_from(&self.draft);
+        self.tuning.apply(&mut model);
+        model
+    }
+}
+
 /// The variant to download; nothing if none has room for a usual conversation. `variants` come
-/// largest first, and `projector` is the length of the file that each of them needs beside it.
+/// largest first.
 pub(crate) fn choose<'a>(
-    (variants, projector): (&'a [Variant], u64),
-    header: &Header,
+    variants: &'a [Variant],
+    common: &Common,
     (computer, settings): (&Capacity, &LlamaSettings),
 ) -> Option<&'a Variant> {
-    let usual = header.context_length.min(CONTEXT_USUAL);
+    let usual = common.header.context_length.min(CONTEXT_USUAL);
     let usual = usual.min(settings.context.unwrap_or(usual));
-    let fit = |variant: &Variant, times: u64| {
-        let bytes = variant.bytes().saturating_add(projector);
-        computer.fit(header, bytes.saturating_mul(times), settings)
-    };
-    let fits = |variant: &&Variant| fit(variant, 1).context >= usual;
-    let fits_gpu = |variant: &&Variant| fits(variant) && fit(variant, 1).is_on_gpu;
+    let fit = |variant: &Variant| computer.fit_file(common.model(variant, 1), settings);
+    let fits = |variant: &&Variant| fit(variant).context >= usual;
+    let fits_gpu = |variant: &&Variant| fits(variant) && fit(variant).is_on_gpu;
     let of = |precision| (variants.iter()).filter(move |it| Precision::of(it) == precision);
 
     // An integrated GPU reads the main memory no faster than the processor does. A Mac's is fast,
     // but its other programs need that memory too: there a finer file must fit twice.
     let is_fast = computer.gpus().all(|gpu| gpu.kind == DeviceKind::Gpu);
     let times = 1 + u64::from(computer.gpus().any(Device::shares_memory));
-    let finer = of(Precision::Finer).find(|it| is_fast && fits(it) && fit(it, times).is_on_gpu);
+    let leaves_room = |variant: &Variant| {
+        let mut model = common.model(variant, times);
+        // More bits are no reason to go without the MTP file.
+        if model.draft.is_some() && model.speculation == Speculation::Auto {
+            model.speculation = Speculation::Always;
+        }
+        computer.fit_file(model, settings).is_on_gpu
+    };
+    let finer = of(Precision::Finer).find(|it| is_fast && fits(it) && leaves_room(it));
 
     let mut four: Vec<&Variant> = of(Precision::Four).collect();
     four.sort_by_key(|it| (four_bit_rank(&it.quant), it.bytes()));

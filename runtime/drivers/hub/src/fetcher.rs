@@ -42,6 +42,8 @@ pub struct FetcherConfig {
     pub places: Places,
     /// The settings with which a model will be served: they decide which file fits.
     pub llama: LlamaSettings,
+    /// More of them.
+    pub tuning: models::plan::Tuning,
     /// How an engine's process is started, which names the GPUs.
     pub engine_command: Vec<String>,
 }

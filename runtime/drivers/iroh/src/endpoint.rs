@@ -17,7 +17,7 @@ use iroh_mdns_address_lookup::{MdnsAddressLookup, MdnsAddressLookupBuilder};
 use messages::limits::{ADDRS_MAX, NETWORKS_MAX};
 use messages::wire::files::FILES_ALPN;
 use messages::wire::latest::ALPN;
-use messages::wire::stage::{STAGE_ALPN, STAGE_ALPN_V1};
+use messages::wire::stage::{STAGE_ALPN, STAGE_ALPN_V1, STAGE_ALPN_V2};
 use messages::{List, NetworkId, roster};
 use netwatch::ip::LocalAddresses;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -26,7 +26,14 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The protocols that a node always answers.
-pub(crate) const ALPNS: [&[u8]; 5] = [ALPN, ADMIN_ALPN, FILES_ALPN, STAGE_ALPN, STAGE_ALPN_V1];
+pub(crate) const ALPNS: [&[u8]; 6] = [
+    ALPN,
+    ADMIN_ALPN,
+    FILES_ALPN,
+    STAGE_ALPN,
+    STAGE_ALPN_V2,
+    STAGE_ALPN_V1,
+];
 
 /// The unread bytes that one stream may hold. With a round trip of 100 ms a stream still carries
 /// 640 KB a second, which is ten times what the fastest tokens need, and a prompt of 64 KB arrives

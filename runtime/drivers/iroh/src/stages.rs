@@ -10,7 +10,7 @@ use iroh::endpoint::{
     ConnectOptions, Connection, QuicTransportConfig, RecvStream, SendStream, VarInt,
 };
 use messages::ports::stage_link::{self, Command, End, Event, Link, UNSENT_MAX};
-use messages::wire::stage::{FRAME_BYTES_MAX, STAGE_ALPN, STAGE_ALPN_V1, encode};
+use messages::wire::stage::{FRAME_BYTES_MAX, STAGE_ALPN, STAGE_ALPN_V1, STAGE_ALPN_V2, encode};
 use messages::{Message, NodeId, Token, read_whole, splitter, stage_host};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +21,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// The versions that a helper takes, the preferred one first.
-pub(crate) const STAGE_ALPNS: [&[u8]; 2] = [STAGE_ALPN, STAGE_ALPN_V1];
+pub(crate) const STAGE_ALPNS: [&[u8]; 3] = [STAGE_ALPN, STAGE_ALPN_V2, STAGE_ALPN_V1];
 
 /// The connections of this node for stages.
 #[derive(Debug, Default)]
@@ -165,7 +165,7 @@ impl Shared {
         // Version 1 comes first: a released helper chooses its windows by the first ALPN.
         let options = ConnectOptions::new()
             .with_transport_config(config)
-            .with_additional_alpns(vec![STAGE_ALPN.to_vec()]);
+            .with_additional_alpns(vec![STAGE_ALPN_V2.to_vec(), STAGE_ALPN.to_vec()]);
         let endpoint = self.endpoint.wait().await;
         // A connected peer has a known path: nobody is looked for.
         let connecting = endpoint.connect_with_opts(id, STAGE_ALPN_V1, options).await;
@@ -197,7 +197,11 @@ impl Shared {
                 link,
                 peer,
                 networks,
-                is_v2: conn.alpn() == STAGE_ALPN,
+                version: match conn.alpn() {
+                    STAGE_ALPN => 3,
+                    STAGE_ALPN_V2 => 2,
+                    _ => 1,
+                },
             }));
         self.carry_stage(&conn, send, receive, carried).await;
     }

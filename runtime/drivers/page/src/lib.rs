@@ -2,6 +2,7 @@
 //!
 //! These are routes of the server in `driver-api`, which checks each client before they run.
 
+mod bench;
 mod commands;
 mod computers;
 mod conversations;

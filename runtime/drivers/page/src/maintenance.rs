@@ -156,7 +156,8 @@ async fn backup(State(at): State<Listener>, parts: Parts) -> Result<Response, Ap
     Ok((headers, Body::new(Pieces(pieces))).into_response())
 }
 
-struct Pieces(mpsc::Receiver<Bytes>);
+/// A body that a thread sends piece by piece.
+pub(crate) struct Pieces(pub(crate) mpsc::Receiver<Bytes>);
 
 impl HttpBody for Pieces {
     type Data = Bytes;

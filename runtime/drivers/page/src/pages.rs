@@ -41,6 +41,8 @@ const VIEWS: &[File] = files![
     "maintenance.js",
     "limits.js",
     "catalog.js",
+    "bench.js",
+    "managed.js",
     "invitations.js",
     "people.js",
     "models.js",

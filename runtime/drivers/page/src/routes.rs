@@ -1,8 +1,8 @@
 //! Which of the page's routes each listener has, and who may use them.
 
 use crate::{
-    commands, computers, conversations, documents, downloads, maintenance, management, pages,
-    records, uploads,
+    bench, commands, computers, conversations, documents, downloads, maintenance, management,
+    pages, records, uploads,
 };
 use axum::Router;
 use axum::extract::State;
@@ -60,6 +60,7 @@ fn owners() -> Router<Listener> {
         .route("/api/mesh", get(management::mesh))
         .route("/api/seen", get(management::seen))
         .route("/api/actions", post(management::act))
+        .route("/api/bench", post(bench::run))
         .route("/api/tasks", post(commands::run))
         .route("/api/files/{computer}/{name}", post(uploads::send))
         .route(

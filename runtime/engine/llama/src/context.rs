@@ -2,18 +2,25 @@
 //! MTP heads and the pictures of split models need.
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
-use super::llama::{Fault, Place, signed};
+use super::llama::{Fault, Place, signed, wide};
+use super::pool::Pool;
 use llama_cpp_2::LlamaStateSeqFlags;
 use llama_cpp_2::context::params::LlamaContextParams;
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_2::mtmd::{MtmdContext, MtmdInputChunks};
 use llama_cpp_sys_2 as sys;
+use std::num::NonZeroU32;
 use std::ptr::{self, NonNull};
 
 /// The pointer is valid until this is dropped, which is all that most calls need. It is not `Sync`,
 /// because llama.cpp changes a context even when it is only read.
 #[derive(Debug)]
-pub(super) struct Context(NonNull<sys::llama_context>);
+pub(super) struct Context {
+    pointer: NonNull<sys::llama_context>,
+    /// The rows of a batch that may have logits.
+    outputs: usize,
+    _pool: Option<Pool>,
+}
 
 // SAFETY: a context is not bound to the thread that made it.
 unsafe impl Send for Context {}
@@ -36,40 +43,51 @@ impl Context {
     ) -> Option<Self> {
         // SAFETY: the wrapper has this one field, and the compiler checks that it has its size.
         let mut params: sys::llama_context_params = unsafe { std::mem::transmute(params) };
-        params.ctx_other = other.map_or(ptr::null_mut(), |it| it.0.as_ptr());
+        params.ctx_other = other.map_or(ptr::null_mut(), |it| it.pointer.as_ptr());
         // SAFETY: the model wraps this pointer, and lives as long as the process.
         let make = || unsafe { sys::llama_init_from_model(inner(model), params) };
-        NonNull::new(super::pages::sparsely(make)).map(Self)
+        let pointer = NonNull::new(super::pages::sparsely(make))?;
+        let pool = Pool::new(params.n_threads.max(params.n_threads_batch));
+        if let Some(pool) = &pool {
+            // SAFETY: `drop` frees the context before its fields go.
+            unsafe { pool.attach(pointer) };
+        }
+        Some(Self {
+            pointer,
+            outputs: NonZeroU32::new(params.n_outputs_max).map_or(usize::MAX, |it| wide(it.get())),
+            _pool: pool,
+        })
     }
 
     pub(super) const fn pointer(&self) -> NonNull<sys::llama_context> {
-        self.0
+        self.pointer
     }
 
     pub(super) fn cells(&self) -> u32 {
         // SAFETY: the context is alive.
-        unsafe { sys::llama_n_ctx(self.0.as_ptr()) }
+        unsafe { sys::llama_n_ctx(self.pointer.as_ptr()) }
     }
 
     /// The most tokens of one call.
     pub(super) fn batch(&self) -> u32 {
         // SAFETY: the context is alive.
-        unsafe { sys::llama_n_batch(self.0.as_ptr()) }
+        unsafe { sys::llama_n_batch(self.pointer.as_ptr()) }
     }
 
     /// The most tokens that are computed together.
     pub(super) fn micro_batch(&self) -> u32 {
         // SAFETY: the context is alive.
-        unsafe { sys::llama_n_ubatch(self.0.as_ptr()) }
+        unsafe { sys::llama_n_ubatch(self.pointer.as_ptr()) }
     }
 
     /// Waits for the GPU.
     pub(super) fn synchronize(&mut self) {
         // SAFETY: the context is alive.
-        unsafe { sys::llama_synchronize(self.0.as_ptr()) }
+        unsafe { sys::llama_synchronize(self.pointer.as_ptr()) }
     }
 
-    /// Reads tokens into their sequences.
+    /// Reads tokens into their sequences. It returns when a GPU has finished too, so that its
+    /// caller can tell how long a batch takes.
     pub(super) fn decode(&mut self, places: impl IntoIterator<Item = Place>) -> Result<(), Fault> {
         let columns = |it: Place| {
             (
@@ -84,6 +102,9 @@ impl Context {
         if tokens.len() > self.batch() as usize {
             return Err(Fault::Failed("too many tokens for a batch".to_owned()));
         }
+        if wanted.iter().filter(|it| **it != 0).count() > self.outputs {
+            return Err(Fault::Failed("too many logits for a batch".to_owned()));
+        }
         let mut sequences = Vec::from_iter(slots.iter_mut().map(ptr::from_mut));
         let mut counts = vec![1; tokens.len()];
         let batch = sys::llama_batch {
@@ -96,10 +117,9 @@ impl Context {
             logits: wanted.as_mut_ptr(),
         };
         // SAFETY: each array has an entry for each token, and outlives the call.
-        outcome(
-            unsafe { sys::llama_decode(self.0.as_ptr(), batch) },
-            "the model's computation failed",
-        )
+        let code = unsafe { sys::llama_decode(self.pointer.as_ptr(), batch) };
+        self.synchronize();
+        outcome(code, "the model's computation failed")
     }
 
     /// Reads a picture into a sequence that ends before this position.
@@ -114,7 +134,7 @@ impl Context {
         let code = unsafe {
             sys::mtmd_helper_eval_chunks(
                 inner(projector),
-                self.0.as_ptr(),
+                self.pointer.as_ptr(),
                 inner(picture),
                 signed(position),
                 signed(slot),
@@ -131,10 +151,11 @@ impl Context {
         // SAFETY: a row has one for each token of the vocabulary. They stay until the next
         // computation, which borrows the context mutably.
         unsafe {
-            let vocabulary = sys::llama_model_get_vocab(sys::llama_get_model(self.0.as_ptr()));
+            let vocabulary =
+                sys::llama_model_get_vocab(sys::llama_get_model(self.pointer.as_ptr()));
             let count = sys::llama_vocab_n_tokens(vocabulary).cast_unsigned();
             numbers(
-                sys::llama_get_logits_ith(self.0.as_ptr(), signed(row)),
+                sys::llama_get_logits_ith(self.pointer.as_ptr(), signed(row)),
                 count,
             )
         }
@@ -142,7 +163,7 @@ impl Context {
 
     /// The embedding or the scores of the first sequence; none if the model does not pool.
     pub(super) fn pooled(&self) -> &[f32] {
-        let context = self.0.as_ptr();
+        let context = self.pointer.as_ptr();
         // SAFETY: llama.h gives these lengths. The numbers stay as logits do.
         unsafe {
             let model = sys::llama_get_model(context);
@@ -156,7 +177,7 @@ impl Context {
 
     fn memory(&self) -> sys::llama_memory_t {
         // SAFETY: the context is alive. The functions that take the result accept null.
-        unsafe { sys::llama_get_memory(self.0.as_ptr()) }
+        unsafe { sys::llama_get_memory(self.pointer.as_ptr()) }
     }
 
     /// Removes a sequence from a position on. Returns whether the model can do that.
@@ -192,7 +213,9 @@ impl Context {
 
     pub(super) fn state_bytes(&self, slot: usize, flags: LlamaStateSeqFlags) -> usize {
         // SAFETY: the context is alive.
-        unsafe { sys::llama_state_seq_get_size_ext(self.0.as_ptr(), signed(slot), flags.bits()) }
+        unsafe {
+            sys::llama_state_seq_get_size_ext(self.pointer.as_ptr(), signed(slot), flags.bits())
+        }
     }
 
     pub(super) fn state(&self, slot: usize, flags: LlamaStateSeqFlags) -> Option<Vec<u8>> {
@@ -200,7 +223,13 @@ impl Context {
         let (to, room) = (state.as_mut_ptr(), state.len());
         // SAFETY: it writes at most so many bytes.
         let written = unsafe {
-            sys::llama_state_seq_get_data_ext(self.0.as_ptr(), to, room, signed(slot), flags.bits())
+            sys::llama_state_seq_get_data_ext(
+                self.pointer.as_ptr(),
+                to,
+                room,
+                signed(slot),
+                flags.bits(),
+            )
         };
         (written > 0 && written == room).then_some(state)
     }
@@ -217,7 +246,7 @@ impl Context {
         // What comes from the disk is authenticated.
         unsafe {
             sys::llama_state_seq_set_data_ext(
-                self.0.as_ptr(),
+                self.pointer.as_ptr(),
                 from,
                 bytes,
                 signed(slot),
@@ -230,8 +259,18 @@ impl Context {
 impl Drop for Context {
     fn drop(&mut self) {
         // SAFETY: nothing else owns it.
-        unsafe { sys::llama_free(self.0.as_ptr()) }
+        unsafe { sys::llama_free(self.pointer.as_ptr()) }
     }
+}
+
+/// The same parameters with logits for at most so many rows of a batch, or for all with 0.
+/// llama.cpp reserves a vocabulary's worth of memory for each, and aborts if a batch wants more.
+pub(super) fn with_outputs(params: LlamaContextParams, outputs: u32) -> LlamaContextParams {
+    // SAFETY: the wrapper has this one field, and the compiler checks that it has its size.
+    let mut raw: sys::llama_context_params = unsafe { std::mem::transmute(params) };
+    raw.n_outputs_max = outputs;
+    // SAFETY: as above.
+    unsafe { std::mem::transmute::<sys::llama_context_params, LlamaContextParams>(raw) }
 }
 
 /// The result of a computation that has returned this code.

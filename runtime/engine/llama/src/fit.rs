@@ -11,9 +11,8 @@ use {
 };
 
 /// Puts the whole model on the GPUs with all the wanted context. If that is too much, it reduces
-/// the context, and below [`CONTEXT_LEAST`] the number of layers; the processor computes the other
-/// layers. A context that the user chose stays, and the layers make room: those of a mixture leave
-/// their experts to the processor first.
+/// the context down to the room's floor, and then the number of layers; the processor computes the
+/// other layers. Those of a mixture leave their experts to the processor first.
 #[cfg(feature = "gpu")]
 pub(super) fn fit(
     setup: &ModelSetup,
@@ -32,9 +31,10 @@ pub(super) fn fit(
             Ok(_) => Ok(Some(params)),
             // The model does not fit with this much context.
             Err(FitError::Failure) => Ok(None),
-            Err(FitError::Error) => {
-                Err("llama.cpp could not estimate how much memory it needs".to_owned())
-            }
+            // The estimate reads the model's header as loading does.
+            Err(FitError::Error) => Err(super::native::take_unread().unwrap_or_else(|| {
+                "llama.cpp could not estimate how much memory it needs".to_owned()
+            })),
         }
     };
     let wanted = context.n_ctx();
@@ -42,15 +42,8 @@ pub(super) fn fit(
     if let Some(params) = all.filter(|params| params.n_gpu_layers() < 0) {
         return Ok((params, context));
     }
-    if setup.run.keeps_context {
-        // Requests share the cells of one, where there is no room for more.
-        let mut context = context.with_n_ctx(NonZeroU32::new(room.context));
-        let params = fitted(&mut context, 0)?.ok_or("the GPU's memory is full")?;
-        return Ok((params, context));
-    }
     let mut context = context.with_n_ctx(None);
-    let least = room.context.min(CONTEXT_LEAST);
-    let params = fitted(&mut context, least)?.ok_or("the GPU's memory is full")?;
+    let params = fitted(&mut context, room.floor)?.ok_or("the GPU's memory is full")?;
     // Without a number the context is that of the model's training, which may be more than is
     // wanted.
     let found = context.n_ctx().or(wanted).min(wanted);
@@ -71,7 +64,3 @@ pub(super) fn fit(
         "{path}: mesh-node found no usable GPU that would have {spare} bytes to spare"
     ))
 }
-
-/// A smaller context is not worth more layers on the GPU: llama.cpp's own server keeps as much.
-#[cfg(feature = "gpu")]
-const CONTEXT_LEAST: u32 = 4_096;

@@ -40,7 +40,6 @@ pub(super) fn run(
     heartbeat: &Arc<Heartbeat>,
     calls: impl Iterator<Item = Pass>,
 ) -> Result<(), String> {
-    heartbeat.begin_loading();
     let kernels = heartbeat.during(|| Chosen::new(setup.kernels, model.run.exact))?;
     let mut helper = heartbeat.during(|| Helper::load(model, setup, stage, heartbeat))?;
     let placed = kernels.report(helper.llama.placed);

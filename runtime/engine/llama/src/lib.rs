@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod allocations;
+mod bench;
 mod budget;
 mod calls;
 mod chat;
@@ -17,6 +18,7 @@ mod fit;
 #[expect(dead_code, reason = "shared with the tests of `models`")]
 mod forge;
 mod form;
+mod gpus;
 mod heartbeat;
 mod helper;
 mod job;
@@ -29,6 +31,7 @@ mod overlap;
 mod pages;
 mod partner;
 mod plan;
+mod pool;
 mod preview;
 mod prompt;
 mod reader;
@@ -53,14 +56,12 @@ use self::llama::Weights;
 use self::model::Model;
 use self::partner::{Helpers, ThroughParent};
 use heartbeat::Heartbeat;
-use llama_cpp_2::LlamaBackendDeviceType;
+use messages::List;
 use messages::limits::MEDIA_BYTES_MAX;
 use messages::ports::engine::Command;
 use messages::splitter::Pass;
-use messages::{Label, List};
 use models::gguf::{Table, View};
 use models::ipc::pipes::Pipes;
-use models::ipc::process::{Device, DeviceKind};
 use models::ipc::protocol::{FRAME_BYTES_MAX, FromChild, ModelSetup, Placed, Setup, ToChild};
 use models::ipc::protocol::{decode, encode, receive};
 use native::Instructions;
@@ -93,11 +94,18 @@ fn run() -> Result<(), String> {
         return chat::run(&last, pipes);
     }
     sandbox::follow_parent()?;
-    // Once confined, the process cannot read programs.
-    native::load_backends();
     let (setup, model) = match read_frame(&pipes)? {
         Some(ToChild::Load(both)) => *both,
-        Some(ToChild::List) => return list(&pipes),
+        Some(ToChild::List) => {
+            native::load_backends();
+            return answer(&pipes, &FromChild::Devices(List::truncated(gpus::list())));
+        }
+        Some(ToChild::Bench(both, task)) => {
+            let heartbeat = enter(&both.0, &pipes)?;
+            thread("commands", move || read_commands(&pipes, |_| false))?;
+            bench::run((&both.0, &both.1), task, &heartbeat)?;
+            sandbox::end()
+        }
         Some(ToChild::Confine) => {
             return answer(&pipes, &sandbox::enter(&Setup::default()).to_frame());
         }
@@ -117,25 +125,28 @@ fn run() -> Result<(), String> {
     }
 }
 
-/// Drops the privileges, and begins to send beacons.
+/// Drops the privileges, loads the back ends, and begins to send beacons.
 fn enter(setup: &Setup, pipes: &Pipes) -> Result<Arc<Heartbeat>, String> {
     pages::prepare();
-    let confinement = sandbox::enter(setup);
-    // Other systems lack rules that nobody can add: `doctor` tells them.
-    for lack in confinement
-        .lacks
-        .iter()
-        .filter(|_| cfg!(target_os = "linux"))
-    {
-        sandbox::log(&format!(
-            "the engine's process is only partly sandboxed: {lack}"
-        ));
+    let output = pipes.output.try_clone().map_err(|e| e.to_string())?;
+    // Linux confines only threads that start later, and a GPU's driver starts some as it loads.
+    // Other systems confine the whole process, and lack rules that nobody can add.
+    let is_by_thread = cfg!(target_os = "linux");
+    if is_by_thread {
+        for lack in sandbox::enter(setup).lacks {
+            sandbox::log(&format!(
+                "the engine's process is only partly sandboxed: {lack}"
+            ));
+        }
     }
-    let heartbeat = Arc::new(Heartbeat::new(
-        pipes.output.try_clone().map_err(|e| e.to_string())?,
-    ));
+    let heartbeat = Arc::new(Heartbeat::new(output));
     let watched = Arc::clone(&heartbeat);
     thread("heartbeat", move || watched.watch())?;
+    heartbeat.begin_loading();
+    heartbeat.during(native::load_backends);
+    if !is_by_thread {
+        sandbox::enter(setup);
+    }
     Ok(heartbeat)
 }
 
@@ -191,7 +202,6 @@ fn serve(setup: &Setup, model: &ModelSetup, pipes: Pipes) -> Result<(), String> 
     thread("templates", move || {
         serve::render_all(&templates, &unrendered, &rendered, &rendering);
     })?;
-    heartbeat.begin_loading();
     let loaded = heartbeat.during(|| load((setup, model), (&chat, helper), &heartbeat, &sender));
     let placed = loaded.as_ref().map(|(_, placed)| Placed {
         memory: (placed.layers > 0)
@@ -237,36 +247,6 @@ fn load(
     let model = Model::new(weights, model, setup, chat)?;
     let placed = kernels.report(model.placed());
     Ok((Served::Model(Box::new(model)), placed))
-}
-
-/// Reports the devices that can compute.
-fn list(pipes: &Pipes) -> Result<(), String> {
-    let found = llama_cpp_2::list_llama_ggml_backend_devices().into_iter();
-    let wide = |bytes: usize| u64::try_from(bytes).unwrap_or(u64::MAX);
-    let repeated = repeated(&native::slots());
-    let devices = found.map(|device| Device {
-        name: Label::truncated(&device.name),
-        description: Label::truncated(device.description.trim()),
-        kind: match device.device_type {
-            LlamaBackendDeviceType::Gpu => DeviceKind::Gpu,
-            LlamaBackendDeviceType::IntegratedGpu => DeviceKind::Integrated,
-            LlamaBackendDeviceType::Cpu
-            | LlamaBackendDeviceType::Accelerator
-            | LlamaBackendDeviceType::Unknown => DeviceKind::Processor,
-        },
-        total: wide(device.memory_total),
-        free: wide(device.memory_free),
-    });
-    let devices = devices.zip(repeated);
-    answer(pipes, &FromChild::Devices(List::truncated(devices)))
-}
-
-/// Which devices came before under another name. CUDA and Vulkan both list an NVIDIA card, and name
-/// the same slot of the computer.
-fn repeated(slots: &[Option<String>]) -> Vec<bool> {
-    let is_repeated =
-        |(at, slot): (usize, &Option<String>)| slot.is_some() && slots[..at].contains(slot);
-    slots.iter().enumerate().map(is_repeated).collect()
 }
 
 fn answer(mut pipes: &Pipes, answer: &FromChild) -> Result<(), String> {
@@ -363,11 +343,5 @@ mod tests {
         assert!(why.contains("a processor with AVX2, FMA, which"), "{why}");
         // These tests run on the machine that builds them.
         assert_eq!(lacking(&native::instructions()), None);
-    }
-    #[test]
-    fn a_gpu_under_two_names_is_one() {
-        let slot = |name: &str| Some(name.to_owned());
-        let slots = [slot("01"), slot("02"), slot("01"), None, None];
-        assert_eq!(repeated(&slots), [false, false, true, false, false]);
     }
 }

@@ -13,7 +13,7 @@ use super::native;
 use super::partner::{self, Helpers, Partner};
 use super::sight::Sight;
 use super::stage::{self, Tap, pictures};
-use crate::context::Context;
+use crate::context::{Context, with_outputs};
 use crate::sampling::{Draw, sample};
 use bytes::Bytes;
 use llama_cpp_2::LlamaStateSeqFlags;
@@ -25,8 +25,8 @@ use llama_cpp_2::mtmd::{MtmdContext, MtmdInputChunks};
 use llama_cpp_2::token::LlamaToken;
 use llama_cpp_2::token_type::LlamaTokenAttr;
 use llama_cpp_2::vocab::VocabType;
-use models::config::Room;
 use models::config::rooms::Tried;
+use models::config::{CHUNK_MAX, Room};
 use models::gguf::{CacheType, window_of};
 use models::ipc::protocol::{ModelSetup, Placed, Purpose, Setup, StageSetup};
 use split::{Mirror, Saved};
@@ -199,13 +199,10 @@ impl Weights {
     ) -> Result<Self, String> {
         let model = stage::load(&stage.view, &setup.parts, &devices(all)?, heartbeat)?;
         let model: &'static LlamaModel = Box::leak(Box::new(model));
-        let (layer, outputs) = match stage.table {
-            Some(_) => (model.n_layer().checked_sub(1), 0),
-            None => (None, setup.run.slots + split::GUESSES_MAX),
-        };
+        let layer = stage.table.and_then(|_| model.n_layer().checked_sub(1));
         let room = setup.rooms.planned();
         let context = context_params(setup, all, room);
-        let (tap, context) = Tap::install(context, layer, outputs, model.is_hybrid());
+        let (tap, context) = Tap::install(context, layer, model.is_hybrid());
         Ok(Self {
             sight: sight_of(model, setup, all, &context),
             model,
@@ -584,7 +581,8 @@ fn sight_of(
         path,
         model,
         &all.gpus,
-        (setup.run.threads, context.n_batch()),
+        // Some projectors take this as the size of a picture, which a large batch must not raise.
+        (setup.run.threads, context.n_batch().min(CHUNK_MAX)),
     );
     let log = |why: &String| super::sandbox::log(&format!("{path} is not used: {why}"));
     sight.inspect_err(log).ok()
@@ -597,7 +595,7 @@ fn attempt(
     room: Room,
 ) -> Result<Tried<(LlamaModelParams, LlamaContextParams, Room)>, String> {
     let places = devices(all)?;
-    let attends = |at: &usize| native::attends_with(*at, room.cache_type, setup.head_lengths);
+    let attends = |at: &usize| native::attends_with(*at, room.cache_type, setup.heads);
     // Otherwise the processor would compute all attention, slowly. The user's own choice holds.
     let is_chosen = setup
         .rooms
@@ -671,7 +669,7 @@ fn context_params(setup: &ModelSetup, all: &Setup, room: Room) -> LlamaContextPa
         Purpose::Generate | Purpose::Embed => LlamaPoolingType::Unspecified,
     };
     let cache_type = KvCacheType::from(native::type_of(room.cache_type));
-    LlamaContextParams::default()
+    with_outputs(LlamaContextParams::default(), outputs(setup))
         .with_type_k(cache_type)
         .with_type_v(cache_type)
         .with_n_rs_seq(setup.snapshots * u32::from(room.speculates))
@@ -686,6 +684,16 @@ fn context_params(setup: &ModelSetup, all: &Setup, room: Room) -> LlamaContextPa
         // Layers with a sliding window keep the windows, and not the whole context.
         .with_swa_full(false)
         .with_embeddings(setup.purpose.pools())
+}
+
+/// The rows of a batch that may have logits: one for each answer and each guess. It is 0 where all
+/// may, for a model that pools them and for a helper, which returns them.
+fn outputs(setup: &ModelSetup) -> u32 {
+    let is_helper = setup.stage.as_ref().is_some_and(|it| it.table.is_some());
+    match setup.purpose.pools() || is_helper {
+        true => 0,
+        false => setup.run.slots + split::GUESSES_MAX,
+    }
 }
 
 /// A batch of these tokens alone, in the first sequence.
@@ -767,7 +775,28 @@ const CELLS: u32 = 256;
 
 #[cfg(test)]
 mod tests {
-    use super::Window;
+    use super::*;
+    use crate::forge::Home;
+
+    #[test]
+    fn a_context_has_logits_for_its_answers_and_guesses_and_refuses_more() {
+        let home = Home::new("outputs");
+        let mut setup = crate::serve::tests::model(&home.put("tiny.gguf", 1));
+        let all = Setup {
+            chunk: 512,
+            ..Setup::default()
+        };
+        let (_parent, pipe) = std::io::pipe().unwrap();
+        let weights = Weights::read(&setup, &all, &Arc::new(Heartbeat::new(pipe))).unwrap();
+        let mut llama = Llama::new(weights, &setup).unwrap();
+        let most = wide(outputs(&setup));
+        assert_eq!(most, 4 + 32);
+        assert!(llama.decode(&alone(&vec![1; most + 1], true)).is_err());
+        llama.decode(&alone(&vec![1; most], true)).unwrap();
+        assert!(!llama.logits(most - 1).is_empty());
+        setup.purpose = Purpose::Embed;
+        assert_eq!(outputs(&setup), 0);
+    }
 
     #[test]
     fn a_token_sees_its_window_or_the_part_of_the_text_that_it_is_in() {

@@ -76,6 +76,7 @@ impl Model {
         let exact = setup.run.exact.then_some(chunk.min(EXACT_CHUNK));
         let sequences = Sequences::new(&llama, setup, all, exact);
         let speculator = Speculator::new(&mut llama, setup, all);
+        let pace = Pace::of(llama.batch_max, llama.placed.layers > 0);
         Ok(Self {
             tokenizer: Arc::new(tokenizer),
             vocabulary,
@@ -83,7 +84,7 @@ impl Model {
             chat: Arc::clone(chat),
             sequences,
             speculator,
-            pace: Pace::unknown(),
+            pace,
             exact,
             forms: OnceCell::new(),
             has_looked: false,
@@ -156,7 +157,6 @@ impl Model {
                 Ok(()) => {
                     let decoded = begin.elapsed();
                     self.took(jobs, &parts, &guesses, turn);
-                    // A GPU has not finished before the logits are read.
                     match self.speculator.as_mut().filter(|_| !guesses.is_empty()) {
                         Some(speculator) => speculator.on_step(&guesses, begin.elapsed()),
                         None => self.pace.learn(places.len(), decoded),
@@ -718,7 +718,7 @@ fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Guesses]) -> Vec<Plac
 
 /// Reads texts of several lengths. A GPU's driver compiles other programs for each length at its
 /// first use. That takes seconds, and no request should wait for it.
-fn warm_up(llama: &mut Llama, token: i32) -> Result<(), String> {
+pub(super) fn warm_up(llama: &mut Llama, token: i32) -> Result<(), String> {
     let most = llama.batch_max.min(wide(llama.placed.room.context));
     for length in WARM_UP.map(|length| length.min(most)) {
         let read = llama.decode(&alone(&vec![token; length], false));

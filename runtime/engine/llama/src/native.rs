@@ -5,8 +5,9 @@
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_2::mtmd::MtmdContext;
 use llama_cpp_sys_2 as sys;
-use models::gguf::CacheType;
+use models::gguf::{CacheType, Heads};
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
+use std::path::PathBuf;
 use std::ptr::{self, NonNull};
 use std::sync::{Mutex, PoisonError};
 
@@ -61,15 +62,21 @@ pub(super) fn build(gpus: &[String]) -> String {
     build
 }
 
-/// Loads the code for the best instructions of this processor, and for its GPUs, if the program
-/// comes with several variants: they are in the folder `lib` beside it.
+/// The folder with code for each kind of processor and for GPUs, if the program has one.
+pub(super) fn backends_folder() -> Option<PathBuf> {
+    let own = std::env::current_exe().ok();
+    let own = own.filter(|_| cfg!(feature = "portable"))?;
+    // It may be a link, or have been replaced since.
+    let program = platform::files::whole(&own).unwrap_or(own);
+    Some(program.with_file_name("lib"))
+}
+
+/// Loads the best code for this computer from that folder, which starts the drivers of its GPUs.
 pub(super) fn load_backends() {
+    log_warnings();
     #[cfg(feature = "portable")]
-    if let Ok(own) = std::env::current_exe() {
-        // It may be a link, or have been replaced since.
-        let program = platform::files::whole(&own).unwrap_or(own);
-        log_warnings();
-        llama_cpp_2::llama_backend::load_backends_from_path(&program.with_file_name("lib"));
+    if let Some(folder) = backends_folder() {
+        llama_cpp_2::llama_backend::load_backends_from_path(&folder);
     }
 }
 
@@ -95,10 +102,11 @@ pub(super) const fn type_of(kind: CacheType) -> sys::ggml_type {
     }
 }
 
-/// Whether the device at this index computes flash attention on a cache of this type, for heads
-/// with keys and values of these lengths. A quantised cache needs it.
-pub(super) fn attends_with(place: usize, kind: CacheType, (key, value): (u32, u32)) -> bool {
+/// Whether the device at this index computes flash attention on a cache of this type, for such
+/// heads. A quantised cache needs it. CUDA has it for long heads only where queries share a key.
+pub(super) fn attends_with(place: usize, kind: CacheType, heads: Heads) -> bool {
     const CELLS: i64 = 256;
+    let Heads { key, value, group } = heads;
     let kind = type_of(kind);
     let is_whole = |length: u32| length > 0 && length.is_multiple_of(32);
     let Some(device) = devices()
@@ -117,7 +125,8 @@ pub(super) fn attends_with(place: usize, kind: CacheType, (key, value): (u32, u3
     unsafe {
         let context = sys::ggml_init(params);
         let tensor = |kind, columns, rows| sys::ggml_new_tensor_2d(context, kind, columns, rows);
-        let query = tensor(sys::GGML_TYPE_F32, key.into(), 1);
+        let group = group.max(1).into();
+        let query = sys::ggml_new_tensor_3d(context, sys::GGML_TYPE_F32, key.into(), 1, group);
         let (keys, values) = (
             tensor(kind, key.into(), CELLS),
             tensor(kind, value.into(), CELLS),
@@ -289,15 +298,20 @@ static WHY_UNREAD: Mutex<String> = Mutex::new(String::new());
 
 /// Why a model could not be read, for its user.
 pub(super) fn why_unread() -> String {
+    take_unread().unwrap_or_else(|| "llama.cpp could not load the file".to_owned())
+}
+
+/// The same; nothing if llama.cpp has not logged a reason.
+pub(super) fn take_unread() -> Option<String> {
     let mut last = WHY_UNREAD.lock().unwrap_or_else(PoisonError::into_inner);
     let why = std::mem::take(&mut *last);
     match why.split_once("unknown model architecture: ") {
-        Some((_, name)) => format!(
+        Some((_, name)) => Some(format!(
             "its architecture, {name}, is too new for this version of mesh-node. A newer version \
              may support it"
-        ),
-        None if why.is_empty() => "llama.cpp could not load the file".to_owned(),
-        None => format!("llama.cpp could not load the file: {why}"),
+        )),
+        None if why.is_empty() => None,
+        None => Some(format!("llama.cpp could not load the file: {why}")),
     }
 }
 
@@ -315,6 +329,8 @@ pub(super) unsafe extern "C" fn on_log(
             let mut last = WHY_UNREAD.lock().unwrap_or_else(PoisonError::into_inner);
             why.clone_into(&mut last);
         }
+    } else {
+        super::gpus::on_log(&string(text));
     }
 }
 
@@ -351,7 +367,14 @@ mod tests {
     #[test]
     fn a_device_says_whether_it_takes_a_quantised_cache() {
         let processor = super::place_of("CPU").unwrap();
-        let takes = |place, lengths| super::attends_with(place, super::CacheType::Q8_0, lengths);
+        let takes = |place, (key, value)| {
+            let heads = super::Heads {
+                key,
+                value,
+                group: 16,
+            };
+            super::attends_with(place, super::CacheType::Q8_0, heads)
+        };
         assert!(takes(processor, (128, 128)) && takes(processor, (576, 512)));
         assert!(!takes(processor, (80, 80)) && !takes(99, (128, 128)));
     }

@@ -1,6 +1,7 @@
 //! Plans which tokens of which jobs the next computation reads. Pure.
 
 use super::job::Running;
+use models::config::CHUNK_MAX;
 use std::time::Duration;
 
 /// The number of tokens to read for each job, by the job's index in the list.
@@ -49,12 +50,18 @@ pub(super) fn alone<'a>(jobs: impl Iterator<Item = (usize, &'a Running)>, chunk:
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     micros_per_token: f64,
+    /// The minimum that is read at once if no answer waits.
+    alone_min: usize,
 }
 
 impl Pace {
-    pub(super) const fn unknown() -> Self {
+    /// A GPU has a large batch because each computation has a high fixed cost. If that is near
+    /// [`HOLD_ALONE`], the pace alone would shrink the batch to nothing.
+    pub(super) fn of(batch: usize, is_on_gpu: bool) -> Self {
+        let is_large = is_on_gpu && batch > CHUNK_MAX as usize;
         Self {
             micros_per_token: UNKNOWN_MICROS,
+            alone_min: if is_large { batch } else { ALONE_MIN },
         }
     }
 
@@ -72,7 +79,7 @@ impl Pace {
     pub(super) fn prompt_tokens(self, beside_answers: bool) -> usize {
         let (hold, least) = match beside_answers {
             true => (HOLD, PROMPT_MIN),
-            false => (HOLD_ALONE, ALONE_MIN),
+            false => (HOLD_ALONE, self.alone_min),
         };
         let tokens = hold.as_micros() as f64 / self.micros_per_token.max(0.01);
         (tokens.round() as usize).clamp(least, usize::from(u16::MAX))
@@ -149,8 +156,22 @@ mod tests {
     }
 
     #[test]
+    fn a_gpu_that_copies_experts_for_each_batch_keeps_its_batch_full() {
+        for (batch, is_on_gpu, expected) in
+            [(2_048, true, 2_048), (512, true, 64), (2_048, false, 64)]
+        {
+            let mut pace = Pace::of(batch, is_on_gpu);
+            for _ in 0..50 {
+                pace.learn(pace.prompt_tokens(false), Duration::from_secs(3));
+            }
+            assert_eq!(pace.prompt_tokens(false), expected);
+            assert!(pace.prompt_tokens(true) < 128, "answers still come first");
+        }
+    }
+
+    #[test]
     fn a_slow_model_reads_less_at_once() {
-        let mut pace = Pace::unknown();
+        let mut pace = Pace::of(512, false);
         for _ in 0..20 {
             pace.learn(100, Duration::from_millis(200));
         }

@@ -99,11 +99,7 @@ impl Embeddings {
         // Blocks hold numbers of up to eight bytes.
         let mut stored = vec![0_u64; row_bytes.div_ceil(8)];
         let (mut bytes, mut row) = (vec![0; row_bytes], vec![0_f32; self.width]);
-        let scale = if self.table.scales {
-            (self.width as f32).sqrt()
-        } else {
-            1.0
-        };
+        let scale = f32::from_bits(self.table.scale_bits);
         let mut rows = Vec::new();
         for id in ids {
             if id >= self.table.rows {

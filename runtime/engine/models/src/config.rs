@@ -4,17 +4,20 @@ use crate::files::{Checked, ModelFile};
 use crate::gguf::{Cache, Sequences};
 use crate::ipc::process::Device;
 use crate::kernels::KernelConfig;
-use messages::memory::{self, COMPUTING};
+use crate::plan::Speculation;
+use messages::memory;
 use messages::{DeviceId, Micros, ModelId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+mod offload;
 pub mod rooms;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod together;
 
+pub use offload::{BATCH_MAX, BATCH_MIN};
 pub use rooms::{Room, Rooms};
 pub use together::CONTEXT_USUAL;
 
@@ -50,7 +53,7 @@ pub struct LlamaConfig {
     pub gpus: Vec<Device>,
     /// A folder in which the GPU's driver keeps the programs that it has compiled.
     pub cache: Option<PathBuf>,
-    /// The maximum number of tokens that one computation reads.
+    /// The maximum number of tokens that one computation reads, unless a model has its own.
     pub chunk: u32,
     /// How each model is run, unless `own` has other settings for it.
     pub all: Run,
@@ -306,17 +309,26 @@ impl LlamaConfig {
     /// The longest context of a model that fills `memory`, with its weights and its computations.
     #[must_use]
     pub fn context_within(&self, model: &ModelFile, memory: u64) -> u32 {
-        let Some(left) = memory.checked_sub(model.bytes().saturating_add(COMPUTING)) else {
-            return 0;
-        };
         let (longest, mut context) = (self.longest(model), 0);
-        for kind in self.cache_types(model) {
+        for cache_type in self.cache_types(model) {
             if context < longest.min(rooms::CONTEXT_LONG) {
-                let cells = self.cells(model, &model.header.cache.with(kind, 0), left);
-                context = longest.min(cells / own_cells(self.run(model)));
+                let room = Room {
+                    cache_type,
+                    speculates: self.speculation(model) == Speculation::Always,
+                    ..Room::default()
+                };
+                context = longest.min(self.tokens_within(model, room, memory));
             }
         }
         context
+    }
+
+    /// The tokens of one request that fill `memory`, beside all else that the model needs.
+    fn tokens_within(&self, model: &ModelFile, room: Room, memory: u64) -> u32 {
+        let draft = self.draft_bytes(model) * u64::from(room.speculates);
+        let taken = sum([model.bytes(), self.computing(model), draft].into_iter());
+        let cells = |left| self.cells(model, &self.layout(model, room), left);
+        memory.checked_sub(taken).map_or(0, cells) / own_cells(self.run(model))
     }
 
     /// Bytes that a model takes with its shortest context.

@@ -73,6 +73,8 @@ pub struct ModelFile {
     pub cache_choice: CacheChoice,
     /// When it guesses tokens ahead.
     pub speculation: Speculation,
+    /// The tokens of one computation, if its user has chosen them.
+    pub batch: Option<u32>,
 }
 
 /// The metadata of a file in its file system, known without reading the file.
@@ -276,7 +278,20 @@ impl ModelFile {
             speakers: None,
             cache_choice: CacheChoice::Auto,
             speculation: Speculation::Auto,
+            batch: None,
         }
+    }
+
+    /// The same with a projector of this length, or with none for 0.
+    #[must_use]
+    pub fn with_planned_projector(self, length: u64) -> Self {
+        let modified = None;
+        let projector = (length > 0).then(|| Projector {
+            path: PathBuf::new(),
+            stamp: Stamp { length, modified },
+            digest: self.digest,
+        });
+        Self { projector, ..self }
     }
 
     /// Its files in order, each with its length.
@@ -344,7 +359,7 @@ impl ModelFile {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let parts: u64 = self.stamps.iter().map(|stamp| stamp.length).sum();
-        parts + self.projector_bytes()
+        parts.saturating_add(self.projector_bytes())
     }
 
     /// The model's id: a digest of its weights and of everything that changes its output except the
@@ -456,6 +471,7 @@ fn inspect(name: String, path: &Path) -> Result<Surveyed, String> {
         speakers: None,
         cache_choice: CacheChoice::Auto,
         speculation: Speculation::Auto,
+        batch: None,
     };
     Ok(Surveyed { provisional, files })
 }

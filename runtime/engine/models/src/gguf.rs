@@ -92,6 +92,17 @@ pub struct Shape {
     pub value_length: Option<u32>,
 }
 
+/// What decides whether a device has flash attention for a model.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Heads {
+    /// The numbers in one head's key.
+    pub key: u32,
+    /// The numbers in its value.
+    pub value: u32,
+    /// The heads of queries that share one key.
+    pub group: u32,
+}
+
 /// The place of a file among those of a split model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Split {
@@ -196,6 +207,19 @@ impl Shape {
         )
     }
 
+    /// The shape of its attention.
+    pub fn heads(&self) -> Heads {
+        let (key, value) = self.head_lengths();
+        let group = self
+            .head_count_kv
+            .and_then(|it| self.head_count.checked_div(it));
+        Heads {
+            key,
+            value,
+            group: group.unwrap_or(1).max(1),
+        }
+    }
+
     /// Bytes of one token's keys and values in the largest layer. It is 0 if the file lacks the
     /// necessary sizes.
     pub(crate) fn layer_bytes_per_token(&self) -> u64 {
@@ -224,6 +248,11 @@ pub fn read_header(mut file: impl Read, length: u64) -> Result<Header, GgufError
     let Parsed { facts, tensors, .. } = read(head.chain(file), length)?;
     let mut header = facts.header(tensors.len())?;
     header.summary.parameters = parameters_of(&tensors);
+    // Without an output matrix, the embeddings serve as one too.
+    let place = |name| tensors.iter().position(|it| it.name == name);
+    if let Some(table) = place(layout::OUTPUT).and_then(|_| place(layout::EMBEDDINGS)) {
+        header.summary.table_parameters = parameters_of(&tensors[table..=table]);
+    }
     // Most files of rerankers name no pooling: llama.cpp's server is told by a flag.
     let is_classifier = |tensor: &Tensor| CLASSIFIERS.contains(&&*tensor.name);
     let names_none = !(POOLING_MEAN..=POOLING_RANK).contains(&header.pooling_type);

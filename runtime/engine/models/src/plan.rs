@@ -4,12 +4,14 @@
 use crate::config::ModelSettings;
 use crate::gguf::Sequences;
 use crate::{
-    COMPUTING, CONTEXT_MAX, CONTEXT_MIN, Device, DeviceKind, LlamaConfig, ModelFile, Run,
-    SLOTS_MAX, Split, THREADS_MAX, gpu_room, means,
+    COMPUTING, CONTEXT_MAX, CONTEXT_MIN, Device, LlamaConfig, ModelFile, Run, SLOTS_MAX, Split,
+    THREADS_MAX, gpu_room, means,
 };
+use gpus::{choose, find, mark_reserved};
 use messages::DeviceId;
 use messages::limits::MODELS_MAX;
 use place::{Need, Placement, place};
+use platform::hardware;
 use std::path::Path;
 use std::thread::available_parallelism;
 use sysinfo::{MemoryRefreshKind, RefreshKind, System};
@@ -18,12 +20,14 @@ pub use fit::{Fit, fit_of, fits_of};
 pub use found::Found;
 pub use settings::{Helpers, LlamaSettings};
 pub use splits::helpers_of;
-pub use splits::{Computer, can_split, least, read_group};
+pub use splits::{Computer, can_split, least, read_group, why_unsplittable};
 pub use tuning::Tuner;
 pub use tuning::{CacheChoice, Kernels, ModelTuning, Speculation, Tuning};
 
+mod cores;
 mod fit;
 mod found;
+mod gpus;
 mod limits;
 mod place;
 mod settings;
@@ -35,13 +39,15 @@ mod tuning;
 /// The resources of a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Capacity {
-    /// Cores that compute: the second thread of a core only gets in the way of the first.
+    /// Cores that compute. All threads wait for the slowest, so neither efficiency cores nor the
+    /// second thread of a core count.
     pub(crate) cores: u32,
     /// Bytes of free memory.
     pub(crate) memory: u64,
     pub(crate) gpus: Vec<Device>,
     /// Which of them are used where a model's own settings name none.
     pub(crate) chosen: Vec<usize>,
+    pub(crate) unused_gpu: Option<String>,
 }
 
 /// Bytes of main memory that this process can have: the computer's, within the system's limits.
@@ -84,6 +90,7 @@ impl Capacity {
             memory,
             chosen: choose(&gpus, gpus.len(), &[]).unwrap_or_default(),
             gpus,
+            unused_gpu: None,
         }
     }
 
@@ -95,18 +102,28 @@ impl Capacity {
         let narrow = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         // This counts the processors that the process may use, and respects its quota.
         let allowed = available_parallelism().map_or(1, |count| narrow(count.get()));
-        let physical = System::physical_core_count().map_or(allowed, narrow);
+        let physical = cores::for_computing().map_or(allowed, narrow);
         let system = main_memory();
         let memory = free_memory(system.as_ref());
-        let (mut gpus, separate) = gpus(command, settings)?;
-        let chosen = choose(&gpus, separate, &settings.devices)?;
+        let listed = gpus::list(command, settings)?;
+        let makers = hardware::gpu_makers();
+        let unused_gpu = gpus::why_unused(&makers, &listed, settings, crate::HAS_GPU);
+        let chosen = choose(&listed.gpus, listed.separate, &settings.devices)?;
+        let mut gpus = listed.gpus;
         mark_reserved(&mut gpus, system.map_or(u64::MAX, |it| it.total_memory()));
         Ok(Self {
             cores: physical.clamp(1, allowed.max(1)),
             memory,
             gpus,
             chosen,
+            unused_gpu,
         })
+    }
+
+    /// Why models do not use a GPU that this computer has, in sentences for its user.
+    #[must_use]
+    pub fn unused_gpu(&self) -> Option<&str> {
+        self.unused_gpu.as_deref()
     }
 
     /// The GPUs that models use, unless their own settings name others.
@@ -143,77 +160,6 @@ impl Capacity {
 /// model can have five eighths of the memory in any case.
 fn free_on_macos(total: u64, used: u64) -> u64 {
     total.saturating_sub(used).max(total / 8 * 5)
-}
-
-/// Firmware can reserve memory for an integrated GPU, which the system then does not see. A GPU
-/// that has more than the `total` main memory is planned like one with memory of its own.
-fn mark_reserved(gpus: &mut [Device], total: u64) {
-    for gpu in gpus.iter_mut().filter(|gpu| gpu.total > total) {
-        gpu.kind = DeviceKind::Gpu;
-    }
-}
-
-/// The GPUs of this machine, and how many there are. What follows in the list are other names of
-/// the same ones, for settings that use them. A driver that fails does not prevent the start: the
-/// processor serves.
-fn gpus(command: &[String], settings: &LlamaSettings) -> Result<(Vec<Device>, usize), String> {
-    if !crate::HAS_GPU {
-        let of_models = settings.models.values().map(|own| own.gpu_layers);
-        let mut layers = of_models.chain([settings.gpu_layers]).flatten();
-        if layers.any(|layers| layers > 0) {
-            tracing::warn!("gpu_layers has no effect: mesh-node was built without GPU support");
-        }
-        return match settings.devices.first() {
-            None => Ok((Vec::new(), 0)),
-            Some(name) => Err(format!(
-                "the device {name} cannot be used: mesh-node was built without GPU support"
-            )),
-        };
-    }
-    let found = crate::named_devices(command, &settings.environment);
-    let found = found.unwrap_or_else(|why| {
-        tracing::warn!("{why}");
-        Vec::new()
-    });
-    let mut gpus = found;
-    gpus.retain(|(device, _)| device.kind != DeviceKind::Processor);
-    if gpus.is_empty() {
-        tracing::info!("no GPU with a driver was found, so models run on the processor");
-    }
-    gpus.sort_by_key(|(_, is_repeated)| *is_repeated);
-    let separate = gpus.partition_point(|(_, is_repeated)| !is_repeated);
-    Ok((gpus.into_iter().map(|(gpu, _)| gpu).collect(), separate))
-}
-
-/// Chooses the GPUs that the user names, or all separate ones; those that use the processor's
-/// memory only where there are no others.
-fn choose(gpus: &[Device], separate: usize, named: &[String]) -> Result<Vec<usize>, String> {
-    if !named.is_empty() {
-        return named.iter().map(|name| find(gpus, name)).collect();
-    }
-    let of = |kind| (0..separate).filter(move |at| gpus[*at].kind == kind);
-    let own: Vec<usize> = of(DeviceKind::Gpu).collect();
-    if own.is_empty() {
-        return Ok(of(DeviceKind::Integrated).collect());
-    }
-    Ok(own)
-}
-
-fn find(gpus: &[Device], name: &str) -> Result<usize, String> {
-    let found = gpus
-        .iter()
-        .position(|gpu| gpu.name.eq_ignore_ascii_case(name));
-    let names: Vec<&str> = gpus.iter().map(|gpu| &*gpu.name).collect();
-    found.ok_or_else(|| {
-        if names.is_empty() {
-            format!("device {name} was not found: no GPU is available")
-        } else {
-            format!(
-                "device {name} was not found. Available devices: {}",
-                names.join(", ")
-            )
-        }
-    })
 }
 
 /// The settings with the names of the models whom they are for.

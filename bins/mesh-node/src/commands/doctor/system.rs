@@ -2,9 +2,9 @@
 //! members in.
 
 use super::{Finding, fault, ok, warning};
+use crate::commands::fit::{planning_client, recommendation};
 use crate::{file, llama, sandbox};
 use messages::observer::Snapshot;
-use node::commands::advice::for_devices;
 use node::{Confinement, confinement};
 use std::path::Path;
 use std::process::Command;
@@ -54,15 +54,21 @@ fn of_engine(found: &Confinement) -> Finding {
     }
 }
 
-/// A model to begin with.
-pub(super) fn model() -> Option<Finding> {
-    let command = file::engine_command().ok()?;
-    let devices = node::devices(&command, &llama::for_drivers()).ok()?;
-    let advice = for_devices(&devices);
-    Some(Finding {
-        next: Some(advice.command),
-        ..ok("model", format!("{} suits this computer", advice.name))
-    })
+/// A GPU that is not used, and a model to begin with.
+pub(super) fn model(home: &Path) -> Vec<Finding> {
+    let client = planning_client(home)
+        .ok()
+        .filter(|_| cfg!(feature = "llama"));
+    let Some(fits) = client.and_then(|it| it.measure().ok()).map(|it| it.value) else {
+        return Vec::new();
+    };
+    let model = Finding {
+        next: Some(fits.best.command),
+        ..ok("model", recommendation(&fits))
+    };
+    let next = "Run `mesh-node devices` to see which GPUs are found.";
+    let gpu = fits.unused_gpu.map(|why| warning("GPU", why, next));
+    gpu.into_iter().chain([model]).collect()
 }
 
 /// The permission that a launch agent needs from macOS 15 on. No program can query it.

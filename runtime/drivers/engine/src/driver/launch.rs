@@ -57,7 +57,7 @@ impl Launch {
             hears: file.header.hears(),
             projector: file.projector.as_ref().map(|it| path(&it.path)),
             speakers: file.speakers.as_ref().map(|it| path(&it.path)),
-            head_lengths: file.header.shape.head_lengths(),
+            heads: file.header.shape.heads(),
             speculation: config.speculation(file),
             snapshots: LlamaConfig::snapshots(file),
             draft: drafts.then_some(draft),
@@ -68,7 +68,7 @@ impl Launch {
             cache.ok_or_else(|| Failed::new(Cause::Refused, "a path is too long or not UTF-8"))
         });
         let setup = Setup {
-            chunk: config.chunk,
+            chunk: config.batch(file),
             gpus: config.gpus.iter().map(|gpu| gpu.name.to_string()).collect(),
             cache: cache.transpose()?,
             disk_cache,

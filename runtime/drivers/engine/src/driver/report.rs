@@ -51,7 +51,7 @@ impl Placement {
         let (model, placed, run) = (&launch.file, self.placed, launch.config.run(&launch.file));
         let settings = [
             run.threads,
-            launch.config.chunk,
+            launch.setup.chunk,
             placed.layers,
             u32::from(run.exact),
         ];
@@ -83,7 +83,7 @@ impl Placement {
 
 /// Where a model runs, how long a request may be, and why not longer. Also returns whether there is
 /// no restriction.
-fn place(
+pub(super) fn place(
     config: &LlamaConfig,
     model: &ModelFile,
     placed: Placed,
@@ -166,7 +166,11 @@ fn tuning(config: &LlamaConfig, model: &ModelFile, placed: Placed) -> String {
         _ if config.draft_bytes(model) > 0 => format!(", cannot draft with {drafter}: see the log"),
         Speculation::Auto | Speculation::Always => String::new(),
     };
-    cache + &speculation
+    let batch = match config.batch(model) {
+        usual if usual == config.chunk => String::new(),
+        other => format!(", batch {other}"),
+    };
+    cache + &batch + &speculation
 }
 
 /// Whose kernels compute the layers that are on the processor.

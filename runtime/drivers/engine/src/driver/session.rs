@@ -255,6 +255,7 @@ impl Session {
                 }
                 FromChild::Exported if is_exporting => return Err(Failed::stopped()),
                 FromChild::Devices(_)
+                | FromChild::Bench(_)
                 | FromChild::Confined { .. }
                 | FromChild::Reply(_)
                 | FromChild::Saved(_)

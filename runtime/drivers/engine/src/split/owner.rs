@@ -52,6 +52,7 @@ impl Splittable {
                 repo,
                 with,
                 needs_v2: layout.needs_v2(),
+                needs_announced: layout.needs_announced(),
                 costs,
                 sample: layout.sample(),
                 requirements,

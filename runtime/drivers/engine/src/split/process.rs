@@ -87,7 +87,7 @@ impl StageProcess {
             projector: None,
             speakers: None,
             speculation: Speculation::Off,
-            head_lengths: (0, 0),
+            heads: gguf::Heads::default(),
             snapshots: 0,
             draft: None,
             stage: None,
@@ -219,18 +219,12 @@ pub(super) async fn speed(
         return Ok(0);
     }
     let source = blocking(move || {
-        let Sample {
-            kind,
-            width,
-            layers,
-        } = sample;
         let source = Source {
             view,
             files: Vec::new(),
         };
         let (_, table) = source.check()?;
-        let name = format!("sample-{kind}-{width}-{layers}");
-        Ok::<_, String>((source.readable(&home, &name)?, table))
+        Ok::<_, String>((source.readable(&home, &name_of(sample))?, table))
     });
     let stage = Stage {
         span: Span::between(0, sample.layers),
@@ -261,6 +255,39 @@ pub(super) async fn speed(
     }
     times.sort_unstable();
     Ok((bytes as f64 / times[times.len() / 2].as_secs_f64()) as u64)
+}
+
+/// The same outside any runtime. It leaves no file behind.
+///
+/// # Errors
+/// Why the process has failed.
+pub fn measure_speed(computer: &Computer, sample: Sample) -> Result<u64, String> {
+    let measure = || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        let (guard, ended) = tokio::sync::oneshot::channel::<()>();
+        runtime.map_err(|error| error.to_string())?.block_on(async {
+            let speed = speed(computer, sample, guard).await;
+            let _ = timeout(SILENCE_MAX, ended).await;
+            speed
+        })
+    };
+    // The caller's thread may belong to a runtime.
+    let speed = std::thread::scope(|scope| scope.spawn(measure).join());
+    let _ = std::fs::remove_file(super::files::path(&computer.home, &name_of(sample)));
+    speed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// The name of a sample's file, on systems that need one.
+fn name_of(
+    Sample {
+        kind,
+        width,
+        layers,
+    }: Sample,
+) -> String {
+    format!("sample-{kind}-{width}-{layers}")
 }
 
 const SILENT: &str = "its engine is not responding";

@@ -225,6 +225,7 @@ impl Shared {
             let layout = model.layout();
             Oversized {
                 needs_v2: layout.as_ref().is_ok_and(Layout::needs_v2),
+                needs_announced: layout.as_ref().ok().and_then(Layout::needs_announced),
                 costs: layout.map(|layout| costs_of(&model, &layout)),
                 context: model.header.context_length,
                 name: model.name,

@@ -1,7 +1,7 @@
 //! What a user's text means: a model on this disk, or files of the hub.
 
 use super::FetcherConfig;
-use crate::choice::{Precision, choose};
+use crate::choice::{Common, Precision, choose};
 use crate::client::{Hub, HubError};
 use crate::listing::{Variant, by_quant, draft, projector, variants};
 use crate::part::bytes_at;
@@ -10,7 +10,9 @@ use messages::downloader::{Downloaded, Failure};
 use messages::library;
 use messages::model_name::{HubName, Pick, Quantization, Unresolved};
 use messages::ports::fetcher::{Plan, RemoteFile, Resolved};
-use models::plan::{Capacity, LlamaSettings, can_split};
+use models::files::draft::Draft;
+use models::gguf::Header;
+use models::plan::{Capacity, LlamaSettings, can_split, why_unsplittable};
 use models::{CONTEXT_USUAL, gguf, is_draft, locate, read_group};
 use std::io::BufReader;
 use std::path::Path;
@@ -50,13 +52,16 @@ pub(super) fn resolve(
             .any(|it| bytes_at(&place.join(&it.path)) > 0)
     };
     let (chosen, warning) = match (by_name(&found, &model)?, found.iter().find(is_begun)) {
-        (Some(known), _) | (None, Some(known)) => (known, None),
+        (Some(known), _) | (None, Some(known)) => {
+            check_group(config, hub, repo, known, &files)?;
+            (known, None)
+        }
         (None, None) => {
-            let best = best(config, hub, repo, &found, sight)?;
+            let best = best(config, hub, repo, &found, &files)?;
             (best, too_coarse(best, &found))
         }
     };
-    let head = draft(&files, chosen).filter(|file| is_usable_head(hub, repo, file));
+    let head = draft(&files, chosen).filter(|file| usable_head(hub, repo, file).is_some());
     let plan = Plan {
         title: format!("{repo}:{}", chosen.quant),
         warning,
@@ -82,11 +87,87 @@ fn speakers(config: &FetcherConfig, client: &mut Option<Hub>) -> Result<Resolved
     Ok(Resolved::Hub(Box::new(config.speakers.plan()), None))
 }
 
-/// Whether an engine can use an MTP file. Others would take gigabytes for nothing.
-fn is_usable_head(hub: &Hub, repo: &str, file: &RemoteFile) -> bool {
-    let beginning = hub.beginning(repo, file).ok().map(BufReader::new);
-    let header = beginning.and_then(|it| gguf::read_header(it, file.bytes).ok());
-    header.is_some_and(|header| header.has_mtp_head())
+/// An MTP file, if an engine can use it. Others would take gigabytes for nothing.
+fn usable_head(hub: &Hub, repo: &str, file: &RemoteFile) -> Option<Draft> {
+    let header = hub.header(repo, file).ok().filter(Header::has_mtp_head)?;
+    Some(Draft::planned(header, file.bytes))
+}
+
+/// Reads the headers that decide how a repository's models fit.
+fn common(
+    config: &FetcherConfig,
+    hub: &Hub,
+    repo: &str,
+    variant: &Variant,
+    files: &[RemoteFile],
+) -> Result<Common, Failure> {
+    let first = variant.files.first();
+    let first = first.ok_or_else(|| Failure::NoChoice(format!("{repo} is empty")))?;
+    let mut header = hub.header(repo, first)?;
+    // It counts only the weights in its own file.
+    let files_per_first = variant.bytes() as f64 / first.bytes.max(1) as f64;
+    header.summary.parameters = (header.summary.parameters as f64 * files_per_first) as u64;
+    Ok(Common {
+        header,
+        projector: projector(files).map_or(0, |file| file.bytes),
+        draft: draft(files, variant).and_then(|file| usable_head(hub, repo, file)),
+        tuning: config.tuning.clone(),
+    })
+}
+
+/// Refuses a file that its user wants to run together with others, if it can run neither so nor
+/// here alone.
+fn check_group(
+    config: &FetcherConfig,
+    hub: &Hub,
+    repo: &str,
+    variant: &Variant,
+    files: &[RemoteFile],
+) -> Result<(), Failure> {
+    if !read_group(&config.home).is_some_and(|it| it.is_for_repo(repo)) {
+        return Ok(());
+    }
+    let common = common(config, hub, repo, variant, files)?;
+    let Some(why) = why_unsplittable(&common.header) else {
+        return Ok(());
+    };
+    let computer = Capacity::of_this_machine(&config.engine_command, &config.llama);
+    let computer = computer.map_err(Failure::NoChoice)?;
+    match computer
+        .fit_file(common.model(variant, 1), &config.llama)
+        .context
+    {
+        0 => Err(Failure::NoChoice(format!(
+            "{repo} is too large for this computer, and cannot run together with others: {why}"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+impl Hub {
+    fn header(&self, repo: &str, file: &RemoteFile) -> Result<Header, Failure> {
+        let beginning = BufReader::new(self.beginning(repo, file).map_err(of_hub)?);
+        let header = gguf::read_header(beginning, file.bytes);
+        header.map_err(|why| Failure::NoChoice(format!("{}: {why}", file.path)))
+    }
+
+    /// Reads the header of a repository's smallest model.
+    ///
+    /// # Errors
+    /// A sentence, if its models cannot be split or the hub does not answer.
+    pub fn check_splittable(&self, repo: &str) -> Result<(), String> {
+        let name = HubName::parse(repo, self.endpoint());
+        let repo = &name
+            .ok_or_else(|| format!("{repo} is not the name of a repository"))?
+            .repo;
+        let all = variants(&self.files(repo).map_err(|error| error.to_string())?);
+        let first = all.last().and_then(|it| it.files.first());
+        let header = self.header(repo, first.ok_or_else(|| format!("{repo} has no model"))?);
+        match why_unsplittable(&header.map_err(|why| why.to_string())?) {
+            Some(why) => Err(format!("{repo} cannot run together with others: {why}")),
+            None => Ok(()),
+        }
+    }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
@@ -172,28 +253,25 @@ fn best<'a>(
     hub: &Hub,
     repo: &str,
     found: &'a [Variant],
-    projector: Option<&RemoteFile>,
+    files: &[RemoteFile],
 ) -> Result<&'a Variant, Failure> {
     // Larger models of Whisper are slower than speech on a usual processor.
     if let Some(usual) = found.iter().find(|it| it.quant == "SMALL") {
         return Ok(usual);
     }
     // All have the same network, and the smallest one's header is read soonest.
-    let smallest = found.last().and_then(|it| Some((it, it.files.first()?)));
-    let (smallest, first) =
-        smallest.ok_or_else(|| Failure::NoChoice(format!("{repo} is empty")))?;
-    let header = BufReader::new(hub.beginning(repo, first).map_err(of_hub)?);
-    let header = gguf::read_header(header, first.bytes);
-    let header = header.map_err(|why| Failure::NoChoice(format!("{}: {why}", first.path)))?;
+    let smallest = found.last();
+    let smallest = smallest.ok_or_else(|| Failure::NoChoice(format!("{repo} is empty")))?;
+    let common = common(config, hub, repo, smallest, files)?;
+    let header = &common.header;
     let computer = Capacity::of_this_machine(&config.engine_command, &config.llama);
     let computer = computer.map_err(Failure::NoChoice)?;
-    let listing = (found, projector.map_or(0, |file| file.bytes));
-    let group = read_group(&config.home).filter(|it| it.is_for_repo(repo) && can_split(&header));
+    let group = read_group(&config.home).filter(|it| it.is_for_repo(repo) && can_split(header));
     let together = group.and_then(|group| {
         let fits = Vec::from_iter(
             found
                 .iter()
-                .filter(|it| it.bytes() + listing.1 <= group.holds)
+                .filter(|it| it.bytes() + common.projector <= group.holds)
                 .cloned(),
         );
         // The group's size has left room for the caches already.
@@ -201,12 +279,12 @@ fn best<'a>(
             &Capacity::new(u64::MAX / 4, Vec::new()),
             &LlamaSettings::default(),
         );
-        let chosen = choose((&fits, 0), &header, all)?;
+        let chosen = choose(&fits, &common, all)?;
         found
             .iter()
             .find(|it| it.quant == chosen.quant && it.bytes() == chosen.bytes())
     });
-    let chosen = together.or_else(|| choose(listing, &header, (&computer, &config.llama)));
+    let chosen = together.or_else(|| choose(found, &common, (&computer, &config.llama)));
     chosen.ok_or_else(|| {
         let usual = header.context_length.min(CONTEXT_USUAL);
         let why = format!(
@@ -216,8 +294,8 @@ fn best<'a>(
             gigabytes(smallest.bytes()),
             smallest.quant
         );
-        let (repo, bytes) = (repo.to_owned(), smallest.bytes() + listing.1);
-        match can_split(&header) {
+        let (repo, bytes) = (repo.to_owned(), smallest.bytes() + common.projector);
+        match can_split(header) {
             true => Failure::TooLarge { why, repo, bytes },
             false => Failure::NoChoice(why),
         }

@@ -24,7 +24,7 @@ async fn connect(owner: &Node, helper: &mut Node, frames: Vec<ToHelper>) -> Toke
             link,
             peer,
             networks,
-            is_v2: true,
+            version: 3,
         })) => Some((*link, *peer, networks.clone())),
         _ => None,
     });

@@ -3,6 +3,7 @@
 import { ask } from "./api.js";
 import { actions, button, head, make, note, sentence, size } from "./dom.js";
 import { badges, fitsOn, fitting, status } from "./inventory.js";
+import * as managed from "./managed.js";
 import { question, read, slow } from "./node.js";
 import * as together from "./together.js";
 
@@ -12,6 +13,7 @@ import * as together from "./together.js";
  * @property {string} id
  * @property {(model: string) => Promise<unknown>} get
  * @property {(model: string) => Promise<unknown>} dismiss
+ * @property {Suggestion[] | null} [advised] Its own advice, once it has measured its speed.
  */
 /**
  * @typedef {object} Download
@@ -29,6 +31,7 @@ import * as together from "./together.js";
  * @property {number} bytes
  * @property {Partial<Abilities>} abilities
  * @property {boolean} [best]
+ * @property {string | null} [expect] How fast it should be.
  */
 /**
  * @typedef {object} Found
@@ -56,6 +59,10 @@ const SPEAKERS = {
 
 // It reads the head of every model's file.
 export const fit = slow(60_000, () => question("fit"));
+// The first measurement takes seconds, and longer where a GPU compiles its programs.
+// A busy computer puts it off, so the page asks again.
+const speed = slow(5_000, () => question("measure"));
+let isMeasuring = false;
 /** @type {Download[]} */
 let downloads = [];
 
@@ -69,7 +76,14 @@ export const here = () => ({
   id: status().node,
   get: (model) => ask("api/downloads", { body: { model } }),
   dismiss: (model) => ask("api/downloads", { body: { model, forget: true } }),
+  advised: /** @type {any[]} */ ([fit.value, speed.value]).find((it) => it?.measured)?.advised,
 });
+
+/** @returns {Element | undefined} Says why a GPU of this computer is not used. */
+export function gpuWarning() {
+  const why = /** @type {any} */ (fit.value)?.unused_gpu;
+  return why ? make("p", { class: "hint", text: why }) : undefined;
+}
 
 /** @returns {Download[]} */
 export const ownDownloads = () => downloads;
@@ -85,6 +99,11 @@ export async function load() {
   const loading = fit.load(`${downloads.filter(({ state }) => state === "done").length} ${names}`);
   // The rest of the view does not wait for a slow disk.
   await Promise.race([loading, new Promise((resolve) => setTimeout(resolve, 300))]);
+  if (fit.value && !here().advised && !isMeasuring) {
+    isMeasuring = true;
+    void speed.load(null).finally(() => (isMeasuring = false));
+  }
+  managed.load();
 }
 
 /**
@@ -100,6 +119,19 @@ export function progressOf({ state, progress, model, why }) {
   const left = progress.seconds_left ?? 0;
   const rest = left < 90 ? `${Math.round(left)} s` : `${Math.round(left / 60)} min`;
   return `${size(progress.done)} of ${size(progress.bytes)}${left ? `, ${rest} left` : ""}`;
+}
+
+/**
+ * The ways to run a model that is too large for this computer. One computer is faster than several.
+ * @param {string} repository
+ * @param {string} model What the downloader is asked for.
+ * @param {number} bytes
+ * @param {() => unknown} get Downloads it here.
+ * @returns {(Element | undefined)[]}
+ */
+function offers(repository, model, bytes, get) {
+  const elsewhere = managed.offer(model, bytes);
+  return [elsewhere, together.offer(repository, bytes, get, Boolean(elsewhere))];
 }
 
 /**
@@ -126,7 +158,7 @@ export function downloadList(all, target) {
       progress?.warning && make("span", { text: sentence(progress.warning), role: "status" }),
       actions(
         state === "done" && make("a", { href: "#/chat", text: "Open the chat" }),
-        large && isHere && together.offer(large.repository, large.bytes, again),
+        ...(large && isHere ? offers(large.repository, asked, large.bytes, again) : []),
         hasFailed && button("Try again", again),
         button(runs ? "Stop" : "Dismiss", () => target.dismiss(asked), { of: asked }),
       ),
@@ -144,6 +176,7 @@ export function downloadList(all, target) {
  * @property {number} bytes 0 if the size is not known.
  * @property {string} model What the downloader is asked for.
  * @property {boolean} [isBest]
+ * @property {string | null} [expect]
  * @property {Element | false} [choice]
  */
 
@@ -152,13 +185,13 @@ export function downloadList(all, target) {
  * @param {Target} target
  * @returns {Element}
  */
-function cardOf({ key, name, about, abilities, bytes, model, isBest, choice }, target) {
+function cardOf({ key, name, about, abilities, bytes, model, isBest, expect, choice }, target) {
   const get = async (asked = model) => {
     await target.get(asked);
     document.querySelector("main")?.scrollTo({ top: 0 });
   };
   const isTooLarge = !fitting(bytes).includes(target.id);
-  const offer = isTooLarge && target.id === status().node && together.offer(key, bytes, get);
+  const ways = isTooLarge && target.id === status().node ? offers(key, model, bytes, get) : [];
   // Without a variant the downloader refuses a model that does not fit.
   const insists = isTooLarge && !model.includes(":") && !abilities.speech;
   const act = insists ? () => get(`${model}:Q4_K_M`) : () => get();
@@ -168,7 +201,8 @@ function cardOf({ key, name, about, abilities, bytes, model, isBest, choice }, t
     make("small", { text: about, class: isBest && "good" }),
     badges(abilities),
     bytes > 0 && make("p", {}, [fitsOn(bytes)]),
-    actions(choice, offer, button(label, act, { of: name, class: isBest && "main" })),
+    expect && make("small", { text: `Expect ${expect}.` }),
+    actions(choice, ...ways, button(label, act, { of: name, class: isBest && "main" })),
   ]);
 }
 
@@ -178,13 +212,12 @@ function cardOf({ key, name, about, abilities, bytes, model, isBest, choice }, t
  * @returns {Element}
  */
 export function suggestionCards(all, target) {
-  const fits = suggestions().filter((it) => fitting(it.bytes).includes(target.id));
-  const best = target.id === status().node ? fits.find((it) => it.best) : fits.at(-1);
+  const fits = target.advised?.filter((it) => fitting(it.bytes).includes(target.id)) ?? [];
   const cards = all.map(({ name, repository, bytes, abilities }) => {
-    const isBest = repository === best?.repository;
+    const { best: isBest, expect } = fits.find((it) => it.repository === repository) ?? {};
     const about = `About ${size(bytes)}${isBest ? " · Recommended" : ""}`;
-    const card = { key: repository, name, about, abilities, bytes, model: repository, isBest };
-    return cardOf(card, target);
+    const model = repository;
+    return cardOf({ key: model, name, about, abilities, bytes, model, isBest, expect }, target);
   });
   return make("ul", { class: "grid" }, cards);
 }
@@ -280,6 +313,8 @@ export function catalog(target, ...more) {
     searchForm(),
     make("p", { text: state, role: "status", class: fault ? "fault" : "quiet" }),
     cards,
-    note("Where a model fits is estimated from its size. Larger versions answer a little better."),
+    note(
+      "Where a model fits is estimated from its size, and its speed from a short test of the computer. Larger versions answer a little better.",
+    ),
   ]);
 }

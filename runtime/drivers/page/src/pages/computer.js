@@ -1,5 +1,6 @@
 // The page of one computer: what it is, what uses its memory, its models, and who may manage it.
 
+import { benchButton } from "./bench.js";
 import * as catalog from "./catalog.js";
 import {
   actions,
@@ -26,7 +27,7 @@ import * as together from "./together.js";
 /**
  * @typedef {object} Managed Another computer's answer to a manager, or why there is none.
  * @property {string} id
- * @property {{ paused: boolean, models: ManagedModel[], downloads: catalog.Download[] }} [shown]
+ * @property {{ paused: boolean, models: ManagedModel[], downloads: catalog.Download[], advised?: catalog.Suggestion[] }} [shown]
  * @property {Error & { reason?: string }} [error]
  */
 
@@ -172,6 +173,7 @@ function ownSections() {
   return [
     make("section", {}, [
       head("h2", "Models", make("a", { href: "#/models", text: "Get more" })),
+      make("div", {}, [catalog.gpuWarning()]),
       ownModels() || note("No models yet."),
     ]),
     make("section", {}, [
@@ -235,6 +237,7 @@ function otherSections(id, details, answer) {
     id,
     get: (model) => manage(id, { get: model }),
     dismiss: (model) => manage(id, { dismiss: model }),
+    advised: shown?.advised,
   };
   const copyable = (inventory.all()[status().node]?.models ?? []).filter(
     ({ name }) => shown && name !== "builtin" && shown.models.every((it) => it.name !== name),
@@ -269,7 +272,7 @@ export function show(id) {
   const answer = details && last?.id === id ? last : undefined;
   const paused = answer?.shown?.paused;
   const buttons = isThis
-    ? [button("Rename", () => rename(member)), pauseButton()]
+    ? [button("Rename", () => rename(member)), benchButton(), pauseButton()]
     : [
         answer?.shown && button(paused ? "Resume" : "Pause", () => manage(id, { pause: !paused })),
         removeButton(member, within),

@@ -1,5 +1,6 @@
 // The view of the models: those on this disk, those of the network, and those to get.
 
+import { benchButton } from "./bench.js";
 import * as catalog from "./catalog.js";
 import * as dom from "./dom.js";
 import * as inventory from "./inventory.js";
@@ -74,6 +75,7 @@ function ownRow(name, kept, file) {
     actions(
       together.offer(name, isTooLarge ? kept.bytes : Infinity),
       !twin && button(action, () => task("load", { model: name, loaded }), { of: name }),
+      state === "loaded" && !known?.abilities?.speech && !known?.abilities?.vectors && benchButton(name),
       kept?.from === "mesh-node" && button("Delete", deleting, { of: name }),
     ),
   ];
@@ -119,6 +121,7 @@ export function show() {
   return [
     head("h1", "Models", button("Add a file", addFile), button("Get by name", getByName)),
     catalog.downloadList(catalog.ownDownloads(), catalog.here()),
+    make("div", {}, [catalog.gpuWarning()]),
     together.summary(),
     section("On this computer", ownModels(), catalog.fit.fault ?? "No models yet."),
     make("div", {}, [!isAlone && section("On other computers", otherModels(), none)]),

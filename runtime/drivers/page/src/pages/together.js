@@ -73,14 +73,20 @@ function askConsent(model, pool, next) {
  * @param {string} model Its name, or its repository.
  * @param {number} bytes Its size; Infinity if only the node's own plan counts.
  * @param {() => unknown} [next] Downloads it.
+ * @param {boolean} [isSecond] Whether there is a better way.
  * @returns {Element | undefined}
  */
-export function offer(model, bytes, next) {
+export function offer(model, bytes, next, isSecond) {
   const pool = together()?.pools.find((it) => it.holds >= bytes || it.models.includes(model));
   if (!pool || isAgreed(model)) return undefined;
   const names = list.format(pool.computers.map(({ name }) => name));
   const text = `Run it together with ${names}`;
-  return button(text, () => askConsent(model, pool, next), { class: "main offer" });
+  const start = async () => {
+    // Only the model's header says whether it can be split.
+    if (next) await question("can_split", { repository: model });
+    askConsent(model, pool, next);
+  };
+  return button(text, start, { class: isSecond ? "offer" : "main offer" });
 }
 
 /**

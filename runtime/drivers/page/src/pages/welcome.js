@@ -79,7 +79,8 @@ export function show() {
     form ??= nameForm();
     return [make("h1", { text: "Welcome to mesh-node" }), note(about, ""), form, skip];
   }
-  const all = catalog.suggestions();
+  const { advised } = catalog.here();
+  const all = advised ?? catalog.suggestions().slice(0, 1);
   const fitting = all.filter((it) => it.best || it === all[0]).toReversed();
   const found = ownModels();
   return [
@@ -92,6 +93,10 @@ export function show() {
       found ? [make("h2", { text: "Use a model that is already here" }), found] : [],
     ),
     make("h2", { text: "Download a model" }),
+    make("div", {}, [
+      catalog.gpuWarning(),
+      !advised && note("Testing this computer’s speed, to recommend a model…"),
+    ]),
     catalog.suggestionCards(fitting, catalog.here()),
     make("p", {}, [make("a", { href: "#/models", text: "Search for another model" })]),
     make("h2", { text: "Or join a network" }),

@@ -317,6 +317,7 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
         ("POST", "/api/restore", ""),
         ("POST", "/api/leave", "{}"),
         ("GET", "/api/downloads", ""),
+        ("POST", "/api/bench", "{}"),
         ("POST", "/api/tasks", r#"{"task":"rules"}"#),
         ("POST", "/api/phone", r#"{"minutes":1}"#),
         ("GET", "/console/v1/models", ""),

@@ -1,5 +1,7 @@
 //! By limits of resources, Landlock and a filter of system calls.
 
+mod drivers;
+
 use landlock::{
     ABI, Access, AccessFs, Ruleset, RulesetAttr, RulesetCreatedAttr, RulesetError, RulesetStatus,
     path_beneath_rules,
@@ -15,6 +17,7 @@ use seccompiler::{
     SeccompRule,
 };
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 pub(super) fn follow_parent() -> rustix::io::Result<()> {
@@ -51,7 +54,12 @@ pub(super) fn enter(setup: &Setup) -> Result<Confinement, String> {
         setrlimit(resource, Rlimit { current, maximum })
             .map_err(|error| format!("could not set a limit: {error}"))?;
     }
-    confine(setup)
+    let threads = std::fs::read_dir("/proc/self/task").map_or(1, Iterator::count);
+    let mut found = confine(setup)?;
+    if threads > 1 {
+        found.lacks("some of its threads started before the sandbox, and are outside it");
+    }
+    Ok(found)
 }
 
 /// Applies the rules to this thread and those that it starts.
@@ -78,8 +86,11 @@ fn confine(setup: &Setup) -> Result<Confinement, String> {
 }
 
 fn confine_files(setup: &Setup) -> Result<RulesetStatus, RulesetError> {
-    let readable = setup.files.iter().map(|file| &**file).chain(MACHINE);
     let gpu = !setup.gpus.is_empty();
+    let readable = setup.files.iter().map(|file| &**file).chain(MACHINE);
+    let readable = (readable.map(PathBuf::from))
+        .chain(crate::native::backends_folder())
+        .chain(gpu.then(drivers::places).into_iter().flatten());
     let libraries = if gpu { GPU_READABLE } else { &[] };
     let devices = if gpu { GPU_WRITABLE } else { &[] };
     let threads = if gpu { THREADS } else { &[] };
@@ -168,7 +179,8 @@ const GPU_READABLE: &[&str] = &[
     "/lib64",
     "/etc",
     "/opt",
-    // The paths of NixOS.
+    // The paths of Guix and NixOS.
+    "/gnu/store",
     "/nix/store",
     "/run/opengl-driver",
 ];

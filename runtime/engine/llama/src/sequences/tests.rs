@@ -181,7 +181,7 @@ fn places(tokens: &[i32], slot: usize, from: usize) -> Vec<Place> {
         token,
         slot,
         position,
-        wanted: true,
+        wanted: position + 1 == from + tokens.len(),
     };
     (from..).zip(tokens).map(place).collect()
 }

@@ -97,7 +97,7 @@ pub(crate) fn model(path: &Path) -> ModelSetup {
         spare: 0,
         state_cache: 1 << 24,
         purpose: models::ipc::protocol::Purpose::Generate,
-        head_lengths: (0, 0),
+        heads: models::gguf::Heads::default(),
         speculation: Speculation::Always,
         snapshots: 0,
         draft: None,

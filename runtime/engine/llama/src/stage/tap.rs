@@ -40,11 +40,10 @@ struct Flow {
 
 impl Tap {
     /// A tap for the context that is made with the returned parameters. It reads the result of this
-    /// layer, if any, and a batch has logits for at most so many tokens, or for all with 0.
+    /// layer, if any.
     pub(crate) fn install(
         params: LlamaContextParams,
         layer: Option<u32>,
-        outputs: u32,
         is_interleaved: bool,
     ) -> (&'static Self, LlamaContextParams) {
         let tap: &'static Self = Box::leak(Box::new(Self {
@@ -56,7 +55,6 @@ impl Tap {
         let mut raw: sys::llama_context_params = unsafe { std::mem::transmute(params) };
         raw.cb_eval = Some(on_node);
         raw.cb_eval_user_data = ptr::from_ref(tap).cast_mut().cast();
-        raw.n_outputs_max = outputs;
         // SAFETY: as above. The tap lives as long as the process, and may be used by all threads.
         (tap, unsafe {
             std::mem::transmute::<sys::llama_context_params, LlamaContextParams>(raw)

@@ -160,8 +160,8 @@ async fn what_is_no_frame_ends_the_process_and_the_drivers_incarnation() {
 async fn a_step_that_is_answered_for_other_jobs_ends_the_drivers_incarnation() {
     // The child reads its model and reports its place. Its answer to a step names no job.
     let script = r"read='dd bs=65536 count=1 of=/dev/null'
-        $read; printf '\020\000\000\000\001\000\144\144\000\000\000\000\001\000\000\000'
-        printf '\000\000\000\000'
+        $read; printf '\021\000\000\000\001\000\144\144\000\000\000\000\000\001\000\000'
+        printf '\000\000\000\000\000'
         $read; sleep 1; printf '\003\000\000\000\003\004\000'; sleep 60";
     let (home, config) = config("tiny", |config| run_script(script, config));
     let mut world = World::attached(home, config).await;

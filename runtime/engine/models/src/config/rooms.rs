@@ -1,7 +1,9 @@
 //! How a model spends its memory: on context, on the precision of its cache, and on speculative
 //! decoding.
 
-use super::{CELLS_PER_REQUEST, CONTEXT_LEAST, CONTEXT_USUAL, LlamaConfig, SHARED_MAX, own_cells};
+use super::{
+    CELLS_PER_REQUEST, CHUNK_MAX, CONTEXT_LEAST, CONTEXT_USUAL, LlamaConfig, SHARED_MAX, own_cells,
+};
 use crate::files::ModelFile;
 use crate::gguf::{Cache, CacheType, Sequences};
 use crate::ipc::protocol::{Placed, Purpose};
@@ -32,6 +34,8 @@ pub struct Room {
     pub context: u32,
     /// The tokens of all requests together.
     pub cells: u32,
+    /// The tokens of one request that it keeps on GPUs that are too small: layers give way first.
+    pub floor: u32,
     /// How keys and values are stored.
     pub cache_type: CacheType,
     /// Whether speculative decoding has memory.
@@ -77,26 +81,31 @@ impl Rooms {
     ) -> Result<T, String> {
         let mut best = Err("there is not enough memory for the model".to_owned());
         let is_enough = |it: &Tried<T>, context: u32| it.is_whole && it.context >= context;
+        // Whether an earlier type has a long context, with layers on the processor.
+        let mut is_long = false;
         for rooms in self
             .all
             .chunk_by(|one, next| one.cache_type == next.cache_type)
         {
-            let mut context = 0;
+            let (mut context, mut is_whole) = (0, false);
             let mut guessing = None;
             for room in rooms {
                 match attempt(*room) {
                     Ok(it) if is_enough(&it, self.long.max(self.least)) && guessing.is_none() => {
                         return Ok(it.result);
                     }
+                    // Fewer bits are then only worth it if they bring all layers to the GPUs.
+                    Ok(_) if is_long => {}
                     Ok(it) if room.speculates && is_enough(&it, self.least) => guessing = Some(it),
-                    Ok(it) => (context, best) = (it.context, Ok(it.result)),
+                    Ok(it) => (context, is_whole, best) = (it.context, it.is_whole, Ok(it.result)),
                     Err(why) => best = best.or(Err(why)),
                 }
             }
             if let Some(it) = guessing {
-                (context, best) = (context.max(it.context), Ok(it.result));
+                (context, is_whole, best) = (context.max(it.context), true, Ok(it.result));
             }
-            if context >= self.long && best.is_ok() {
+            is_long |= context >= self.long && best.is_ok();
+            if is_long && is_whole {
                 break;
             }
         }
@@ -166,6 +175,7 @@ impl LlamaConfig {
         let mut room = Room {
             context: longest,
             cells: 0,
+            floor: longest,
             cache_type,
             speculates,
         };
@@ -181,6 +191,7 @@ impl LlamaConfig {
             shared = shared.min(self.affordable(model, &cache, SHARED_MAX));
         }
         room.cells = shared.min(affordable).max(room.context);
+        room.floor = self.floor(model, room).min(room.context);
         (room, room.cells <= affordable)
     }
 
@@ -199,16 +210,24 @@ impl LlamaConfig {
     pub(super) fn usual_layout(&self, model: &ModelFile) -> Cache {
         let is_forced = self.speculation(model) == Speculation::Always;
         let snapshots = Self::snapshots(model) * u32::from(is_forced);
-        (model.header.cache).with(self.cache_types(model)[0], snapshots)
+        self.cache_of(model)
+            .with(self.cache_types(model)[0], snapshots)
+    }
+
+    fn cache_of(&self, model: &ModelFile) -> Cache {
+        Cache {
+            extra_batch: self.batch(model).saturating_sub(CHUNK_MAX),
+            ..model.header.cache
+        }
     }
 
     pub(super) fn forced_draft_bytes(&self, model: &ModelFile) -> u64 {
         self.draft_bytes(model) * u64::from(self.speculation(model) == Speculation::Always)
     }
 
-    fn layout(&self, model: &ModelFile, room: Room) -> Cache {
+    pub(super) fn layout(&self, model: &ModelFile, room: Room) -> Cache {
         let snapshots = Self::snapshots(model) * u32::from(room.speculates);
-        model.header.cache.with(room.cache_type, snapshots)
+        self.cache_of(model).with(room.cache_type, snapshots)
     }
 
     /// When a model guesses. It never does where that would change results, or cannot be undone.

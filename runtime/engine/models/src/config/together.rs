@@ -3,7 +3,7 @@
 use super::{LlamaConfig, Rooms, own_cells, running, sum};
 use crate::files::ModelFile;
 use messages::ModelId;
-use messages::memory::{Budget, COMPUTING, Footprint, MemoryKind};
+use messages::memory::{Budget, Footprint, MemoryKind};
 
 /// Tokens with which a chat about a document goes well.
 pub const CONTEXT_USUAL: u32 = 8_192;
@@ -124,7 +124,7 @@ impl LlamaConfig {
         running.saturating_add(if self.uses_main_memory() {
             running / 3
         } else {
-            model.bytes().min(COMPUTING)
+            model.bytes().min(self.computing(model))
         })
     }
 

@@ -25,6 +25,16 @@ impl Draft {
         draft.map_err(|why| format!("{reference}: {why}"))
     }
 
+    /// One that is no file yet, to plan with.
+    #[must_use]
+    pub fn planned(header: Header, bytes: u64) -> Self {
+        Self {
+            path: PathBuf::new(),
+            bytes,
+            header: Box::new(header),
+        }
+    }
+
     /// The MTP file beside a model's files, or in a folder `MTP` there. As with a projector, a
     /// model of several files may have it one folder further up.
     pub(super) fn beside(files: &[PathBuf], header: &Header) -> Option<Self> {

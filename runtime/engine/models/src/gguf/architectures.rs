@@ -1,6 +1,9 @@
 //! The architectures that can be split. A test computes each of them in stages and as a whole,
 //! and demands identical logits.
 
+use super::facts::Facts;
+use super::layout::MTP_LAYERS;
+
 /// What a cut must know of an architecture.
 #[derive(Clone, Copy, Debug)]
 pub struct Architecture {
@@ -51,7 +54,7 @@ const fn hybrid(name: &'static str) -> Architecture {
 }
 
 /// The architectures that can be split.
-pub const ARCHITECTURES: [Architecture; 22] = [
+pub const ARCHITECTURES: [Architecture; 23] = [
     hybrid("qwen35"),
     hybrid("qwen35moe"),
     Architecture {
@@ -62,6 +65,10 @@ pub const ARCHITECTURES: [Architecture; 22] = [
     Architecture {
         needs_v2: true,
         ..plain("deepseek2")
+    },
+    Architecture {
+        needs_v2: true,
+        ..plain("granitemoe")
     },
     plain("llama"),
     plain("mistral3"),
@@ -94,8 +101,11 @@ pub const ARCHITECTURES: [Architecture; 22] = [
     },
 ];
 
-/// The architecture of this name, for a model with so many layers.
-pub(super) fn find(name: &str, layers: u32) -> Result<Architecture, String> {
+/// The architecture of a model with these keys and its layers without those for MTP, or why it
+/// cannot be split.
+pub(super) fn find(facts: &Facts, name: &str) -> Result<(Architecture, u32), String> {
+    let number = |key: &str| facts.number(&format!("{name}.{key}")).unwrap_or(0);
+    let layers = number("block_count").saturating_sub(number(MTP_LAYERS));
     let Some(found) = ARCHITECTURES.iter().find(|known| known.name == name) else {
         return Err(format!(
             "models with the {name} architecture cannot be split yet"
@@ -106,8 +116,27 @@ pub(super) fn find(name: &str, layers: u32) -> Result<Architecture, String> {
             "llama.cpp cannot split a {name} model with {layers} layers"
         ));
     }
-    Ok(*found)
+    match UNSPLIT.iter().find(|(key, _)| number(key) > 0) {
+        Some((_, why)) => Err((*why).to_owned()),
+        None => Ok((*found, layers)),
+    }
 }
+
+/// Keys of models in which more than one row passes between layers, each with its reason.
+const UNSPLIT: [(&str, &str); 3] = [
+    (
+        "n_deepstack_layers",
+        "its pictures enter several layers, and llama.cpp needs those in one place",
+    ),
+    (
+        "embedding_length_per_layer_input",
+        "each layer has embeddings of its own, and llama.cpp needs those in one place",
+    ),
+    (
+        "attention.shared_kv_layers",
+        "its layers share their caches, so llama.cpp needs them in one place",
+    ),
+];
 
 /// llama.cpp takes a `deepseek2` for a variant without compressed queries if it has so many layers.
 pub(super) fn lite_sizes(vocabulary: u64) -> Vec<u32> {

@@ -22,6 +22,8 @@ pub struct Cache {
     pub quantizes: bool,
     /// Bytes for each token in the layers that predict further tokens (MTP), if they can be used.
     pub head_bytes_per_token: u64,
+    /// Tokens by which a batch exceeds the usual one. A sliding window has room for a batch.
+    pub extra_batch: u32,
 }
 
 /// How keys and values are stored.
@@ -124,7 +126,9 @@ impl Cache {
     /// The cells of a layer with a sliding window: each sequence's window, and a batch.
     fn window_cells(&self, Sequences { count, is_unified }: Sequences) -> u64 {
         let (window, count) = (u64::from(self.window), u64::from(count));
-        let padded = |cells: u64| (cells + BATCH).next_multiple_of(CELLS_PADDING);
+        let padded = |cells: u64| {
+            (cells + BATCH + u64::from(self.extra_batch)).next_multiple_of(CELLS_PADDING)
+        };
         match is_unified {
             true => padded(window * count),
             false => padded(window).saturating_mul(count),

@@ -1,6 +1,7 @@
 //! Reads a file from its beginning, and never past its end; and its key-value pairs.
 
 use super::cache::{Cache, LAYERS_MAX};
+use super::layout::EMBEDDING_SCALE;
 use super::summary::{INFILL_KEYS, INFILL_TOKENS, Summary, quantization, sampling_parameter};
 use super::{DOWNLOAD_AGAIN, GgufError, Header, Shape, Split, damaged, unsupported};
 use messages::preset::Values;
@@ -177,6 +178,7 @@ impl Facts {
                 self.per_layer.extend(entries.map(|it| (key.clone(), it)));
                 largest
             }
+            F32 if key.ends_with(EMBEDDING_SCALE) => Some(source.u32()?),
             _ => read_value(kind, &key, TEXT_BYTES_MAX, source)?,
         };
         self.numbers.extend(number.map(|number| (key, number)));
@@ -256,15 +258,32 @@ impl Facts {
             basename: text("general.basename"),
             finetune: text("general.finetune"),
             chat_template: text("tokenizer.chat_template"),
-            summary: self.summary(),
+            summary: self.summary(&architecture),
             architecture,
         })
     }
 
-    fn summary(&self) -> Summary {
+    fn summary(&self, architecture: &str) -> Summary {
+        let number = |key: &str| self.number(&format!("{architecture}.{key}")).map(u64::from);
+        let experts = number("expert_count");
+        let dense_layers = number("leading_dense_block_count").unwrap_or(0);
+        let sizes = [
+            experts,
+            number("block_count").map(|all| all.saturating_sub(dense_layers)),
+            number("embedding_length"),
+            number("expert_feed_forward_length").or_else(|| number("feed_forward_length")),
+        ];
         let has_key = INFILL_KEYS.iter().any(|key| self.number(key).is_some());
         Summary {
             parameters: 0,
+            table_parameters: 0,
+            // An expert has three matrices.
+            expert_parameters: sizes
+                .into_iter()
+                .map(Option::unwrap_or_default)
+                .fold(3, u64::saturating_mul),
+            is_mixture: experts > Some(1),
+            split_obstacle: super::architectures::find(self, architecture).err(),
             quantization: self.number("general.file_type").and_then(quantization),
             infills: has_key || self.has_infill_token,
             sampling: self.sampling.clone(),

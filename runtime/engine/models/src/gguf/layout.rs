@@ -5,6 +5,7 @@ use super::facts::Facts;
 use super::view::Piece;
 use super::{Header, Parsed, Sample, block_of};
 use messages::splitter::{Costs, Layer};
+use messages::wire::stage::ANNOUNCED_ARCHITECTURES;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read, Seek, SeekFrom};
@@ -60,8 +61,8 @@ pub struct Table {
     pub rows: u32,
     /// The length of a row.
     pub row_bytes: usize,
-    /// Whether each number is multiplied by the root of the width.
-    pub scales: bool,
+    /// The bits of the `f32` by which each number is multiplied.
+    pub scale_bits: u32,
 }
 
 impl Layout {
@@ -82,11 +83,10 @@ impl Layout {
         }
         let Parsed { facts, pairs, .. } = first.ok_or("it has no file")?;
         let header = facts.header(tensors.len()).map_err(text)?;
-        let heads = facts.number(&format!("{}.{MTP_LAYERS}", header.architecture));
-        let layers = header.shape.block_count.saturating_sub(heads.unwrap_or(0));
+        let (architecture, layers) = architectures::find(&facts, &header.architecture)?;
         let mut layout = Self {
             layers,
-            architecture: architectures::find(&header.architecture, layers)?,
+            architecture,
             header,
             pairs,
             by_layer: BTreeMap::new(),
@@ -104,8 +104,6 @@ impl Layout {
         let is_table = |it: &Tensor| it.shape.len() == 2 && it.shape[0] == u64::from(self.width());
         if self.header.embeds() != Ok(false) {
             Err("only models that write text can be split")
-        } else if let Some((_, why)) = UNSPLIT.iter().find(|it| self.number(it.0) > Some(0)) {
-            Err(why)
         } else if !(1..=LAYERS_MAX).contains(&shape.block_count)
             || self.layers == 0
             || !(1..=WIDTH_MAX).contains(&self.width())
@@ -171,6 +169,14 @@ impl Layout {
     /// Whether helpers of version 1 cannot read it.
     pub const fn needs_v2(&self) -> bool {
         self.architecture.needs_v2 || self.layers < self.header.shape.block_count
+    }
+
+    /// Its architecture, if only helpers that announce it can compute it.
+    pub fn needs_announced(&self) -> Option<String> {
+        let name = self.architecture.name;
+        ANNOUNCED_ARCHITECTURES
+            .contains(&name)
+            .then(|| name.to_owned())
     }
 
     /// The number of layers after which their kinds repeat, and the window of each.
@@ -278,8 +284,16 @@ impl Layout {
             kind,
             rows,
             row_bytes: usize::try_from(row_bytes).ok()?,
-            scales: self.architecture.scales,
+            scale_bits: self.embedding_scale().to_bits(),
         })
+    }
+
+    fn embedding_scale(&self) -> f32 {
+        match self.number(EMBEDDING_SCALE).map(f32::from_bits) {
+            _ if self.architecture.scales => (self.width() as f32).sqrt(),
+            Some(stated) if self.architecture.name == "granitemoe" && stated != 0.0 => stated,
+            Some(_) | None => 1.0,
+        }
     }
 }
 
@@ -292,23 +306,10 @@ pub(super) const OUTPUT: &str = "output.weight";
 /// The keys that describe a [`Table`].
 pub(super) const TABLE_KIND: &str = "mesh.table.type";
 pub(super) const TABLE_ROWS: &str = "mesh.table.rows";
+/// The key of a fraction, whose bits are kept as a number.
+pub(super) const EMBEDDING_SCALE: &str = "embedding_scale";
 const PATTERN: &str = "attention.sliding_window_pattern";
 pub(super) const MTP_LAYERS: &str = "nextn_predict_layers";
-/// Keys of models in which more than one row passes between layers, each with its reason.
-const UNSPLIT: [(&str, &str); 3] = [
-    (
-        "n_deepstack_layers",
-        "its pictures enter several layers, and llama.cpp needs those in one place",
-    ),
-    (
-        "embedding_length_per_layer_input",
-        "each layer has embeddings of its own, and llama.cpp needs those in one place",
-    ),
-    (
-        "attention.shared_kv_layers",
-        "its layers share their caches, so llama.cpp needs them in one place",
-    ),
-];
 /// The bytes before the elements of an array: its type, theirs, and their number.
 const ARRAY_HEAD: usize = 16;
 /// llama.cpp's own limit.

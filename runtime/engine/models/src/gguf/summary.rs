@@ -7,6 +7,14 @@ use messages::preset::{Parameter, Values};
 pub struct Summary {
     /// The number of weights.
     pub parameters: u64,
+    /// Those of them that are only looked up, by a token's id. They stay in main memory.
+    pub table_parameters: u64,
+    /// About those of them that are in experts.
+    pub expert_parameters: u64,
+    /// Whether it is a mixture of experts, of which each token uses a few.
+    pub is_mixture: bool,
+    /// Why its keys rule out a split over several computers, if they do.
+    pub split_obstacle: Option<String>,
     /// `general.file_type` by its name: `Q4_K_M`.
     pub quantization: Option<&'static str>,
     /// Whether its vocabulary has a token that begins the code before a gap.

@@ -239,6 +239,7 @@ fn only_the_first_part_of_a_split_model_describes_it() {
         summary: Summary {
             sampling: messages::preset::Values::default(),
             parameters: 0,
+            table_parameters: 0,
             ..whole.summary.clone()
         },
         tensors: 0,
@@ -429,4 +430,21 @@ fn tokens_for_a_gap_in_code_are_found_by_their_key_or_their_name() {
     assert!(infills("tokenizer.ggml.tokens", tokens("<fim_prefix>")));
     assert!(!infills("tokenizer.ggml.tokens", tokens("<fim>")));
     assert!(infills("tokenizer.ggml.fim_pre_token_id", Value::U32(3)));
+}
+
+#[test]
+fn the_heads_that_share_a_key_are_counted() {
+    for (name, head_count, head_count_kv, group) in [
+        ("latent attention", 20, Some(1), 20),
+        ("grouped", 16, Some(2), 8),
+        ("each has its own", 12, None, 1),
+        ("recurrent", 0, Some(0), 1),
+    ] {
+        let shape = Shape {
+            head_count,
+            head_count_kv,
+            ..Shape::default()
+        };
+        assert_eq!(shape.heads().group, group, "{name}");
+    }
 }

@@ -7,9 +7,11 @@ use crate::ipc::protocol::{FRAME_BYTES_MAX, FromChild, ToChild, decode, encode, 
 use messages::Label;
 use messages::limits::NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
-use std::io::{PipeReader, Read, Write, pipe};
+use std::io::{BufRead, BufReader, PipeReader, Read, Write, pipe};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -130,6 +132,9 @@ fn running<'a>(
 pub fn environment(allowed: &[(String, String)], cache: Option<&Path>) -> Vec<(String, String)> {
     let mut all = allowed.to_vec();
     let Some(cache) = cache else {
+        // An engine without GPUs must not depend on their drivers. Linux' sandbox sees to that.
+        let without = WITHOUT_GPUS.iter().filter(|_| !cfg!(target_os = "linux"));
+        all.extend(without.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
         return all;
     };
     if let Err(error) = std::fs::create_dir_all(cache) {
@@ -167,13 +172,43 @@ pub fn named_devices(
     command: &[String],
     environment: &[(String, String)],
 ) -> Result<Vec<(Device, bool)>, String> {
-    let answer = ask(command, environment, &[ToChild::List]).and_then(|answer| {
+    let list = |wait| ask_within(command, environment, &[ToChild::List], wait);
+    // Downloads and split models ask too, and should not each wait minutes for a driver that hangs.
+    static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+    let waits = if HAS_FAILED.load(Relaxed) {
+        &[ANSWER_WAIT][..]
+    } else {
+        &LIST_WAITS
+    };
+    let answer = patiently(waits, RETRY_PAUSE, list);
+    HAS_FAILED.store(answer.is_err(), Relaxed);
+    let answer = answer.and_then(|answer| {
         let FromChild::Devices(devices) = answer else {
             return Err("it sent an unexpected reply".to_owned());
         };
         Ok(devices.into_vec())
     });
     answer.map_err(|why| format!("llama.cpp could not list the devices: {why}"))
+}
+
+/// Makes an attempt with each of these waits, until one succeeds.
+fn patiently<T>(
+    waits: &[Duration],
+    pause: Duration,
+    mut attempt: impl FnMut(Duration) -> Result<T, String>,
+) -> Result<T, String> {
+    let mut last = None;
+    for wait in waits {
+        if let Some(why) = &last {
+            tracing::warn!("asking the graphics driver again: {why}");
+            std::thread::sleep(pause);
+        }
+        match attempt(*wait) {
+            Ok(answer) => return Ok(answer),
+            Err(why) => last = Some(why),
+        }
+    }
+    Err(last.unwrap_or_default())
 }
 
 /// Asks what keeps an engine's process from harm here. That process drops its privileges for it.
@@ -235,24 +270,51 @@ fn ask(
     environment: &[(String, String)],
     question: &[ToChild],
 ) -> Result<FromChild, String> {
+    ask_within(command, environment, question, ANSWER_WAIT)
+}
+
+fn ask_within(
+    command: &[String],
+    environment: &[(String, String)],
+    question: &[ToChild],
+    wait: Duration,
+) -> Result<FromChild, String> {
     let (mut child, lines) = spawn(command, environment)?;
     let (sender, answer) = mpsc::channel();
     let answer = std::thread::scope(|scope| {
         scope.spawn(|| sender.send(exchange(&lines.pipes, question)));
-        answer.recv_timeout(ANSWER_WAIT).unwrap_or_else(|_| {
+        let (soon, later) = (wait.min(ANSWER_WAIT), wait.saturating_sub(ANSWER_WAIT));
+        let answer = answer.recv_timeout(soon).or_else(|_| {
+            if !later.is_zero() {
+                tracing::warn!(
+                    "waiting up to {} s more for the graphics driver",
+                    later.as_secs()
+                );
+            }
+            answer.recv_timeout(later)
+        });
+        answer.unwrap_or_else(|_| {
             // Its end wakes the thread.
             let _ = child.kill();
             Err("it took too long".to_owned())
         })
     });
     let ended = leave(&mut child);
-    answer.map_err(|why| {
-        let mut text = String::new();
-        // Without a log, only the exit status is known.
-        let _ = lines.log.take(LOG_BYTES_MAX).read_to_string(&mut text);
-        let last = text.lines().last().unwrap_or_default();
-        format!("{why}; it {ended}: {last}")
-    })
+    answer.map_err(|why| format!("{why}; it {ended}: {}", last_line(lines.log)))
+}
+
+/// Reads a process's log to its end, and returns the last line.
+pub fn last_line(log: impl Read) -> String {
+    let (mut log, mut last) = (BufReader::new(log), String::new());
+    loop {
+        let mut line = Vec::new();
+        match (&mut log).take(LINE_BYTES_MAX).read_until(b'\n', &mut line) {
+            Ok(1..) => String::from_utf8_lossy(line.trim_ascii())
+                .as_ref()
+                .clone_into(&mut last),
+            Ok(0) | Err(_) => return last,
+        }
+    }
 }
 
 fn exchange(mut pipes: &Pipes, question: &[ToChild]) -> Result<FromChild, String> {
@@ -317,6 +379,11 @@ impl Ending {
     }
 }
 
+/// What keeps Vulkan's loader and Metal from starting a driver.
+const WITHOUT_GPUS: [(&str, &str); 2] = [
+    ("VK_LOADER_DRIVERS_DISABLE", "*"),
+    ("GGML_METAL_DEVICES", "0"),
+];
 /// Where drivers keep compiled programs.
 const CACHE_FOLDERS: [&str; 3] = [
     "XDG_CACHE_HOME",
@@ -341,14 +408,39 @@ const OWN_GROUP: u32 = 0x200 | 0x0800_0000;
 /// This process's program, also where its file has been replaced.
 const OWN: &str = "/proc/self/exe";
 const REPLACED: &str = "another version of mesh-node has been installed. Restart mesh-node";
-/// The first use of a GPU after the machine's start takes seconds, and more with eight of them.
+/// A large document takes seconds.
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
-/// Only the last line is shown.
-const LOG_BYTES_MAX: u64 = 64 * 1024;
+/// The first query of the GPUs can take minutes: a virus scanner reads the libraries, or Metal
+/// compiles its shaders. Both keep their results, so a second attempt needs less.
+const LIST_WAITS: [Duration; 2] = [Duration::from_secs(120), Duration::from_secs(60)];
+/// A driver may still be starting when a user logs in.
+const RETRY_PAUSE: Duration = Duration::from_secs(if cfg!(feature = "gpu") { 5 } else { 0 });
+/// Of a longer line, only the end is shown.
+const LINE_BYTES_MAX: u64 = 4_096;
 
 #[cfg(test)]
 mod tests {
-    use super::{OWN, REPLACED, running};
+    use super::{LIST_WAITS, OWN, REPLACED, patiently, running};
+
+    #[test]
+    fn a_slow_driver_is_waited_for_and_a_failed_one_is_asked_again() {
+        // The seconds that each attempt needs; nothing for a crash.
+        for (needs, expected) in [
+            ([Some(1), None], Ok(0)),
+            ([Some(100), None], Ok(0)),
+            ([None, Some(1)], Ok(1)),
+            ([Some(150), Some(40)], Ok(1)),
+            ([None, Some(999)], Err("no".to_owned())),
+        ] {
+            let mut attempts = needs.into_iter().enumerate();
+            let found = patiently(&LIST_WAITS, std::time::Duration::ZERO, |wait| {
+                let (at, needs) = attempts.next().unwrap();
+                let is_in_time = needs.is_some_and(|it| it <= wait.as_secs());
+                is_in_time.then_some(at).ok_or_else(|| "no".to_owned())
+            });
+            assert_eq!(found, expected, "{needs:?}");
+        }
+    }
 
     #[test]
     fn on_windows_drivers_find_their_caches_and_no_secret_is_passed() {

@@ -6,7 +6,8 @@
 #![expect(missing_docs, reason = "the comment on a frame describes its fields")]
 
 use crate::config::{Room, Rooms, Run};
-use crate::gguf::{CacheType, Table, View};
+use crate::gguf::{CacheType, Heads, Table, View};
+use crate::ipc::bench;
 use crate::ipc::process::Device;
 use crate::kernels::{KernelSet, KernelSetup, Timing};
 use crate::plan::Speculation;
@@ -52,6 +53,8 @@ pub enum ToChild {
     State(Bytes),
     /// The last frame: end all jobs, and send the states of conversations.
     Export,
+    /// The first frame, instead of Load: measure this model, and end.
+    Bench(Box<(Setup, ModelSetup)>, bench::Task),
 }
 
 /// What decides whether a conversation is of use to a prompt.
@@ -129,8 +132,7 @@ pub struct ModelSetup {
     pub projector: Option<String>,
     /// The file with which it tells speakers apart.
     pub speakers: Option<String>,
-    /// The numbers in one head's key, and in its value.
-    pub head_lengths: (u32, u32),
+    pub heads: Heads,
     pub speculation: Speculation,
     /// The earlier recurrent states that it keeps if it guesses.
     pub snapshots: u32,
@@ -264,6 +266,8 @@ pub enum FromChild {
     Exported,
     /// So many tokens were guessed since it started, and so many of those were right.
     Guessed { all: u64, right: u64 },
+    /// A part of the answer to Bench.
+    Bench(bench::Event),
 }
 
 /// A frame with its length before it.

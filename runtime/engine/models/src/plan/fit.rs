@@ -1,8 +1,8 @@
 //! How well a model would fit a machine, by the plan that its engine would get.
 
-use super::{Capacity, LlamaSettings, one_too_many};
+use super::{Capacity, LlamaSettings, for_names, gpus_of, one_too_many};
 use crate::gguf::Header;
-use crate::{CONTEXT_USUAL, LlamaConfig, ModelFile};
+use crate::{LlamaConfig, ModelFile};
 use messages::DeviceId;
 
 /// How well this computer can serve a model.
@@ -46,32 +46,40 @@ impl Capacity {
     /// How well this machine can serve a model with this header and `length` bytes of files. Pure.
     #[must_use]
     pub fn fit(&self, header: &Header, length: u64, settings: &LlamaSettings) -> Fit {
-        let model = ModelFile::planned(header.clone(), length);
-        let mut config = LlamaConfig::new(DeviceId(0), vec![model], Vec::new());
-        if settings.gpu_layers != Some(0) {
-            config.gpus = self.gpus().cloned().collect();
-        }
-        super::fit(&mut config, settings, 1, self.memory);
-        let model = &config.models[0];
-        if config.gpus.is_empty() {
-            let needed = length.saturating_add(config.cache_bytes);
-            let has_room = needed <= self.memory && one_too_many(&config, settings).is_none();
-            return Fit {
-                context: if has_room { config.context(0) } else { 0 },
-                is_on_gpu: false,
-            };
-        }
-        let all = config.total_room(self.memory);
-        let on_gpus = config.context_within(model, config.gpu_room().min(all));
-        let is_on_gpu = on_gpus >= config.longest(model).min(CONTEXT_USUAL);
-        let context = match is_on_gpu {
-            true => on_gpus,
-            // The processor computes the rest.
-            false => config.context_within(model, all),
+        self.fit_file(ModelFile::planned(header.clone(), length), settings)
+    }
+
+    /// The same for a model with its tuning, its projector and its draft model.
+    #[must_use]
+    pub fn fit_file(&self, model: ModelFile, settings: &LlamaSettings) -> Fit {
+        let settings = &for_names(settings, std::slice::from_ref(&model));
+        let config = self.engine_for(model, settings);
+        let (model, (room, is_on_gpu)) = (&config.models[0], config.expected(0));
+        let within = config.context_within(model, config.total_room(self.memory));
+        let context = if config.gpus.is_empty() {
+            let needed = model.bytes().saturating_add(config.cache_bytes);
+            room.context * u32::from(needed <= self.memory)
+        } else if config.uses_main_memory() {
+            room.context.min(within)
+        } else {
+            room.context * u32::from(is_on_gpu || within >= room.floor)
         };
+        let context = context * u32::from(one_too_many(&config, settings).is_none());
         Fit {
-            context: context.min(config.context(0)),
-            is_on_gpu,
+            context,
+            is_on_gpu: is_on_gpu && context > 0,
         }
+    }
+
+    /// The engine that a model would have by itself, on all GPUs that it may use.
+    #[must_use]
+    pub fn engine_for(&self, model: ModelFile, settings: &LlamaSettings) -> LlamaConfig {
+        let settings = &for_names(settings, std::slice::from_ref(&model));
+        // A node says so when it starts, if the settings name a GPU that is not there.
+        let gpus = gpus_of(settings.models.get(&model.name), settings, self).unwrap_or_default();
+        let mut config = LlamaConfig::new(DeviceId(0), vec![model], Vec::new());
+        config.gpus = gpus.into_iter().map(|at| self.gpus[at].clone()).collect();
+        super::fit(&mut config, settings, self.cores, self.memory);
+        config
     }
 }

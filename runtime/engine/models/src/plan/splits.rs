@@ -1,7 +1,7 @@
 //! Which models are split over several computers.
 
 use super::{Found, Helpers};
-use crate::gguf::{ARCHITECTURES, Header, Sequences};
+use crate::gguf::{Header, Sequences};
 use crate::{Device, ModelFile, means};
 use messages::group::Group;
 use messages::wire::stage::Offer;
@@ -93,13 +93,19 @@ pub fn least(model: &ModelFile) -> u64 {
     model.bytes().saturating_add(caches)
 }
 
-/// Whether models with this header can be split, as far as their architecture tells.
+/// Whether models with this header can be split.
 #[must_use]
 pub fn can_split(header: &Header) -> bool {
-    let is_known = ARCHITECTURES
-        .iter()
-        .any(|it| it.name == header.architecture);
-    is_known && header.embeds() == Ok(false)
+    why_unsplittable(header).is_none()
+}
+
+/// Why they cannot, as a clause.
+#[must_use]
+pub fn why_unsplittable(header: &Header) -> Option<&str> {
+    match header.hears() || header.embeds() != Ok(false) {
+        true => Some("only models that write text can be split"),
+        false => header.summary.split_obstacle.as_deref(),
+    }
 }
 
 impl ModelFile {

@@ -1,7 +1,8 @@
 use super::*;
+use crate::DeviceKind;
 use messages::Label;
 
-fn gpu(n: usize, kind: DeviceKind, free: u64) -> Device {
+pub(super) fn gpu(n: usize, kind: DeviceKind, free: u64) -> Device {
     Device {
         name: Label::truncated(&format!("Vulkan{n}")),
         description: Label::truncated("a GPU"),
@@ -17,6 +18,7 @@ fn machine(gpus: Vec<Device>) -> Capacity {
         memory: 8 << 30,
         chosen: choose(&gpus, gpus.len(), &[]).unwrap(),
         gpus,
+        unused_gpu: None,
     }
 }
 

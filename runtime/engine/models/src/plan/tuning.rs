@@ -32,6 +32,8 @@ pub struct ModelTuning {
     pub speculation: Option<Speculation>,
     /// The path or the name of a small model that guesses for it.
     pub draft: Option<String>,
+    /// The maximum number of tokens that one computation reads.
+    pub batch: Option<u32>,
 }
 
 /// The type of a model's key/value cache.
@@ -118,6 +120,30 @@ impl FromStr for Kernels {
     }
 }
 
+impl Tuning {
+    /// Gives a model its settings, except for a draft model.
+    pub fn apply(&self, model: &mut ModelFile) {
+        let own = self.models.iter().find(|(key, _)| is_for(key, model));
+        let (own, all) = (own.map(|(_, own)| own), &self.all);
+        let cache_type = own.and_then(|it| it.cache_type).or(all.cache_type);
+        let speculation = own.and_then(|it| it.speculation).or(all.speculation);
+        model.cache_choice = cache_type.unwrap_or_default();
+        model.speculation = speculation.unwrap_or_default();
+        model.batch = own.and_then(|it| it.batch).or(all.batch);
+    }
+
+    /// The same with its draft model. `is_largest`: among those that are served at the start.
+    pub fn apply_with_draft(&self, model: &mut ModelFile, is_largest: bool, home: &Path) {
+        self.apply(model);
+        let mut own = self.models.iter().filter(|(key, _)| is_for(key, model));
+        let own = own.find_map(|(_, own)| own.draft.as_ref());
+        let named = own.or_else(|| self.all.draft.as_ref().filter(|_| is_largest));
+        if let Some(Ok(draft)) = named.map(|it| Draft::named(it, home)) {
+            model.draft = Some(draft);
+        }
+    }
+}
+
 /// The user's tuning, with the files of its draft models.
 #[derive(Debug)]
 pub struct Tuner {
@@ -147,16 +173,7 @@ impl Tuner {
     /// Gives each model its settings.
     pub fn apply(&self, found: &mut Found) {
         for model in &mut found.models {
-            let own = self
-                .tuning
-                .models
-                .iter()
-                .find(|(key, _)| is_for(key, model));
-            let (own, all) = (own.map(|(_, own)| own), &self.tuning.all);
-            let cache_type = own.and_then(|it| it.cache_type).or(all.cache_type);
-            let speculation = own.and_then(|it| it.speculation).or(all.speculation);
-            model.cache_choice = cache_type.unwrap_or_default();
-            model.speculation = speculation.unwrap_or_default();
+            self.tuning.apply(model);
             match self.drafts.iter().find(|(key, _)| is_for(key, model)) {
                 Some((_, Ok(draft))) => model.draft = Some(draft.clone()),
                 Some((_, Err(why))) => {

@@ -90,6 +90,14 @@ pub(crate) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
         ("attention.layer_norm_epsilon", 1e-5),
         ("logit_scale", 1.0),
     ];
+    let of_granite = [
+        ("embedding_scale", 12.0),
+        ("residual_scale", 0.22),
+        ("attention.scale", 0.1),
+    ];
+    let of_granite = of_granite
+        .into_iter()
+        .filter(|_| architecture == "granitemoe");
     let text = |text: &str| CString::new(text).unwrap();
     let key = |end: &str| text(&format!("{architecture}.{end}"));
     let mut random = Random(3);
@@ -103,7 +111,7 @@ pub(crate) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
         for (end, value) in numbers(architecture).iter().chain(more) {
             sys::gguf_set_val_u32(keys, key(end).as_ptr(), *value);
         }
-        for (end, value) in fractions {
+        for (end, value) in fractions.into_iter().chain(of_granite) {
             sys::gguf_set_val_f32(keys, key(end).as_ptr(), value);
         }
         let array = |end: &str, values: &[u32]| {

@@ -104,7 +104,7 @@ fn a_gpu_tries_rooms_until_one_is_good_enough() {
     assert_eq!(choose([5_000, 9_000, 9_000, 17_000], true), (Ok(2), 4));
     assert_eq!(choose([9_000, 12_000, 0, 0], true), (Ok(0), 4), "no 8 bits");
     assert_eq!(choose([4_096, 8_000, 7_000, 15_000], true), (Ok(3), 4));
-    assert_eq!(choose([40_000; 4], false), (Ok(1), 2), "layers come first");
+    assert_eq!(choose([40_000; 4], false), (Ok(1), 4), "layers come first");
     assert_eq!(choose([0; 4], true), (Err("no".to_owned()), 4));
 }
 
