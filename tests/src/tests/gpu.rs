@@ -80,7 +80,7 @@ fn a_report_names_the_gpus_features_and_compares_it_with_the_processor() {
 #[test]
 fn a_model_that_is_larger_than_the_gpu_gets_the_context_that_was_planned() {
     let home = Folder::new();
-    out(&home, &["config", "set", "llama.memory", "200MiB"]);
+    out(&home, &["config", "set", "llama.memory", "120MiB"]);
     fs::create_dir_all(home.path().join("models")).unwrap();
     fs::copy(
         super::real::file("smol.gguf"),

@@ -22,11 +22,10 @@ pub(crate) fn core_classes() -> Vec<u8> {
     let bytes = Vec::from_iter(words.into_iter().flat_map(u64::to_le_bytes));
     let (mut rest, mut classes) = (&bytes[..], Vec::new());
     // A record begins with its kind, its size, flags and the class.
-    while let [_, _, _, _, low @ 1.., high, _, _, _, class, ..]
-    | [_, _, _, _, low, high @ 1.., _, _, _, class, ..] = *rest
+    while let [_, _, _, _, low, high, _, _, _, class, ..] = *rest
+        && let size @ 1.. = usize::from(u16::from_le_bytes([low, high]))
     {
         classes.push(class);
-        let size = usize::from(u16::from_le_bytes([low, high]));
         rest = rest.get(size..).unwrap_or_default();
     }
     classes
