@@ -12,10 +12,16 @@ use std::fs;
 fn a_report_has_the_place_and_the_speeds_and_no_name() {
     let home = Folder::new();
     let file = home.path().join("Jörg’s diary.gguf");
-    fs::write(&file, MODEL).unwrap();
+    // The built-in model, with room for a second and longer context.
+    let (mut model, key) = (MODEL.to_vec(), b"llama.context_length");
+    let at = model.windows(key.len()).position(|it| it == key).unwrap() + key.len() + 4;
+    model[at..at + 4].copy_from_slice(&768_u32.to_le_bytes());
+    fs::write(&file, model).unwrap();
+    out(&home, &["config", "set", "llama.threads", "1"]);
     out(&home, &["config", "set", "llama.batch", "64"]);
     let report = json_of(&home, &["bench", file.to_str().unwrap()]);
-    let speed = &report["speeds"][0];
+    let speed = &report["speeds"][1];
+    assert_eq!(speed["context"], 768 - 32, "{report}");
     assert!(speed["reading"].as_f64() > Some(0.0) && speed["writing"].as_f64() > Some(0.0));
     assert_eq!(report["agreement"]["verdict"], "no_gpu");
     let text = report.to_string();
@@ -25,20 +31,6 @@ fn a_report_has_the_place_and_the_speeds_and_no_name() {
     );
     assert!(!text.contains("diary") && !text.contains('/'), "{text}");
     refused_with(&home, &["bench", "nothing"], "nothing");
-}
-
-#[cfg(feature = "real")]
-#[test]
-fn a_model_is_measured_at_a_short_context_and_at_the_longest_one_it_has() {
-    let home = Folder::new();
-    out(&home, &["config", "set", "llama.context", "768"]);
-    out(&home, &["config", "set", "llama.threads", "1"]);
-    let report = json_of(
-        &home,
-        &["bench", super::real::file("smol.gguf").to_str().unwrap()],
-    );
-    let context = |at: usize| report["speeds"][at]["context"].as_u64().unwrap();
-    assert!(context(0) <= 512 && context(1) == 768 - 32, "{report}");
 }
 
 #[test]
