@@ -24,3 +24,8 @@ typedef struct {
   __asm__ volatile("tilestored\t%%tmm" #from ", (%0,%1,1)" ::"r"(base), \
                    "r"((long long)(stride))                          \
                    : "memory")
+
+/* ggml's threads wait for each other in a loop. On a busy computer the thread that they wait for
+ * may have no core, so they offer theirs about every 65,000 cycles. */
+#undef _mm_pause
+#define _mm_pause() (__rdtsc() & 0xfc00 ? __builtin_ia32_pause() : (void)SwitchToThread())
