@@ -6,12 +6,12 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { startHub } from "./hub.mjs";
 import { inBrowser, look, press, run, serve } from "./nodes.mjs";
-import { go } from "./steps.mjs";
+import { expectFailed, go } from "./steps.mjs";
 
 const model = readFileSync(`${process.env.MESH_MODELS}/smol.gguf`);
 await startHub({ "org/Smol-GGUF": { files: { "Smol-Q4_1.gguf": model } } });
 
-await inBrowser(async (open) => {
+await inBrowser(async (open, faults) => {
   const nodes = { eve: await serve("eve") };
   const usual = ["--join", run("eve", "ticket", "new").trim(), "--threads", "1"];
   const small = ["--context", "2048", "--parallel", "1"];
@@ -38,7 +38,7 @@ await inBrowser(async (open) => {
   // Once Anna may manage a computer that holds the model alone, that comes first.
   const eves = await open(`${nodes.eve.management}/#/computers/${nodes.anna.node}`);
   await eves.getByRole("switch", { name: /^Let .* manage/ }).click();
-  await anna.getByRole("button", { name: /^Get it on / }).waitFor();
+  await anna.locator(".download").getByText("Get it on").waitFor();
   assert.match(await anna.locator(".download .actions").innerText(), /^Get it on [^]*together/);
   await eves.close();
   await look(anna, "offer");
@@ -72,5 +72,8 @@ await inBrowser(async (open) => {
   await press(anna, "Stop running together");
   await press(anna.getByRole("dialog"), "Stop");
   await pages[first].getByText(/helps anna/).waitFor({ state: "detached" });
+  // Each page has asked the larger computers whether it may manage them.
+  await Promise.all([anna, ...Object.values(pages)].map((page) => page.close()));
+  expectFailed(faults, /409/);
 });
 console.log("together: ok");
