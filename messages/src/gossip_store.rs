@@ -74,6 +74,9 @@ pub enum Setting {
     /// Whether this node's requests for the model `auto` may go to members. Unless it is set, they
     /// may, except in a community.
     Auto(bool),
+    /// Whether an idle member may keep up with this node's long conversations. Unless it is set,
+    /// none may.
+    Standby(bool),
 }
 
 /// Whose prompts and permissions this node uses, besides its own.
@@ -255,6 +258,7 @@ pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<bytes:
         Setting::Accepting(_) => "accepting",
         Setting::ShareFiles(_) => "share_files",
         Setting::Auto(_) => "auto",
+        Setting::Standby(_) => "standby",
     };
     let key = Key {
         network,

@@ -2,6 +2,7 @@
 
 use crate::ports::engine;
 use crate::request_proxy::Flow;
+use crate::wire::cache;
 use crate::{Address, Class, DeviceId, Job, Message, NetworkId, NodeId, RequestId, StreamId};
 use crate::{ports::stream, request_proxy, wire::latest::JobReply};
 use serde::{Deserialize, Serialize};
@@ -75,6 +76,17 @@ pub enum Input {
         /// The tokens, resumed ones included.
         tokens: u32,
     },
+    /// From a request of this node, or from the session with its asker: a node may copy a cache.
+    Permit {
+        /// That session. The permit ends with it.
+        session: Option<(NetworkId, NodeId)>,
+        /// The permit.
+        permit: Box<cache::Permit>,
+    },
+    /// From the transport: an admitted peer asks for a cache.
+    Asked(NodeId, cache::Question),
+    /// From the transport: a peer's answer to this worker's question.
+    Answered(NodeId, cache::Question, cache::Answer),
 }
 
 /// A request of this node reports its progress after so many tokens. The worker sends at most twice
@@ -116,7 +128,10 @@ impl Input {
     pub fn class(&self) -> Class {
         match self {
             Self::Job { job, .. } => Class::Data(crate::peer_session::job_weight(job)),
-            Self::Sink { .. }
+            Self::Permit { .. } | Self::Asked(..) => Class::Data(256),
+            // The worker's own window limits the bytes of answers.
+            Self::Answered(..)
+            | Self::Sink { .. }
             | Self::Read { .. }
             | Self::Cancel { .. }
             | Self::Attach(_)

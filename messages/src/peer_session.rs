@@ -138,6 +138,8 @@ pub enum Input {
     Room(Room),
     /// From the node: it leaves.
     Leave,
+    /// From a request: the peer may give one of its caches to another node.
+    Permit(Box<crate::wire::cache::Permit>),
 }
 
 /// The roster's answer to a credential.
@@ -197,7 +199,7 @@ impl Input {
             Self::Inbound { job, .. } | Self::Open { job, .. } => Class::Data(job_weight(job)),
             Self::Frame { frame, .. } => Class::Frame(frame.weight()),
             Self::Gossip(gossip) => Class::Frame(gossip.weight()),
-            Self::Room(_) => Class::Data(256),
+            Self::Room(_) | Self::Permit(_) => Class::Data(256),
             Self::Link { .. }
             | Self::LinkDown { .. }
             | Self::BadFrame { .. }

@@ -11,6 +11,9 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
+/// Jobs that only follow an answer are numbered from here on, apart from the request's attempts.
+pub const FOLLOWERS_FROM: u32 = 1 << 31;
+
 /// What a request is built from.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seed {
@@ -215,6 +218,21 @@ pub enum GaveUp {
 }
 
 impl Input {
+    /// The attempt that it is about, if any.
+    #[must_use]
+    pub const fn attempt(&self) -> Option<u32> {
+        match self {
+            Self::Reply(reply) => Some(reply.attempt()),
+            Self::Routed { attempt, .. }
+            | Self::Opened { attempt, .. }
+            | Self::NotOpened { attempt, .. }
+            | Self::Sending { attempt }
+            | Self::StreamEnded { attempt }
+            | Self::Silent { attempt } => Some(*attempt),
+            Self::ClientGone | Self::Client(_) | Self::Taken => None,
+        }
+    }
+
     /// Its delivery class.
     #[must_use]
     pub fn class(&self) -> Class {

@@ -74,6 +74,27 @@ pub enum Input {
         /// The result.
         result: Outcome,
     },
+    /// From a request that ends: a provider has the cache of the turn with this mark.
+    Kept(u64, Kept),
+    /// From a gossip store: whether this node's requests may have a standby in the network.
+    Standby(NetworkId, bool),
+    /// From the lender: whether the owner needs this computer, which is then no standby.
+    Held(bool),
+}
+
+/// A cache that another provider can copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Kept {
+    /// Its provider.
+    pub via: Via,
+    /// The provider's device.
+    pub device: DeviceId,
+    /// The model.
+    pub model: ModelId,
+    /// The request that has filled it.
+    pub request: RequestId,
+    /// About how many tokens it has.
+    pub tokens: u32,
 }
 
 /// Whether a peer answers. Requests are routed only to one that does.
@@ -155,6 +176,10 @@ pub struct Query {
     /// Set if a provider is reading the prompt. The router then answers only if another one would
     /// finish clearly sooner.
     pub prefill: Option<Prefill>,
+    /// A provider that has followed the answer, and need not read it again.
+    pub warm: Option<Via>,
+    /// Set if a standby is wanted for this provider. The router answers only if there is one.
+    pub standby_for: Option<Via>,
 }
 
 /// How fast a prompt is being read, by the asker's clock.
@@ -202,6 +227,8 @@ impl Query {
             answer: None,
             waits_at: None,
             prefill: None,
+            warm: None,
+            standby_for: None,
         }
     }
 }
@@ -434,6 +461,10 @@ pub struct Choice {
     pub why: Why,
     /// How long the whole answer is expected to take; zero where nobody has measured a provider.
     pub time: Micros,
+    /// The provider's microseconds for a token of a prompt; zero if that was not measured.
+    pub prompt_pace: u32,
+    /// The cache of the turn before, if its provider can be reached.
+    pub kept: Option<Kept>,
 }
 
 /// Why a provider was chosen.
@@ -629,10 +660,14 @@ impl Input {
         match self {
             Self::Peer(state) => Class::Coalesce(Coalesce::Peer(state.network, state.peer)),
             Self::Local { device, .. } => Class::Coalesce(Coalesce::Device(*device)),
-            Self::Route(_) | Self::Outcome { .. } | Self::NoRoom { .. } | Self::Room(..) => {
-                Class::Data(256)
+            Self::Route(_)
+            | Self::Outcome { .. }
+            | Self::NoRoom { .. }
+            | Self::Room(..)
+            | Self::Kept(..) => Class::Data(256),
+            Self::PeerGone { .. } | Self::Offered { .. } | Self::Standby(..) | Self::Held(_) => {
+                Class::Control
             }
-            Self::PeerGone { .. } | Self::Offered { .. } => Class::Control,
         }
     }
 }

@@ -6,6 +6,7 @@
 
 mod admission;
 mod agreement;
+mod caches;
 mod deadlines;
 mod downloads;
 mod grants;
@@ -213,6 +214,7 @@ impl Checks {
         if !plan.prefill.is_empty() {
             let checker = wasted_work::WastedWork::new(plan.prefill.clone());
             checkers.push(("wasted work", Box::new(checker)));
+            checkers.push(("caches", Box::<caches::Caches>::default()));
         }
         if !plan.scheduled.is_empty() {
             checkers.push(("processes", Box::<processes::Processes>::default()));

@@ -2,6 +2,7 @@
 
 mod actors;
 mod apps;
+mod caches;
 mod clients;
 #[cfg(feature = "conformance")]
 mod conformance;

@@ -69,6 +69,9 @@ await inBrowser(async (open, faults) => {
   assert.equal(await buttonOf(desk, "Pause").count(), 0);
   assert.match(await desk.locator(".facts").innerText(), /Carla[^]*Linux[^]*mesh-node \d/);
   await steps.openComputer(tower, "tower");
+  const standby = (checked) => tower.getByRole("switch", { name: "Keep a standby", checked });
+  await standby(false).click();
+  await standby(true).waitFor();
   const allowing = tower.getByRole("switch", { name: "Let desk manage tower" });
   await allowing.click();
   await desk.getByRole("searchbox").fill("tiny");

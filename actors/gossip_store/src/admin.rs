@@ -45,6 +45,8 @@ pub(crate) type Reply = (QueryId, Asker);
 pub(crate) struct Admin {
     settings: Settings,
     shares_files: bool,
+    /// `None` until the user has set it.
+    pub(crate) standby: Option<bool>,
     /// Requests whose values are not durable yet, each with the registers and stamps that it waits
     /// for.
     publishing: Vec<(Reply, BTreeMap<RecordKey, Stamp>)>,
@@ -63,6 +65,7 @@ impl Admin {
                 accepting: Accepting::Available,
             },
             shares_files: true,
+            standby: None,
             publishing: Vec::new(),
             waiting: VecDeque::new(),
             writing: BTreeMap::new(),
@@ -209,6 +212,7 @@ impl Admin {
                 Setting::Prompts(policy) => self.settings.prompts = policy,
                 Setting::Accepting(accepting) => self.settings.accepting = accepting,
                 Setting::ShareFiles(is_on) => self.shares_files = is_on,
+                Setting::Standby(is_on) => self.standby = Some(is_on),
                 // The gateway reads its row.
                 Setting::Auto(_) => {}
             }

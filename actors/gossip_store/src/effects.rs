@@ -31,6 +31,8 @@ impl GossipStore {
             self.tell_roster(roster::Input::Offers(page), out);
         }
         self.lender.advance(now.mono, &mut self.registers, out);
+        let standby = (self.registers.network(), self.admin.standby);
+        self.router.advance(now.mono, standby, out);
         self.serve_neighbours(now.mono, out);
         let (questions, resync) = self.unknown.questions(now.mono);
         self.send(questions, out);

@@ -16,7 +16,7 @@
 //! neighbour shows for an unknown author, and the authors that a neighbour does not know. To the
 //! catalog publisher, whether the owner lets members use this node. To the observer, once it has
 //! asked, that and whether they may copy files. To the lender, the records behind network-wide
-//! limits.
+//! limits. To the router, the setting `standby`, once it is set.
 //!
 //! The store drops frames of a neighbour whose session is not active: the session is the gate.
 //! Until the durable rows are loaded the store is *loading*: it notes its neighbours and sends them
@@ -60,6 +60,7 @@ mod neighbours;
 mod offers;
 mod own;
 mod registers;
+mod router;
 mod shares;
 mod sync;
 mod taking;
@@ -90,6 +91,7 @@ use neighbours::{NEIGHBOURS_MAX, Neighbours};
 use offers::Offers;
 use own::Own;
 use registers::{Ground, Registers};
+use router::RouterFeed;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use sync::Syncs;
@@ -116,6 +118,7 @@ pub struct GossipStore {
     offers: Offers,
     admin: Admin,
     lender: LenderFeed,
+    router: RouterFeed,
     writing: Writing,
     /// The database, and the catalog publisher or the observer if it had no room.
     watched: Watched,
@@ -148,6 +151,7 @@ impl GossipStore {
             offers: Offers::default(),
             admin: Admin::new(seed.shares),
             lender: LenderFeed::default(),
+            router: RouterFeed::default(),
             writing: Writing::new(ctx.entropy.number()),
             neighbours: Neighbours::new(ctx.entropy),
             watched: Watched::default(),
@@ -335,6 +339,8 @@ impl GossipStore {
             );
         } else if let Message::Lender(_) = message {
             self.lender.on_returned(now, why);
+        } else if let Message::Router(_) = message {
+            self.router.on_returned(now, why);
         } else if let Message::Observer(_) = message {
             self.watched.on_returned(now, Address::Observer, why);
         } else if let Message::Roster(_, roster::Input::Offers(offers)) = message
@@ -433,6 +439,11 @@ impl Machine for GossipStore {
                 why,
                 ..
             } => self.lender.on_down(now.mono, &why),
+            Signal::Down {
+                who: Address::Router,
+                why,
+                ..
+            } => self.router.on_down(now.mono, &why),
             Signal::Down { why, .. } => self.on_store_down(now.mono, &why, out),
             Signal::Returned { message, why } => self.on_returned(now.mono, &message, why, out),
         }
@@ -451,6 +462,7 @@ impl Machine for GossipStore {
             Deadline::at(self.writing.deadline(), "write again"),
             self.watched.deadline(),
             self.lender.deadline(),
+            self.router.deadline(),
             Deadline::at(self.sync.answer_until(), "an answer is late"),
             Deadline::at(neighbours, "a neighbour may be told more, or a sync is due"),
             Deadline::at(self.own.deadline(), "publish what changed"),

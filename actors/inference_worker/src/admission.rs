@@ -2,12 +2,14 @@
 
 use crate::InferenceWorker;
 use crate::engine::Phase;
+use crate::imports::Import;
 use crate::jobs::{BEACON_AFTER, Entry, FULL_MAX, Stage};
 use kernel::{Outbox, ReturnReason};
 use messages::inference_worker::Sink;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::Command;
 use messages::request_proxy::Flow;
+use messages::wire::cache::Follow;
 use messages::wire::latest::{Beacon, JobReply, Load, Progress, Refused, Waits};
 use messages::{
     Address, EndReason, Job, JobId, Label, Message, ModelId, NetworkId, NodeId, Now, Refusal,
@@ -47,6 +49,12 @@ impl InferenceWorker {
             kernel::sometimes!(true, "worker: a resumed job has nothing left to draw");
             self.finished += 1;
             return out.tell(entry.end(id, EndReason::Length));
+        }
+        if entry.follow != Some(Follow::Standby) {
+            self.displace_followers(id, out);
+        }
+        if entry.follow.is_some_and(|it| !self.can_follow(model, it)) {
+            return refuse(sink, id.attempt, self.busy(), out);
         }
         if let Err(why) = self.has_room(id, limited) {
             return self.turn_away(sink, (id, model), why, out);
@@ -160,7 +168,7 @@ impl InferenceWorker {
     }
 
     /// The refusal of a job for which there is no room: it says when to ask again.
-    fn busy(&self) -> Refusal {
+    pub(crate) fn busy(&self) -> Refusal {
         let load = self.load();
         let turns = 1 + load.queued / load.slots;
         let retry_after_ms = RETRY_AFTER_MS.saturating_mul(turns).min(RETRY_AFTER_MAX_MS);
@@ -247,6 +255,8 @@ impl InferenceWorker {
             kernel::sometimes!(true, "worker: waiting jobs are refused as it drains");
             self.refuse_job(id, Refusal::Draining, out);
         }
+        // This node's own requests end with it.
+        self.evacuate(|it| matches!(it.sink, Sink::Stream(_)), out);
     }
 
     /// Ends the jobs whose sinks have taken nothing for too long.
@@ -263,6 +273,8 @@ impl InferenceWorker {
     pub(crate) fn beacon(&mut self, now: Now, out: &mut Outbox) {
         for id in self.jobs_that(|entry| entry.sent + BEACON_AFTER <= now.mono) {
             kernel::sometimes!(true, "worker: a beacon is sent");
+            // An engine that waits for a cache has not stalled. The head start bounds that wait.
+            self.engine.progress += u64::from(self.imports.get(&id).is_some_and(Import::is_held));
             let (attempt, steps) = (id.attempt, self.engine.progress);
             let beacon = JobReply::Beacon(Beacon { attempt, steps });
             let waits = self.jobs.get(&id).is_some_and(Entry::waits);
@@ -291,7 +303,7 @@ impl InferenceWorker {
             return;
         };
         out.tell(entry.end(id, reason));
-        self.finished += 1;
+        self.finished += u64::from(entry.follow.is_none());
         self.remove_job(id, out);
     }
 
@@ -317,6 +329,7 @@ impl InferenceWorker {
         let Some(entry) = self.jobs.remove(&id) else {
             return;
         };
+        self.end_import(id, out);
         self.engine.discard_result(id);
         out.unwatch(entry.sink.address());
         if entry.stage == Stage::Queued {

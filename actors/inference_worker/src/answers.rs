@@ -36,18 +36,7 @@ impl InferenceWorker {
                 self.engine.began(now.mono);
                 self.on_began(now, job, prompt, prompt_tokens, out);
             }
-            Event::Reused { job, tokens } => {
-                if self.is_at(job, Stage::Running) {
-                    if let Some(entry) = self.jobs.get_mut(&job) {
-                        // Another job may have read them meanwhile, or a disk. But nearly every
-                        // prompt reuses the first few tokens of its template.
-                        entry.drawn.take_if(|_| tokens > entry.read / 8);
-                    }
-                    let attempt = job.attempt;
-                    let reused = Reused { attempt, tokens };
-                    self.reply(now, job, JobReply::Reused(reused), out);
-                }
-            }
+            Event::Reused { job, tokens } => self.on_reused(now, job, tokens, out),
             Event::Usage { job, usage } => self.on_usage(now, job, usage, out),
             Event::Progress { job, tokens } => self.on_progress(now, job, tokens),
             Event::Preview { job, text } => self.on_preview(now, job, text, out),
@@ -80,6 +69,8 @@ impl InferenceWorker {
             Event::Waiting(model) => (self.engine.waiting, self.report.urgent) = (model, true),
             Event::Beacon { steps } => self.engine.beacon(now.mono, steps),
             Event::Loading { models } => self.on_loading(models),
+            Event::Cache(event) => self.on_cache_event(now, event, out),
+            Event::Unloading(model) => self.evacuate(|it| it.model == model, out),
         }
     }
 
@@ -164,6 +155,17 @@ impl InferenceWorker {
         }
     }
 
+    fn on_reused(&mut self, now: Now, id: JobId, tokens: u32, out: &mut Outbox) {
+        let entry = self.jobs.get_mut(&id);
+        if let Some(entry) = entry.filter(|it| it.stage == Stage::Running) {
+            // Another job may have read them meanwhile, or a disk. But nearly every prompt reuses
+            // the first few tokens of its template.
+            entry.drawn.take_if(|_| tokens > entry.read / 8);
+            let attempt = id.attempt;
+            self.reply(now, id, JobReply::Reused(Reused { attempt, tokens }), out);
+        }
+    }
+
     fn on_usage(&mut self, now: Now, id: JobId, usage: Usage, out: &mut Outbox) {
         let is_read = |entry: &Entry| entry.stage == Stage::Running && entry.reads_usage;
         if self.jobs.get(&id).is_some_and(is_read) {
@@ -176,6 +178,9 @@ impl InferenceWorker {
     /// Progress goes out with the next beacon, so a short prompt costs no extra reply.
     fn on_progress(&mut self, now: Now, id: JobId, tokens: u32) {
         self.engine.advanced(now.mono);
+        if let Some(import) = self.imports.get_mut(&id) {
+            import.on_progress(now.mono, tokens);
+        }
         if let Some(entry) = self.followed(id) {
             entry.progress = Some(tokens);
         }
@@ -204,9 +209,14 @@ impl InferenceWorker {
     }
 
     fn on_token(&mut self, now: Now, id: JobId, piece: TokenPiece, out: &mut Outbox) {
+        self.end_import(id, out);
         let Some(entry) = self.jobs.get_mut(&id) else {
             return;
         };
+        if entry.follow.is_some() {
+            // A follower counts against no limit, so it gets no token from any kind of engine.
+            return self.end_job(id, EndReason::Length, out);
+        }
         let first = entry.position;
         entry.position += 1;
         entry.progress = None;
@@ -329,6 +339,7 @@ impl InferenceWorker {
             | Command::Attach
             | Command::End(_)
             | Command::Processes(_)
+            | Command::Cache(..)
             | Command::Split(..) => {}
         }
     }

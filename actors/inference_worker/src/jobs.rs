@@ -2,9 +2,11 @@
 //! order of those that wait.
 
 use crate::InferenceWorker;
+use crate::followers::Leave;
 use kernel::Deadline;
 use messages::inference_worker::{READ_EVERY, Sink};
 use messages::limits::TOKENS_MAX;
+use messages::wire::cache::{Follow, Source};
 use messages::wire::latest::{End, JobReply};
 use messages::{
     Address, Digest, EndReason, Job, JobId, Message, Micros, ModelId, Mono, NodeId, Output,
@@ -49,6 +51,11 @@ pub(crate) struct Entry {
     pub(crate) full: Option<Mono>,
     /// The position up to which a request of this node has read its tokens.
     pub(crate) taken: u32,
+    /// Set if it only fills the cache.
+    pub(crate) follow: Option<Follow>,
+    /// Where its cache can be copied from, until the copy begins.
+    pub(crate) source: Option<Source>,
+    pub(crate) leave: Leave,
 }
 
 /// How far a job is.
@@ -85,6 +92,9 @@ impl Entry {
             read: 0,
             full: None,
             taken: count(job.resume.len()),
+            follow: job.options.transfer.follow,
+            source: job.options.transfer.source,
+            leave: Leave::of(sink, job),
         }
     }
 

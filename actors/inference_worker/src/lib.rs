@@ -6,6 +6,10 @@
 //! token's position. Each device has one; it never asks a session or the engine about a job's past.
 //! On a device with model files, the scheduler plays the part of the engine.
 //!
+//! It also moves caches, by messages that the tables leave out. It gives one away by its asker's
+//! permit (`exports.rs`), and copies one for a job that names a source (`imports.rs`, `race.rs`).
+//! A job that follows an answer only fills the cache (`followers.rs`).
+//!
 //! # Inputs
 //! `inference_worker::Input`: jobs from sessions and requests, flow and cancel from sinks, `Read`
 //! from requests (which is like "sink ready" in the tables), events of the engine, `Attach` from
@@ -132,8 +136,12 @@
 mod admission;
 mod answers;
 mod engine;
+mod exports;
+mod followers;
+mod imports;
 mod jobs;
 mod pace;
+mod race;
 mod watched;
 
 #[cfg(test)]
@@ -141,11 +149,14 @@ mod tests;
 
 use admission::count;
 use engine::{Engine, Models, Phase};
+use exports::Exports;
+use imports::{IMPORTS_MAX, Import};
 use jobs::{Entry, Queue, Stage};
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Reasons, Signal, View, Watched};
 use messages::inference_worker::{Input, Seed, Sink};
 use messages::observer::DeviceFact;
 use messages::ports::engine::Command;
+use messages::wire::cache::Follow;
 use messages::wire::latest::Load;
 use messages::{Address, JobId, Label, Message, NetworkId, Now, scheduler};
 use pace::Measured;
@@ -166,6 +177,11 @@ pub struct InferenceWorker {
     watched: Watched,
     draining: bool,
     finished: u64,
+    exports: Exports,
+    /// At most one for each job that has a slot.
+    imports: BTreeMap<JobId, Import>,
+    /// The caches that have come from other computers.
+    copied: u64,
     /// The jobs that were refused on arrival.
     refusals: Reasons,
 }
@@ -189,6 +205,9 @@ impl InferenceWorker {
             watched: Watched::default(),
             draining: false,
             finished: 0,
+            exports: Exports::default(),
+            imports: BTreeMap::new(),
+            copied: 0,
             refusals: Reasons::default(),
         }
     }
@@ -196,14 +215,23 @@ impl InferenceWorker {
     /// Brings the engine and the readers of reports up to date after every input.
     fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.fill_slots(now, out);
+        self.advance_imports(now, out);
+        self.ask_to_move(now, out);
         self.step(now, out);
         self.send_reports(now.mono, out);
     }
 
     fn load(&self) -> Load {
         let queued = self.queue.len();
+        // A standby is always the only job, and gives way to any other.
+        let first = self.jobs.values().next();
+        let is_standby = first.is_some_and(|it| it.follow == Some(Follow::Standby));
         Load {
-            active: count(self.jobs.len() - queued),
+            active: if is_standby {
+                0
+            } else {
+                count(self.jobs.len() - queued)
+            },
             queued: count(queued),
             slots: self.seed.slots,
             queue_max: self.seed.queue_max,
@@ -279,6 +307,12 @@ impl Machine for InferenceWorker {
             }
             Input::Engine(event) => self.on_event(now, event, out),
             Input::Drain => self.on_drain(out),
+            Input::Permit { session, permit } => {
+                let session = session.map(|(network, peer)| Address::Session(network, peer));
+                self.on_permit(now.mono, session, *permit, out);
+            }
+            Input::Asked(peer, question) => self.on_asked(now.mono, (peer, question), out),
+            Input::Answered(peer, question, it) => self.on_answered(now, (peer, question, it), out),
         }
         self.settle(now, out);
         Ok(())
@@ -296,12 +330,15 @@ impl Machine for InferenceWorker {
 
     fn deadline(&self) -> Option<Deadline> {
         let report = self.report.due(self.load(), self.finished);
+        let copy = self.imports.values().filter_map(Import::deadline);
         Deadline::earliest([
             Deadline::at(self.silent_at(), "the engine is silent"),
             self.watched.deadline(),
             Deadline::at(report, "load is told"),
             Deadline::at(self.measured.ends(), "what was measured is old"),
             self.jobs_deadline(),
+            Deadline::at(self.exports.ends(), "a permit ends"),
+            Deadline::at(copy.min(), "a copy is due"),
         ])
     }
 
@@ -315,6 +352,7 @@ impl Machine for InferenceWorker {
             self.measured.forget_old(now.mono);
             self.report.urgent = true;
         }
+        self.expire_exports(now.mono, out);
         self.shed_slow(now, out);
         self.beacon(now, out);
         for who in self.watched.take_due(now.mono) {
@@ -331,6 +369,11 @@ impl Machine for InferenceWorker {
             ("queued", load.queued.to_string()),
             ("slots", load.slots.to_string()),
             ("finished", self.finished.to_string()),
+            ("caches copied", self.copied.to_string()),
+            (
+                "copies",
+                (self.imports.len() + self.exports.snapshots()).to_string(),
+            ),
             ("progress", self.engine.progress.to_string()),
             ("refused", self.refusals.to_string()),
         ];
@@ -349,6 +392,13 @@ impl Machine for InferenceWorker {
         let sinks: BTreeSet<Sink> = self.jobs.values().map(|entry| entry.sink).collect();
         assert_eq!(sinks.len(), self.jobs.len(), "a sink carries one job");
         self.report.invariants();
+        self.exports.invariants();
+        let copying = self.imports.values().filter(|it| it.is_running());
+        assert!(copying.count() <= IMPORTS_MAX, "too many copies");
+        assert!(
+            self.imports.keys().all(|id| self.jobs.contains_key(id)),
+            "a copy has no job"
+        );
         let load = self.load();
         assert!(load.active <= self.seed.slots, "more jobs than slots");
         assert!(load.queued <= self.seed.queue_max, "too many jobs wait");

@@ -53,6 +53,11 @@ impl Measured {
         }
     }
 
+    /// Microseconds for a token of a model's prompt; zero if that is not known.
+    pub(crate) fn prompt_pace(&self, model: ModelId) -> u32 {
+        self.models.get(&model).map_or(0, |it| it.prompt)
+    }
+
     /// Whether routers count with something else than what was measured. They are to be told then:
     /// of what was not known at once, and of changes ever less often.
     pub(crate) fn take_news(&mut self, now: Mono) -> bool {

@@ -94,6 +94,8 @@ impl InferenceWorker {
             if self.watched.on_down(now.mono, who, why) {
                 self.resync(now, who, out);
             }
+        } else if let Address::Session(..) = who {
+            self.end_exports_of(who, out);
         } else if let Some(held) = self.job_at(who) {
             kernel::sometimes!(true, "worker: a sink goes down under its job");
             self.remove_job(held, out);

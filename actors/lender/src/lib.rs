@@ -14,9 +14,9 @@
 //! # Output
 //! A verdict for each admission, and a denial for admitted work that has not begun when the rules
 //! turn against it. At each change: whether the owner lends, to the publishers, the transport, the
-//! splitter, the stage host and the store; the keys, to access. To the store: one load or save
-//! at a time. To a network's gossip store, at most every two seconds: what this computer has served
-//! the people who have a network-wide limit.
+//! splitter, the stage host, the router and the store; the keys, to access. To the store: one load
+//! or save at a time. To a network's gossip store, at most every two seconds: what this computer
+//! has served the people who have a network-wide limit.
 //!
 //! Admissions wait while it is *loading*, are denied while it is *closed*, and are judged once it
 //! is *open*. It stays open with the rules that it has, whatever happens to their file.

@@ -5,7 +5,7 @@ use messages::access::{self, NamedKeys};
 use messages::ports::gateway;
 use messages::ports::lending_store::{self, Terms};
 use messages::ports::transport;
-use messages::{Address, Hold, Message, Mono, catalog_publisher, splitter, stage_host};
+use messages::{Address, Hold, Message, Mono, catalog_publisher, router, splitter, stage_host};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -16,7 +16,8 @@ pub(crate) struct Subscribers {
     hold: Option<Hold>,
     /// `None` until the rules are known. Access keeps the keys that it has meanwhile.
     keys: Option<NamedKeys>,
-    /// The publishers, the splitter, the stage host and access. Each attaches at its start.
+    /// The publishers, the splitter, the stage host and access. Each attaches at its start. The
+    /// router is added at the first hold.
     attached: BTreeSet<Address>,
     watched: Watched,
 }
@@ -42,6 +43,9 @@ impl Subscribers {
             self.terms.replace(terms),
             std::mem::replace(&mut self.hold, hold),
         );
+        if terms.is_held && self.attached.insert(Address::Router) {
+            out.watch(Address::Router);
+        }
         if before != (Some(terms), hold) {
             let attached = self.attached.iter().copied();
             for who in attached.chain([Address::Transport, Address::LendingStore]) {
@@ -76,6 +80,8 @@ impl Subscribers {
                     Message::Publisher(network, catalog_publisher::Input::Held(self.hold))
                 } else if who == Address::Transport {
                     Message::Transport(transport::Command::Held(terms.is_held))
+                } else if who == Address::Router {
+                    Message::Router(router::Input::Held(terms.is_held))
                 } else if who == Address::Splitter {
                     Message::Splitter(splitter::Input::Held(terms.is_held))
                 } else if who == Address::StageHost {
@@ -91,7 +97,7 @@ impl Subscribers {
     }
 
     fn resync(&self, who: Address, out: &mut Outbox) {
-        if DRIVERS.contains(&who) {
+        if DRIVERS.contains(&who) || who == Address::Router {
             out.watch(who);
         }
         self.tell(who, out);
@@ -104,12 +110,10 @@ impl Subscribers {
     }
 
     pub(crate) fn on_returned(&mut self, now: Mono, who: Address, why: ReturnReason) {
-        if self.attached.contains(&who) {
-            if !self.watched.on_returned(now, who, why) {
-                self.attached.remove(&who);
-            }
-        } else if DRIVERS.contains(&who) {
+        if DRIVERS.contains(&who) || who == Address::Router {
             self.watched.on_returned(now, who, why);
+        } else if self.attached.contains(&who) && !self.watched.on_returned(now, who, why) {
+            self.attached.remove(&who);
         }
     }
 

@@ -237,6 +237,8 @@ impl Handshake {
     pub(crate) fn peer_level(&self) -> JobLevel {
         if !self.peer_has(Hello::OPTIONS) {
             JobLevel::Plain
+        } else if self.peer_has(Hello::CACHES) {
+            JobLevel::Caches
         } else if self.peer_has(Hello::CONTROLS) {
             JobLevel::Controls
         } else if self.peer_has(Hello::TASKS) {
@@ -269,6 +271,7 @@ const fn own_hello(boot: u64, answers: bool) -> Hello {
             | Hello::TASKS
             | Hello::PROGRESS
             | Hello::CONTROLS
+            | Hello::CACHES
             | if answers { Hello::ANSWER } else { 0 },
         boot,
     }

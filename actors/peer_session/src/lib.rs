@@ -8,9 +8,9 @@
 //!
 //! # Inputs
 //! `peer_session::Input`: links and membership from the roster, frames and streams from the
-//! transport, jobs from requests, messages about records from the gossip store. `Down` of the
-//! streams that it counts, of the transport, and of the router, the roster, the gossip store and
-//! the observer; these four are sent again what they knew.
+//! transport, jobs and permits from requests, messages about records from the gossip store. `Down`
+//! of the streams that it counts, of the transport, and of the router, the roster, the gossip store
+//! and the observer; these four are sent again what they knew.
 //!
 //! # Output
 //! A session begins by watching those five actors and sending `Hello`. It sends `Proof` once the
@@ -93,6 +93,7 @@ use messages::limits::JOBS_PER_PEER_MAX;
 use messages::peer_session::{Ended, Input, LinkLoss, Seed, Verdict};
 use messages::ports::{stream, transport};
 use messages::request_proxy::{self, NotOpened};
+use messages::wire::cache::Permit;
 use messages::wire::latest::{ControlFrame, Deny, Hello, Load};
 use messages::{
     Address, Credential, Digest, Job, JobLevel, Label, LinkId, Message, Mono, NetworkId, Now,
@@ -276,6 +277,7 @@ impl PeerSession {
                 let from = peer;
                 self.tell_roster(roster::Input::Renewed { from, credential }, out);
             }
+            ControlFrame::Permit(permit) => self.on_permit(permit, out),
             ControlFrame::Gossip(it) => self.tell_records(|peer| Records::Heard(peer, it), out),
         }
         self.apply(now.mono, actions, out);
@@ -348,9 +350,11 @@ impl PeerSession {
             }
             Ok(device) => {
                 job.options.peer_reads_usage = gate.level >= JobLevel::Tasks;
-                job.options.peer_reads_progress = self.links.handshake().peer_has(Hello::PROGRESS);
-                // A peer that named another computer's tenant could probe its cached prompts.
-                job.tenant = Digest::of("mesh-node tenant of a peer", &[&origin.0, &job.tenant.0]);
+                // The meter counts a follower by its progress.
+                job.options.peer_reads_progress = job.options.transfer.follow.is_some()
+                    || self.links.handshake().peer_has(Hello::PROGRESS);
+                job.options.peer_moves_caches = gate.level >= JobLevel::Caches;
+                job.tenant = self.bind(job.tenant);
                 let (sink, limited) = (Sink::Stream(stream), self.streams.is_limited());
                 let network = Some(self.seed.network);
                 let job = inference_worker::Input::Job {
@@ -366,6 +370,24 @@ impl PeerSession {
                 out.watch(Address::Stream(stream));
             }
         }
+    }
+
+    /// A peer that named another computer's tenant could probe or copy its cached prompts.
+    fn bind(&self, tenant: Digest) -> Digest {
+        let parts = [&self.seed.peer.0[..], &tenant.0];
+        Digest::of("mesh-node tenant of a peer", &parts)
+    }
+
+    /// The peer lets another node copy one of its conversations. That is no job, so a pause or a
+    /// limit does not prevent it.
+    fn on_permit(&self, mut permit: Box<Permit>, out: &mut Outbox) {
+        permit.tenant = self.bind(permit.tenant);
+        let (device, session) = (
+            permit.source.device,
+            Some((self.seed.network, self.seed.peer)),
+        );
+        let input = inference_worker::Input::Permit { session, permit };
+        out.tell(Message::Worker(device, input));
     }
 
     fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
@@ -570,6 +592,10 @@ impl Machine for PeerSession {
             Input::Serves(serves, accepting) => self.streams.on_serves(serves, accepting),
             Input::Offers(offers) => self.peer.on_offers(offers),
             Input::Room(room) => self.pass_on(ControlFrame::Room(room), out),
+            Input::Permit(permit) if self.links.handshake().peer_has(Hello::CACHES) => {
+                self.pass_on(ControlFrame::Permit(permit), out);
+            }
+            Input::Permit(_) => {}
             Input::Cut(why) => self.refuse(why, out),
             // A link that this side dialled survives a new address (RFC 9000, 9), and outages of
             // some seconds.
@@ -680,12 +706,12 @@ const fn watched(network: NetworkId) -> [Address; WATCHED_MAX] {
 }
 
 /// Whether the session survives the loss of a frame. Pings, loads, warnings and renewals are
-/// repeated anyway, and digests reveal which records are missing.
+/// repeated anyway, digests reveal which records are missing, and a lost permit costs a reading.
 const fn may_be_lost(frame: &ControlFrame) -> bool {
-    use ControlFrame::{Duplicate, Gossip, Load, Ping, Pong, Renew, Room};
+    use ControlFrame::{Duplicate, Gossip, Load, Permit, Ping, Pong, Renew, Room};
     matches!(
         frame,
-        Ping(_) | Pong(_) | Load(_) | Gossip(_) | Duplicate(()) | Room(_) | Renew(_)
+        Ping(_) | Pong(_) | Load(_) | Gossip(_) | Duplicate(()) | Room(_) | Renew(_) | Permit(_)
     )
 }
 

@@ -3,6 +3,7 @@
 use kernel::{Awaited, Reasons};
 use messages::limits::JOBS_PER_PEER_MAX;
 use messages::request_proxy::NotOpened;
+use messages::wire::cache::Transfer;
 use messages::{
     Accepting, Controls, DeviceId, Job, JobLevel, Micros, ModelId, Mono, Options, Refusal,
     RequestId, StreamId,
@@ -66,6 +67,9 @@ impl Streams {
             kernel::sometimes!(true, "session: a job is to go to a silent or full peer");
             Err(why_not_opened(is_full))
         } else {
+            if gate.level < JobLevel::Caches {
+                job.options.transfer = Transfer::default();
+            }
             if gate.level < JobLevel::Controls {
                 job.options.controls = Controls::default();
             }

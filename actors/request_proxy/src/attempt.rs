@@ -9,7 +9,8 @@ use messages::ports::stream;
 use messages::request_proxy::Flow;
 use messages::router::{self, Choice, Outcome, Via};
 use messages::{
-    Address, Compute, Job, Message, Micros, ModelAdvert, Mono, RequestId, StreamId, peer_session,
+    Address, Compute, DeviceId, Job, Message, Micros, ModelAdvert, Mono, RequestId, StreamId,
+    peer_session,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -54,6 +55,8 @@ pub(crate) struct Attempt {
     pub(crate) reading: Option<Reading>,
     /// The tokens that the provider had to read, once it has answered with one.
     context: u32,
+    /// The device that has a cache of the conversation, once the provider has announced one.
+    pub(crate) keeps: Option<DeviceId>,
 }
 
 /// What the provider has replied.
@@ -135,6 +138,7 @@ impl Attempt {
             has_media,
             reading: None,
             context: 0,
+            keeps: None,
         }
     }
 

@@ -54,6 +54,8 @@ impl RequestProxy {
             answer: self.request().max_tokens,
             waits_at: None,
             prefill: None,
+            warm: self.following.via(),
+            standby_for: None,
         }
     }
 
@@ -74,8 +76,8 @@ impl RequestProxy {
         attempt.has_no_slot = true;
         let (via, waited) = (attempt.via, now.since(attempt.begun));
         if !attempt.waits() {
-            if self.may_hand_over(now) {
-                let query = Box::new(self.query(now, Some(via)));
+            if self.may_hand_over(now) && !self.following.is_moving() {
+                let query = Box::new(self.query_for_follower(now, via));
                 out.tell(Message::Router(router::Input::Route(query)));
             }
             return;
@@ -96,7 +98,7 @@ impl RequestProxy {
             return;
         }
         if self.may_hand_over(now) {
-            self.hand_over(now, choice, out);
+            self.relieve(now, choice, out);
         } else if self.phase.attempt().is_some_and(Attempt::waits) {
             kernel::sometimes!(true, "request: a job that waits goes where a slot is free");
             self.counted -= 1;
@@ -367,6 +369,7 @@ impl RequestProxy {
         if has_replied {
             self.search.lost += 1;
         }
+        self.left = self.kept().or(self.left).filter(|_| !loss.is_failure());
         self.end_attempt(Outcome::Lost(loss), goes_on, out);
         if let Loss::Busy(retry_after_ms) | Loss::Unanswered(retry_after_ms) = loss
             && !has_replied
@@ -443,6 +446,9 @@ impl RequestProxy {
 
     /// Ends the attempt, if there is one, and tells the router how it went.
     pub(crate) fn end_attempt(&mut self, result: Outcome, cancel: bool, out: &mut Outbox) {
+        if result == Outcome::Served {
+            self.report_kept(out);
+        }
         let routing = Phase::Routing(Question::Held);
         if let Phase::Serving(attempt, _) = std::mem::replace(&mut self.phase, routing) {
             attempt.end(result, cancel, out);
@@ -473,15 +479,22 @@ impl RequestProxy {
         if let Err(why) = self.resolve(&choice) {
             return self.fail(why, out);
         }
-        if (self.stalled.as_ref()).is_some_and(|it| it.attempt.via == choice.via) {
+        if self.is_stalled_at(choice.via) {
             self.release_stalled(out);
         }
+        self.following.on_attempt(choice.via, out);
+        self.witnesses.on_asked(choice.via.node());
         self.attempts += 1;
         self.limits.on_asked(choice.via.node());
         self.counted += 1;
         let span = self.entropy.number();
         let mut job = Box::new(self.job(&choice, span));
         self.adapt(&mut job, choice.level);
+        let kept = self
+            .left
+            .take()
+            .or_else(|| choice.kept.filter(|_| self.log.is_empty()));
+        job.options.transfer.source = kept.and_then(|kept| self.permit(kept, &choice, out));
         let waits = (self.suspicions, self.seed.silence);
         let attempt = Attempt::begin(now, choice, job, waits, out);
         if self.full {
@@ -490,7 +503,7 @@ impl RequestProxy {
         self.phase = Phase::Serving(attempt, None);
     }
 
-    fn job(&self, choice: &Choice, span: u64) -> Job {
+    pub(crate) fn job(&self, choice: &Choice, span: u64) -> Job {
         let seed = self.request();
         let expect = self.first.as_ref().map(|(accepted, _)| accepted.prompt);
         let mut prompt = seed.prompt.clone();
@@ -537,7 +550,7 @@ impl RequestProxy {
 
     /// Whether the choice fits what the request needs now: that may have changed since the
     /// question.
-    fn will_do(&self, now: Mono, choice: &Choice) -> bool {
+    pub(crate) fn will_do(&self, now: Mono, choice: &Choice) -> bool {
         let attempt = self.phase.attempt();
         let suspected = attempt.is_some_and(|attempt| attempt.via == choice.via);
         let first = self.first.as_ref();

@@ -2,7 +2,7 @@
 //! prompt too slowly.
 //!
 //! The answer leaves only once another provider has accepted it. Until then the first provider
-//! stands by: it keeps computing, and its replies are held back, so that the new provider resumes
+//! waits: it keeps computing, and its replies are held back, so that the new provider resumes
 //! from a log that does not move. If the new one refuses, the held replies are played.
 
 use crate::attempt::{Attempt, CLOSING_WAIT};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 /// The handovers of one request.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Handover {
-    standby: Option<Standby>,
+    outgoing: Option<Outgoing>,
     /// Handovers that no provider accepted.
     failures: u32,
     /// No handover begins before this time.
@@ -26,7 +26,7 @@ pub(crate) struct Handover {
 
 /// The attempt that waits while another provider is asked.
 #[derive(Debug, Serialize, Deserialize)]
-struct Standby {
+struct Outgoing {
     attempt: Attempt,
     held: Vec<JobReply>,
     held_bytes: usize,
@@ -34,35 +34,36 @@ struct Standby {
 
 impl Handover {
     pub(crate) const fn is_underway(&self) -> bool {
-        self.standby.is_some()
+        self.outgoing.is_some()
     }
 
-    /// Why the standby is being left.
+    /// Why the outgoing provider is being left.
     pub(crate) fn reason(&self) -> Loss {
-        match (self.standby.as_ref()).is_some_and(|it| it.attempt.is_asked_to_move()) {
+        match (self.outgoing.as_ref()).is_some_and(|it| it.attempt.is_asked_to_move()) {
             true => Loss::Leaving,
             false => Loss::Overdue,
         }
     }
 
-    pub(crate) fn standby(&self) -> Option<&Attempt> {
-        self.standby.as_ref().map(|it| &it.attempt)
+    pub(crate) fn outgoing(&self) -> Option<&Attempt> {
+        self.outgoing.as_ref().map(|it| &it.attempt)
     }
 
-    pub(crate) fn stands_by(&self, attempt: u32) -> bool {
-        (self.standby.as_ref()).is_some_and(|it| it.attempt.number == attempt)
+    pub(crate) fn is_outgoing(&self, attempt: u32) -> bool {
+        (self.outgoing.as_ref()).is_some_and(|it| it.attempt.number == attempt)
     }
 
-    /// The session reports the standby's stream, which its replies may have overtaken.
+    /// The session reports the outgoing provider's stream, which its replies may have overtaken.
     pub(crate) fn on_opened(&mut self, now: Mono, stream: StreamId, out: &mut Outbox) {
-        if let Some(standby) = &mut self.standby {
-            standby.attempt.open(now, stream, out);
+        if let Some(outgoing) = &mut self.outgoing {
+            outgoing.attempt.open(now, stream, out);
         }
     }
 
-    /// A stream is gone. If it is the standby's, that attempt ends soon after it is resumed.
+    /// A stream is gone. If it is the outgoing provider's, that attempt ends soon after it is
+    /// resumed.
     pub(crate) fn on_stream_down(&mut self, now: Mono, stream: StreamId) {
-        let attempt = self.standby.as_mut().map(|standby| &mut standby.attempt);
+        let attempt = self.outgoing.as_mut().map(|outgoing| &mut outgoing.attempt);
         if let Some(attempt) = attempt.filter(|it| it.stream == Some(stream)) {
             attempt.closing.get_or_insert(now + CLOSING_WAIT);
         }
@@ -81,10 +82,10 @@ impl RequestProxy {
         has_tries && self.may_move() && !self.full && now >= self.handover.not_before
     }
 
-    /// Asks another provider, while the current one stands by.
+    /// Asks another provider, while the current one waits.
     pub(crate) fn hand_over(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
         if let Phase::Serving(attempt, _) = std::mem::replace(&mut self.phase, Phase::Done) {
-            self.handover.standby = Some(Standby {
+            self.handover.outgoing = Some(Outgoing {
                 attempt,
                 held: Vec::new(),
                 held_bytes: 0,
@@ -93,22 +94,25 @@ impl RequestProxy {
         self.begin(now, choice, out);
     }
 
-    /// Holds a reply of the standby back. One that completes the answer cancels the handover.
-    pub(crate) fn on_standby_reply(&mut self, now: Mono, reply: JobReply, out: &mut Outbox) {
-        let Some(standby) = &mut self.handover.standby else {
+    /// Holds a reply of the outgoing provider back. One that completes the answer cancels the
+    /// handover.
+    pub(crate) fn on_outgoing_reply(&mut self, now: Mono, reply: JobReply, out: &mut Outbox) {
+        let Some(outgoing) = &mut self.handover.outgoing else {
             return;
         };
         match reply {
-            JobReply::Refused(_) => self.release_standby(Loss::Leaving, out),
+            JobReply::Refused(_) => self.release_outgoing(Loss::Leaving, out),
             JobReply::Tokens(_) | JobReply::End(_) => {
-                standby.held_bytes += reply.weight();
-                let goes_back = reply.is_last() || standby.held_bytes > HELD_BYTES_MAX;
-                standby.held.push(reply);
+                outgoing.held_bytes += reply.weight();
+                let goes_back = reply.is_last() || outgoing.held_bytes > HELD_BYTES_MAX;
+                outgoing.held.push(reply);
                 if goes_back {
                     self.fall_back(now, Loss::Queued, true, out);
                 }
             }
+            JobReply::Keeps(keeps) => outgoing.attempt.keeps = Some(keeps.device),
             JobReply::Accepted(_)
+            | JobReply::Copied(_)
             | JobReply::Beacon(_)
             | JobReply::Reused(_)
             | JobReply::Usage(_)
@@ -119,19 +123,19 @@ impl RequestProxy {
         }
     }
 
-    /// Ends the standby's attempt, if there is one.
-    pub(crate) fn release_standby(&mut self, why: Loss, out: &mut Outbox) {
-        if let Some(Standby { attempt, .. }) = self.handover.standby.take() {
+    /// Ends the outgoing provider's attempt, if there is one.
+    pub(crate) fn release_outgoing(&mut self, why: Loss, out: &mut Outbox) {
+        if let Some(Outgoing { attempt, .. }) = self.handover.outgoing.take() {
             attempt.cancel(out);
             let (via, result) = (attempt.via, Outcome::Lost(why));
             out.tell(Message::Router(router::Input::Outcome { via, result }));
         }
     }
 
-    /// The new provider has not taken the answer: the standby continues it. `cancel` tells a new
-    /// provider that would go on otherwise.
+    /// The new provider has not taken the answer: the outgoing provider continues it. `cancel`
+    /// tells a new provider that would go on otherwise.
     pub(crate) fn fall_back(&mut self, now: Mono, why: Loss, cancel: bool, out: &mut Outbox) {
-        let Some(mut standby) = self.handover.standby.take() else {
+        let Some(mut outgoing) = self.handover.outgoing.take() else {
             return;
         };
         self.end_attempt(Outcome::Lost(why), cancel, out);
@@ -142,13 +146,13 @@ impl RequestProxy {
             self.handover.not_before = now + RETRY_AFTER;
         }
         self.quiet = now;
-        standby.attempt.resume(now);
+        outgoing.attempt.resume(now);
         if self.full {
-            standby.attempt.flow(Flow::Full, out);
+            outgoing.attempt.flow(Flow::Full, out);
         }
-        let number = standby.attempt.number;
-        self.phase = Phase::Serving(standby.attempt, None);
-        for reply in standby.held {
+        let number = outgoing.attempt.number;
+        self.phase = Phase::Serving(outgoing.attempt, None);
+        for reply in outgoing.held {
             if self.is_current(number) {
                 self.on_reply(now, reply, out);
             }

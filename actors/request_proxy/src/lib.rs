@@ -114,6 +114,12 @@
 //! one has accepted it: `handover.rs`. A suspected provider that has read 1,024 tokens keeps its
 //! job for 10 s, and gets the request back if it is ahead again by then: `stalled.rs`.
 //!
+//! A long conversation moves with its cache, by this request's permit (`permit.rs`). A follower
+//! copies it while the provider keeps writing, before a handover or as a standby (`follower.rs`).
+//! A follower's jobs are no attempts, and the table leaves them out. A standby may finish its round
+//! after the answer, and the request stops only then. `Seen` names each computer that was sent the
+//! request without answering it (`witnesses.rs`).
+//!
 //! An answer that fills its provider's context continues at a provider with a longer context. Where
 //! there is none, it ends with the reason `length`.
 //!
@@ -130,9 +136,11 @@ mod attempt;
 mod conversation;
 mod delivery;
 mod failover;
+mod follower;
 mod handover;
 mod limits;
 mod log;
+mod permit;
 mod preset;
 mod progress;
 mod reading;
@@ -141,26 +149,29 @@ mod scores;
 mod search;
 mod stalled;
 mod text;
+mod witnesses;
 
 use attempt::Attempt;
 use delivery::Delivery;
+use follower::Following;
 use handover::Handover;
 use kernel::{Ctx, Deadline, Entropy, How, Machine, Outbox, Signal, View};
 use limits::Limits;
 use log::Log;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::{gateway, stream};
-use messages::request_proxy::{Failure, GaveUp, Input, Seed};
+use messages::request_proxy::{FOLLOWERS_FROM, Failure, GaveUp, Input, Seed};
 use messages::wire::latest::Accepted;
 use messages::{
     Address, EndReason, Label, Message, ModelAdvert, ModelId, Mono, NodeId, Now, Usage, router,
 };
-use router::{Loss, Outcome};
+use router::{Kept, Loss, Outcome};
 use search::{ProviderSearch, Question, Why};
 use serde::{Deserialize, Serialize};
 use stalled::Stalled;
 use std::fmt;
 use text::Pipeline;
+use witnesses::Witnesses;
 
 /// Limit of the attempts that count; those refused as Busy do not. If more providers fail a
 /// request, the request itself is at fault.
@@ -209,6 +220,12 @@ pub struct RequestProxy {
     limits: Limits,
     handover: Handover,
     stalled: Option<Stalled>,
+    following: Following,
+    /// The cache of a provider that was left in good health, for the next one to copy.
+    left: Option<Kept>,
+    /// Whether a provider may have copied what another one has read for this request.
+    has_moved_cache: bool,
+    witnesses: Witnesses,
     /// Whether the last question to the router was for a faster provider.
     is_reviewing: bool,
     /// The pace of each provider that was found too slow. The limits of handovers bound them.
@@ -298,6 +315,10 @@ impl RequestProxy {
             limits: Limits::default(),
             handover: Handover::default(),
             stalled: None,
+            following: Following::default(),
+            left: None,
+            has_moved_cache: false,
+            witnesses: Witnesses::default(),
             is_reviewing: false,
             outpaced: Vec::new(),
             filled: false,
@@ -345,8 +366,13 @@ impl RequestProxy {
             resumption,
             stop: self.text.stopped_by,
         };
+        self.witnesses.flush(request, out);
         out.tell(Message::Gateway(finished));
-        self.stop(out);
+        if self.following.linger(self.quiet) {
+            self.release_attempts(out);
+        } else {
+            self.stop(out);
+        }
     }
 
     fn fail(&mut self, why: Failure, out: &mut Outbox) {
@@ -357,6 +383,7 @@ impl RequestProxy {
         self.end_attempt(outcome, true, out);
         self.deliver_all(out);
         let request = self.seed.request;
+        self.witnesses.flush(request, out);
         out.tell(Message::Gateway(gateway::Command::Failed { request, why }));
         self.stop(out);
     }
@@ -368,10 +395,15 @@ impl RequestProxy {
         self.stop(out);
     }
 
-    fn stop(&mut self, out: &mut Outbox) {
-        self.release_standby(Loss::Leaving, out);
+    fn release_attempts(&mut self, out: &mut Outbox) {
+        self.release_outgoing(Loss::Leaving, out);
         self.release_stalled(out);
         self.phase = Phase::Done;
+    }
+
+    fn stop(&mut self, out: &mut Outbox) {
+        self.release_attempts(out);
+        self.following.release(out);
         out.stop(Address::Proxy(self.seed.request), How::Drain);
     }
 }
@@ -381,14 +413,18 @@ impl Machine for RequestProxy {
 
     fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), kernel::Failure> {
         let now = now.mono;
+        if let Some(number) = input.attempt().filter(|it| *it >= FOLLOWERS_FROM) {
+            self.on_follower(now, number, input, out);
+            return Ok(());
+        }
         match input {
-            Input::Reply(reply) if self.handover.stands_by(reply.attempt()) => {
-                self.on_standby_reply(now, reply, out);
+            Input::Reply(reply) if self.handover.is_outgoing(reply.attempt()) => {
+                self.on_outgoing_reply(now, reply, out);
             }
-            Input::StreamEnded { attempt } if self.handover.stands_by(attempt) => {
-                self.release_standby(Loss::Severed, out);
+            Input::StreamEnded { attempt } if self.handover.is_outgoing(attempt) => {
+                self.release_outgoing(Loss::Severed, out);
             }
-            Input::Opened { attempt, stream } if self.handover.stands_by(attempt) => {
+            Input::Opened { attempt, stream } if self.handover.is_outgoing(attempt) => {
                 self.handover.on_opened(now, stream, out);
             }
             Input::Reply(reply) if self.is_stalled(reply.attempt()) => {
@@ -457,7 +493,7 @@ impl Machine for RequestProxy {
 
     fn deadline(&self) -> Option<Deadline> {
         let silent = Deadline::at(self.expires, "no token came in time");
-        let stalled = self.stalled_deadline();
+        let stalled = Deadline::earliest([self.stalled_deadline(), self.following.deadline()]);
         match &self.phase {
             Phase::Routing(question) => {
                 Deadline::earliest([silent, stalled, question.deadline(), self.gives_up()])
@@ -472,7 +508,7 @@ impl Machine for RequestProxy {
                 };
                 Deadline::earliest([silent, stalled, own, self.stalls(), attempt.closing()])
             }
-            Phase::Done => None,
+            Phase::Done => self.following.deadline(),
         }
     }
 
@@ -480,6 +516,9 @@ impl Machine for RequestProxy {
         let now = now.mono;
         if is_due(self.stalled_deadline(), now) {
             self.release_stalled(out);
+        }
+        if is_due(self.following.deadline(), now) {
+            self.end_round(now, false, out);
         }
         let asks = |question: &Question| is_due(question.deadline(), now);
         match &self.phase {

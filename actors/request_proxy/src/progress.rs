@@ -65,6 +65,7 @@ impl RequestProxy {
         {
             kernel::sometimes!(true, "request: a prompt moves to a faster provider");
             self.outpaced.push((attempt.via.node(), pace));
+            self.left = self.kept();
             self.hand_over(now, choice, out);
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::attempt::Attempt;
 use crate::search::Why;
+use crate::witnesses::name_helpers;
 use crate::{Phase, RequestProxy};
 use kernel::Outbox;
 use messages::ports::gateway;
@@ -26,12 +27,19 @@ impl RequestProxy {
             JobReply::Usage(report) => self.reported = Some(report.usage),
             JobReply::Waits(_) => self.on_waits(now, out),
             JobReply::Limited(limited) => self.on_limited(now, limited.limit, out),
+            JobReply::Keeps(keeps) => {
+                if let Phase::Serving(attempt, _) = &mut self.phase {
+                    attempt.keeps = Some(keeps.device);
+                }
+            }
+            // Only a follower sends it.
+            JobReply::Copied(_) => {}
         }
     }
 
     fn on_reused(&mut self, tokens: u32) {
         // What a later provider of the same answer has read before saves its client nothing.
-        if self.log.is_empty() {
+        if self.log.is_empty() && !self.has_moved_cache {
             self.reused = tokens;
         }
         if let Phase::Serving(attempt, _) = &mut self.phase
@@ -93,12 +101,18 @@ impl RequestProxy {
             },
             false => gateway::Command::Moved { request, served_by },
         }));
+        self.witnesses.on_accepted(served_by);
+        if !begins {
+            name_helpers(request, &advert, out);
+        }
         if self.log.is_empty() {
             self.first = Some((accepted, advert));
-            self.reused = 0;
+            if !self.has_moved_cache {
+                self.reused = 0;
+            }
         }
         self.search.note(Why::Lost);
-        self.release_standby(self.handover.reason(), out);
+        self.release_outgoing(self.handover.reason(), out);
     }
 
     fn on_tokens(&mut self, now: Mono, batch: &TokenBatch, out: &mut Outbox) {
@@ -126,7 +140,10 @@ impl RequestProxy {
         self.deliver(out);
         match over {
             Some(reason) => self.finish(reason, true, out),
-            None => self.regulate(now, out),
+            None => {
+                self.regulate(now, out);
+                self.keep_up(now, out);
+            }
         }
     }
 

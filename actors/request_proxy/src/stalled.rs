@@ -10,7 +10,7 @@ use crate::{Phase, RequestProxy};
 use kernel::{Deadline, Outbox};
 use messages::ports::gateway;
 use messages::request_proxy::Flow;
-use messages::router::{Loss, Outcome};
+use messages::router::{Loss, Outcome, Via};
 use messages::wire::latest::{Accepted, JobReply};
 use messages::{Message, ModelAdvert, Mono};
 use serde::{Deserialize, Serialize};
@@ -47,6 +47,10 @@ impl RequestProxy {
         (self.stalled.as_ref()).is_some_and(|it| it.attempt.number == attempt)
     }
 
+    pub(crate) fn is_stalled_at(&self, via: Via) -> bool {
+        (self.stalled.as_ref()).is_some_and(|it| it.attempt.via == via)
+    }
+
     pub(crate) fn stalled_deadline(&self) -> Option<Deadline> {
         Deadline::at(
             self.stalled.as_ref()?.until,
@@ -66,7 +70,7 @@ impl RequestProxy {
             .phase
             .attempt()
             .into_iter()
-            .chain(self.handover.standby());
+            .chain(self.handover.outgoing());
         let best = rivals.map(Attempt::tokens_read).max().unwrap_or(0);
         let stalled = self.stalled.as_mut().map(|it| &mut it.attempt);
         stalled.is_some_and(|it| it.reads(now, tokens) && it.tokens_read() > best)
@@ -88,13 +92,15 @@ impl RequestProxy {
             | JobReply::Beacon(_)
             | JobReply::Reused(_)
             | JobReply::Usage(_)
+            | JobReply::Keeps(_)
+            | JobReply::Copied(_)
             | JobReply::Waits(_) => false,
         };
         let Some(mut stalled) = self.stalled.take_if(|_| is_ahead) else {
             return;
         };
         kernel::sometimes!(true, "request: it returns to a provider that had stalled");
-        self.release_standby(Loss::Queued, out);
+        self.release_outgoing(Loss::Queued, out);
         self.counted -= u32::from(self.phase.attempt().is_some());
         self.end_attempt(Outcome::Lost(Loss::Queued), true, out);
         (self.first, self.reused, self.reported) = (stalled.first, stalled.reused, None);

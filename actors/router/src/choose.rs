@@ -1,11 +1,11 @@
 //! The choice among providers, and the reason for it.
 
-use crate::conversations::Reader;
+use crate::conversations::{Reader, of_standby};
 use crate::names::Standing;
 use crate::table::{Provider, Report, Table};
 use kernel::Entropy;
 use messages::router::{
-    Because, Choice, Contact, NoRoute, OTHERS_MAX, Other, Prefill, Query, Via, Why, WhyNot,
+    Because, Choice, Contact, Kept, NoRoute, OTHERS_MAX, Other, Prefill, Query, Via, Why, WhyNot,
 };
 use messages::{Accepting, Compute, JobLevel, Micros, ModelAdvert, ModelId, Mono, Pace};
 use std::cmp::Ordering;
@@ -56,14 +56,64 @@ pub(crate) fn choose(
             left_out,
         },
         time: Micros(chosen.time),
+        prompt_pace: chosen.pace.map_or(0, |it| it.prompt),
+        kept: kept_before(table, query),
     };
     let via = chosen.via;
     table.remember_choice(via, now);
-    let tokens = query.prompt;
-    let model = choice.advert.model;
-    let reader = Reader { via, model, tokens };
-    table.conversations.remember(query.turn.this, reader);
+    let reader = Reader {
+        via,
+        model: choice.advert.model,
+        tokens: query.prompt,
+        kept: None,
+    };
+    let turn = match query.standby_for {
+        Some(_) => of_standby(query.turn.this),
+        None => query.turn.this,
+    };
+    table.conversations.remember(turn, reader);
     Ok(choice)
+}
+
+/// The cache of the turn before, if its computer is still on. That one may be paused.
+fn kept_before(table: &Table, query: &Query) -> Option<Kept> {
+    let kept = table.conversations.reader(query.turn.before)?.kept?;
+    let provider = table.providers.get(&kept.via)?;
+    provider.report.is_reachable.then_some(kept)
+}
+
+/// Marks the candidate that has read the most of the conversation: the request's follower, the
+/// provider of the turn before, or that turn's standby.
+fn mark_reader(fit: &mut [Candidate<'_>], table: &Table, query: &Query) {
+    let follower = query.warm.zip(query.pinned);
+    let follower = follower.map(|(via, model)| (via, model, query.prompt));
+    let turns = [query.turn.before, of_standby(query.turn.before)].into_iter();
+    let earlier = turns.filter_map(|turn| table.conversations.reader(turn));
+    let earlier = earlier.map(|it| (it.via, it.model, it.tokens));
+    for (via, model, tokens) in follower.into_iter().chain(earlier) {
+        let is_reader = |it: &&mut Candidate<'_>| (it.via, it.advert.model) == (via, model);
+        if let Some(reader) = fit.iter_mut().find(is_reader) {
+            reader.has_read = Some(tokens);
+            return;
+        }
+    }
+}
+
+/// Keeps the candidates that may stand by for a provider. One that has the conversation stays the
+/// standby, so that no further computer sees it.
+fn keep_standbys(fit: &mut Vec<Candidate<'_>>, table: &Table, primary: Via) {
+    let is_allowed = |via| matches!(via, Via::Peer(network, _) if table.standby.contains(&network));
+    fit.retain(|it| {
+        let is_whole = it.loaded && it.advert.details.split.helpers.is_empty();
+        let is_other = it.via.node() != primary.node();
+        let is_lent = it.remote || !table.is_held;
+        is_whole && is_other && is_lent && is_allowed(if it.remote { it.via } else { primary })
+    });
+    // It may still be busy with its round of the turn before.
+    let has_reader = fit
+        .iter()
+        .any(|it| it.has_read.is_some() && it.jobs <= it.sent);
+    fit.retain(|it| it.jobs == 0 && it.has_read.is_some() == has_reader);
 }
 
 /// The better of two that are drawn. All nodes read the same reports, which are a moment old: if
@@ -345,7 +395,6 @@ fn best_of<'a>(
     others: &mut Vec<Other>,
 ) -> Result<Ranked<'a>, NoRoute> {
     let meaning = Meaning::of(table, query);
-    let reader = table.conversations.reader(query.turn.before);
     let (mut ranked, mut fit) = (Ranked::default(), Vec::new());
     let (mut outdated, mut unwanted, mut is_full) = (0, 0, false);
     for (via, provider) in &table.providers {
@@ -356,8 +405,6 @@ fn best_of<'a>(
             let full = || provider.is_full(now).then_some(WhyNot::Full);
             let Some(why) = bar(query, *via, &provider.report, advert).or_else(full) else {
                 let mut it = candidate(*via, provider, advert, now, query);
-                let reader = reader.filter(|it| (it.via, it.model) == (*via, advert.model));
-                it.has_read = reader.map(|it| it.tokens);
                 if query.waits_at.is_some_and(|(at, _)| it.is_at(at)) {
                     // It does not wait for itself.
                     it.jobs = it.jobs.saturating_sub(1);
@@ -373,6 +420,10 @@ fn best_of<'a>(
         }
     }
     kernel::sometimes!(is_full, "router: a provider is full");
+    mark_reader(&mut fit, table, query);
+    if let Some(primary) = query.standby_for {
+        keep_standbys(&mut fit, table, primary);
+    }
     ranked.left_out += keep_capable(&mut fit, table, query, others);
     count_others(&mut fit);
     if let Some(prefill) = &query.prefill {

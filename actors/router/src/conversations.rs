@@ -1,7 +1,7 @@
 //! Which provider has read which conversation: it reads only what is new of the next turn.
 
 use messages::ModelId;
-use messages::router::Via;
+use messages::router::{Kept, Via};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,6 +20,24 @@ pub(crate) struct Reader {
     pub(crate) model: ModelId,
     /// About how many tokens that was.
     pub(crate) tokens: u32,
+    /// Set once the turn is over, if another provider can copy its cache.
+    pub(crate) kept: Option<Kept>,
+}
+
+impl From<Kept> for Reader {
+    fn from(kept: Kept) -> Self {
+        Self {
+            via: kept.via,
+            model: kept.model,
+            tokens: kept.tokens,
+            kept: Some(kept),
+        }
+    }
+}
+
+/// The mark under which the standby of a turn is remembered.
+pub(crate) fn of_standby(turn: Option<u64>) -> Option<u64> {
+    turn.map(|mark| !mark)
 }
 
 impl Conversations {

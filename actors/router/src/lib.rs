@@ -21,13 +21,15 @@
 //!
 //! # Inputs
 //! `router::Input`: `Peer` and `PeerGone` from sessions, `Local` from workers, `Offered` from
-//! rosters, `Route` and `Outcome` from requests. After `Down` of a session or a worker nothing is
-//! routed to its provider until the next incarnation reports.
+//! rosters, `Route`, `Outcome` and `Kept` from requests, `Standby` from gossip stores, `Held`
+//! from the lender. After `Down` of a session or a worker nothing is routed to its provider until
+//! the next incarnation reports.
 //!
 //! # Output
 //! `Proxy::Routed` for each question, exactly one; `Gateway::Models` and the Models fact when the
 //! list of models changes, before the answers of the same step. A question about a prompt that is
 //! being read is the exception: it gets an answer only if a provider would finish clearly sooner.
+//! So is one for a standby, which gets only an idle computer that has the model in memory.
 //!
 //! A router is *gathering* for the first 500 ms of its incarnation, while sessions and workers
 //! resend what it knew, and *routing* after that. In the table, "models" stands for both messages
@@ -53,6 +55,9 @@
 //! | Route, not served   | ·                   | no route            |
 //! | Route, all left out | ·                   | wanted, no route    |
 //! | Outcome             | ·                   | ·                   |
+//! | Kept                | ·                   | ·                   |
+//! | Standby             | ·                   | ·                   |
+//! | Held                | ·                   | ·                   |
 //! | NoRoom              | room                | room                |
 //! | NoRoom, own         | ·                   | ·                   |
 //! | Room                | ·                   | ·                   |
@@ -156,11 +161,22 @@ impl Router {
         self.gathered_at().is_none_or(|at| now < at)
     }
 
+    fn on_route(&mut self, now: Mono, query: Query, out: &mut Outbox) {
+        // A request asks for one provider at a time: its newer question replaces the older one.
+        if query.standby_for.is_none() {
+            self.waiting.retain(|older| older.request != query.request);
+        }
+        self.choose_for(now, query, out);
+    }
+
     /// Answers a question, or keeps it while reports may still come.
     fn choose_for(&mut self, now: Mono, query: Query, out: &mut Outbox) {
+        if query.standby_for.is_some() && self.table.standby.is_empty() {
+            return;
+        }
         let mut others = Vec::new();
         let verdict = choose(&mut self.table, &mut self.entropy, now, &query, &mut others);
-        if verdict.is_err() && query.prefill.is_some() {
+        if verdict.is_err() && (query.prefill.is_some() || query.standby_for.is_some()) {
             // The request has a provider, and is not waiting for an answer.
             return;
         }
@@ -339,11 +355,11 @@ impl Machine for Router {
                 }
             }
             Input::Room(network, room) => self.named.remember(now, network, room),
-            Input::Route(query) => {
-                // A request asks one question at a time: its newer one replaces the older one.
-                self.waiting.retain(|older| older.request != query.request);
-                self.choose_for(now, *query, out);
-            }
+            Input::Route(query) => self.on_route(now, *query, out),
+            Input::Kept(turn, kept) => self.table.conversations.remember(Some(turn), kept.into()),
+            Input::Standby(network, true) => drop(self.table.standby.insert(network)),
+            Input::Standby(network, false) => drop(self.table.standby.remove(&network)),
+            Input::Held(is_held) => self.table.is_held = is_held,
             Input::Outcome { via, result } => {
                 let has_failed = matches!(result, Outcome::Lost(why) if why.is_failure());
                 self.table.forget_choice(now, via, has_failed);

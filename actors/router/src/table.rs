@@ -28,6 +28,10 @@ pub(crate) struct Table {
     /// The networks with more members than neighbours.
     parts: BTreeSet<NetworkId>,
     pub(crate) conversations: Conversations,
+    /// The networks in which requests may have a standby.
+    pub(crate) standby: BTreeSet<NetworkId>,
+    /// Whether the owner needs this computer.
+    pub(crate) is_held: bool,
     /// The networks that this node is no member of any more.
     pub(crate) left: Left,
 }
@@ -54,6 +58,8 @@ pub(crate) struct Provider {
 pub(crate) struct Report {
     /// Whether it answers: only then is it chosen.
     pub(crate) contact: Contact,
+    /// Whether its node answers, even if it offers no model now.
+    pub(crate) is_reachable: bool,
     /// What it serves; while its engine is away, what it served.
     pub(crate) models: List<ModelAdvert, MODELS_MAX>,
     /// What it would serve if its owner let members use it.
@@ -172,6 +178,7 @@ impl Table {
         let via = Via::Peer(state.network, state.peer);
         let report = Report {
             contact: state.contact,
+            is_reachable: state.contact == Contact::Fresh,
             models: state.models,
             withheld: state.withheld,
             paces: state.paces,
@@ -196,12 +203,13 @@ impl Table {
     ) -> bool {
         let report = Report {
             contact: Contact::Fresh,
+            is_reachable: true,
             models,
             withheld: Vec::new(),
             paces,
             standing: Standing::Current,
             accepting: Accepting::Available,
-            level: JobLevel::Controls,
+            level: JobLevel::Caches,
             load,
             in_flight: 0,
             rtt: Micros::ZERO,

@@ -60,6 +60,9 @@ impl Scheduler {
             return;
         };
         let is_urged = child.is_outdated || eviction.is_some_and(|it| it.is_wished);
+        if is_urged && child.cut_at.is_none() {
+            self.jobs.on_unloading(id);
+        }
         child.cut_at = is_urged.then(|| child.cut_at.unwrap_or(now.mono + ANSWERS_WAIT));
         let idle = self
             .jobs
@@ -114,6 +117,10 @@ impl Scheduler {
     }
 
     pub(crate) fn on_report(&mut self, now: Mono, id: ModelId, report: Report, out: &mut Outbox) {
+        if let Report::Job(Event::Cache(event)) = report {
+            // Another thread sends pieces, so they do not show that the engine's loop runs.
+            return self.jobs.on_cache_event(id, event);
+        }
         let Some(model) = self.models.get_mut(id) else {
             return;
         };

@@ -9,6 +9,7 @@ use crate::steps::Steps;
 use crate::turns::Turns;
 use crate::watchdog::Watchdog;
 use kernel::Deadline;
+use messages::ports::cache;
 use messages::ports::engine::Event;
 use messages::ports::processes::Feed;
 use messages::{Job, JobId, Label, Micros, ModelId, Mono, Refusal};
@@ -196,6 +197,8 @@ impl Jobs {
             | Event::Preview { job, .. } => is_own(job),
             Event::Beacon { .. } | Event::Stepped(_) => true,
             Event::Ready { .. }
+            | Event::Cache(_)
+            | Event::Unloading(_)
             | Event::Note { .. }
             | Event::Failed { .. }
             | Event::Network(_)
@@ -211,6 +214,20 @@ impl Jobs {
         }
         self.events.extend(is_wanted.then_some(event));
         Ok(())
+    }
+
+    /// Forwards an event about a model's caches. The disk has them even if there is no child.
+    pub(crate) fn on_cache_event(&mut self, model: ModelId, event: cache::Event) {
+        if (event.job()).is_none_or(|job| self.running.get(&job) == Some(&model)) {
+            self.events.push(Event::Cache(event));
+        }
+    }
+
+    /// A model's child is to end, so its answers are asked to move.
+    pub(crate) fn on_unloading(&mut self, model: ModelId) {
+        if self.has_jobs(model) {
+            self.events.push(Event::Unloading(model));
+        }
     }
 
     /// A child asks for its turn, or has used it.

@@ -168,6 +168,7 @@ impl Scheduler {
             }
             Command::Step(jobs) => self.jobs.step(jobs),
             Command::End(job) => self.jobs.end(now, job),
+            Command::Cache(model, it) => self.jobs.feeds.push((model, processes::Feed::Cache(it))),
             // These go to the driver directly.
             Command::Split(..) | Command::Processes(_) => {}
         }
@@ -218,18 +219,18 @@ impl Scheduler {
     }
 }
 
-/// Whether an input comes with each token, and changes no model's state.
+/// Whether an input comes with each token or piece, and changes no model's state.
 const fn is_routine(input: &Input) -> bool {
-    use engine::Event::{Beacon, Preview, Progress, Stepped};
+    use engine::Event::{Beacon, Cache, Preview, Progress, Stepped};
     use processes::Report::{Alive, Job, TurnOver, WantsTurn};
     matches!(
         input,
-        Input::Worker(engine::Command::Step(_))
+        Input::Worker(engine::Command::Step(_) | engine::Command::Cache(..))
             | Input::Driver(
                 _,
                 processes::Event::Child(
                     _,
-                    Job(Stepped(_) | Beacon { .. } | Progress { .. } | Preview { .. })
+                    Job(Stepped(_) | Beacon { .. } | Progress { .. } | Preview { .. } | Cache(_))
                         | WantsTurn
                         | TurnOver
                         | Alive

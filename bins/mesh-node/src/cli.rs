@@ -359,6 +359,8 @@ pub(crate) enum Command {
         command: NetworkCommand,
     },
     /// Stop mesh-node.
+    ///
+    /// Running answers get up to ten seconds to finish, or to move to another computer.
     #[command(after_help = "Example: mesh-node stop")]
     Stop,
     /// Start mesh-node automatically at login and after a crash.
@@ -832,6 +834,9 @@ pub(crate) enum NetworkCommand {
     /// `when-idle on|off`: share this computer only while you are not using it.
     ///
     /// `auto on|off`: whether your requests for the model `auto` may go to its members.
+    ///
+    /// `standby on|off`: whether an idle member keeps up with your long conversations, so that it
+    /// can take over at once if the computer that answers fails. It can read them too.
     ///
     /// `share-files on|off`: whether members may copy this computer's models.
     ///

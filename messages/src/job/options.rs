@@ -2,6 +2,7 @@
 
 use crate::bounded::{List, TooLong};
 use crate::limits::{BIASES_MAX, FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
+use crate::wire::cache::Transfer;
 use crate::{Controls, Media, Prompt, Text, TokenId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -40,6 +41,10 @@ pub struct Options {
     pub peer_reads_usage: bool,
     /// The same for the replies `Progress` and `Preview`.
     pub peer_reads_progress: bool,
+    /// The same for the replies `Keeps` and `Copied`.
+    pub peer_moves_caches: bool,
+    /// What only providers of [`JobLevel::Caches`] get.
+    pub transfer: Transfer,
 }
 
 /// Which jobs a node takes. Each level includes those before it.
@@ -54,13 +59,17 @@ pub enum JobLevel {
     Tasks,
     /// Jobs with [`Controls`]. No job requires this level, but some prefer it.
     Controls,
+    /// Jobs that follow an answer, or copy a cache.
+    Caches,
 }
 
 impl JobLevel {
     /// The lowest level that serves a job.
     #[must_use]
     pub fn of(prompt: &Prompt, options: &Options) -> Self {
-        if matches!(prompt, Prompt::Pair { .. } | Prompt::Infill(_))
+        if options.transfer.follow.is_some() {
+            Self::Caches
+        } else if matches!(prompt, Prompt::Pair { .. } | Prompt::Infill(_))
             || matches!(options.output, Output::Relevance | Output::Words)
         {
             Self::Tasks
@@ -106,6 +115,10 @@ pub(crate) struct OptionFields {
     peer_reads_usage: bool,
     #[serde(skip)]
     peer_reads_progress: bool,
+    #[serde(skip)]
+    peer_moves_caches: bool,
+    #[serde(skip)]
+    transfer: Transfer,
 }
 
 /// What an answer consists of. It is always text, so that another provider can resume it.
@@ -180,6 +193,7 @@ impl Options {
             form,
             variables: Text::default(),
             controls: Controls::default(),
+            transfer: Transfer::default(),
             ..self.clone()
         };
         !needed.are_none()

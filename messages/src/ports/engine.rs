@@ -3,7 +3,8 @@
 use crate::bounded::{Label, List};
 use crate::limits::{MODELS_MAX, REASON_BYTES_MAX};
 use crate::{
-    Digest, EndReason, Job, JobId, ModelAdvert, NetworkId, Refusal, Text, TokenPiece, Usage,
+    Digest, EndReason, Job, JobId, ModelAdvert, ModelId, NetworkId, Refusal, Text, TokenPiece,
+    Usage,
 };
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,8 @@ pub enum Command {
     Split(crate::Token, crate::splitter::Update),
     /// From the scheduler. An engine that has one gets no commands from the worker.
     Processes(super::processes::Command),
+    /// About the caches of a model, which need not be in memory.
+    Cache(ModelId, super::cache::Command),
 }
 
 /// What an engine reports to its worker.
@@ -108,6 +111,10 @@ pub enum Event {
         /// The next bytes of the call's JSON, at most [`crate::limits::PREVIEW_BYTES_MAX`].
         text: Text,
     },
+    /// About a cache that moves.
+    Cache(super::cache::Event),
+    /// A model is being unloaded, so its answers should move to another provider.
+    Unloading(ModelId),
 }
 
 /// One job's part of a step.

@@ -94,6 +94,15 @@ pub enum Command {
     CancelChat(ActorName, u64),
     /// News for a client that waits for text. It is answered by `Taken`, like a Delta.
     Interim(RequestId, Interim),
+    /// These nodes were sent the request, although neither `Started` nor `Moved` names them.
+    Seen {
+        /// The request.
+        request: RequestId,
+        /// The nodes.
+        nodes: Vec<NodeId>,
+        /// Whether they are the helpers of a split model that has taken the answer over.
+        are_helpers: bool,
+    },
 }
 
 /// What happens while an answer has no new text. The answer is complete without it.
@@ -159,6 +168,7 @@ impl Command {
             Self::CancelChat(..)
             | Self::Started { .. }
             | Self::Moved { .. }
+            | Self::Seen { .. }
             | Self::Ignored { .. }
             | Self::Finished { .. }
             | Self::Failed { .. }

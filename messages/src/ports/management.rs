@@ -235,6 +235,8 @@ pub enum Request {
     Access,
     /// End the access with this id.
     RevokeAccess(String),
+    /// The networks in which this node's requests may have a standby.
+    StandbyNetworks,
 }
 
 /// The feature of nodes that know [`Request::Manage`].
@@ -292,6 +294,7 @@ impl Request {
                     Setting::Prompts(_) => "prompts".to_owned(),
                     Setting::ShareFiles(_) => "share_files".to_owned(),
                     Setting::Auto(_) => "auto".to_owned(),
+                    Setting::Standby(_) => "standby".to_owned(),
                 });
                 let in_words = format!("sets {}", settings.collect::<Vec<_>>().join(", "));
                 (is_operators.then_some(Role::Operator), in_words)
@@ -323,6 +326,7 @@ impl Request {
             Self::At { .. }
             | Self::Depart(_)
             | Self::AutoNetworks
+            | Self::StandbyNetworks
             | Self::Introduced
             | Self::Actor(..)
             | Self::Roster { .. }

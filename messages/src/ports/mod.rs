@@ -3,6 +3,7 @@
 
 pub mod access_store;
 pub mod actor_stream;
+pub mod cache;
 pub mod control;
 pub mod engine;
 pub mod fetcher;

@@ -55,6 +55,8 @@ pub enum Feed {
     Shares(bool),
     /// It may run one computation.
     Turn,
+    /// As [`engine::Command::Cache`]. Without a process, the disk may still have the conversation.
+    Cache(super::cache::Command),
 }
 
 /// An event of the driver.

@@ -4,10 +4,11 @@
 use super::actor_stream;
 use crate::bounded::{Label, List};
 use crate::limits::{ADDRS_MAX, REASON_BYTES_MAX, RELAYS_MAX};
+use crate::wire::cache;
 use crate::wire::files::FileQuestion;
 use crate::wire::latest::{ControlFrame, Deny};
 use crate::{
-    Class, Credential, Job, LinkId, Micros, NetworkId, NodeId, QueryId, Relay, RequestId,
+    Class, Credential, DeviceId, Job, LinkId, Micros, NetworkId, NodeId, QueryId, Relay, RequestId,
     SignedRecord,
 };
 use bytes::Bytes;
@@ -135,6 +136,10 @@ pub enum Command {
     Actors(actor_stream::Stream, actor_stream::Command),
     /// From the exchange: reset all actor streams, because it may have lost track of some.
     ResetActors,
+    /// From the worker of this device: ask a peer for a cache. The worker gets the answer.
+    AskForCache(DeviceId, NodeId, cache::Question),
+    /// From a worker: answer that question of a peer.
+    GiveCache(NodeId, cache::Question, cache::Answer),
 }
 
 /// Why a dial led to no session. The last two are the roster's, and come after a handshake.
@@ -205,6 +210,8 @@ impl Command {
             Self::Actors(_, actor_stream::Command::Write(_)) => Class::Data(0),
             Self::Actors(..)
             | Self::ResetActors
+            | Self::AskForCache(..)
+            | Self::GiveCache(..)
             | Self::Attach(_)
             | Self::Detach(_)
             | Self::Relays { .. }

@@ -435,9 +435,8 @@ impl Node {
         // They could keep asking models for as long as answers are waited for.
         self.stop_apps();
         let gone = async {
-            // Requests of this node's clients may yet look for another provider.
-            self.without(|who| matches!(who, Address::Proxy(_))).await;
-            self.leave_peers();
+            // This node's requests may yet look for another provider, and the next provider of a
+            // member's answer needs a session to copy its cache.
             self.without(|who| matches!(who, Address::Proxy(_) | Address::Stream(_)))
                 .await;
         };
@@ -445,8 +444,8 @@ impl Node {
             tracing::warn!(
                 "some answers were still running: other computers will continue them if they can"
             );
-            self.leave_peers();
         }
+        self.leave_peers();
         let flush = |system: &ActorSystem, group| {
             if group == Address::Lender.profile().stops {
                 system.tell(Message::Lender(lender::Input::Flush));

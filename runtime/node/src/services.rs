@@ -255,6 +255,11 @@ impl Duties for NodeServices {
         management::auto_networks(self.database(), own).map_err(|error| error.to_string())
     }
 
+    fn standby_networks(&self) -> Result<Vec<NetworkId>, String> {
+        let own = self.networks.config.own.id();
+        management::standby_networks(self.database(), own).map_err(|error| error.to_string())
+    }
+
     fn shares_files(&self, network: NetworkId) -> Result<bool, String> {
         shares_files(self.database(), network).map_err(|error| error.to_string())
     }

@@ -176,6 +176,7 @@ const fn request_of(mail: &Mail) -> Option<RequestId> {
         Mail::Message(Message::Gateway(command)) => match command {
             Command::Started { request, .. }
             | Command::Moved { request, .. }
+            | Command::Seen { request, .. }
             | Command::Ignored { request, .. }
             | Command::Interim(request, _)
             | Command::Delta { request, .. }

@@ -326,6 +326,11 @@ fn worker_hears(who: Address, device: DeviceId, input: &inference_worker::Input)
         }
         Input::Attach(network) => who == Address::Publisher(*network),
         Input::Engine(_) => [Address::Engine(device), Address::Scheduler(device)].contains(&who),
+        Input::Permit { session, .. } => match session {
+            Some((network, peer)) => who == Address::Session(*network, *peer),
+            None => matches!(who, Address::Proxy(_)),
+        },
+        Input::Asked(..) | Input::Answered(..) => who == Address::Transport,
         Input::Drain => false,
     }
 }
@@ -347,6 +352,8 @@ fn transport_hears(who: Address, command: &transport::Command) -> bool {
         Command::Stage(command) => who == actor_of(command),
         Command::Actors(..) | Command::ResetActors => who == Address::Exchange,
         Command::Download(_) => who == Address::Downloader,
+        Command::AskForCache(device, ..) => who == Address::Worker(*device),
+        Command::GiveCache(..) => matches!(who, Address::Worker(_)),
         Command::Send { network, .. } | Command::Open { network, .. } => {
             matches!(who, Address::Session(of, _) if of == *network)
         }
@@ -376,6 +383,7 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
     match command {
         Command::Started { request, .. }
         | Command::Moved { request, .. }
+        | Command::Seen { request, .. }
         | Command::Ignored { request, .. }
         | Command::Interim(request, _)
         | Command::Delta { request, .. }
@@ -487,6 +495,7 @@ fn session_hears(who: Address, network: NetworkId, input: &peer_session::Input) 
         Input::Gossip(_) => who == Address::GossipStore(network),
         Input::Open { request, .. } => who == Address::Proxy(*request),
         Input::Room(_) => who == Address::Router,
+        Input::Permit(_) => matches!(who, Address::Proxy(_)),
         Input::Leave => false,
     }
 }
@@ -504,7 +513,9 @@ fn router_hears(who: Address, input: &router::Input) -> bool {
         }
         Input::Room(network, _) => matches!(who, Address::Session(of, _) if of == *network),
         Input::Route(query) => who == Address::Proxy(query.request),
-        Input::Outcome { .. } => matches!(who, Address::Proxy(_)),
+        Input::Outcome { .. } | Input::Kept(..) => matches!(who, Address::Proxy(_)),
+        Input::Held(_) => who == Address::Lender,
+        Input::Standby(network, _) => who == Address::GossipStore(*network),
     }
 }
 

@@ -2,6 +2,7 @@
 //! in the same world without the bug.
 
 mod apps;
+mod caches;
 mod connected;
 mod downloads;
 mod flows;

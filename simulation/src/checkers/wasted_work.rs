@@ -6,6 +6,7 @@ use crate::drivers::engine::prefill::prefixes;
 use crate::event::NodeIndex;
 use messages::inference_worker::Input;
 use messages::ports::engine::{Command, Drawn, Event};
+use messages::request_proxy::FOLLOWERS_FROM;
 use messages::{Digest, Job, JobId, Message, Micros, NodeId, RequestId};
 use std::collections::BTreeMap;
 
@@ -43,7 +44,7 @@ impl WastedWork {
 
     fn attempt(&mut self, node: NodeIndex, job: JobId) -> Option<&mut Attempt> {
         let attempt = self.attempts.get_mut(&(job.origin, job.request));
-        attempt.filter(|it| it.node == node)
+        attempt.filter(|it| it.node == node && job.attempt < FOLLOWERS_FROM)
     }
 
     fn is_idle(&self, node: NodeIndex) -> bool {
@@ -122,7 +123,9 @@ impl Checker for WastedWork {
             return;
         }
         for (_, message) in seen.told() {
-            if let Message::Engine(_, Command::Begin(job)) = message {
+            if let Message::Engine(_, Command::Begin(job)) = message
+                && job.options.transfer.follow.is_none()
+            {
                 self.on_begin(at.node, job, found);
             } else if let Message::Engine(_, Command::End(job)) = message {
                 self.on_end(at.node, *job, found);

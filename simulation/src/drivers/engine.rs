@@ -3,6 +3,7 @@
 //! It fails as engines do: it accepts commands without an answer, stalls for a while, reads prompts
 //! slowly, or loses its process and has to load again.
 
+pub(crate) mod caches;
 pub(crate) mod prefill;
 mod split;
 
@@ -48,6 +49,8 @@ pub enum EngineFault {
     NoTokenIds,
     /// From now on its model takes pictures.
     Sees,
+    /// From now on its caches have another format than those of other engines.
+    OtherCache,
 }
 
 /// The properties of a device.
@@ -64,6 +67,7 @@ pub(crate) struct Device {
     pub(crate) other_tokens: bool,
     pub(crate) no_token_ids: bool,
     pub(crate) sees: bool,
+    pub(crate) other_cache: bool,
 }
 
 impl Device {
@@ -78,6 +82,7 @@ impl Device {
             EngineFault::OtherTokens => self.other_tokens = true,
             EngineFault::NoTokenIds => self.no_token_ids = true,
             EngineFault::Sees => self.sees = true,
+            EngineFault::OtherCache => self.other_cache = true,
             EngineFault::Wedge | EngineFault::Crash | EngineFault::Stall(_) => {}
         }
     }
@@ -98,6 +103,9 @@ pub(crate) struct Engine {
     jobs: BTreeMap<JobId, Progress>,
     /// The prompts that it has read.
     cached: BTreeSet<Digest>,
+    caches: caches::Caches,
+    /// A step whose jobs all wait for their caches.
+    held_step: Option<Vec<JobId>>,
     stall: Option<Stall>,
     split: Option<split::Split>,
     /// Whether it accepts commands without an answer.
@@ -139,6 +147,7 @@ struct Progress {
     /// The position at which the text ends.
     end: u32,
     prefill: prefill::Prefill,
+    moving: caches::Moving,
 }
 
 impl Engine {
@@ -165,6 +174,7 @@ impl Engine {
             Command::Attach => {
                 self.jobs.clear();
                 self.under_way.clear();
+                self.held_step = None;
                 self.start(self.loaded.saturating_sub(now), Work::Load, out);
                 self.attach_split(out);
             }
@@ -173,8 +183,10 @@ impl Engine {
             Command::Begin(job) => self.begin(job, out),
             Command::Step(jobs) => self.step(jobs, out),
             Command::End(job) => {
-                self.jobs.remove(&job);
+                self.end(job);
+                self.wake(out);
             }
+            Command::Cache(_, command) => self.on_cache(command, out),
         }
     }
 
@@ -193,6 +205,7 @@ impl Engine {
             EngineFault::SlowPrefill(_)
             | EngineFault::OtherTokens
             | EngineFault::NoTokenIds
+            | EngineFault::OtherCache
             | EngineFault::Sees => {}
             EngineFault::Stall(span) => {
                 let stall = self.stall.get_or_insert_default();
@@ -283,6 +296,7 @@ impl Engine {
     fn finish_step(&mut self, jobs: Vec<JobId>, out: &mut DriverOut) {
         self.chunks += 1;
         self.report_prefills(out);
+        self.announce_caches(out);
         let stepped = jobs.into_iter().map(|job| self.draw(job)).collect();
         self.event(Event::Stepped(stepped), out);
     }
@@ -302,7 +316,8 @@ impl Engine {
         // Of a job that ended while the step ran, the worker ignores what is reported.
         let progress = self.jobs.get_mut(&job);
         let drawn = match progress.filter(|progress| progress.position < progress.end) {
-            Some(progress) if !progress.prefill.is_done() => Drawn::Later,
+            Some(it) if !it.prefill.is_done() || it.moving.is_held => Drawn::Later,
+            Some(it) if it.moving.follows => Drawn::End(EndReason::Length),
             Some(progress) => {
                 let token = scripted::token(progress.seed, progress.position);
                 progress.position += 1;
@@ -331,6 +346,7 @@ impl Engine {
         let seed = self.device.model.seed(job.sampling.seed);
         let progress = Progress {
             prefill: prefill::Prefill::default(),
+            moving: caches::Moving::default(),
             seed: match self.device.other_tokens && !job.resume.is_empty() {
                 true => !seed,
                 false => seed,
@@ -371,6 +387,7 @@ impl Engine {
         };
         self.event(began, out);
         self.begin_prefill(&job, out);
+        self.begin_moving(&job, out);
     }
 
     fn event(&self, event: Event, out: &mut DriverOut) {

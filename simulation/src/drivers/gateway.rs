@@ -320,7 +320,7 @@ impl Gateway {
                 }
             }
             // Clients ask which provider began.
-            Command::Moved { .. } | Command::Ignored { .. } => {}
+            Command::Moved { .. } | Command::Ignored { .. } | Command::Seen { .. } => {}
             Command::Interim(request, _) => {
                 out.tell(Address::Gateway, Message::Proxy(request, Input::Taken));
             }

@@ -287,6 +287,8 @@ impl Process {
                 }
                 Feed::End(job) => drop(self.jobs.remove(&job)),
                 Feed::Shares(shares) => self.shares = shares,
+                // It announces no cache, so nobody asks for one.
+                Feed::Cache(_) => {}
                 Feed::Step(jobs) if self.shares => {
                     self.waiting = Some(jobs);
                     reports.push(Report::WantsTurn);

@@ -5,6 +5,7 @@
 //! the session does not read them.
 
 pub(crate) mod actors;
+mod caches;
 mod dials;
 mod flow;
 mod jobs;
@@ -72,6 +73,8 @@ pub(crate) struct Transport {
     /// The packets that this node does not read.
     unread: Vec<Packet>,
     actor_streams: actors::ActorStreams,
+    /// The device that waits for the answer to each question about a cache.
+    cache_askers: BTreeMap<(NodeId, messages::wire::cache::Question), messages::DeviceId>,
     pub(crate) stages: super::stage_links::StageLinks,
 }
 
@@ -161,6 +164,10 @@ impl Transport {
             Command::Stage(command) => self.stages.command(ctx.now, command, ctx.out),
             Command::Actors(stream, command) => self.actor_command(stream, command, ctx),
             Command::ResetActors => self.reset_actors(ctx),
+            Command::AskForCache(device, peer, it) => self.ask_for_cache((device, peer), it, ctx),
+            Command::GiveCache(peer, question, answer) => {
+                self.send_to_admitted(peer, Body::Cache(question, Some(answer)), ctx);
+            }
             Command::Download(question) => {
                 let answer = Driven::MemberAnswers(question);
                 ctx.out.later.push((super::fetcher::MEMBER_US, answer));
@@ -265,6 +272,7 @@ impl Transport {
                 number,
                 part,
             } => self.actor_packet(connection, (network, number), part, ctx),
+            Body::Cache(question, answer) => self.cache_packet(connection, (question, answer), ctx),
             Body::Close => {
                 if let Some(link) = self.link_of(connection) {
                     self.lose(link, LinkLoss::ClosedByPeer, ctx);

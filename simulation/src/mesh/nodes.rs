@@ -378,8 +378,8 @@ impl Mesh {
         self.is_up(node) && leaving.any(|leaving| (leaving.node, leaving.boot) == now)
     }
 
-    /// A leaving node ends in this order: requests of its own clients may still look for another
-    /// provider; then its peers are told; then the jobs that it serves may end.
+    /// A leaving node waits until its requests and jobs have ended or moved. Then its peers are
+    /// told.
     fn rests(&mut self, mut leaving: Leaving) {
         let (time, node) = (self.world.time, leaving.node);
         if !self.is_up(node) || self.boot_of(node) != leaving.boot {
@@ -388,12 +388,11 @@ impl Mesh {
         // A frozen node continues from this state when it resumes.
         if self.world.nodes[node].frozen.is_none() {
             let late = time >= leaving.until;
-            let asks = |who: &Address| matches!(who, Address::Proxy(_));
-            let works = |who: &Address| asks(who) || matches!(who, Address::Stream(_));
+            let works = |who: &Address| matches!(who, Address::Proxy(_) | Address::Stream(_));
             if leaving.left && (late || !self.addresses(node).iter().any(works)) {
                 return self.close(node);
             }
-            if !leaving.left && (late || !self.addresses(node).iter().any(asks)) {
+            if !leaving.left && (late || !self.addresses(node).iter().any(works)) {
                 self.leave_peers(node);
                 leaving.left = true;
             }

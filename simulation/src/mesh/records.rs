@@ -97,6 +97,11 @@ impl Mesh {
         self.ask_records(node, set);
     }
 
+    /// A user chooses whether a node's long answers have a standby.
+    pub(crate) fn standby(&mut self, node: NodeIndex, is_on: bool) {
+        self.ask_records(node, AdminRequest::Set(vec![Setting::Standby(is_on)]));
+    }
+
     /// A user sends a request about a node's records: see [`Mesh::told`].
     pub fn ask_records(&mut self, node: NodeIndex, request: AdminRequest) {
         let input = Input::Admin {

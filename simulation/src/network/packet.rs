@@ -5,6 +5,7 @@ use crate::drivers::transport::actors::Part;
 use crate::drivers::transport::decode;
 use crate::event::NodeIndex;
 use messages::ports::transport::DialError;
+use messages::wire::cache::{self, Answer, Question};
 use messages::wire::latest::{ControlFrame, Gossip};
 use messages::{NetworkId, NodeId, StreamId, Token};
 use std::net::SocketAddrV4;
@@ -70,6 +71,8 @@ pub(crate) enum Body {
         number: Token,
         part: Part,
     },
+    /// A question about a cache, or its answer.
+    Cache(Question, Option<Answer>),
     /// The connection is closed.
     Close,
 }
@@ -106,6 +109,7 @@ impl Packet {
             | Body::JobCancel { stream } => Channel::Job(stream.0),
             // No job stream has such an id.
             Body::Actors { number, .. } => Channel::Job(!number.0),
+            Body::Cache(question, _) => Channel::Job(question.token.0),
             // A close follows what was sent before it: the driver flushes first.
             Body::Control { .. } | Body::Close => Channel::Control,
             Body::Dial { .. } | Body::Answer { .. } | Body::JobRead { .. } => Channel::Loose,
@@ -113,7 +117,7 @@ impl Packet {
     }
 
     /// Bytes of the frame in it.
-    pub(super) const fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         match &self.body {
             Body::Control { frame, .. } => frame.len() as u64,
             Body::Actors {
@@ -122,7 +126,13 @@ impl Packet {
             }
             | Body::JobOpen { bytes, .. }
             | Body::JobReply { bytes, .. } => bytes.len() as u64,
+            Body::Cache(question, Some(Answer::Piece(..)))
+                if let cache::Part::Piece(span) = question.part =>
+            {
+                span.length as u64
+            }
             Body::Dial { .. }
+            | Body::Cache(..)
             | Body::Answer { .. }
             | Body::JobRead { .. }
             | Body::JobEnd { .. }

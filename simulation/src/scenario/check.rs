@@ -239,6 +239,7 @@ impl File {
             | Fault::Disk { node, .. }
             | Fault::Engine { node, .. }
             | Fault::Share { node, .. }
+            | Fault::Standby { node, .. }
             | Fault::Accepting { node, .. }
             | Fault::Pause(node)
             | Fault::Resume(node)

@@ -65,6 +65,7 @@ impl Run<'_> {
                 mesh.publish(at, *about, 0..*ids, None);
             }),
             Fault::Share { node, on } => self.on(node, runs, |mesh, at| mesh.share(at, *on)),
+            Fault::Standby { node, on } => self.on(node, runs, |mesh, at| mesh.standby(at, *on)),
             Fault::Record { from, to, of, how } => {
                 self.between(from, to, |mesh, pair| mesh.forge_record(pair, *of, *how))
             }

@@ -4,8 +4,9 @@
 use super::plan::{Plan, index, of, one_of};
 use super::stage::{Stage, name};
 use crate::builder::section;
+use crate::scenario::file::fault::Fault;
 use crate::scenario::file::{AskPart, PrefillPart};
-use crate::scenario::values::Span;
+use crate::scenario::values::{Span, Who};
 use crate::{millis, secs};
 use kernel::scripted::BYTES_PER_TOKEN;
 use messages::Micros;
@@ -28,6 +29,7 @@ pub(super) struct Conversation {
     tokens: usize,
     token: Micros,
     calm_turns: u32,
+    has_standby: bool,
     turn: u32,
     /// The number of its last request.
     last: Option<u64>,
@@ -43,6 +45,7 @@ impl Conversation {
             tokens,
             token: Micros(token_us),
             calm_turns: one_of(&mut draw, &[0, 3, 20]),
+            has_standby: of(&mut draw, 400),
             turn: 0,
             last: None,
         })
@@ -60,6 +63,10 @@ impl Conversation {
             self.ask(stage);
             stage.wait(millis(500));
         }
+        if self.has_standby {
+            let node = Who::Node(self.node);
+            stage.act(Fault::Standby { node, on: true });
+        }
     }
 
     /// Asks the next question, if the last one is over.
@@ -70,7 +77,7 @@ impl Conversation {
         }
         let number = stage.asked() as u64;
         stage.ask(AskPart {
-            tokens: Some(6),
+            tokens: Some(if self.has_standby { 60 } else { 6 }),
             text: Some(0),
             prompt: Some(self.tokens * BYTES_PER_TOKEN),
             turn: Some(self.turn),

@@ -257,7 +257,10 @@ fn what_cannot_be_done_is_a_clear_sentence() {
     ] {
         refused_with(&node, arguments, why);
     }
+    assert_eq!(json_of(&node, &["network", "show"])["standby"], false);
     for (chosen, is_on) in [("off", false), ("on", true)] {
+        out(&node, &["network", "set", "standby", chosen]);
+        assert_eq!(json_of(&node, &["network", "show"])["standby"], is_on);
         out(&node, &["network", "set", "auto-gossip", chosen]);
         assert_eq!(json_of(&node, &["network", "show"])["auto_gossip"], is_on);
     }

@@ -1,6 +1,7 @@
 //! A test bench for a worker: helpers build its inputs, and its effects are read back as short
 //! lines.
 
+mod caches;
 mod engine;
 mod lifecycle;
 mod limits;
@@ -14,6 +15,7 @@ use kernel::{Ctx, Effect, Exit, Machine, ReturnReason, Signal, scripted};
 use messages::inference_worker::{Input, Seed, Sink};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
 use messages::ports::stream;
+use messages::ports::transport::Command as Transport;
 use messages::request_proxy::Flow;
 use messages::wire::latest::{JobReply, Refused};
 use messages::{
@@ -204,6 +206,7 @@ pub(crate) fn line(effect: &Effect) -> Option<String> {
                 format!("step{}", names.collect::<String>())
             }
             Command::End(id) => format!("end {}", name(*id)),
+            Command::Cache(_, command) => first_word(command),
             Command::Split(..) | Command::Processes(_) => panic!("no worker sends this"),
         },
         Message::Stream(stream, stream::Command::Reply(reply)) => {
@@ -214,6 +217,12 @@ pub(crate) fn line(effect: &Effect) -> Option<String> {
         }
         Message::Router(router::Input::Local { models, load, .. }) => {
             format!("local {} {}+{}", models.len(), load.active, load.queued)
+        }
+        Message::Transport(Transport::GiveCache(.., answer)) => {
+            format!("give {}", first_word(answer))
+        }
+        Message::Transport(Transport::AskForCache(.., question)) => {
+            format!("ask {}", first_word(&question.part))
         }
         // It follows a refusal, which has a line.
         Message::Router(router::Input::NoRoom { .. }) => return None,
@@ -237,6 +246,11 @@ pub(crate) fn line(effect: &Effect) -> Option<String> {
     })
 }
 
+fn first_word(of: &impl std::fmt::Debug) -> String {
+    let text = format!("{of:?}").to_lowercase();
+    text.chars().take_while(char::is_ascii_alphabetic).collect()
+}
+
 fn reply_line(sink: &str, reply: &JobReply) -> String {
     match reply {
         JobReply::Accepted(_) => format!("accepted {sink}"),
@@ -247,6 +261,8 @@ fn reply_line(sink: &str, reply: &JobReply) -> String {
         JobReply::Usage(report) => format!("usage {sink} {}", report.usage.prompt),
         JobReply::Progress(progress) => format!("progress {sink} {}", progress.tokens),
         JobReply::Preview(preview) => format!("preview {sink} {}", preview.offset),
+        JobReply::Keeps(_) => format!("keeps {sink}"),
+        JobReply::Copied(copied) => format!("copied {sink} {}", copied.tokens),
         JobReply::Limited(_) => panic!("no worker counts days"),
         JobReply::End(end) => {
             let reason = match end.reason {

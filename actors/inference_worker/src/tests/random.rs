@@ -76,6 +76,8 @@ fn see(consumer: &mut Consumer, reply: &JobReply) -> bool {
         | JobReply::Usage(_)
         | JobReply::Progress(_)
         | JobReply::Preview(_)
+        | JobReply::Keeps(_)
+        | JobReply::Copied(_)
         | JobReply::Waits(_) => {}
     }
     consumer.over = reply.is_last();

@@ -36,6 +36,10 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Engine(Event::Loading { .. }) => ["loading"],
     Input::Engine(Event::Network(_)) => ["network"],
     Input::Engine(Event::Waiting(_)) => ["waiting"],
+    // `caches.rs` has those that belong to a copy.
+    Input::Permit { .. } | Input::Asked(..) | Input::Answered(..) => ["stray answer"],
+    Input::Engine(Event::Cache(_)) => ["keeps"],
+    Input::Engine(Event::Unloading(_)) => ["unloading"],
 });
 kernel::page_rows!(pub(super) rows_of_signal, SIGNALLED, Signal {
     Signal::Started(_) => ["started"],
@@ -229,6 +233,7 @@ fn give(bench: &mut Bench, input: &str, sink: Sink) -> Vec<String> {
             bench.engine(Event::Waiting(Some(models[0].clone().into())))
         }
         "engine beacon" => bench.engine(Event::Beacon { steps: 5 }),
+        "stray answer" | "keeps" | "unloading" => bench.tell(about_caches(input)),
         "400 ms" => {
             bench.later(400);
             bench.wake()
@@ -238,6 +243,24 @@ fn give(bench: &mut Bench, input: &str, sink: Sink) -> Vec<String> {
             bench.wake()
         }
         _ => give_signal(bench, input, sink),
+    }
+}
+
+/// Inputs about the caches of other jobs and models.
+fn about_caches(input: &str) -> Input {
+    use messages::wire::cache::{Answer, Part, Question};
+    let (device, token, part) = (DEVICE, messages::Token(1), Part::Close);
+    let question = Question {
+        device,
+        token,
+        part,
+    };
+    match input {
+        "keeps" => Input::Engine(Event::Cache(messages::ports::cache::Event::Keeps(id(
+            'z', 1, 1,
+        )))),
+        "unloading" => Input::Engine(Event::Unloading(messages::ModelId([0xee; 32]))),
+        _ => Input::Answered(node('s'), question, Answer::Refused),
     }
 }
 

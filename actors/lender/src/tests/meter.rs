@@ -4,7 +4,8 @@ use super::{NOON, answer_of};
 use kernel::scripted;
 use lending::{Denial, Meter, Used};
 use messages::lender::Input;
-use messages::wire::latest::{Accepted, JobReply, UsageReport};
+use messages::wire::cache::Follow;
+use messages::wire::latest::{Accepted, JobReply, Progress, Reused, UsageReport};
 use messages::{Compute, Digest, JobId, List, Micros, NodeId, RequestId, StreamId, TokenBatch};
 
 fn meter() -> Meter {
@@ -94,4 +95,47 @@ fn the_counts_of_a_server_raise_the_estimate_and_its_last_piece_is_not_counted_t
         total.add(report.used);
     }
     assert_eq!((total.prompt_tokens, total.answer_tokens), (1_234, 56));
+}
+
+fn follower(follow: Follow) -> Meter {
+    let (origin, request, attempt) = (NodeId([2; 32]), RequestId { boot: 1, n: 1 }, 1);
+    let mut job = scripted::job(JobId {
+        origin,
+        request,
+        attempt,
+    });
+    job.options.transfer.follow = Some(follow);
+    Meter::new(StreamId(1), (super::NETWORK, origin), &"Carla".into(), &job)
+}
+
+#[test]
+fn a_follower_with_a_slot_pays_for_the_tokens_that_it_has_not_copied() {
+    let (mut meter, attempt) = (follower(Follow::Move), 1);
+    for reply in [
+        ACCEPTED,
+        JobReply::Reused(Reused {
+            attempt,
+            tokens: 4_000,
+        }),
+        JobReply::Progress(Progress {
+            attempt,
+            tokens: 4_100,
+        }),
+    ] {
+        assert_eq!(meter.follow(NOON, &reply, false).report, None);
+    }
+    let Some(Input::Report(report)) = meter.finish() else {
+        panic!("no report")
+    };
+    assert_eq!((report.used.requests, report.used.prompt_tokens), (0, 100));
+}
+
+#[test]
+fn a_standby_counts_for_nothing_and_ends_with_a_pause() {
+    let mut meter = follower(Follow::Standby);
+    let report = meter.follow(NOON, &ACCEPTED, false).report;
+    assert!(matches!(report, Some(Input::Close(_))), "{report:?}");
+    let refusal = meter.refuse_if_held(&ACCEPTED, true);
+    assert!(matches!(refusal[..], [JobReply::Refused(_)]));
+    assert_eq!(meter.finish(), None);
 }

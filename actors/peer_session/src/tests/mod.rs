@@ -20,6 +20,7 @@ use messages::peer_session::{Ended, Input, LinkLoss, Seed, Verdict};
 use messages::ports::{stream, transport};
 use messages::request_proxy::NotOpened;
 use messages::router::Contact::{self, Fresh, Quiet, Silent};
+use messages::wire::cache::{Permit, Source};
 use messages::wire::latest::{ControlFrame, Deny, Gossip, Hello, Introduction, Load, Room};
 use messages::{
     Accepting, Address, Capabilities, Credential, DeviceId, Digest, Job, JobId, Kind, Label,
@@ -166,6 +167,21 @@ fn room() -> Room {
         model: MODEL,
         nodes: List::truncated([NodeId([3; 32])]),
     }
+}
+
+fn permit() -> Box<Permit> {
+    let (node, device, token) = (ME, DeviceId(3), messages::Token(1));
+    Box::new(Permit {
+        source: Source {
+            node,
+            device,
+            token,
+        },
+        target: NodeId([3; 32]),
+        model: MODEL,
+        tenant: job(PEER, 1).tenant,
+        request: request(1),
+    })
 }
 
 fn frame(frame: ControlFrame) -> Input {

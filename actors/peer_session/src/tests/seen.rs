@@ -22,6 +22,8 @@ pub(super) enum Seen {
     SendRoom,
     SendRenew,
     RosterRenewed,
+    SendPermit,
+    WorkerPermit,
     CloseLink,
     OpenStream,
     RouterPeer(Contact),
@@ -90,6 +92,7 @@ impl Seen {
             Message::Stream(_, stream::Command::Refuse(why)) => StreamRefuse(why.clone()),
             Message::Stream(_, stream::Command::Cancel) => StreamCancel,
             Message::Worker(_, inference_worker::Input::Job { .. }) => WorkerJob,
+            Message::Worker(_, inference_worker::Input::Permit { .. }) => WorkerPermit,
             Message::Proxy(_, request_proxy::Input::Opened { .. }) => ProxyOpened,
             Message::Proxy(_, request_proxy::Input::NotOpened { why, .. }) => {
                 ProxyNotOpened(why.clone())
@@ -116,6 +119,7 @@ impl Seen {
             ControlFrame::Duplicate(()) => SendDuplicate,
             ControlFrame::Room(_) => SendRoom,
             ControlFrame::Renew(_) => SendRenew,
+            ControlFrame::Permit(_) => SendPermit,
         }
     }
 }

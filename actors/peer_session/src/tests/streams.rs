@@ -288,3 +288,18 @@ fn a_peer_that_leaves_gets_no_new_job_and_is_left_after_a_minute() {
     let end = ending(Phase::Active, Ended::Left);
     assert!(steps.last().unwrap().ends_with(&end), "{steps:?}");
 }
+
+#[test]
+fn a_permit_names_the_tenant_that_the_same_peers_jobs_have() {
+    use inference_worker::Input::{Job, Permit};
+    let mut bench = Fixture::in_phase(Phase::Active);
+    bench.tell(inbound(1, LINK, PEER));
+    let of_job =
+        kernel::told!(&bench.did, Message::Worker(_, Job { job, .. }) => job.tenant).next();
+    bench.hear(ControlFrame::Permit(permit()));
+    let of_permit =
+        kernel::told!(&bench.did, Message::Worker(_, Permit { permit, .. }) => permit.tenant)
+            .next();
+    assert!(of_job.is_some() && of_job == of_permit);
+    assert_ne!(of_permit, Some(permit().tenant));
+}

@@ -30,6 +30,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Frame { frame: ControlFrame::Gossip(_), .. } => ["Gossip of peer"],
     Input::Frame { frame: ControlFrame::Room(_), .. } => ["Room of peer"],
     Input::Frame { frame: ControlFrame::Renew(_), .. } => ["Renew of peer"],
+    Input::Frame { frame: ControlFrame::Permit(_), .. } => ["Permit of peer"],
     Input::Frame { frame: ControlFrame::Leave(_), .. } => ["Leave(false)", "Leave(true)"],
     Input::BadFrame { .. } => ["BadFrame"],
     Input::Path { .. } => ["Path"],
@@ -46,6 +47,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Gossip(_) => ["Gossip"],
     Input::Load(_) => ["Load"],
     Input::Room(_) => ["Room"],
+    Input::Permit(_) => ["Permit, old peer"],
     Input::Serves(..) => ["Serves"],
     Input::Offers(_) => ["Offers"],
     Input::Cut(_) => ["Cut"],
@@ -218,7 +220,7 @@ fn handshake_rows() -> Vec<Row> {
 
 /// The rows of what only an active session sends and reads.
 fn member_rows() -> Vec<Row> {
-    use ControlFrame::{Gossip, Leave, Load, Ping, Pong, Revoke, Room};
+    use ControlFrame::{Gossip, Leave, Load, Permit, Ping, Pong, Revoke, Room};
     let (members, stale) = (
         List::truncated([introduction(ME, &["m"])]),
         RouterPeer(Silent),
@@ -242,6 +244,12 @@ fn member_rows() -> Vec<Row> {
         ),
         hear("Gossip of peer", Gossip(gossip()), if_active(&[StoreHeard])),
         hear("Room of peer", Room(room()), if_active(&[RouterRoom])),
+        hear(
+            "Permit of peer",
+            Permit(permit()),
+            if_active(&[WorkerPermit]),
+        ),
+        tell("Permit, old peer", Input::Permit(permit()), nothing()),
         hear("Leave(false)", Leave(false), if_active(&[stale])),
         hear("Leave(true)", Leave(true), left),
         tell(

@@ -1,5 +1,6 @@
 //! The tools that all tests of the request proxy share.
 
+mod caches;
 mod chaos;
 mod deadlines;
 mod flow;
@@ -85,6 +86,8 @@ pub(super) fn choice(via: Via) -> Choice {
             left_out: 0,
         },
         time: Micros(0),
+        prompt_pace: 0,
+        kept: None,
     }
 }
 
@@ -452,6 +455,7 @@ impl Rig {
             }
             gateway::Command::Ignored { names, .. } => self.ignored.push(names.to_string()),
             gateway::Command::Moved { .. } => assert!(self.begun, "it moves and has not begun"),
+            gateway::Command::Seen { .. } => {}
             gateway::Command::Interim(_, interim) => {
                 assert!(self.begun, "news before the response began");
                 self.interims.push(interim.clone());
@@ -511,7 +515,10 @@ fn name(effect: &Effect) -> Option<&'static str> {
 fn name_of_message(message: &Message) -> Option<&'static str> {
     match message {
         Message::Router(ToRouter::Route(_)) => Some("route"),
-        Message::Router(_) | Message::Gateway(gateway::Command::Ignored { .. }) => None,
+        Message::Router(_)
+        | Message::Gateway(gateway::Command::Ignored { .. } | gateway::Command::Seen { .. }) => {
+            None
+        }
         Message::Worker(_, ToWorker::Job { .. }) | Message::Session(..) => Some("ask"),
         Message::Worker(_, ToWorker::Cancel { .. })
         | Message::Stream(_, stream::Command::Cancel) => Some("cancel"),

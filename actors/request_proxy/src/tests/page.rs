@@ -26,6 +26,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Reply(JobReply::Usage(_)) => ["Usage"],
     Input::Reply(JobReply::Progress(_)) => ["Progress"],
     Input::Reply(JobReply::Preview(_)) => ["Preview"],
+    Input::Reply(JobReply::Keeps(_) | JobReply::Copied(_)) => ["Keeps"],
     Input::Reply(JobReply::Waits(_)) => ["Waits"],
     Input::Reply(JobReply::Limited(_)) => ["Limited"],
     Input::Reply(JobReply::End(_)) => ["End"],
@@ -115,6 +116,13 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
         "Usage" => rig.usage(messages::Usage::default()),
         "Progress" => rig.progress(1),
         "Preview" => rig.preview(0, "{"),
+        "Keeps" => {
+            let device = DeviceId(0);
+            rig.reply(JobReply::Keeps(messages::wire::latest::Keeps {
+                attempt,
+                device,
+            }))
+        }
         "Waits" => rig.waits(),
         "Limited" => rig.limit_reached(),
         "End" => rig.end(EndReason::Length, received),

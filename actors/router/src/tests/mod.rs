@@ -1,6 +1,7 @@
 //! What every cell of the page's table promises, and the tools of the other tests.
 
 mod auto;
+mod caches;
 mod choice;
 mod table;
 
@@ -239,6 +240,9 @@ kernel::page_rows!(rows_of, TOLD, Input {
         "Route, served", "Route, not served", "Route, all left out", "Route, elsewhere",
     ],
     Input::Outcome { .. } => ["Outcome"],
+    Input::Kept(..) => ["Kept"],
+    Input::Standby(..) => ["Standby"],
+    Input::Held(_) => ["Held"],
     Input::NoRoom { .. } => ["NoRoom", "NoRoom, own"],
     Input::Room(..) => ["Room"],
 });
@@ -331,6 +335,9 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
             let (via, result) = (peer_via(1), Outcome::Lost(Loss::Failed));
             rig.tell(Input::Outcome { via, result })
         }
+        "Kept" => rig.tell(Input::Kept(1, caches::kept(1))),
+        "Standby" => rig.tell(Input::Standby(NETWORK, true)),
+        "Held" => rig.tell(Input::Held(true)),
         "NoRoom" => {
             rig.report(peer(2, &[advert("far", 1, "a")]));
             rig.tell(no_room(1))

@@ -168,3 +168,19 @@ fn the_next_split_model_starts_only_after_the_last_one_has_ended() {
     rig.end(0);
     assert_eq!(rig.run(), [1]);
 }
+
+#[test]
+fn the_answers_of_a_model_that_has_to_leave_are_asked_to_move_once() {
+    let mut rig = Rig::ready(&[10, 10], &[]);
+    rig.begin(0);
+    let asked = |rig: &Rig| {
+        rig.events
+            .iter()
+            .filter(|it| **it == Event::Unloading(model(0)))
+            .count()
+    };
+    assert_eq!(asked(&rig), 0);
+    rig.wish(1);
+    rig.wait(10);
+    assert_eq!((asked(&rig), rig.in_memory()), (1, vec![0]));
+}

@@ -248,12 +248,15 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
                 format!("share-files {}", word(shares_files)),
             ];
             let mut json = settings_json(&shared, Some(shares_files));
-            // A running node of an earlier release does not know the question.
-            if let Ok(Response::Networks(all)) =
-                answer_of(&client.home, None, &Request::AutoNetworks)
-            {
-                json["auto"] = all.contains(&shared.network).into();
-                lines.push(format!("auto        {}", word(json["auto"] == true)));
+            for (name, asked) in [
+                ("auto", Request::AutoNetworks),
+                ("standby", Request::StandbyNetworks),
+            ] {
+                // A running node of an earlier release does not know the question.
+                if let Ok(Response::Networks(all)) = answer_of(&client.home, None, &asked) {
+                    json[name] = all.contains(&shared.network).into();
+                    lines.push(format!("{name:<11} {}", word(json[name] == true)));
+                }
             }
             if let Ok(network) = Client::new(&client.home).network(shared.network) {
                 let invite = network
@@ -298,6 +301,12 @@ fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
         let names = snapshot.names();
         let line = |node: &NodeId| format!("Trusted: {} ({node})", names.node(*node));
         output.notes.extend(nodes.iter().map(line));
+    }
+    if chosen == Setting::Standby(true) {
+        output = output.note(
+            "An idle computer in this network now keeps up with your long conversations, so it \
+             can read them too.",
+        );
     }
     let is_opened = chosen == Setting::Accepting(Accepting::Available);
     client.ask(AdminRequest::Set(vec![chosen]))?;
@@ -357,6 +366,8 @@ fn setting_of(client: &RecordsClient, setting: &str, value: &str) -> Result<Sett
         ("share-files", "off") => Setting::ShareFiles(false),
         ("auto", "on") => Setting::Auto(true),
         ("auto", "off") => Setting::Auto(false),
+        ("standby", "on") => Setting::Standby(true),
+        ("standby", "off") => Setting::Standby(false),
         ("prompts", "newest") => Setting::Prompts(PromptPolicy::Newest),
         ("prompts", "own") => Setting::Prompts(PromptPolicy::Own),
         ("trusted", "all") => Setting::Trusted(Trusted::All),
@@ -378,8 +389,8 @@ fn setting_of(client: &RecordsClient, setting: &str, value: &str) -> Result<Sett
         _ => bail!(
             "{setting} {value}: use auto-gossip on|off, prompts newest|own, trusted \
              all|none|NODE,…, accepting available|limited|busy|when-idle, when-idle on|off, \
-             share-files on|off, auto on|off, name NAME, members-invite on|off, or \
-             relays none|public|URL,…"
+             share-files on|off, auto on|off, standby on|off, name NAME, \
+             members-invite on|off, or relays none|public|URL,…"
         ),
     })
 }

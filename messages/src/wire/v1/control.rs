@@ -4,6 +4,7 @@ use super::frame::frames;
 use super::gossip::Gossip;
 use crate::bounded::{Label, List};
 use crate::limits::{CONTROL_FRAME_BYTES_MAX, INTRODUCTIONS_MAX, REASON_BYTES_MAX};
+use crate::wire::cache::Permit;
 use crate::{Credential, ModelId, NodeId, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -43,6 +44,8 @@ impl Hello {
     pub const PROGRESS: u64 = 32;
     /// The sender takes jobs of [`crate::JobLevel::Controls`].
     pub const CONTROLS: u64 = 64;
+    /// The sender takes permits and jobs of [`crate::JobLevel::Caches`], and reads their replies.
+    pub const CACHES: u64 = 128;
 
     /// The highest version that both know, or nothing.
     #[must_use]
@@ -196,6 +199,8 @@ pub enum ControlFrame {
     Room(Room),
     /// Another credential for the receiver, which presents it from then on.
     Renew(Box<Credential>),
+    /// The receiver may give a cache of the sender's conversation to another node.
+    Permit(Box<Permit>),
 }
 
 impl ControlFrame {
@@ -223,6 +228,7 @@ impl ControlFrame {
             | Self::Leave(_)
             | Self::Duplicate(())
             | Self::Room(_)
+            | Self::Permit(_)
             | Self::Renew(_) => FRAME_BYTES,
         }
     }
@@ -243,4 +249,5 @@ frames!(ControlFrame, CONTROL_FRAME_BYTES_MAX, {
     12 => Duplicate(()),
     13 => Room(Room),
     14 => Renew(Box<Credential>),
+    15 => Permit(Box<Permit>),
 });

@@ -4,9 +4,10 @@
 use super::frame::frames;
 use crate::job::{OptionFields, bounded, bounded_prompt};
 use crate::limits::{JOB_FRAME_BYTES_MAX, PREVIEW_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
+use crate::wire::cache::Transfer;
 use crate::{
-    Compute, Controls, DailyLimit, Digest, EndReason, Job, JobId, List, Media, ModelId, Options,
-    Prompt, Refusal, Sampling, Text, TokenBatch, TokenId, TraceContext, Usage, Wall,
+    Compute, Controls, DailyLimit, DeviceId, Digest, EndReason, Job, JobId, List, Media, ModelId,
+    Options, Prompt, Refusal, Sampling, Text, TokenBatch, TokenId, TraceContext, Usage, Wall,
 };
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -23,6 +24,8 @@ pub enum JobRequest {
     OpenWithMedia(Box<MediaJob>),
     /// A job with controls, for peers that announce [`super::control::Hello::CONTROLS`].
     OpenWithControls(Box<ControlledJob>),
+    /// A job that moves a cache, for peers that announce [`super::control::Hello::CACHES`].
+    OpenWithTransfer(Box<(ControlledJob, Transfer)>),
 }
 
 /// Either kind of job with options, and its controls.
@@ -74,7 +77,11 @@ impl From<Box<Job>> for JobRequest {
         let controls = std::mem::take(&mut options.controls);
         let files = Some(Files(std::mem::take(&mut options.media)));
         let files = files.filter(|it| !it.0.files.is_empty());
-        if has_controls {
+        let transfer = std::mem::take(&mut options.transfer);
+        if transfer != Transfer::default() {
+            let job = ControlledJob(JobWithOptions(plain, options), files, controls);
+            Self::OpenWithTransfer(Box::new((job, transfer)))
+        } else if has_controls {
             let job = JobWithOptions(plain, options);
             Self::OpenWithControls(Box::new(ControlledJob(job, files, controls)))
         } else if let Some(files) = files {
@@ -91,15 +98,21 @@ impl JobRequest {
     /// The job that is asked for.
     #[must_use]
     pub fn into_job(self) -> Box<Job> {
+        let mut transfer = Transfer::default();
         let ControlledJob(JobWithOptions(PlainJob(job), options), files, controls) = match self {
             Self::Open(plain) => return Box::new(plain.0),
             Self::OpenWith(with) => ControlledJob(*with, None, Controls::default()),
             Self::OpenWithMedia(with) => ControlledJob(with.0, Some(with.1), Controls::default()),
             Self::OpenWithControls(with) => *with,
+            Self::OpenWithTransfer(with) => {
+                transfer = with.1;
+                with.0
+            }
         };
         let options = Options {
             media: files.map(|it| it.0).unwrap_or_default(),
             controls,
+            transfer,
             ..options
         };
         Box::new(Job { options, ..job })
@@ -213,6 +226,24 @@ pub struct Limited {
     pub limit: DailyLimit,
 }
 
+/// The provider has a cache of this conversation that another one can copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Keeps {
+    /// The attempt.
+    pub attempt: u32,
+    /// Where the cache is.
+    pub device: DeviceId,
+}
+
+/// A follower's copy is over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Copied {
+    /// The attempt.
+    pub attempt: u32,
+    /// The tokens that it has brought, prompt included; 0 if the follower has to read instead.
+    pub tokens: u32,
+}
+
 /// What the serving side sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobReply {
@@ -238,6 +269,10 @@ pub enum JobReply {
     Progress(Progress),
     /// Between tokens, for the same peers.
     Preview(Preview),
+    /// Once, after `Accepted`, for peers that announce [`super::control::Hello::CACHES`].
+    Keeps(Keeps),
+    /// Once, after `Accepted` of a follower that names a source.
+    Copied(Copied),
 }
 
 impl JobReply {
@@ -256,6 +291,8 @@ impl JobReply {
             Self::Usage(report) => report.attempt,
             Self::Progress(progress) => progress.attempt,
             Self::Preview(preview) => preview.attempt,
+            Self::Keeps(keeps) => keeps.attempt,
+            Self::Copied(copied) => copied.attempt,
         }
     }
 
@@ -287,6 +324,8 @@ impl JobReply {
             | Self::Waits(_)
             | Self::Usage(_)
             | Self::Progress(_)
+            | Self::Keeps(_)
+            | Self::Copied(_)
             | Self::Limited(_) => REPLY_BYTES,
         }
     }
@@ -297,6 +336,7 @@ frames!(JobRequest, JOB_FRAME_BYTES_MAX, {
     2 => OpenWith(Box<JobWithOptions>),
     3 => OpenWithMedia(Box<MediaJob>),
     4 => OpenWithControls(Box<ControlledJob>),
+    5 => OpenWithTransfer(Box<(ControlledJob, Transfer)>),
 });
 
 frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
@@ -311,4 +351,6 @@ frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
     9 => Usage(UsageReport),
     10 => Progress(Progress),
     11 => Preview(Preview),
+    12 => Keeps(Keeps),
+    13 => Copied(Copied),
 });

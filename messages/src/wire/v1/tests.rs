@@ -1,6 +1,7 @@
 //! The bytes of version 1: these tests define the protocol.
 
 mod actors;
+mod caches;
 mod golden_bytes;
 mod goldens;
 mod gossip;

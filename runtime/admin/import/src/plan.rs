@@ -100,6 +100,7 @@ impl Item {
                 Setting::Trusted(_)
                 | Setting::Prompts(_)
                 | Setting::ShareFiles(_)
+                | Setting::Standby(_)
                 | Setting::Auto(_),
             ) => Some("a setting".to_owned()),
             Step::Permit(tool, _) => Some(format!("the permission of {tool}")),

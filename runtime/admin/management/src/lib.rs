@@ -12,6 +12,7 @@ mod networks;
 mod nostr_keys;
 mod peer_links;
 mod sharing;
+mod standby;
 
 pub use admins::{Admins, AdminsError};
 pub use auto::auto_networks;
@@ -22,3 +23,4 @@ pub use networks::{Called, Networks, NetworksConfig, NotJoined};
 pub use nostr_keys::{NOSTR_KEY_FILE, NostrKeys, nostr_secret};
 pub use peer_links::PeerLinks;
 pub use sharing::{SettingError, SharedFiles, shares_files};
+pub use standby::standby_networks;

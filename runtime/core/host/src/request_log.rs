@@ -71,6 +71,9 @@ impl RequestLog {
     /// Keeps an effect that is a step of a request. All effects of machines pass here, so that
     /// others cost a few comparisons.
     pub(crate) fn follow(&self, clock: &Clock, from: Source, effect: &Effect) {
+        if is_of_follower(effect) {
+            return;
+        }
         if let Some(spans) = self.spans.get() {
             spans.follow(clock.now().wall, effect);
         }
@@ -185,6 +188,22 @@ impl Inner {
         let is_own = |it: &&RequestStep| it.request == request && it.origin.is_none();
         newest_first.find(is_own).map(|it| &it.step)
     }
+}
+
+/// A follower's rounds are no attempts, and a standby has one each second.
+fn is_of_follower(effect: &Effect) -> bool {
+    let attempt = if let Effect::Tell(Message::Proxy(_, input)) = effect {
+        input.attempt()
+    } else if let Effect::Tell(
+        Message::Session(.., peer_session::Input::Open { job, .. })
+        | Message::Worker(_, inference_worker::Input::Job { job, .. }),
+    ) = effect
+    {
+        Some(job.id.attempt)
+    } else {
+        None
+    };
+    attempt.is_some_and(|it| it >= request_proxy::FOLLOWERS_FROM)
 }
 
 /// How a job of a peer ends; nothing while it goes on.
@@ -426,6 +445,8 @@ mod tests {
                     left_out: 0,
                 },
                 time: Micros(time),
+                prompt_pace: 0,
+                kept: None,
             };
             let step = routed(&request_proxy::Input::Routed {
                 attempt: 1,

@@ -2,6 +2,7 @@
 
 use crate::{Account, Demand, Denial, Used};
 use messages::lender::{Admit, Input, Report, Work};
+use messages::wire::cache::Follow;
 use messages::wire::latest::{JobReply, Limited, Refused, Waits};
 use messages::{Job, Micros, ModelId, Name, NetworkId, NodeId, Refusal, StreamId, Wall};
 
@@ -26,7 +27,19 @@ pub struct Meter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Queued,
-    Running { may_move: bool },
+    /// A standby counts for nothing. It is admitted like any other job.
+    Standby {
+        is_reserved: bool,
+    },
+    /// The job prepares a takeover. It has a slot, so the tokens that it reads are counted.
+    Following {
+        prompt: u32,
+        cached: u32,
+        reached: u32,
+    },
+    Running {
+        may_move: bool,
+    },
     Ended,
 }
 
@@ -54,7 +67,15 @@ impl Meter {
             network,
             of: (job.model, peer),
             attempt: job.id.attempt,
-            phase: Phase::Queued,
+            phase: match job.options.transfer.follow {
+                Some(Follow::Standby) => Phase::Standby { is_reserved: true },
+                Some(Follow::Move) => Phase::Following {
+                    prompt: 0,
+                    cached: 0,
+                    reached: 0,
+                },
+                None => Phase::Queued,
+            },
             pieces: 0,
             counted: Used::default(),
             unreported: Used::default(),
@@ -71,16 +92,21 @@ impl Meter {
             account: self.account.clone(),
             network: Some(self.network),
             model: Some(job.model),
-            demand: Demand::of(&job.prompt, &job.options, job.max_tokens, None),
+            demand: match job.options.transfer.follow {
+                Some(_) => Demand::default(),
+                None => Demand::of(&job.prompt, &job.options, job.max_tokens, None),
+            },
             may_wait: false,
         }))
     }
 
-    /// The replies that end the job after a denial. A job that has begun gets none.
+    /// The replies that end the job after a denial. An answer that has begun gets none.
     #[must_use]
     pub fn refuse(&self, denial: Denial) -> Vec<JobReply> {
         match self.phase {
-            Phase::Queued => refusal(self.attempt, denial),
+            Phase::Queued | Phase::Standby { .. } | Phase::Following { .. } => {
+                refusal(self.attempt, denial)
+            }
             Phase::Running { .. } | Phase::Ended => Vec::new(),
         }
     }
@@ -112,9 +138,16 @@ impl Meter {
         } else if let JobReply::Usage(report) = reply {
             self.count_up_to(report.usage.prompt.into(), report.usage.completion.into());
         }
+        self.note_reading(reply);
         if reply.is_last() {
             return Metered {
                 report: self.finish(),
+                request_to_move: None,
+            };
+        }
+        if let Phase::Standby { is_reserved } = &mut self.phase {
+            return Metered {
+                report: std::mem::take(is_reserved).then_some(Input::Close(self.work)),
                 request_to_move: None,
             };
         }
@@ -140,6 +173,26 @@ impl Meter {
         }
     }
 
+    fn note_reading(&mut self, reply: &JobReply) {
+        let Phase::Following {
+            prompt,
+            cached,
+            reached,
+        } = &mut self.phase
+        else {
+            return;
+        };
+        if let JobReply::Accepted(accepted) = reply {
+            *prompt = accepted.prompt_tokens;
+        } else if let JobReply::Reused(reused) = reply {
+            *cached = reused.tokens;
+        } else if let JobReply::Progress(progress) = reply {
+            *reached = progress.tokens;
+        } else if let JobReply::End(end) = reply {
+            *reached = prompt.saturating_add(end.tokens);
+        }
+    }
+
     /// Raises the counts. The ledger takes nothing back, so an estimate that was too high stays.
     fn count_up_to(&mut self, prompt: u64, answer: u64) {
         let prompt = prompt.saturating_sub(self.counted.prompt_tokens);
@@ -153,7 +206,14 @@ impl Meter {
     /// Ends the job in any way. Returns the last message for the lender, once.
     pub fn finish(&mut self) -> Option<Input> {
         match std::mem::replace(&mut self.phase, Phase::Ended) {
-            Phase::Queued => Some(Input::Close(self.work)),
+            Phase::Standby { is_reserved } => is_reserved.then_some(Input::Close(self.work)),
+            Phase::Following {
+                cached, reached, ..
+            } if reached > cached => {
+                self.count_up_to((reached - cached).into(), 0);
+                Some(self.report(true))
+            }
+            Phase::Queued | Phase::Following { .. } => Some(Input::Close(self.work)),
             Phase::Running { .. } => Some(self.report(true)),
             Phase::Ended => None,
         }

@@ -19,6 +19,7 @@ use messages::preset::Parameter;
 use messages::request_proxy::{Failure, Seed};
 use messages::router::{BadWish, Wish};
 use messages::{Digest, Label, Micros, Now, Pace, Prompt, RequestId, TraceContext};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -35,6 +36,7 @@ const READING_MAX: Micros = Micros::from_secs(8 * 3_600);
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 const SERVED_BY: HeaderName = HeaderName::from_static("x-mesh-served-by");
+const SEEN_BY: HeaderName = HeaderName::from_static("x-mesh-seen-by");
 const HELPED_BY: HeaderName = HeaderName::from_static("x-mesh-helped-by");
 const IGNORED: HeaderName = HeaderName::from_static("x-mesh-ignored");
 
@@ -196,6 +198,9 @@ async fn whole(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Resp
     }
     all.sort_by_key(|completed| completed.answer.index);
     let mut body = reply(200, Answer::whole(&all)?);
+    let seen_by = BTreeSet::from_iter(all.iter().flat_map(|it| it.answer.witnesses()));
+    let seen_by = Vec::from_iter(seen_by.iter().map(ToString::to_string)).join(", ");
+    (body.headers_mut()).extend(HeaderValue::from_str(&seen_by).map(|it| (SEEN_BY, it)));
     let first = all.into_iter().next().ok_or_else(ApiError::lost)?.answer;
     if let Some(kind) = first.type_of_whole() {
         (body.headers_mut()).insert(CONTENT_TYPE, HeaderValue::from_static(kind));
@@ -316,8 +321,11 @@ async fn start(
 /// Waits until a provider accepts the request.
 async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
     let mut event = call.next().await;
-    while let Some(Event::Ignored(names)) = event {
-        answer.ignore(&names);
+    // Providers that have refused are named before the failure.
+    while let Some(early @ (Event::Ignored(_) | Event::Seen(_))) = event {
+        if let Event::Ignored(names) = early {
+            answer.ignore(&names);
+        }
         event = call.next().await;
     }
     let failure = match event {
@@ -334,6 +342,7 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
             | Event::Ignored(_)
             | Event::Interim(_)
             | Event::Helped(_)
+            | Event::Seen(_)
             | Event::Text(_)
             | Event::Finished(_),
         )
@@ -376,13 +385,15 @@ async fn read(mut call: Call, mut answer: Answer) -> Result<Completed, ApiError>
     let mut text: Vec<u8> = Vec::new();
     while let Some(event) = call.next().await {
         match event {
-            Event::Started { .. } | Event::Moved(_) | Event::Interim(_) => {}
+            Event::Started { .. } | Event::Interim(_) => {}
+            Event::Moved(node) => answer.seen_by.push(node),
+            Event::Seen(nodes) => answer.seen_by.extend(nodes),
             Event::Ignored(names) => answer.ignore(&names),
-            Event::Helped(last) => {
+            Event::Helped(new) => {
                 if let Some((_, model)) = &mut answer.provider {
                     let all = &mut model.details.split.helpers;
-                    let earlier = all.iter().filter(|it| !last.contains(it));
-                    *all = messages::List::truncated(last.iter().chain(earlier).copied());
+                    answer.seen_by.extend(new.iter().chain(all.iter()));
+                    *all = messages::List::truncated(new.iter().chain(all.iter()).copied());
                 }
             }
             Event::Text(more) if text.len() + more.len() > ANSWER_BYTES_MAX => {

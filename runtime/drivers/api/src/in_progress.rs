@@ -69,9 +69,24 @@ struct Open {
     started: Mono,
     accepted: Option<Mono>,
     first_text: Option<Mono>,
-    /// Its model, if that may have helpers.
-    split: Option<messages::ModelId>,
+    model: Option<messages::ModelId>,
+    /// The helpers that its client was told of; `None` if its model is whole.
+    helpers: Option<Vec<NodeId>>,
     _awake: Awake,
+}
+
+impl Open {
+    /// Tells the client of those helpers that it does not know yet.
+    fn name_helpers(&mut self, helpers: impl Iterator<Item = NodeId>) {
+        let Some(named) = &mut self.helpers else {
+            return;
+        };
+        let new = Vec::from_iter(helpers.filter(|it| !named.contains(it)));
+        if !new.is_empty() {
+            named.extend(&new);
+            self.queue.push(Event::Helped(new));
+        }
+    }
 }
 
 /// One request's client side. Dropping it early tells the request that its client is gone.
@@ -127,7 +142,8 @@ impl Gate {
                 started: self.port.now().mono,
                 accepted: None,
                 first_text: None,
-                split: None,
+                model: None,
+                helpers: None,
                 _awake: stay_awake(),
                 queue: Arc::clone(&queue),
                 measured: Measured::new(self.port.now().mono, is_answer(&seed)),
@@ -194,14 +210,19 @@ impl Gate {
                     at: self.port.now().wall,
                     phases: self.phases(request),
                 };
-                self.name_helpers(request);
                 self.last(request, Event::Finished(ending));
             }
+            Command::Seen {
+                request,
+                nodes,
+                are_helpers,
+            } => self.seen(request, nodes, are_helpers),
             Command::Interim(request, interim) => self.interim(request, interim),
             Command::Failed { request, why } => self.last(request, Event::Failed(why)),
             Command::Models(models) => {
                 let now = self.port.now().wall;
                 self.front.set_models(models.into_vec(), now);
+                self.name_helpers();
                 self.tell_models();
             }
             Command::Verdict { request, verdict } => self.verdict(request, verdict),
@@ -281,7 +302,8 @@ impl Gate {
         }
         open.tab.begin(model.model, served_by);
         let is_whole = model.compute.is_loaded() && model.details.split.helpers.is_empty();
-        open.split = (!is_whole).then_some(model.model);
+        open.model = Some(model.model);
+        open.helpers = (!is_whole).then(|| model.details.split.helpers.to_vec());
         open.prompt_tokens = prompt;
         open.accepted = Some(self.port.now().mono);
         let is_here = served_by == self.front.config().me;
@@ -289,20 +311,32 @@ impl Gate {
         let queue = Arc::clone(&open.queue);
         drop(calls);
         queue.push(Event::Started { served_by, model });
+        // They may have come while the request loaded its model.
+        if !is_whole {
+            self.name_helpers();
+        }
     }
 
-    /// Helpers may have changed since a request began, or have come with its model.
-    fn name_helpers(&self, id: RequestId) {
-        let Some(model) = self.calls.locked().get(&id).and_then(|open| open.split) else {
-            return;
-        };
+    /// Names the helpers that running answers have now. A helper may be replaced at any time, and
+    /// its replacement too.
+    fn name_helpers(&self) {
         let models = self.front.models();
-        let now = models.iter().filter(|advert| advert.model == model);
-        let helpers = now
-            .map(|it| it.details.split.helpers.to_vec())
-            .find(|it| !it.is_empty());
-        if let Some((queue, helpers)) = self.queue(id).zip(helpers) {
-            queue.push(Event::Helped(helpers));
+        for open in self.calls.locked().values_mut() {
+            let own = open.model;
+            let adverts = models.iter().filter(|it| Some(it.model) == own);
+            let now = adverts.flat_map(|it| it.details.split.helpers.iter());
+            open.name_helpers(now.copied());
+        }
+    }
+
+    fn seen(&self, id: RequestId, nodes: Vec<NodeId>, are_helpers: bool) {
+        match self.calls.locked().get_mut(&id) {
+            Some(open) if are_helpers => {
+                open.helpers.get_or_insert_default();
+                open.name_helpers(nodes.into_iter());
+            }
+            Some(open) => open.queue.push(Event::Seen(nodes)),
+            None => {}
         }
     }
 
@@ -462,8 +496,10 @@ pub(crate) enum Event {
     Moved(NodeId),
     /// The next provider answers without these parameters.
     Ignored(String),
-    /// Before the end: the helpers that its model has now.
+    /// Further helpers of its split model.
     Helped(Vec<NodeId>),
+    /// Further computers that were sent the request.
+    Seen(Vec<NodeId>),
     Interim(Interim),
     Text(Bytes),
     Finished(Ending),

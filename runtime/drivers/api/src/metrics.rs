@@ -116,6 +116,7 @@ impl Metrics {
                 | Event::Ignored(_)
                 | Event::Interim(_)
                 | Event::Helped(_)
+                | Event::Seen(_)
                 | Event::Text(_)
                 | Event::Failed(_),
             ) => {

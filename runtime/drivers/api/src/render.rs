@@ -38,6 +38,8 @@ pub(crate) struct Answer {
     pub(crate) created: Wall,
     /// Nothing before one has accepted the request.
     pub(crate) provider: Option<Provider>,
+    /// The other computers that have seen the request so far.
+    pub(crate) seen_by: Vec<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +72,9 @@ pub(crate) struct Completed {
     pub(crate) ending: Ending,
 }
 
+/// What a computer has done with a request: `served`, `helped` or `seen`.
+pub(crate) type Role = &'static str;
+
 /// Writes the parts of one answer in the format of an API.
 pub(crate) trait Events: Debug + Send {
     /// Writes the events before any text.
@@ -85,11 +90,12 @@ pub(crate) trait Events: Debug + Send {
     /// Writes the events after all parts.
     fn end(&mut self, ending: Ending, out: &mut Vec<u8>);
 
-    /// Writes that another node goes on with the answer, where clients skip what they do not know.
-    fn moved(&mut self, _to: NodeId, _out: &mut Vec<u8>) {}
-
-    /// Writes in the same way who helps with a split model at the answer's end.
-    fn helped(&mut self, _helpers: &[NodeId], _out: &mut Vec<u8>) {}
+    /// Names a computer that the response's head does not, where clients skip what they do not
+    /// know.
+    fn name(&mut self, role: Role, node: NodeId, out: &mut Vec<u8>) {
+        // Without an empty line: some clients take a comment that ends with one for an event.
+        out.extend(format!(": {role} by {node}\n").bytes());
+    }
 
     /// Writes the end of the stream after all answers to a request that has several.
     fn end_of_all(&self, _usage: Usage, _out: &mut Vec<u8>) {}
@@ -143,7 +149,16 @@ impl Answer {
             key,
             created,
             provider: None,
+            seen_by: Vec::new(),
         }
+    }
+
+    /// Each computer that has seen the request, some of them twice.
+    pub(crate) fn witnesses(&self) -> impl Iterator<Item = NodeId> {
+        let first = self.provider.iter();
+        let first =
+            first.flat_map(|(node, model)| model.details.split.helpers.iter().chain([node]));
+        first.chain(&self.seen_by).copied()
     }
 
     /// Notes the parameters that its provider answers without.

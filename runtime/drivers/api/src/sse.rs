@@ -29,6 +29,8 @@ pub(crate) struct Writer {
     events: Box<dyn Events>,
     /// The model and the field of the prompt, which errors name.
     about: (String, &'static str),
+    /// The provider in the response's head. A late start and further choices may have another.
+    named: Option<messages::NodeId>,
     /// The tokens of an answer that has all of its text.
     pub(crate) usage: Option<Usage>,
 }
@@ -55,6 +57,7 @@ impl Writer {
                 answer.ask.model.to_string(),
                 answer.ask.shape.prompt_param(),
             ),
+            named: answer.provider.as_ref().map(|it| it.0),
             events: answer.events(),
             usage: None,
         }
@@ -67,10 +70,16 @@ impl Writer {
             && let Some(event) = waiting.next()
         {
             match event {
-                // The first one is in the answer's head.
-                Event::Started { .. } | Event::Ignored(_) => {}
-                Event::Moved(to) => events.moved(to, out),
-                Event::Helped(helpers) => events.helped(&helpers, out),
+                Event::Started { served_by, .. } if self.named == Some(served_by) => {}
+                Event::Started { served_by, model } => {
+                    events.name("served", served_by, out);
+                    let helpers = model.details.split.helpers.iter();
+                    helpers.for_each(|it| events.name("helped", *it, out));
+                }
+                Event::Ignored(_) => {}
+                Event::Moved(to) => events.name("served", to, out),
+                Event::Helped(all) => all.iter().for_each(|it| events.name("helped", *it, out)),
+                Event::Seen(all) => all.iter().for_each(|it| events.name("seen", *it, out)),
                 Event::Text(text) => events.text(&String::from_utf8_lossy(&text), reader, out),
                 Event::Interim(Interim::Reading { percent, left }) => {
                     events.status(&reading(percent, left), out)

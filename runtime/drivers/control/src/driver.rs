@@ -314,6 +314,11 @@ impl Handler {
             }
             Request::Fetch { node, question } => self.fetch(node, question).await,
             Request::SharesFiles { network } => self.shares_files(network),
+            Request::StandbyNetworks => self
+                .config
+                .duties
+                .standby_networks()
+                .map(Response::Networks),
             Request::AutoNetworks => self.config.duties.auto_networks().map(Response::Networks),
             Request::Conversations(what) => self.blocking(move |it| it.conversations(&what)).await,
             Request::Actor(name, message) => {

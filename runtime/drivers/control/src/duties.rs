@@ -86,6 +86,10 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn auto_networks(&self) -> Result<Vec<NetworkId>, String> {
         Ok(Vec::new())
     }
+    /// The networks in which this node's requests may have a standby.
+    fn standby_networks(&self) -> Result<Vec<NetworkId>, String> {
+        Ok(Vec::new())
+    }
     /// Lists, gives or deletes conversations of the chat page.
     fn conversations(&self, what: &Kept) -> Result<Response, String>;
     /// The same for an operator, who does not see those that came from the user's other computers.

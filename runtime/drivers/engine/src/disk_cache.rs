@@ -4,6 +4,7 @@
 //! nothing of it outlasts the node, however that ends, and there is no format to keep.
 
 mod sealed;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +13,7 @@ use messages::{DeviceId, Digest, ModelId};
 use models::ipc::protocol::STATES_MAX;
 use models::ipc::protocol::Saved;
 pub(crate) use sealed::{SealedReader, SealedWriter};
+pub(crate) use snapshot::Snapshot;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};

@@ -6,9 +6,11 @@
 //! | `session`          | one process, and the frames to and from it      |
 //! | `split`, `partner` | a process that helpers compute some layers for  |
 //! | `report`, `failure` | the words for a loaded model, and for a failure |
+//! | `caches`           | conversations that other computers copy from the disk |
 //! | `bench`            | a process that measures a model, for a command  |
 
 pub mod bench;
+mod caches;
 mod failure;
 mod launch;
 mod partner;
@@ -18,6 +20,7 @@ mod split;
 
 use crate::Assignment;
 use crate::child::memory_of;
+use crate::disk_cache::Snapshot;
 use failure::Failed;
 use host::{Driver, Port};
 use kernel::{Failure, Signal, StepInput, View};
@@ -28,7 +31,7 @@ use messages::{Address, DeviceId, Message, ModelId, Token, scheduler};
 use models::ipc::protocol::ToChild;
 use partner::News;
 use session::{Inbox, Session, Stats};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -50,6 +53,9 @@ pub struct LlamaEngine {
     sessions: JoinSet<()>,
     /// Sends the plans.
     follower: JoinSet<()>,
+    /// The states on the disk that other computers copy, the newest first, and the reads of them.
+    snapshots: VecDeque<(Token, Snapshot)>,
+    reads: JoinSet<()>,
 }
 
 /// The way to the scheduler that has attached with this token.
@@ -92,6 +98,8 @@ impl LlamaEngine {
             children: BTreeMap::new(),
             sessions: JoinSet::new(),
             follower: JoinSet::new(),
+            snapshots: VecDeque::new(),
+            reads: JoinSet::new(),
         }
     }
 
@@ -171,13 +179,15 @@ impl LlamaEngine {
             Feed::End(job) => ToChild::Command(engine::Command::End(job)),
             Feed::Shares(shares) => ToChild::Shares(shares),
             Feed::Turn => ToChild::Turn,
+            Feed::Cache(command) => match self.on_cache(model, command) {
+                Some(command) => ToChild::Command(engine::Command::Cache(model, command)),
+                None => return,
+            },
         };
         // The scheduler hears in a moment of a process that has ended.
-        let sent = self
-            .children
-            .get(&model)
-            .map(|it| it.commands.try_send(frame));
-        if let Some(Err(TrySendError::Full(_))) = sent {
+        if let Some(child) = self.children.get(&model)
+            && let Err(TrySendError::Full(_)) = child.commands.try_send(frame)
+        {
             self.kill(
                 model,
                 "the engine's process is not accepting commands".into(),

@@ -8,6 +8,7 @@ use crate::links::{LINKS_MAX, Source, UNAUTHENTICATED_MAX, UNPROVED_MAX};
 use crate::shared::{Counts, Shared, code};
 use crate::stages::STAGE_ALPNS;
 use iroh::endpoint::{Incoming, IncomingAddr};
+use messages::wire::cache::CACHE_ALPN;
 use messages::wire::files::FILES_ALPN;
 use messages::wire::stage::STAGE_ALPN_V1;
 use messages::{Micros, Mono};
@@ -68,6 +69,9 @@ impl Shared {
             Some(conn) if conn.alpn() == FILES_ALPN => {
                 self.spawn(Arc::clone(&self).give_files(conn));
             }
+            Some(conn) if conn.alpn() == CACHE_ALPN => {
+                self.spawn(Arc::clone(&self).give_caches(conn));
+            }
             Some(conn) if STAGE_ALPNS.contains(&conn.alpn()) => {
                 self.spawn(Arc::clone(&self).host_stage(conn));
             }
@@ -93,11 +97,11 @@ impl Shared {
     }
 }
 
-/// The protocol that the first packet of a connection asks for, if it is that of files or stages.
+/// The protocol that the first packet of a connection asks for, if it carries bulk data.
 fn bulk_alpn(incoming: &Incoming) -> Option<&'static [u8]> {
     let alpns = incoming.decrypt().and_then(|packet| packet.alpns());
     let first = alpns.and_then(|mut alpns| alpns.next()?.ok())?;
-    [FILES_ALPN, STAGE_ALPN_V1]
+    [FILES_ALPN, CACHE_ALPN, STAGE_ALPN_V1]
         .into_iter()
         .find(|alpn| first == *alpn)
 }

@@ -149,6 +149,10 @@ impl Shared {
             Command::Stage(command) => self.stage_command(command),
             Command::Actors(stream, command) => self.actor_command(stream, command),
             Command::ResetActors => self.reset_actors(),
+            Command::AskForCache(device, peer, question) => {
+                self.spawn(Arc::clone(self).ask_for_cache(device, peer, question));
+            }
+            Command::GiveCache(peer, question, it) => self.caches.answer(peer, question, it),
             Command::Answer { ask, response } => self.consoles.answer(ask, response),
             Command::Revoked { network, records } => self.relays.revoked(network, &records),
             Command::Dial {

@@ -15,6 +15,7 @@ use iroh::endpoint::{
 use iroh::{Endpoint, NetReportConfig, RelayMap, RelayMode, SecretKey};
 use iroh_mdns_address_lookup::{MdnsAddressLookup, MdnsAddressLookupBuilder};
 use messages::limits::{ADDRS_MAX, NETWORKS_MAX};
+use messages::wire::cache::CACHE_ALPN;
 use messages::wire::files::FILES_ALPN;
 use messages::wire::latest::ALPN;
 use messages::wire::stage::{STAGE_ALPN, STAGE_ALPN_V1, STAGE_ALPN_V2};
@@ -26,10 +27,11 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The protocols that a node always answers.
-pub(crate) const ALPNS: [&[u8]; 6] = [
+pub(crate) const ALPNS: [&[u8]; 7] = [
     ALPN,
     ADMIN_ALPN,
     FILES_ALPN,
+    CACHE_ALPN,
     STAGE_ALPN,
     STAGE_ALPN_V2,
     STAGE_ALPN_V1,
@@ -123,7 +125,7 @@ impl Shared {
         Ok(builder)
     }
 
-    /// How a connection for files or for a stage is accepted. It carries gigabytes, so larger
+    /// How a connection for files, caches or a stage is accepted. It carries gigabytes, so larger
     /// packets are worth their probes, and a piece is sent whole before the next one.
     pub(crate) fn server_for_bulk(&self, alpn: &[u8]) -> Option<Arc<ServerConfig>> {
         let mut transport = self.transport_config().ok()?;

@@ -26,7 +26,7 @@ use tokio::sync::OnceCell;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
-/// The connections of this node for files.
+/// The connections of this node for files, or those for caches.
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     /// Those by which it asks, each made by the first question.
@@ -63,7 +63,7 @@ impl Files {
         !asks && self.given.locked().is_empty()
     }
 
-    fn begin(&self, peer: NodeId) -> bool {
+    pub(crate) fn begin(&self, peer: NodeId) -> bool {
         let mut given = self.given.locked();
         let own = given.iter().filter(|it| **it == peer).count();
         let has_room = own < PER_PEER_MAX && given.len() < ALL_MAX;
@@ -73,7 +73,7 @@ impl Files {
         has_room
     }
 
-    fn end(&self, peer: NodeId) {
+    pub(crate) fn end(&self, peer: NodeId) {
         let mut given = self.given.locked();
         if let Some(at) = given.iter().position(|it| *it == peer) {
             given.swap_remove(at);
@@ -107,37 +107,65 @@ impl Shared {
         peer: NodeId,
         question: FileQuestion,
     ) -> Result<FileAnswer, &'static str> {
-        tokio::select! {
-            answer = timeout(ANSWER_WAIT, self.ask_for_files(peer, question)) => {
-                answer.unwrap_or(Err(TOO_SLOW))
-            }
-            () = self.parted(peer) => Err(NOT_CONNECTED),
+        let answer = self
+            .ask_for_bulk(FILES_ALPN, peer, &encode(&question))
+            .await?;
+        FileAnswer::from_bytes(&answer).ok_or(NO_ANSWER)
+    }
+
+    fn bulk(&self, alpn: &[u8]) -> &Files {
+        match alpn == FILES_ALPN {
+            true => &self.files,
+            false => &self.caches.connections,
         }
     }
 
-    async fn ask_for_files(
+    /// Asks a peer on the connection for files, or on that for caches.
+    pub(crate) async fn ask_for_bulk(
         self: &Arc<Self>,
+        alpn: &'static [u8],
         peer: NodeId,
-        question: FileQuestion,
-    ) -> Result<FileAnswer, &'static str> {
-        let asking = Arc::clone(self.files.asking.locked().entry(peer).or_insert_with(|| {
-            Arc::new(Asking {
-                conn: OnceCell::new(),
-                last: Mutex::new(Instant::now()),
-            })
-        }));
+        question: &[u8],
+    ) -> Result<Bytes, &'static str> {
+        tokio::select! {
+            biased;
+            () = self.parted(peer) => Err(NOT_CONNECTED),
+            answer = timeout(ANSWER_WAIT, self.exchange_bulk(alpn, peer, question)) => {
+                answer.unwrap_or(Err(TOO_SLOW))
+            }
+        }
+    }
+
+    async fn exchange_bulk(
+        self: &Arc<Self>,
+        alpn: &'static [u8],
+        peer: NodeId,
+        question: &[u8],
+    ) -> Result<Bytes, &'static str> {
+        let asking = Arc::clone(
+            self.bulk(alpn)
+                .asking
+                .locked()
+                .entry(peer)
+                .or_insert_with(|| {
+                    Arc::new(Asking {
+                        conn: OnceCell::new(),
+                        last: Mutex::new(Instant::now()),
+                    })
+                }),
+        );
         let conn = asking
             .conn
-            .get_or_try_init(|| self.connect_for_files(peer, &asking));
+            .get_or_try_init(|| self.connect_for_bulk(alpn, peer, &asking));
         let conn = conn.await?;
         *asking.last.locked() = Instant::now();
         let asked = async {
             let (mut send, mut receive) = conn.open_bi().await.ok()?;
-            send.write_all(&encode(&question)).await.ok()?;
+            send.write_all(question).await.ok()?;
             send.finish().ok()?;
             let answer = read_answer(&mut receive).await?;
             *asking.last.locked() = Instant::now();
-            FileAnswer::from_bytes(&answer.into())
+            Some(answer.into())
         };
         match asked.await {
             Some(answer) => Ok(answer),
@@ -146,9 +174,10 @@ impl Shared {
         }
     }
 
-    /// Connects for files, and keeps the connection as long as it is used.
-    async fn connect_for_files(
+    /// Connects, and keeps the connection as long as it is used.
+    async fn connect_for_bulk(
         self: &Arc<Self>,
+        alpn: &'static [u8],
         peer: NodeId,
         asking: &Arc<Asking>,
     ) -> Result<Connection, &'static str> {
@@ -165,7 +194,7 @@ impl Shared {
             .build();
         let options = ConnectOptions::new().with_transport_config(config);
         // A connected peer has a known path: nobody is looked for.
-        let connecting = endpoint.connect_with_opts(id, FILES_ALPN, options).await;
+        let connecting = endpoint.connect_with_opts(id, alpn, options).await;
         let connecting = connecting.map_err(|_| NO_ANSWER)?;
         let conn = self.handshake_with(peer, connecting).await;
         let conn = conn.map_err(|error| why_not(&error.into()))?;
@@ -181,7 +210,7 @@ impl Shared {
                 () = shared.parted(peer) => {}
                 _ = kept.closed() => {}
             }
-            let mut all = shared.files.asking.locked();
+            let mut all = shared.bulk(alpn).asking.locked();
             if all.get(&peer).is_some_and(|it| Arc::ptr_eq(it, &asking)) {
                 all.remove(&peer);
             }
@@ -306,11 +335,11 @@ const REFUSED: &str =
     "that computer is busy sending files to others, or does not recognize this one as a member";
 
 /// How long an answer takes, its way included: under the time that the control socket waits.
-const ANSWER_WAIT: Duration = Duration::from_secs(13);
+pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(13);
 /// How long a question takes to arrive.
-const QUESTION_WAIT: Duration = Duration::from_secs(5);
+pub(crate) const QUESTION_WAIT: Duration = Duration::from_secs(5);
 /// How long a connection is kept after the beginning of its last question: longer than one takes.
-const UNUSED_MAX: Duration = Duration::from_secs(30);
+pub(crate) const UNUSED_MAX: Duration = Duration::from_secs(30);
 /// The longest pause after a piece: the asking node still gets the next one in time.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 /// Connections of one peer: a new one may begin before the end of the old one is known.

@@ -42,8 +42,8 @@
 //!
 //! # Files
 //! An admitted peer may connect with the ALPN of files, and copy the models that this node serves
-//! and the files that were shared with it. Both kinds of connections end with the last session of
-//! the two nodes.
+//! and the files that were shared with it. With the ALPN of caches it may ask a worker for a
+//! conversation. All these connections end with the last session of the two nodes.
 //!
 //! # Stages
 //! An admitted peer may connect with the ALPN of stages, to have this node compute a part of its
@@ -59,6 +59,7 @@ mod admin;
 mod admission;
 mod arrival;
 mod away;
+mod caches;
 mod certificates;
 mod codes;
 mod control;

@@ -1,6 +1,7 @@
 //! The log lines of jobs between nodes.
 
-use messages::wire::latest::JobReply;
+use messages::request_proxy::FOLLOWERS_FROM;
+use messages::wire::latest::{Copied, JobReply, Reused};
 use messages::{Job, JobId, ModelId, NodeId, TraceContext};
 
 /// A job as the log identifies it, without its content.
@@ -35,7 +36,16 @@ impl JobLine {
         // Requests of two nodes may have the same number. Only a line that is on makes its text.
         let origin = self.id.origin;
         match reply {
+            JobReply::Copied(Copied { tokens, .. }) => {
+                let origin = origin.short();
+                tracing::debug!(target: REQUEST, %request, %origin, tokens, "copied");
+            }
+            _ if self.is_follower() => {}
             JobReply::Accepted(_) => self.is_served_here(),
+            JobReply::Reused(Reused { tokens, .. }) => {
+                let origin = origin.short();
+                tracing::debug!(target: REQUEST, %request, attempt, %origin, tokens, "cached");
+            }
             JobReply::Tokens(batch) if usize::try_from(batch.first) == Ok(self.resumed) => {
                 tracing::debug!(
                     target: REQUEST,
@@ -69,17 +79,25 @@ impl JobLine {
             }
             JobReply::Tokens(_)
             | JobReply::Beacon(_)
-            | JobReply::Reused(_)
             | JobReply::Usage(_)
             | JobReply::Progress(_)
             | JobReply::Preview(_)
             | JobReply::Waits(_)
+            | JobReply::Keeps(_)
             | JobReply::Limited(_) => {}
         }
     }
 
+    /// A standby gets a job each second, so its jobs are not logged.
+    const fn is_follower(&self) -> bool {
+        self.id.attempt >= FOLLOWERS_FROM
+    }
+
     /// Logs that a peer accepted the job.
     pub(crate) fn is_served_by(&self, provider: NodeId) {
+        if self.is_follower() {
+            return;
+        }
         tracing::info!(
             target: JOB,
             request = %self.id.request,

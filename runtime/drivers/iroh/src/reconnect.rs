@@ -82,7 +82,8 @@ impl Shared {
         }
         let mut actors = self.port.directory().addresses().into_iter();
         let has_answers = actors.any(|who| matches!(who, Address::Stream(_)));
-        was_down && !has_answers && self.files.are_idle() && self.stages.are_idle()
+        let has_copies = !self.files.are_idle() || !self.caches.connections.are_idle();
+        was_down && !has_answers && !has_copies && self.stages.are_idle()
     }
 
     async fn is_any_relay_back(&self) -> bool {

@@ -30,6 +30,7 @@ pub(crate) struct Shared {
     pub(crate) codes: Codes,
     pub(crate) consoles: Consoles,
     pub(crate) files: Files,
+    pub(crate) caches: crate::caches::Caches,
     pub(crate) stages: crate::stages::Stages,
     pub(crate) actor_streams: crate::actors::ActorStreams,
     /// The budget of all peers' jobs for their files, in KiB.
@@ -56,6 +57,7 @@ impl Shared {
             codes: Codes::default(),
             consoles: Consoles::default(),
             files: Files::default(),
+            caches: crate::caches::Caches::default(),
             stages: crate::stages::Stages::default(),
             actor_streams: crate::actors::ActorStreams::default(),
             media,

@@ -5,6 +5,7 @@
     reason = "a test names the one thing it waits for"
 )]
 
+mod caches;
 mod files;
 mod hostile;
 mod jobs;

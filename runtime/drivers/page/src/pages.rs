@@ -46,6 +46,7 @@ const VIEWS: &[File] = files![
     "invitations.js",
     "people.js",
     "models.js",
+    "standby.js",
     "together.js",
     "usage.js",
     "inside.js",

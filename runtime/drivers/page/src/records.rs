@@ -79,6 +79,7 @@ struct NetworkBody {
     accepting: Option<Accepting>,
     share_files: Option<bool>,
     auto: Option<bool>,
+    standby: Option<bool>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -216,9 +217,13 @@ async fn show_settings(records: Records) -> Result<Response, ApiError> {
         shares_files = Some(is_on);
     }
     let mut settings = settings_json(&shared, shares_files);
-    let answer = crate::management::ask(&records.gate, Request::AutoNetworks).await;
-    if let Ok(Answer::Networks(chosen)) = answer {
-        settings["auto"] = chosen.contains(&records.network).into();
+    for (name, asked) in [
+        ("auto", Request::AutoNetworks),
+        ("standby", Request::StandbyNetworks),
+    ] {
+        if let Ok(Answer::Networks(chosen)) = crate::management::ask(&records.gate, asked).await {
+            settings[name] = chosen.contains(&records.network).into();
+        }
     }
     Ok(ok(&settings))
 }
@@ -235,6 +240,7 @@ async fn change_settings(
         body.accepting.map(Setting::Accepting),
         body.share_files.map(Setting::ShareFiles),
         body.auto.map(Setting::Auto),
+        body.standby.map(Setting::Standby),
     ];
     let changes = changes.into_iter().flatten().collect();
     done(&records.ask(AdminRequest::Set(changes)).await?)?;

@@ -80,7 +80,7 @@ impl ScriptedEngine {
 
     fn on_command(&mut self, command: Command) {
         match command {
-            Command::Split(..) | Command::Processes(_) => {}
+            Command::Split(..) | Command::Processes(_) | Command::Cache(..) => {}
             Command::Attach => {
                 // A worker that attaches starts over: the jobs that it began earlier are ended.
                 self.jobs.clear();

@@ -107,7 +107,7 @@ impl UpstreamEngine {
         while self.tasks.try_join_next().is_some() {}
         let shared = Arc::clone(&self.shared);
         match command {
-            Command::Split(..) | Command::Processes(_) => {}
+            Command::Split(..) | Command::Processes(_) | Command::Cache(..) => {}
             Command::Attach => {
                 self.tasks.abort_all();
                 shared.jobs.locked().clear();

@@ -243,7 +243,8 @@ impl Context {
     ) -> bool {
         let (from, bytes) = (state.as_ptr(), state.len());
         // SAFETY: llama.cpp checks each size in it against the slice and against its own cache.
-        // What comes from the disk is authenticated.
+        // What comes from the disk is authenticated, and `state_layout.rs` has checked what comes
+        // from another computer.
         unsafe {
             sys::llama_state_seq_set_data_ext(
                 self.pointer.as_ptr(),

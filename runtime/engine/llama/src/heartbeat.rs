@@ -141,8 +141,11 @@ impl State {
         if self.output.write_all(&frame).is_err() {
             sandbox::end();
         }
-        // The worker hears nothing of a state that goes to the disk, which can take seconds.
-        if !matches!(message, FromChild::State(_)) {
+        // A state can take seconds to reach the disk or another computer, and is no sign of work.
+        if !matches!(
+            message,
+            FromChild::State(_) | FromChild::Event(Event::Cache(_))
+        ) {
             self.last = now();
         }
     }

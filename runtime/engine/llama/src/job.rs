@@ -12,7 +12,8 @@ use super::speculation::TextKind;
 use super::transcript::Turn;
 use crate::sampling::{Biases, Draw};
 use messages::ports::engine::Drawn;
-use messages::{Digest, EndReason, Job, Output, Prompt, TokenId, TokenPiece};
+use messages::wire::cache::{Follow, TOKENS_MIN};
+use messages::{Digest, EndReason, Job, Output, Prompt, RequestId, TokenId, TokenPiece};
 use std::collections::VecDeque;
 
 /// The tokens that the model is to continue.
@@ -52,6 +53,15 @@ pub(super) struct Running {
     /// The number of tokens at which the requested answer is complete.
     pub(super) wanted: usize,
     pub(super) tenant: Digest,
+    pub(super) request: RequestId,
+    /// Set if it only fills its sequence, and ends before its last token.
+    pub(super) follow: Option<Follow>,
+    /// Whether it waits for its cache from another computer.
+    pub(super) is_held_for_copy: bool,
+    /// Whether that cache may still come, while it waits or reads.
+    pub(super) expects_copy: bool,
+    /// Whether the worker knows that its cache is worth a copy.
+    is_announced: bool,
     /// How its first token is drawn.
     pub(super) draw: Draw,
     /// The changes to the likelihood of tokens; nothing if there are none.
@@ -125,6 +135,11 @@ impl Running {
             reused: None,
             read: 0,
             tenant: job.tenant,
+            request: job.id.request,
+            follow: job.options.transfer.follow,
+            is_held_for_copy: job.options.transfer.source.is_some(),
+            expects_copy: job.options.transfer.source.is_some(),
+            is_announced: false,
             draw: Draw {
                 sampling: job.sampling,
                 position: 0,
@@ -163,10 +178,30 @@ impl Running {
     /// The number of tokens to read before the next one is drawn; 0 if there is nothing to compute
     /// now.
     pub(super) fn pending(&self) -> usize {
-        if self.over.is_some() || self.waits || self.drawn.len() >= AHEAD_MAX {
+        let waits = self.waits || self.is_held_for_copy;
+        if self.over.is_some() || waits || self.drawn.len() >= AHEAD_MAX {
             return 0;
         }
-        self.tokens.len() - self.read
+        (self.tokens.len() - self.read).saturating_sub(self.follow.is_some().into())
+    }
+
+    /// Whether its computations must be short. A long one would hold up its answer, its copy, or a
+    /// job that displaces it as a standby.
+    pub(super) fn needs_short_steps(&self) -> bool {
+        self.is_answering() || self.expects_copy || self.follow == Some(Follow::Standby)
+    }
+
+    /// Ends a follower that has read all that it can.
+    pub(super) fn end_if_followed(&mut self) {
+        if self.follow.is_some() && self.read + 1 >= self.tokens.len() {
+            self.over.get_or_insert(Drawn::End(EndReason::Length));
+        }
+    }
+
+    /// Whether its cache has just become worth a copy.
+    pub(super) fn take_keeps(&mut self) -> bool {
+        let is_worth = self.follow.is_none() && self.read >= TOKENS_MIN as usize;
+        is_worth && !std::mem::replace(&mut self.is_announced, true)
     }
 
     /// The number of tokens of its prompt that one computation may read.

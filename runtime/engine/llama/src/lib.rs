@@ -30,6 +30,7 @@ mod no_calls;
 mod overlap;
 mod pages;
 mod partner;
+mod pieces;
 mod plan;
 mod pool;
 mod preview;
@@ -46,6 +47,8 @@ mod speculation;
 mod speech;
 mod stage;
 mod state_cache;
+mod state_format;
+mod state_layout;
 mod swap;
 mod transcript;
 mod whisper;
@@ -65,6 +68,7 @@ use models::ipc::pipes::Pipes;
 use models::ipc::protocol::{FRAME_BYTES_MAX, FromChild, ModelSetup, Placed, Setup, ToChild};
 use models::ipc::protocol::{decode, encode, receive};
 use native::Instructions;
+use pieces::{Pieces, Snapshots};
 use serve::{Engine, Input, Served};
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -182,6 +186,8 @@ fn serve(setup: &Setup, model: &ModelSetup, pipes: Pipes) -> Result<(), String> 
     let heartbeat = enter(setup, &pipes)?;
     let (sender, inputs) = sync_channel(COMMANDS_MAX);
     let (commands, (replies, replied)) = (sender.clone(), sync_channel(COMMANDS_MAX));
+    let snapshots = Snapshots::default();
+    let mut pieces = Pieces::new(&snapshots, &heartbeat);
     // This thread ends with the process: if the parent goes away, both end at any point of a long
     // load.
     thread("commands", move || {
@@ -190,7 +196,7 @@ fn serve(setup: &Setup, model: &ModelSetup, pipes: Pipes) -> Result<(), String> 
             if let ToChild::Reply(reply) = frame {
                 return replies.send(reply).is_ok();
             }
-            commands.send(Input::Frame(frame)).is_ok()
+            (pieces.filter(frame)).is_none_or(|input| commands.send(input).is_ok())
         });
     })?;
     let helper = Box::new(ThroughParent {
@@ -210,7 +216,9 @@ fn serve(setup: &Setup, model: &ModelSetup, pipes: Pipes) -> Result<(), String> 
         ..*placed
     });
     heartbeat.loaded(placed.map_err(String::as_str), &native::build(&setup.gpus));
-    Engine::new(loaded?.0, &heartbeat, chat, chats).run(&inputs);
+    let mut engine = Engine::new(loaded?.0, &heartbeat, chat, chats);
+    engine.snapshots = snapshots;
+    engine.run(&inputs);
     // No destructor of llama.cpp may run.
     sandbox::end()
 }
@@ -282,7 +290,7 @@ fn lacking(instructions: &[Instructions]) -> Option<String> {
 }
 
 /// Forwards frames until the parent closes the pipe, then ends the process.
-fn read_commands(pipes: &Pipes, forward: impl Fn(ToChild) -> bool) {
+fn read_commands(pipes: &Pipes, mut forward: impl FnMut(ToChild) -> bool) {
     while let Ok(Some(frame)) = read_whole(pipes).inspect_err(|why| sandbox::log(why))
         && forward(frame)
     {}

@@ -84,7 +84,7 @@ impl State {
         self.cells.len() + self.tokens.as_ref().map_or(0, Saved::bytes)
     }
 
-    pub(super) fn of_bytes(cells: Vec<u8>) -> Self {
+    pub(super) fn of_bytes(cells: impl Into<Bytes>) -> Self {
         let (cells, tokens) = (cells.into(), None);
         Self { cells, tokens }
     }
@@ -436,7 +436,7 @@ impl Llama {
             Some(window) => first <= window.first_seen(keep),
             None => length == keep + 1,
         };
-        let has_enough = first == 0 || !self.exact && sees_enough;
+        let has_enough = first == 0 || sees_enough && !(self.exact && self.window.is_some());
         let is_usable = is_restored && length >= keep && has_enough;
         let kept = self.keep(slot, if is_usable { keep } else { 0 });
         if let Some((partner, tokens)) = self.partner.as_mut().zip(state.tokens.as_ref()) {
@@ -715,7 +715,7 @@ fn layers_of(model: &LlamaModel) -> u32 {
 /// How many tokens a layer with a sliding window sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Window {
-    size: usize,
+    pub(super) size: usize,
     /// Whether the text is cut into windows, instead of each token having its own.
     is_chunked: bool,
 }

@@ -1,6 +1,7 @@
 //! One loaded model: its sequences, its computations, its answers.
 
 mod controls;
+mod moves;
 
 use super::budget::Budget;
 use super::calls::{Arguments, written};
@@ -16,6 +17,7 @@ use super::prompt::Tokenizer;
 use super::reader::{self, Next};
 use super::sequences::Sequences;
 use super::speculation::{Guesses, Speculator};
+use super::state_format::Format;
 use crate::sampling::{Draw, scores};
 use data_encoding::BASE64;
 use messages::limits::TOKEN_BYTES_MAX;
@@ -61,6 +63,7 @@ impl Model {
         llama.placed.sees = sight.is_some();
         let mut tokenizer = Tokenizer::new(vocabulary, setup, llama.placed.room.context, chat)?;
         tokenizer.sight = sight;
+        let mut format = None;
         match setup.purpose {
             Purpose::Embed => drop(llama.embed(&vocabulary.tokenize_whole("hello"))?),
             Purpose::Rerank => drop(llama.score(&vocabulary.tokenize_whole("hello"))?),
@@ -70,11 +73,13 @@ impl Model {
                     warm_up(&mut llama, first)?;
                 }
                 probe(&mut llama, first)?;
+                format = Format::of(&mut llama, setup, all);
+                llama.keep(0, 0);
             }
         }
         let chunk = usize::try_from(all.chunk).unwrap_or(1).max(1);
         let exact = setup.run.exact.then_some(chunk.min(EXACT_CHUNK));
-        let sequences = Sequences::new(&llama, setup, all, exact);
+        let sequences = Sequences::new(&llama, setup, all, exact, format);
         let speculator = Speculator::new(&mut llama, setup, all);
         let pace = Pace::of(llama.batch_max, llama.placed.layers > 0);
         Ok(Self {
@@ -732,7 +737,8 @@ pub(super) fn warm_up(llama: &mut Llama, token: i32) -> Result<(), String> {
     Ok(())
 }
 
-/// Computes one token with the whole model, so that Ready is only sent if the model works.
+/// Computes one token with the whole model, so that Ready is only sent if the model works. The
+/// token stays in the first sequence.
 fn probe(llama: &mut Llama, token: i32) -> Result<(), String> {
     let read = llama.decode(&alone(&[token], true));
     read.map_err(|fault| fault.to_string())?;
@@ -748,9 +754,7 @@ fn probe(llama: &mut Llama, token: i32) -> Result<(), String> {
         min_p_e6: None,
         xtc: Xtc::default(),
     };
-    let drawn = llama.draw(0, draw);
-    llama.keep(0, 0);
-    drawn.map(|_| ())
+    llama.draw(0, draw).map(|_| ())
 }
 
 pub(super) fn digest(tokens: &[i32]) -> Digest {

@@ -36,18 +36,19 @@ pub(super) fn print_to_log() {
     }
 }
 
+/// The versions of llama.cpp and ggml.
+pub(super) fn version() -> String {
+    // SAFETY: each returns a C string that is never freed.
+    let texts = unsafe { [sys::llama_version(), sys::ggml_version()] };
+    texts.map(string).join(" ")
+}
+
 /// Describes the build, the processor instructions that it uses, and the devices that compute.
 /// Identical results depend on it.
 pub(super) fn build(gpus: &[String]) -> String {
-    // SAFETY: each returns a C string that is never freed.
-    let texts = unsafe {
-        [
-            sys::llama_version(),
-            sys::ggml_version(),
-            sys::llama_print_system_info(),
-        ]
-    };
-    let mut build = texts.map(string).join(" ");
+    // SAFETY: it returns a C string that is never freed.
+    let features = unsafe { sys::llama_print_system_info() };
+    let mut build = format!("{} {}", version(), string(features));
     for device in devices() {
         // SAFETY: devices live as long as the process.
         let kind = unsafe { sys::ggml_backend_dev_type(device) };

@@ -4,12 +4,14 @@
 //! scans all cells in use, though. So once another job runs, idle sequences move to memory if that
 //! has room. The others stay until their cells or their slot are needed, and then go to the disk.
 
+mod moves;
 #[cfg(test)]
 mod tests;
 
 use super::job::Running;
 use super::llama::{Llama, narrow, wide};
 use super::state_cache::{Checkpoint, Conversation, Location, SHORT, StateCache, Wanted, common};
+use super::state_format::Format;
 use super::swap::Swap;
 use messages::ports::engine::Drawn;
 use models::ipc::protocol::{FromChild, ModelSetup, Outline, Setup};
@@ -18,6 +20,8 @@ use models::ipc::protocol::{FromChild, ModelSetup, Outline, Setup};
 pub(super) struct Sequences {
     cache: StateCache,
     pub(super) swap: Swap,
+    /// `None` if its conversations cannot move to another computer.
+    pub(super) format: Option<Format>,
     slots: usize,
     /// The number of prompt tokens that are read at once, if results are exact.
     exact: Option<usize>,
@@ -31,13 +35,15 @@ impl Sequences {
         setup: &ModelSetup,
         all: &Setup,
         exact: Option<usize>,
+        format: Option<Format>,
     ) -> Self {
         // The helpers of a split model have the other part of each state.
         let disk = llama.partner.as_ref().map_or(all.disk_cache, |_| 0);
         let layout = (llama.placed.room.cache_type, llama.placed.layers);
         Self {
             cache: StateCache::new(usize::try_from(setup.state_cache).unwrap_or(usize::MAX)),
-            swap: Swap::new(disk, layout),
+            swap: Swap::new(disk, layout, format.as_ref().map(|it| it.digest)),
+            format,
             slots: wide(setup.run.slots),
             exact,
             has_changed: false,
@@ -56,7 +62,8 @@ impl Sequences {
             if jobs[at].slot.is_some() || jobs[at].pending() == 0 || awaits {
                 continue;
             }
-            if let Some((same, other)) = read_by_another(jobs, at).filter(|_| llama.shares) {
+            let ahead = read_by_another(jobs, at).filter(|_| llama.shares);
+            if let Some((same, other)) = ahead.filter(|it| it.0 > self.in_memory(llama, jobs[at])) {
                 // With a sliding window, a sequence that has read more may lack what is copied.
                 if llama.window.is_some() {
                     jobs[other].lends_at = jobs[other].lends_at.min(same);
@@ -95,16 +102,30 @@ impl Sequences {
         }
     }
 
+    /// What a job looks for in the cache.
+    fn wanted_by<'a>(&self, job: &'a Running, whole: &'a dyn Fn(usize) -> usize) -> Wanted<'a> {
+        Wanted {
+            tenant: job.tenant,
+            // The last token is always read, because the next one is drawn from its logits.
+            tokens: &job.tokens[..job.tokens.len().saturating_sub(1)],
+            unit: self.exact.unwrap_or(1),
+            singly: self.exact.map(|_| job.prompt.saturating_sub(1)),
+            whole,
+        }
+    }
+
+    /// The tokens of a job that a conversation in memory saves.
+    fn in_memory(&self, llama: &Llama, job: &Running) -> usize {
+        let whole = |count| job.pictures.whole(count);
+        let wanted = self.wanted_by(job, &whole);
+        let found = (self.cache).find(&wanted, |at, usable| self.may_use(llama, at, usable));
+        found.map_or(0, |it| it.1)
+    }
+
     /// Gives a job a sequence, unless it has to wait for the disk or for cells.
     fn start(&mut self, llama: &mut Llama, job: &mut Running, cells: usize) {
-        // The last token is always read, because the next one is drawn from its logits.
-        let end = self.exact.map_or(job.tokens.len(), |_| job.prompt);
-        let wanted = Wanted {
-            tenant: job.tenant,
-            tokens: &job.tokens[..end.saturating_sub(1)],
-            unit: self.exact.unwrap_or(1),
-            whole: &|count| job.pictures.whole(count),
-        };
+        let whole = |count| job.pictures.whole(count);
+        let wanted = self.wanted_by(job, &whole);
         let found = self
             .cache
             .find(&wanted, |at, usable| self.may_use(llama, at, usable));
@@ -340,12 +361,7 @@ impl Sequences {
         let Some((slot, at)) = job.slot.and_then(|it| Some((it, self.cache.in_slot(it)?))) else {
             return;
         };
-        // If results are exact, drawn tokens were read in other parts than those of a prompt.
-        let length = job.read.min(
-            self.exact
-                .map_or(usize::MAX, |_| job.prompt.saturating_sub(1)),
-        );
-        let is_kept = length >= WORTH_SHARING && !matches!(job.over, Some(Drawn::Failed(_)));
+        let is_kept = job.read >= WORTH_SHARING && !matches!(job.over, Some(Drawn::Failed(_)));
         // The helpers of a split model may have read further.
         if llama.keep(
             slot,
@@ -356,12 +372,7 @@ impl Sequences {
             return;
         }
         let it = &mut self.cache.all[at];
-        it.outline = Outline {
-            tenant: job.tenant,
-            tokens: job.tokens[..length].to_vec(),
-            prompt: job.prompt.min(length),
-            floor: llama.floor(slot, job.read),
-        };
+        it.outline = outline_of(llama, job, slot);
         (it.location, it.used) = (Location::Idle(slot), self.cache.clock);
         self.has_changed = true;
     }
@@ -382,6 +393,18 @@ impl Sequences {
             self.swap.room -= self.swap.put(it).unwrap_or(0);
             self.swap.frames.drain(..).for_each(&mut send);
         }
+    }
+}
+
+/// What a job's sequence holds.
+fn outline_of(llama: &Llama, job: &Running, slot: usize) -> Outline {
+    Outline {
+        tenant: job.tenant,
+        tokens: job.tokens[..job.read].to_vec(),
+        prompt: job.prompt.min(job.read),
+        floor: llama.floor(slot, job.read),
+        singly: job.prompt.saturating_sub(1),
+        request: Some(job.request),
     }
 }
 

@@ -5,8 +5,10 @@ use super::heartbeat::Heartbeat;
 use super::job::{Asked, Running};
 use super::llama::narrow;
 use super::model::{Model, NO_SPEECH, digest, failed, unsupported};
+use super::pieces::Snapshots;
 use super::prompt::Tokenizer;
 use super::speech::{Heard, Listener};
+use messages::ports::cache;
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
 use messages::{Form, Job, JobId, MediaKind, Output, Prompt, Refusal};
 use models::ipc::protocol::{FromChild, ToChild};
@@ -27,6 +29,14 @@ pub(super) enum Input {
     Rendered(Arc<Job>, Box<Result<Asked, Refusal>>),
     /// A job with a recording has made progress.
     Heard(Arc<Job>, Heard),
+    /// Another computer asks for a conversation.
+    Export(cache::Export),
+    /// A job's cache has come from another computer.
+    Import(JobId, Vec<u8>),
+    /// A job stops waiting for that.
+    Proceed(JobId),
+    /// It will not come.
+    Discard(JobId),
 }
 
 /// A chat that is to be rendered if its job still exists then.
@@ -67,6 +77,7 @@ pub(super) struct Engine {
     computations: u64,
     begun: u64,
     heartbeat: Arc<Heartbeat>,
+    pub(super) snapshots: Snapshots,
 }
 
 impl Engine {
@@ -90,6 +101,7 @@ impl Engine {
             computations: 0,
             begun: 0,
             heartbeat: Arc::clone(heartbeat),
+            snapshots: Snapshots::default(),
         }
     }
 
@@ -114,6 +126,19 @@ impl Engine {
                     self.on_rendered(&job, *asked);
                 }
                 Ok(Input::Heard(job, heard)) => self.on_heard(&job, heard),
+                Ok(Input::Export(export)) => self.offer(&export),
+                Ok(Input::Import(job, bytes)) => self.import(job, bytes),
+                Ok(Input::Discard(job)) => {
+                    self.jobs
+                        .entry(job)
+                        .and_modify(|it| it.expects_copy = false);
+                }
+                Ok(Input::Proceed(job)) => {
+                    self.idle = false;
+                    self.jobs
+                        .entry(job)
+                        .and_modify(|it| it.is_held_for_copy = false);
+                }
                 Err(TryRecvError::Disconnected) if self.idle || is_queued => return,
                 Err(TryRecvError::Empty | TryRecvError::Disconnected) => self.take_turn(),
             }
@@ -147,6 +172,29 @@ impl Engine {
         self.heartbeat.send(&FromChild::Exported);
     }
 
+    /// Takes a snapshot for another computer.
+    fn offer(&mut self, export: &cache::Export) {
+        let jobs = Vec::from_iter(self.jobs.values_mut());
+        let snapshot = match &mut self.served {
+            Served::Model(model) => self.heartbeat.during(|| model.snapshot(&jobs, export)),
+            Served::Speech(_) => None,
+        };
+        let (offer, parts) = snapshot.unzip();
+        (parts.into_iter()).for_each(|parts| self.snapshots.insert(export.token, parts));
+        self.send(Event::Cache(cache::Event::Offered(export.token, offer)));
+    }
+
+    fn import(&mut self, job: JobId, bytes: Vec<u8>) {
+        let at = self.jobs.keys().position(|id| *id == job);
+        let (Some(at), Served::Model(model)) = (at, &mut self.served) else {
+            return;
+        };
+        let mut jobs = Vec::from_iter(self.jobs.values_mut());
+        let tokens = self.heartbeat.during(|| model.import(&mut jobs, at, bytes));
+        self.idle = false;
+        self.send(Event::Cache(cache::Event::Imported(job, tokens)));
+    }
+
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Begin(job) => {
@@ -157,8 +205,8 @@ impl Engine {
             }
             Command::Step(jobs) => self.steps.push_back(jobs),
             Command::End(job) => self.end(job),
-            // The parent takes these commands.
-            Command::Attach | Command::Split(..) | Command::Processes(_) => {}
+            // The parent takes these commands, and `Pieces` the last one.
+            Command::Attach | Command::Split(..) | Command::Processes(_) | Command::Cache(..) => {}
         }
     }
 
@@ -279,12 +327,16 @@ impl Engine {
         // The prompt is read when no command waits, so most jobs that are cancelled at once cost
         // nothing. The job is accepted before that, because a client may wait long for the first
         // token.
+        let wants = running.is_held_for_copy.then(|| model.wanted(&running));
         self.jobs.insert(job.id, running);
         self.send(Event::Began {
             job: job.id,
             prompt: digest,
             prompt_tokens,
         });
+        if let Some(wanted) = wants {
+            self.send(Event::Cache(cache::Event::Wants(job.id, wanted)));
+        }
         Ok(())
     }
 
@@ -310,7 +362,7 @@ impl Engine {
         let Served::Model(model) = &mut self.served else {
             return;
         };
-        let answers = self.shares || self.jobs.values().any(Running::is_answering);
+        let answers = self.shares || self.jobs.values().any(Running::needs_short_steps);
         let mut jobs: Vec<&mut Running> = self.jobs.values_mut().collect();
         self.computations += 1;
         let turn = self.computations;
@@ -320,6 +372,8 @@ impl Engine {
             self.heartbeat.beat();
         }
         for (&job, running) in &mut self.jobs {
+            running.end_if_followed();
+            let keeps = model.sequences.format.is_some() && running.take_keeps();
             let preview =
                 (running.served == turn).then(|| self.heartbeat.waiting(|| model.preview(running)));
             let events = [
@@ -331,6 +385,7 @@ impl Engine {
                     .take_progress()
                     .map(|tokens| Event::Progress { job, tokens }),
                 preview.flatten().map(|text| Event::Preview { job, text }),
+                keeps.then_some(Event::Cache(cache::Event::Keeps(job))),
             ];
             for event in events.into_iter().flatten() {
                 self.heartbeat.send(&FromChild::Event(event));

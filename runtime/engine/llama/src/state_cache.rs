@@ -52,6 +52,8 @@ pub(super) struct Wanted<'a> {
     /// A prompt is read in parts that end at multiples of this, and only whole parts are reused, so
     /// that results never depend on which prompt was read before.
     pub(super) unit: usize,
+    /// With exact results, the index from which its tokens are read one by one.
+    pub(super) singly: Option<usize>,
     /// Rounds a number of tokens down so that it cuts no picture.
     pub(super) whole: &'a dyn Fn(usize) -> usize,
 }
@@ -67,7 +69,20 @@ impl Wanted<'_> {
         let is_end = |at: &usize| {
             at.is_multiple_of(self.unit) || of.tokens[at - 1] < 0 && of.tokens.get(*at) >= Some(&0)
         };
-        let same = (0..=common(&of.tokens, self.tokens)).rfind(is_end);
+        let shared = common(&of.tokens, self.tokens);
+        // Another computer may give the same picture more tokens. `whole` then drops all of it.
+        let is_cut = shared > 0
+            && of.tokens[shared - 1..]
+                .get(..2)
+                .is_some_and(|it| it[0].max(it[1]) < 0);
+        let shared =
+            shared - usize::from(is_cut && self.tokens.get(shared).is_some_and(|it| *it >= 0));
+        let same = match self.singly {
+            // An answer to the same prompt was read in the same parts.
+            Some(own) if own == of.singly && shared > own => Some(shared),
+            Some(own) => (0..=shared.min(own).min(of.singly)).rfind(is_end),
+            None => (0..=shared).rfind(is_end),
+        };
         match (self.whole)(same.unwrap_or(0)) {
             same if same >= of.floor => same,
             same => checkpoints.filter(|at| *at <= same).max().unwrap_or(0),

@@ -3,6 +3,7 @@
 use super::llama::State;
 use super::state_cache::{Checkpoint, Conversation, Location, Wanted};
 use bytes::{Buf, Bytes};
+use messages::Digest;
 use models::gguf::CacheType;
 use models::ipc::protocol::STATES_MAX;
 use models::ipc::protocol::{FromChild, PIECE_BYTES, Saved};
@@ -13,6 +14,7 @@ pub(super) struct Swap {
     /// The size of the disk cache.
     pub(super) room: u64,
     layout: (CacheType, u32),
+    format: Option<Digest>,
     /// The oldest first. The parent may have dropped some, and then sends nothing for them.
     on_disk: VecDeque<Saved>,
     /// The state that was asked for: its key, and what has arrived. It takes memory beyond the
@@ -25,10 +27,11 @@ pub(super) struct Swap {
 }
 
 impl Swap {
-    pub(super) const fn new(room: u64, layout: (CacheType, u32)) -> Self {
+    pub(super) const fn new(room: u64, layout: (CacheType, u32), format: Option<Digest>) -> Self {
         Self {
             room,
             layout,
+            format,
             on_disk: VecDeque::new(),
             coming: None,
             arrived: 0,
@@ -46,8 +49,8 @@ impl Swap {
         }
     }
 
-    /// Sends a conversation to the disk, if it fits. Returns its size there.
-    pub(super) fn put(&mut self, conversation: Conversation) -> Option<u64> {
+    /// A conversation in memory as it leaves the process: its description, and its bytes.
+    pub(super) fn describe(&self, conversation: Conversation) -> Option<(Saved, Vec<Bytes>)> {
         let Location::Memory(state) = &conversation.location else {
             return None;
         };
@@ -59,20 +62,28 @@ impl Swap {
         let states = [state]
             .into_iter()
             .chain(checkpoints.iter().map(|it| &*it.state));
-        let parts: Vec<_> = states.map(State::as_bytes).collect::<Option<_>>()?;
-        let bytes =
-            Some(parts.iter().map(|it| it.len() as u64).sum()).filter(|it| *it <= self.room)?;
+        let parts: Vec<_> = states
+            .map(|it| it.as_bytes().cloned())
+            .collect::<Option<_>>()?;
         let saved = Saved {
             outline: conversation.outline,
             checkpoints: Vec::from_iter(checkpoints.iter().map(|it| (it.tokens, it.state.bytes()))),
-            bytes,
+            bytes: parts.iter().map(|it| it.len() as u64).sum(),
             layout: self.layout,
+            format: self.format,
         };
+        Some((saved, parts))
+    }
+
+    /// Sends a conversation to the disk, if it fits. Returns its size there.
+    pub(super) fn put(&mut self, conversation: Conversation) -> Option<u64> {
+        let (saved, parts) = self.describe(conversation)?;
+        let bytes = Some(saved.bytes).filter(|it| *it <= self.room)?;
         self.frames.push(FromChild::Saved(saved.clone()));
         // Only the last piece of a file may be short.
         let mut all: Box<dyn Buf> = Box::new(Bytes::new());
         for part in parts {
-            all = Box::new(all.chain(part.clone()));
+            all = Box::new(all.chain(part));
         }
         while all.has_remaining() {
             let piece = all.copy_to_bytes(all.remaining().min(PIECE_BYTES));
@@ -145,4 +156,4 @@ const WORTH_FETCHING: usize = 32;
 /// read a long conversation.
 const PART_MIN: usize = 8;
 /// The newest checkpoints serve the next turn. Each older one would add up to 100 MiB to a write.
-const CHECKPOINTS_SAVED: usize = 2;
+pub(super) const CHECKPOINTS_SAVED: usize = 2;

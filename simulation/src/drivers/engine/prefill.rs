@@ -20,9 +20,9 @@ const CACHED_MAX: usize = 4_096;
 /// The prompt of one job.
 #[derive(Debug, Default)]
 pub(super) struct Prefill {
-    key: Digest,
-    read: u32,
-    total: u32,
+    pub(super) key: Digest,
+    pub(super) read: u32,
+    pub(super) total: u32,
 }
 
 impl Prefill {
@@ -47,6 +47,7 @@ pub(crate) fn prefixes(job: &Job, tenant: &[u8]) -> Vec<(Digest, u32)> {
 impl Engine {
     /// Takes what it can of an accepted job's prompt from the cache.
     pub(super) fn begin_prefill(&mut self, job: &Job, out: &mut DriverOut) {
+        let left = self.left_for(job);
         let progress = self.jobs.get_mut(&job.id);
         let Some(progress) = progress.filter(|_| self.device.token_us > 0) else {
             return;
@@ -54,7 +55,8 @@ impl Engine {
         let prefixes = prefixes(job, &job.tenant.0);
         let (key, prompt) = prefixes.last().copied().unwrap_or_default();
         let cached = prefixes.iter().rfind(|(key, _)| self.cached.contains(key));
-        let (read, total) = (cached.map_or(0, |it| it.1), prompt + progress.position);
+        let total = prompt + progress.position;
+        let read = cached.map_or(0, |it| it.1).max(left.min(total));
         progress.prefill = Prefill { key, read, total };
         if read > 0 {
             self.event(
@@ -69,12 +71,18 @@ impl Engine {
 
     /// Starts a step. The prompts in it share one batch.
     pub(super) fn step(&mut self, jobs: Vec<JobId>, out: &mut DriverOut) {
+        let is_held = |job| self.jobs.get(job).is_some_and(|it| it.moving.is_held);
+        if !jobs.is_empty() && jobs.iter().all(is_held) {
+            self.held_step = Some(jobs);
+            return;
+        }
         let device = self.device;
         let mut span = device.step_us + device.further_us * (jobs.len() as u64).saturating_sub(1);
         let known = jobs.iter().filter_map(|job| self.jobs.get(job));
         let prompts = known.filter(|it| !it.prefill.is_done()).count() as u64;
         for job in &jobs {
-            let Some(prefill) = self.jobs.get_mut(job).map(|it| &mut it.prefill) else {
+            let progress = self.jobs.get_mut(job).filter(|it| !it.moving.is_held);
+            let Some(prefill) = progress.map(|it| &mut it.prefill) else {
                 continue;
             };
             let from = prefill.read;
@@ -86,8 +94,11 @@ impl Engine {
             let batch = (CHUNK_US / prompts / time(from + 1)).max(1) as u32;
             prefill.read = prefill.total.min(from + batch);
             span += time(prefill.read);
-            if prefill.is_done() && self.cached.len() < CACHED_MAX {
-                self.cached.insert(prefill.key);
+        }
+        let read = jobs.iter().filter_map(|job| self.jobs.get(job));
+        for it in read.filter(|it| it.prefill.is_done() && it.prefill.total > 0) {
+            if self.cached.len() < CACHED_MAX {
+                self.cached.insert(it.prefill.key);
             }
         }
         // The real engine sends beacons during a long computation.

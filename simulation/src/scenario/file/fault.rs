@@ -119,6 +119,9 @@ pub(crate) enum Fault {
     Withdraw { node: Who, about: About, ids: u64 },
     /// Whether the node sends and receives opt-in records.
     Share { node: Who, on: bool },
+    /// A user lets an idle member keep up with long answers, as by `mesh-node network set standby
+    /// on`, or ends that.
+    Standby { node: Who, on: bool },
     /// A member forwards an invalid record of session 0 of the node `of`.
     Record {
         from: Who,

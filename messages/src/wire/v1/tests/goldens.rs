@@ -9,7 +9,7 @@ use data_encoding::HEXLOWER;
 pub(super) type Golden = (&'static str, &'static str);
 
 #[track_caller]
-fn check<F: Frame + PartialEq + Debug>(samples: &[F], goldens: &[Golden]) {
+pub(super) fn check<F: Frame + PartialEq + Debug>(samples: &[F], goldens: &[Golden]) {
     assert_eq!(samples.len(), goldens.len());
     for (sample, (name, golden)) in samples.iter().zip(goldens) {
         let bytes = sample.encode().unwrap();
@@ -126,13 +126,13 @@ fn prefaces_have_these_bytes() {
 #[test]
 fn kinds_of_a_later_version_are_skipped_whatever_their_body() {
     for body in [&b""[..], &[0], &[0xff; 100]] {
-        for kind in (15..=u16::MAX).chain([0]) {
+        for kind in (16..=u16::MAX).chain([0]) {
             assert_eq!(ControlFrame::decode_body(kind, body), Ok(None));
         }
-        for kind in [0, 5, 6, 99, u16::MAX] {
+        for kind in [0, 6, 7, 99, u16::MAX] {
             assert_eq!(JobRequest::decode_body(kind, body), Ok(None));
         }
-        for kind in [0, 12, 13, 99, u16::MAX] {
+        for kind in [0, 14, 15, 99, u16::MAX] {
             assert_eq!(JobReply::decode_body(kind, body), Ok(None));
         }
     }

@@ -142,6 +142,8 @@ pub(super) fn requests() -> [JobRequest; 3] {
             controls: crate::Controls::default(),
             peer_reads_usage: false,
             peer_reads_progress: false,
+            peer_moves_caches: false,
+            transfer: crate::wire::cache::Transfer::default(),
             output: Output::Scores(5),
             form: Form::Calls {
                 tools: Text::from("[]"),

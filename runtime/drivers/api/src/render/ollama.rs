@@ -159,6 +159,12 @@ impl Events for Stream {
         write_line(&error.of_ollama(), out);
     }
 
+    fn name(&mut self, role: super::Role, node: messages::NodeId, out: &mut Vec<u8>) {
+        let mut line = self.line(self.answer.created, &Whole::default());
+        line["mesh"] = json!({ format!("{role}_by"): node.to_string() });
+        write_line(&line, out);
+    }
+
     fn status(&mut self, status: &str, out: &mut Vec<u8>) {
         let mut line = self.line(self.answer.created, &Whole::default());
         line["mesh"] = json!({ "status": status });

@@ -6,7 +6,7 @@ use crate::ask::Shape;
 use crate::error::ApiError;
 use crate::parts::{Call, Part, Reader, Whole};
 use crate::sse::total;
-use messages::{EndReason, NodeId, Usage};
+use messages::{EndReason, Usage};
 use serde_json::{Value, json};
 use std::io::Write;
 
@@ -102,19 +102,6 @@ pub(super) struct Stream {
 }
 
 impl Events for Stream {
-    fn moved(&mut self, to: NodeId, out: &mut Vec<u8>) {
-        // Without an empty line: some clients take a comment that ends with one for an event.
-        out.extend_from_slice(format!(": served by {to}\n").as_bytes());
-    }
-
-    fn helped(&mut self, helpers: &[NodeId], out: &mut Vec<u8>) {
-        out.extend(
-            helpers
-                .iter()
-                .flat_map(|it| format!(": helped by {it}\n").into_bytes()),
-        );
-    }
-
     fn status(&mut self, status: &str, out: &mut Vec<u8>) {
         out.extend_from_slice(format!(": status {status}\n").as_bytes());
     }

@@ -4,7 +4,7 @@ use super::{Completed, Ending, Events, write_event};
 use crate::ask::TranscriptForm;
 use crate::error::ApiError;
 use crate::parts::{Part, Reader};
-use messages::{NodeId, Output, Segment};
+use messages::{Output, Segment};
 use serde_json::{Value, json};
 
 /// A transcript as it grows: events with the text that each segment adds, and comments with the
@@ -226,10 +226,6 @@ impl Events for Stream {
 
     /// The reader of chats gets none of the text.
     fn part(&mut self, _: Part<'_>, _: &mut Vec<u8>) {}
-
-    fn moved(&mut self, to: NodeId, out: &mut Vec<u8>) {
-        out.extend(format!(": served by {to}\n").bytes());
-    }
 
     fn end(&mut self, _: Ending, out: &mut Vec<u8>) {
         write_event(

@@ -151,7 +151,7 @@ impl Driver for ProbeEngine {
                 self.tell(Event::Ready { models });
             }
             Command::Begin(job) => self.begin(job),
-            Command::Split(..) | Command::Processes(_) => {}
+            Command::Split(..) | Command::Processes(_) | Command::Cache(..) => {}
             Command::Step(jobs) => {
                 let stepped: Vec<Stepped> = jobs.into_iter().map(|job| self.draw(job)).collect();
                 let is_idle = stepped.iter().all(|it| it.drawn == Drawn::Later);

@@ -222,6 +222,68 @@ async fn a_stream_names_the_node_that_goes_on_with_it() {
     assert_eq!(response.said(), "");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_names_a_standby_and_each_replacement_of_a_helper() {
+    let mut stage = Stage::new().await;
+    let [standby, second, third] = [4, 5, 6].map(|n| NodeId([n; 32]));
+    for stream in [false, true] {
+        let (mut client, request) = begun(&mut stage, stream).await;
+        for (node, are_helpers) in [
+            (standby, false),
+            (second, true),
+            (third, true),
+            (second, true),
+        ] {
+            let nodes = vec![node];
+            stage.tell(Command::Seen {
+                request,
+                nodes,
+                are_helpers,
+            });
+        }
+        let (providers, exact) = (1, true);
+        stage.finish(request, 0, Resumption { providers, exact });
+        let response = client.response(false).await;
+        if stream {
+            let named = Vec::from_iter(response.body.lines().filter(|it| it.contains(" by ")));
+            let lines = [("seen", standby), ("helped", second), ("helped", third)];
+            assert_eq!(named, lines.map(|(how, node)| format!(": {how} by {node}")));
+        } else {
+            let named = response.header("x-mesh-seen-by").unwrap();
+            let all = [ME, standby, second, third];
+            assert!(
+                all.iter()
+                    .all(|it| named.matches(&it.to_string()).count() == 1),
+                "{named}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_streams_of_other_apis_name_a_standby_too() {
+    let (mut stage, standby) = (Stage::new().await, NodeId([4; 32]));
+    let mut body = streamed("silent");
+    body["max_tokens"] = json!(9);
+    for (path, line) in [
+        ("/v1/messages", format!(": seen by {standby}\n")),
+        ("/api/chat", format!(r#""mesh":{{"seen_by":"{standby}"}}"#)),
+    ] {
+        let mut client = stage.ask(path, &body).await;
+        let request = stage.started().await;
+        let (nodes, are_helpers) = (vec![standby], false);
+        stage.tell(Command::Seen {
+            request,
+            nodes,
+            are_helpers,
+        });
+        let (providers, exact) = (1, true);
+        stage.finish(request, 0, Resumption { providers, exact });
+        let body = client.response(false).await.body;
+        assert!(body.contains(&line), "{body}");
+    }
+}
+
 /// A client whose request was accepted by a provider that sends no tokens.
 async fn begun(stage: &mut Stage, stream: bool) -> (Client, RequestId) {
     let mut body = script("hold");

@@ -7,6 +7,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
+use std::sync::Arc;
 
 #[derive(Debug)]
 struct Sealed {
@@ -20,10 +21,10 @@ struct Sealed {
 #[derive(Debug)]
 pub(crate) struct SealedWriter(Sealed);
 
-/// Reads them in order.
-#[derive(Debug)]
+/// Reads them in order, or by their place.
+#[derive(Clone, Debug)]
 pub(crate) struct SealedReader {
-    sealed: Sealed,
+    sealed: Arc<Sealed>,
     position: u64,
 }
 
@@ -76,7 +77,7 @@ impl SealedWriter {
 
     pub(super) fn finish(self) -> SealedReader {
         SealedReader {
-            sealed: self.0,
+            sealed: Arc::new(self.0),
             position: 0,
         }
     }
@@ -85,8 +86,8 @@ impl SealedWriter {
 impl SealedReader {
     /// The next part; an empty one at the end. It blocks.
     pub(crate) fn read(&mut self) -> io::Result<Vec<u8>> {
-        let Sealed { file, key, length } = &self.sealed;
-        let count = (length - self.position).min(sealed_piece());
+        let Sealed { file, key, length } = &*self.sealed;
+        let count = length.saturating_sub(self.position).min(sealed_piece());
         let mut bytes = vec![0; usize::try_from(count).unwrap_or(0)];
         if count > 0 {
             platform::files::read_exact_at(file, &mut bytes, self.position)?;
@@ -98,8 +99,29 @@ impl SealedReader {
         Ok(bytes)
     }
 
+    /// Appends so many bytes of the state from an offset on. It blocks.
+    pub(crate) fn read_at(
+        &mut self,
+        offset: u64,
+        count: usize,
+        to: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        let (piece, end) = (PIECE_BYTES as u64, to.len() + count);
+        let mut skip = usize::try_from(offset % piece).unwrap_or(0);
+        self.position = offset / piece * sealed_piece();
+        while to.len() < end {
+            let part = self.read()?;
+            let rest = part.get(std::mem::take(&mut skip)..);
+            let rest = rest
+                .filter(|it| !it.is_empty())
+                .ok_or(ErrorKind::UnexpectedEof)?;
+            to.extend_from_slice(&rest[..rest.len().min(end - to.len())]);
+        }
+        Ok(())
+    }
+
     #[cfg(test)]
-    pub(super) const fn file(&self) -> &File {
+    pub(super) fn file(&self) -> &File {
         &self.sealed.file
     }
 }

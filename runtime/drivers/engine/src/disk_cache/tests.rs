@@ -16,6 +16,7 @@ fn saved(tenant: u8, token: i32, bytes: usize) -> Saved {
         checkpoints: Vec::new(),
         bytes: bytes as u64,
         layout: (CacheType::F16, 0),
+        format: Some(Digest([5; 32])),
     }
 }
 
@@ -93,4 +94,50 @@ fn a_state_that_is_cut_or_longer_than_announced_is_not_kept() {
     assert_eq!(cache.list(OWNER), []);
     drop(export);
     assert_eq!(cache.bytes_of(OWNER.0), 0);
+}
+
+#[test]
+fn another_computer_copies_the_state_that_its_permit_names_in_any_pieces() {
+    use messages::ports::cache::Export;
+    use messages::wire::cache::{Need, Span};
+    let home = Home::new("disk-snapshot");
+    let cache = DiskCache::new(home.0.join("cache"), None);
+    let state = Vec::from_iter((0..2 * PIECE_BYTES + 9).map(|at| (at % 251) as u8));
+    let (mut saved, request) = (
+        saved(1, 7, state.len()),
+        messages::RequestId { boot: 1, n: 2 },
+    );
+    (saved.outline.tokens, saved.outline.request) = (vec![7; 600], Some(request));
+    let mut export = cache.export(OWNER);
+    export.begin(saved.clone()).unwrap();
+    state
+        .chunks(PIECE_BYTES)
+        .for_each(|it| export.write(it).unwrap());
+
+    let right = Export {
+        token: messages::Token(1),
+        tenant: Digest([1; 32]),
+        request,
+        need: Need {
+            format: Digest([5; 32]),
+            known: 0,
+        },
+    };
+    let mut wrong = [right; 3];
+    (wrong[0].tenant, wrong[1].need.format) = (Digest([2; 32]), Digest([6; 32]));
+    wrong[2].request.n += 1;
+    assert!(wrong.iter().all(|it| cache.snapshot(OWNER, it).is_none()));
+    let snapshot = cache.snapshot(OWNER, &right).unwrap();
+    // Its model takes the state back meanwhile.
+    cache.take(OWNER, saved.key()).unwrap();
+    let whole = [&saved.head()[..], &state].concat();
+    assert_eq!(snapshot.offer.bytes, whole.len() as u64);
+    for step in [500, 300_000, 1 << 20] {
+        for (at, expected) in whole.chunks(step).enumerate().take(4) {
+            let (offset, length) = ((at * step) as u64, expected.len() as u32);
+            assert!(snapshot.clone().read(Span { offset, length }).unwrap() == expected);
+        }
+    }
+    let (offset, length) = (snapshot.offer.bytes - 1, 2);
+    snapshot.read(Span { offset, length }).unwrap_err();
 }

@@ -99,6 +99,7 @@ function say(what, kind = "", ...next) {
 // Another computer goes on with the answer.
 const MOVED = ": served by ";
 const HELPED = ": helped by ";
+const SEEN = ": seen by ";
 const STATUS = ": status ";
 
 // The events of an answer, as many at a time as have arrived.
@@ -118,6 +119,7 @@ async function* events(response) {
       if (of) return { heard: Number(heard), of: Number(of) };
       if (line.startsWith(STATUS)) return { status: line.slice(STATUS.length) };
       if (line.startsWith(HELPED)) return { helper: line.slice(HELPED.length) };
+      if (line.startsWith(SEEN)) return { witness: line.slice(SEEN.length) };
       return line.startsWith(MOVED) ? { node: line.slice(MOVED.length) } : [];
     });
   }
@@ -199,6 +201,7 @@ async function stream(of, turns, written, signal) {
   const nodes = [await nameOf(response.headers.get("x-mesh-served-by") ?? "")];
   const ids = response.headers.get("x-mesh-helped-by")?.split(", ") ?? [];
   const helpers = new Set(await Promise.all(ids.map((id) => nameOf(id))));
+  const witnesses = new Set();
   signal.throwIfAborted();
   const [growing, thinking] = [new Growing(), thoughts("")];
   // A screen reader reads it once it is whole.
@@ -208,10 +211,11 @@ async function stream(of, turns, written, signal) {
   let [end, isReading] = [null, false];
   for await (const some of events(response)) {
     let [more, thought] = ["", ""];
-    for (const { node, helper, status, choices } of some) {
+    for (const { node, helper, witness, status, choices } of some) {
       if (status && of === chat && status !== state.textContent) say(status);
       isReading ||= Boolean(status);
       if (helper) helpers.add(await nameOf(helper));
+      if (witness) witnesses.add(await nameOf(witness));
       if (node) {
         nodes.push(await nameOf(node));
         if (of === chat) say(`${nodes.at(-1)} took over from ${nodes.at(-2)}.`);
@@ -226,6 +230,8 @@ async function stream(of, turns, written, signal) {
     }
     written.by = `${body.model}, on ${nodes.join(", then ")}`;
     if (helpers.size) written.by += `, with ${new Intl.ListFormat("en").format(helpers)}`;
+    const others = [...witnesses].filter((name) => !nodes.includes(name) && !helpers.has(name));
+    if (others.length) written.by += `; also seen by ${new Intl.ListFormat("en").format(others)}`;
     written.content += more;
     written.thought += thought;
     follow(() => {

@@ -20,6 +20,7 @@ import { removeButton } from "./invitations.js";
 import { backupSection } from "./maintenance.js";
 import { confirmDeletion, modelName, modelState, ownModels } from "./models.js";
 import { question, rules, session, slow, task } from "./node.js";
+import * as standby from "./standby.js";
 import * as together from "./together.js";
 
 /** @typedef {import("./inventory.js").Details} Details */
@@ -58,7 +59,7 @@ export function load(id) {
     isAsking = true;
     void managed.load(id).finally(() => (isAsking = false));
   }
-  return Promise.all([managers.load(null), catalog.load()]);
+  return Promise.all([managers.load(null), catalog.load(), standby.load()]);
 }
 
 /** @returns {{ paused?: boolean, when_idle?: boolean }} */
@@ -182,6 +183,7 @@ function ownSections() {
       together.lendSwitch(),
       ...[...offered].toSorted().map(managerSwitch),
     ]),
+    standby.section(),
     backupSection(),
   ];
 }

@@ -81,7 +81,8 @@ export async function task(name, more) {
 }
 
 // A change by a route of its own.
-export const change = (path, body) => ask(`api/${path}`, { body }).finally(() => (changes += 1));
+export const change = (path, body, method = "POST") =>
+  ask(`api/${path}`, { body, method }).finally(() => (changes += 1));
 
 // Something that costs the node more than its status. It is asked for again after a task, when it
 // is `ms` old, and when `about` is another one.

@@ -63,7 +63,7 @@ impl Rig {
         fresh.decode(&places(&[0; 20], 0, 0)).unwrap();
         setup.state_cache = 3 * fresh.checkpoint(0).unwrap().bytes() as u64 + memory;
         Self {
-            sequences: Sequences::new(&llama, &setup, &all, exact.then_some(64)),
+            sequences: Sequences::new(&llama, &setup, &all, exact.then_some(64), None),
             llama,
             fresh,
             disk: Vec::new(),

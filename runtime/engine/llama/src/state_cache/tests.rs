@@ -18,6 +18,7 @@ fn add(cache: &mut StateCache, tokens: &[i32], checkpoints: &[usize], location: 
         tokens: tokens.to_vec(),
         prompt: tokens.len(),
         floor: checkpoints.first().map_or(0, |_| tokens.len()),
+        ..Outline::default()
     };
     let mut new = Conversation {
         outline,
@@ -40,6 +41,7 @@ fn wanted(tokens: &[i32]) -> Wanted<'_> {
         tokens,
         unit: 1,
         whole: &|count| count,
+        singly: None,
     }
 }
 
@@ -138,4 +140,15 @@ fn the_checkpoint_that_the_next_turn_needs_is_the_last_to_go() {
         cache.trim();
     }
     assert_eq!([0, 3].map(|at| checkpoints(&cache, at)), [[15_900], [384]]);
+}
+
+#[test]
+fn the_beginning_of_a_picture_with_more_tokens_is_not_taken_for_the_whole() {
+    let mut cache = StateCache::new(100);
+    add(&mut cache, &[1, 2, -3, -4, -3, -4, 7], &[], memory(10));
+    let wanted = Wanted {
+        whole: &|count| if count == 3 { 2 } else { count },
+        ..wanted(&[1, 2, -3, -4, 7])
+    };
+    assert_eq!(cache.find(&wanted, |_, _| true), Some((0, 2)));
 }

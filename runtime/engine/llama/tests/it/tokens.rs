@@ -3,6 +3,7 @@
 use crate::forge::{CONTEXT, Forge};
 use crate::home::{LONG, config, put, resumed};
 use crate::world::{Home, Seen, World, chat, says};
+use messages::ports::cache::Event::Keeps;
 use messages::ports::engine::{Command, Drawn, Event};
 use messages::{Digest, EndReason, List, Prompt, Refusal, Role, Sampling, Text, TokenId};
 use models::LlamaConfig;
@@ -430,6 +431,7 @@ async fn a_long_prompt_is_read_between_the_steps_of_others_and_given_up_at_once(
             Seen::Event(Event::Progress { job, tokens }) => {
                 world.progress.extend((job == long.id).then_some(tokens))
             }
+            Seen::Event(Event::Cache(Keeps(job))) => assert_eq!(job, long.id),
             other @ (Seen::Event(_) | Seen::Down(_)) => panic!("{other:?}"),
         }
     }

@@ -282,7 +282,7 @@ fn ask_within(
     let (mut child, lines) = spawn(command, environment)?;
     let (sender, answer) = mpsc::channel();
     let answer = std::thread::scope(|scope| {
-        scope.spawn(|| sender.send(exchange(&lines.pipes, question)));
+        scope.spawn(|| sender.send(exchange(&lines.pipes, question)).is_ok());
         let (soon, later) = (wait.min(ANSWER_WAIT), wait.saturating_sub(ANSWER_WAIT));
         let answer = answer.recv_timeout(soon).or_else(|_| {
             if !later.is_zero() {

@@ -13,10 +13,11 @@ use crate::kernels::{KernelSet, KernelSetup, Timing};
 use crate::plan::Speculation;
 use bytes::Bytes;
 use messages::limits::REASON_BYTES_MAX;
+use messages::ports::cache::Export;
 use messages::ports::engine::{Command, Event};
 use messages::splitter::Pass;
 use messages::wire::stage::Reply;
-use messages::{Digest, Label, List, ModelId};
+use messages::{Digest, Label, List, ModelId, RequestId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Read};
@@ -66,6 +67,10 @@ pub struct Outline {
     pub prompt: usize,
     /// The fewest of them that it can be cut back to without a checkpoint.
     pub floor: usize,
+    /// With exact results, the index from which its tokens were read one by one.
+    pub singly: usize,
+    /// The last request that has worked on it. A permit names it by this.
+    pub request: Option<RequestId>,
 }
 
 /// What is known of a conversation's state without reading it.
@@ -78,6 +83,8 @@ pub struct Saved {
     /// The type of its cache, and the layers that GPUs have computed. It is of use only to a
     /// process with the same.
     pub layout: (CacheType, u32),
+    /// Which processes on other computers can use it; `None` if it cannot move.
+    pub format: Option<Digest>,
 }
 
 impl Saved {
@@ -85,6 +92,40 @@ impl Saved {
     pub fn key(&self) -> u64 {
         let encoded = postcard::to_extend(self, Vec::new()).unwrap_or_default();
         Digest::of("mesh-node saved state", &[&encoded]).short()
+    }
+
+    /// What precedes its bytes on the way to another computer.
+    pub fn head(&self) -> Bytes {
+        let head = Head {
+            tokens: self.outline.tokens.clone(),
+            prompt: self.outline.prompt,
+            floor: self.outline.floor,
+            singly: self.outline.singly,
+            checkpoints: self.checkpoints.clone(),
+        };
+        postcard::to_extend(&head, Vec::new())
+            .unwrap_or_default()
+            .into()
+    }
+}
+
+/// The first part of a cache that moves, with the fields of [`Outline`] and [`Saved`]. Other
+/// computers read it, so a change needs a new digest of the format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Head {
+    pub tokens: Vec<i32>,
+    pub prompt: usize,
+    pub floor: usize,
+    pub singly: usize,
+    pub checkpoints: Vec<(usize, usize)>,
+}
+
+impl Outline {
+    /// Whether a permit names this conversation, and its target would gain from a copy.
+    pub fn is_asked_for(&self, export: &Export) -> bool {
+        let tokens = u32::try_from(self.tokens.len()).unwrap_or(0);
+        (self.tenant, self.request) == (export.tenant, Some(export.request))
+            && export.need.is_met_by(tokens)
     }
 }
 

@@ -143,6 +143,29 @@ pub(crate) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
     }
 }
 
+/// Gives a generated model a vocabulary, which a whole engine needs.
+pub(crate) fn add_vocabulary(path: &Path) {
+    let texts = Vec::from_iter((0..64).map(|n| CString::new(format!("t{n}")).unwrap()));
+    let mut tokens = Vec::from_iter(texts.iter().map(|it| it.as_ptr()));
+    let path = CString::new(path.to_str().unwrap()).unwrap();
+    // SAFETY: each text and array outlives its call, and llama.cpp copies it.
+    unsafe {
+        let keys = sys::gguf_init_empty();
+        sys::gguf_set_val_str(keys, c"tokenizer.ggml.model".as_ptr(), c"llama".as_ptr());
+        let name = c"tokenizer.ggml.tokens".as_ptr();
+        sys::gguf_set_arr_str(keys, name, tokens.as_mut_ptr(), tokens.len());
+        let (name, ordinary) = (c"tokenizer.ggml.token_type".as_ptr(), [1_i32; 64]);
+        sys::gguf_set_arr_data(
+            keys,
+            name,
+            sys::GGUF_TYPE_INT32,
+            ordinary.as_ptr().cast(),
+            64,
+        );
+        correct(&path, keys, Some(c"tokenizer.ggml.scores"), |_| true);
+    }
+}
+
 /// Writes a file again, with these keys, without that one, and with the tensors that are kept.
 unsafe fn correct(
     path: &CStr,

@@ -1,0 +1,231 @@
+//! The source's side of a copy: permits, and the snapshots that they open.
+//!
+//! A permit opens one snapshot, for the one node that it names, and gives out no more bytes than
+//! the snapshot has. Any other node gets the same answer as for a permit that does not exist.
+
+use crate::InferenceWorker;
+use kernel::Outbox;
+use messages::ports::{cache, engine, transport};
+use messages::wire::cache::{
+    Answer, Need, Offer, PIECE_BYTES_MAX, Part, Permit, Piece, QUESTIONS_MAX, Question, Span,
+};
+use messages::{Address, Message, Micros, Mono, NodeId, Token};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The permits that have neither expired nor been used up.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Exports(BTreeMap<Token, Export>);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Export {
+    permit: Permit,
+    /// The session with its asker; `None` for a request of this node.
+    session: Option<Address>,
+    until: Mono,
+    stage: Stage,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Stage {
+    Unused,
+    /// The engine takes the snapshot.
+    Preparing(Need),
+    Open {
+        bytes: u64,
+        /// The bytes that the target may still ask for.
+        left: u64,
+        /// The pieces that the engine owes.
+        owed: BTreeSet<Span>,
+    },
+}
+
+impl Exports {
+    pub(crate) fn ends(&self) -> Option<Mono> {
+        self.0.values().map(|it| it.until).min()
+    }
+
+    pub(crate) fn snapshots(&self) -> usize {
+        self.0.values().filter(|it| it.is_used()).count()
+    }
+
+    pub(crate) fn invariants(&self) {
+        assert!(self.0.len() <= PERMITS_MAX, "too many permits");
+        assert!(self.snapshots() <= SNAPSHOTS_MAX, "too many snapshots");
+    }
+}
+
+impl Export {
+    const fn is_used(&self) -> bool {
+        !matches!(self.stage, Stage::Unused)
+    }
+
+    fn answer(&self, part: Part, answer: Answer) -> Message {
+        let question = self.permit.source.question(part);
+        let command = transport::Command::GiveCache(self.permit.target, question, answer);
+        Message::Transport(command)
+    }
+}
+
+impl InferenceWorker {
+    pub(crate) fn on_permit(
+        &mut self,
+        now: Mono,
+        session: Option<Address>,
+        permit: Permit,
+        out: &mut Outbox,
+    ) {
+        let all = &mut self.exports.0;
+        if permit.source.node != self.seed.me || all.contains_key(&permit.source.token) {
+            return;
+        }
+        let own = all
+            .iter()
+            .filter(|(_, it)| it.session == session && !it.is_used());
+        let own = Vec::from_iter(own.map(|(token, it)| (it.until, *token)));
+        // Targets that had the conversation already leave their permits unused.
+        if let Some((_, oldest)) = own.iter().min().filter(|_| own.len() >= PER_ASKER_MAX) {
+            all.remove(oldest);
+        }
+        if all.len() < PERMITS_MAX {
+            session.into_iter().for_each(|session| out.watch(session));
+            let export = Export {
+                permit,
+                session,
+                until: now + PERMIT_TIME,
+                stage: Stage::Unused,
+            };
+            all.insert(permit.source.token, export);
+        }
+    }
+
+    pub(crate) fn on_asked(
+        &mut self,
+        now: Mono,
+        (peer, question): (NodeId, Question),
+        out: &mut Outbox,
+    ) {
+        let is_full = self.exports.snapshots() >= SNAPSHOTS_MAX;
+        let Question { token, part, .. } = question;
+        let export = self.exports.0.get_mut(&token);
+        let Some(export) = export.filter(|it| it.permit.target == peer) else {
+            let unknown = transport::Command::GiveCache(peer, question, Answer::Unknown);
+            return out.tell(Message::Transport(unknown));
+        };
+        export.until = now + IDLE_MAX;
+        let command = match (part, &mut export.stage) {
+            (Part::Offer(_), Stage::Unused) if is_full => {
+                return out.tell(export.answer(part, Answer::Busy));
+            }
+            (Part::Offer(need), Stage::Unused) => {
+                export.stage = Stage::Preparing(need);
+                cache::Command::Export(cache::Export {
+                    token,
+                    tenant: export.permit.tenant,
+                    request: export.permit.request,
+                    need,
+                })
+            }
+            (Part::Piece(span), Stage::Open { bytes, left, owed })
+                if (1..=PIECE_BYTES_MAX).contains(&span.length)
+                    && span.end() <= *bytes
+                    && u64::from(span.length) <= *left
+                    && owed.len() < QUESTIONS_MAX
+                    && !owed.contains(&span) =>
+            {
+                *left -= u64::from(span.length);
+                owed.insert(span);
+                cache::Command::Read(token, span)
+            }
+            (Part::Offer(_) | Part::Piece(_) | Part::Close, _) => {
+                out.tell(export.answer(part, Answer::Refused));
+                return self.end_export(token, out);
+            }
+        };
+        let command = engine::Command::Cache(export.permit.model, command);
+        self.command(command, out);
+    }
+
+    pub(crate) fn on_offered(&mut self, token: Token, offer: Option<Offer>, out: &mut Outbox) {
+        let Some(export) = self.exports.0.get_mut(&token) else {
+            return;
+        };
+        let Stage::Preparing(need) = export.stage else {
+            return;
+        };
+        let answer = offer.map_or(Answer::Refused, Answer::Offer);
+        out.tell(export.answer(Part::Offer(need), answer));
+        let Some(Offer { bytes, .. }) = offer else {
+            return self.end_export(token, out);
+        };
+        let (left, owed) = (bytes, BTreeSet::new());
+        export.stage = Stage::Open { bytes, left, owed };
+    }
+
+    pub(crate) fn on_piece(&mut self, token: Token, span: Span, piece: Piece, out: &mut Outbox) {
+        let Some(export) = self.exports.0.get_mut(&token) else {
+            return;
+        };
+        let Stage::Open { left, owed, .. } = &mut export.stage else {
+            return;
+        };
+        if !owed.remove(&span) {
+            return;
+        }
+        let is_lost = piece.0.is_empty();
+        let is_over = is_lost || *left == 0 && owed.is_empty();
+        let answer = match is_lost {
+            true => Answer::Refused,
+            false => Answer::Piece(span.digest(token, &piece.0), piece),
+        };
+        out.tell(export.answer(Part::Piece(span), answer));
+        if is_over {
+            self.end_export(token, out);
+        }
+    }
+
+    pub(crate) fn expire_exports(&mut self, now: Mono, out: &mut Outbox) {
+        self.end_exports(|it| it.until <= now, out);
+    }
+
+    /// Ends the permits of an asker whose session has ended.
+    pub(crate) fn end_exports_of(&mut self, session: Address, out: &mut Outbox) {
+        self.end_exports(|it| it.session == Some(session), out);
+    }
+
+    fn end_exports(&mut self, is_over: impl Fn(&Export) -> bool, out: &mut Outbox) {
+        let over = self.exports.0.iter().filter(|(_, it)| is_over(it));
+        for token in Vec::from_iter(over.map(|(token, _)| *token)) {
+            self.end_export(token, out);
+        }
+    }
+
+    fn end_export(&mut self, token: Token, out: &mut Outbox) {
+        let Some(export) = self.exports.0.remove(&token) else {
+            return;
+        };
+        if export.is_used() {
+            let release = cache::Command::Release(token);
+            self.command(engine::Command::Cache(export.permit.model, release), out);
+        }
+        let is_last = self
+            .exports
+            .0
+            .values()
+            .all(|it| it.session != export.session);
+        if let Some(session) = export.session.filter(|_| is_last) {
+            out.unwatch(session);
+        }
+    }
+}
+
+/// How long a permit waits for its target, which may have to load the model first.
+const PERMIT_TIME: Micros = Micros::from_secs(60);
+/// How long a snapshot waits for the next question. A target gives up sooner.
+const IDLE_MAX: Micros = Micros::from_secs(15);
+/// Each snapshot takes memory beyond the model's budget.
+const SNAPSHOTS_MAX: usize = 2;
+/// As many as a device has slots, usually.
+const PER_ASKER_MAX: usize = 16;
+/// Those of 64 askers. A permit beyond this costs its asker a reading.
+const PERMITS_MAX: usize = 1_024;

@@ -1,0 +1,349 @@
+//! The target's side of a copy: it fetches the pieces, verifies them, and gives them to the engine.
+//!
+//! Whatever goes wrong, the job reads its prompt instead. `race.rs` has the decisions.
+
+use crate::InferenceWorker;
+use crate::race::{Runner, Window, head_start, is_late, reading_wins};
+use kernel::Outbox;
+use messages::ports::cache::{Command, Event, Wanted};
+use messages::ports::{engine, transport};
+use messages::wire::cache::{Answer, Offer, Part, Question, Source, Span};
+use messages::wire::latest::{Copied, JobReply, Keeps};
+use messages::{JobId, Message, Micros, ModelId, Mono, NodeId, Now};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The copy for one job.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Import {
+    source: Source,
+    model: ModelId,
+    wanted: Wanted,
+    began: Mono,
+    /// When the source last answered.
+    heard: Mono,
+    reading: Reading,
+    stage: Stage,
+}
+
+/// What the engine does with the job meanwhile.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Reading {
+    /// It waits until then.
+    Held(Mono),
+    /// It has been reading since then, and had got to this position by that time.
+    Since(Mono, Option<(Mono, u32)>),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Stage {
+    /// The source is asked from this time on, once there is room for another copy.
+    Due(Mono),
+    Asked,
+    Copying(Copying),
+    /// The engine checks the cache.
+    Importing,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Copying {
+    offer: Offer,
+    since: Mono,
+    window: Window,
+    /// The bytes that were asked for, and those that the engine has.
+    asked: u64,
+    written: u64,
+    /// The pieces that the engine does not have yet, with the time of each unanswered question.
+    open: BTreeMap<Span, Option<Mono>>,
+}
+
+impl Copying {
+    fn runner(&self, now: Mono) -> Runner {
+        Runner {
+            took: now.since(self.since),
+            done: self.written,
+            left: self.offer.bytes - self.written,
+        }
+    }
+}
+
+impl Import {
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let held = match self.reading {
+            Reading::Held(until) => Some(until),
+            Reading::Since(..) => None,
+        };
+        let own = match self.stage {
+            Stage::Due(at) => Some(at),
+            Stage::Asked | Stage::Copying(_) => Some(self.heard + SILENCE_MAX),
+            Stage::Importing => None,
+        };
+        held.into_iter().chain(own).min()
+    }
+
+    pub(crate) const fn is_held(&self) -> bool {
+        matches!(self.reading, Reading::Held(_))
+    }
+
+    /// Whether it takes memory, or may do so in a moment.
+    pub(crate) const fn is_running(&self) -> bool {
+        !matches!(self.stage, Stage::Due(_))
+    }
+
+    pub(crate) const fn on_progress(&mut self, now: Mono, tokens: u32) {
+        if let Reading::Since(_, latest) = &mut self.reading {
+            *latest = Some((now, tokens));
+        }
+    }
+
+    /// Whether the job has waited for its cache long enough.
+    fn should_proceed(&self, now: Mono) -> bool {
+        let Reading::Held(until) = self.reading else {
+            return false;
+        };
+        let rest = until.since(now);
+        until <= now || matches!(&self.stage, Stage::Copying(it) if is_late(it.runner(now), rest))
+    }
+
+    fn is_lost(&self, now: Mono) -> bool {
+        let is_silent = now >= self.heard + SILENCE_MAX;
+        let Stage::Copying(it) = &self.stage else {
+            return is_silent && matches!(self.stage, Stage::Asked);
+        };
+        let Reading::Since(since, Some((at, tokens))) = self.reading else {
+            return is_silent;
+        };
+        let copying = it.runner(now);
+        let read = self.wanted.need.known..tokens;
+        is_silent
+            || reading_wins(
+                copying,
+                Runner::reading(at.since(since), read, it.offer.tokens),
+            )
+    }
+
+    /// The questions that are due.
+    fn take_questions(&mut self, now: Mono, has_room: bool) -> Vec<Part> {
+        let mut parts = Vec::new();
+        match &mut self.stage {
+            Stage::Due(at) if *at <= now && has_room => {
+                (self.stage, self.heard) = (Stage::Asked, now);
+                parts.push(Part::Offer(self.wanted.need));
+            }
+            Stage::Due(at) if *at <= now => *at = now + RETRY_AFTER,
+            Stage::Copying(it) => {
+                while it.asked < it.offer.bytes
+                    && let bytes = it.open.keys().map(|span| span.length).sum()
+                    && let Some(length) = it.window.next(it.open.len(), bytes)
+                {
+                    let rest = u32::try_from(it.offer.bytes - it.asked).unwrap_or(u32::MAX);
+                    let (offset, length) = (it.asked, length.min(rest));
+                    let span = Span { offset, length };
+                    it.asked = span.end();
+                    it.open.insert(span, Some(now));
+                    parts.push(Part::Piece(span));
+                }
+            }
+            Stage::Due(_) | Stage::Asked | Stage::Importing => {}
+        }
+        parts
+    }
+}
+
+impl InferenceWorker {
+    pub(crate) fn on_cache_event(&mut self, now: Now, event: Event, out: &mut Outbox) {
+        match event {
+            Event::Offered(token, offer) => self.on_offered(token, offer, out),
+            Event::Piece(token, span, piece) => self.on_piece(token, span, piece, out),
+            Event::Keeps(job) => {
+                let entry = self.jobs.get_mut(&job);
+                if entry.is_some_and(|entry| entry.leave.on_keeps()) {
+                    let (attempt, device) = (job.attempt, self.seed.device);
+                    self.reply(now, job, JobReply::Keeps(Keeps { attempt, device }), out);
+                }
+            }
+            Event::Wants(job, wanted) => self.on_wants(now, job, wanted, out),
+            Event::Written(job, span) => self.on_written(job, span, out),
+            Event::Imported(job, _) if !self.imports.contains_key(&job) => {}
+            Event::Imported(job, 0) => self.give_up_import(now, job, out),
+            Event::Imported(job, tokens) => {
+                kernel::sometimes!(true, "worker: a cache is copied");
+                self.imports.remove(&job);
+                self.copied += 1;
+                self.tell_copied(now, job, tokens, out);
+            }
+        }
+    }
+
+    fn on_wants(&mut self, now: Now, job: JobId, wanted: Option<Wanted>, out: &mut Outbox) {
+        let entry = self.jobs.get_mut(&job);
+        let Some((source, model)) = entry.and_then(|it| Some((it.source.take()?, it.model))) else {
+            return;
+        };
+        let Some(wanted) = wanted.filter(|it| it.need.is_met_by(it.tokens)) else {
+            for command in [Command::Discard(job), Command::Proceed(job)] {
+                self.command(engine::Command::Cache(model, command), out);
+            }
+            return self.tell_copied(now, job, 0, out);
+        };
+        let unread = wanted.tokens - wanted.need.known;
+        let until = now.mono + head_start(self.measured.prompt_pace(model), unread);
+        let import = Import {
+            source,
+            model,
+            wanted,
+            began: now.mono,
+            heard: now.mono,
+            reading: Reading::Held(until),
+            stage: Stage::Due(now.mono),
+        };
+        self.imports.insert(job, import);
+    }
+
+    pub(crate) fn on_answered(
+        &mut self,
+        now: Now,
+        (peer, question, answer): (NodeId, Question, Answer),
+        out: &mut Outbox,
+    ) {
+        let Question { token, part, .. } = question;
+        let is_asked = |it: &Import| it.source.node == peer && it.source.question(part) == question;
+        let Some((&job, import)) = self.imports.iter_mut().find(|(_, it)| is_asked(it)) else {
+            return;
+        };
+        let (at, model, wanted) = (now.mono, import.model, import.wanted);
+        import.heard = at;
+        match (part, answer, &mut import.stage) {
+            (Part::Offer(_), Answer::Offer(offer), Stage::Asked)
+                if (1..=wanted.bytes_max).contains(&offer.bytes)
+                    && wanted.need.is_met_by(offer.tokens) =>
+            {
+                if let Reading::Held(until) = &mut import.reading {
+                    let gain = offer.tokens - wanted.need.known;
+                    let wait = head_start(self.measured.prompt_pace(model), gain);
+                    *until = (*until).min(import.began + wait);
+                }
+                import.stage = Stage::Copying(Copying {
+                    offer,
+                    since: at,
+                    window: Window::default(),
+                    asked: 0,
+                    written: 0,
+                    open: BTreeMap::new(),
+                });
+            }
+            (Part::Offer(_), Answer::Busy, Stage::Asked) => {
+                import.stage = Stage::Due(at + RETRY_AFTER);
+            }
+            (Part::Offer(_), Answer::Unknown, Stage::Asked) if at < import.began + PERMIT_WAIT => {
+                import.stage = Stage::Due(at + RETRY_AFTER);
+            }
+            (Part::Piece(span), Answer::Piece(digest, piece), Stage::Copying(it))
+                if piece.0.len() <= span.length as usize
+                    && digest == span.digest(token, &piece.0) =>
+            {
+                if let Some(asked) = it.open.get_mut(&span).and_then(Option::take) {
+                    it.window.on_piece(span.length, at.since(asked));
+                    let write = Command::Write {
+                        job,
+                        total: it.offer.bytes,
+                        span,
+                        piece,
+                    };
+                    self.command(engine::Command::Cache(model, write), out);
+                }
+            }
+            _ => self.give_up_import(now, job, out),
+        }
+    }
+
+    fn on_written(&mut self, job: JobId, span: Span, out: &mut Outbox) {
+        let Some(import) = self.imports.get_mut(&job) else {
+            return;
+        };
+        if let Stage::Copying(it) = &mut import.stage
+            && it.open.remove(&span).is_some()
+        {
+            it.written += u64::from(span.length);
+            if it.written == it.offer.bytes {
+                import.stage = Stage::Importing;
+                let command = engine::Command::Cache(import.model, Command::Import(job));
+                self.command(command, out);
+            }
+        }
+    }
+
+    /// Lets each job read once its head start is over, gives up hopeless copies, and asks for more
+    /// of the others.
+    pub(crate) fn advance_imports(&mut self, now: Now, out: &mut Outbox) {
+        for job in Vec::from_iter(self.imports.keys().copied()) {
+            let has_room = self.imports.values().filter(|it| it.is_running()).count() < IMPORTS_MAX;
+            let Some(import) = self.imports.get_mut(&job) else {
+                continue;
+            };
+            if import.is_lost(now.mono) {
+                self.give_up_import(now, job, out);
+                continue;
+            }
+            let (source, model) = (import.source, import.model);
+            let proceeds = import.should_proceed(now.mono);
+            if proceeds {
+                import.reading = Reading::Since(now.mono, None);
+            }
+            for part in import.take_questions(now.mono, has_room) {
+                self.ask(source, part, out);
+            }
+            if proceeds {
+                self.command(engine::Command::Cache(model, Command::Proceed(job)), out);
+            }
+        }
+    }
+
+    fn give_up_import(&mut self, now: Now, job: JobId, out: &mut Outbox) {
+        kernel::sometimes!(true, "worker: a copy is given up");
+        if let Some(import) = self.end_import(job, out).filter(Import::is_held) {
+            self.command(
+                engine::Command::Cache(import.model, Command::Proceed(job)),
+                out,
+            );
+        }
+        self.tell_copied(now, job, 0, out);
+    }
+
+    /// Frees the memory of an unfinished copy, on both computers.
+    pub(crate) fn end_import(&mut self, job: JobId, out: &mut Outbox) -> Option<Import> {
+        let import = self.imports.remove(&job)?;
+        if matches!(import.stage, Stage::Asked | Stage::Copying(_)) {
+            self.ask(import.source, Part::Close, out);
+        }
+        if !matches!(import.stage, Stage::Importing) {
+            self.command(
+                engine::Command::Cache(import.model, Command::Discard(job)),
+                out,
+            );
+        }
+        Some(import)
+    }
+
+    fn ask(&self, source: Source, part: Part, out: &mut Outbox) {
+        let (device, question) = (self.seed.device, source.question(part));
+        let command = transport::Command::AskForCache(device, source.node, question);
+        out.tell(Message::Transport(command));
+    }
+
+    fn tell_copied(&mut self, now: Now, job: JobId, tokens: u32, out: &mut Outbox) {
+        if self.jobs.get(&job).is_some_and(|it| it.follow.is_some()) {
+            let attempt = job.attempt;
+            self.reply(now, job, JobReply::Copied(Copied { attempt, tokens }), out);
+        }
+    }
+}
+
+/// A source takes its snapshot between two computations, and those can take seconds.
+const SILENCE_MAX: Micros = Micros::from_secs(10);
+/// The permit travels on another path than the job, and may be later.
+const PERMIT_WAIT: Micros = Micros::from_secs(1);
+/// A copy on a local network takes about a second.
+const RETRY_AFTER: Micros = Micros::from_millis(100);
+/// Each copy takes memory beyond the model's budget.
+pub(crate) const IMPORTS_MAX: usize = 2;

@@ -1,0 +1,236 @@
+//! A worker gives a cache away only by its permit, and reads if a copy goes wrong.
+
+use super::*;
+use messages::ports::cache::{Event as Cache, Wanted};
+use messages::wire::cache::{Answer, Follow, Need, Offer, Part, Permit, Piece, Source, Span};
+use messages::{NetworkId, Token};
+
+const NEED: Need = Need {
+    format: Digest([1; 32]),
+    known: 0,
+};
+const OFFER: Offer = Offer {
+    tokens: 4_000,
+    bytes: 10,
+};
+const SESSION: (NetworkId, NodeId) = (NetworkId([1; 32]), node('a'));
+const JOB: JobId = id('a', 1, 1);
+
+const fn source(of: char, token: u64) -> Source {
+    Source {
+        node: node(of),
+        device: DEVICE,
+        token: Token(token),
+    }
+}
+
+const fn span(offset: u64, length: u32) -> Span {
+    Span { offset, length }
+}
+
+fn piece() -> Piece {
+    Piece(b"0123456789".to_vec().into())
+}
+
+impl Bench {
+    fn permit(&mut self, token: u64) {
+        let permit = Box::new(Permit {
+            source: source('m', token),
+            target: node('t'),
+            model: scripted::model(),
+            tenant: Digest([2; 32]),
+            request: JOB.request,
+        });
+        let session = Some(SESSION);
+        self.tell(Input::Permit { session, permit });
+    }
+
+    fn asked(&mut self, by: char, token: u64, part: Part) -> Vec<String> {
+        self.tell(Input::Asked(node(by), source('m', token).question(part)))
+    }
+
+    fn answered(&mut self, part: Part, answer: Answer) -> Vec<String> {
+        self.tell(Input::Answered(
+            node('s'),
+            source('s', 1).question(part),
+            answer,
+        ))
+    }
+
+    fn cache(&mut self, event: Cache) -> Vec<String> {
+        self.engine(Event::Cache(event))
+    }
+
+    /// A source whose target has used the permit 1.
+    fn exporting() -> Self {
+        let mut bench = Self::ready(4, 4, 9);
+        bench.permit(1);
+        check(bench.asked('t', 1, Part::Offer(NEED)), &["export"]);
+        check(
+            bench.cache(Cache::Offered(Token(1), Some(OFFER))),
+            &["give offer"],
+        );
+        bench
+    }
+
+    fn follow(&mut self, id: JobId, follow: Follow) -> Vec<String> {
+        let mut job = job(id);
+        job.options.transfer.follow = Some(follow);
+        job.options.transfer.source = Some(source('s', 1));
+        self.ask(job, stream(id.request.n))
+    }
+
+    /// A target that has asked for the offer.
+    fn importing() -> Self {
+        let mut bench = Self::ready(4, 4, 9);
+        bench.follow(JOB, Follow::Move);
+        bench.began(JOB);
+        let wanted = Wanted {
+            need: NEED,
+            tokens: 4_000,
+            bytes_max: 10,
+        };
+        check(bench.cache(Cache::Wants(JOB, Some(wanted))), &["ask offer"]);
+        bench
+    }
+}
+
+#[test]
+fn a_permit_serves_only_its_target_and_only_once() {
+    let mut bench = Bench::exporting();
+    let all = Part::Piece(span(0, 10));
+    check(bench.asked('x', 1, all), &["give unknown"]);
+    check(bench.asked('t', 2, Part::Offer(NEED)), &["give unknown"]);
+    check(bench.asked('t', 1, all), &["read"]);
+    let read = Cache::Piece(Token(1), span(0, 10), piece());
+    check(bench.cache(read), &["give piece", "release"]);
+    check(bench.asked('t', 1, Part::Offer(NEED)), &["give unknown"]);
+}
+
+#[test]
+fn a_target_that_asks_for_more_than_the_snapshot_loses_it() {
+    let pieces = [
+        span(8, 3),
+        span(0, 0),
+        span(u64::MAX, 1),
+        span(0, 6),
+        span(1, 5),
+    ];
+    for part in pieces
+        .map(Part::Piece)
+        .into_iter()
+        .chain([Part::Offer(NEED)])
+    {
+        let mut bench = Bench::exporting();
+        check(bench.asked('t', 1, Part::Piece(span(0, 6))), &["read"]);
+        check(bench.asked('t', 1, part), &["give refused", "release"]);
+    }
+}
+
+#[test]
+fn permits_end_with_their_asker_and_with_time() {
+    let mut bench = Bench::exporting();
+    bench.permit(2);
+    let session = Address::Session(SESSION.0, SESSION.1);
+    check(bench.down(session, Exit::Normal), &["release"]);
+    check(bench.asked('t', 2, Part::Offer(NEED)), &["give unknown"]);
+    let mut bench = Bench::exporting();
+    bench.permit(2);
+    check(bench.wait(61_000), &["release"]);
+    check(bench.asked('t', 2, Part::Offer(NEED)), &["give unknown"]);
+}
+
+#[test]
+fn a_third_copy_waits_and_keeps_its_permit() {
+    let mut bench = Bench::exporting();
+    (2..=3).for_each(|token| bench.permit(token));
+    check(bench.asked('t', 2, Part::Offer(NEED)), &["export"]);
+    check(bench.asked('t', 3, Part::Offer(NEED)), &["give busy"]);
+    bench.asked('t', 1, Part::Close);
+    check(bench.asked('t', 3, Part::Offer(NEED)), &["export"]);
+}
+
+#[test]
+fn verified_pieces_reach_the_engine() {
+    let (mut bench, all) = (Bench::importing(), span(0, 10));
+    check(
+        bench.answered(Part::Offer(NEED), Answer::Offer(OFFER)),
+        &["ask piece"],
+    );
+    let answer = Answer::Piece(all.digest(Token(1), &piece().0), piece());
+    check(bench.answered(Part::Piece(all), answer), &["write"]);
+    check(bench.cache(Cache::Written(JOB, all)), &["import"]);
+    check(
+        bench.cache(Cache::Imported(JOB, 4_000)),
+        &["copied s1 4000"],
+    );
+}
+
+#[test]
+fn a_wrong_piece_a_large_offer_and_a_silent_source_cost_a_reading() {
+    let reads = ["ask close", "discard", "proceed", "copied s1 0"];
+    let mut bench = Bench::importing();
+    bench.answered(Part::Offer(NEED), Answer::Offer(OFFER));
+    let misplaced = Answer::Piece(span(1, 10).digest(Token(1), &piece().0), piece());
+    check(bench.answered(Part::Piece(span(0, 10)), misplaced), &reads);
+    let large = Answer::Offer(Offer { bytes: 11, ..OFFER });
+    check(
+        Bench::importing().answered(Part::Offer(NEED), large),
+        &reads,
+    );
+    let mut bench = Bench::importing();
+    assert!(bench.wait(1_600).contains(&"proceed".to_owned()));
+    assert!(bench.wait(8_500).contains(&"copied s1 0".to_owned()));
+}
+
+#[test]
+fn a_standby_needs_an_idle_device_counts_as_no_load_and_gives_way() {
+    let mut bench = Bench::ready(1, 4, 9);
+    assert_eq!(bench.follow(JOB, Follow::Standby), ["begin a1.1"]);
+    check(
+        bench.follow(id('b', 2, 1), Follow::Standby),
+        &["busy s2 1000"],
+    );
+    let lines = bench.job(id('b', 3, 1), stream(3));
+    check(lines, &["busy s1 1000", "end a1.1", "begin b3.1"]);
+    check(bench.follow(JOB, Follow::Standby), &["busy s1 1000"]);
+    check(bench.follow(JOB, Follow::Move), &["busy s1 1000"]);
+}
+
+#[test]
+fn a_follower_gets_no_token() {
+    let mut bench = Bench::ready(1, 4, 9);
+    bench.follow(JOB, Follow::Move);
+    bench.began(JOB);
+    check(bench.drew(&[JOB]), &["done s1 length 0", "end a1.1"]);
+}
+
+#[test]
+fn a_stop_and_an_unload_ask_long_answers_to_move_if_their_askers_know_caches() {
+    for input in [
+        Input::Drain,
+        Input::Engine(Event::Unloading(scripted::model())),
+    ] {
+        let mut bench = Bench::ready(4, 4, 9);
+        for (n, is_new, is_long) in [(1, true, true), (2, false, true), (3, true, false)] {
+            let mut job = job(id('a', n, 1));
+            job.options.peer_moves_caches = is_new;
+            bench.ask(job, stream(n));
+            bench.began(id('a', n, 1));
+            if is_long {
+                let told = bench.cache(Cache::Keeps(id('a', n, 1)));
+                assert_eq!(told.contains(&format!("keeps s{n}")), is_new);
+            }
+        }
+        check(bench.tell(input), &["waits s1"]);
+    }
+}
+
+#[test]
+fn an_engine_hears_that_no_copy_will_come() {
+    let mut bench = Bench::ready(4, 4, 9);
+    bench.follow(JOB, Follow::Move);
+    bench.began(JOB);
+    let lines = bench.cache(Cache::Wants(JOB, None));
+    check(lines, &["discard", "proceed", "copied s1 0"]);
+}

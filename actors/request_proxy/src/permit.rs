@@ -1,0 +1,84 @@
+//! Decides whether a provider may copy the conversation's cache from another one.
+//!
+//! The request knows who has a cache, and how fast the target reads. Only the target can measure
+//! the path between the two, so it gives up a copy that turns out slower than reading.
+
+use crate::RequestProxy;
+use crate::attempt::Attempt;
+use crate::conversation::turn;
+use kernel::Outbox;
+use messages::router::{self, Choice, Kept, Via};
+use messages::wire::cache::{Permit, Source};
+use messages::{JobLevel, Message, Micros, Token, inference_worker, peer_session};
+
+/// Whether the chosen provider can take this cache, and would notice the difference.
+pub(crate) fn is_worth_copying(kept: &Kept, to: &Choice) -> bool {
+    let can_take = to.level >= JobLevel::Caches
+        && to.advert.model == kept.model
+        && to.advert.details.split.helpers.is_empty();
+    let reading = Micros(u64::from(to.prompt_pace) * u64::from(kept.tokens));
+    let is_quick = to.prompt_pace > 0 && reading < READING_MIN;
+    can_take && !is_quick && to.via.node() != kept.via.node()
+}
+
+impl RequestProxy {
+    /// The cache that an attempt has filled, if its provider has announced one.
+    pub(crate) fn kept_by(&self, attempt: &Attempt) -> Option<Kept> {
+        Some(Kept {
+            via: attempt.via,
+            device: attempt.keeps?,
+            model: attempt.advert.model,
+            request: self.seed.request,
+            tokens: self.length_known(),
+        })
+    }
+
+    /// The same of the current attempt.
+    pub(crate) fn kept(&self) -> Option<Kept> {
+        self.kept_by(self.phase.attempt()?)
+    }
+
+    /// Tells the router where the next turn finds this one's cache, and where an edit of this turn
+    /// finds it. A client that has named a computer may not want another one to see this turn.
+    pub(crate) fn report_kept(&self, out: &mut Outbox) {
+        if let Some(kept) = self.kept().filter(|_| self.seed.wish.is_none()) {
+            let turn = turn(&self.seed);
+            for mark in turn.before.into_iter().chain(turn.this) {
+                out.tell(Message::Router(router::Input::Kept(mark, kept)));
+            }
+        }
+    }
+
+    /// Sends the cache's provider a permit, if a copy is worth it. Returns what the job names.
+    pub(crate) fn permit(&mut self, kept: Kept, to: &Choice, out: &mut Outbox) -> Option<Source> {
+        if !is_worth_copying(&kept, to) {
+            return None;
+        }
+        self.has_moved_cache |= kept.request == self.seed.request;
+        let source = Source {
+            node: kept.via.node(),
+            device: kept.device,
+            token: Token(self.entropy.number()),
+        };
+        let permit = Box::new(Permit {
+            source,
+            target: to.via.node(),
+            model: kept.model,
+            tenant: self.seed.tenant,
+            request: kept.request,
+        });
+        out.tell(match kept.via {
+            Via::Local(_, device) => {
+                let session = None;
+                Message::Worker(device, inference_worker::Input::Permit { session, permit })
+            }
+            Via::Peer(network, peer) => {
+                Message::Session(network, peer, peer_session::Input::Permit(permit))
+            }
+        });
+        Some(source)
+    }
+}
+
+/// A handshake, a snapshot and the first pieces take about as long.
+const READING_MIN: Micros = Micros::from_millis(250);

@@ -1,0 +1,69 @@
+//! What a request does about caches. The simulator's scenarios have the whole moves.
+
+use super::*;
+use messages::JobLevel;
+use messages::request_proxy::FOLLOWERS_FROM;
+use messages::wire::latest::Keeps;
+use messages::{ChatMessage, Role};
+
+fn modern(via: Via) -> Choice {
+    let level = JobLevel::Caches;
+    Choice {
+        level,
+        ..choice(via)
+    }
+}
+
+/// A request whose provider has announced a cache.
+fn keeping(seed: Seed) -> Rig {
+    let mut rig = Rig::new(seed);
+    rig.accepted(peer(1));
+    let (attempt, device) = (1, DeviceId(0));
+    rig.reply(JobReply::Keeps(Keeps { attempt, device }));
+    rig
+}
+
+#[test]
+fn the_next_turn_and_an_edit_find_the_cache_unless_the_client_has_named_a_computer() {
+    let messages = [Role::User, Role::Assistant, Role::User].map(|role| {
+        let content = Text::from("hi");
+        ChatMessage { role, content }
+    });
+    for (wish, reports) in [(None, 2), ("not aaaaaaaaaa".parse().ok(), 0)] {
+        let prompt = Prompt::Chat(List::truncated(messages.clone()));
+        let did = keeping(Seed {
+            prompt,
+            wish,
+            ..seed()
+        })
+        .end(EndReason::Stop, 0);
+        let kept = kernel::told!(&did, Message::Router(ToRouter::Kept(mark, _)) => mark);
+        assert_eq!(kept.count(), reports);
+    }
+}
+
+#[test]
+fn a_follower_that_refuses_is_not_preferred_and_not_asked_next() {
+    let mut rig = keeping(seed());
+    rig.stream_tokens(0..3);
+    rig.waits();
+    rig.routed(Ok(modern(peer(2))));
+    assert!(rig.job().options.transfer.source.is_some());
+    let (attempt, why) = (FOLLOWERS_FROM, Refusal::Draining);
+    rig.reply(JobReply::Refused(Refused { attempt, why }));
+    rig.reply(JobReply::Waits(Waits { attempt: 1 }));
+    assert!(rig.excludes(peer(2)));
+    assert_eq!(rig.query.as_ref().unwrap().warm, None);
+}
+
+#[test]
+fn a_prompt_that_moves_half_read_does_not_count_as_cached() {
+    let mut rig = keeping(seed());
+    rig.refused(Refusal::Draining);
+    rig.routed(Ok(modern(peer(2))));
+    assert!(rig.job().options.transfer.source.is_some());
+    rig.accept();
+    rig.reused(1);
+    rig.end(EndReason::Stop, 0);
+    assert_eq!(rig.finished().1.cached, 0);
+}

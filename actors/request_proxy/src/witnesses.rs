@@ -1,0 +1,55 @@
+//! The computers that were sent a request. Its client is told of each one.
+
+use kernel::Outbox;
+use messages::ports::gateway;
+use messages::{Message, ModelAdvert, NodeId, RequestId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Each node, and whether the gateway knows of it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Witnesses(BTreeMap<NodeId, bool>);
+
+impl Witnesses {
+    /// A provider is sent the job. It has seen the prompt even if it refuses.
+    pub(crate) fn on_asked(&mut self, node: NodeId) {
+        self.0.entry(node).or_default();
+    }
+
+    /// `Started` or `Moved` names this provider.
+    pub(crate) fn on_accepted(&mut self, node: NodeId) {
+        self.0.insert(node, true);
+    }
+
+    pub(crate) fn on_follower(&mut self, request: RequestId, node: NodeId, out: &mut Outbox) {
+        if self.0.insert(node, true) != Some(true) {
+            tell(request, vec![node], false, out);
+        }
+    }
+
+    /// Names the rest, before the answer ends.
+    pub(crate) fn flush(&self, request: RequestId, out: &mut Outbox) {
+        let unnamed = self.0.iter().filter(|(_, is_named)| !**is_named);
+        tell(
+            request,
+            unnamed.map(|(node, _)| *node).collect(),
+            false,
+            out,
+        );
+    }
+}
+
+/// Names the helpers of a provider that takes over. `Started` carries those of the first one.
+pub(crate) fn name_helpers(request: RequestId, advert: &ModelAdvert, out: &mut Outbox) {
+    tell(request, advert.details.split.helpers.to_vec(), true, out);
+}
+
+fn tell(request: RequestId, nodes: Vec<NodeId>, are_helpers: bool, out: &mut Outbox) {
+    if !nodes.is_empty() {
+        out.tell(Message::Gateway(gateway::Command::Seen {
+            request,
+            nodes,
+            are_helpers,
+        }));
+    }
+}

@@ -1,0 +1,106 @@
+//! Where a conversation's cache is, and who may stand by for its answer.
+
+use super::*;
+use messages::router::{Kept, Turn};
+
+pub(super) const fn kept(peer: u8) -> Kept {
+    Kept {
+        via: peer_via(peer),
+        device: DeviceId(0),
+        model: ModelId([1; 32]),
+        request: RequestId { boot: 1, n: 0 },
+        tokens: 4_000,
+    }
+}
+
+fn turn(n: u64) -> Query {
+    let (before, this) = (n.checked_sub(1), Some(n));
+    Query {
+        turn: Turn { before, this },
+        prompt: 4_000,
+        ..query(n, "m")
+    }
+}
+
+/// The standby for peer 1, if the router names one.
+fn standby(rig: &mut Rig, query: Query) -> Option<Via> {
+    let standby_for = Some(peer_via(1));
+    let did = rig.ask(Query {
+        standby_for,
+        ..query
+    });
+    let mut answers = kernel::told!(&did, Message::Proxy(_, Told::Routed { choice, .. }) => choice);
+    answers.next().map(|it| it.as_ref().unwrap().via)
+}
+
+#[test]
+fn the_next_turn_learns_of_a_cache_while_its_computer_answers() {
+    let mut rig = Rig::routing();
+    let paused = PeerState {
+        accepting: Accepting::Busy,
+        withheld: vec![kept(1).model],
+        ..peer(1, &[])
+    };
+    rig.report(paused.clone());
+    rig.report(peer(2, &m()));
+    rig.tell(Input::Kept(0, kept(1)));
+    let choice = rig.route(turn(1)).unwrap();
+    assert_eq!((choice.via, choice.kept), (peer_via(2), Some(kept(1))));
+    assert_eq!(rig.route(turn(5)).unwrap().kept, None);
+    rig.report(silent(paused));
+    assert_eq!(rig.route(turn(1)).unwrap().kept, None);
+}
+
+#[test]
+fn a_standby_is_another_idle_computer_of_a_network_with_the_setting() {
+    let mut rig = Rig::routing();
+    rig.report(peer(1, &m()));
+    rig.report(peer(2, &m()));
+    assert_eq!(standby(&mut rig, turn(0)), None);
+    rig.tell(Input::Standby(NetworkId([8; 32]), true));
+    assert_eq!(standby(&mut rig, turn(0)), None);
+    rig.tell(Input::Standby(NETWORK, true));
+    rig.report(busy(2, load(1, 0)));
+    assert_eq!(standby(&mut rig, turn(0)), None);
+    rig.report(peer(2, &m()));
+    assert_eq!(standby(&mut rig, turn(0)), Some(peer_via(2)));
+}
+
+#[test]
+fn a_conversation_keeps_its_standby_and_turns_to_it_when_its_provider_is_gone() {
+    let mut rig = Rig::routing();
+    (1..=9).for_each(|n| drop(rig.report(peer(n, &m()))));
+    rig.tell(Input::Standby(NETWORK, true));
+    let first = standby(&mut rig, turn(0));
+    for n in 1..9 {
+        rig.at(1_000 + 5_000 * n);
+        assert_eq!(standby(&mut rig, turn(n)), first);
+    }
+    rig.tell(gone(1));
+    assert_eq!(rig.route(turn(9)).ok().map(|it| it.via), first);
+}
+
+#[test]
+fn no_second_standby_is_named_while_the_first_one_finishes_its_round() {
+    let mut rig = Rig::routing();
+    (1..=3).for_each(|n| drop(rig.report(peer(n, &m()))));
+    rig.tell(Input::Standby(NETWORK, true));
+    let first = standby(&mut rig, turn(0)).unwrap();
+    rig.report(PeerState {
+        in_flight: 1,
+        ..peer(first.node().0[0], &m())
+    });
+    assert_eq!(standby(&mut rig, turn(1)), None);
+}
+
+#[test]
+fn the_askers_own_computer_stands_by_unless_it_is_paused() {
+    let mut rig = Rig::routing();
+    rig.report(peer(1, &m()));
+    rig.tell(local(0, &m(), load(0, 0)));
+    rig.tell(Input::Standby(NETWORK, true));
+    rig.tell(Input::Held(true));
+    assert_eq!(standby(&mut rig, turn(0)), None);
+    rig.tell(Input::Held(false));
+    assert_eq!(standby(&mut rig, turn(0)), Some(local_via(0)));
+}

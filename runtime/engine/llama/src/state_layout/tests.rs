@@ -1,0 +1,70 @@
+use super::*;
+
+const NAN: [u8; 2] = [0x00, 0x7e];
+
+fn words(all: &[u32]) -> Vec<u8> {
+    all.iter().flat_map(|it| it.to_le_bytes()).collect()
+}
+
+/// A hybrid's state: one layer of attention with these cells, and a recurrent layer.
+fn state(positions: &[u32], recurrent_at: u32) -> Vec<u8> {
+    let mut state = words(&[0xabcd, 0, 1, positions.len() as u32]);
+    for position in positions {
+        state.extend(words(&[*position, 1, 0]));
+    }
+    state.extend(words(&[0, 1, 0, 0]));
+    for _ in ["keys", "values"] {
+        state.extend(words(&[1, 4, 0]));
+        state.extend(vec![0x11; 4 * positions.len()]);
+    }
+    state.extend(words(&[1, recurrent_at, 0, 0, 2, 0, 8, 0, 7, 7]));
+    state
+}
+
+fn accepts(state: &[u8], tokens: usize) -> bool {
+    let claim = Claim {
+        tokens,
+        has_pictures: false,
+        vocabulary: 10,
+    };
+    let layout = Layout::learn(&self::state(&[0], 0)).unwrap();
+    assert!(!layout.accepts(state, claim) || state.len() as u64 <= layout.bytes_max(tokens));
+    layout.accepts(state, claim)
+}
+
+#[test]
+fn the_positions_must_run_up_to_the_claimed_end() {
+    assert!(accepts(&state(&[2, 0, 1], 2), 3));
+    assert!(accepts(&state(&[7, 8], 8), 9), "a window");
+    for wrong in [&[0, 2][..], &[1, 2, 2], &[0, 1], &[], &[u32::MAX, 1, 2]] {
+        assert!(!accepts(&state(wrong, 2), 3), "{wrong:?}");
+    }
+    assert!(!accepts(&state(&[0, 1, 2], 1), 3));
+}
+
+#[test]
+fn a_nan_a_missing_byte_and_a_further_one_are_refused() {
+    let whole = state(&[0, 1], 1);
+    let key = whole.iter().position(|it| *it == 0x11).unwrap();
+    for (at, bytes) in [(key + 2, NAN), (whole.len() - 2, [0xc0, 0x7f])] {
+        let mut state = whole.clone();
+        state[at..at + 2].copy_from_slice(&bytes);
+        assert!(!accepts(&state, 2));
+    }
+    assert!((0..whole.len()).all(|end| !accepts(&whole[..end], 2)));
+    assert!(!accepts(&[&whole[..], &[0]].concat(), 2));
+}
+
+#[test]
+fn no_changed_byte_makes_it_panic() {
+    for whole in [state(&[0], 0), state(&[0, 1, 2], 2)] {
+        for at in 0..whole.len() {
+            for byte in [0, 1, 2, 8, 0x7f, 0xff] {
+                let mut state = whole.clone();
+                state[at] = byte;
+                let is_same = Layout::learn(&state) == Layout::learn(&self::state(&[0], 0));
+                assert!(!(accepts(&state, 3) && is_same), "one token, and three");
+            }
+        }
+    }
+}

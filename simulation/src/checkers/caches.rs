@@ -1,0 +1,111 @@
+//! A cache moves only by its asker's permit: once, from the source and to the target that the
+//! permit names. It is the cache of that asker's tenant, and reaches only a job of the same one.
+
+use super::{Checker, EventContext, Findings, Seen};
+use crate::event::NodeIndex;
+use messages::ports::{cache, engine, transport};
+use messages::wire::cache::{Answer, Permit};
+use messages::{Address, Digest, Job, JobId, Message, RequestId, Token};
+use messages::{inference_worker, peer_session};
+use std::collections::BTreeMap;
+
+#[derive(Default)]
+pub(super) struct Caches {
+    permits: BTreeMap<Token, Issued>,
+    /// The tenant of each job, as its request has sent it.
+    tenants: BTreeMap<JobId, Digest>,
+    /// The permit that each job names.
+    named: BTreeMap<JobId, Token>,
+    /// The asker and its tenant behind each tenant of an engine.
+    owners: BTreeMap<(NodeIndex, Digest), Owner>,
+}
+
+type Owner = (Option<NodeIndex>, Digest);
+
+struct Issued {
+    permit: Permit,
+    asker: NodeIndex,
+    by: RequestId,
+    is_used: bool,
+}
+
+impl Checker for Caches {
+    fn see(&mut self, at: &EventContext, seen: &Seen<'_>, found: &mut Findings) {
+        for (who, message) in seen.told() {
+            let fault = if let Address::Proxy(request) = who {
+                self.on_request(at.node, request, message);
+                None
+            } else if let Message::Engine(_, engine::Command::Begin(job)) = message {
+                self.on_begin(at.node, job, found);
+                None
+            } else if let Message::Engine(_, engine::Command::Cache(_, command)) = message {
+                self.on_command(at.node, command, found)
+            } else if let Message::Transport(transport::Command::GiveCache(to, asked, answer)) =
+                message
+                && let Answer::Offer(_) | Answer::Piece(..) = answer
+            {
+                let issued = self.permits.get(&asked.token);
+                let is_named = issued.is_some_and(|it| it.permit.target == *to);
+                (!is_named).then_some("a cache goes to a node that its permit does not name")
+            } else {
+                None
+            };
+            fault.into_iter().for_each(|it| found.report(at.node, it));
+        }
+    }
+}
+
+impl Caches {
+    fn on_request(&mut self, asker: NodeIndex, by: RequestId, message: &Message) {
+        if let Message::Session(.., peer_session::Input::Permit(permit))
+        | Message::Worker(_, inference_worker::Input::Permit { permit, .. }) = message
+        {
+            let issued = Issued {
+                permit: **permit,
+                asker,
+                by,
+                is_used: false,
+            };
+            self.permits.insert(permit.source.token, issued);
+        } else if let Message::Session(.., peer_session::Input::Open { job, .. })
+        | Message::Worker(_, inference_worker::Input::Job { job, .. }) = message
+        {
+            self.tenants.insert(job.id, job.tenant);
+        }
+    }
+
+    fn on_begin(&mut self, node: NodeIndex, job: &Job, found: &Findings) {
+        if let Some(tenant) = self.tenants.get(&job.id) {
+            let owner = (found.index(job.id.origin), *tenant);
+            self.owners.insert((node, job.tenant), owner);
+        }
+        (self.named).extend(job.options.transfer.source.map(|it| (job.id, it.token)));
+    }
+
+    fn on_command(
+        &mut self,
+        node: NodeIndex,
+        command: &cache::Command,
+        found: &Findings,
+    ) -> Option<&'static str> {
+        if let cache::Command::Export(export) = command {
+            let issued = self.permits.get_mut(&export.token);
+            let Some(it) = issued.filter(|it| found.index(it.permit.source.node) == Some(node))
+            else {
+                return Some("a cache is exported without a permit");
+            };
+            let owner = self.owners.get(&(node, export.tenant));
+            if owner.is_some_and(|owner| *owner != (Some(it.asker), it.permit.tenant)) {
+                return Some("another tenant's cache is exported");
+            }
+            std::mem::replace(&mut it.is_used, true).then_some("a permit is used twice")
+        } else if let cache::Command::Import(job) = command {
+            let issued = self.named.get(job).and_then(|it| self.permits.get(it));
+            let own = (found.index(job.origin), job.request, self.tenants.get(job));
+            let is_own = |it: &Issued| own == (Some(it.asker), it.by, Some(&it.permit.tenant));
+            (!issued.is_some_and(is_own)).then_some("a cache reaches another tenant's job")
+        } else {
+            None
+        }
+    }
+}
