@@ -311,7 +311,7 @@ speed: granite
 	$(DEPTH) "$(DENSE)" sweep --contexts 200 4000
 	$(MEASURE) "$(DENSE)" $(TEXT) f16 steps 200
 
-PARTS ?= providers granite hybrid window
+PARTS ?= moves providers granite hybrid window
 
 long: ## An agent's conversation beside llama.cpp's server, and real agents that wait 22 minutes
 	cargo build --locked --release -p mesh-node

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Long conversations through one hop. It fails if a figure misses its aim.
 
-short      a small version of an agent's conversation, which only counts tokens
+short      small versions of an agent's conversation and of `moves`, which only count tokens
+moves      a conversation of 4,000 tokens, and one of 12,000, moves to another provider
 providers  the first token of 4,000 words with two equal providers, and with one
 granite, hybrid, window
            an agent's conversation with that model: the prompt tokens that a node and llama.cpp's
@@ -17,9 +18,11 @@ import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from itertools import starmap
 from pathlib import Path
 from typing import Any
 
+import moves
 from sides import Lab, Side
 from speed import spread, words
 
@@ -106,6 +109,26 @@ def short(models: Path, node: str) -> Iterator[bool]:
             yield verdict(f"most tokens that a turn read again: {reread}", reread <= REREAD_MAX)
 
 
+def short_moves(models: Path, node: str) -> Iterator[bool]:
+    # Even a debug build copies each of these several times as fast as it reads it.
+    for file, length, *flags in [
+        ("smol.gguf", "1400", "--exact", "--cache-type", "q8_0"),
+        ("long/hybrid.gguf", "1500"),
+        ("long/window.gguf", "3000", "--cache-type", "q4_0"),
+    ]:
+        print(file, *flags)
+        with lab_of(models / file, node) as lab:
+            yield from starmap(verdict, moves.counts(moves.House(lab, int(length), *flags)))
+
+
+def long_moves(models: Path, node: str) -> Iterator[bool]:
+    # SmolLM2's context ends at 8,192 tokens.
+    for file, length in [("smol.gguf", 3_800), ("long/granite.gguf", WORDS["granite"])]:
+        with lab_of(models / file, node) as lab:
+            house = moves.House(lab, length, "--context", "16384", "--speculation", "off")
+            yield from starmap(verdict, moves.figures(house))
+
+
 def agent(model: Path, node: str) -> Iterator[bool]:
     memory = MEMORY[model.stem]
     flags = ["--memory", f"{memory}MiB", "--cache-type", "f16", "--speculation", "off"]
@@ -137,15 +160,15 @@ def providers(model: Path, node: str) -> Iterator[bool]:
             if time.monotonic() > deadline:
                 sys.exit("the second provider has not met its two peers within a minute")
             time.sleep(0.1)
-        ratios, moves = [], 0
+        ratios, moved = [], 0
         for number in range(3):
             sides = [one, two] if number % 2 else [two, one]
             answers = {it.name: it.ask(words(4_000, number), 2) for it in sides}
             print({name: f"{it.times[0]:.1f} s" for name, it in answers.items()})
             ratios.append(answers["two"].times[0] / answers["one"].times[0])
-            moves += answers["two"].moves
-    figure = f"first token with two providers / with one: {spread(ratios, 2)}, {moves} moves"
-    yield verdict(figure, statistics.median(ratios) <= 1.1 and moves == 0)
+            moved += answers["two"].moves
+    figure = f"first token with two providers / with one: {spread(ratios, 2)}, {moved} moves"
+    yield verdict(figure, statistics.median(ratios) <= 1.1 and moved == 0)
 
 
 def get(port: int, path: str) -> bytes:
@@ -158,12 +181,15 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=layout)
     parser.add_argument("node", help="the program mesh-node")
     parser.add_argument("models", type=Path, help="the folder of the tests' models")
-    parser.add_argument("parts", nargs="+", choices=["short", "providers", *MEMORY])
+    parser.add_argument("parts", nargs="+", choices=["short", "moves", "providers", *MEMORY])
     options = parser.parse_args()
     results: list[bool] = []
     for part in options.parts:
         if part == "short":
             results += short(options.models, options.node)
+            results += short_moves(options.models, options.node)
+        elif part == "moves":
+            results += long_moves(options.models, options.node)
         elif part == "providers":
             results += providers(options.models / "smol.gguf", options.node)
         else:
