@@ -379,7 +379,7 @@ impl Mesh {
     }
 
     /// A leaving node waits until its requests and jobs have ended or moved. Then its peers are
-    /// told.
+    /// told. A released node moves no cache, and tells them while its jobs still run.
     fn rests(&mut self, mut leaving: Leaving) {
         let (time, node) = (self.world.time, leaving.node);
         if !self.is_up(node) || self.boot_of(node) != leaving.boot {
@@ -388,11 +388,14 @@ impl Mesh {
         // A frozen node continues from this state when it resumes.
         if self.world.nodes[node].frozen.is_none() {
             let late = time >= leaving.until;
-            let works = |who: &Address| matches!(who, Address::Proxy(_) | Address::Stream(_));
+            let is_released = self.world.network.first_release.contains(&node);
+            let asks = |who: &Address| matches!(who, Address::Proxy(_));
+            let works = |who: &Address| asks(who) || matches!(who, Address::Stream(_));
+            let needs_peers = |who: &Address| if is_released { asks(who) } else { works(who) };
             if leaving.left && (late || !self.addresses(node).iter().any(works)) {
                 return self.close(node);
             }
-            if !leaving.left && (late || !self.addresses(node).iter().any(works)) {
+            if !leaving.left && (late || !self.addresses(node).iter().any(needs_peers)) {
                 self.leave_peers(node);
                 leaving.left = true;
             }

@@ -76,8 +76,10 @@ impl Conversation {
             return;
         }
         let number = stage.asked() as u64;
+        // A standby needs a long answer, but each token is slower in a longer conversation.
+        let longest = if self.has_standby { 60 } else { 6 };
         stage.ask(AskPart {
-            tokens: Some(if self.has_standby { 60 } else { 6 }),
+            tokens: u32::try_from((720_000 / self.tokens).min(longest)).ok(),
             text: Some(0),
             prompt: Some(self.tokens * BYTES_PER_TOKEN),
             turn: Some(self.turn),
