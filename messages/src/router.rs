@@ -287,11 +287,18 @@ pub struct Turn {
     pub this: Option<u64>,
 }
 
-/// Which computer a client wants, or does not want, by the beginning of its id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wish {
-    is_against: bool,
-    letters: [u8; WISH_LETTERS],
+/// Which computers a client wants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Wish {
+    /// The provider, by the beginning of its id.
+    Provider {
+        /// Whether any other one is wanted instead.
+        is_against: bool,
+        /// Padded with zeros.
+        letters: [u8; WISH_LETTERS],
+    },
+    /// No other computer may see the request, as a provider, a standby or a helper.
+    Only(Vec<NodeId>),
 }
 
 /// As many letters as logs and `status` show of an id.
@@ -301,10 +308,30 @@ impl Wish {
     /// Whether the node may serve the request.
     #[must_use]
     pub fn allows(&self, node: NodeId) -> bool {
-        let shown = node.short();
-        let mut letters = self.letters.iter().zip(shown.bytes());
-        let is_it = letters.all(|(wanted, letter)| *wanted == 0 || *wanted == letter);
-        is_it != self.is_against
+        match self {
+            Self::Provider {
+                is_against,
+                letters,
+            } => {
+                let shown = node.short();
+                let mut letters = letters.iter().zip(shown.bytes());
+                letters.all(|(wanted, letter)| *wanted == 0 || *wanted == letter) != *is_against
+            }
+            Self::Only(nodes) => nodes.contains(&node),
+        }
+    }
+
+    /// Whether the node may take part in the request without serving it.
+    #[must_use]
+    pub fn allows_helper(&self, node: NodeId) -> bool {
+        matches!(self, Self::Provider { .. }) || self.allows(node)
+    }
+
+    /// Whether the node may serve the request with this model's helpers.
+    #[must_use]
+    pub fn allows_offer(&self, node: NodeId, advert: &ModelAdvert) -> bool {
+        let mut helpers = advert.details.split.helpers.iter();
+        self.allows(node) && helpers.all(|it| self.allows_helper(*it))
     }
 }
 
@@ -325,7 +352,7 @@ impl FromStr for Wish {
         for (place, letter) in letters.iter_mut().zip(id.bytes()) {
             *place = letter;
         }
-        Ok(Self {
+        Ok(Self::Provider {
             is_against,
             letters,
         })

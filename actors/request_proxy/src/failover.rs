@@ -45,7 +45,7 @@ impl RequestProxy {
             level: self.level(),
             preferred_level: JobLevel::applying(&self.request().options),
             media: self.seed.options.media.kind(),
-            wish: self.seed.wish,
+            wish: self.seed.wish.clone(),
             auto: self.seed.auto.clone(),
             turn: turn(&self.seed),
             prompt: self
@@ -179,9 +179,7 @@ impl RequestProxy {
                 kernel::sometimes!(true, "request: only older releases serve the model");
                 self.fail(Failure::Unsupported(Label::truncated(OUTDATED)), out);
             }
-            NoRoute::Unwanted if self.attempts == 0 => {
-                self.fail(Failure::Unsupported(Label::truncated(UNWANTED)), out);
-            }
+            NoRoute::Unwanted if self.attempts == 0 => self.fail(self.unwanted(), out),
             NoRoute::NoneLeft
             | NoRoute::UnknownModel
             | NoRoute::Outdated
@@ -413,13 +411,22 @@ impl RequestProxy {
         }
     }
 
+    fn unwanted(&self) -> Failure {
+        let is_list = matches!(self.seed.wish, Some(router::Wish::Only(_)));
+        Failure::Unsupported(Label::truncated(if is_list {
+            NONE_ALLOWED
+        } else {
+            UNWANTED
+        }))
+    }
+
     /// Ends the request: no provider is left, and none came back.
     pub(crate) fn give_up(&mut self, why: GaveUp, out: &mut Outbox) {
         if self.filled {
             return self.finish(EndReason::Length, false, out);
         }
         if self.attempts == 0 && self.seed.wish.is_some() {
-            return self.fail(Failure::Unsupported(Label::truncated(UNWANTED)), out);
+            return self.fail(self.unwanted(), out);
         }
         if let Some(failure) = self.limits.failure().filter(|_| self.first.is_none()) {
             return self.fail(failure, out);
@@ -676,6 +683,9 @@ const SEVERED_WAIT: Micros = Micros::from_millis(500);
 const UNWANTED: &str = "The chosen computer does not offer this model right now. Check the \
                         `x-mesh-node` header: `mesh-node status --json` shows which computers \
                         offer it.";
+/// The same where the client has named all computers that may see its request.
+const NONE_ALLOWED: &str = "The chosen computers cannot run this model by themselves right now. \
+                            Choose another model, or allow more computers.";
 /// What a client is told where no provider takes jobs with options.
 const OUTDATED: &str = "The computers that have this model run an older version of mesh-node, \
                         which cannot do this. Update them.";

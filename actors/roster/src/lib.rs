@@ -219,7 +219,7 @@ impl Machine for Roster {
             } => {
                 let mut providers: BTreeSet<_> = self.members.serving(model).collect();
                 providers.extend(self.offers.providers(model));
-                providers.retain(|peer| wish.is_none_or(|wish| wish.allows(*peer)));
+                providers.retain(|peer| wish.iter().all(|wish| wish.allows(*peer)));
                 self.decide(step, |it, cx| it.wanted(cx, providers, is_served, &named));
             }
             Input::Introduced { from, entries } => self.on_introduced(from, entries, step),

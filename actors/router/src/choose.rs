@@ -79,7 +79,8 @@ pub(crate) fn choose(
 fn kept_before(table: &Table, query: &Query) -> Option<Kept> {
     let kept = table.conversations.reader(query.turn.before)?.kept?;
     let provider = table.providers.get(&kept.via)?;
-    provider.report.is_reachable.then_some(kept)
+    let is_allowed = (query.wish.iter()).all(|wish| wish.allows_helper(kept.via.node()));
+    (provider.report.is_reachable && is_allowed).then_some(kept)
 }
 
 /// Marks the candidate that has read the most of the conversation: the request's follower, the
@@ -321,7 +322,7 @@ pub(crate) fn bar(
     report: &Report,
     advert: &ModelAdvert,
 ) -> Option<WhyNot> {
-    let is_unwanted = query.wish.is_some_and(|wish| !wish.allows(via.node()));
+    let is_unwanted = (query.wish.iter()).any(|wish| !wish.allows_offer(via.node(), advert));
     let is_unwanted = is_unwanted || query.auto.as_ref().is_some_and(|it| !it.allows(via));
     let excluded = query.exclude.contains(&via);
     let is_withdrawn = report.standing == Standing::Withdrawn;
@@ -507,7 +508,7 @@ fn add_paused(table: &Table, meaning: &Meaning<'_>, query: &Query, others: &mut 
         Meaning::Lineage(_) => Some(*model) == meant(table, query),
     };
     let paused = table.providers.iter().find(|(via, provider)| {
-        let is_wanted = query.wish.is_none_or(|wish| wish.allows(via.node()));
+        let is_wanted = query.wish.iter().all(|wish| wish.allows(via.node()));
         is_wanted && provider.report.withheld.iter().any(is_meant)
     });
     if let Some((via, _)) = paused {

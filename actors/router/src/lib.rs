@@ -213,7 +213,7 @@ impl Router {
                     model,
                     is_served,
                     named,
-                    wish: query.wish,
+                    wish: query.wish.clone(),
                 };
                 out.tell(Message::Roster(network, wanted));
             }

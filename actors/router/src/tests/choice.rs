@@ -1026,3 +1026,18 @@ fn a_preset_follows_its_name_to_every_provider_of_the_weights() {
             .is_empty()
     );
 }
+
+#[test]
+fn a_list_of_computers_rules_out_other_providers_and_helpers() {
+    let only = |nodes: &[u8]| Query {
+        wish: Some(Wish::Only(nodes.iter().map(|n| node(*n)).collect())),
+        ..query(1, "m")
+    };
+    let mut split = m();
+    split[0].details.split.helpers = List::truncated([node(3)]);
+    let mut rig = knowing([peer(1, &m()), peer(2, &split)]);
+    check(&mut rig, only(&[2, 3]), peer_via(2), "the only provider");
+    check(&mut rig, only(&[1, 2]), peer_via(1), "the only provider");
+    rig.at(60_000);
+    assert_eq!(rig.route(only(&[2])), Err(NoRoute::Unwanted));
+}

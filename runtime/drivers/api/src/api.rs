@@ -240,9 +240,9 @@ fn given_trace(headers: &HeaderMap) -> Option<TraceContext> {
 fn wish(headers: &HeaderMap, gate: &Gate) -> Result<Option<Wish>, BadWish> {
     let mut values = headers.get_all(WISH).iter();
     let Some(value) = values.next() else {
-        return Ok(None);
+        return only(headers);
     };
-    if values.next().is_some() {
+    if values.next().is_some() || headers.contains_key(ONLY) {
         return Err(BadWish);
     }
     let text = String::from_utf8_lossy(value.as_bytes()).to_lowercase();
@@ -255,6 +255,15 @@ fn wish(headers: &HeaderMap, gate: &Gate) -> Result<Option<Wish>, BadWish> {
         Ok(node) => format!("{not}{}", node.short()).parse().map(Some),
         Err(_) => text.parse().map(Some),
     }
+}
+
+/// The only computers that may see the request, by their full ids.
+fn only(headers: &HeaderMap) -> Result<Option<Wish>, BadWish> {
+    let values = headers.get_all(ONLY).iter();
+    let ids = values.flat_map(|it| it.to_str().unwrap_or_default().split(','));
+    let nodes = ids.map(|id| id.trim().to_ascii_lowercase().parse().map_err(|_| BadWish));
+    let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+    Ok((!nodes.is_empty()).then_some(Wish::Only(nodes)))
 }
 
 /// A client's own id where it is one, else the request's.
@@ -272,6 +281,8 @@ fn request_id(headers: &HeaderMap, id: RequestId) -> HeaderValue {
 
 /// The header by which a client names a computer, or excludes one.
 pub(crate) const WISH: &str = "x-mesh-node";
+/// The header by which a client names all computers that may see its request.
+pub(crate) const ONLY: &str = "x-mesh-only";
 pub(crate) const REQUEST_ID: &str = "x-request-id";
 /// The log target of a request's steps, most of which the host logs.
 pub(crate) const STEPS: &str = "request";

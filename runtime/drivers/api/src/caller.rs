@@ -115,26 +115,22 @@ impl Caller {
     }
 }
 
-/// Runs a request for as long as its caller is in the table.
-pub(crate) async fn while_admitted(at: &Listener, request: Request, next: Next) -> Response {
+/// Ends when the caller of this request loses its access. Nothing for a caller that cannot.
+pub fn revocation(
+    at: &Listener,
+    request: &Request,
+) -> Option<impl Future<Output = Result<(), Restarting>> + Send + use<>> {
     let is_revocable = !matches!(
         Caller::of(request.extensions()),
         Caller::Unknown | Caller::Unchecked | Caller::ApiKey
     );
-    let key = guard::given(request.headers()).filter(|_| is_revocable);
-    let Some(key) = key.map(ApiKey::digest_of) else {
-        return next.run(request).await;
-    };
-    let id = request.extensions().get::<Arrival>().map(|it| it.id);
-    let (mut changes, gate, side) = (
-        at.gate.front.access().published.subscribe(),
-        Arc::clone(&at.gate),
-        at.side,
-    );
-    let mut revoked = Box::pin(async move {
+    let key = ApiKey::digest_of(guard::given(request.headers()).filter(|_| is_revocable)?);
+    let mut changes = at.gate.front.access().published.subscribe();
+    let (port, side) = (at.gate.port.clone(), at.side);
+    Some(async move {
         let has_ended = |table: &Table| {
             (side != Side::Api || table.keys.is_some())
-                && Caller::find(table, side, key, gate.port.now().wall).is_none()
+                && Caller::find(table, side, key, port.now().wall).is_none()
         };
         // While the actor is down, a revocation of a named key would go unnoticed.
         while changes
@@ -146,8 +142,23 @@ pub(crate) async fn while_admitted(at: &Listener, request: Request, next: Next) 
                 .await
                 .is_err()
             {
-                return Restarting.into();
+                return Err(Restarting);
             }
+        }
+        Ok(())
+    })
+}
+
+/// Runs a request for as long as its caller is in the table.
+pub(crate) async fn while_admitted(at: &Listener, request: Request, next: Next) -> Response {
+    let Some(revocation) = revocation(at, &request) else {
+        return next.run(request).await;
+    };
+    let id = request.extensions().get::<Arrival>().map(|it| it.id);
+    let (gate, side) = (Arc::clone(&at.gate), at.side);
+    let mut revoked = Box::pin(async move {
+        if let Err(why) = revocation.await {
+            return why.into();
         }
         id.into_iter().for_each(|id| gate.revoke(id));
         sleep(GRACE).await;

@@ -1,6 +1,6 @@
 //! One completion, from its start to the answer's head, or to the whole answer.
 
-use crate::api::{STEPS, WISH, reply};
+use crate::api::{ONLY, STEPS, WISH, reply};
 use crate::ask::{Ask, Ignored, Shape};
 use crate::auto;
 use crate::budget::Room;
@@ -264,8 +264,11 @@ async fn start(
 ) -> Result<(Call, Answer), ApiError> {
     let config = gate.front.config();
     let silence = config.limits.silence_time.as_micros();
-    let wish = arrival.wish.map_err(|why| {
-        let message = format!("the header {WISH} does not name a computer: {why}");
+    let wish = arrival.wish.clone().map_err(|why| {
+        let message = format!(
+            "the header {WISH} does not name a computer: {why}. Or send {ONLY} alone, with full \
+             ids separated by commas"
+        );
         ApiError::new(400, "invalid_header", &message)
     })?;
     let request = match index {

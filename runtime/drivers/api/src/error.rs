@@ -269,7 +269,8 @@ impl ApiError {
     }
 
     /// The error object, as it stands in a body or in an event.
-    pub(crate) fn object(&self) -> Value {
+    #[must_use]
+    pub fn object(&self) -> Value {
         let mut object = json!({ "error": {
             "message": self.message,
             "type": self.kind,
@@ -282,7 +283,13 @@ impl ApiError {
         object
     }
 
-    /// The same in the format of Anthropic's API.
+    /// For a prompt that is too long: the tokens of the context, and the least that it has itself.
+    #[must_use]
+    pub const fn exceeded(&self) -> Option<(u32, u32)> {
+        self.exceeded
+    }
+
+    /// The error object in the format of Anthropic's API.
     pub(crate) fn of_anthropic(&self) -> Value {
         let kind = match self.status {
             401 => "authentication_error",

@@ -20,6 +20,7 @@ use messages::observer::Snapshot;
 use messages::ports::control::Answer;
 use messages::ports::gateway::{Command, Interim, Place};
 use messages::request_proxy::{Failure, Flow, Input, Seed};
+use messages::router::Wish;
 use messages::{Address, Message, ModelAdvert, Mono, NodeId, Output, QueryId, RequestId};
 use platform::sleep::{Awake, stay_awake};
 use std::collections::BTreeMap;
@@ -72,10 +73,17 @@ struct Open {
     model: Option<messages::ModelId>,
     /// The helpers that its client was told of; `None` if its model is whole.
     helpers: Option<Vec<NodeId>>,
+    wish: Option<Wish>,
     _awake: Awake,
 }
 
 impl Open {
+    /// Whether its split model has got a helper that the client has ruled out.
+    fn has_unwanted_helper(&self) -> bool {
+        let mut named = self.helpers.iter().flatten();
+        (self.wish.as_ref()).is_some_and(|wish| named.any(|it| !wish.allows_helper(*it)))
+    }
+
     /// Tells the client of those helpers that it does not know yet.
     fn name_helpers(&mut self, helpers: impl Iterator<Item = NodeId>) {
         let Some(named) = &mut self.helpers else {
@@ -144,6 +152,7 @@ impl Gate {
                 first_text: None,
                 model: None,
                 helpers: None,
+                wish: seed.wish.clone(),
                 _awake: stay_awake(),
                 queue: Arc::clone(&queue),
                 measured: Measured::new(self.port.now().mono, is_answer(&seed)),
@@ -321,11 +330,17 @@ impl Gate {
     /// its replacement too.
     fn name_helpers(&self) {
         let models = self.front.models();
-        for open in self.calls.locked().values_mut() {
+        let mut unwanted = Vec::new();
+        for (id, open) in self.calls.locked().iter_mut() {
             let own = open.model;
             let adverts = models.iter().filter(|it| Some(it.model) == own);
             let now = adverts.flat_map(|it| it.details.split.helpers.iter());
             open.name_helpers(now.copied());
+            unwanted.extend(open.has_unwanted_helper().then_some(*id));
+        }
+        for id in unwanted {
+            let why = "The model has a helper that you have not chosen. It may have seen this.";
+            self.break_off(id, Failure::Unsupported(messages::Label::truncated(why)));
         }
     }
 
@@ -337,6 +352,9 @@ impl Gate {
             }
             Some(open) => open.queue.push(Event::Seen(nodes)),
             None => {}
+        }
+        if are_helpers {
+            self.name_helpers();
         }
     }
 

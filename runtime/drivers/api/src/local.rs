@@ -1,7 +1,8 @@
-//! Requests from inside the process: those of a program that embeds the node, and of its actors.
+//! Requests from inside the process: those of a program that embeds the node, of its actors, and of
+//! the turns of chats.
 //!
 //! They take the routes' own code, without a socket, so that names, limits, usage, reasoning and
-//! errors are the same as over HTTP. They count as the owner's.
+//! errors are the same as over HTTP.
 
 use crate::ask::{Ask, Shape};
 use crate::budget::Room;
@@ -10,9 +11,11 @@ use crate::error::ApiError;
 use crate::front::Front;
 use crate::in_progress::Gate;
 use axum::body::{Body, HttpBody};
+use axum::http::HeaderMap;
 use lending::Account;
 use messages::downloader::{Downloads, Request};
-use messages::{Chat, Micros, ModelAdvert, ModelError, Role};
+use messages::router::Wish;
+use messages::{Chat, Digest, Micros, ModelAdvert, ModelError, NodeId, Role};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::future::poll_fn;
@@ -54,14 +57,61 @@ pub struct Done {
     pub completion_tokens: u64,
 }
 
+/// For whom a request is made, and where it may run.
+#[derive(Clone, Debug)]
+pub struct Principal {
+    /// For whom it is counted.
+    pub account: Account,
+    /// Requests of one tenant may reuse each other's caches.
+    pub tenant: Digest,
+    /// The only computers that may see it; without a list, any.
+    pub only: Option<Vec<NodeId>>,
+}
+
+impl From<&Arrival> for Principal {
+    fn from(arrival: &Arrival) -> Self {
+        Self {
+            account: arrival.account.clone(),
+            tenant: arrival.tenant,
+            only: None,
+        }
+    }
+}
+
+/// The response to a request. Dropping it cancels the request.
+#[derive(Debug)]
+pub struct Lines {
+    /// Its headers.
+    pub headers: HeaderMap,
+    body: Body,
+    gateway: watch::Receiver<Weak<Gate>>,
+    buffer: Vec<u8>,
+}
+
+impl Lines {
+    /// The next line; nothing at the end, or if the gateway is gone. It can be cancelled safely.
+    pub async fn next(&mut self) -> Option<Vec<u8>> {
+        loop {
+            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                return Some(self.buffer.drain(..=end).collect());
+            }
+            let next = poll_fn(|cx| std::pin::Pin::new(&mut self.body).poll_frame(cx));
+            let frame = tokio::select! {
+                biased;
+                frame = next => frame,
+                _ = self.gateway.changed() => None,
+            };
+            (self.buffer).extend_from_slice(&frame?.ok()?.into_data().ok()?);
+        }
+    }
+}
+
 /// An answer as it is written. If its server is lost, another one continues it. Dropping it cancels
 /// the request.
 #[derive(Debug)]
 pub struct ChatStream {
     /// Nothing once the answer has ended.
-    body: Option<Body>,
-    gateway: watch::Receiver<Weak<Gate>>,
-    buffer: Vec<u8>,
+    body: Option<Lines>,
     done: Done,
 }
 
@@ -89,21 +139,11 @@ impl ChatStream {
 
     async fn read(&mut self) -> Result<Delta, ModelError> {
         loop {
-            while let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.buffer.drain(..=end).collect();
-                if let Some(delta) = self.parse(&line)? {
-                    return Ok(delta);
-                }
-            }
             let body = self.body.as_mut().ok_or_else(ModelError::interrupted)?;
-            let next = poll_fn(|cx| std::pin::Pin::new(&mut *body).poll_frame(cx));
-            let frame = tokio::select! {
-                biased;
-                frame = next => frame,
-                _ = self.gateway.changed() => None,
-            };
-            let data = frame.and_then(|frame| frame.ok()?.into_data().ok());
-            (self.buffer).extend_from_slice(&data.ok_or_else(ModelError::interrupted)?);
+            let line = body.next().await.ok_or_else(ModelError::interrupted)?;
+            if let Some(delta) = self.parse(&line)? {
+                return Ok(delta);
+            }
         }
     }
 
@@ -172,28 +212,56 @@ struct Vector {
 impl Front {
     /// Asks a model. Returns once a provider has accepted the request.
     pub async fn chat(&self, chat: &Chat) -> Result<ChatStream, ModelError> {
-        let (body, gateway) = self.request(Shape::Chat, &body_of(chat)).await?;
+        let (owner, request) = (self.owner(), body_of(chat));
+        let body = self.chat_for(&owner, &request, &|_| {}).await;
         Ok(ChatStream {
-            body: Some(body),
-            gateway,
-            buffer: Vec::new(),
+            body: Some(body.map_err(typed)?),
             done: Done::default(),
         })
     }
 
+    /// Makes a request of `/v1/chat/completions`. `on_wait` is told what it is waiting for.
+    pub async fn chat_for(
+        &self,
+        who: &Principal,
+        request: &Value,
+        on_wait: &(dyn Fn(&str) + Sync),
+    ) -> Result<Lines, ApiError> {
+        self.request(who, Shape::Chat, request, on_wait).await
+    }
+
     /// A vector for each text, in order.
     pub async fn embed(&self, model: &str, texts: &[&str]) -> Result<Vec<Vec<f32>>, ModelError> {
+        let embedded = self.embed_for(&self.owner(), model, texts).await;
+        Ok(embedded.map_err(typed)?.0)
+    }
+
+    /// The same for somebody, with the headers of the response.
+    pub async fn embed_for(
+        &self,
+        who: &Principal,
+        model: &str,
+        texts: &[&str],
+    ) -> Result<(Vec<Vec<f32>>, HeaderMap), ApiError> {
         let request = json!({ "model": model, "input": texts });
-        let (body, _) = self.request(Shape::Vectors, &request).await?;
-        let body = axum::body::to_bytes(body, usize::MAX).await.ok();
+        let response = self.request(who, Shape::Vectors, &request, &|_| {}).await?;
+        let body = axum::body::to_bytes(response.body, usize::MAX).await.ok();
         let vectors = body.and_then(|body| serde_json::from_slice::<Vectors>(&body).ok());
-        let vectors = vectors.ok_or_else(|| typed(ApiError::lost()))?;
-        Ok(vectors.data.into_iter().map(|it| it.embedding).collect())
+        let vectors = vectors.ok_or_else(ApiError::lost)?.data.into_iter();
+        Ok((vectors.map(|it| it.embedding).collect(), response.headers))
+    }
+
+    fn owner(&self) -> Principal {
+        Principal {
+            account: Account::Owner,
+            tenant: self.tenant(None),
+            only: None,
+        }
     }
 
     /// Asks the downloader.
     pub async fn downloads(&self, request: Request) -> Result<Downloads, ModelError> {
-        let (gate, _) = self.gateway().await?;
+        let (gate, _) = self.gateway().await.map_err(typed)?;
         crate::downloads::ask_downloader(&gate, request)
             .await
             .map_err(typed)
@@ -206,53 +274,69 @@ impl Front {
     }
 
     /// The running incarnation of the driver, and what changes when that ends.
-    async fn gateway(&self) -> Result<(Arc<Gate>, watch::Receiver<Weak<Gate>>), ModelError> {
+    async fn gateway(&self) -> Result<(Arc<Gate>, watch::Receiver<Weak<Gate>>), ApiError> {
         let mut gateway = self.gate().subscribe();
         let running = timeout(GATEWAY_WAIT, gateway.wait_for(|it| it.strong_count() > 0)).await;
         let gate = running.ok().and_then(|found| found.ok()?.upgrade());
-        Ok((gate.ok_or_else(ModelError::interrupted)?, gateway))
+        Ok((gate.ok_or_else(interrupted)?, gateway))
     }
 
     /// Runs a request up to the body of its answer. It waits for a model that is on its way, as
     /// clients of the API do by their own retries.
     async fn request(
         &self,
+        who: &Principal,
         shape: Shape,
         body: &Value,
-    ) -> Result<(Body, watch::Receiver<Weak<Gate>>), ModelError> {
-        let ask = Ask::parse(shape, body.to_string().as_bytes()).map_err(typed)?;
+        on_wait: &(dyn Fn(&str) + Sync),
+    ) -> Result<Lines, ApiError> {
+        let ask = Ask::parse(shape, body.to_string().as_bytes())?;
         let (gate, mut gateway) = self.gateway().await?;
         let begun = gate.port.now().mono;
         loop {
             let answered = tokio::select! {
-                answered = completion::run(&gate, arrival(&gate), ask.clone()) => answered,
-                _ = gateway.changed() => return Err(ModelError::interrupted()),
+                answered = completion::run(&gate, arrival(&gate, who), ask.clone()) => answered,
+                _ = gateway.changed() => return Err(interrupted()),
             };
-            let error = match answered {
-                Ok(response) => return Ok((response.into_body(), gateway)),
+            let error = match answered.map(axum::response::Response::into_parts) {
+                Ok((head, body)) => {
+                    return Ok(Lines {
+                        headers: head.headers,
+                        body,
+                        gateway,
+                        buffer: Vec::new(),
+                    });
+                }
                 Err(error) => error,
             };
             let now = gate.port.now().mono;
             let is_loading = error.reason == Some("loading") && now.since(begun) < LOADING_WAIT;
             let is_early = error.status == 404 && now.0 < MEETING_WAIT.0;
             if !is_loading && !is_early {
-                return Err(typed(error));
+                return Err(error);
+            }
+            if is_loading {
+                on_wait(&error.message);
             }
             sleep(RETRY_PAUSE).await;
         }
     }
 }
 
-fn arrival(gate: &Gate) -> Arrival {
+fn interrupted() -> ApiError {
+    ApiError::new(503, "interrupted", &ModelError::interrupted().message)
+}
+
+fn arrival(gate: &Gate, who: &Principal) -> Arrival {
     let id = gate.front.mint();
     Arrival {
         id,
         at: gate.port.now(),
         trace: gate.front.begin_trace().under(id.span()),
         parent: None,
-        wish: Ok(None),
-        tenant: gate.front.tenant(None),
-        account: Account::Owner,
+        wish: Ok(who.only.clone().map(Wish::Only)),
+        tenant: who.tenant,
+        account: who.account.clone(),
         room: Room::default(),
     }
 }

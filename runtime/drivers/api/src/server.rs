@@ -2,7 +2,8 @@
 
 pub use crate::api::{Listener, Named, Sent, ok, reply};
 pub use crate::body::{Holds, Whole};
-pub use crate::caller::Caller;
+pub use crate::budget::Room;
+pub use crate::caller::{Caller, revocation};
 pub use crate::completion::Arrival;
 pub use crate::downloads::ask_downloader;
 pub use crate::error::ApiError;
@@ -10,4 +11,5 @@ pub use crate::front::Side;
 pub use crate::health::{path_name, snapshot};
 pub use crate::in_progress::{Gate, MANAGEMENT_MAX};
 pub use crate::links::qr_code;
+pub use crate::local::{Lines, Principal};
 pub use crate::routes::{Page, Routes};
