@@ -5,7 +5,7 @@ SHELL := bash
 .PHONY: help setup fmt check test programs lint rust-lint scripts unit docs once real gpu clients \
   openai package cuda try debian windows systems service install household \
   natlab acme browser nostr deny quick sim fresh demo bench speed split-speed looking \
-  alone long long-agents long-short released chats kernels kernels-short granite
+  alone long long-agents long-short released chats kernels kernels-short granite mcp chat-real
 
 # A login shell may not have run since Rust was installed.
 export PATH := $(HOME)/.cargo/bin:$(PATH)
@@ -154,9 +154,30 @@ browser: household ## All stories in Chromium and one in Firefox, with nodes tha
 	$(call STORY,offers)
 	$(call STORY,firefox)
 	$(call STORY,chat)
+	$(call STORY,answers)
+	$(call STORY,tools)
 	$(call STORY,inside)
 	$(call STORY,media)
 	$(call STORY,together)
+
+mcp: ## The chat's tools, with MCP servers from npm in a network namespace
+	cargo build --locked $(ALL) --bins
+	tools/npm/install.sh tools/clients/mcp "$(TARGET)/clients/mcp"
+	unshare --map-root-user --net python3 -B tools/clients/mcp_servers.py \
+	  "$(TARGET)/debug/mesh-node" "$(TARGET)/clients/mcp/node_modules"
+
+# XQUAD names xquad.en.json, and EMBEDDER the file of an embedding model.
+XQUAD ?= ../shared/inputs/xquad.en.json
+RETRIEVAL = python3 -B tools/bench/retrieval.py "$(TARGET)/debug/mesh-node" "$(XQUAD)" \
+  "$(MESH_MODELS)/smol.gguf"
+
+chat-real: household ## The story of the tools with SmolLM3, and the search of a long document
+	tools/models/fetch.sh "$(MESH_MODELS)"
+	mkdir -p "$(TARGET)/speed"
+	$(call GET,$(DENSE),ggml-org/SmolLM3-3B-GGUF,SmolLM3-Q4_K_M.gguf)
+	$(call STORY,tools) "$(DENSE)"
+	$(RETRIEVAL)
+	$(if $(EMBEDDER),$(RETRIEVAL) "$(EMBEDDER)")
 
 nostr: ## Communities and calls, with a client and a relay of Nostr from npm
 	cargo build --locked $(ALL) --bins

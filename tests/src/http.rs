@@ -103,6 +103,23 @@ pub fn ask(address: &str, path: &str, body: &str) -> impl FnOnce() -> Reply + us
     move || whole(connection).expect("a whole answer in time")
 }
 
+/// The lines of JSON in an answer, as they arrive. Dropping them closes the connection.
+pub fn json_lines(
+    address: &str,
+    route: (&str, &str),
+    headers: &[(&str, &str)],
+    body: &str,
+) -> impl Iterator<Item = serde_json::Value> + use<> {
+    let lines = send(address, route, headers, body)
+        .expect("the node listens")
+        .lines();
+    lines.map_while(Result::ok).filter_map(|it| {
+        serde_json::from_str(&it)
+            .ok()
+            .filter(|_| it.starts_with('{'))
+    })
+}
+
 /// `POST` whose answer is an event stream.
 pub fn stream(address: &str, path: &str, body: &str) -> Stream {
     stream_of(send(address, ("POST", path), &[], body).expect("the node listens"))

@@ -67,6 +67,7 @@ mod tasks;
 #[cfg(feature = "llama")]
 mod together;
 mod traces;
+mod turns;
 mod upstreams;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -4,6 +4,7 @@
 
 import assert from "node:assert/strict";
 import { inBrowser, look, press, run, three } from "./nodes.mjs";
+import { script, tune } from "./steps.mjs";
 
 const MARKDOWN = `## Steps
 
@@ -23,40 +24,31 @@ print("<b>hi</b>")
 ![picture](https://example.org/b.png)
 `;
 
-// An answer that no small model can be made to give, as the node sends one.
-function stream(text, finish_reason) {
-  const choices = [...text.match(/[^]{1,7}/g).map((content) => ({ delta: { content } }))];
-  const events = [...choices, { finish_reason }].map((it) => JSON.stringify({ choices: [it] }));
-  return { contentType: "text/event-stream", body: `data: ${events.join("\n\ndata: ")}\n\n` };
-}
-
-await inBrowser(async (open, faults) => {
+await inBrowser(async (open) => {
   const nodes = await three();
   for (const name of "ab") run(name, "config", "set", "name", `computer-${name}`);
   run("c", "prompts", "add", "--name", "Pirate", "--system", "Talk like a pirate.");
   const permissions = ["clipboard-read", "clipboard-write"];
   const page = await open(nodes[2].api.replace("/v1", "/chat"), { permissions });
-  await page.getByLabel("Model").locator("option").waitFor({ state: "attached" });
+  await page.getByLabel("Model").locator("option").first().waitFor({ state: "attached" });
   const [box, state] = [page.getByLabel("Your message", { exact: true }), page.getByRole("status")];
   const [dialog, answer] = [page.getByRole("dialog"), page.getByLabel("Answer").last()];
   const send = (text) => box.fill(text).then(() => page.keyboard.press("Enter"));
   const growing = page.locator("[aria-busy] .prose p").filter({ hasText: /.{20}/ });
-  let [reply, sent] = [null, null];
-  await page.route("**/chat/completions", (route) => {
-    const body = route.request().postDataJSON();
-    sent = body.messages.map(({ content }) => content);
-    return reply ? reply(route) : route.continue({ postData: { ...body, seed: 1 } });
-  });
+  await tune(page, { seed: 1 });
 
-  // What is stopped before its first word is there to be sent again, with what was written since.
-  reply = () => {};
-  await send("<b>Hello</b>");
+  // A question that is stopped before the first word stays, and so does what was written since.
+  await send(script("Slowly", "<reads 100000>Late"));
   await box.fill("again");
+  await page.getByText(/^Reading/).waitFor();
   await press(page, "Stop");
   await page.getByText("Stopped.").waitFor();
-  assert.equal(await box.inputValue(), "<b>Hello</b>\nagain");
+  await page.getByRole("button", { name: "Try again" }).waitFor();
+  assert.equal(await box.inputValue(), "again");
+  await press(page, "Delete Slowly");
+  await press(dialog, "Delete");
+  await page.getByText("What can I help with?").waitFor();
 
-  reply = null;
   await send("<b>Hello</b>");
   await growing.waitFor();
   const by = (await state.innerText()).replace(" is answering…", "");
@@ -84,13 +76,13 @@ await inBrowser(async (open, faults) => {
   await press(page, "Instructions");
   await dialog.getByLabel("Shared prompt").selectOption("Pirate");
   await press(dialog, "Save");
-  reply = (route) => route.fulfill(stream(MARKDOWN, "stop"));
   await press(page, "Edit");
-  await dialog.getByRole("textbox").fill("How to cook?");
+  await dialog.getByRole("textbox").fill(script("How to cook?", MARKDOWN));
+  const sent = page.waitForRequest("**/chat/turns");
   await press(dialog, "Send");
   await answer.getByRole("cell", { name: "500 g" }).waitFor();
   await answer.locator("footer").waitFor();
-  assert.deepEqual(sent, ["Talk like a pirate.", "How to cook?"]);
+  assert.equal((await sent).postDataJSON().system, "Talk like a pirate.");
   assert.equal(await answer.locator("li").first().innerText(), "Boil the water & wait");
   assert.deepEqual(await answer.getByRole("link").allInnerTexts(), ["this", "picture"]);
   assert.equal(await answer.locator("img, b").count(), 0);
@@ -98,23 +90,18 @@ await inBrowser(async (open, faults) => {
   assert.equal(await page.evaluate(() => navigator.clipboard.readText()), 'print("<b>hi</b>")');
   await look(page, "chat");
 
-  // Each failure is a sentence, and has a next step.
-  const error = { code: "service_unavailable", reason: "busy", message: "any words" };
-  reply = (route) => route.fulfill({ status: 503, json: { error } });
-  await send("And then?");
-  await page.getByText("Every computer that has this model is busy.").waitFor();
-  assert.match(faults.splice(0).join(), /503/);
-  reply = (route) => route.fulfill(stream("Then you", "length"));
+  // A failure is a sentence, and has a next step.
+  const left = nodes.find((it) => it !== server && it !== nodes[2]);
+  run(left.name, "pause");
+  await send(script("And then?", "Then you eat."));
+  await page.locator(".fault[role=status]").waitFor();
+  run(left.name, "resume");
+  await page.getByLabel("Model").locator("option", { hasText: /^scripted$/ }).waitFor({ state: "attached" });
   await press(page, "Try again");
-  await page.getByText("The answer was cut off").waitFor();
-  assert.equal(await box.inputValue(), "");
-  reply = (route) => route.fulfill(stream("Then you eat.", "stop"));
-  await press(page, "Leave out the oldest messages");
-  await page.getByText("did not see the first 2 messages").waitFor();
-  assert.deepEqual(sent, ["Talk like a pirate.", "And then?"]);
+  await answer.getByText("Then you eat.").waitFor();
+  await answer.locator("footer").waitFor();
 
   // A chat that somebody leaves while it is answered is kept, and found by its words.
-  reply = null;
   await press(page, "New chat");
   await send("Who is there?");
   await growing.waitFor();
@@ -125,7 +112,7 @@ await inBrowser(async (open, faults) => {
   await page.getByLabel("Search chats").fill("PASTA");
   await chats.nth(1).waitFor({ state: "detached" });
   await press(chats, "How to cook?");
-  await page.getByText("Then you eat.").waitFor();
+  await answer.getByText("Then you eat.").waitFor();
   await press(chats, "Delete How to cook?");
   await press(dialog, "Delete");
   await page.getByText("No chats found.").waitFor();

@@ -86,15 +86,15 @@ await inBrowser(async (open, faults) => {
   await look(laptop, "branches");
   await chats(mac).getByText("Your chats will appear here.").waitFor();
 
-  // A tab saves its whole chat again if the file is lost during an answer.
+  // A tab saves its whole chat again if its file is lost.
   await ask(mac, "First question");
   await chat(mac, "First question").waitFor();
   const saved = `${folder}/home-mac/conversations`;
   const loseFile = (route) => (rmSync(`${saved}/${readdirSync(saved)[0]}`), route.continue());
-  await mac.route("**/chat/completions", loseFile, { times: 1 });
+  await mac.route("**/chat/turns", loseFile, { times: 1 });
   const resent = mac.waitForResponse((it) => it.url().endsWith("/messages") && it.ok());
   await ask(mac, "Second question");
-  assert.equal((await (await resent).json()).ids.length, 4);
+  assert.equal((await (await resent).json()).ids.length, 2);
 
   // Long lists and chats are shown in parts, and a chat of 5,000 turns can be continued.
   await mac.evaluate(async () => {
@@ -117,15 +117,15 @@ await inBrowser(async (open, faults) => {
   await press(mac, "Show older chats");
   await chat(mac, "First question").waitFor();
   await say(mac, "And now?");
-  await buttonOf(mac, "Leave out the oldest messages").waitFor();
-  expectFailed(faults, new RegExp(`${OFFLINE.source}|413`));
+  await mac.getByText(/does not see the first [\d,]+ messages/).waitFor();
+  expectFailed(faults, OFFLINE);
 
-  // A chat that is deleted during an answer keeps only the new messages.
+  // A chat that is deleted just before a question keeps only the new messages.
   const id = await laptop.evaluate(() => sessionStorage.getItem("conversation"));
-  await laptop.route("**/chat/completions", (route) => {
-    run("laptop", "conversations", "delete", id);
-    return route.continue();
-  });
+  await laptop.route("**/chat/turns",
+    (route) => (run("laptop", "conversations", "delete", id), route.continue()),
+    { times: 1 },
+  );
   await say(laptop, "And pancakes?");
   await laptop.getByText("This chat was deleted elsewhere.").waitFor();
   await chat(desk, "And pancakes?").waitFor();

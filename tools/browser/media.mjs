@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
 import { folder, inBrowser, look, press, run, serve } from "./nodes.mjs";
+import { tune } from "./steps.mjs";
 
 const path = (name) => new URL(`../../${name}`, import.meta.url).pathname;
 const model = (name) => ["--model", `${process.env.MESH_MODELS}/media/${name}`];
@@ -13,15 +14,13 @@ await inBrowser(async (open, faults) => {
   const client = await serve("c");
   const joined = ["--join", run("c", "ticket", "new").trim(), ...model("quick/smolvlm.gguf")];
   const providers = [await serve("a", ...joined), await serve("b", ...joined)];
+  for (const name of "ab") run(name, "config", "set", "name", `computer-${name}`);
   await serve("d", ...joined.slice(0, 2), ...model("ggml-tiny.bin"));
   const page = await open(client.api.replace("/v1", "/chat"));
   page.setDefaultTimeout(90_000);
-  await page.getByLabel("Model").locator("option").waitFor({ state: "attached" });
+  await page.getByLabel("Model").locator("option").first().waitFor({ state: "attached" });
   const box = page.getByLabel("Your message", { exact: true });
-  await page.route("**/chat/completions", (route) => {
-    const postData = { ...route.request().postDataJSON(), temperature: 0, max_tokens: 120 };
-    return route.continue({ postData });
-  });
+  await tune(page, { temperature: 0, max_tokens: 120 });
   const give = (how, name, type) =>
     box.evaluate(
       (box, [how, bytes, name, type]) => {
@@ -37,12 +36,11 @@ await inBrowser(async (open, faults) => {
   await give("paste", "tests/samples/stop.png", "image/png");
   await page.getByLabel("Attached").getByRole("img").waitFor();
   await box.fill("Describe the sign in detail.");
-  const [response] = await Promise.all([
-    page.waitForResponse("**/chat/completions"),
-    press(page, "Send"),
-  ]);
+  await press(page, "Send");
   await page.locator("[aria-busy] .prose p").filter({ hasText: /.{10}/ }).waitFor();
-  providers.find(({ node }) => node === response.headers()["x-mesh-served-by"]).child.kill(9);
+  const { names } = await (await fetch(`${client.management}/api/status`)).json();
+  const status = await page.getByRole("status").innerText();
+  providers.find(({ node }) => status === `${names[node]} is answering…`).child.kill(9);
   const answer = page.getByLabel("Answer").filter({ hasText: ", then " });
   assert.match(await answer.innerText(), /stop/i);
 
@@ -59,26 +57,15 @@ await inBrowser(async (open, faults) => {
   await look(page, "media");
   await press(page, "Remove letter.pdf");
 
-  // A document that is too long says so before it is sent, and offers the part that fits.
+  // A document that is too long for a real model is searched.
   await press(page, "New chat");
   await give("drop", "docs/PROTOCOL.md", "text/markdown");
-  const tooLong = page.getByText(/PROTOCOL.md is too long for .*: the first \d+ % fits/);
-  await tooLong.waitFor();
-  await look(page, "too-long");
+  await page.getByLabel("Attached").getByText("PROTOCOL.md").first().waitFor();
+  await box.fill("How large may a preset be?");
   await press(page, "Send");
-  await tooLong.waitFor();
-  assert.equal(await page.getByLabel("You", { exact: true }).count(), 0);
-  await press(page, "Use the part that fits");
-  const part = await page.getByLabel("Attached").locator(".raw").textContent();
-  const body = JSON.stringify({ model: "smolvlm", prompt: part });
-  const counted = await fetch(client.api.replace("/v1", "/tokenize"), { method: "POST", body });
-  const { count, max_model_len } = await counted.json();
-  assert.ok(count > max_model_len / 2 && count < max_model_len, `${count} of ${max_model_len}`);
-  await press(page, "Remove PROTOCOL.md");
-  await give("drop", "docs/PROTOCOL.md", "text/markdown");
-  await tooLong.waitFor();
-  await press(page, "Remove PROTOCOL.md");
-  await tooLong.waitFor({ state: "hidden" });
+  await page.locator("article footer").waitFor();
+  assert.match(await page.locator(".passages").textContent(), /A preset has at most 32 KiB/);
+  await press(page, "New chat");
 
   // The page's list still has a computer that tells speakers apart. The words come without them.
   await page.route("**/v1/models", async (route) => {
@@ -87,7 +74,7 @@ await inBrowser(async (open, faults) => {
     return route.fulfill({ json });
   });
   await page.reload();
-  await page.getByLabel("Model").locator("option").waitFor({ state: "attached" });
+  await page.getByLabel("Model").locator("option").first().waitFor({ state: "attached" });
   await give("drop", "tests/samples/minute.opus", "audio/ogg");
   await page.getByText(/^Transcribing, [1-9]/).waitFor();
   await page.getByText(/^Transcribing/).waitFor({ state: "hidden" });
@@ -104,7 +91,7 @@ await inBrowser(async (open, faults) => {
   const listed = async () => (await fetch(`${client.api}/models`)).text();
   while (!(await listed()).includes("diarize")) await page.waitForTimeout(100);
   await page.reload();
-  await page.getByLabel("Model").locator("option").waitFor({ state: "attached" });
+  await page.getByLabel("Model").locator("option").first().waitFor({ state: "attached" });
   await give("drop", "tests/samples/talk.opus", "audio/ogg");
   await page.getByText(/^Transcribing, [1-9]/).waitFor();
   await page.getByText(/^Transcribing/).waitFor({ state: "hidden" });

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { startHub } from "./hub.mjs";
 import { inBrowser, look, press, serve } from "./nodes.mjs";
-import { ask } from "./steps.mjs";
+import { ask, tune } from "./steps.mjs";
 
 const sample = (name) => new URL(`../../tests/samples/${name}`, import.meta.url).pathname;
 const model = (name) => readFileSync(`${process.env.MESH_MODELS}/media/${name}`);
@@ -30,10 +30,7 @@ await inBrowser(async (open, faults) => {
     const [chooser] = await Promise.all([page.waitForEvent("filechooser"), press(page, "Attach")]);
     await chooser.setFiles(sample(name));
   };
-  await page.route("**/chat/completions", (route) => {
-    const postData = { ...route.request().postDataJSON(), temperature: 0, max_tokens: 30 };
-    return route.continue({ postData });
-  });
+  await tune(page, { temperature: 0, max_tokens: 30 });
 
   await attach("stop.png");
   const release = hub.hold();

@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import { folder, inBrowser, look, press, restart, scan, serve } from "./nodes.mjs";
 import * as steps from "./steps.mjs";
 
-const { ask, buttonOf, expectFailed, fillIn, go, gone, onLoopback, row } = steps;
+const { ask, buttonOf, expectFailed, fillIn, go, gone, onLoopback, row, say } = steps;
 const HEIC = new URL("../../runtime/engine/media/samples/phone.heic", import.meta.url).pathname;
 const PHONE = {
   isMobile: true,
@@ -62,15 +62,12 @@ await inBrowser(async (open, faults) => {
   await press(chats(desk), "Capitals");
   await press(desk, "Remove the picture");
 
-  // A chat that could not be saved is saved later, also after Anna has left it.
-  const saving = "**/chat/conversations/*/messages";
+  // A question that has not reached the computer is there to be sent again.
   await press(desk, "New chat");
-  await desk.route(saving, (it) => it.abort());
-  await ask(desk, "Count to three");
-  await desk.getByText("This chat could not be saved").waitFor();
-  await press(chats(desk), "Capitals");
-  await desk.getByText("And of Italy?").waitFor();
-  await desk.unroute(saving);
+  await desk.route("**/chat/turns", (it) => it.abort(), { times: 1 });
+  await say(desk, "Count to three");
+  await desk.getByText("Cannot reach mesh-node").first().waitFor();
+  await press(desk, "Send");
   await buttonOf(chats(desk), "Count to three").waitFor();
   expectFailed(faults, /ERR_FAILED/);
 

@@ -72,3 +72,24 @@ export function expectFailed(faults, pattern) {
 
 // The address of a phone or a guest is in the local network, and the tests stay on loopback.
 export const onLoopback = (link) => Object.assign(new URL(link), { hostname: "127.0.0.1" }).href;
+
+// Adds fields to each turn that a page begins, such as a seed.
+export const tune = (page, { temperature, ...more }) =>
+  page.route("**/chat/turns", (route) => {
+    const body = route.request().postDataJSON();
+    const settings = { ...body.settings, temperature };
+    return route.continue({ postData: { ...body, ...more, settings } });
+  });
+
+// A question to which the scripted model gives these answers in turn.
+export const script = (question, ...answers) =>
+  `${question}\n<answers>\n${answers.join("\n---\n")}\n</answers>`;
+
+// Turns these tools on in the open chat.
+export async function turnOn(page, folder, ...labels) {
+  await page.getByRole("button", { name: /^Tools/ }).click();
+  const dialog = page.getByRole("dialog");
+  for (const label of labels) await dialog.getByRole("checkbox", { name: label }).check();
+  await dialog.getByRole("combobox").fill(folder);
+  await press(dialog, "Save");
+}

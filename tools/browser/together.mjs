@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { startHub } from "./hub.mjs";
 import { inBrowser, look, press, run, serve } from "./nodes.mjs";
-import { expectFailed, go } from "./steps.mjs";
+import { expectFailed, go, tune } from "./steps.mjs";
 
 const model = readFileSync(`${process.env.MESH_MODELS}/smol.gguf`);
 await startHub({ "org/Smol-GGUF": { files: { "Smol-Q4_1.gguf": model } } });
@@ -53,11 +53,8 @@ await inBrowser(async (open, faults) => {
 
   const eve = await open(nodes.eve.api.replace("/v1", "/chat"));
   eve.setDefaultTimeout(90_000);
-  await eve.getByLabel("Model").locator("option").waitFor({ state: "attached" });
-  await eve.route("**/chat/completions", (route) => {
-    const postData = { ...route.request().postDataJSON(), temperature: 0, max_tokens: 200 };
-    return route.continue({ postData });
-  });
+  await eve.getByLabel("Model").locator("option").first().waitFor({ state: "attached" });
+  await tune(eve, { temperature: 0, max_tokens: 200 });
   await eve.getByLabel("Your message", { exact: true }).fill("Write a long story about the sea.");
   await press(eve, "Send");
   await eve.getByRole("article", { name: "Answer" }).getByText(/\w+ \w+/).first().waitFor();

@@ -9,5 +9,6 @@ if ! cmp -s tools/lint/requirements.txt "$folder/requirements.txt"; then
   "$folder/python/bin/python" -m pip install --quiet -r tools/lint/requirements.txt
   cp tools/lint/requirements.txt "$folder"
 fi
+tools/npm/vendor.sh "$folder/vendor" --check
 LINTERS=$folder python3 -B tools/lint/test_scripts.py
 python3 -B tools/lint/scripts.py "$folder"

@@ -14,6 +14,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 SUFFIXES = {".js": "js", ".mjs": "js", ".cjs": "js", ".py": "python", ".sh": "shell"}
+# Unchanged copies of other projects' files, which tools/npm/vendor.sh checks.
+VENDOR = "runtime/drivers/page/vendor/"
 TESTS = re.compile(r"^tools/(browser|clients|nostr)/|(^|/)(tests/|test_[^/]*$)|\.test\.[cm]?js$")
 
 
@@ -33,7 +35,8 @@ def new_scripts(root: Path) -> dict[str, list[str]]:
     exempt = set((HERE / "exempt.txt").read_text().splitlines())
     found: dict[str, list[str]] = {"js": [], "python": [], "shell": []}
     for name in sorted(set(names) - exempt):
-        if (root / name).is_file() and (kind := language(root / name)):
+        is_ours = not name.startswith(VENDOR)
+        if is_ours and (root / name).is_file() and (kind := language(root / name)):
             found[kind].append(name)
     return found
 

@@ -69,6 +69,8 @@ def main():
         found.setdefault(text, []).append(name)
     marked = pathlib.Path(__file__).parents[2] / "runtime/drivers/page/src/pages/marked.LICENSE"
     found[marked.read_text().strip()] = ["marked (MIT), in the pages for browsers"]
+    for licence in sorted((marked.parents[2] / "vendor").glob("*.LICENSE")):
+        found.setdefault(licence.read_text().strip(), []).append(f"{licence.stem}, in the pages for browsers")
     found.setdefault(whisper, []).append("whisper.cpp (MIT)")
     print("mesh-node itself is under MIT or Apache-2.0, at your option. Inside are:\n")
     for text, names in found.items():

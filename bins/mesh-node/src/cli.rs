@@ -71,6 +71,8 @@ pub(crate) enum Command {
         /// A question to answer. Leave it out to start a conversation.
         #[arg(value_name = "WORDS")]
         words: Vec<String>,
+        #[command(flatten)]
+        options: ChatOptions,
     },
     /// Download a model.
     ///
@@ -959,6 +961,22 @@ pub(crate) enum State {
 /// A path, also where a shell has left its `~` as it is.
 fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(below_home)
+}
+
+/// How `run` asks the model.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ChatOptions {
+    /// Whether the model thinks before it answers: on or off. By default the model decides.
+    #[arg(long, value_name = "SWITCH", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(hide_possible_values = true)]
+    pub(crate) think: Option<bool>,
+    /// Tools that the model may call, separated by commas: read_file, write_file, shell, and MCP
+    /// servers from config.toml. shell can do everything that you can.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(crate) tools: Vec<String>,
+    /// The folder for read_file, write_file and shell.
+    #[arg(long, value_name = "PATH", requires = "tools")]
+    pub(crate) folder: Option<std::path::PathBuf>,
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ mod access;
 mod admin;
 mod backup;
 mod bench;
+mod chat;
 mod chat_link;
 mod community;
 mod config;
@@ -71,7 +72,13 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Launch(arguments) => launch::run(&home?, &arguments, cli.json)?,
         Command::Open => console::start_and_open(&home?, cli.json)?,
         Command::Serve(arguments) => return serve::run(&home?, &arguments, cli.json),
-        Command::Run { model, words } => return run::run(&home?, &model, &words, cli.json),
+        Command::Run {
+            model,
+            words,
+            options,
+        } => {
+            return run::run(&home?, &model, (&words, options), cli.json);
+        }
         Command::Pull { model } => pull::run(&home?, &model, cli.json)?,
         Command::Bench { model } => bench::run(&home?, model.as_deref(), cli.json)?,
         Command::List => library::list(&home?),

@@ -48,7 +48,7 @@ const RULES: [Rule; 7] = [
         ],
         except: &["runtime/node/src/engine.rs"],
         words: &["process"],
-        why: "the page starts no process: only the engine's driver does, to read a document",
+        why: "the page starts no process: only the drivers of engines and of tools do",
     },
     Rule {
         folders: BELOW_BINS,

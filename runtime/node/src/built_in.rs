@@ -58,6 +58,7 @@ pub(crate) fn outgoing(home: &Path) -> PathBuf {
 /// The actors for a user's chats and files.
 pub(crate) fn for_user(page: &WebPage) -> Vec<Registration> {
     let mut all = vec![Transfers::registration()];
+    all.extend(page.turns().registrations());
     if let Some(kept) = page.conversations().cloned() {
         all.extend([Chats::registration(), Chats::announcement()]);
         all.push(Registration::driver(STORE, move || {

@@ -72,6 +72,8 @@ pub struct Options {
     pub maintenance: Option<Arc<dyn driver_api::Maintenance>>,
     /// The folder for files that members send. Without one it is `received` in the home.
     pub received: Option<PathBuf>,
+    /// The tools that its user can turn on in a chat.
+    pub tools: driver_tools::Settings,
 }
 
 /// What a node is told at its start.

@@ -30,6 +30,19 @@ pub(crate) struct Apps {
 }
 
 impl Embedding {
+    /// Adds the actors behind the chat page, if a port serves it and the program leaves them room.
+    pub(crate) fn add_turns(&mut self, page: &driver_page::WebPage) {
+        let all = self
+            .actors
+            .iter()
+            .cloned()
+            .chain(page.turns().registrations());
+        let all = Vec::from_iter(all);
+        if self.api.or(self.console).is_some() && Registry::new(all.clone()).is_ok() {
+            self.actors = all;
+        }
+    }
+
     /// `tickets` are those of this start, and `rosters` all of the node's.
     pub(crate) fn apps(
         self,

@@ -52,12 +52,13 @@ impl Events {
 
     /// The next event; nothing once the node has stopped. It can be cancelled safely.
     pub async fn next(&mut self) -> Option<Event> {
-        if let Some(notice) = self.present.next() {
+        if let Some(notice) = self.present.find(|it| !is_internal(it)) {
             return Some(event_of(notice));
         }
         loop {
             tokio::select! {
                 notice = self.notices.recv() => return match notice {
+                    Ok(notice) if is_internal(&notice) => continue,
                     Ok(notice) => Some(event_of(notice)),
                     Err(RecvError::Closed) => None,
                     Err(RecvError::Lagged(_)) => {
@@ -76,6 +77,18 @@ impl Events {
             }
         }
     }
+}
+
+/// Whether it is about the actors behind the chat page, which the program has not registered.
+fn is_internal(notice: &Notice) -> bool {
+    let Notice::Actor(actor::Event::Up(id) | actor::Event::Down(id, _)) = notice else {
+        return false;
+    };
+    [
+        turns::TURNS.at(id.node).id(),
+        turns::DRIVER.at(id.node).id(),
+    ]
+    .contains(id)
 }
 
 fn event_of(notice: Notice) -> Event {

@@ -49,6 +49,7 @@ pub use driver_store::lending::{
     USAGE_DAYS, UsageRow, date_of, read_rules, read_usage, write_rules,
 };
 pub use driver_store::served::remove as unserve;
+pub use driver_tools::Server as McpServer;
 pub use driver_upstream::Upstream;
 pub use engine::{engine_main, run_engine_if_asked};
 pub use events::{Event, Events};

@@ -277,7 +277,7 @@ impl Node {
             engine_command: config.engine_command.clone(),
         };
         let http = http_config(&config, (me, boot), (&ready, &rules), access)?;
-        let page = driver_page::WebPage::new(&http);
+        let page = driver_page::WebPage::new(&http, options.tools.clone());
         let front = purpose.front(http, embedding.as_ref())?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
@@ -313,6 +313,7 @@ impl Node {
         let apps = match embedding {
             Some(mut it) => {
                 it.actors.extend(it.files.take().map(files));
+                it.add_turns(&page);
                 Some(it.apps(own, &config.join, &networks.seeds()?)?)
             }
             None if purpose == Purpose::Clients => {
@@ -323,6 +324,8 @@ impl Node {
             }
             None => None,
         };
+        apps.iter()
+            .for_each(|it| page.turns().attach(it.messenger.clone()));
         let services = Arc::new(NodeServices {
             apps,
             shares,

@@ -5,6 +5,7 @@ mod chat_files;
 mod chat_links;
 mod chats;
 mod transfers;
+mod turns;
 
 use crate::{Mesh, secs};
 use actor::{Actor, ActorRef, Context, Name, Outcome, Reply, Sender};

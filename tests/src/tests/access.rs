@@ -23,7 +23,7 @@ fn ids(home: impl AsRef<Path>) -> Vec<String> {
         .collect()
 }
 
-fn phone(node: &Node) -> Client {
+pub(super) fn phone(node: &Node) -> Client {
     let offered = Client::page(node).send("POST", "/api/phone", "{}").json();
     let (address, code) = Client::of_link(offered["links"][0].as_str().unwrap());
     let login = post(address, "/api/login", &json!({ "link": code }).to_string());

@@ -1,27 +1,32 @@
 //! `mesh-node run`: gets a model, serves it, and opens a chat in the terminal.
 
+use super::chat::Chat;
 use super::client;
 use super::pull::{Form, pull, unknown};
 use super::session::Session;
 use super::status::snapshot_of;
+use crate::cli::ChatOptions;
 use crate::file::{self, File};
 use crate::library::endpoint;
 use crate::print;
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use hub::HubName;
 use messages::model_name::{is_spelling_of, with_id};
 use messages::observer::ModelState;
 use messages::router::Auto;
 use node::control::Request;
-use reqwest::blocking::Client;
-use serde_json::{Value, json};
-use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::Duration;
 
-pub(super) fn run(home: &Path, named: &str, words: &[String], as_json: bool) -> Result<ExitCode> {
+pub(super) fn run(
+    home: &Path,
+    named: &str,
+    (words, options): (&[String], ChatOptions),
+    as_json: bool,
+) -> Result<ExitCode> {
     ensure!(
         !as_json,
         "`run` opens a chat and cannot print JSON. Use the API instead."
@@ -43,7 +48,7 @@ pub(super) fn run(home: &Path, named: &str, words: &[String], as_json: bool) -> 
         None if is_served => named.to_owned(),
         None => of_member(home, named)?,
     };
-    Chat::new(home, name)?.run(question)?;
+    Chat::new(home, name, options)?.run(question)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -56,6 +61,12 @@ fn question(words: &[String]) -> Result<Option<String>> {
     let mut piped = Vec::new();
     io::stdin().take(PROMPT_MAX).read_to_end(&mut piped)?;
     let piped = String::from_utf8_lossy(&piped);
+    if !text.is_empty() && piped.len() > DOCUMENT_BYTES_MIN {
+        let inner = piped.replace("</document>", "</ document>");
+        return Ok(Some(format!(
+            "{text}\n\n<document name=\"input\">\n{inner}\n</document>"
+        )));
+    }
     if !text.is_empty() && !piped.trim().is_empty() {
         text.push_str("\n\n");
     }
@@ -169,161 +180,6 @@ pub(super) fn api_of(home: &Path) -> Result<(String, Option<String>)> {
     Ok((format!("http://{}", reachable(&about.api)), config.api_key))
 }
 
-/// A conversation in the terminal.
-struct Chat {
-    client: Client,
-    url: String,
-    key: Option<String>,
-    model: String,
-}
-
-impl Chat {
-    fn new(home: &Path, model: String) -> Result<Self> {
-        let (url, key) = api_of(home)?;
-        node::install_tls();
-        Ok(Self {
-            // An answer may take as long as it moves, and the first word of a long one takes time.
-            client: Client::builder().timeout(None).no_proxy().build()?,
-            url: format!("{url}/api/chat"),
-            key,
-            model,
-        })
-    }
-
-    /// Asks one question, or talks until the user ends it.
-    fn run(&self, question: Option<String>) -> Result<()> {
-        let mut messages = Vec::new();
-        let input = io::stdin();
-        match question {
-            Some(text) if text.trim().is_empty() => return Ok(()),
-            Some(text) => return self.ask(&mut messages, text),
-            None => {}
-        }
-        print::note(&format!(
-            "Chatting with {}. Enter /help for help, or an empty line to quit.",
-            self.model
-        ));
-        loop {
-            let _ = write!(io::stderr(), ">>> ");
-            let mut line = String::new();
-            let count = input.lock().read_line(&mut line)?;
-            match line.trim() {
-                "" | "/bye" | "/exit" => {
-                    if count == 0 {
-                        print::note("");
-                    }
-                    return Ok(());
-                }
-                "/clear" => {
-                    messages.clear();
-                    print::note("Started a new chat.");
-                }
-                "/help" | "/?" => print::note(HELP),
-                // A path or a sentence that begins with a slash is a message.
-                word if is_command(word) => {
-                    print::note(&format!(
-                        "There is no command {word}. Enter /help for a list."
-                    ));
-                }
-                text => {
-                    // The conversation goes on after an error.
-                    if let Err(error) = self.ask(&mut messages, text.to_owned()) {
-                        messages.pop();
-                        print::error(&print::sentence(&error));
-                    }
-                }
-            }
-        }
-    }
-
-    /// Asks, writes the answer as it comes, and keeps it.
-    fn ask(&self, messages: &mut Vec<Value>, text: String) -> Result<()> {
-        messages.push(json!({ "role": "user", "content": text }));
-        let body = json!({ "model": self.model, "messages": messages, "stream": true });
-        let request = self.client.post(&self.url).body(body.to_string());
-        let request = match &self.key {
-            Some(key) => request.bearer_auth(key),
-            None => request,
-        };
-        let answer = request.send().context("mesh-node is not responding")?;
-        let (mut said, mut is_thinking) = (String::new(), false);
-        let mut status = StatusLine::default();
-        for line in BufReader::new(answer).lines() {
-            let line: Value =
-                serde_json::from_str(&line?).context("Could not read the answer from mesh-node")?;
-            if let Some(why) = line["error"]
-                .as_str()
-                .or_else(|| line["error"]["message"].as_str())
-            {
-                bail!("{why}");
-            }
-            let message = &line["message"];
-            let thought = message["thinking"].as_str().unwrap_or_default();
-            let content = message["content"].as_str().unwrap_or_default();
-            if let Some(text) = line["mesh"]["status"].as_str() {
-                // A status in the middle of an answer would overwrite its last line.
-                if said.is_empty() && !is_thinking {
-                    status.show(text);
-                }
-            } else if !thought.is_empty() || !content.is_empty() || line["done"] == true {
-                status.show("");
-            }
-            if !thought.is_empty() {
-                is_thinking = true;
-                print_reasoning(thought);
-            }
-            if !content.is_empty() {
-                if std::mem::take(&mut is_thinking) {
-                    print_reasoning("\n\n");
-                }
-                print::piece(content);
-                said.push_str(content);
-            }
-        }
-        print::piece("\n");
-        messages.push(json!({ "role": "assistant", "content": said }));
-        Ok(())
-    }
-}
-
-/// A line of the terminal that is rewritten in place, and erased in the end.
-#[derive(Default)]
-struct StatusLine {
-    is_shown: bool,
-}
-
-impl StatusLine {
-    fn show(&mut self, text: &str) {
-        let was_shown = std::mem::replace(&mut self.is_shown, !text.is_empty());
-        if (was_shown || self.is_shown) && io::stderr().is_terminal() {
-            let _ = write!(io::stderr(), "\r\u{1b}[K{text}");
-        }
-    }
-}
-
-impl Drop for StatusLine {
-    fn drop(&mut self) {
-        self.show("");
-    }
-}
-
-fn is_command(line: &str) -> bool {
-    let word = line.strip_prefix('/');
-    word.is_some_and(|word| !word.is_empty() && word.chars().all(char::is_alphabetic))
-}
-
-const HELP: &str = "/clear  Start a new chat\n/help   Show this list\n\
-                    /bye    Quit. An empty line and Ctrl-D quit too";
-
-/// What a model thinks before it answers: for people who watch, and not for scripts.
-fn print_reasoning(text: &str) {
-    if io::stderr().is_terminal() {
-        let plain = |c: char| !c.is_control() || c == '\n';
-        let text: String = text.chars().filter(|c| plain(*c)).collect();
-        let _ = write!(io::stderr(), "\u{1b}[2m{text}\u{1b}[0m");
-    }
-}
-
 /// Where this computer reaches an API that listens everywhere.
 fn reachable(api: &str) -> String {
     let port = api.rsplit(':').next().unwrap_or_default();
@@ -342,3 +198,5 @@ const PATIENCE_LOOKS: u32 = 15;
 const MEMBER_LOOKS: u32 = 25;
 /// Bytes of a text that is piped in: more than any model reads.
 const PROMPT_MAX: u64 = 4 << 20;
+/// A longer text may not fit a small context, so it goes as a document, which the node can search.
+const DOCUMENT_BYTES_MIN: usize = 4 << 10;

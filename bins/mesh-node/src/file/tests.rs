@@ -131,7 +131,7 @@ fn unknown_keys_are_named_and_the_template_has_none() {
     let text: Vec<&str> = lines.map(|line| line.trim_start_matches("# ")).collect();
     let (file, unknown) = File::parse(&text.join("\n")).unwrap();
     assert_eq!(unknown, Vec::<String>::new());
-    assert_eq!((file.listen.len(), KEYS.len()), (2, 22), "{KEYS:?}");
+    assert_eq!((file.listen.len(), KEYS.len()), (2, 23), "{KEYS:?}");
     assert_eq!(file.engine().unwrap(), Some(EngineKind::Llama));
 }
 

@@ -34,6 +34,10 @@ enum Kind {
     Llama,
     /// A table for each model.
     Models,
+    /// A table for each MCP server.
+    Servers,
+    /// A table of texts.
+    Pairs,
 }
 
 const U16: Kind = Kind::Count(u16::MAX as u64);
@@ -42,7 +46,7 @@ const U32: Kind = Kind::Count(u32::MAX as u64);
 /// A key, what it takes, and an example.
 type Key = (&'static str, Kind, &'static str);
 
-const KEYS: [Key; 22] = [
+const KEYS: [Key; 23] = [
     ("name", Kind::Text, r#""desktop""#),
     ("person", Kind::Text, r#""anna""#),
     (
@@ -68,7 +72,20 @@ const KEYS: [Key; 22] = [
     ("log", Kind::Word(&["pretty", "json"]), r#""pretty""#),
     ("otlp", Kind::Collector, r#""http://127.0.0.1:4318""#),
     ("sandbox", Kind::Flag, "true"),
+    (
+        "mcp",
+        Kind::Servers,
+        r#"{ NAME = { command = "uvx", args = ["PACKAGE"] } }"#,
+    ),
     ("llama", Kind::Llama, "{ threads = 6 }"),
+];
+
+const SERVER_KEYS: [Key; 5] = [
+    ("command", Kind::Text, r#""uvx""#),
+    ("args", Kind::Texts, r#"["PACKAGE"]"#),
+    ("env", Kind::Pairs, r#"{ API_KEY = "…" }"#),
+    ("url", Kind::Text, r#""http://127.0.0.1:8000/mcp""#),
+    ("headers", Kind::Pairs, r#"{ Authorization = "Bearer …" }"#),
 ];
 
 const LLAMA_KEYS: [Key; 16] = [
@@ -93,6 +110,21 @@ const LLAMA_KEYS: [Key; 16] = [
 /// The known keys of a file, with values that its types deserialize.
 pub(super) fn typed(file: &dyn TableLike) -> Result<Table, Fault> {
     table(file, &KEYS)
+}
+
+/// The keys of MCP servers that mean nothing.
+pub(super) fn unknown_of_servers(file: &Table) -> Vec<String> {
+    let servers = file
+        .get("mcp")
+        .and_then(Value::as_table)
+        .into_iter()
+        .flatten();
+    let keys = servers.flat_map(|(name, it)| {
+        let keys = it.as_table().into_iter().flat_map(Table::keys);
+        let unknown = keys.filter(|key| SERVER_KEYS.iter().all(|it| it.0 != *key));
+        unknown.map(move |key| format!("mcp.{name}.{key}"))
+    });
+    keys.collect()
 }
 
 /// A right line for a key.
@@ -128,19 +160,15 @@ impl Kind {
             |read: Result<std::net::SocketAddr, String>| Some(read.ok()?.to_string().into());
         Ok(match (self, scalar.as_deref(), item.as_table_like()) {
             (Self::Llama, _, Some(given)) => Some(table(given, &LLAMA_KEYS)?.into()),
-            (Self::Models, _, Some(models)) => {
-                let mut typed = Table::new();
-                for (name, model) in models.iter() {
-                    let Some(settings) = Self::Llama.read(model)? else {
-                        return Ok(None);
-                    };
-                    typed.insert(name.to_owned(), settings);
-                }
-                Some(typed.into())
-            }
+            (Self::Models, _, Some(all)) => each(all, |it| Self::Llama.read(it))?,
+            (Self::Pairs, _, Some(all)) => each(all, |it| Self::Text.read(it))?,
+            (Self::Servers, _, Some(all)) => each(all, |it| {
+                let server = it.as_table_like().map(|it| table(it, &SERVER_KEYS));
+                Ok(server.transpose()?.map(Value::from))
+            })?,
             (Self::Texts, ..) => list(item, |text| Some(text.into())),
             (Self::Addresses, ..) => list(item, |text| address(units::address(text))),
-            (Self::Llama | Self::Models, ..) | (_, None, _) => None,
+            (Self::Llama | Self::Models | Self::Servers | Self::Pairs, ..) | (_, None, _) => None,
             (Self::Text, Some(text), _) => Some(text.into()),
             (Self::Word(words), Some(text), _) => {
                 let mut words = words.iter().copied();
@@ -180,9 +208,24 @@ impl Kind {
             Self::Collector => "the address of a collector",
             Self::Llama => "a table of settings",
             Self::Models => "a table with the settings of each model",
+            Self::Servers => "a table with the settings of each server",
+            Self::Pairs => "a table of texts",
         }
         .to_owned()
     }
+}
+
+/// A table whose keys are the user's own.
+fn each(
+    given: &dyn TableLike,
+    read: impl Fn(&Item) -> Result<Option<Value>, Fault>,
+) -> Result<Option<Value>, Fault> {
+    let entries = given
+        .iter()
+        .map(|(name, it)| Ok(read(it)?.map(|it| (name.to_owned(), it))));
+    Ok(entries
+        .collect::<Result<Option<Table>, Fault>>()?
+        .map(Value::from))
 }
 
 /// A value as its author would have written it in quotes.

@@ -9,6 +9,7 @@ use crate::{Chat, Error, FileName, Folder, Full, MessageId, Result, Store};
 use chats::ChatId;
 use chats::store::{IDS_MAX, Stamp};
 use messages::{Name, NodeId, Speaker, Turn, Wall};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// A change of one chat.
@@ -45,6 +46,10 @@ pub struct Messages {
     pub base: Base,
     /// Each follows the one before it.
     pub turns: Vec<Turn>,
+    /// Their notes, in the same order. The list may be shorter.
+    pub notes: Vec<Value>,
+    /// New settings, unless they are null.
+    pub settings: Value,
     /// A new system prompt.
     pub system: Option<String>,
     /// For a new chat: the named key in whose share it counts.
@@ -144,7 +149,10 @@ impl<F: Folder> Store<F> {
         if let Some(system) = new.system {
             chat.set_system(system, stamp);
         }
-        let mut ids = Vec::new();
+        if !new.settings.is_null() && new.settings != chat.head.settings {
+            chat.set_settings(new.settings, stamp.filter(|_| new.turns.is_empty()));
+        }
+        let (mut ids, mut notes) = (Vec::new(), new.notes.into_iter());
         for Turn { role, content, by } in new.turns {
             let role = if role == Speaker::User {
                 Role::User
@@ -157,6 +165,7 @@ impl<F: Folder> Store<F> {
                     role,
                     content,
                     by,
+                    notes: notes.next().unwrap_or_default(),
                     stamp,
                 },
             ));

@@ -6,6 +6,7 @@ use chats::store::{Clock, Content, Deleted, Digest, IDS_MAX, Label, Stamp, Summa
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use messages::{Hasher, Speaker, Turn, Wall};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::iter::successors;
 
@@ -47,7 +48,7 @@ impl TryFrom<String> for MessageId {
 pub(crate) enum Role {
     User,
     Assistant,
-    /// A system prompt. It has no parent and no children.
+    /// A system prompt, or the trace of new settings. It has no parent and no children.
     System,
 }
 
@@ -57,6 +58,8 @@ pub(crate) struct Body {
     pub(crate) role: Role,
     pub(crate) content: String,
     pub(crate) by: String,
+    /// What else is known of an answer. It is no part of the id: version 0.4 passes none on.
+    pub(crate) notes: Value,
     /// Earlier releases stamped no message.
     pub(crate) stamp: Option<Stamp>,
 }
@@ -99,6 +102,8 @@ pub struct Chat {
     pub(crate) pictures: BTreeMap<u64, Vec<usize>>,
     /// Messages that damage has given another id, each with the one in its line.
     pub(crate) damaged: BTreeMap<MessageId, MessageId>,
+    /// The places of messages whose new notes are not in the file yet.
+    pub(crate) revised: Vec<usize>,
 }
 
 pub(crate) fn short(digest: messages::Digest) -> Digest {
@@ -110,7 +115,7 @@ impl Chat {
         self.places.get(&id?).copied()
     }
 
-    /// Adds a message, unless it is there already.
+    /// Adds a message. One that is there already only gets the new notes.
     pub(crate) fn add(&mut self, parent: Option<MessageId>, body: Body) -> MessageId {
         let parent = self
             .place(parent)
@@ -124,7 +129,14 @@ impl Chat {
         ];
         let digest = messages::Digest::of("mesh-node message", &parts);
         let (id, at) = (MessageId(short(digest)), self.messages.len());
-        if *self.places.entry(id).or_insert(at) == at {
+        let place = *self.places.entry(id).or_insert(at);
+        if place < at {
+            let known = &mut self.messages[place].body.notes;
+            if !body.notes.is_null() && *known != body.notes {
+                *known = body.notes;
+                self.revised.push(place);
+            }
+        } else {
             for rest in body.content.split("![picture](").skip(1) {
                 if let Some(key) = rest.split_once(')').and_then(|(key, _)| hex_id(key)) {
                     self.pictures.entry(key).or_default().push(at);
@@ -150,9 +162,26 @@ impl Chat {
             role: Role::System,
             content,
             by: String::new(),
+            notes: Value::Null,
             stamp,
         };
         self.head.prompt = (!body.content.is_empty()).then(|| self.add(None, body));
+    }
+
+    /// Linked computers compare messages, so a change that comes without one gets a hidden message
+    /// with this stamp. Otherwise their copies would keep the old choice of where the chat runs.
+    pub(crate) fn set_settings(&mut self, settings: Value, stamp: Option<Stamp>) {
+        if let Some(Stamp { at, .. }) = stamp {
+            let body = Body {
+                role: Role::System,
+                content: String::new(),
+                by: at.to_string(),
+                notes: Value::Null,
+                stamp,
+            };
+            self.add(None, body);
+        }
+        self.head.settings = settings;
     }
 
     fn checksum(&self, count: usize) -> u64 {
@@ -192,6 +221,22 @@ impl Chat {
             .into_iter()
             .map(|at| self.messages[at].id)
             .collect()
+    }
+
+    /// The branch that ends at this message, from its beginning. It is empty without one.
+    #[must_use]
+    pub fn branch(&self, end: Option<MessageId>) -> Vec<(MessageId, Turn)> {
+        let all = self.lineage(end).map(|at| &self.messages[at]);
+        let mut all = Vec::from_iter(all.map(|it| (it.id, it.body.turn())));
+        all.reverse();
+        all
+    }
+
+    /// The notes of a message, if it has any.
+    #[must_use]
+    pub fn notes(&self, id: MessageId) -> Option<&Value> {
+        let notes = &self.messages[self.place(Some(id))?].body.notes;
+        (!notes.is_null()).then_some(notes)
     }
 
     /// The messages of the other branches, each with its id and its parent's.
@@ -351,6 +396,7 @@ impl Chat {
             };
         if theirs.updated < own.updated && !(is_successor && is_new(theirs.prompt)) {
             self.head.prompt = own.prompt;
+            self.head.settings.clone_from(&own.settings);
         }
         if !takes_tip {
             self.head.tip = own.tip;

@@ -7,6 +7,7 @@ use crate::chat::{Body, Chat, Message, MessageId, Role};
 use chats::store::{Digest, Label, Stamp};
 use messages::{Name, Wall};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -41,6 +42,9 @@ pub struct Head {
     /// The id of the chat from which it was copied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub branch_of: Option<String>,
+    /// Its model, and how that is asked.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub settings: Value,
 }
 
 impl Head {
@@ -56,6 +60,8 @@ struct Line<'a> {
     content: Cow<'a, str>,
     #[serde(default)]
     by: Cow<'a, str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    notes: Option<Cow<'a, Value>>,
     id: Option<MessageId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     parent: Option<MessageId>,
@@ -77,6 +83,7 @@ impl Chat {
         let mut chat = Self::default();
         let (read, _) = chat.read(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text));
         chat.update_title();
+        chat.revised.clear();
         (read > 0).then_some(chat)
     }
 
@@ -115,6 +122,7 @@ impl Chat {
             role,
             content,
             by,
+            notes,
             id,
             parent,
             stamp,
@@ -131,6 +139,7 @@ impl Chat {
                 role,
                 content: content.into(),
                 by: by.into(),
+                notes: notes.unwrap_or_default().into_owned(),
                 stamp,
             },
         );
@@ -147,6 +156,10 @@ impl Chat {
         let system = std::mem::take(&mut head.system);
         head.tip = self.or_current(head.tip);
         head.prompt.take_if(|id| self.place(Some(*id)).is_none());
+        // Version 0.4 drops the settings, and one of them says who may see the chat.
+        if head.settings.is_null() {
+            head.settings = self.head.settings.take();
+        }
         self.head = head;
         if !system.is_empty() {
             self.set_system(system, None);
@@ -167,12 +180,14 @@ impl Chat {
                 role,
                 content,
                 by,
+                notes,
                 stamp,
             } = &message.body;
             let line = Line {
                 role: *role,
                 content: content.into(),
                 by: by.into(),
+                notes: (!notes.is_null()).then_some(Cow::Borrowed(notes)),
                 id: Some(message.id),
                 parent: self.parent_of(message),
                 stamp: *stamp,

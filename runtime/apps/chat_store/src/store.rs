@@ -136,7 +136,12 @@ impl<F: Folder> Store<F> {
         purpose: Purpose,
     ) -> Result<()> {
         chat.update_title();
-        let (mut text, before) = (chat.encode(&chat.messages[known..]), self.stat(name));
+        let revised = std::mem::take(&mut chat.revised).into_iter();
+        let revised = revised
+            .filter(|at| *at < known)
+            .map(|at| &chat.messages[at]);
+        let mut text = chat.encode(revised.chain(&chat.messages[known..]));
+        let before = self.stat(name);
         if before.is_some() {
             text.insert(0, b'\n');
         }

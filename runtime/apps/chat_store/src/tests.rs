@@ -452,3 +452,32 @@ fn a_file_has_grown_however_many_messages_one_write_adds() {
     change(&mut home, own(), add(Base::Root, &["same"; 400])).unwrap();
     assert!(summary(&mut home).history.contains(&(before, 2)));
 }
+
+#[test]
+fn notes_and_settings_travel_and_outlast_a_copy_by_version_0_4() {
+    let (mut own_home, mut linked, mut released) =
+        (Home::default(), Home::default(), Home::default());
+    for ending in ["stopped", "complete"] {
+        let new = Messages {
+            turns: turns(&["One", "Two"]),
+            notes: vec![serde_json::Value::Null, ending.into()],
+            settings: "mine".into(),
+            ..Messages::default()
+        };
+        change(&mut own_home, own(), Change::Messages(new.into())).unwrap();
+    }
+    merge(&mut own_home, &mut linked, false);
+    change(
+        &mut released,
+        own(),
+        add(Base::Root, &["One", "Two", "Three"]),
+    )
+    .unwrap();
+    merge(&mut released, &mut own_home, true);
+    for (home, length) in [(&own_home, 3), (&linked, 2)] {
+        let chat = chat(home);
+        assert_eq!((chat.turns().len(), chat.others().len()), (length, 0));
+        assert_eq!(chat.notes(chat.ids()[1]), Some(&"complete".into()));
+        assert_eq!(chat.head.settings, "mine");
+    }
+}

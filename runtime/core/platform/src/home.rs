@@ -42,6 +42,8 @@ entries! {
     USAGE = "usage", Data;
     /// Chats and their pictures.
     CONVERSATIONS = "conversations", Data;
+    /// What its user tells the model in every chat.
+    INSTRUCTIONS = "instructions.txt", Data;
     /// When each member was last connected.
     SEEN = "seen.json", Data;
     /// The models that were loaded while the node ran.
@@ -60,6 +62,10 @@ entries! {
     RECEIVED = "received", Separate;
     /// Chats of the user's other computers, while they arrive or are open.
     INCOMING = "incoming", Cache;
+    /// The answers of chats, while they are being written.
+    DRAFTS = "drafts", Cache;
+    /// The tool calls that its user always approves. A backup would bring forgotten ones back.
+    APPROVED = "approved.json", Cache;
     /// Files that the page has uploaded, until they are sent.
     OUTGOING = "outgoing", Cache;
     /// Parts of members' models.

@@ -11,7 +11,7 @@ mod pictures;
 mod renaming;
 mod routes;
 
-pub(crate) use routes::{list_route, routes};
+pub(crate) use routes::{Client, failed, list_route, routes};
 
 use chat_store::{Area, Change, Chat, FileName, Folder, Head, OWNER, Saved, Stat, Store, hex_id};
 use chats::store::{Done, Fault, Operation, Stamp};
@@ -80,6 +80,9 @@ pub struct Entry {
     /// Whether it is the owner's, and so can move.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     own: bool,
+    /// The turn that is answering it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    turn: Option<String>,
 }
 
 impl From<Entry> for Conversation {
@@ -192,6 +195,7 @@ impl Conversations {
                 branch_of: head.branch_of,
                 computer: None,
                 own: name.browser == owner,
+                turn: None,
             })
         };
         Ok(names.into_iter().filter_map(entry).collect())
@@ -245,7 +249,7 @@ impl Conversations {
     }
 
     /// Which conversation an id means. One without a file here can only be the owner's.
-    fn find(&self, whose: Whose<'_>, id: &str) -> Result<FileName> {
+    pub(crate) fn find(&self, whose: Whose<'_>, id: &str) -> Result<FileName> {
         let own = FileName::own(ChatId(hex_id(id).ok_or(ChatError::ABSENT)?));
         Ok(match whose {
             Whose::Browser(secret) => FileName {

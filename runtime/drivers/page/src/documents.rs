@@ -12,8 +12,8 @@ use serde_json::json;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
-/// Some 60,000 tokens: few models that people run have room for more.
-const TEXT_BYTES_MAX: usize = 240 * 1024;
+/// Some 1,500 pages, which a chat searches. It fits one frame from the process that reads them.
+pub(crate) const TEXT_BYTES_MAX: usize = 3 << 20;
 
 pub(crate) async fn read(
     State(at): State<Listener>,

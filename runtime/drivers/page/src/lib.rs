@@ -3,6 +3,7 @@
 //! These are routes of the server in `driver-api`, which checks each client before they run.
 
 mod bench;
+mod chat_options;
 mod commands;
 mod computers;
 mod conversations;
@@ -14,6 +15,7 @@ mod pages;
 mod records;
 mod routes;
 mod status;
+mod turns;
 mod uploads;
 
 #[cfg(test)]
@@ -26,6 +28,7 @@ pub use records::{
     policy_name, prompt_id, prompt_json, prompts_json, settings_json,
 };
 pub use status::{activity_json, status_json};
+pub use turns::Turns;
 pub use uploads::UNFINISHED_UPLOAD;
 
 use axum::Extension;
@@ -38,16 +41,25 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct WebPage {
     conversations: Option<Arc<Conversations>>,
+    turns: Arc<Turns>,
 }
 
 impl WebPage {
-    /// The page of a server with this configuration.
+    /// The page of a server with this configuration, whose chats may use these tools.
     #[must_use]
-    pub fn new(config: &HttpConfig) -> Self {
+    pub fn new(config: &HttpConfig, tools: driver_tools::Settings) -> Self {
         let open = |folder| Arc::new(Conversations::new(folder, Arc::clone(&config.node)));
+        let conversations = config.conversations.clone().map(open);
         Self {
-            conversations: config.conversations.clone().map(open),
+            turns: Arc::new(Turns::new(config, conversations.clone(), tools)),
+            conversations,
         }
+    }
+
+    /// The running answers.
+    #[must_use]
+    pub const fn turns(&self) -> &Arc<Turns> {
+        &self.turns
     }
 
     /// The stored chats, if any are kept.

@@ -48,7 +48,7 @@ pub(crate) async fn session(State(at): State<Listener>, parts: Parts) -> Respons
     }))
 }
 
-async fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
+pub(crate) async fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
     // A forwarded port looks like a local browser, so the API key is not enough.
     let is_in = at.side == Side::Console && *Caller::of(&parts.extensions) == Caller::Browser;
     if is_in && guard::is_own_browser(parts).await {

@@ -21,8 +21,13 @@ const BOTH: &[File] = files![
     "api.js",
     "dom.js",
     "attachments.js",
-    "fit.js",
     "chat.js",
+    "chat-answer.js",
+    "chat-export.js",
+    "chat-settings.js",
+    "chat-tools.js",
+    "chat-turn.js",
+    "typeset.js",
     "chat-list.js",
     "chat-tree.js",
     "access.js",
@@ -55,6 +60,20 @@ const VIEWS: &[File] = files![
 /// Each page with the script that it begins with.
 const CHAT: &[File] = files!["chat.html", "chat-page.js"];
 const CONSOLE: &[File] = files!["console.html", "console-page.js"];
+/// Libraries that a page loads when an answer first has maths or code. `tools/npm/vendor.sh` copies
+/// them from their packages.
+const LIBRARIES: &[File] = &[
+    ("highlight.js", include_str!("../vendor/highlight.min.js")),
+    ("temml.css", include_str!("../vendor/Temml-Local.css")),
+    (
+        "temml.js",
+        concat!(
+            include_str!("../vendor/temml.min.js"),
+            ";export default temml;"
+        ),
+    ),
+];
+const MATHS_FONT: &[u8] = include_bytes!("../vendor/Temml.woff2");
 
 /// The page of a listener. Nothing in it is a secret: the API refuses a client without the key.
 pub(crate) fn routes(side: Side) -> Router<Listener> {
@@ -69,10 +88,13 @@ pub(crate) fn routes(side: Side) -> Router<Listener> {
     let files = BOTH
         .iter()
         .chain(views)
+        .chain(LIBRARIES)
         .copied()
         .chain([("page.js", own[1].1)]);
+    let font = async || (HEADERS, [(header::CONTENT_TYPE, "font/woff2")], MATHS_FONT);
+    let routes = Router::new().route(&format!("/{folder}/Temml.woff2"), get(font));
     files.fold(
-        serve(Router::new(), path, HTML, own[0].1),
+        serve(routes, path, HTML, own[0].1),
         |routes, (name, text)| {
             let content_type = if name.ends_with(".css") { CSS } else { SCRIPT };
             serve(routes, &format!("/{folder}/{name}"), content_type, text)
@@ -98,8 +120,8 @@ const HEADERS: [(HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
-         connect-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'; \
-         require-trusted-types-for 'script'",
+         font-src 'self'; connect-src 'self'; form-action 'none'; base-uri 'none'; \
+         frame-ancestors 'none'; require-trusted-types-for 'script'",
     ),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::REFERRER_POLICY, "no-referrer"),

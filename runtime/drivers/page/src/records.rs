@@ -103,12 +103,20 @@ pub(crate) async fn prompts_of_all_networks(
         return Ok(ok(&json!({ "prompts": [] })));
     }
     let mut all = Vec::new();
-    for (network, _) in driver_api::server::snapshot(&at.gate).await?.networks() {
-        let gate = Arc::clone(&at.gate);
-        let shared = Records { gate, network }.read(Kind::PROMPT).await?;
+    for shared in of_all_networks(&at.gate, Kind::PROMPT).await? {
         all.extend(prompts(&shared).iter().map(|row| prompt_json(&shared, row)));
     }
     Ok(ok(&json!({ "prompts": all })))
+}
+
+/// The records of a kind in each of the node's networks.
+pub(crate) async fn of_all_networks(gate: &Arc<Gate>, kind: Kind) -> Result<Vec<Shared>, ApiError> {
+    let mut all = Vec::new();
+    for (network, _) in snapshot(gate).await?.networks() {
+        let gate = Arc::clone(gate);
+        all.push(Records { gate, network }.read(kind).await?);
+    }
+    Ok(all)
 }
 
 async fn add_prompt(

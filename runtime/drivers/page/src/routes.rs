@@ -1,8 +1,8 @@
 //! Which of the page's routes each listener has, and who may use them.
 
 use crate::{
-    bench, commands, computers, conversations, documents, downloads, maintenance, management,
-    pages, records, uploads,
+    bench, chat_options, commands, computers, conversations, documents, downloads, maintenance,
+    management, pages, records, turns, uploads,
 };
 use axum::Router;
 use axum::extract::State;
@@ -33,6 +33,8 @@ fn any_chat() -> Router<Listener> {
         .route("/names/{node}", get(name_of))
         .route("/chat/documents", post(documents::read))
         .route("/chat/pictures", post(documents::convert_picture))
+        .merge(turns::routes())
+        .merge(chat_options::routes())
 }
 
 fn chat() -> Router<Listener> {

@@ -13,7 +13,7 @@ impl Conversations {
         Ok(self.node.chats(request).transpose()?)
     }
 
-    pub(super) fn locate(&self, name: FileName) -> Result<Location> {
+    pub(crate) fn locate(&self, name: FileName) -> Result<Location> {
         if name.is_own()
             && let Some(Answer::Location(location)) = self.ask(Request::Locate(name.id))?
         {
@@ -76,6 +76,13 @@ impl Conversations {
         Status::default()
     }
 
+    /// The other computers of the node's user.
+    pub(crate) fn linked(&self) -> Vec<messages::NodeId> {
+        let all = self.status(Whose::All).computers.into_iter();
+        let linked = all.filter(|(_, reach)| *reach != chats::Reach::Unlinked);
+        linked.map(|(node, _)| node).collect()
+    }
+
     /// The conversations with their folders, the newest first. The owner's include those on linked
     /// computers.
     ///
@@ -97,6 +104,7 @@ impl Conversations {
                 branch_of: row.branch_of.map(|id| id.to_string()),
                 computer: Some(row.place.to_string()),
                 own: true,
+                turn: None,
             }));
         }
         let elsewhere = BTreeSet::from_iter(all.iter().map(|it| it.id.clone()));
@@ -132,7 +140,7 @@ impl Conversations {
     }
 
     /// Adds messages to a conversation. One that is on another computer moves here first.
-    pub(super) fn save(&self, name: FileName, mut new: Messages, now: Wall) -> Result<Saved> {
+    pub(crate) fn save(&self, name: FileName, mut new: Messages, now: Wall) -> Result<Saved> {
         let original = new.branch_of.map(|id| self.locate(FileName { id, ..name }));
         if let Some(Location::Elsewhere { origin }) = original.transpose()? {
             new.origin = origin;
@@ -168,7 +176,7 @@ impl Conversations {
     }
 
     /// Changes a conversation that has a file here and is not deleted.
-    pub(super) fn amend(&self, name: FileName, change: Change) -> Result<()> {
+    pub(crate) fn amend(&self, name: FileName, change: Change) -> Result<()> {
         if self.locate(name)? == Location::Deleted {
             return Err(ChatError::ABSENT);
         }

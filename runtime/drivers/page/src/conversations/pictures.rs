@@ -2,13 +2,13 @@
 //! `![picture](KEY)`.
 
 use super::routes::{Answer, Own, absent};
-use super::{ChatError, Whose};
+use super::{ChatError, Conversations, Whose};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{self, Request, State};
 use axum::http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get};
-use chat_store::{Area, Change, Folder, PICTURE_BYTES_MAX, hex_id};
+use chat_store::{Area, Change, FileName, Folder, PICTURE_BYTES_MAX, hex_id};
 use chats::Location;
 use driver_api::body::{self, Holds};
 use driver_api::server::{Listener, ok};
@@ -19,6 +19,13 @@ pub(super) fn route() -> MethodRouter<Listener> {
     get(read).put(keep)
 }
 
+impl Conversations {
+    pub(crate) fn picture(&self, name: FileName, key: u64) -> super::Result<Vec<u8>> {
+        let read = |area| self.disk.read_all(area, &name.picture(key));
+        Ok(read(Area::Pictures).or_else(|_| read(Area::Incoming))?)
+    }
+}
+
 async fn read(own: Own, named: Named) -> Answer {
     let (id, key) = named.map_err(|_| absent())?.0;
     let key = hex_id(&key).ok_or_else(absent)?;
@@ -27,8 +34,7 @@ async fn read(own: Own, named: Named) -> Answer {
         if kept.locate(name) == Ok(Location::Deleted) {
             return Err(ChatError::ABSENT);
         }
-        let read = |area| kept.disk.read_all(area, &name.picture(key));
-        Ok(read(Area::Pictures).or_else(|_| read(Area::Incoming))?)
+        kept.picture(name, key)
     });
     // Whatever its bytes are, no browser takes them for a page.
     let headers = [

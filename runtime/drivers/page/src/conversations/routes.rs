@@ -1,6 +1,7 @@
 //! The routes below `/chat`.
 
 use super::{ChatError, Conversations, Whose, pictures, renaming};
+use crate::turns::{Settings, Turns};
 use axum::Router;
 use axum::extract::{FromRequestParts, Path, Request, State};
 use axum::http::Uri;
@@ -15,7 +16,7 @@ use lending::Account;
 use messages::{Name, NodeId, Turn};
 use platform::Locked;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
@@ -51,6 +52,10 @@ pub(crate) fn list_route() -> Router<Listener> {
 struct Body {
     messages: Vec<Turn>,
     system: Option<String>,
+    /// Those of the messages, in the same order.
+    #[serde(default)]
+    notes: Vec<Value>,
+    settings: Option<Settings>,
     /// For new messages: the one that they follow.
     parent: Option<MessageId>,
     /// For a whole conversation: the version that its user has edited, or has had answered again.
@@ -63,16 +68,37 @@ struct Body {
 #[derive(Debug)]
 pub(super) struct Own {
     kept: Arc<Conversations>,
+    turns: Arc<Turns>,
     client: Client,
 }
 
 /// Who reads or writes conversations.
 #[derive(Debug)]
-pub(super) struct Client {
+pub(crate) struct Client {
     /// The secret of its browser.
-    pub(super) browser: String,
+    pub(crate) browser: String,
     /// The named key in whose share its conversations count.
-    key: Option<Name>,
+    pub(crate) key: Option<Name>,
+}
+
+impl FromRequestParts<Listener> for Client {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, at: &Listener) -> Result<Self, ApiError> {
+        let browser = parts.headers.get(BROWSER).and_then(|it| it.to_str().ok());
+        let browser = browser.filter(|secret| secret.len() >= SECRET_BYTES_MIN);
+        let is_owner = matches!(at.side, Side::Console | Side::Phone);
+        let browser = if is_owner { Some(OWNER) } else { browser };
+        let Some(browser) = browser.map(str::to_owned) else {
+            let message = format!("{BROWSER} is missing: send 32 or more random characters");
+            return Err(ApiError::new(400, "no_browser", &message));
+        };
+        let key = match parts.extensions.get::<Arrival>().map(|it| &it.account) {
+            Some(Account::Key(name)) => Some(name.clone()),
+            Some(_) | None => None,
+        };
+        Ok(Self { browser, key })
+    }
 }
 
 impl FromRequestParts<Listener> for Own {
@@ -80,28 +106,17 @@ impl FromRequestParts<Listener> for Own {
 
     async fn from_request_parts(parts: &mut Parts, at: &Listener) -> Result<Self, Response> {
         // Guests come once, and would leave their conversations to the owner.
-        let kept = parts
-            .extensions
-            .get::<crate::WebPage>()
-            .and_then(crate::WebPage::conversations);
-        let Some(kept) = kept.filter(|_| at.side != Side::Guests) else {
-            return Err(ok(&json!({ "conversations": null })));
-        };
-        let browser = parts.headers.get(BROWSER).and_then(|it| it.to_str().ok());
-        let browser = browser.filter(|secret| secret.len() >= SECRET_BYTES_MIN);
-        let is_owner = matches!(at.side, Side::Console | Side::Phone);
-        let browser = if is_owner { Some(OWNER) } else { browser };
-        let Some(browser) = browser.map(str::to_owned) else {
-            let message = format!("{BROWSER} is missing: send 32 or more random characters");
-            let error = ApiError::new(400, "no_browser", &message);
-            return Err(error.into_response());
-        };
-        let key = match parts.extensions.get::<Arrival>().map(|it| &it.account) {
-            Some(Account::Key(name)) => Some(name.clone()),
-            Some(_) | None => None,
-        };
-        let (kept, client) = (Arc::clone(kept), Client { browser, key });
-        Ok(Self { kept, client })
+        let page = parts.extensions.get::<crate::WebPage>();
+        let page = page.filter(|_| at.side != Side::Guests);
+        let found = page.and_then(|it| Some((it.conversations()?.clone(), it.turns().clone())));
+        let (kept, turns) = found.ok_or_else(|| ok(&json!({ "conversations": null })))?;
+        let client = Client::from_request_parts(parts, at).await;
+        let client = client.map_err(IntoResponse::into_response)?;
+        Ok(Self {
+            kept,
+            turns,
+            client,
+        })
     }
 }
 
@@ -131,11 +146,13 @@ fn limit_of(uri: &Uri) -> Result<usize, ApiError> {
 /// A limit leaves out older conversations, except those in folders.
 /// `computers` has the owner's linked computers: `id`, `name` and `state`.
 async fn list(own: Own, uri: Uri, State(at): State<Listener>) -> Answer {
-    let mut room = 0..limit_of(&uri)?;
+    let (mut room, mut running) = (0..limit_of(&uri)?, own.turns.of(&own.client.browser));
     let listed = own.wait_for(move |kept, client| {
         let whose = Whose::Browser(&client.browser);
         let mut all = kept.overview(whose)?;
         all.retain(|it| !it.folder.is_empty() || room.next().is_some());
+        all.iter_mut()
+            .for_each(|it| it.turn = running.remove(&it.id));
         Ok((all, kept.status(whose)))
     });
     let ((conversations, status), names) = (listed.await?, at.gate.port.directory().names());
@@ -151,6 +168,8 @@ async fn list(own: Own, uri: Uri, State(at): State<Listener>) -> Answer {
 
 /// A text that changes whenever one of the browser's conversations does.
 async fn revision(own: Own, State(at): State<Listener>) -> Answer {
+    let turns = String::from_iter(own.turns.of(&own.client.browser).into_values());
+    let turns = messages::Digest::of("mesh-node turns", &[turns.as_bytes()]).short();
     let counts = own.wait_for(|kept, client| {
         let here = kept
             .store
@@ -160,7 +179,7 @@ async fn revision(own: Own, State(at): State<Listener>) -> Answer {
     });
     let (boot, (here, linked)) = (at.gate.front.config().boot, counts.await?);
     Ok(ok(
-        &json!({ "revision": format!("{boot}.{here}.{linked}") }),
+        &json!({ "revision": format!("{boot}.{here}.{linked}.{turns:x}") }),
     ))
 }
 
@@ -173,16 +192,23 @@ async fn search(own: Own, uri: Uri, words: Named) -> Answer {
 }
 
 /// `messages` is the current branch, `ids` has their ids, and `others` all other branches.
+/// `notes` has those of the answers, by their ids. `turn` is the one that is running.
 async fn read(own: Own, id: Named) -> Answer {
     let id = known(id)?;
+    let turn = own.turns.of(&own.client.browser).remove(&id);
     let found = own.wait_for(move |kept, client| {
         let chat = kept.open(Whose::Browser(&client.browser), &id)?;
         let others = chat.others().into_iter().map(|(id, parent, it)| {
             let Turn { role, content, by } = it;
             json!({ "id": id, "parent": parent, "role": role, "content": content, "by": by })
         });
+        let notes = chat.texts().map(|(id, _)| id);
+        let notes = notes.filter_map(|id| Some((id.into(), chat.notes(id)?.clone())));
         Ok(ok(&json!({
             "id": id,
+            "turn": turn,
+            "notes": Value::Object(notes.collect()),
+            "settings": chat.head.settings,
             "messages": chat.turns(),
             "system": chat.system(),
             "ids": chat.ids(),
@@ -251,6 +277,8 @@ async fn save(
         let new = Messages {
             base: base(&mut body),
             turns: body.messages,
+            notes: body.notes,
+            settings: json!(body.settings),
             system: body.system,
             key: client.key.clone(),
             branch_of: body.branch_of.and_then(|id| hex_id(&id)).map(ChatId),
@@ -271,7 +299,7 @@ pub(super) fn absent() -> ApiError {
     ApiError::new(404, "not_found", message)
 }
 
-fn failed(error: ChatError) -> ApiError {
+pub(crate) fn failed(error: ChatError) -> ApiError {
     use chat_store::Error as Store;
     let (why, differs) = (error.to_string(), |why| ApiError::new(409, "differs", why));
     match error {

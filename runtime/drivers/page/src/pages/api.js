@@ -45,10 +45,10 @@ export function silence() {
 }
 
 // Asks the node, with the key of a login or the one that its owner has set.
-export async function call(path, { body, ...options } = {}) {
+export async function call(path, { body, more, ...options } = {}) {
   const key = sessionStorage.getItem("key") ?? localStorage.getItem("login") ?? "";
   const isFile = body instanceof Blob || body instanceof FormData;
-  const headers = { "X-Mesh-Browser": browser };
+  const headers = { "X-Mesh-Browser": browser, ...more };
   if (!isFile) headers["Content-Type"] = "application/json";
   // No key has other letters, and no header takes them.
   if (/^[ -~]+$/.test(key)) headers.Authorization = `Bearer ${key}`;
@@ -65,7 +65,7 @@ export async function call(path, { body, ...options } = {}) {
     const given = prompt(`${key && "That key is wrong. "}Enter this computer’s API key:`);
     if (!given) throw new Refusal("Reload this page to enter the API key.", "no_key", 401);
     sessionStorage.setItem("key", given.trim());
-    return call(path, { body, ...options });
+    return call(path, { body, more, ...options });
   }
   const why = error?.message ?? `The computer reported an error (${response.status}).`;
   throw new Refusal(why, error?.code, response.status, error?.reason);
@@ -77,4 +77,20 @@ const WAIT_MS = 120_000;
 export async function ask(path, options = {}) {
   const response = await call(path, { signal: AbortSignal.timeout(WAIT_MS), ...options });
   return response.json().catch(() => Promise.reject(silence()));
+}
+
+// The lines of a response, as many at a time as have arrived.
+export async function* lines(response) {
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (;;) {
+    const { value, done } = await reader.read().catch((error) => {
+      throw error.name === "AbortError" ? error : silence();
+    });
+    if (done) return;
+    const some = value.split("\n");
+    some[0] = rest + some[0];
+    rest = some.pop();
+    yield some;
+  }
 }

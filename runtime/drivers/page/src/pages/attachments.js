@@ -1,9 +1,8 @@
 // The pictures and documents of a message, and speech that becomes its text. Both stand at the end
 // of the message's text, so a kept chat has them in their places.
 
-import { Refusal, ask, call, random } from "./api.js";
+import { Refusal, ask, call, lines, random } from "./api.js";
 import { button, fill, make, sentence } from "./dom.js";
-import { beginning, shareThatFits } from "./fit.js";
 
 // The data URLs of pictures, by their keys.
 export const pictures = new Map();
@@ -22,19 +21,14 @@ export function split(content) {
 export const join = (said, parts) => [said, ...parts].join("\n\n");
 export const keysOf = (content) => split(content).parts.flatMap((it) => it.match(PICTURE)?.[1] ?? []);
 
-// A message's content, as the API takes it. Models expect a question behind what it is about.
-export function forModel(content) {
-  const { said, parts } = split(content);
-  const text = [...parts.filter((part) => !PICTURE.test(part)), said].join("\n\n");
-  const urls = keysOf(content).flatMap((key) => pictures.get(key) ?? []);
-  const shown = urls.map((url) => ({ type: "image_url", image_url: { url } }));
-  return shown.length ? [...shown, { type: "text", text }] : text;
-}
+// A browser takes seconds to lay out a whole book.
+const SHOWN_MAX = 100_000;
 
 export function shown(part) {
   const [, name, text] = part.match(DOCUMENT) ?? [];
   if (text) {
-    const whole = make("div", { class: "raw", text, tabindex: 0 });
+    const rest = text.length > SHOWN_MAX ? `\n… and ${(text.length - SHOWN_MAX).toLocaleString()} more characters` : "";
+    const whole = make("div", { class: "raw", text: text.slice(0, SHOWN_MAX) + rest, tabindex: 0 });
     return make("details", { class: "file" }, [make("summary", { text: name }), whole]);
   }
   const src = pictures.get(part.match(PICTURE)?.[1]);
@@ -79,6 +73,12 @@ function limited(file, most) {
 
 const DICTATION = "Your recording";
 
+function eventOf(line) {
+  if (line.startsWith("data: {")) return JSON.parse(line.slice(6));
+  const [, heard, of] = line.match(/^: heard (\S+) of (\S+) s$/) ?? [];
+  return of ? { heard: Number(heard), of: Number(of) } : [];
+}
+
 // Writes what people say into the message. Names appear once a second person speaks.
 function turnWriter(page) {
   let last = null;
@@ -98,7 +98,7 @@ function turnWriter(page) {
 }
 
 // The files of the message that is being written. `page` has what it needs of the chat: `say`,
-// `write`, `rewrite`, `events`, `base`, `model`, `rest`, `canHear`, `canDiarize` and `changed`.
+// `write`, `rewrite`, `base`, `headers`, `canHear`, `canDiarize` and `changed`.
 export class Tray {
   parts = [];
   // Recordings that wait for a model that hears them.
@@ -163,10 +163,7 @@ export class Tray {
     this.parts = parts;
     this.element.hidden = !parts.length && !this.recordings.length;
     const row = (part, at) => {
-      const remove = () => {
-        this.set(this.parts.toSpliced(at, 1));
-        if (this.isTooLong) this.page.say(""), void this.fits();
-      };
+      const remove = () => this.set(this.parts.toSpliced(at, 1));
       const label = `Remove ${part.match(DOCUMENT)?.[1] ?? "the picture"}`;
       return make("li", {}, [shown(part), button("×", remove, { "aria-label": label })]);
     };
@@ -206,42 +203,6 @@ export class Tray {
     const said = this.notes.join(" ");
     this.page.say(said, this.isFault ? "fault" : "");
     if (!this.reading) [this.notes, this.isFault] = [[], false];
-    if (!this.reading) await this.fits(said);
-  }
-
-  async fits(said = "") {
-    const [parts, model] = [this.parts, this.page.model()];
-    const documents = parts.map((part) => part.match(DOCUMENT)).filter(Boolean);
-    this.isTooLong = false;
-    if (!documents.length || !model.context) return true;
-    if (this.agreed?.parts === parts && this.agreed.name === model.name) return true;
-    const texts = documents.map(([, , text]) => text).join("\n");
-    const share = await shareThatFits(this.page.base(), model, texts, this.page.rest());
-    if (parts !== this.parts || model.name !== this.page.model().name) return false;
-    if (share === 1) return true;
-    this.isTooLong = true;
-    const agree = (kept, note) => {
-      if (parts !== this.parts) return;
-      this.set(kept);
-      this.agreed = { parts: kept, name: model.name };
-      this.page.say(note);
-    };
-    const percent = share < 0.01 ? "less than 1 %" : `the first ${Math.floor(share * 100)} %`;
-    const cut = (part) => {
-      const [, name, text] = part.match(DOCUMENT) ?? [];
-      if (!text) return part;
-      return `<document name="${name}">\n${beginning(text, share)}\n[The rest is left out.]\n</document>`;
-    };
-    const names = documents.map(([, name]) => name).join(", ");
-    const [is, of] = documents.length > 1 ? ["are", " of each"] : ["is", ""];
-    const fitting = share > 0 ? `${percent}${of} fits` : "there is no room left in this chat";
-    this.page.say(
-      `${said} ${names} ${is} too long for ${model.name}: ${fitting}.`.trim(),
-      "fault",
-      share > 0 && button("Use the part that fits", () => agree(parts.map(cut), `Using ${percent}${of}.`)),
-      button("Keep it whole", () => agree(parts, "")),
-    );
-    return false;
   }
 
   // Returns what its sender should know. `check` throws once the file is not wanted any more.
@@ -281,7 +242,7 @@ export class Tray {
     let hasSpeakers = this.page.canDiarize() && file.name !== DICTATION;
     const begin = () => {
       body.set("response_format", hasSpeakers ? "diarized_json" : "json");
-      return call(`${this.page.base()}v1/audio/transcriptions`, { body });
+      return call(`${this.page.base()}v1/audio/transcriptions`, { body, more: this.page.headers() });
     };
     // The only computer that tells speakers apart may have left.
     const response = await begin().catch((error) => {
@@ -291,9 +252,9 @@ export class Tray {
     });
     const addTurn = turnWriter(this.page);
     let isFirst = true;
-    for await (const some of this.page.events(response)) {
+    for await (const some of lines(response)) {
       check();
-      for (const { delta, heard, of, error, text, speaker } of some) {
+      for (const { delta, heard, of, error, text, speaker } of some.flatMap(eventOf)) {
         if (error) throw new Refusal(error.message, error.code);
         if (of && hasSpeakers && !heard) this.page.say("Telling the speakers apart…");
         else if (of) this.page.say(`Transcribing, ${Math.floor((100 * heard) / of)} %`);

@@ -9,6 +9,7 @@ import { button, choice, dialog, field, make, note } from "./dom.js";
  * @property {number} updated In microseconds.
  * @property {string} [folder]
  * @property {string} [branch_of] The chat of which it is another version.
+ * @property {string} [turn] What is answering it.
  * @property {string} [computer] Where it is kept, unless it is on this computer.
  */
 /** @typedef {{ id: string, name: string, state: string }} Computer */
@@ -82,7 +83,7 @@ export function grouped(chats, computers, current, { open, rename, forget }) {
   /** @type {(chat: Chat) => Element} */
   const row = (chat) => {
     const place = chat.computer && `On ${nameOf(computers.find(({ id }) => id === chat.computer))}`;
-    const text = [chat.branch_of && "Branch", place].filter(Boolean).join(" · ");
+    const text = [chat.turn && "Running…", chat.branch_of && "Branch", place].filter(Boolean).join(" · ");
     const opening = button(chat.title, () => open(chat), { "aria-current": chat.id === current });
     const kinds = [chat.id === current && "current", chat.branch_of && "branch"];
     return make("li", { "data-key": chat.id, class: kinds.filter(Boolean).join(" ") }, [

@@ -1,6 +1,6 @@
-// The branches of a chat. The page shows one, and sends the node only what it adds.
+// The branches of a chat. The page shows one.
 
-/** @typedef {{ role: string, content: string, by?: string, id?: string, parent?: string | null }} Message */
+/** @typedef {{ role: string, content: string, by?: string, notes?: import("./chat-answer.js").Notes, id?: string, parent?: string | null }} Message */
 /** @typedef {{ stored: Message[], others: Message[] }} Tree The current branch, and all other messages. */
 
 /**
@@ -11,21 +11,6 @@
  */
 export const identified = (messages, ids, parent = null) =>
   messages.map((it, at) => ({ ...it, id: ids[at], parent: ids[at - 1] ?? parent }));
-
-/**
- * What has to be sent so that these turns become the current branch.
- * @param {Tree} tree
- * @param {Message[]} turns
- * @returns {{ parent: string | null, messages: Message[] }}
- */
-export function changeOf({ stored }, turns) {
-  const first = turns.findIndex(
-    (it, at) => it.content !== stored[at]?.content || (it.by ?? "") !== (stored[at].by ?? ""),
-  );
-  const known = first < 0 ? turns.length : first;
-  const messages = turns.slice(known).map(({ role, content, by }) => ({ role, content, by }));
-  return { parent: stored[known - 1]?.id ?? null, messages };
-}
 
 /**
  * The tree with these messages, in which the current branch ends at `tip`.
@@ -58,4 +43,16 @@ export function nextVersion({ stored, others }, at) {
   let tip = siblings.find((it) => it > id) ?? siblings[0];
   for (let child; (child = lastChild.get(tip)); ) tip = child;
   return tip;
+}
+
+/**
+ * Which of its versions a message is, such as "2 of 3".
+ * @param {Tree} tree
+ * @param {number} at
+ * @returns {string}
+ */
+export function versionOf({ stored, others }, at) {
+  const { id = "", parent } = stored[at];
+  const siblings = others.filter((it) => it.parent === parent);
+  return `${siblings.filter((it) => (it.id ?? "") < id).length + 1} of ${siblings.length + 1}`;
 }

@@ -1,24 +1,28 @@
 // A chat with the models of the network, and the list of those that the node keeps.
 
-import { Refusal, ask, call, random, silence } from "./api.js";
-import { Tray, dataUrl, forModel, join, keysOf, pictures, shown, split } from "./attachments.js";
+import { Refusal, ask, call, random } from "./api.js";
+import { Tray, dataUrl, join, keysOf, pictures, shown, split } from "./attachments.js";
+import { ENDINGS, LiveAnswer, answerArticle } from "./chat-answer.js";
+import { exportChat } from "./chat-export.js";
 import { grouped, organize } from "./chat-list.js";
-import { changeOf, identified, nextVersion, withTip } from "./chat-tree.js";
+import { Controls, lastSettings } from "./chat-settings.js";
+import { grantOf, setGrant, toolsOf } from "./chat-tools.js";
+import { identified, nextVersion, versionOf, withTip } from "./chat-tree.js";
+import { views } from "./chat-turn.js";
 import * as dom from "./dom.js";
-import { Growing, markdown } from "./markdown.js";
 
 const { actions, button, copyButton, dialog, field, fill, make, sentence } = dom;
 
 // How many chats are listed at first, and how many messages shown. A button adds as many again.
 const PAGE = 200;
 let listLimit = PAGE;
-const fresh = () => ({ id: random(8), turns: [], system: "", stored: [], others: [], leftOut: 0, showLimit: PAGE });
+const fresh = () => ({ id: random(8), system: "", settings: lastSettings(), stored: [], others: [], showLimit: PAGE });
 let chat = fresh();
 // What the paths of the node's routes begin with, and `chat-host.js` if the user can get models.
 let [base, host] = ["", null];
 // What was typed or attached in other chats, and not sent. A chat without messages has the key "".
 const drafts = new Map();
-// What ends the answer that is being written, and what is fulfilled once it is kept.
+// The turn that this page watches.
 let running = null;
 // The chat that is about to be shown, if any.
 let opening = null;
@@ -27,11 +31,17 @@ let keeps = false;
 let knowsIfKeeps = false;
 // The whole list, and the user's linked computers.
 let saved = { conversations: [], computers: [], copies: false };
-// Other chats that could not be saved yet.
-const unsaved = new Set();
 
-const model = make("select", { "aria-label": "Model" });
-const talk = make("div", { class: "talk", role: "log", "aria-label": "Conversation", tabindex: 0 });
+const controls = new Controls({
+  chat: () => chat,
+  base: () => base,
+  save: () => saveChoices(chat),
+  suggest: (first) => (text.value ||= first),
+});
+const { model } = controls;
+// The stored messages, and the answer that is being written.
+const [messages, live] = [make("div"), make("div")];
+const talk = make("div", { class: "talk", role: "log", "aria-label": "Conversation", tabindex: 0 }, [messages, live]);
 const state = make("p", { role: "status" });
 const steps = actions();
 // Stays while a model is missing, whatever else is said.
@@ -39,7 +49,6 @@ const need = make("div", { class: "hint download", hidden: true });
 const label = "Your message";
 const text = make("textarea", { rows: 2, "aria-label": label, placeholder: label });
 const write = (more, isFirst) => (text.value += isFirst && text.value ? ` ${more}` : more);
-let contexts = new Map();
 const tray = new Tray({
   say,
   write,
@@ -48,12 +57,10 @@ const tray = new Tray({
     if (at >= 0) text.value = text.value.slice(0, at) + after + text.value.slice(at + before.length);
   },
   canDiarize: () => canDiarize,
-  events,
+  headers: () => controls.headers(),
   base: () => base,
   canHear: async () => canHear || (await listModels(), canHear),
   changed: () => void showNeed(),
-  model: () => ({ name: model.value, context: contexts.get(model.value) }),
-  rest: () => [chat.system, ...chat.turns.slice(chat.leftOut).map((it) => it.content), text.value].join("\n"),
 });
 // The names of the models that take pictures.
 let seeing = [];
@@ -61,7 +68,7 @@ let canHear = false;
 let canDiarize = false;
 let hasListed = false;
 const sending = button("Send", () => void send(), { class: "main" });
-const stopping = button("Stop", () => (running?.stop.abort(), text.focus()), { hidden: true });
+const stopping = button("Stop", () => (text.focus(), stop(running)), { hidden: true });
 const search = make("input", { type: "search", "aria-label": "Search chats" });
 const kept = make("div");
 const list = make("aside", { "aria-label": "Chats", hidden: true }, [search, kept]);
@@ -69,8 +76,11 @@ const listing = button("Chats", () => showList(listing.ariaExpanded !== "true"),
   class: "listing",
   hidden: true,
 });
-const instructing = button("Instructions", instruct);
-const bar = actions(listing, model, instructing, button("New chat", begin));
+const exporting = button("Export", () => {
+  const title = saved.conversations?.find(({ id }) => id === chat.id)?.title ?? "";
+  exportChat(chat, title, () => fetchPictures(chat.id, [...chat.stored, ...chat.others]));
+});
+const bar = actions(listing, model, controls.instructions, exporting, button("New chat", begin));
 const root = make("div", { class: "chat" }, [
   list,
   make("div", { class: "open" }, [
@@ -81,6 +91,7 @@ const root = make("div", { class: "chat" }, [
     make("div", { class: "state" }, [state, steps, need]),
     make("div", { class: "ask" }, [
       make("div", { class: "composer" }, [tray.element, text, actions(...tray.buttons, sending, stopping)]),
+      controls.row,
     ]),
   ]),
 ]);
@@ -96,35 +107,6 @@ function say(what, kind = "", ...next) {
   steps.replaceChildren(...next.filter(Boolean));
 }
 
-// Another computer goes on with the answer.
-const MOVED = ": served by ";
-const HELPED = ": helped by ";
-const SEEN = ": seen by ";
-const STATUS = ": status ";
-
-// The events of an answer, as many at a time as have arrived.
-async function* events(response) {
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = "";
-  for (;;) {
-    const { value, done } = await reader.read().catch((error) => {
-      throw error.name === "AbortError" ? error : silence();
-    });
-    if (done) return;
-    const lines = (rest + value).split("\n");
-    rest = lines.pop();
-    yield lines.flatMap((line) => {
-      if (line.startsWith("data: {")) return JSON.parse(line.slice(6));
-      const [, heard, of] = line.match(/^: heard (\S+) of (\S+) s$/) ?? [];
-      if (of) return { heard: Number(heard), of: Number(of) };
-      if (line.startsWith(STATUS)) return { status: line.slice(STATUS.length) };
-      if (line.startsWith(HELPED)) return { helper: line.slice(HELPED.length) };
-      if (line.startsWith(SEEN)) return { witness: line.slice(SEEN.length) };
-      return line.startsWith(MOVED) ? { node: line.slice(MOVED.length) } : [];
-    });
-  }
-}
-
 // Keeps the end in view, unless somebody reads further up.
 function follow(change) {
   const isAtEnd = talk.scrollHeight - talk.scrollTop - talk.clientHeight < 60;
@@ -132,147 +114,183 @@ function follow(change) {
   if (isAtEnd) talk.scrollTop = talk.scrollHeight;
 }
 
-async function nameOf(node) {
-  const known = node && (await ask(`${base}names/${encodeURIComponent(node)}`).catch(() => null));
-  // A computer without a name is known by the beginning of its id.
-  return known?.name && !node.startsWith(known.name) ? known.name.replace("/", "’s ") : "another computer";
-}
-
-const thoughts = (thought) =>
-  make("details", { hidden: !thought }, [
-    make("summary", { text: "Thoughts" }),
-    make("div", { class: "raw" }, [new Text(thought)]),
-  ]);
-
-function article(turn, at, turns) {
-  const { role, content, by, thought } = turn;
-  const tip = turns === chat.turns && content === chat.stored[at]?.content && nextVersion(chat, at);
-  const other = tip && button("Other version", () => showVersion(tip), { class: "small" });
+function article(message, at, all) {
+  const { role, content, id, parent = null, notes } = message;
+  const isLast = at === all.length - 1 && !running;
+  const tip = !running && message === chat.stored[at] && nextVersion(chat, at);
+  const other = tip && [make("span", { class: "quiet", text: versionOf(chat, at) }), button("Other version", () => showVersion(tip), { class: "small" })];
+  const small = (label, turn) => isLast && button(label, () => void answer(turn), { class: "small" });
   if (role === "user") {
     const { said, parts } = split(content);
-    const editing = button("Edit", () => edit(at), { class: "small" });
+    const editing = !running && button("Edit", () => edit(at), { class: "small" });
     const words = said && make("div", { class: "raw", text: said });
-    const all = [...parts.map(shown), words, actions(copyButton(said, "the message"), editing, other)];
-    return make("article", { class: "own", "aria-label": "You" }, all);
+    const buttons = actions(copyButton(said, "the message"), editing, small("Try again", { parent: id }), ...(other || []));
+    return make("article", { class: "own", "aria-label": "You" }, [...parts.map(shown), words, buttons]);
   }
-  const copy = copyButton(content, "the message");
-  const again = () => void answer(turns.slice(0, at));
-  const last = at === turns.length - 1 && button("Regenerate", again, { class: "small" });
-  const footer = make("footer", {}, [make("span", { text: by }), actions(copy, last, other)]);
-  const parts = [thought && thoughts(thought), markdown(content), footer];
-  return make("article", { "aria-label": "Answer" }, parts);
+  const more = ENDINGS[notes?.ending] && small("Continue", { parent: id });
+  return answerArticle(message, actions(more, copyButton(content, "the message"), small("Regenerate", { parent }), ...(other || [])));
 }
 
-function showTurns(turns) {
+// Shows the current branch, or the one that a running turn answers.
+function showMessages() {
   const empty = make("p", { class: "empty", text: "What can I help with?" }, [
     make("small", { text: "Answers come from the computers in your network." }),
   ]);
-  const from = Math.max(0, turns.length - chat.showLimit);
-  const showEarlier = () => running || ((chat.showLimit += PAGE), showTurns(turns));
-  const earlier = from ? [actions(button("Show earlier messages", showEarlier))] : [];
-  const articles = turns.slice(from).map((it, at) => article(it, from + at, turns));
-  fill(talk, turns.length ? [...earlier, ...articles] : [empty]);
+  const all = running ? withTip(chat, running.after).stored : chat.stored;
+  if (running?.question) all.push({ role: "user", content: running.question });
+  const from = Math.max(0, all.length - chat.showLimit);
+  const showEarlier = () => ((chat.showLimit += PAGE), showMessages());
+  const articles = all.slice(from).map((it, at) => article(it, from + at, all));
+  const { left_out = 0 } = (running?.view?.answer ?? all.findLast((it) => it.notes))?.notes ?? {};
+  const line = `This chat is too long for the model, so it does not see the first ${dom.count(left_out, "message")}.`;
+  if (left_out) articles.splice(Math.max(0, left_out - from), 0, dom.note(line, "left-out"));
+  const isUnanswered = !running && all.at(-1)?.role === "user";
+  if (isUnanswered && chat.unsaved?.parent === all.at(-1).id) {
+    articles.push(answerArticle({ ...chat.unsaved, by: "Not saved yet" }, actions(copyButton(chat.unsaved.content, "the message"))));
+  } else if (isUnanswered) articles.push(dom.note("This question was not answered.", "ending"));
+  if (from) articles.unshift(actions(button("Show earlier messages", showEarlier)));
+  fill(messages, all.length ? articles : [empty]);
+  if (live.firstChild !== (running?.answer.element ?? null)) live.replaceChildren(running?.answer.element ?? "");
+  [sending.hidden, stopping.hidden, exporting.hidden] = [Boolean(running), !running, !chat.stored.length];
+  controls.show();
 }
 
 async function showVersion(tip) {
   const [of, tree] = [chat, withTip(chat, tip)];
   await fetchPictures(of.id, tree.stored);
-  if (running || of.isUnsaved || of !== chat) return;
-  Object.assign(of, tree, { turns: [...tree.stored], leftOut: 0 });
-  showTurns(of.turns);
-  await keep(of);
+  if (running || of !== chat) return;
+  Object.assign(of, tree);
+  showMessages();
+  await saveChoices(of);
+}
+
+const choicesOf = ({ system, settings }) => JSON.stringify([system, settings]);
+
+// Stores a chat's branch, instructions and settings. Those of a new chat go with its first question.
+function saveChoices(of) {
+  const save = async () => {
+    const body = { parent: of.stored.at(-1).id, messages: [], system: of.system, settings: of.settings };
+    of.updated = (await ask(`${base}chat/conversations/${of.id}/messages`, { body })).updated;
+  };
+  if (!keeps || !of.stored.length) return undefined;
+  const fail = (error) => of === chat && say(`This change could not be saved. ${sentence(error.message)}`, "fault");
+  // One at a time, so that the last choice stays.
+  const saving = (of.saving = (of.saving ?? Promise.resolve()).then(save).catch(fail));
+  return saving.then(() => of.saving === saving && (of.saving = null));
 }
 
 async function fetchChat(id) {
-  const { messages, ids, others, system, updated } = await ask(`${base}chat/conversations/${id}`);
+  const { messages, ids, others, notes, system, settings, updated, turn } = await ask(`${base}chat/conversations/${id}`);
   await fetchPictures(id, messages);
-  return { stored: identified(messages, ids), others, system, storedSystem: system, updated };
+  const noted = (all) => all.map((it) => ({ ...it, notes: notes[it.id] }));
+  // Version 0.4 stored no settings, but each answer names its model.
+  const model = messages.findLast((it) => it.by)?.by.split(", on ")[0] ?? "";
+  const chosen = settings ?? (id === chat.id ? chat.settings : { ...lastSettings(), model });
+  return { stored: noted(identified(messages, ids)), others: noted(others), system, settings: chosen, updated, turn };
 }
 
-// Has a model write into `written`, and shows it while it grows. Returns why it has ended.
-async function stream(of, turns, written, signal) {
-  const said = turns.slice(of.leftOut).map(({ role, content }) => ({
-    role,
-    content: role === "user" ? forModel(content) : content,
-  }));
-  const messages = of.system ? [{ role: "system", content: of.system }, ...said] : said;
-  const body = { model: model.value, messages, stream: true };
-  const response = await call(`${base}v1/chat/completions`, { body, signal });
-  const nodes = [await nameOf(response.headers.get("x-mesh-served-by") ?? "")];
-  const ids = response.headers.get("x-mesh-helped-by")?.split(", ") ?? [];
-  const helpers = new Set(await Promise.all(ids.map((id) => nameOf(id))));
-  const witnesses = new Set();
-  signal.throwIfAborted();
-  const [growing, thinking] = [new Growing(), thoughts("")];
-  // A screen reader reads it once it is whole.
-  const attributes = { "aria-label": "Answer", "aria-busy": true };
-  talk.append(make("article", attributes, [thinking, growing.element]));
-  say(`${nodes[0]} is answering…`);
-  let [end, isReading] = [null, false];
-  for await (const some of events(response)) {
-    let [more, thought] = ["", ""];
-    for (const { node, helper, witness, status, choices } of some) {
-      if (status && of === chat && status !== state.textContent) say(status);
-      isReading ||= Boolean(status);
-      if (helper) helpers.add(await nameOf(helper));
-      if (witness) witnesses.add(await nameOf(witness));
-      if (node) {
-        nodes.push(await nameOf(node));
-        if (of === chat) say(`${nodes.at(-1)} took over from ${nodes.at(-2)}.`);
-      }
-      more += choices?.[0]?.delta?.content ?? "";
-      thought += choices?.[0]?.delta?.reasoning_content ?? "";
-      end = choices?.[0]?.finish_reason ?? end;
+// The node sends a line at least every 15 s. A phone that has slept may never learn that its
+// connection is gone.
+const SILENCE_MS = 40_000;
+
+const pathOf = (turn, what = "") => `${base}chat/turns/${turn.view.turn}${what}`;
+
+async function stop(turn) {
+  turn.isStopped = true;
+  if (!turn.view) return;
+  const { done } = await ask(pathOf(turn, "/stop"), { body: {}, signal: AbortSignal.timeout(5_000) }).catch(() => ({}));
+  // Its stream may be dead. If the turn still runs, the next poll finds it again.
+  if (!done) setTimeout(() => turn.leaving.abort(), 500);
+}
+
+// Shows a turn until it ends, or another chat is opened. `after` is the message that its question
+// or its answer follows. Returns it with its last `view`, and its `error`.
+async function watch(request, after, question) {
+  const [of, leaving] = [chat, new AbortController()];
+  const turn = { leaving, after, question, answer: new LiveAnswer() };
+  [running, opening, of.isRunning, of.unsaved] = [turn, null, true, null];
+  let heardAt = Date.now();
+  const timer = setInterval(() => {
+    turn.answer.tick();
+    if (turn.view && Date.now() - heardAt > SILENCE_MS) leaving.abort();
+  }, 250);
+  showMessages();
+  talk.scrollTop = talk.scrollHeight;
+  const decider = (step) => (decision) => ask(pathOf(turn, "/approval"), { body: { step, decision } });
+  try {
+    for await (const [view, hasOnlyGrown] of views(await request(turn))) {
+      const [isFirst, leftOut] = [!turn.view, turn.view?.answer.notes.left_out];
+      const isNowOpen = view.is_open && !turn.view?.is_open;
+      [turn.view, heardAt] = [view, Date.now()];
+      if (isFirst && turn.isStopped) await stop(turn);
+      if (isNowOpen) onOpen(of, turn);
+      // A question is sent whole even if its user has opened another chat.
+      if (running !== turn && view.is_open) break;
+      if (running !== turn) continue;
+      follow(() => {
+        if (isNowOpen || leftOut !== view.answer.notes.left_out) showMessages();
+        turn.answer.show(view, hasOnlyGrown, controls.options.tools && decider(view.approval?.step));
+      });
+      if (!hasOnlyGrown) say(view.status);
     }
-    if (isReading && (more || thought)) {
-      isReading = false;
-      if (of === chat) say(`${nodes.at(-1)} is answering…`);
-    }
-    written.by = `${body.model}, on ${nodes.join(", then ")}`;
-    if (helpers.size) written.by += `, with ${new Intl.ListFormat("en").format(helpers)}`;
-    const others = [...witnesses].filter((name) => !nodes.includes(name) && !helpers.has(name));
-    if (others.length) written.by += `; also seen by ${new Intl.ListFormat("en").format(others)}`;
-    written.content += more;
-    written.thought += thought;
-    follow(() => {
-      thinking.hidden = !written.thought;
-      thinking.lastChild.firstChild.appendData(thought);
-      if (more) growing.add(more);
-    });
-    const error = some.find((event) => event.error)?.error;
-    if (error) throw new Refusal(error.message, error.code, undefined, error.reason);
+    turn.error = turn.view?.error;
+    if (turn.view && !turn.view.is_over && running === turn) throw new Refusal("The answer was interrupted.", "silent");
+  } catch (error) {
+    if (error.name !== "AbortError") turn.error = error;
   }
-  if (written.content) return end;
-  throw new Refusal("The model gave no answer.", end === "length" && "context_length_exceeded");
+  clearInterval(timer);
+  leaving.abort();
+  onEnd(of, turn);
+  return turn;
+}
+
+function onOpen(of, turn) {
+  const { question: content, after: parent, view } = turn;
+  if (content) {
+    turn.after = view.question ?? random(16);
+    Object.assign(of, withTip(of, turn.after, [{ role: "user", content, id: turn.after, parent }]));
+  } else turn.after = view.question ?? parent;
+  turn.question = null;
+  if (!keeps) return;
+  // They may have changed while the question was on its way.
+  if (turn.choices && turn.choices !== choicesOf(of)) void saveChoices(of);
+  // It is there again after a reload.
+  if (of === chat) sessionStorage.setItem("conversation", of.id);
+  void listKept();
+}
+
+function onEnd(of, turn) {
+  const { answer, id, is_open, is_over } = turn.view ?? {};
+  const isEmpty = !is_open || !(answer.content || answer.notes.thought || answer.notes.rounds);
+  if (!isEmpty && (id || !keeps)) {
+    const message = { role: "assistant", ...answer, id: id ?? random(16), parent: turn.after };
+    if (!is_over) message.notes.ending = "interrupted";
+    Object.assign(of, withTip(of, message.id, [message]));
+  }
+  // The place of an answer that has not come must not be filled from elsewhere with the tools on.
+  if (turn.choices && controls.options.tools && (is_over || !is_open)) setGrant(of, {}, 0);
+  if (running !== turn) return;
+  [running, revision, of.turn, of.isRunning, of.updated] = [null, null, null, false, 0];
+  // The node stores it when it is back, or has room. Until then it stays on the screen.
+  if (keeps && !isEmpty && !id) of.unsaved = { ...answer, parent: turn.after };
+  follow(showMessages);
+  if (turn.error) explain(turn.error);
+  else say(isEmpty && answer?.notes.ending === "stopped" ? "Stopped." : "");
 }
 
 // Says why there is no whole answer, and offers the next step.
-function explain({ name, code, reason, message }, turns) {
-  const retry = () => {
-    if (join(text.value, tray.parts) === turns.at(-1).content) clear();
-    void answer(turns);
-  };
-  const again = button("Try again", retry);
+function explain({ code, reason, message }) {
   const choose = () => (model.focus(), model.showPicker?.());
-  const other = model.length > 1 && button("Choose another model", choose);
-  if (name === "AbortError") return say("Stopped.");
-  if (code === "context_length_exceeded" || code === "payload_too_large" || code === "length") {
-    const earlier = (turns.length - 1 - chat.leftOut) / 2;
-    const shorten = () => {
-      chat.leftOut += 2 * Math.ceil(earlier / 2);
-      retry();
-    };
-    const what = code === "length" ? "The answer was cut off" : "The model cannot answer";
-    const why = earlier >= 1 ? "This chat is too long" : "Try asking for less at a time";
-    const shorter = earlier >= 1 && button("Leave out the oldest messages", shorten);
-    const rewrite = chat.turns.length >= turns.length && (() => edit(turns.length - 1));
-    const next = [shorter, rewrite && button("Edit the question", rewrite), other];
-    return say(`${what}. ${why}.`, "fault", ...next, button("Start a new chat", begin));
-  }
+  const other = controls.models.length > 1 && button("Choose another model", choose);
   if (reason === "no_image_input") {
-    const take = () => ((model.value = seeing[0]), retry());
-    const next = seeing.length > 0 && button(`Ask ${seeing[0]}`, take);
-    return say("This model cannot read pictures.", "fault", next);
+    const take = () => ((chat.settings.model = seeing[0]), answer({ parent: chat.stored.findLast((it) => it.role === "user").id }));
+    const next = seeing.length > 0 && button(`Ask ${seeing[0]}`, () => void take());
+    const withoutPictures = () => {
+      const { content, parent } = chat.stored.findLast((it) => keysOf(it.content).length);
+      const { said, parts } = split(content);
+      void answer({ parent, question: join(said, parts.filter((it) => !it.startsWith("!"))) || undefined });
+    };
+    return say("This model cannot read pictures.", "fault", next, button("Send without the picture", withoutPictures));
   }
   const asleep = "No computer that has this model is online.";
   const known = {
@@ -283,169 +301,112 @@ function explain({ name, code, reason, message }, turns) {
     peer_failed: "The computer that was answering went offline, and no other one could take over.",
   };
   const why = known[reason ?? code] ?? sentence(message);
-  say(why, "fault", code !== "daily_limit_reached" && again, other);
+  if (code === "silent") pollFault = why;
+  say(why, "fault", code !== "silent" && other);
 }
 
-// Has the last of these turns answered. They replace the chat's once there is an answer.
-async function answer(turns) {
+function requestOf(of, parent, question) {
+  const branch = withTip(of, parent).stored;
+  const keys = [...(keeps ? [] : branch), { content: question ?? "" }].flatMap((it) => keysOf(it.content));
+  const history = keeps ? { conversation: of.id, parent } : { messages: branch };
+  const sent = Object.fromEntries(keys.map((key) => [key, pictures.get(key)]));
+  const tools = toolsOf(of, controls.options.tools);
+  if (controls.options.tools) setGrant(of, {}, question ? 2 : 1);
+  return { ...history, question, pictures: sent, system: of.system, standing: controls.standing(), settings: of.settings, tools };
+}
+
+// Asks a question after the message `parent`. Without one, a question there is answered again, and
+// an answer is continued.
+async function answer({ parent = null, question }, mayRetry = true) {
+  if (running) return;
   const of = chat;
-  running?.stop.abort();
-  await running?.kept;
-  if (running || of !== chat) return;
-  const { promise, resolve } = Promise.withResolvers();
-  running = { stop: new AbortController(), kept: promise };
-  opening = null;
-  showTurns(turns);
-  talk.scrollTop = talk.scrollHeight;
-  [sending.hidden, stopping.hidden] = [true, false];
+  const request = async (turn) => {
+    await Promise.all([controls.load(), of.saving, knowsIfKeeps || listKept()]);
+    turn.choices = choicesOf(of);
+    return call(`${base}chat/turns`, { body: requestOf(of, parent, question?.toWellFormed()), signal: turn.leaving.signal });
+  };
+  const begun = of.stored.find((it) => it.id === parent && it.role !== "user" && !question);
   say("Finding a computer…");
-  const written = { role: "assistant", content: "", by: "", thought: "" };
-  const failure = await stream(of, turns, written, running.stop.signal).then(
-    (end) => end === "length" && { code: end },
-    (error) => error,
-  );
-  const isNew = turns.at(-1) !== of.turns[turns.length - 1];
-  // A part of an answer does not take the place of a whole one: both chats are kept.
-  const isForked = failure && written.content && of.turns.length >= turns.length;
-  if (isForked) Object.assign(of, { id: random(8), stored: [], others: [], branchOf: of.id });
-  // A question that was left is there when its chat is opened again.
-  const isLeft = of !== chat && of.turns.length < turns.length;
-  if (written.content) of.turns = [...turns, written];
-  else if (isLeft) of.turns = turns;
-  // Somebody who looks at another chat is told nothing of this one.
-  if (of === chat) {
-    // The question is there to be sent again.
-    if (isNew && !written.content) {
-      const { said, parts } = split(turns.at(-1).content);
-      text.value = [said, text.value].filter(Boolean).join("\n");
-      tray.set([...new Set([...parts, ...tray.parts])]);
+  const { view, error } = await watch(request, begun ? begun.parent : parent, question);
+  if (view?.is_open) return;
+  if (error?.code === "differs" && (question || error.reason !== "deleted") && mayRetry && of === chat) {
+    const copy = await saveCopy(of, parent, error.reason).catch((error) => explain(error));
+    if (copy && of === chat) {
+      await answer({ parent: of.stored.at(-1)?.id, question }, false);
+      return of === chat && !state.textContent && say(copy.note);
     }
-    follow(() => showTurns(of.turns));
-    if (failure) explain(failure, turns);
-    else say(of.leftOut ? `The model did not see the first ${of.leftOut} messages.` : "");
-    if (isForked && keeps) state.append(" This version is saved as a new chat.");
   }
-  [sending.hidden, stopping.hidden] = [false, true];
-  if (written.content || isLeft) await keep(of);
-  running = null;
-  resolve();
+  // The question is there to be sent again.
+  const { said, parts } = split(question ?? "");
+  const [key, shownKey] = [of, chat].map((it) => (it.stored.length ? it.id : ""));
+  if (key !== shownKey) {
+    const draft = drafts.get(key) ?? {};
+    return void drafts.set(key, { ...draft, text: [said, draft.text].filter(Boolean).join("\n"), parts: [...parts, ...(draft.parts ?? [])] });
+  }
+  text.value = [said, text.value].filter(Boolean).join("\n");
+  tray.set([...new Set([...parts, ...tray.parts])]);
 }
 
-function clear() {
-  text.value = "";
-  tray.set([]);
+// Gives a chat that cannot be continued as it is stored a new file, with its messages up to `parent`.
+async function saveCopy(of, parent, reason) {
+  // What was deleted stays so. Without a reason its file is lost, or older.
+  const branch = reason === "deleted" ? [] : withTip(of, parent).stored;
+  const [id, branch_of] = reason ? [random(8), branch.length ? of.id : undefined] : [of.id];
+  const messages = branch.map(({ role, content, by }) => ({ role, content, by }));
+  const path = `${base}chat/conversations/${id}`;
+  const { ids } = branch.length ? await ask(`${path}/messages`, { body: { messages, notes: branch.map((it) => it.notes ?? null), branch_of } }) : {};
+  for (const key of branch.flatMap((it) => keysOf(it.content)).filter((it) => pictures.has(it))) {
+    const bytes = Uint8Array.from(atob(pictures.get(key).split(",")[1]), (it) => it.charCodeAt(0));
+    await call(`${path}/pictures/${key}`, { method: "PUT", body: new Blob([bytes]) });
+  }
+  const grant = grantOf(of);
+  Object.assign(of, { id, stored: identified(branch, ids), others: [] });
+  setGrant(of, grant);
+  const notes = {
+    deleted: "This chat was deleted elsewhere. Your new messages are saved as a new chat.",
+    unavailable: "This chat is on a computer that is offline. Your version is saved as a new chat.",
+  };
+  return { note: notes[reason] ?? "" };
+}
+
+// Watches the turn that is answering the open chat, if another tab or an earlier visit has begun one.
+function attach() {
+  const { turn: id, stored } = chat;
+  const request = ({ leaving: { signal } }) => controls.load().then(() => call(`${base}chat/turns/${id}`, { signal }));
+  if (id && !running) void watch(request, stored.at(-1)?.id);
 }
 
 async function send() {
   if (!model.value) await listModels().catch((error) => say(sentence(error.message), "fault"));
   // It may have been continued elsewhere within the last second.
-  if (stopping.hidden && chat.stored.length) await followChanges().catch(() => {});
+  if (!running && keeps && chat.stored.length) await followChanges().catch(() => {});
   if (tray.hasPicture() && !seeing.length) return say("Your message will stay here until a model can read the picture.");
-  if (tray.parts.length && !tray.reading && stopping.hidden && !(await tray.fits())) return;
-  const content = join(text.value, tray.parts);
-  if (!stopping.hidden || !model.value || !content.trim()) return;
+  const question = join(text.value, tray.parts);
+  if (running || !model.value || !question.trim()) return;
   if (tray.reading) return say("A file is still being read. Send your message in a moment.");
-  const turns = [...chat.turns, { role: "user", content }];
-  clear();
+  if (!chat.stored.length) localStorage.setItem("model", model.value);
+  text.value = "";
+  tray.set([]);
   text.focus();
-  await answer(turns);
+  await answer({ parent: chat.stored.at(-1)?.id, question });
 }
 
 function edit(at) {
-  const earlier = chat.turns.slice(0, at);
-  const hint = keeps ? "The chat continues from here. Its earlier version is kept." : "The new answer replaces everything after this message.";
-  const { said: value, parts } = split(chat.turns[at]?.content ?? "");
+  const { content: before, parent } = chat.stored[at];
+  const { said: value, parts } = split(before);
   const submit = ({ content }) => {
-    chat.leftOut = Math.min(chat.leftOut, at);
-    void answer([...earlier, { role: "user", content: join(content, parts) }]);
+    if (running) throw new Refusal("This chat is being answered. Send your message when that is done.");
+    void answer({ parent, question: join(content, parts) });
   };
+  const hint = "The chat continues from here. Its earlier version is kept.";
   const message = field("Message", "content", { rows: 6, required: !parts.length, value, hint });
   dialog("Edit your message", [message], { action: "Send", submit });
 }
 
-async function instruct() {
-  const { prompts = [] } = keeps ? await ask(`${base}chat/prompts`) : {};
-  const hint = "The model follows these instructions throughout this chat.";
-  const system = field("System prompt", "system", { rows: 8, value: chat.system, hint });
-  const options = [["", "None"], ...prompts.map(({ name }, at) => [at, name])];
-  const shared = prompts.length > 0 && dom.choice("Shared prompt", "shared", options);
-  const submit = async (values) => {
-    chat.system = values.system.trim();
-    text.value ||= prompts[values.shared]?.user ?? "";
-    instructing.classList.toggle("set", Boolean(chat.system));
-    if (chat.turns.length && !running) await keep(chat);
-  };
-  const box = dialog("Instructions", [shared, system], { action: "Save", submit });
-  box.querySelector("select")?.addEventListener("change", ({ target }) => {
-    box.querySelector("textarea").value = prompts[target.value]?.system ?? "";
-  });
-}
-
-async function keep(of) {
-  [of.isUnsaved, of.canRetry] = [true, false];
-  if (!keeps || of.isDeleted) return;
-  const [{ parent, messages }, { system }] = [changeOf(of, of.turns), of];
-  try {
-    const body = { parent, messages, branch_of: of.branchOf };
-    if (!parent || system !== of.storedSystem) body.system = system;
-    const { ids, updated } = await ask(`${base}chat/conversations/${of.id}/messages`, { body });
-    Object.assign(of, withTip(of, ids.at(-1) ?? parent, identified(messages, ids, parent)), { storedSystem: system, updated });
-    if (of === chat && of.others.length && stopping.hidden) follow(() => showTurns(of.turns));
-    // The node takes the pictures that a kept chat names.
-    await keepPictures(of);
-  } catch (error) {
-    of.canRetry = error.code === "silent" || error.code === "login_required" || error.status === 503;
-    // Its file is lost or older, and lacks the message that these follow.
-    if (error.status === 409 && !error.reason && parent) {
-      keptPictures.clear();
-      return keep(Object.assign(of, { stored: [], others: [] }));
-    }
-    if (error.status !== 409) return say(`This chat could not be saved. ${sentence(error.message)}`, "fault");
-    if (error.reason === "deleted") {
-      // What was deleted stays so. The new messages are kept, from their question on.
-      const isNew = ({ content }, at) => content !== of.stored[at]?.content;
-      const first = of.turns.findIndex(isNew);
-      const from = of.turns.findLastIndex(({ role }, at) => role === "user" && at <= first);
-      Object.assign(of, { ...fresh(), turns: from < 0 ? [] : of.turns.slice(from), branchOf: undefined });
-      if (of === chat) showTurns(of.turns);
-      if (of === chat) say(`This chat was deleted elsewhere.${from < 0 ? "" : " Your new messages are saved as a new chat."}`);
-      if (from < 0) return void ((of.isUnsaved = false), unsaved.delete(of));
-      return keep(of);
-    }
-    Object.assign(of, { id: random(8), stored: [], others: [], branchOf: of.id });
-    if (of === chat) say("This chat is on a computer that is offline. Your version is saved as a new chat.");
-    return keep(of);
-  }
-  of.isUnsaved = false;
-  unsaved.delete(of);
-  if (state.textContent.startsWith("This chat could not be saved")) say("");
-  // It is there again after a reload.
-  if (of === chat) sessionStorage.setItem("conversation", of.id);
-  void listKept();
-}
-
-const pathsOf = (id, turns) =>
-  turns
-    .flatMap(({ content }) => keysOf(content))
-    .map((key) => [key, `${base}chat/conversations/${id}/pictures/${key}`]);
-
-// The paths of the pictures that the node has.
-const keptPictures = new Set();
-
-async function keepPictures({ id, turns }) {
-  for (const [key, path] of pathsOf(id, turns)) {
-    if (keptPictures.has(path) || !pictures.has(key)) continue;
-    const bytes = Uint8Array.from(atob(pictures.get(key).split(",")[1]), (it) => it.charCodeAt(0));
-    await call(path, { method: "PUT", body: new Blob([bytes]) });
-    keptPictures.add(path);
-  }
-}
-
-async function fetchPictures(id, turns) {
-  for (const [key, path] of pathsOf(id, turns)) {
-    const response = !pictures.has(key) && (await call(path).catch(() => null));
+async function fetchPictures(id, messages) {
+  for (const key of messages.flatMap(({ content }) => keysOf(content))) {
+    const response = !pictures.has(key) && (await call(`${base}chat/conversations/${id}/pictures/${key}`).catch(() => null));
     if (response) pictures.set(key, await dataUrl(await response.blob()));
-    if (response) keptPictures.add(path);
   }
 }
 
@@ -477,33 +438,37 @@ let revision = null;
 // Shows what other tabs and phones have made of the list, and of the open chat.
 async function followChanges() {
   const latest = (await ask(`${base}chat/revision`)).revision;
-  if (latest === revision || running) return;
-  const [of, { id, stored }] = [chat, chat];
-  const isUntouched = () => of === chat && of.stored === stored && !running && !of.isUnsaved && !of.isDeleted;
+  if (latest === revision) return;
+  const [of, { id, stored, updated }] = [chat, chat];
+  const isUntouched = () => of === chat && of.stored === stored && of.updated === updated && !running && !of.saving && !of.isDeleted;
   const conversations = await listKept();
-  const isAsListed = conversations.some((it) => it.id === id && it.updated === of.updated);
-  if (stored.length && isUntouched() && !isAsListed) {
+  const isAsListed = conversations.some((it) => it.id === id && it.updated === of.updated && !it.turn);
+  if (running?.view?.is_open && conversations.some((it) => it.id === id && it.updated !== of.updated)) {
+    // Otherwise this tab's next change would undo that of another one.
+    const [before, now] = [choicesOf(of), await fetchChat(id)];
+    if (running && !of.saving && before === choicesOf(of)) Object.assign(of, { system: now.system, settings: now.settings, updated: now.updated });
+    controls.show();
+    if (!running) return;
+  } else if (stored.length && !isAsListed && !running) {
     // A chat whose computer has gone offline stays on the screen as it is.
     const unless = (error) => (error.code === "unavailable" ? of : error.status === 404 ? null : Promise.reject(error));
     const isUnlisted = saved.conversations === conversations && conversations.length < listLimit && conversations.every((it) => it.id !== id);
-    const now = !isUnlisted && (await fetchChat(id).catch(unless));
+    const now = isUntouched() && !isUnlisted && (await fetchChat(id).catch(unless));
     if (!isUntouched()) return;
-    const said = (turns) => JSON.stringify(turns.map(({ role, content }) => [role, content]));
     if (!now) {
       if (text.value || tray.parts.length) drafts.set("", { text: text.value, ...tray.swap() });
       show(fresh());
       say("That chat was deleted elsewhere.");
-    } else if (said(now.stored) !== said(stored) || now.system !== of.system || now.others.length !== of.others.length) {
-      const turns = now.stored.at(-1)?.role === "user" ? now.stored.slice(0, -1) : now.stored;
-      const leftOut = of.leftOut < turns.length ? of.leftOut : 0;
-      Object.assign(of, now, { turns, leftOut });
-      instructing.classList.toggle("set", Boolean(of.system));
-      follow(() => showTurns(turns));
+    } else {
+      const said = (all) => JSON.stringify(all.map(({ role, content }) => [role, content]));
       const isOther = said(now.stored.slice(0, stored.length)) !== said(stored);
+      Object.assign(of, now);
+      follow(showMessages);
       if (isOther && conversations.some((it) => it.branch_of === id)) {
         say("This chat was also continued on another computer. Your version is in the list as a branch.");
       } else if (isOther) say("This chat was changed elsewhere. Choose “Other version” to see yours.");
-    } else of.updated = now.updated;
+      attach();
+    }
   }
   revision = latest;
 }
@@ -513,7 +478,6 @@ function forget({ id, title }) {
   dom.askFirst(question, title, "Delete", async () => {
     const shown = id === chat.id ? chat : {};
     shown.isDeleted = true;
-    if (shown === chat) running?.stop.abort();
     const { stored } = await ask(`${base}chat/conversations/${id}`, { method: "DELETE" }).catch((error) => {
       shown.isDeleted = false;
       throw error;
@@ -525,28 +489,22 @@ function forget({ id, title }) {
 
 // Shows a chat: a new one, or one that the node keeps.
 function show(next) {
-  running?.stop.abort();
-  const keyOf = (it) => (it.turns.length || (it === chat && running) ? it.id : "");
-  if (chat.isUnsaved && keeps) unsaved.add(chat);
+  // A guest's turn ends here. The node goes on with any other, once it has the question.
+  if (running?.view?.is_open || !keeps) running?.leaving.abort();
+  const keyOf = (it) => (it.stored.length || (it === chat && running) ? it.id : "");
   revision = null;
   const draft = drafts.get(keyOf(next));
   drafts.set(keyOf(chat), { text: text.value, ...tray.swap(draft) });
   drafts.delete(keyOf(next));
   text.value = draft?.text ?? "";
-  [opening, chat] = [null, next];
-  if (chat.turns.length) sessionStorage.setItem("conversation", chat.id);
+  [opening, running, chat] = [null, null, next];
+  if (chat.stored.length) sessionStorage.setItem("conversation", chat.id);
   else sessionStorage.removeItem("conversation");
-  // A question without an answer is there to be sent again.
-  if (chat.turns.at(-1)?.role === "user") {
-    const { said, parts } = split(chat.turns.pop().content);
-    text.value ||= said;
-    if (!tray.parts.length) tray.set(parts);
-  }
-  instructing.classList.toggle("set", Boolean(chat.system));
-  showTurns(chat.turns);
+  showMessages();
   showList(false);
   talk.scrollTop = talk.scrollHeight;
   say("");
+  attach();
 }
 
 async function open(id) {
@@ -554,7 +512,7 @@ async function open(id) {
   opening = id;
   const found = await fetchChat(id);
   // Somebody may have asked for another one, or sent a question.
-  if (opening === id) show({ ...fresh(), id, ...found, turns: [...found.stored] });
+  if (opening === id) show({ ...fresh(), id, ...found });
   await listKept();
 }
 
@@ -577,16 +535,11 @@ async function listModels() {
   const [names, couldSee] = [taking("text"), seeing.length > 0];
   [seeing, canHear, hasListed] = [taking("image"), taking("audio").length > 0, true];
   canDiarize = data.some(({ mesh }) => mesh.diarize);
-  contexts = new Map(data.map(({ id, mesh }) => [id, mesh.context]));
-  // A chat keeps its model while that is away for a moment.
-  const chosen = model.value || localStorage.getItem("model");
-  if (names.length && model.value && chat.turns.length && !names.includes(chosen)) names.unshift(chosen);
-  if (names.join() !== [...model.options].map(({ value }) => value).join()) {
-    model.replaceChildren(...names.map((name) => new Option(name, name, false, name === chosen)));
-  }
-  model.classList.toggle("none", !names.length);
+  controls.models = names;
+  controls.show();
   if (!couldSee && seeing.length && tray.hasPicture()) {
-    model.value = seeing[0];
+    chat.settings.model = seeing[0];
+    controls.show();
     say(`${seeing[0]} can read your picture. Send your message when you are ready.`);
   }
   if (canHear && tray.recordings.length) void tray.transcribeWaiting();
@@ -598,7 +551,7 @@ async function showNeed() {
   const missing = () => {
     if (tray.recordings.length && !canHear) return "audio";
     if (tray.hasPicture() && !seeing.length) return "image";
-    return hasListed && !model.length && "text";
+    return hasListed && !controls.models.length && "text";
   };
   const [input, texts] = [missing(), {
     audio: "No model that turns speech into text is online. Your recording will wait here.",
@@ -618,12 +571,14 @@ async function showNeed() {
 const POLL_MS = 1_000;
 // What was said about the last poll that failed.
 let pollFault = null;
+let polls = 0;
 
 async function poll() {
   try {
     if (root.isConnected && !document.hidden) await Promise.all([listModels(), keeps && followChanges()]);
     if (isBegun && !knowsIfKeeps) await listKept();
-    for (const it of new Set([chat, ...unsaved])) if (it.canRetry && !running) await keep(it);
+    // Computers come and go less often than models.
+    if (root.isConnected && !document.hidden && polls++ % 5 === 0) await controls.load();
     if (state.textContent === pollFault) say("");
   } catch (error) {
     // The page with the header says the same there.
@@ -660,13 +615,9 @@ search.addEventListener("input", () => {
   search.timer = setTimeout(listKept, 200);
 });
 search.placeholder = "Search chats";
-model.addEventListener("change", () => localStorage.setItem("model", model.value));
-model.addEventListener("change", async () => {
-  if (tray.parts.length && !running && (await tray.fits())) say("");
-});
 addEventListener("beforeunload", (event) => {
   const isWaiting = tray.parts.length || tray.recordings.length;
-  if (running || chat.isUnsaved || unsaved.size || isWaiting) event.preventDefault();
+  if ((running && !(keeps && running.view?.is_open)) || isWaiting) event.preventDefault();
 });
 
 let isBegun = false;
@@ -676,13 +627,13 @@ export async function enter(parent, routes = "", manager = null) {
   [base, host] = [routes, manager];
   parent.append(root);
   talk.scrollTop = talk.scrollHeight;
-  if (isBegun) return Promise.all([listModels(), keeps && followChanges()]).catch(() => {});
+  if (isBegun) return Promise.all([listModels(), controls.load(), keeps && followChanges()]).catch(() => {});
   isBegun = true;
   const last = sessionStorage.getItem("conversation");
-  showTurns([]);
+  showMessages();
   showList(false);
   await poll();
   const newest = await listKept();
   const isThere = last && (newest.length >= listLimit || newest.some(({ id }) => id === last));
-  if (isThere && !chat.turns.length && !running) await open(last).catch((error) => say(sentence(error.message), "fault"));
+  if (isThere && !chat.stored.length && !running) await open(last).catch((error) => say(sentence(error.message), "fault"));
 }

@@ -102,7 +102,7 @@ export function section() {
         ]
       : [
           note(
-            "Link your own computers to have the same chats on each. Other members never see them.",
+            "Link your own computers to have the same chats on each. Other members get no copy, but a computer that answers a chat sees it.",
           ),
         ]),
   ]);

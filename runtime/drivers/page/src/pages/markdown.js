@@ -3,6 +3,7 @@
 
 import { copyButton, fill, make } from "./dom.js";
 import { Lexer } from "./marked.js";
+import { MATHS, coloured, maths } from "./typeset.js";
 
 // Emphasis costs the square of a paragraph's length. No paragraph for people is longer.
 const PARAGRAPH_MAX = 8_000;
@@ -33,7 +34,7 @@ class Bounded extends Lexer {
   }
 }
 
-const blocks = (text) => new Bounded({ gfm: true, breaks: true }).lex(text);
+const blocks = (text) => new Bounded({ gfm: true, breaks: true, extensions: MATHS }).lex(text);
 
 const NAMED = { amp: "&", lt: "<", gt: ">", quot: '"', apos: "'", nbsp: "\u00a0" };
 const plain = (text) =>
@@ -52,7 +53,7 @@ function link(token, shown) {
 
 function code({ lang = "", text }) {
   const caption = [make("span", { text: lang.split(" ")[0] }), copyButton(text, "the code")];
-  const lines = make("pre", { tabindex: 0 }, [make("code", { text })]);
+  const lines = make("pre", { tabindex: 0 }, [coloured(text, lang.split(" ")[0])]);
   return make("div", { class: "code" }, [make("div", {}, caption), lines]);
 }
 
@@ -105,7 +106,11 @@ function elements(token) {
       return new Text(token.text);
     case "text":
       return token.tokens ? all(token.tokens) : new Text(plain(token.text));
+    case "maths":
+      return maths(token);
     default:
+      // A table's cell has no other way to begin a line.
+      if (/^<br\s*\/?>$/i.test(token.raw)) return make("br");
       return make(token.block ? "p" : "span", { class: "raw", text: token.raw });
   }
 }

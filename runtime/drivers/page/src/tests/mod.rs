@@ -21,5 +21,8 @@ use stage::*;
 use std::sync::Arc;
 
 fn page(config: &HttpConfig) -> Arc<dyn Page> {
-    Arc::new(crate::WebPage::new(config))
+    Arc::new(crate::WebPage::new(
+        config,
+        driver_tools::Settings::default(),
+    ))
 }

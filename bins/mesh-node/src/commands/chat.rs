@@ -1,0 +1,251 @@
+//! The chat of `mesh-node run`. The node runs each turn as it does for the page, and stores none.
+
+mod screen;
+
+use super::console::login_link;
+use super::run::api_of;
+use crate::cli::ChatOptions;
+use crate::print;
+use anyhow::{Context, Result, bail, ensure};
+use reqwest::blocking::{Client, Response};
+use screen::Screen;
+use serde_json::{Value, json};
+use std::io::{self, BufRead, BufReader, IsTerminal, Write};
+use std::path::Path;
+
+const HELP: &str = "/clear  Start a new chat\n\
+                    /think on, /think off  Let the model think first, or not\n\
+                    /thoughts  Show what it thought last\n/help   Show this list\n\
+                    /bye    Quit. An empty line and Ctrl-D quit too";
+
+/// A conversation in the terminal.
+pub(super) struct Chat {
+    client: Client,
+    /// The node's address, and what the paths of its chat begin with.
+    origin: String,
+    base: &'static str,
+    key: Option<String>,
+    /// Names this conversation to the node.
+    secret: String,
+    model: String,
+    thinking: Option<bool>,
+    tools: Option<Value>,
+    messages: Vec<Value>,
+}
+
+impl Chat {
+    pub(super) fn new(home: &Path, model: String, options: ChatOptions) -> Result<Self> {
+        let (origin, key) = api_of(home)?;
+        node::install_tls();
+        let folder = options.folder.map(std::path::absolute).transpose()?;
+        let mut chat = Self {
+            // An answer may take as long as it moves, and the first word of a long one takes time.
+            client: Client::builder().timeout(None).no_proxy().build()?,
+            origin,
+            base: "chat",
+            key,
+            secret: node::store::random_bytes()?
+                .map(|it| format!("{it:02x}"))
+                .concat(),
+            model,
+            thinking: options.think,
+            tools: None,
+            messages: Vec::new(),
+        };
+        if !options.tools.is_empty() {
+            let is_built_in = |it: &String| ["read_file", "write_file", "shell"].contains(&&**it);
+            let has_folder = folder.is_some() || !options.tools.iter().any(is_built_in);
+            ensure!(
+                has_folder,
+                "Choose the folder for these tools, for example with `--folder .`"
+            );
+            chat.tools =
+                Some(json!({ "names": options.tools, "folder": folder.unwrap_or_default() }));
+            chat.log_in(home)?;
+        }
+        Ok(chat)
+    }
+
+    /// Only the node's own user may turn tools on, on the port of the page.
+    fn log_in(&mut self, home: &Path) -> Result<()> {
+        let link = login_link(home)?;
+        let (origin, code) = link
+            .split_once("/#")
+            .context("Could not log in to mesh-node")?;
+        (self.origin, self.base, self.key) = (origin.to_owned(), "api", None);
+        // The key that the user's browsers share logs none of them out.
+        let login = self
+            .post("login", &json!({}))
+            .or_else(|_| self.post("login", &json!({ "link": code })));
+        let login: Value = serde_json::from_reader(login?)?;
+        (self.base, self.key) = ("console/chat", login["key"].as_str().map(str::to_owned));
+        Ok(())
+    }
+
+    fn post(&self, path: &str, body: &Value) -> Result<Response> {
+        let request = (self
+            .client
+            .post(format!("{}/{}/{path}", self.origin, self.base)))
+        .header("content-type", "application/json")
+        .header("x-mesh-browser", &self.secret)
+        .body(body.to_string());
+        let request = match self.base {
+            "chat" => request,
+            _ => request.header("origin", &self.origin),
+        };
+        let request = self.key.iter().fold(request, |it, key| it.bearer_auth(key));
+        let response = request.send().context("mesh-node is not responding")?;
+        let older =
+            "An older mesh-node is still running. Stop it with `mesh-node stop`, and try again.";
+        ensure!(response.status() != 404, older);
+        if !response.status().is_success() {
+            let refusal: Value = serde_json::from_reader(response).unwrap_or_default();
+            bail!(
+                "{}",
+                refusal["error"]["message"]
+                    .as_str()
+                    .unwrap_or("mesh-node reported an error")
+            );
+        }
+        Ok(response)
+    }
+
+    /// Asks one question, or talks until the user ends it.
+    pub(super) fn run(&mut self, question: Option<String>) -> Result<()> {
+        match question {
+            Some(text) if text.trim().is_empty() => return Ok(()),
+            Some(text) => return self.ask(&text),
+            None => {}
+        }
+        let model = &self.model;
+        print::note(&format!(
+            "Chatting with {model}. Enter /help for help, or an empty line to quit."
+        ));
+        loop {
+            let line = prompt(">>> ")?;
+            match line.trim() {
+                "" | "/bye" | "/exit" => return Ok(()),
+                "/clear" => {
+                    self.messages.clear();
+                    print::note("Started a new chat.");
+                }
+                "/think on" | "/think off" => self.thinking = Some(line.trim() == "/think on"),
+                "/think" => print::note("Enter /think on, or /think off."),
+                "/thoughts" => {
+                    let last = self
+                        .messages
+                        .last()
+                        .and_then(|it| it["notes"]["thought"].as_str());
+                    print::piece(&format!(
+                        "{}\n",
+                        last.unwrap_or("The last answer has no thoughts.")
+                    ));
+                }
+                "/help" | "/?" => HELP.lines().for_each(print::note),
+                // A path or a sentence that begins with a slash is a message.
+                word if is_command(word) => {
+                    print::note(&format!(
+                        "There is no command {word}. Enter /help for a list."
+                    ));
+                }
+                text => {
+                    // The conversation goes on after an error.
+                    if let Err(error) = self.ask(text) {
+                        print::error(&print::sentence(&error));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Asks, writes the answer as it comes, and keeps it.
+    fn ask(&mut self, question: &str) -> Result<()> {
+        let body = json!({
+            "messages": self.messages,
+            "question": question,
+            "settings": { "model": self.model, "thinking": self.thinking },
+            "tools": self.tools,
+        });
+        let (mut screen, mut decided) = (Screen::default(), Value::Null);
+        for line in BufReader::new(self.post("turns", &body)?).lines() {
+            let line = line.ok().and_then(|it| serde_json::from_str(&it).ok());
+            screen.update(line.context("Could not read the answer from mesh-node")?);
+            let approval = screen.view["approval"].clone();
+            if approval.is_object() && approval["step"] != decided {
+                screen.end_line();
+                decided = approval["step"].clone();
+                let path = format!(
+                    "turns/{}/approval",
+                    screen.view["turn"].as_str().unwrap_or_default()
+                );
+                self.post(
+                    &path,
+                    &json!({ "step": decided, "decision": decide(&approval)? }),
+                )?;
+            }
+        }
+        screen.end_line();
+        let mut answer = screen.view["answer"].take();
+        let notes = answer["notes"].clone();
+        if answer["content"] != "" || notes["rounds"].is_array() {
+            let before = self
+                .messages
+                .last()
+                .and_then(|it| it["notes"]["left_out"].as_u64());
+            if notes["left_out"].as_u64() > Some(before.unwrap_or(0)) {
+                print::note("The chat is long, so the model does not see its beginning any more.");
+            }
+            answer["role"] = "assistant".into();
+            self.messages
+                .extend([json!({ "role": "user", "content": question }), answer]);
+        }
+        match notes["ending"].as_str().unwrap_or_default() {
+            "complete" | "cut" => Ok(()),
+            "failed" => bail!("{}", notes["error"].as_str().unwrap_or_default()),
+            "limit" => bail!("The model has made too many tool calls, so it was stopped."),
+            "unapproved" => bail!("The call was not approved within an hour."),
+            _ => bail!("The answer was interrupted."),
+        }
+    }
+}
+
+/// A line from the user. It is empty at the end of the input.
+fn prompt(text: &str) -> io::Result<String> {
+    let _ = write!(io::stderr(), "{text}");
+    let mut line = String::new();
+    if io::stdin().lock().read_line(&mut line)? == 0 {
+        print::note("");
+    }
+    Ok(line)
+}
+
+/// Shows a call, and asks whether it may run.
+fn decide(approval: &Value) -> Result<&'static str> {
+    let text = |name| screen::visible(approval[name].as_str().unwrap_or_default());
+    let (tool, place, by) = (text("tool"), text("place"), text("by"));
+    print::note(&format!("The model wants to run {tool} in {place}:"));
+    for (name, value) in approval["arguments"].as_object().into_iter().flatten() {
+        print::note(&screen::visible(&format!("  {name}: {value}")));
+    }
+    print::note(&format!(
+        "This call comes from {by}, which will see its result. The result stays in this chat."
+    ));
+    if approval["is_own"] == false {
+        print::note("Always covers only calls that your own computers write.");
+    }
+    if !io::stdin().is_terminal() {
+        print::note("Declined: approving a call needs an interactive terminal.");
+        return Ok("no");
+    }
+    let typed = prompt("Run it? [o]nce, [a]lways for this command, or [N]o: ")?;
+    Ok(match &*typed.trim().to_lowercase() {
+        "o" | "once" | "y" | "yes" => "once",
+        "a" | "always" => "always",
+        _ => "no",
+    })
+}
+
+fn is_command(line: &str) -> bool {
+    let word = line.strip_prefix('/');
+    word.is_some_and(|word| !word.is_empty() && word.chars().all(char::is_alphabetic))
+}

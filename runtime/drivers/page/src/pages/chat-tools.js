@@ -1,0 +1,112 @@
+// Which tools a chat has. Only this browser keeps that, so no other computer, phone or backup can
+// turn one on.
+
+import { ask } from "./api.js";
+import { button, count, dialog, field, make, note } from "./dom.js";
+
+/** @typedef {{ name: string, digest: string }} Server */
+/** @typedef {{ servers: Server[], folders: string[], approved: number }} Offered */
+/**
+ * @typedef {object} Grant
+ * @property {string[]} names Built-in tools, and servers with the digest of their settings.
+ * @property {string} folder
+ * @property {string[] | null} only The selection of a shared prompt.
+ * @property {number} messages It ends if the chat has more: something else has continued it.
+ */
+/** @typedef {{ id: string, stored: unknown[], others: unknown[], isRunning?: boolean }} Chat */
+
+const BUILT_IN = {
+  read_file: ["Read files", "The computer that answers sees what is read."],
+  write_file: ["Write files", "It can replace any file in the folder."],
+  shell: [
+    "Run commands",
+    "A command can do everything that you can on this computer, also outside the folder.",
+  ],
+};
+// Browsers keep about 5 MB for a page.
+const GRANTS_MAX = 200;
+
+/** @type {() => [string, Grant][]} */
+const saved = () => JSON.parse(localStorage.getItem("tools") ?? "[]");
+
+/** @type {(server: Server) => string} */
+const keyOf = ({ name, digest }) => `${name}#${digest}`;
+
+/** @type {(chat: Chat) => number} */
+const sizeOf = (chat) => chat.stored.length + chat.others.length;
+
+/**
+ * @param {Chat} chat
+ * @returns {Grant}
+ */
+export function grantOf(chat) {
+  const grant = saved().find(([id]) => id === chat.id)?.[1];
+  const none = { names: [], folder: grant?.folder ?? "", only: grant?.only ?? null, messages: 0 };
+  return grant && sizeOf(chat) <= grant.messages ? grant : none;
+}
+
+/**
+ * @param {Chat} chat
+ * @param {Partial<Grant>} change
+ * @param {number} coming The messages that this browser is about to add.
+ */
+export function setGrant(chat, change, coming = chat.isRunning ? 1 : 0) {
+  const grant = { ...grantOf(chat), ...change, messages: sizeOf(chat) + coming };
+  const rest = saved().filter(([id]) => id !== chat.id);
+  const own = grant.names.length || grant.only ? [[chat.id, grant]] : [];
+  localStorage.setItem("tools", JSON.stringify([...own, ...rest].slice(0, GRANTS_MAX)));
+}
+
+/**
+ * The tools as a turn takes them. A server whose settings have changed is off.
+ * @param {Chat} chat
+ * @param {Offered | undefined} offered
+ * @returns {{ names: string[], folder: string, only: string[] | null } | undefined}
+ */
+export function toolsOf(chat, offered) {
+  const { names: keys, folder, only } = grantOf(chat);
+  const known = [...Object.keys(BUILT_IN), ...(offered?.servers.map(keyOf) ?? [])];
+  const names = keys.filter((it) => known.includes(it)).map((it) => it.split("#")[0]);
+  return offered && names.length ? { names, folder, only } : undefined;
+}
+
+/**
+ * @param {Chat} chat
+ * @param {Offered} offered
+ * @param {string} base
+ * @param {() => void} done
+ */
+export function chooseTools(chat, { servers, folders, approved }, base, done) {
+  const { names, folder, only } = grantOf(chat);
+  /** @type {(key: string, label: string, hint: string) => Element} */
+  const box = (key, label, hint) =>
+    field(label, key, { type: "checkbox", checked: names.includes(key), hint });
+  const value = folder || localStorage.getItem("folder") || "";
+  const hint = "Enter the full path. The file tools cannot leave this folder, but commands can.";
+  /** @type {(pressed: HTMLElement) => Promise<void>} */
+  const forget = async (pressed) => {
+    await ask(`${base}chat/approved`, { method: "DELETE" });
+    pressed.remove();
+  };
+  const fields = [
+    note("Tools run on this computer. You approve each call, unless your permissions allow it."),
+    ...Object.entries(BUILT_IN).map(([key, [label, about]]) => box(key, label, about)),
+    field("Folder", "#folder", { value, list: "tool-folders", hint, autocomplete: "off" }),
+    make("datalist", { id: "tool-folders" }, [...folders.map((it) => new Option(it))]),
+    ...servers.map((it) => box(keyOf(it), it.name, "An MCP server from config.toml.")),
+    only && note(`The shared prompt limits this chat to: ${only.join(", ")}.`),
+    approved > 0 && button(`Forget “Always” for ${count(approved, "call")}`, forget),
+  ];
+  /** @type {(values: Record<string, string>) => Promise<void>} */
+  const submit = async ({ "#folder": text, ...chosen }) => {
+    const change = { names: Object.keys(chosen), folder: text };
+    if (change.names.some((it) => it in BUILT_IN)) {
+      const { folder, why } = await ask(`${base}chat/folder`, { body: { text } });
+      if (why) throw new Error(why);
+      localStorage.setItem("folder", (change.folder = folder));
+    }
+    setGrant(chat, change);
+    done();
+  };
+  dialog("Tools for this chat", fields, { action: "Save", submit });
+}

@@ -1,0 +1,123 @@
+//! `read_file` and `write_file`. `cap-std` keeps each path within the folder, also through links.
+
+use crate::Decoder;
+use cap_std::fs::Dir;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// A file is read whole, to be decoded.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+/// Names in a listing: more than any result holds.
+const ENTRIES_MAX: usize = 10_000;
+
+#[derive(Debug)]
+pub(crate) struct Folder {
+    pub(crate) path: PathBuf,
+    dir: Dir,
+}
+
+pub(crate) fn check(given: &Path, home: &Path) -> Result<PathBuf, String> {
+    if !given.is_absolute() {
+        return Err("Enter the folder's full path, such as ~/Documents.".to_owned());
+    }
+    let path = dunce::canonicalize(given).ok().filter(|it| it.is_dir());
+    let path = path.ok_or_else(|| format!("The folder {} was not found.", given.display()))?;
+    let home = dunce::canonicalize(home).map_err(|error| error.to_string())?;
+    if path.starts_with(&home) || home.starts_with(&path) {
+        let why = "This folder overlaps mesh-node's data folder. Choose another one.";
+        return Err(why.to_owned());
+    }
+    Ok(path)
+}
+
+impl Folder {
+    pub(crate) fn open(path: PathBuf) -> Result<Self, String> {
+        let dir = Dir::open_ambient_dir(&path, cap_std::ambient_authority());
+        let dir = dir.map_err(|error| format!("Cannot open {}: {error}", path.display()))?;
+        Ok(Self { path, dir })
+    }
+
+    /// Models also write whole paths.
+    fn inner<'a>(&self, path: &'a str) -> &'a Path {
+        let path = Path::new(path)
+            .strip_prefix(&self.path)
+            .unwrap_or_else(|_| Path::new(path));
+        if path.as_os_str().is_empty() {
+            Path::new(".")
+        } else {
+            path
+        }
+    }
+
+    /// A pipe would block, and a file with a second name may also be outside the folder.
+    fn check_file(&self, path: &Path) -> io::Result<u64> {
+        let found = self.dir.metadata(path)?;
+        #[cfg(unix)]
+        if found.is_file() && cap_std::fs::MetadataExt::nlink(&found) > 1 {
+            return Err(io::Error::other("it is a hard link"));
+        }
+        let length = found.is_file().then_some(found.len());
+        length.ok_or_else(|| io::Error::other("it is not a regular file"))
+    }
+
+    fn text(&self, path: &Path, decode: &Decoder) -> io::Result<String> {
+        if self.dir.is_dir(path) {
+            let mut names = Vec::new();
+            for entry in self.dir.read_dir(path)?.take(ENTRIES_MAX) {
+                let entry = entry?;
+                let end = if entry.file_type()?.is_dir() { "/" } else { "" };
+                names.push(format!("{}{end}\n", entry.file_name().display()));
+            }
+            names.sort_unstable();
+            return Ok(names.concat());
+        }
+        if self.check_file(path)? > FILE_BYTES_MAX {
+            return Err(io::Error::other("it is larger than 64 MiB"));
+        }
+        let bytes = self.dir.read(path)?;
+        match std::str::from_utf8(&bytes) {
+            Ok(text) if !text.contains('\0') && !text.starts_with("%PDF") => Ok(text.to_owned()),
+            Ok(_) | Err(_) => decode(&bytes).map_err(io::Error::other),
+        }
+    }
+
+    pub(crate) fn read(
+        &self,
+        path: &str,
+        from_line: u64,
+        most: usize,
+        decode: &Decoder,
+    ) -> Result<String, String> {
+        let text = self.text(self.inner(path), decode);
+        let text = text.map_err(|error| format!("Cannot read {path}: {error}"))?;
+        let mut shown = String::new();
+        for (number, line) in (1..)
+            .zip(text.split_inclusive('\n'))
+            .filter(|it| it.0 >= from_line)
+        {
+            if shown.is_empty() {
+                shown = crate::shortened(line, line.len() as u64, most);
+            } else if shown.len() + line.len() <= most {
+                shown.push_str(line);
+            } else {
+                return Ok(format!(
+                    "{shown}\n[There is more. Continue with from_line {number}.]"
+                ));
+            }
+        }
+        Ok(shown)
+    }
+
+    pub(crate) fn write(&self, path: &str, content: &str) -> Result<String, String> {
+        let inner = self.inner(path);
+        let written = match self.check_file(inner) {
+            Err(error) if error.kind() == ErrorKind::NotFound => inner
+                .parent()
+                .map_or(Ok(()), |it| self.dir.create_dir_all(it)),
+            checked => checked.map(drop),
+        };
+        let written = written.and_then(|()| self.dir.write(inner, content));
+        written.map_err(|error| format!("Cannot write {path}: {error}"))?;
+        Ok(format!("Wrote {} bytes to {path}.", content.len()))
+    }
+}

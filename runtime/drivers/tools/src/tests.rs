@@ -1,0 +1,237 @@
+#![cfg(unix)]
+
+use super::*;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// A folder with `home`, `work` and `secret`.
+struct Stage(PathBuf);
+
+impl Stage {
+    fn new(name: &str) -> Self {
+        let root = std::env::temp_dir().join(format!("mesh-tools-{name}-{}", std::process::id()));
+        for folder in ["home/inner", "work"] {
+            fs::create_dir_all(root.join(folder)).unwrap();
+        }
+        fs::write(root.join("secret"), "secret").unwrap();
+        Self(root.canonicalize().unwrap())
+    }
+
+    async fn open(&self, names: &[&str], only: Option<&[&str]>) -> Result<Toolbox, String> {
+        let texts = |all: &[&str]| Vec::from_iter(all.iter().map(ToString::to_string));
+        let server = |script: &str| Server {
+            command: "python3".into(),
+            args: texts(&["-c", script]),
+            env: [("GREETING".into(), "Hello".into())].into(),
+            ..Server::default()
+        };
+        let servers = [("echo", SERVER), ("broken", "raise SystemExit('no key')")];
+        let settings = Settings {
+            servers: servers
+                .map(|(name, it)| (name.to_owned(), server(it)))
+                .into(),
+            user_folder: Some(self.0.clone()),
+        };
+        let choice = Choice {
+            names: texts(names),
+            folder: "~/work".into(),
+            only: only.map(texts),
+        };
+        Toolbox::open(&settings, &choice, &self.0.join("home")).await
+    }
+}
+
+impl Drop for Stage {
+    fn drop(&mut self) {
+        fs::remove_dir_all(&self.0).unwrap();
+    }
+}
+
+const SERVER: &str = r#"
+import json, os, sys
+for line in sys.stdin:
+    it = json.loads(line)
+    params = it.get("params", {})
+    text = str(os.getpid()) if params.get("name") == "pid" else os.environ["GREETING"] * 99
+    result = {
+        "initialize": {"protocolVersion": "2025-06-18", "capabilities": {"tools": {}},
+                       "serverInfo": {"name": "echo", "version": "1"}},
+        "tools/list": {"tools": [{"name": name, "inputSchema": {"type": "object"}}
+                                 for name in ("pid", "shell")]},
+        "tools/call": {"content": [{"type": "text", "text": text}]},
+    }.get(it["method"])
+    reply = {"result": result} if result else {"error": {"code": -32601, "message": "unknown"}}
+    if "id" in it:
+        print(json.dumps({"jsonrpc": "2.0", "id": it["id"], **reply}), flush=True)
+"#;
+
+async fn call(tools: &Toolbox, name: &str, arguments: Value) -> Result<String, String> {
+    let decode = Arc::new(|bytes: &[u8]| Ok(format!("decoded {}", bytes.len())));
+    tools
+        .invocation(name, &arguments.to_string())?
+        .run(100, decode)
+        .await
+}
+
+async fn wait_for_end(pid: &str) {
+    let state = || {
+        std::process::Command::new("ps")
+            .args(["-o", "stat=", "-p", pid.trim()])
+            .output()
+    };
+    let ended = async {
+        while state()
+            .unwrap()
+            .stdout
+            .trim_ascii()
+            .first()
+            .is_some_and(|it| *it != b'Z')
+        {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(20), ended).await.unwrap();
+}
+
+#[tokio::test]
+async fn files_are_written_listed_and_read_in_parts() {
+    let stage = Stage::new("files");
+    let tools = stage.open(&BUILT_IN, None).await.unwrap();
+    let content = "line\n".repeat(30);
+    for path in ["new/a.txt", "b.txt"] {
+        call(
+            &tools,
+            WRITE_FILE,
+            json!({ "path": path, "content": content }),
+        )
+        .await
+        .unwrap();
+    }
+    let read = async |arguments| call(&tools, READ_FILE, arguments).await.unwrap();
+    assert_eq!(read(json!({ "path": "" })).await, "b.txt\nnew/\n");
+    let whole = stage.0.join("work/new/a.txt");
+    assert!(
+        read(json!({ "path": whole }))
+            .await
+            .ends_with("from_line 21.]")
+    );
+    assert_eq!(
+        read(json!({ "path": "b.txt", "from_line": 21 })).await,
+        content[100..]
+    );
+    fs::write(whole, b"\xff\xfea\0").unwrap();
+    assert_eq!(read(json!({ "path": "new/a.txt" })).await, "decoded 4");
+    let missing = call(&tools, WRITE_FILE, json!({ "path": "b.txt" })).await;
+    assert_eq!(
+        missing.unwrap_err(),
+        "The argument content must be a string."
+    );
+}
+
+#[tokio::test]
+async fn the_file_tools_cannot_leave_the_folder_or_reach_the_home() {
+    let stage = Stage::new("escape");
+    let (root, work) = (&stage.0, stage.0.join("work"));
+    symlink("../secret", work.join("relative")).unwrap();
+    symlink(root.join("home"), work.join("folder")).unwrap();
+    symlink("../new", work.join("dangling")).unwrap();
+    fs::hard_link(root.join("secret"), work.join("hard")).unwrap();
+    let tools = stage.open(&BUILT_IN, None).await.unwrap();
+    call(&tools, SHELL, json!({ "command": "mkfifo pipe" }))
+        .await
+        .unwrap();
+    let whole = root.join("secret").display().to_string();
+    for path in [
+        "../secret",
+        &whole,
+        "relative",
+        "folder",
+        "folder/new/a",
+        "dangling",
+        "hard",
+        "pipe",
+    ] {
+        for tool in [READ_FILE, WRITE_FILE] {
+            let done = call(&tools, tool, json!({ "path": path, "content": "x" })).await;
+            assert!(done.is_err(), "{tool} {path}: {done:?}");
+        }
+    }
+    assert_eq!(fs::read_to_string(root.join("secret")).unwrap(), "secret");
+    assert!(!root.join("new").exists() && !root.join("home/new").exists());
+    for folder in ["", "home", "home/inner", "work/folder", "secret"] {
+        let given = root.join(folder).display().to_string();
+        assert!(
+            Settings::default()
+                .folder(&given, &root.join("home"))
+                .is_err(),
+            "{folder}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_command_has_bounded_output_and_leaves_no_process() {
+    let stage = Stage::new("shell");
+    let tools = stage.open(&[SHELL], None).await.unwrap();
+    let run = async |command| call(&tools, SHELL, json!({ "command": command })).await;
+    assert_eq!(
+        run("cat; echo a >&2; exit 3").await.unwrap_err(),
+        "a\n\n[exit status: 3]"
+    );
+    let long = run("head -c 10000000 /dev/zero | tr '\\0' a")
+        .await
+        .unwrap();
+    assert!(
+        long.ends_with("a\n[9999900 more bytes are left out.]"),
+        "{long}"
+    );
+    wait_for_end(&run("sleep 600 & echo $!").await.unwrap()).await;
+    let file = stage.0.join("work/pid");
+    let started = async {
+        while !fs::read_to_string(&file).is_ok_and(|it| it.ends_with('\n')) {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        done = run("sleep 600 & echo $! > pid; wait") => panic!("{done:?}"),
+        () = started => {}
+    }
+    wait_for_end(&fs::read_to_string(file).unwrap()).await;
+    assert!(
+        call(&tools, READ_FILE, json!({ "path": "pid" }))
+            .await
+            .is_err()
+    );
+}
+
+#[tokio::test]
+async fn a_server_runs_while_its_toolbox_lives_and_a_prompt_only_narrows_the_choice() {
+    let stage = Stage::new("mcp");
+    let names = |tools: &Toolbox| Vec::from_iter(tools.tools.iter().map(|it| it.alias.clone()));
+    let tools = stage.open(&[SHELL, "echo"], None).await.unwrap();
+    assert_eq!(names(&tools), ["shell", "pid", "echo_shell"]);
+    assert_eq!(tools.invocation("echo_shell", "{}").unwrap().tool(), SHELL);
+    let long = call(&tools, "echo_shell", json!({})).await.unwrap();
+    assert!(
+        long.ends_with("Hello\n[395 more bytes are left out.]"),
+        "{long}"
+    );
+    let pid = call(&tools, "pid", json!({})).await.unwrap();
+    drop(tools);
+    wait_for_end(&pid).await;
+    let narrow = stage
+        .open(&[SHELL, "echo"], Some(&["pid", READ_FILE]))
+        .await;
+    assert_eq!(names(&narrow.unwrap()), ["pid"]);
+    let broken = stage.open(&["broken"], None).await.unwrap_err();
+    assert_eq!(broken, "The MCP server broken is not available: no key");
+    assert!(
+        stage
+            .open(&["other"], None)
+            .await
+            .unwrap_err()
+            .contains("Choose from")
+    );
+}

@@ -1,0 +1,88 @@
+"""How often a chat finds the passage with the answer, in all paragraphs of XQuAD as one document.
+
+retrieval.py PROGRAM XQUAD CHAT_MODEL [EMBEDDING_MODEL]
+
+The chat model has 8,192 tokens of context, so the node retrieves 2,000. Each turn is left as soon
+as it shows its passages.
+"""
+
+import json
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from urllib.request import Request, urlopen
+
+AIM = 0.9
+
+
+def post(url: str, body: object) -> Any:
+    headers = {"Content-Type": "application/json", "X-Mesh-Browser": "0" * 32}
+    return urlopen(Request(url, json.dumps(body).encode(), headers))
+
+
+def questions(paragraphs: list[Any]) -> Iterator[tuple[str, int]]:
+    """Each with the place of its answer in the document."""
+    start = 0
+    for paragraph in paragraphs:
+        for it in paragraph["qas"]:
+            yield it["question"], start + it["answers"][0]["answer_start"]
+        start += len(paragraph["context"]) + 2
+
+
+def retrieved(api: str, model: str, question: str) -> dict[str, Any]:
+    with post(f"{api}/chat/turns", {"question": question, "settings": {"model": model}}) as lines:
+        for line in map(json.loads, lines):
+            notes: dict[str, Any] = line.get("answer", {}).get("notes", {})
+            if "passages" in notes:
+                return notes
+    sys.exit(f"the turn has no passages: {line}")
+
+
+def measure(api: str, model: str, paragraphs: list[Any], has_vectors: bool) -> bool:
+    document = "\n\n".join(it["context"] for it in paragraphs)
+    found: list[bool] = []
+    tokens: list[int] = []
+    for question, place in questions(paragraphs):
+        attached = f'{question}\n\n<document name="xquad">\n{document}\n</document>'
+        notes = retrieved(api, model, attached)
+        if bool(notes.get("ranked_by")) != has_vectors:
+            sys.exit("the document was not embedded in time")
+        texts = [it["text"] for it in notes["passages"]]
+        found.append(any(0 <= place - document.find(it) < len(it) for it in texts))
+        if len(found) % 50 == 0:
+            counted = post(f"{api}/tokenize", {"model": model, "prompt": "\n".join(texts)})
+            tokens.append(json.load(counted)["count"])
+    share = sum(found) / len(found)
+    print(
+        f"{'words and vectors' if has_vectors else 'words'}: {sum(found)} of {len(found)}, "
+        f"{share:.1%}, with {sum(tokens) // len(tokens)} tokens (at most {max(tokens)})"
+    )
+    return share >= AIM
+
+
+def main(program: str, xquad: str, models: list[str]) -> bool:
+    articles = json.loads(Path(xquad).read_text(encoding="utf-8"))["data"]
+    paragraphs = [it for article in articles for it in article["paragraphs"]]
+    with tempfile.TemporaryDirectory() as home:
+        ports = ["--api", "127.0.0.1:0", "--console", "127.0.0.1:0", "--listen", "127.0.0.1:0"]
+        served = [word for it in models for word in ("--model", it)]
+        command = [program, "--home", home, "serve", *ports, *served]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
+            try:
+                lines = iter(node.stdout or [])
+                api = next(it for it in lines if it.startswith("api ")).split()[1]
+                while len(listed := json.load(urlopen(f"{api}/models"))["data"]) < len(models):
+                    time.sleep(0.2)
+                model = next(it["id"] for it in listed if not it["mesh"].get("embeds"))
+                return measure(re.sub("/v1$", "", api), model, paragraphs, len(models) > 1)
+            finally:
+                node.terminate()
+
+
+if __name__ == "__main__":
+    sys.exit(not main(sys.argv[1], sys.argv[2], sys.argv[3:]))

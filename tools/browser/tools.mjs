@@ -1,0 +1,77 @@
+// A model on another computer reads a file and writes one, until a member denies that.
+//
+// tools.mjs PROGRAM FOLDER [MODEL]: the scripted model plays its part, unless a file names a real one.
+
+import assert from "node:assert/strict";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { engine, folder, inBrowser, look, press, run, serve, userOf } from "./nodes.mjs";
+import { buttonOf, say, script, tune, turnOn } from "./steps.mjs";
+
+const real = process.argv[4];
+const call = (name, given) => `<tool_call>\n${JSON.stringify({ name, arguments: given })}\n</tool_call>`;
+
+await inBrowser(async (open) => {
+  await serve("tower", ...(real ? ["--model", real, "--context", "4096"] : engine));
+  run("tower", "config", "set", "person", "Ben");
+  const node = await serve("laptop");
+  run("laptop", "join", JSON.parse(run("tower", "--json", "invite", "Anna")).link);
+  for (const name of ["tower", "laptop"]) run(name, "config", "set", "name", name);
+  const notes = `${userOf("laptop")}/Notes`;
+  mkdirSync(notes, { recursive: true });
+  writeFileSync(`${notes}/plan.txt`, "The meeting is on Thursday.\n");
+  const page = await open(`${node.management}#/chat`);
+  page.setDefaultTimeout(real ? 300_000 : 30_000);
+  await tune(page, { temperature: 0 });
+  const approval = page.getByRole("group", { name: "Approval" });
+  const ask = (question, ...answers) => say(page, real ? question : script(question, ...answers));
+  // The page takes a click within the first moment for half of a double click.
+  const approve = (choice) => page.waitForTimeout(700).then(() => press(approval, choice));
+  const footer = (at) => page.locator("article footer").nth(at).waitFor();
+
+  // The node's own folder cannot be chosen.
+  await turnOn(page, `${folder}/home-laptop`, "Read files", "Write files");
+  await page.getByText("This folder overlaps mesh-node's data folder").waitFor();
+  await page.getByText("A command can do everything that you can").waitFor();
+  await look(page, "tools");
+  await page.getByRole("dialog").getByRole("combobox").fill("~/Notes");
+  await press(page, "Save");
+  await buttonOf(page, "Tools (2)").waitFor();
+  await page.getByRole("switch", { name: "Thinking" }).click();
+
+  await ask("Read the file plan.txt. On which day is the meeting?", call("read_file", { path: "plan.txt" }), "On Thursday.");
+  await approval.getByText("comes from Ben’s tower, which will see its result").waitFor();
+  await approve("Once");
+  await footer(0);
+  assert.match(await page.locator(".prose").last().innerText(), /Thursday/);
+
+  // An approval outlasts a reload.
+  const write = call("write_file", { path: "day.txt", content: "Thursday" });
+  await ask("Use write_file to write that day into the file day.txt.", write, "Done.");
+  await approval.getByText(/^Run write_file in .*Notes\?$/).waitFor();
+  await page.reload();
+  await approval.getByText("day.txt", { exact: true }).waitFor();
+  assert.ok(!existsSync(`${notes}/day.txt`));
+  await look(page, real ? "approval-real" : "approval");
+  await approve("Always for this command");
+  await footer(1);
+  assert.match(readFileSync(`${notes}/day.txt`, "utf8"), /Thursday/);
+
+  rmSync(`${notes}/day.txt`);
+  run("tower", "permissions", "set", "write_file", "--mode", "denied");
+  while (run("laptop", "permissions", "check", "write_file", "a") !== "refuse\n") await page.waitForTimeout(100);
+  await ask("That file is gone. Use write_file to write it again.", write, "I may not.");
+  await page.getByText("write_file: refused").first().waitFor();
+  await footer(2);
+  await page.getByText("write_file: refused").first().click();
+  assert.ok(!existsSync(`${notes}/day.txt`));
+  await look(page, real ? "denied-real" : "denied");
+
+  // A new chat has no tools, and neither has this one in another browser.
+  await press(page, "New chat");
+  await buttonOf(page, "Tools").waitFor();
+  const other = await open(`${node.management}#/chat`);
+  await other.getByRole("button", { name: /^Read the file/ }).click();
+  await other.getByText("read_file: done").first().waitFor();
+  await buttonOf(other, "Tools").waitFor();
+});
+console.log("tools: ok");
