@@ -226,7 +226,7 @@ fn a_node_without_a_model_turns_documents_into_text() {
     let long = upload(&node.api, "/chat/documents", &b"word ".repeat(1 << 20));
     assert_eq!(
         long.json()["left_out"],
-        json!(["the last 96 % of its text"])
+        json!(["the last 40 % of its text"])
     );
     assert_eq!(
         upload(&node.api, "/chat/documents", &sample("stop.png")).status,
