@@ -239,25 +239,28 @@ fn what_a_user_pastes_opens_no_turn() {
 fn many_ask_a_real_model_at_once_and_each_has_its_answer() {
     let node = serve(&["smol.gguf"]);
     node.wait_for_model("smol", true);
-    let question =
-        |n: usize| json!([{ "role": "user", "content": format!("What is {n} plus {n}?") }]);
-    let alone: Vec<String> = (1..7)
-        .map(|n| says(&node.api, "smol", &question(n)))
-        .collect();
+    // Rounding depends on what is computed together. For these the model's first choice leads by
+    // more than it can change.
+    let countries = ["Japan", "Egypt", "Canada", "Greece", "Russia", "Poland"];
     let api = node.api.as_str();
-    let together: Vec<String> = std::thread::scope(|scope| {
-        let ask = |n| scope.spawn(move || says(api, "smol", &question(n)));
-        let asked: Vec<_> = (1..7).map(ask).collect();
-        let answers = asked.into_iter().map(|one| one.join());
-        answers.map(|answer| answer.expect("an answer")).collect()
-    });
-    // Rounding may change a late word, but never mixes up the answers.
-    for (one, other) in alone.iter().zip(&together) {
-        assert_eq!(
-            one.chars().take(12).collect::<String>(),
-            other.chars().take(12).collect::<String>()
+    let check = |country| {
+        let content = format!("What is the capital of {country}?");
+        let answer = says(
+            api,
+            "smol",
+            &json!([{ "role": "user", "content": content }]),
         );
-    }
+        assert!(
+            answer.starts_with(&format!("The capital of {country} is")),
+            "{answer}"
+        );
+    };
+    countries.into_iter().for_each(check);
+    std::thread::scope(|scope| {
+        for country in countries {
+            scope.spawn(move || check(country));
+        }
+    });
 }
 
 #[test]
