@@ -73,5 +73,37 @@ await inBrowser(async (open) => {
   await other.getByRole("button", { name: /^Read the file/ }).click();
   await other.getByText("read_file: done").first().waitFor();
   await buttonOf(other, "Tools").waitFor();
+  if (real) return;
+
+  // A double click approves one call, and saving the dialogue meanwhile leaves the tools on.
+  await turnOn(page, "~/Notes", "Read files");
+  const reads = ["plan.txt", "second.txt"].map((path) => call("read_file", { path }));
+  await ask("Read both.", reads.join("\n"), "Only one.");
+  await approval.getByText("plan.txt", { exact: true }).waitFor();
+  await turnOn(page, "~/Notes");
+  await page.waitForTimeout(700);
+  await approval.evaluate((box) => {
+    const [parent, once] = [box.parentElement, (it) => it.querySelector("button").click()];
+    new MutationObserver((_, observer) => {
+      if (parent.textContent.includes("second.txt")) observer.disconnect(), once(parent);
+    }).observe(parent, { childList: true });
+    once(parent);
+  });
+  await approval.getByText("second.txt", { exact: true }).waitFor();
+  await approve("No");
+  await footer(0);
+  assert.deepEqual(await page.locator(".call summary").allInnerTexts(), ["read_file: done", "read_file: declined"]);
+  await buttonOf(page, "Tools (1)").waitFor();
+
+  // A shared prompt narrows the tools that are on.
+  run("laptop", "prompts", "add", "--name", "Quiet", "--system", "Be quiet.", "--tools", "shell");
+  await press(page, "Instructions");
+  await page.getByLabel("Shared prompt").selectOption("Quiet");
+  await press(page, "Save");
+  const sent = page.waitForRequest("**/chat/turns");
+  await ask("Read it again.", reads[0]);
+  assert.deepEqual((await sent).postDataJSON().tools.only, ["shell"]);
+  await footer(1);
+  assert.equal(await page.locator(".call").count(), 2);
 });
 console.log("tools: ok");
