@@ -116,7 +116,8 @@ impl Models {
     /// a time, because only then is the free memory known.
     pub(crate) fn next(&mut self, asked: &[ModelId]) -> Next {
         let eviction = self.eviction.take();
-        let is_loading = |it: &Model| it.child().is_some() && it.loaded().is_none();
+        // This includes a process that was stopped before it had loaded.
+        let is_loading = |it: &Model| it.taken() == Some(0) && it.loaded().is_none();
         let first = self.urgent(asked);
         let is_done = first.is_empty() && !self.all.iter().any(|it| it.state == State::Queued);
         if is_done
