@@ -233,9 +233,26 @@ impl Step {
         }
     }
 
+    /// Gives the reasons about sleeping computers as ones that consoles without a waker know.
+    pub fn forget_sleep(&mut self) {
+        if let Self::NotRouted {
+            why: why @ NoRoute::Asleep(_),
+            ..
+        } = self
+        {
+            *why = NoRoute::NoneLeft;
+        } else if let Self::Failed {
+            why: why @ Failure::NotWoken(_),
+        } = self
+        {
+            *why = Failure::DeadlineExceeded;
+        }
+    }
+
     /// Gives each reason that came after release `d298d8a` as one that is known there, and leaves
     /// out providers without such a one.
     fn use_first_words(&mut self) {
+        self.forget_sleep();
         if let Self::RoutedWithTime {
             attempt,
             provider,

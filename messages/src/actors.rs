@@ -7,14 +7,14 @@ mod declare;
 
 use crate::limits::{FRAMES_WAITING_BYTES_MAX, JOBS_PER_PEER_MAX};
 use crate::ports::{
-    access_store, control, engine, fetcher, gateway, idle_probe, lending_store, model_store,
+    access_store, control, engine, fetcher, gateway, idle_probe, lan, lending_store, model_store,
     monitor, nostr, split_store, stage_runner, store, stream, transport,
 };
 use crate::{
     ActorName, Class, DeviceId, Micros, NetworkId, NodeId, RequestId, StreamId, WrongActor, access,
     app, catalog_publisher, downloader, exchange, gossip_store, inference_worker, lender, library,
-    observer, peer_session, relay_signaler, request_proxy, roster, router, scheduler, splitter,
-    stage_host, steward,
+    locator, observer, peer_session, relay_signaler, request_proxy, roster, router, scheduler,
+    splitter, stage_host, steward, waker,
 };
 use declare::{Part as _, Uniform as _};
 use serde::{Deserialize, Serialize};
@@ -170,6 +170,15 @@ actors! {
         restart_costs: "clients with a key wait for a moment",
         ..driver("AccessStore", Branch::Node, OF_CLIENTS)
     };
+    /// Wakes the computer that has a model.
+    Waker, "waker": waker::Input => Profile {
+        restart_costs: "it forgets which computers did not wake",
+        ..machine("Waker", Branch::Node, OF_PEERS)
+    };
+    /// Finds lost members on the local network, and this node's public address.
+    Locator, "locator": locator::Input => machine("Locator", Branch::Node, OF_PEERS);
+    /// Network cards, broadcasts and STUN.
+    Lan, "lan": lan::Command => driver("Lan", Branch::Node, OF_NODE);
 }
 
 impl Address {

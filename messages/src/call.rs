@@ -4,6 +4,7 @@
 use crate::bounded::List;
 use crate::limits::ADDRS_MAX;
 use crate::relay::{from_text, to_text};
+use crate::wire::latest::Introduction;
 use crate::{NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -14,6 +15,8 @@ mod tests;
 
 /// The first byte of its text.
 const VERSION: u8 = 5;
+/// The same for a call with an introduction.
+const INTRODUCING: u8 = 6;
 
 /// One call of a node. Later ones are greater, so a call that comes again is noticed.
 #[derive(
@@ -41,18 +44,54 @@ pub struct Call {
     pub answers: bool,
     /// Where the caller listens.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
+    /// The caller's record and credential, if it joins and the other cannot know it yet.
+    pub introduction: Option<Box<Introduction>>,
 }
+
+/// The fields that every form has.
+type Plain = (
+    NetworkId,
+    NodeId,
+    NodeId,
+    Attempt,
+    bool,
+    List<SocketAddr, ADDRS_MAX>,
+);
 
 impl Call {
     /// Reads its text; nothing where it is another one.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        from_text(VERSION, text)
+        let Some((network, from, to, attempt, answers, addrs)) = from_text::<Plain>(VERSION, text)
+        else {
+            return from_text(INTRODUCING, text);
+        };
+        Some(Self {
+            network,
+            from,
+            to,
+            attempt,
+            answers,
+            addrs,
+            introduction: None,
+        })
     }
 }
 
 impl fmt::Display for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&to_text(VERSION, self)?)
+        if self.introduction.is_some() {
+            return f.write_str(&to_text(INTRODUCING, self)?);
+        }
+        let Self {
+            network,
+            from,
+            to,
+            attempt,
+            answers,
+            ..
+        } = *self;
+        let plain: Plain = (network, from, to, attempt, answers, self.addrs.clone());
+        f.write_str(&to_text(VERSION, &plain)?)
     }
 }

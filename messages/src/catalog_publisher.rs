@@ -75,14 +75,17 @@ pub enum Input {
     },
     /// From the roster: what this computer and the network are called.
     Names(Name, Title),
-    /// From the lender: why the owner lends nothing now, in any network.
-    Held(Option<Hold>),
+    /// From the lender: why the owner lends nothing now, in any network, and how many requests of
+    /// members the owner takes at once.
+    Held(Option<Hold>, Option<u32>),
     /// From the relay signaler, which has started: it reports what this node serves.
     Signaler,
     /// The node leaves: its offers are withdrawn.
     Leave,
     /// From the control socket: this node leaves the network for good.
     Depart,
+    /// From the waker: the cards that members may know of.
+    Cards(crate::lan::Cards),
 }
 
 impl Input {
@@ -96,7 +99,8 @@ impl Input {
             | Self::Accepting(_)
             | Self::Reached { .. }
             | Self::Names(..)
-            | Self::Held(_)
+            | Self::Held(..)
+            | Self::Cards(_)
             | Self::Signaler
             | Self::Leave
             | Self::Depart => Class::Control,

@@ -183,6 +183,21 @@ pub enum Command {
     },
     /// Keep the access that a restore has brought back.
     KeepAccess,
+    /// Search the local network for lost members, or end that.
+    LocalSearch {
+        /// Which of the two.
+        on: bool,
+    },
+    /// Let members wake this computer for its models, or end that.
+    Wake {
+        /// Which of the two.
+        on: bool,
+    },
+    /// Cap the members' requests that this computer takes at once.
+    AtOnce {
+        /// A number, or `off`.
+        most: String,
+    },
 }
 
 /// All that a manager may ask of another computer. Models are given by name, never by a path. This

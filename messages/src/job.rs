@@ -197,6 +197,18 @@ impl Compute {
         resumable: true,
     };
 
+    /// That of a model whose computer sleeps. It is only listed: no record and no route has it.
+    pub const ASLEEP: Self = Self {
+        digest: Digest([0xfe; 32]),
+        resumable: true,
+    };
+
+    /// Whether a request for the model has to wake a computer.
+    #[must_use]
+    pub fn is_asleep(&self) -> bool {
+        *self == Self::ASLEEP
+    }
+
     /// That of a model that an engine reads for the first time, and has read so many percent of.
     /// Clients do not find the model in lists yet, and who asks for it hears when to ask again.
     #[must_use]
@@ -225,7 +237,7 @@ impl Compute {
     /// Whether an engine has the model in memory.
     #[must_use]
     pub fn is_loaded(&self) -> bool {
-        *self != Self::NOT_LOADED && !self.is_coming()
+        *self != Self::NOT_LOADED && !self.is_coming() && !self.is_asleep()
     }
 }
 

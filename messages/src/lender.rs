@@ -53,6 +53,10 @@ pub enum Input {
     Records(Box<Records>),
     /// From the observer, which the lender follows once a network has a limit.
     Network(Box<NetworkView>),
+    /// From the waker: tell it its switch, now and at each change.
+    AttachWaker,
+    /// From the locator: the same.
+    AttachLocator,
 }
 
 impl Input {
@@ -68,6 +72,8 @@ impl Input {
             | Self::AttachSplitter
             | Self::AttachStageHost
             | Self::AttachAccess
+            | Self::AttachWaker
+            | Self::AttachLocator
             | Self::Admin { .. }
             | Self::Loaded(_)
             | Self::Saved(_)

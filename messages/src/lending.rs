@@ -5,7 +5,7 @@ mod rules;
 mod usage;
 
 pub use demand::Demand;
-pub use rules::{Change, KEYS_MAX, Key, Limit, PERSONS_MAX, Rules};
+pub use rules::{AT_ONCE_MAX, Change, KEYS_MAX, Key, Limit, PERSONS_MAX, Rules};
 pub use usage::{Account, Day, Hours, Row, Used};
 
 use crate::DailyLimit;
@@ -24,4 +24,6 @@ pub enum Denial {
     Reserved,
     /// The rules are not known at the moment, so nothing is lent.
     Unavailable,
+    /// Members have as many requests here as the owner takes at once.
+    Full,
 }

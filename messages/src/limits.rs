@@ -138,3 +138,7 @@ const _: () = assert!(
 pub const AHEAD_MAX: u64 = 5 * 60 * 1_000_000;
 /// Members of one network that users are shown by name: a status with all of them has 200 kB.
 pub const NAMED_MAX: usize = 1_024;
+/// Network cards in a record: a cable, Wi-Fi, and two more.
+pub const CARDS_MAX: usize = 4;
+/// The members of a network that the locator and the waker know of: a neighbourhood.
+pub const PLACES_MAX: usize = 256;

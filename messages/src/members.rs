@@ -26,6 +26,9 @@ pub struct MembersFact {
     /// When each revoked ticket was revoked. It does not cross the control socket.
     #[serde(skip)]
     pub revoked: Vec<(TicketKey, Wall)>,
+    /// Where the members are. It does not cross the control socket.
+    #[serde(skip)]
+    pub places: Box<crate::lan::Places>,
 }
 
 /// A computer of a network.

@@ -1,8 +1,8 @@
 //! What the observer tells the actors that follow this node's networks.
 
 use crate::{
-    ActorName, Address, MemberFact, MembersFact, Message, NetworkId, app, lender, splitter,
-    stage_host, steward,
+    ActorName, Address, MemberFact, MembersFact, Message, NetworkId, app, lender, locator,
+    splitter, stage_host, steward, waker,
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +52,14 @@ impl NetworkView {
     pub fn others(&self) -> &[MemberFact] {
         self.members.members.get(1..).unwrap_or_default()
     }
+
+    /// A node that was refused looks for nobody and wakes nobody.
+    fn into_places(self) -> Box<crate::lan::Places> {
+        match self.standing.is_refused {
+            true => Box::default(),
+            false => self.members.places,
+        }
+    }
 }
 
 /// An actor that follows the networks.
@@ -71,6 +79,10 @@ pub enum Follower {
     App(ActorName),
     /// It ends grants with their memberships.
     Access,
+    /// It wakes members.
+    Waker,
+    /// It looks for lost members.
+    Locator,
 }
 
 impl Follower {
@@ -83,6 +95,8 @@ impl Follower {
             Self::Access => Address::Access,
             Self::Steward => Address::Steward,
             Self::Lender => Address::Lender,
+            Self::Waker => Address::Waker,
+            Self::Locator => Address::Locator,
             Self::Handle => Address::App(ActorName::HANDLE),
             Self::App(name) => Address::App(name),
         }
@@ -98,6 +112,8 @@ impl Follower {
             Self::Access => Message::Access(crate::access::Input::Network(view)),
             Self::Steward => Message::Steward(steward::Input::Network(view)),
             Self::Lender => Message::Lender(lender::Input::Network(view)),
+            Self::Waker => Message::Waker(waker::Input::Network(view.id, view.into_places())),
+            Self::Locator => Message::Locator(locator::Input::Network(view.id, view.into_places())),
             Self::Handle => Message::App(ActorName::HANDLE, app::Input::Network(view)),
             Self::App(name) => Message::App(name, app::Input::Network(view)),
         }

@@ -73,6 +73,10 @@ pub enum FactKey {
     Engine(DeviceId),
     /// The members of a network.
     Members(NetworkId),
+    /// The absent members that others may wake.
+    Sleepers,
+    /// What a STUN server sees of this node.
+    Mapping,
 }
 
 /// One actor's report on itself.
@@ -92,6 +96,10 @@ pub enum Fact {
     Engine(List<ModelFact, ENGINE_MODELS_MAX>),
     /// From a roster. Released programs cannot read a snapshot that has it.
     Members(MembersFact),
+    /// From the waker. Nor can they read this one, or the next.
+    Sleepers(Vec<crate::waker::SleeperFact>),
+    /// From the locator, if a network has a STUN server.
+    Mapping(crate::locator::Mapping),
 }
 
 /// A network, as its roster sees it.
@@ -407,6 +415,41 @@ impl Snapshot {
     pub fn drop_members(&mut self) {
         let is_members = |fact: &Fact| matches!(fact, Fact::Members(_));
         self.facts.retain(|(_, fact)| !is_members(fact));
+        self.drop_lan();
+    }
+
+    /// Leaves out what programs without a waker and a locator cannot read, or would misread.
+    pub fn drop_lan(&mut self) {
+        self.facts
+            .retain(|(key, _)| !matches!(key, FactKey::Sleepers | FactKey::Mapping));
+        for (_, fact) in &mut self.facts {
+            if let Fact::Models(models) = fact {
+                let awake = std::mem::take(models).into_iter();
+                *models = List::truncated(awake.filter(|it| !it.compute.is_asleep()));
+            }
+        }
+    }
+
+    /// The absent members that others may wake.
+    pub fn sleepers(&self) -> impl Iterator<Item = &crate::waker::SleeperFact> {
+        let lists = self.facts.iter().filter_map(|(_, fact)| {
+            if let Fact::Sleepers(sleepers) = fact {
+                return Some(sleepers);
+            }
+            None
+        });
+        lists.flatten()
+    }
+
+    /// What a STUN server sees of this node, if one was asked.
+    #[must_use]
+    pub fn mapping(&self) -> Option<crate::locator::Mapping> {
+        self.facts.iter().find_map(|(_, fact)| {
+            if let Fact::Mapping(mapping) = fact {
+                return Some(*mapping);
+            }
+            None
+        })
     }
 
     /// Its peers. One that it meets in several networks is there for each.

@@ -140,6 +140,8 @@ pub enum Input {
     Leave,
     /// From a request: the peer may give one of its caches to another node.
     Permit(Box<crate::wire::cache::Permit>),
+    /// From the waker: ask the peer to wake this member.
+    Wake(NodeId),
 }
 
 /// The roster's answer to a credential.
@@ -199,7 +201,7 @@ impl Input {
             Self::Inbound { job, .. } | Self::Open { job, .. } => Class::Data(job_weight(job)),
             Self::Frame { frame, .. } => Class::Frame(frame.weight()),
             Self::Gossip(gossip) => Class::Frame(gossip.weight()),
-            Self::Room(_) | Self::Permit(_) => Class::Data(256),
+            Self::Room(_) | Self::Permit(_) | Self::Wake(_) => Class::Data(256),
             Self::Link { .. }
             | Self::LinkDown { .. }
             | Self::BadFrame { .. }

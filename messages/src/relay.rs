@@ -1,5 +1,6 @@
 //! Relays: servers that carry encrypted packets between nodes that have no direct path, and tell
-//! each node its public address. Relays of Nostr only deliver [calls](crate::Call).
+//! each node its public address. Relays of Nostr only deliver [calls](crate::Call), and STUN
+//! servers only tell the address.
 //!
 //! A relay serves the members of the networks that it knows. A node shows it a [`Pass`]: the proofs
 //! of its memberships, and, where it adds a new network, the relay's secret.
@@ -7,7 +8,7 @@
 use crate::base32;
 use crate::bounded::{Label, List};
 use crate::limits::{PASS_MEMBERS_MAX, PASS_REVOCATIONS_MAX, RELAY_URL_BYTES_MAX};
-use crate::{Credential, Digest, NodeId, SignedRecord, Wall, read_whole};
+use crate::{Credential, Digest, NodeId, NostrKey, SignedRecord, Wall, read_whole};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -31,8 +32,8 @@ const READ: &str = "the pass was read at ";
 /// A relay, as the members of a network know it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Relay {
-    /// `https://`, or `wss://` for a relay of Nostr, then host, port and `/`. Members compare it
-    /// exactly.
+    /// `https://`, `wss://` for a relay of Nostr or `stun://`, then host, port and `/`. Members
+    /// compare it exactly.
     pub url: Label<RELAY_URL_BYTES_MAX>,
     /// Whom it serves.
     pub serves: Serves,
@@ -50,6 +51,41 @@ impl Relay {
     #[must_use]
     pub fn is_nostr(&self) -> bool {
         self.url.starts_with(NOSTR)
+    }
+
+    /// The `host:port` of a STUN server.
+    #[must_use]
+    pub fn stun_address(&self) -> Option<&str> {
+        self.url.strip_prefix(STUN)?.strip_suffix('/')
+    }
+
+    /// Whether it is a STUN server.
+    #[must_use]
+    pub fn is_stun(&self) -> bool {
+        self.url.starts_with(STUN)
+    }
+
+    /// Whether it carries packets.
+    #[must_use]
+    pub fn is_carrier(&self) -> bool {
+        !self.is_nostr() && !self.is_stun()
+    }
+
+    /// A STUN server as a ticket names it. It has no certificate, so the place of the pin holds the
+    /// key at which the ticket's issuer takes calls. Released nodes can read such a ticket.
+    #[must_use]
+    pub fn with_issuer_key(self, key: NostrKey) -> Self {
+        let serves = Serves::MembersPinned(Digest(key.0));
+        Self { serves, ..self }
+    }
+
+    /// That key.
+    #[must_use]
+    pub fn issuer_key(&self) -> Option<NostrKey> {
+        match self.serves {
+            Serves::MembersPinned(key) => self.is_stun().then_some(NostrKey(key.0)),
+            Serves::Anybody | Serves::Members => None,
+        }
     }
 
     /// Whether it is the relay of a community: one of Nostr that serves members alone.
@@ -113,8 +149,8 @@ pub enum RelayError {
     /// No address of the form.
     #[error(
         "enter the relay's address as mesh-relay printed it (https://HOST:PORT/ and everything \
-         after it), or wss://HOST/ for a Nostr relay. HOST is a name or an IPv4 address. Use \
-         `public` for the public relays."
+         after it), wss://HOST/ for a Nostr relay, or stun:HOST:PORT for a STUN server. HOST is a \
+         name or an IPv4 address. Use `public` for the public relays."
     )]
     Address,
     /// The address of a community.
@@ -145,9 +181,10 @@ impl FromStr for RelayAccess {
             None => (text, None),
         };
         let url = url_of(address)?;
-        if url.starts_with(NOSTR) {
+        if !url.starts_with(PACKETS) {
             let serves = Serves::Anybody;
             return match key {
+                Some(_) if url.starts_with(STUN) => Err(RelayError::Address),
                 Some(_) => Err(RelayError::Community),
                 None => Ok(Self {
                     relay: Relay { url, serves },
@@ -176,20 +213,28 @@ impl FromStr for RelayAccess {
 /// The text is no address of a relay.
 pub fn url_of(address: &str) -> Result<Label<RELAY_URL_BYTES_MAX>, RelayError> {
     let lower = address.to_ascii_lowercase();
-    let (scheme, rest) = match lower.strip_prefix(NOSTR) {
-        Some(rest) => (NOSTR, rest),
-        None => (PACKETS, lower.strip_prefix(PACKETS).unwrap_or(&lower)),
+    // `stun:8443` is a port of a host with that name.
+    let is_server = |rest: &&str| rest.trim_end_matches('/').parse::<u16>().is_err();
+    let stun = lower.strip_prefix("stun:").filter(is_server);
+    let (scheme, rest, usual) = match (lower.strip_prefix(NOSTR), stun) {
+        (Some(rest), _) => (NOSTR, rest, HTTPS),
+        (None, Some(rest)) => (STUN, rest.strip_prefix("//").unwrap_or(rest), STUN_PORT),
+        (None, None) => (
+            PACKETS,
+            lower.strip_prefix(PACKETS).unwrap_or(&lower),
+            HTTPS,
+        ),
     };
     let rest = rest.strip_suffix('/').unwrap_or(rest);
     let (host, port) = match rest.split_once(':') {
         Some((host, port)) => (host, port.parse().map_err(|_| RelayError::Address)?),
-        None => (rest, HTTPS),
+        None => (rest, usual),
     };
     if port == 0 || !is_host(host) {
         return Err(RelayError::Address);
     }
     let url = match port {
-        HTTPS => format!("{scheme}{host}/"),
+        HTTPS if scheme != STUN => format!("{scheme}{host}/"),
         _ => format!("{scheme}{host}:{port}/"),
     };
     Label::try_from(&*url).map_err(|_| RelayError::Address)
@@ -202,6 +247,9 @@ const NOSTR: &str = "wss://";
 const PACKETS: &str = "https://";
 /// The port of an address that names none.
 const HTTPS: u16 = 443;
+/// The same two for a STUN server (RFC 7064).
+const STUN: &str = "stun://";
+const STUN_PORT: u16 = 3478;
 
 /// A name, or an IPv4 address in its usual form. Other forms are rejected: some programs read them
 /// as an address, and others as a name.

@@ -38,6 +38,8 @@ pub enum Input {
         peer: NodeId,
         /// Its key of Nostr.
         key: NostrKey,
+        /// This node's own, for a member that cannot know it yet.
+        introduction: Option<Box<crate::wire::latest::Introduction>>,
     },
     /// From the roster: a call came from the member that it names.
     Confirmed {

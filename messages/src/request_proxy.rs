@@ -182,6 +182,9 @@ pub enum Failure {
     /// The client's running requests may use up the rest of its limit.
     #[error("requests in progress have reserved the rest of the limit")]
     Reserved,
+    /// The computer of this name has the model, and did not wake in time.
+    #[error("the computer that has the model did not wake")]
+    NotWoken(crate::Name),
 }
 
 /// Why no stream to a provider opens.

@@ -129,7 +129,7 @@ pub enum Input {
         /// Which computer the client wants.
         wish: Option<Wish>,
     },
-    /// From a session: the peer names members.
+    /// From a session: the peer names members. From the relay signaler: a caller names itself.
     Introduced {
         /// Who named them.
         from: NodeId,
@@ -201,6 +201,13 @@ pub enum Input {
     Rejoined,
     /// The node leaves: the roster dials no peer and begins no session any more.
     Leave,
+    /// From the locator and the waker: dial a member now, unless it has a session.
+    Seek {
+        /// The member.
+        peer: NodeId,
+        /// The address that its beacon names.
+        at: Option<SocketAddr>,
+    },
 }
 
 /// A user's request to a roster.
@@ -278,7 +285,9 @@ impl Input {
             Self::Wanted { model, .. } => Class::Coalesce(Coalesce::Wanted(*model)),
             Self::Introduced { entries, .. } => Class::Data(entries.len() * 1_792),
             Self::Confirm { shown, .. } => Class::Data(shown.len() * 1_280),
-            Self::Who { .. } | Self::Called { .. } | Self::Renewed { .. } => Class::Data(1024),
+            Self::Who { .. } | Self::Called { .. } | Self::Renewed { .. } | Self::Seek { .. } => {
+                Class::Data(1024)
+            }
             Self::Loaded(_)
             | Self::Committed(_)
             | Self::CommitFailed(_)

@@ -80,6 +80,8 @@ pub enum Input {
     Standby(NetworkId, bool),
     /// From the lender: whether the owner needs this computer, which is then no standby.
     Held(bool),
+    /// From the waker: all members that can be woken. No request is routed to one that sleeps.
+    Sleepers(Vec<crate::waker::Sleeper>),
 }
 
 /// A cache that another provider can copy.
@@ -678,6 +680,9 @@ pub enum NoRoute {
     /// The client wants none of those that serve it.
     #[error("none of the computers that the client chose serves the model")]
     Unwanted,
+    /// The computer of this name has it, and is being woken.
+    #[error("the computer that has it is asleep")]
+    Asleep(crate::Name),
 }
 
 impl Input {
@@ -692,9 +697,11 @@ impl Input {
             | Self::NoRoom { .. }
             | Self::Room(..)
             | Self::Kept(..) => Class::Data(256),
-            Self::PeerGone { .. } | Self::Offered { .. } | Self::Standby(..) | Self::Held(_) => {
-                Class::Control
-            }
+            Self::PeerGone { .. }
+            | Self::Offered { .. }
+            | Self::Standby(..)
+            | Self::Held(_)
+            | Self::Sleepers(_) => Class::Control,
         }
     }
 }

@@ -50,4 +50,8 @@ pub enum Seed {
     Scheduler(crate::scheduler::Seed),
     /// Who may use and manage this computer.
     Access,
+    /// Wakes the computer that has a model.
+    Waker,
+    /// Finds lost members, and this node's public address.
+    Locator,
 }

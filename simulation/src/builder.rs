@@ -65,6 +65,8 @@ pub struct MeshBuilder {
     pub(crate) splits: BTreeMap<NodeIndex, SplitPlan>,
     /// Whether each node has a name and a steward, and the owner knows the first tickets.
     pub(crate) steward: bool,
+    /// Whether each node has a name, a waker and a locator.
+    pub(crate) lan: bool,
     /// The providers that have a device for the models of their library.
     pub(crate) scheduled: Vec<NodeIndex>,
     /// The chats and files of a scenario's nodes. It is lazy because `Mesh::seed` is const.

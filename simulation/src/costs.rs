@@ -186,6 +186,9 @@ const fn kind_of(who: Address) -> Kind {
         | Address::Splitter
         | Address::StageHost
         | Address::Steward
+        | Address::Waker
+        | Address::Locator
+        | Address::Lan
         | Address::App(_)
         | Address::Monitor
         | Address::Downloader => Kind::Observer,

@@ -140,6 +140,7 @@ impl Mesh {
             networks: Vec::new(),
             splits: BTreeMap::new(),
             steward: false,
+            lan: false,
             actors: BTreeMap::new(),
             invariants: Vec::new(),
         }
@@ -363,6 +364,7 @@ impl Mesh {
             splits: self.world.plan.splits.contains_key(&node),
             stages: !self.world.plan.splits.is_empty(),
             steward: self.world.plan.steward,
+            lan: self.world.plan.lan,
             access: self.world.plan.apps.disks.contains_key(&node),
             library: (!place.engines.is_empty()).then(|| messages::library::Seed {
                 hub: messages::model_name::DEFAULT_HUB.to_owned(),

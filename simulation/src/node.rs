@@ -104,6 +104,8 @@ pub(crate) struct Drivers {
     pub(crate) stages: StageRunner,
     pub(crate) engines: BTreeMap<DeviceId, Engine>,
     pub(crate) processes: Processes,
+    /// The members whose beacons the node reads.
+    pub(crate) listens_to: Vec<NodeId>,
 }
 
 #[derive(Debug)]

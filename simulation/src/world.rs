@@ -5,6 +5,7 @@ pub(crate) mod crashes;
 mod delivery;
 mod driving;
 mod events;
+mod lan;
 mod processing;
 
 use crate::builder::MeshBuilder;
@@ -46,6 +47,8 @@ pub(crate) struct World {
     pub(crate) changed: checking::Changed,
     /// The length of the rounds of busy nodes: they run for a tenth of each.
     pub(crate) busy: BTreeMap<NodeIndex, Time>,
+    /// When each computer that has got a magic packet runs again.
+    pub(crate) resuming: BTreeMap<NodeIndex, Time>,
     pub(crate) events: events::Events,
     spare: Spare,
     schedule: Entropy,
@@ -84,6 +87,7 @@ impl World {
             trips: Vec::new(),
             changed: checking::Changed::default(),
             busy: BTreeMap::new(),
+            resuming: BTreeMap::new(),
             power_cut_rng: stream(seed, "wrecks"),
             events: events::Events::default(),
             spare: Spare::default(),

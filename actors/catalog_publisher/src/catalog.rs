@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use messages::catalog_publisher::{Machine, Seed};
 use messages::gossip_store::Fact;
+use messages::lan::{Card, Cards};
 use messages::limits::{ADDRS_MAX, MODELS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
 use messages::ports::nostr::{Lent, ServedModels};
 use messages::preset::Advertised;
@@ -40,6 +41,9 @@ pub(crate) struct Catalog {
     /// Why the owner lends nothing now, whatever is set for this network.
     hold: Option<Hold>,
     has_left: bool,
+    /// The most requests of members at once.
+    at_once: Option<u32>,
+    cards: Cards,
 }
 
 impl Catalog {
@@ -55,6 +59,8 @@ impl Catalog {
             knows_hold: false,
             hold: None,
             has_left: false,
+            at_once: None,
+            cards: List::new(),
         }
     }
 
@@ -98,10 +104,19 @@ impl Catalog {
         self.accepting.replace(accepting) != Some(accepting)
     }
 
-    pub(crate) fn set_held(&mut self, hold: Option<Hold>) -> bool {
-        let is_new = !self.knows_hold || self.hold != hold;
-        (self.knows_hold, self.hold) = (true, hold);
+    pub(crate) fn set_held(&mut self, hold: Option<Hold>, at_once: Option<u32>) -> bool {
+        let is_new = !self.knows_hold || (self.hold, self.at_once) != (hold, at_once);
+        (self.knows_hold, self.hold, self.at_once) = (true, hold, at_once);
         is_new
+    }
+
+    pub(crate) fn set_cards(&mut self, cards: Cards) -> bool {
+        std::mem::replace(&mut self.cards, cards) != self.cards
+    }
+
+    /// Nobody is to wake this computer. Returns whether members could before.
+    pub(crate) fn withdraw_macs(&mut self) -> bool {
+        self.set_cards(Card::without_macs(&self.cards))
     }
 
     pub(crate) const fn depart(&mut self) {
@@ -187,7 +202,9 @@ impl Catalog {
                 ram_mb: self.machine.ram_mb,
                 vram_mb: self.machine.vram_mb,
                 has_left: self.has_left,
+                at_once: self.at_once,
             },
+            cards: self.cards.clone(),
             hardware: self.machine.hardware.clone(),
             features: self.machine.features.clone(),
             app_version: self.machine.app_version.clone(),
@@ -212,7 +229,10 @@ impl Catalog {
         };
         let lent = Lent {
             name: all.name,
-            at_once: self.loads().map(at_once).sum(),
+            at_once: self
+                .at_once
+                .unwrap_or(u32::MAX)
+                .min(self.loads().map(at_once).sum()),
             ram_mb: self.machine.ram_mb,
             vram_mb: self.machine.vram_mb,
         };
@@ -312,7 +332,7 @@ impl Catalog {
             let mut llms = all.llms.into_vec();
             kernel::sometimes!(true, "publisher: a node's own record is too large");
             if llms.pop().is_none() {
-                all.addrs = List::new();
+                (all.addrs, all.cards) = Default::default();
             }
             all.llms = List::truncated(llms);
         }

@@ -8,8 +8,8 @@
 //! # Inputs
 //! `catalog_publisher::Input`: models and load from workers, the owner's choice from the gossip
 //! store, addresses and names from the roster, whether the owner lends nothing now from the lender
-//! (peers read that as `busy`), the start of the relay signaler, an owner's departure from the
-//! control socket. `Down` of all but the last two.
+//! (peers read that as `busy`), network cards from the waker, the start of the relay signaler, an
+//! owner's departure from the control socket. `Down` of all but the last three.
 //!
 //! # Output
 //! To the roster: which device serves which model ("serves"), the load of all devices ("load"), and
@@ -30,6 +30,7 @@
 //! | Accepting     | serves, later all      | serves, later own        | serves, later own        |
 //! | Held          | serves, later all      | serves, later all        | serves, later own        |
 //! | Names         | later all              | later own                | later own                |
+//! | Cards         | later all              | later own                | ·                        |
 //! | Depart        | later all              | later own                | later own                |
 //! | Reached       | later all              | later all                | later own                |
 //! | Signaler      | later all, names       | later names              | ·                        |
@@ -251,8 +252,13 @@ impl Machine for CatalogPublisher {
                     self.change(now);
                 }
             }
-            Input::Held(hold) => {
-                if self.catalog.set_held(hold) {
+            Input::Cards(cards) => {
+                if self.phase != Phase::Leaving && self.catalog.set_cards(cards) {
+                    self.change(now);
+                }
+            }
+            Input::Held(hold, at_once) => {
+                if self.catalog.set_held(hold, at_once) {
                     self.tell_serves(out);
                     self.change(now);
                 }
@@ -267,6 +273,10 @@ impl Machine for CatalogPublisher {
             }
             Input::Leave => {
                 self.phase = Phase::Leaving;
+                // A node that was stopped is not asleep, and its sessions end in a moment.
+                if self.catalog.withdraw_macs() {
+                    self.publish(out);
+                }
                 let withdraw = gossip_store::Input::Withdraw;
                 out.tell(Message::GossipStore(self.seed.network, withdraw));
             }

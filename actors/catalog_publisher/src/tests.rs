@@ -94,7 +94,7 @@ impl Bench {
     /// A publisher to which only the lender has reported.
     fn new(seed: Seed) -> Self {
         let mut bench = Self::started(seed);
-        bench.tell(Input::Held(None));
+        bench.tell(Input::Held(None, None));
         bench
     }
 
@@ -356,8 +356,10 @@ fn programs_of_nostr_read_what_the_computer_lends_now() {
     for (input, at_once) in [
         (reached_by_key(), 2),
         (Input::Accepting(Accepting::Limited), 1),
-        (Input::Held(Some(messages::Hold::Paused)), 0),
-        (Input::Held(None), 1),
+        (Input::Held(Some(messages::Hold::Paused), None), 0),
+        (Input::Held(None, None), 1),
+        (Input::Accepting(Accepting::Available), 2),
+        (Input::Held(None, Some(1)), 1),
     ] {
         bench.tell(input);
         bench.wait(PAUSE);
@@ -382,9 +384,37 @@ fn the_first_offer_waits_for_the_lender() {
     bench.tell(Input::Accepting(Accepting::Available));
     bench.wait(PAUSE);
     assert!(bench.offers().is_empty());
-    bench.tell(Input::Held(Some(messages::Hold::Paused)));
+    bench.tell(Input::Held(Some(messages::Hold::Paused), None));
     bench.wait(PAUSE);
     assert_eq!(bench.offers().len(), 1);
+}
+
+fn cards() -> messages::lan::Cards {
+    use messages::lan::{Card, Mac, Subnet};
+    let subnet = Subnet {
+        network: [192, 168, 1, 0].into(),
+        prefix: 24,
+    };
+    List::truncated([Card {
+        subnet,
+        router: None,
+        mac: Some(Mac([2; 6])),
+    }])
+}
+
+#[test]
+fn a_node_that_stops_takes_its_hardware_address_back_at_once() {
+    let mut bench = Bench::published();
+    let mut macs_after = |input, wait| {
+        bench.tell(input);
+        bench.wait(wait);
+        let sent = std::mem::take(&mut bench.sent);
+        let own = kernel::told!(sent, Message::Roster(_, roster::Input::Own(it)) => it).last();
+        let cards = messages::Capabilities::decode(&own.unwrap()).unwrap().cards;
+        Vec::from_iter(cards.iter().map(|it| it.mac.is_some()))
+    };
+    assert_eq!(macs_after(Input::Cards(cards()), PAUSE), [true]);
+    assert_eq!(macs_after(Input::Leave, Micros::ZERO), [false]);
 }
 
 const PHASES: [&str; 3] = ["waiting", "publishing", "leaving"];
@@ -394,8 +424,9 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Paces { .. } => ["Paces"],
     Input::Load { .. } => ["Load"],
     Input::Accepting(_) => ["Accepting"],
-    Input::Held(_) => ["Held"],
+    Input::Held(..) => ["Held"],
     Input::Names(..) => ["Names"],
+    Input::Cards(_) => ["Cards"],
     Input::Reached { .. } => ["Reached"],
     Input::Signaler => ["Signaler"],
     Input::Leave => ["Leave"],
@@ -432,7 +463,8 @@ fn happen(bench: &mut Bench, row: &str) {
         "Paces" => paces(0, 20),
         "Load" => load(0, 1),
         "Accepting" => Input::Accepting(Accepting::Limited),
-        "Held" => Input::Held(Some(messages::Hold::Paused)),
+        "Held" => Input::Held(Some(messages::Hold::Paused), None),
+        "Cards" => Input::Cards(cards()),
         "Names" => Input::Names("laptop".into(), messages::Title::default()),
         "Reached" => reached(2),
         "Signaler" => {

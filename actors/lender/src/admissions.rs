@@ -4,7 +4,7 @@ use kernel::Outbox;
 use lending::{Account, Denial, Lending, Tab};
 use messages::lender::{Admit, Report, Verdict, Work};
 use messages::ports::{gateway, stream};
-use messages::{Address, Message, Wall};
+use messages::{Address, Message, Name, NetworkId, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -20,6 +20,8 @@ pub(crate) struct Admissions {
     /// Work that has no verdict yet.
     waiting: Queues<Admit>,
     places: BTreeMap<Work, Place>,
+    /// What the owner is called in each network. The cap spares all computers of that person.
+    owner: BTreeMap<NetworkId, Account>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,6 +31,8 @@ struct Admitted {
     arrival: u64,
     /// The most tokens that its answer can have.
     answer: u64,
+    /// Whether it counts against the cap on members' requests.
+    is_capped: bool,
 }
 
 /// Where some work is in `waiting`.
@@ -98,8 +102,36 @@ impl Admissions {
         self.places.insert(admit.work, Place { account, arrival });
     }
 
+    /// People without a name all share one account, so that one is nobody's own.
+    pub(crate) fn set_owner(&mut self, network: NetworkId, person: Option<&Name>) {
+        match person.filter(|it| !it.is_empty()) {
+            Some(person) => self.owner.insert(network, Account::Person(person.folded())),
+            None => self.owner.remove(&network),
+        };
+    }
+
+    fn is_capped(&self, admit: &Admit) -> bool {
+        let owner = admit.network.and_then(|it| self.owner.get(&it));
+        matches!(admit.work, Work::Job(_)) && owner != Some(&admit.account)
+    }
+
+    /// Whether members have as many jobs as the owner takes at once.
+    fn is_full(&self, at_once: Option<u32>) -> bool {
+        let jobs = self.admitted.values().filter(|it| it.is_capped);
+        at_once.is_some_and(|most| jobs.take(most as usize).count() == most as usize)
+    }
+
     /// Sends a verdict, unless the work has to wait. Returns whether it has sent one.
     fn judge(&mut self, now: Wall, admit: &Admit, lending: &mut Lending, out: &mut Outbox) -> bool {
+        let is_capped = self.is_capped(admit);
+        if is_capped && self.is_full(lending.rules.at_once) {
+            kernel::sometimes!(
+                true,
+                "lender: members have as many requests as the owner takes"
+            );
+            tell(admit.work, Err(Box::new(Denial::Full)), out);
+            return true;
+        }
         let context = admit.model.and_then(|model| lending.contexts.get(&model));
         let demand = context.map_or(admit.demand, |context| admit.demand.within(*context));
         match lending.admit_in(now, &admit.account, admit.network, demand) {
@@ -111,6 +143,7 @@ impl Admissions {
                     tab,
                     arrival,
                     answer,
+                    is_capped,
                 };
                 self.admitted.insert(admit.work, admitted);
                 watch(admit.work, out);

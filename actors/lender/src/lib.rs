@@ -14,9 +14,9 @@
 //! # Output
 //! A verdict for each admission, and a denial for admitted work that has not begun when the rules
 //! turn against it. At each change: whether the owner lends, to the publishers, the transport, the
-//! splitter, the stage host, the router and the store; the keys, to access. To the store: one load
-//! or save at a time. To a network's gossip store, at most every two seconds: what this computer
-//! has served the people who have a network-wide limit.
+//! splitter, the stage host, the router and the store; the keys, to access; their switches, to the
+//! waker and the locator. To the store: one load or save at a time. To a network's gossip store, at
+//! most every two seconds: what this computer has served the people who have a network-wide limit.
 //!
 //! Admissions wait while it is *loading*, are denied while it is *closed*, and are judged once it
 //! is *open*. It stays open with the rules that it has, whatever happens to their file.
@@ -199,6 +199,7 @@ impl Lender {
                 true => Hold::Paused,
                 false => Hold::InUse,
             };
+            self.subscribers.set_switches(&self.lending.rules, out);
             self.subscribers.set_terms(terms, hold, out);
             let keys = self.lending.rules.key_digests();
             self.subscribers.set_keys(keys, out);
@@ -264,6 +265,8 @@ impl Machine for Lender {
             Input::Models(models) => self.on_models(models),
             Input::Attach(network) => self.subscribers.attach(Address::Publisher(network), out),
             Input::AttachAccess => self.subscribers.attach(Address::Access, out),
+            Input::AttachWaker => self.subscribers.attach(Address::Waker, out),
+            Input::AttachLocator => self.subscribers.attach(Address::Locator, out),
             Input::AttachSplitter => self.subscribers.attach(Address::Splitter, out),
             Input::AttachStageHost => self.subscribers.attach(Address::StageHost, out),
             Input::Admin {
@@ -299,6 +302,8 @@ impl Machine for Lender {
                 lending.network_wide.set_owners(view.id, owners);
                 let members = view.members.members.iter().map(|it| it.node);
                 lending.network_wide.set_members(view.id, members.collect());
+                let me = view.members.members.first();
+                self.admissions.set_owner(view.id, me.map(|it| &it.person));
                 self.review(now, out);
             }
             Input::Flush => self.storage.flush(lending, out),

@@ -15,10 +15,11 @@ pub(crate) struct Networks {
 }
 
 impl Networks {
-    /// Ends each step. A node whose networks have no limits sends nothing here.
+    /// Ends each step. A node without a cap or network-wide limits sends nothing here.
     pub(crate) fn advance(&mut self, now: Mono, lending: &mut Lending, out: &mut Outbox) {
         let is_due = !self.watched.take_due(now).is_empty();
-        if is_due || !self.is_following && lending.network_wide.has_limits() {
+        let needs_members = lending.network_wide.has_limits() || lending.rules.at_once.is_some();
+        if is_due || !self.is_following && needs_members {
             self.is_following = true;
             follow(out);
         }

@@ -2,10 +2,13 @@
 
 use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
 use messages::access::{self, NamedKeys};
+use messages::lending::Rules;
 use messages::ports::gateway;
 use messages::ports::lending_store::{self, Terms};
 use messages::ports::transport;
-use messages::{Address, Hold, Message, Mono, catalog_publisher, router, splitter, stage_host};
+use messages::{
+    Address, Hold, Message, Mono, catalog_publisher, locator, router, splitter, stage_host, waker,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -14,12 +17,31 @@ pub(crate) struct Subscribers {
     /// `None` until the first load has ended.
     terms: Option<Terms>,
     hold: Option<Hold>,
+    /// Until the rules are known, everything is off.
+    switches: Switches,
     /// `None` until the rules are known. Access keeps the keys that it has meanwhile.
     keys: Option<NamedKeys>,
-    /// The publishers, the splitter, the stage host and access. Each attaches at its start. The
-    /// router is added at the first hold.
+    /// The publishers, the splitter, the stage host, access, the waker and the locator. Each
+    /// attaches at its start. The router is added at the first hold.
     attached: BTreeSet<Address>,
     watched: Watched,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Switches {
+    at_once: Option<u32>,
+    wake: bool,
+    local_search: Option<bool>,
+}
+
+impl Default for Switches {
+    fn default() -> Self {
+        Self {
+            at_once: None,
+            wake: false,
+            local_search: Some(false),
+        }
+    }
 }
 
 const DRIVERS: [Address; 3] = [Address::Gateway, Address::Transport, Address::LendingStore];
@@ -34,6 +56,31 @@ impl Subscribers {
     pub(crate) fn attach(&mut self, who: Address, out: &mut Outbox) {
         self.attached.insert(who);
         self.tell(who, out);
+    }
+
+    /// Comes before the first terms, which make the lender tell everybody.
+    pub(crate) fn set_switches(&mut self, rules: &Rules, out: &mut Outbox) {
+        let Rules {
+            at_once,
+            wake,
+            local_search,
+            ..
+        } = *rules;
+        let switches = Switches {
+            at_once,
+            wake,
+            local_search,
+        };
+        let before = std::mem::replace(&mut self.switches, switches);
+        let has_news = |who: &&Address| {
+            matches!(who, Address::Publisher(_)) && before.at_once != at_once
+                || **who == Address::Waker && before.wake != wake
+                || **who == Address::Locator && before.local_search != local_search
+        };
+        let attached = self.attached.iter();
+        attached
+            .filter(has_news)
+            .for_each(|who| self.tell(*who, out));
     }
 
     /// `why` is the reason if the terms lend nothing.
@@ -77,7 +124,12 @@ impl Subscribers {
         } else {
             self.terms.map(|terms| {
                 if let Address::Publisher(network) = who {
-                    Message::Publisher(network, catalog_publisher::Input::Held(self.hold))
+                    let held = catalog_publisher::Input::Held(self.hold, self.switches.at_once);
+                    Message::Publisher(network, held)
+                } else if who == Address::Waker {
+                    Message::Waker(waker::Input::Wakeable(self.switches.wake))
+                } else if who == Address::Locator {
+                    Message::Locator(locator::Input::Search(self.switches.local_search))
                 } else if who == Address::Transport {
                     Message::Transport(transport::Command::Held(terms.is_held))
                 } else if who == Address::Router {

@@ -200,7 +200,7 @@ fn answers(effects: &[Effect]) -> Vec<Result<bool, StoreError>> {
 }
 
 fn announced(effects: &[Effect]) -> Vec<bool> {
-    told!(effects, Message::Publisher(_, catalog_publisher::Input::Held(it)) => it.is_some())
+    told!(effects, Message::Publisher(_, catalog_publisher::Input::Held(it, _)) => it.is_some())
         .collect()
 }
 
@@ -462,4 +462,40 @@ fn the_table_of_the_page_is_what_the_lender_does() {
         }
         it.bench.actor.phase
     });
+}
+
+#[test]
+fn the_cap_neither_counts_nor_refuses_the_owners_other_computers() {
+    let (mut fixture, network) = (Fixture::on(Disk::default()), messages::NetworkId([7; 32]));
+    fixture.change(Change::AtOnce(Some(1)));
+    let anna = messages::Name::new("Anna");
+    fixture
+        .bench
+        .actor
+        .admissions
+        .set_owner(network, Some(&anna));
+    let mut ask = |n, person| {
+        let admit = Admit {
+            network: Some(network),
+            work: job(n),
+            account: Account::Person(messages::Name::new(person)),
+            model: Some(MODEL),
+            demand: Demand {
+                tokens: 1,
+                answer: 1,
+                sound: 0,
+            },
+            may_wait: false,
+        };
+        verdicts(&fixture.tell(Input::Admit(Box::new(admit))))
+            .remove(0)
+            .1
+    };
+    let all = [
+        ask(1, "anna"),
+        ask(2, "ben"),
+        ask(3, "carla"),
+        ask(4, "anna"),
+    ];
+    assert_eq!(all, [Ok(()), Ok(()), Err(Denial::Full), Ok(())]);
 }

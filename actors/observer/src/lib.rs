@@ -241,6 +241,8 @@ const fn fits(key: FactKey, fact: &Fact) -> bool {
             | (FactKey::Relay, Fact::Relay(_))
             | (FactKey::Engine(_), Fact::Engine(_))
             | (FactKey::Members(_), Fact::Members(_))
+            | (FactKey::Sleepers, Fact::Sleepers(_))
+            | (FactKey::Mapping, Fact::Mapping(_))
     )
 }
 

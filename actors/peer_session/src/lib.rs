@@ -278,6 +278,9 @@ impl PeerSession {
                 self.tell_roster(roster::Input::Renewed { from, credential }, out);
             }
             ControlFrame::Permit(permit) => self.on_permit(permit, out),
+            ControlFrame::Wake(it) => {
+                out.tell(Message::Waker(messages::waker::Input::Asked(network, it)))
+            }
             ControlFrame::Gossip(it) => self.tell_records(|peer| Records::Heard(peer, it), out),
         }
         self.apply(now.mono, actions, out);
@@ -596,6 +599,7 @@ impl Machine for PeerSession {
                 self.pass_on(ControlFrame::Permit(permit), out);
             }
             Input::Permit(_) => {}
+            Input::Wake(sleeper) => self.pass_on(ControlFrame::Wake(sleeper), out),
             Input::Cut(why) => self.refuse(why, out),
             // A link that this side dialled survives a new address (RFC 9000, 9), and outages of
             // some seconds.
@@ -708,10 +712,18 @@ const fn watched(network: NetworkId) -> [Address; WATCHED_MAX] {
 /// Whether the session survives the loss of a frame. Pings, loads, warnings and renewals are
 /// repeated anyway, digests reveal which records are missing, and a lost permit costs a reading.
 const fn may_be_lost(frame: &ControlFrame) -> bool {
-    use ControlFrame::{Duplicate, Gossip, Load, Permit, Ping, Pong, Renew, Room};
+    use ControlFrame::{Duplicate, Gossip, Load, Permit, Ping, Pong, Renew, Room, Wake};
     matches!(
         frame,
-        Ping(_) | Pong(_) | Load(_) | Gossip(_) | Duplicate(()) | Room(_) | Renew(_) | Permit(_)
+        Ping(_)
+            | Pong(_)
+            | Load(_)
+            | Gossip(_)
+            | Duplicate(())
+            | Room(_)
+            | Renew(_)
+            | Permit(_)
+            | Wake(_)
     )
 }
 

@@ -16,7 +16,7 @@
 //! To the client: the relays ("relays"), a call ("call"), the answer to one ("answer"), and what
 //! this node serves ("report"). To the roster and the catalog publisher: questions for all that it
 //! needs, and for members still missing ("ask"). To the roster: the addresses that a node reports
-//! ("called").
+//! ("called"), after its introduction if it joins.
 //!
 //! The signaler is *waiting* until the roster has named relays and addresses, then *ready*, and
 //! *reporting* once a community's relay is connected. "Later start" is a start after a while, with
@@ -42,9 +42,10 @@
 //!
 //! # Invariants
 //! A member that does not answer is called again after 20 s, and after twice as long each time, up
-//! to an hour; and once when a relay is back, if the roster still misses it. One call of each
-//! member is answered in 5 s. An answer counts once, and only for the last call of its sender. At
-//! most 64 calls, and as many answers, are remembered; beyond that, the oldest is forgotten.
+//! to an hour; and once when a relay is back or this node has moved, if the roster still misses it.
+//! One call of each member is answered in 5 s. An answer counts once, and only for the last call of
+//! its sender. At most 64 calls, and as many answers, are remembered; beyond that, the oldest is
+//! forgotten.
 //!
 //! A community's relay tells both ends of a call, so nobody answers one. It signs calls and the
 //! list of members with the key that the network's owner publishes; another key counts for nothing.
@@ -66,6 +67,7 @@ use kernel::{Child, Ctx, Deadline, Failure, Machine, Outbox, Signal, View, Watch
 use messages::limits::{ADDRS_MAX, RELAYS_MAX};
 use messages::ports::nostr::{Command, Lent, ServedModels, StatusReport};
 use messages::relay_signaler::{Input, Seed};
+use messages::wire::latest::Introduction;
 use messages::{
     Address, Attempt, Call, List, Message, Micros, Mono, NodeId, NostrKey, Now, Relay,
     catalog_publisher, roster,
@@ -159,8 +161,13 @@ impl RelaySignaler {
         out.tell(Message::Roster(self.seed.network, input));
     }
 
-    fn send(&self, to: (NodeId, NostrKey), attempt: Attempt, answers: bool, out: &mut Outbox) {
-        let (peer, key) = to;
+    fn send(
+        &self,
+        (peer, key): (NodeId, NostrKey),
+        (attempt, answers): (Attempt, bool),
+        introduction: Option<Box<Introduction>>,
+        out: &mut Outbox,
+    ) {
         let call = Box::new(Call {
             network: self.seed.network,
             from: self.seed.me,
@@ -168,12 +175,19 @@ impl RelaySignaler {
             attempt,
             answers,
             addrs: self.addrs.clone(),
+            introduction,
         });
         self.tell_client(Command::Send { to: key, call }, out);
     }
 
     /// Calls a member, unless it was called a moment ago.
-    fn call(&mut self, now: Mono, peer: NodeId, key: NostrKey, out: &mut Outbox) {
+    fn call(
+        &mut self,
+        now: Mono,
+        (peer, key): (NodeId, NostrKey),
+        introduction: Option<Box<Introduction>>,
+        out: &mut Outbox,
+    ) {
         let last = self.called.get(&peer);
         let is_listed = |members: &BTreeSet<_>| members.contains(&key);
         let is_member = self.members.as_ref().is_none_or(is_listed);
@@ -194,7 +208,7 @@ impl RelaySignaler {
             pause,
         };
         remember(&mut self.called, peer, called, |of| of.next);
-        self.send((peer, key), attempt, false, out);
+        self.send((peer, key), (attempt, false), introduction, out);
     }
 
     /// A relay is connected: it may not have delivered the calls that nobody has answered. Some of
@@ -247,7 +261,7 @@ impl RelaySignaler {
             return;
         }
         remember(&mut self.answered, to.0, now, |at| *at);
-        self.send(to, attempt, true, out);
+        self.send(to, (attempt, true), None, out);
     }
 
     fn on_heard(&mut self, key: NostrKey, call: Call, out: &mut Outbox) {
@@ -267,6 +281,15 @@ impl RelaySignaler {
                 None
             }
         };
+        // The roster verifies it, and then checks the caller's key against it.
+        if let Some(own) = call
+            .introduction
+            .filter(|it| it.record.record.author == call.from)
+        {
+            kernel::sometimes!(true, "signaler: a joining node introduces itself");
+            let (from, entries) = (call.from, List::truncated([*own]));
+            self.tell_roster(roster::Input::Introduced { from, entries }, out);
+        }
         let called = roster::Input::Called {
             peer: call.from,
             key,
@@ -287,6 +310,13 @@ impl Machine for RelaySignaler {
                 addrs,
                 owner,
             } => {
+                // Earlier calls and answers have named other addresses.
+                if addrs != self.addrs {
+                    self.called
+                        .values_mut()
+                        .for_each(|it| it.next = it.next.min(now.mono));
+                    self.answered.clear();
+                }
                 (self.relays, self.addrs, self.owner) = (relays.clone(), addrs, owner);
                 self.tell_client(Command::Relays(relays), out);
                 match self.relays.iter().any(Relay::is_community) {
@@ -303,7 +333,11 @@ impl Machine for RelaySignaler {
                     self.members = Some(members.into_iter().collect());
                 }
             }
-            Input::NotReached { peer, key } => self.call(now.mono, peer, key, out),
+            Input::NotReached {
+                peer,
+                key,
+                introduction,
+            } => self.call(now.mono, (peer, key), introduction, out),
             Input::Confirmed { peer, key, attempt } => {
                 self.answer(now.mono, (peer, key), attempt, out);
             }

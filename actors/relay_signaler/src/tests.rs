@@ -32,6 +32,7 @@ fn not_reached(number: u8) -> Input {
     Input::NotReached {
         peer: NodeId([number; 32]),
         key: KEY,
+        introduction: None,
     }
 }
 
@@ -53,6 +54,7 @@ fn call(attempt: Attempt, answers: bool) -> Call {
         to: ME,
         attempt,
         answers,
+        introduction: None,
         addrs: List::truncated([SocketAddr::from(([10, 0, 0, 3], 1))]),
     }
 }

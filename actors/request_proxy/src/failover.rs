@@ -157,6 +157,7 @@ impl RequestProxy {
             NoRoute::Busy { retry_after_ms } => {
                 self.found_nobody(now, Why::Busy(retry_after_ms), out);
             }
+            NoRoute::Asleep(name) => self.on_asleep(now, name, out),
             _ if self.has_nothing_to_wait_for() => {
                 self.give_up(GaveUp::NoneLeft, out);
             }

@@ -108,6 +108,7 @@
 //!   after 10 s of silence.
 //! - A provider that receives the job slowly, some of it each second: the client's patience. The
 //!   request loses only a place in a queue that it never had.
+//! - A computer that sleeps: 90 s, during which the client is told so (`waking.rs`).
 //! - While the client takes nothing, none of these limits runs: it is the client's own time.
 //!
 //! A provider that sends Waits after Accepted asks to be relieved. It keeps the job until another
@@ -149,6 +150,7 @@ mod scores;
 mod search;
 mod stalled;
 mod text;
+mod waking;
 mod witnesses;
 
 use attempt::Attempt;
@@ -199,6 +201,8 @@ pub struct RequestProxy {
     /// Whether the provider is told to wait: the client is slow, or the gateway is behind.
     full: bool,
     search: ProviderSearch,
+    /// When the wait for a sleeping computer ends, once it has begun.
+    wakes_by: Option<Mono>,
     /// Attempts so far: the number of the last one.
     attempts: u32,
     /// Those that count against [`ATTEMPTS_MAX`].
@@ -303,6 +307,7 @@ impl RequestProxy {
             slow: false,
             full: false,
             search: ProviderSearch::default(),
+            wakes_by: None,
             attempts: 0,
             counted: 0,
             suspicions: 0,

@@ -88,7 +88,7 @@ impl Choices {
 /// Whether a member may add these relays: an owner any, an invited controller public ones.
 pub(crate) fn may_name(member: &Credential, relays: &[Relay]) -> bool {
     let is_invited = matches!(member.mark(), Mark::Invited | Mark::Successor(_));
-    let is_public = |relay: &Relay| relay.serves == Serves::Anybody && !relay.is_nostr();
+    let is_public = |relay: &Relay| relay.serves == Serves::Anybody && relay.is_carrier();
     member.rank().is_owner()
         || is_invited && matches!(member, Credential::Controller(_)) && relays.iter().all(is_public)
 }

@@ -24,6 +24,7 @@ use messages::{
     Address, Attempt, Credential, Label, List, Message, Micros, Mono, NodeId, NostrKey, Rank, Seed,
     SignedRecord, TicketKey, Token, catalog_publisher, relay_signaler, router,
 };
+use std::net::SocketAddr;
 
 /// Sessions.
 impl Roster {
@@ -53,11 +54,17 @@ impl Roster {
     fn carry_out(&mut self, decision: Decision, step: &mut Step<'_>) {
         let network = step.network;
         match decision {
-            Decision::Dial(peer, addrs) => step.transport(transport::Command::Dial {
-                network,
-                peer,
-                addrs,
-            }),
+            Decision::Dial(peer, addrs) => {
+                step.transport(transport::Command::Dial {
+                    network,
+                    peer,
+                    addrs,
+                });
+                // Its router lets the dial in only once it dials too.
+                if self.relays.punches() {
+                    self.call_member(peer, step);
+                }
+            }
             Decision::Close(link, why) => step.close(link, why),
             Decision::Start(peer, link) => step.start_session(&self.node.seed, peer, link),
             Decision::Link(peer, Link { id: link, dialled }) => {
@@ -148,6 +155,9 @@ impl Roster {
     fn on_ended(&mut self, peer: NodeId, lasted: bool, why: &Ended, step: &mut Step<'_>) {
         if lasted {
             self.members.lasted(peer);
+        }
+        if *why == Ended::Left {
+            self.members.stopped(peer);
         }
         self.disconnect(step.now, peer);
         if let Ended::DeniedByPeer(deny @ (Deny::Revoked | Deny::Expired)) = why {
@@ -291,6 +301,7 @@ impl Roster {
         match self.advert.publish(&self.node, step.wall) {
             Some(Publish::Show) => {
                 self.pass_on(self.advert.introduction(&self.node).as_slice(), me, step);
+                self.call_away(step);
             }
             Some(Publish::Write(record)) => {
                 let (stamp, credential) = (record.record.stamp, self.node.seed.credential.clone());
@@ -498,6 +509,8 @@ impl Roster {
         if bound != Bound::Same {
             self.notify([Notify::Publisher], step);
             self.notify(self.relays.signaler(), step);
+            self.naming.touch();
+            self.call_away(step);
         }
         if bound == Bound::Moved {
             step.sessions(self.neighbours.sessions().live_peers(), &ToSession::Moved);
@@ -548,10 +561,49 @@ impl Roster {
 
     /// Has the relay signaler call a member that was not reached.
     pub(crate) fn call_member(&self, peer: NodeId, step: &mut Step<'_>) {
-        if self.relays.signaler().is_some()
-            && let Some(key) = self.members.nostr_key(peer)
-        {
-            step.signaler(relay_signaler::Input::NotReached { peer, key });
+        if self.relays.signaler().is_none() {
+            return;
+        }
+        let known = self.members.nostr_key(peer).map(|key| (key, None));
+        // The issuer of this node's ticket does not know this node yet.
+        let joins = || {
+            Some((
+                self.issuer_key(peer)?,
+                Some(self.advert.introduction(&self.node)?.into()),
+            ))
+        };
+        if let Some((key, introduction)) = known.or_else(joins) {
+            step.signaler(relay_signaler::Input::NotReached {
+                peer,
+                key,
+                introduction,
+            });
+        }
+    }
+
+    fn issuer_key(&self, peer: NodeId) -> Option<NostrKey> {
+        self.relays
+            .issuer_key()
+            .filter(|_| self.members.is_only_contact(peer))
+    }
+
+    /// This node has more to tell the members that it does not reach.
+    fn call_away(&self, step: &mut Step<'_>) {
+        if self.relays.punches() && !self.neighbours.is_leaving() {
+            let unreached = self.neighbours.unreached(&self.members);
+            let unreached = unreached.iter().map(|it| it.peer);
+            for peer in self.neighbours.in_flight().into_iter().chain(unreached) {
+                self.call_member(peer, step);
+            }
+        }
+    }
+
+    /// Dials a member at once, also at these addresses, unless it has a session.
+    pub(crate) fn seek(&mut self, peer: NodeId, addrs: &[SocketAddr], step: &mut Step<'_>) {
+        // A session may be dead without knowing it yet, and its next dial needs these addresses.
+        let has_moved = self.members.called(peer, addrs);
+        if self.members.knows(peer) && !self.neighbours.sessions().is_live(peer) {
+            self.decide(step, |it, cx| it.called(cx, peer, has_moved));
         }
     }
 
@@ -564,7 +616,11 @@ impl Roster {
         step: &mut Step<'_>,
     ) {
         let is_ready = !self.durable.is_loading() && !self.neighbours.is_leaving();
-        if !is_ready || !self.relays.speaks_for(key, self.members.nostr_key(peer)) {
+        let its_key = self
+            .members
+            .nostr_key(peer)
+            .or_else(|| self.issuer_key(peer));
+        if !is_ready || !self.relays.speaks_for(key, its_key) {
             return self.skipped.add(Skipped::Call);
         }
         if let Some(attempt) = attempt {
@@ -573,10 +629,7 @@ impl Roster {
             }
             step.signaler(relay_signaler::Input::Confirmed { peer, key, attempt });
         }
-        if !self.neighbours.sessions().is_live(peer) {
-            self.members.called(peer, addrs);
-            self.decide(step, |it, cx| it.called(cx, peer));
-        }
+        self.seek(peer, addrs, step);
     }
 }
 
@@ -671,6 +724,7 @@ impl Roster {
                 self.advert.written(record);
                 let own = self.advert.introduction(&self.node);
                 self.pass_on(own.as_slice(), self.node.seed.me, step);
+                self.call_away(step);
                 self.publish(step);
             }
             Some(What::Issued(query, ticket, issued, text)) => {
@@ -824,6 +878,9 @@ impl Roster {
             | Message::StageHost(_)
             | Message::StageRunner(_)
             | Message::Steward(_)
+            | Message::Waker(_)
+            | Message::Locator(_)
+            | Message::Lan(_)
             | Message::Exchange(_)
             | Message::App(..)
             | Message::Monitor(_)

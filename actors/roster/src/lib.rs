@@ -22,8 +22,9 @@
 //! `roster::Input`: links and failed dials from the transport; credentials, introductions,
 //! revocations and ends from sessions; what this node offers from the catalog publisher; rows and
 //! confirmations from the store; a user's requests from the control socket; models that requests
-//! need from the router; calls of lost members from the relay signaler. `Down` of sessions, of all
-//! these but the signaler, and of the gossip store.
+//! need from the router; calls of lost members from the relay signaler; members to dial now from
+//! the locator and the waker. `Down` of sessions, of all these but the last three, and of the
+//! gossip store.
 //!
 //! # Output
 //! A session that becomes active gets the revocations, then this node's own record, then those of
@@ -266,6 +267,7 @@ impl Machine for Roster {
                 addrs,
                 attempt,
             } => self.on_called((peer, key), &addrs, attempt, step),
+            Input::Seek { peer, at } => self.seek(peer, at.as_slice(), step),
             Input::Leave => self.neighbours.leave(),
         }
         self.plan_members(step.now);

@@ -41,6 +41,8 @@ struct Member {
     back: bool,
     /// Whether the gossip store knows of the member.
     told: bool,
+    /// Whether its last session ended because the node was stopped.
+    has_stopped: bool,
 }
 
 /// How a member came to be known: the holder of a ticket can sign any number of credentials, and
@@ -69,12 +71,15 @@ impl Member {
             seen: now,
             back: false,
             told: false,
+            has_stopped: false,
         }
     }
 
     /// Takes the member's latest record and the capabilities in that record.
     fn publishes(&mut self, record: Option<SignedRecord>, capabilities: &Capabilities) {
         self.record = record;
+        // Others may have seen it start again.
+        self.has_stopped = false;
         self.addrs = capabilities.addrs.clone();
         self.serves = models_of(capabilities);
     }
@@ -230,12 +235,38 @@ impl Members {
         List::truncated(addrs)
     }
 
-    /// A member reports where it listens. This holds until its next record.
-    pub(crate) fn called(&mut self, peer: NodeId, addrs: &Addrs) {
-        if let Some(member) = self.table.get_mut(&peer) {
-            let known = member.addrs.iter().filter(|addr| !addrs.contains(addr));
-            member.addrs = List::truncated(addrs.iter().chain(known).copied().collect::<Vec<_>>());
+    /// A member reports where it listens. This holds until its next record. Returns whether an
+    /// address is new.
+    pub(crate) fn called(&mut self, peer: NodeId, addrs: &[SocketAddr]) -> bool {
+        let before = self.addrs_of(peer);
+        let member = self.table.get_mut(&peer).map(|member| &mut member.addrs);
+        if let Some(known) = member.or_else(|| self.contacts.get_mut(&peer)) {
+            let others = known.iter().filter(|addr| !addrs.contains(addr));
+            *known = List::truncated(addrs.iter().chain(others).copied().collect::<Vec<_>>());
         }
+        self.addrs_of(peer)
+            .iter()
+            .any(|addr| !before.contains(addr))
+    }
+
+    /// A member has said that it stops.
+    pub(crate) fn stopped(&mut self, peer: NodeId) {
+        if let Some(member) = self.table.get_mut(&peer) {
+            member.has_stopped = true;
+            self.edition += 1;
+        }
+    }
+
+    pub(crate) fn has_stopped(&self, peer: NodeId) -> bool {
+        self.table
+            .get(&peer)
+            .is_some_and(|member| member.has_stopped)
+    }
+
+    /// Whether a user has named this node, and no record of it is known.
+    pub(crate) fn is_only_contact(&self, peer: NodeId) -> bool {
+        self.contacts.contains_key(&peer)
+            && self.table.get(&peer).is_none_or(|it| it.record.is_none())
     }
 
     /// A member presented its credential. Returns the member that was evicted for it, if any.
@@ -247,7 +278,7 @@ impl Members {
                 member.known = member.known.max(Known::Presented);
                 self.dirty.insert(peer);
             }
-            (member.here, member.seen) = (true, now);
+            (member.here, member.seen, member.has_stopped) = (true, now, false);
             self.put(peer, member);
             return Ok(None);
         }

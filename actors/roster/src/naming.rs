@@ -3,8 +3,12 @@
 use crate::identity::Identity;
 use crate::members::{Members, capabilities_of};
 use kernel::Deadline;
-use messages::limits::NAMED_MAX;
-use messages::{Credential, MemberFact, Micros, Mono, Name, NodeId, Rank, Title};
+use messages::lan::Place;
+use messages::limits::{NAMED_MAX, PLACES_MAX};
+use messages::{
+    Accepting, Capabilities, Credential, MemberFact, Micros, ModelAdvert, Mono, Name, NodeId, Rank,
+    Title,
+};
 use serde::{Deserialize, Serialize};
 
 /// When the names are reported next, and what the network is called.
@@ -55,14 +59,14 @@ impl Naming {
         Deadline::at(self.due, "tell the names")
     }
 
-    /// The members for a report, this node first. Returns too whether the network has another name
-    /// than before. `chosen` is the name that this node's user gave it.
+    /// The members for a report, this node first, and where the others are. Returns too whether the
+    /// network has another name than before. `chosen` is the name that this node's user gave it.
     pub(crate) fn read(
         &mut self,
         node: &Identity,
         members: &Members,
         chosen: &Title,
-    ) -> (Vec<MemberFact>, bool) {
+    ) -> (Vec<MemberFact>, Vec<Place>, bool) {
         let seed = &node.seed;
         let own = fact(seed.me, &seed.credential, seed.computer.clone(), true);
         let mut titles = vec![(own.rank, chosen.clone())];
@@ -73,7 +77,7 @@ impl Naming {
             };
             titles.push((own.rank, first));
         }
-        let mut facts = vec![own];
+        let (mut facts, mut places) = (vec![own], Vec::new());
         (self.owners, self.departed) = Default::default();
         for (peer, credential, record, is_here) in members.foremost(NAMED_MAX - 1) {
             let published = record.and_then(capabilities_of).unwrap_or_default();
@@ -83,6 +87,9 @@ impl Naming {
             if published.condition.has_left && credential.rank().is_owner() && !is_here {
                 self.departed.push(peer);
             } else {
+                if places.len() < PLACES_MAX {
+                    places.push(place(peer, &published, is_here, members.has_stopped(peer)));
+                }
                 facts.push(fact(peer, credential, published.name, is_here));
             }
             titles.push((credential.rank(), published.title));
@@ -95,6 +102,7 @@ impl Naming {
         let best = best.map(|(_, title)| title).unwrap_or_default();
         (
             facts,
+            places,
             std::mem::replace(&mut self.title, best) != self.title,
         )
     }
@@ -109,6 +117,25 @@ fn fact(node: NodeId, credential: &Credential, computer: Name, is_here: bool) ->
         basis: credential.basis(),
         expires: credential.expires(),
         is_here,
+    }
+}
+
+fn place(node: NodeId, published: &Capabilities, is_here: bool, has_stopped: bool) -> Place {
+    let has_mac = published.cards.iter().any(|card| card.mac.is_some());
+    let may_wake = has_mac && !has_stopped && published.accepting != Accepting::Busy;
+    // A split model would need its helpers too.
+    let is_whole =
+        |it: &&ModelAdvert| !it.compute.is_coming() && it.details.split.helpers.is_empty();
+    let models = published.llms.iter().filter(|it| may_wake && is_whole(it));
+    Place {
+        node,
+        name: match published.name.is_empty() {
+            true => Name::new(&node.short()),
+            false => published.name.clone(),
+        },
+        is_here,
+        cards: published.cards.clone(),
+        wakes_for: models.cloned().collect(),
     }
 }
 

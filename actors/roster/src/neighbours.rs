@@ -381,9 +381,14 @@ impl Neighbours {
         self.dial_any(cx, Vec::from_iter(providers), Purpose::Request)
     }
 
-    /// A member without a session reports where it listens.
-    pub(crate) fn called(&mut self, cx: &Context<'_>, peer: NodeId) -> Option<Decision> {
-        let is_due = self.dials.called(peer, cx.now);
+    /// A member without a session reports where it listens, or is expected back.
+    pub(crate) fn called(
+        &mut self,
+        cx: &Context<'_>,
+        peer: NodeId,
+        has_moved: bool,
+    ) -> Option<Decision> {
+        let is_due = self.dials.called(peer, cx.now, has_moved);
         is_due.then(|| self.dial_one(cx, peer))?
     }
 

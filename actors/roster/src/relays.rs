@@ -1,7 +1,7 @@
 //! The relays of the network: those that carry packets, and those of Nostr, through which members
 //! call each other. The owner names both kinds: in the ticket, and in its own record for members
 //! that joined before. Co-owners add relays in their records, and so do invited controllers while
-//! no owner names one that carries packets.
+//! no owner names one that carries packets. STUN servers are named like relays of Nostr.
 
 use messages::limits::RELAYS_MAX;
 use messages::ports::transport::DialError;
@@ -83,7 +83,7 @@ impl Relays {
 
     /// The relays that carry packets between members that do not reach each other.
     pub(crate) fn carriers(&self) -> RelayList {
-        let carries = |relay: &&Relay| relay.is_sound() && !relay.is_nostr();
+        let carries = |relay: &&Relay| relay.is_sound() && relay.is_carrier();
         let of_owners = distinct(self.added(true).chain(self.named()).filter(carries));
         if !of_owners.is_empty() {
             return of_owners;
@@ -93,7 +93,7 @@ impl Relays {
 
     pub(crate) fn has_carriers(&self) -> bool {
         let all = self.added(true).chain(self.added(false));
-        all.chain(self.named()).any(|relay| !relay.is_nostr())
+        all.chain(self.named()).any(Relay::is_carrier)
     }
 
     /// The relays that this node names in its own record.
@@ -105,17 +105,45 @@ impl Relays {
 
     /// Whether this node's user chose relays that anybody may use.
     pub(crate) fn is_public_by_choice(&self) -> bool {
-        let is_public = |relay: &Relay| relay.serves == Serves::Anybody && !relay.is_nostr();
+        let is_public = |relay: &Relay| relay.serves == Serves::Anybody && relay.is_carrier();
         self.own().iter().any(is_public)
     }
 
-    /// The network's relays of Nostr. The owners' records name them, and no ticket does: a node
-    /// that joins is in nobody's record yet.
+    /// The network's relays of Nostr.
     pub(crate) fn nostr(&self) -> RelayList {
+        self.of_owners(Relay::is_nostr)
+    }
+
+    pub(crate) fn stun(&self) -> RelayList {
+        self.of_owners(Relay::is_stun)
+    }
+
+    /// Those that the owners' records name, or else the ticket.
+    fn of_owners(&self, is_such: fn(&Relay) -> bool) -> RelayList {
         let published = self.published.as_ref().filter(|_| !self.is_owner);
         let relays = published.map_or(&self.configured, |published| &published.relays);
-        let is_for_calls = |relay: &&Relay| relay.is_sound() && relay.is_nostr();
-        distinct(self.added(true).chain(relays).filter(is_for_calls))
+        let all = self.added(true).chain(relays);
+        distinct(all.filter(|relay| is_such(relay) && relay.is_sound()))
+    }
+
+    /// Whether members get through their routers by calling each other while they dial.
+    pub(crate) fn punches(&self) -> bool {
+        !self.stun().is_empty() && self.signaler().is_some()
+    }
+
+    /// What a new member needs to reach this node: relays that carry packets, or else the means to
+    /// call it.
+    pub(crate) fn for_tickets(&self) -> RelayList {
+        let (carriers, stun) = (self.carriers(), self.stun().into_iter().next());
+        let Some((stun, key)) = stun.zip(self.own_key()).filter(|_| carriers.is_empty()) else {
+            return carriers;
+        };
+        List::truncated([stun.with_issuer_key(key)].into_iter().chain(self.nostr()))
+    }
+
+    /// The key at which the issuer of this node's ticket takes calls.
+    pub(crate) fn issuer_key(&self) -> Option<NostrKey> {
+        self.configured.iter().find_map(Relay::issuer_key)
     }
 
     /// The key by which the network's owner signs at relays of Nostr.
@@ -146,7 +174,7 @@ impl Relays {
     /// The owner adds relays, unless one carries packets already. The next incarnation of the
     /// roster has those of the configuration again.
     pub(crate) fn add(&mut self, relays: RelayList) -> Vec<Notify> {
-        if self.configured.iter().any(|relay| !relay.is_nostr()) {
+        if self.configured.iter().any(Relay::is_carrier) {
             return Vec::new();
         }
         // The owner's relays for calls come first: there are four places.

@@ -11,6 +11,7 @@ use crate::rows::Row;
 use crate::tickets::{NewTicket, Refusal, right_to_issue};
 use bytes::Bytes;
 use membership::Issued;
+use messages::lan::Places;
 use messages::observer::{self, Fact, FactKey};
 use messages::peer_session::{Ended, Input as ToSession, LinkLoss};
 use messages::ports::control::Answer;
@@ -139,7 +140,7 @@ impl Roster {
             expires,
             controls,
             addrs: self.advert.addrs().unwrap_or_default(),
-            relays: self.relays.carriers(),
+            relays: self.relays.for_tickets(),
         };
         let (tickets, revoked) = (self.gate.tickets(), self.gate.revoked());
         let made = tickets.issue(&self.node, revoked, new, step.wall, &mut self.entropy);
@@ -350,11 +351,16 @@ impl Roster {
         let read = self
             .naming
             .read(&self.node, &self.members, self.choices.title());
-        let (members, is_renamed) = read;
+        let (members, places, is_renamed) = read;
         if is_renamed {
             self.tell_publisher_names(step);
         }
         let community = Some(Name::new(&self.node.seed.name)).filter(|name| !name.is_empty());
+        let places = community.is_none().then(|| Places {
+            addrs: self.advert.addrs().unwrap_or_default(),
+            stun: self.relays.stun().into_vec(),
+            members: places,
+        });
         let issued = members.iter().filter(|it| it.is_here).filter_map(|it| {
             let joined = self.members.credential(it.node)?.joined()?;
             Some((it.node, joined.grant.grant.issued))
@@ -370,6 +376,7 @@ impl Roster {
             departed: self.naming.departed().to_vec(),
             issued,
             revoked: revoked.collect(),
+            places: Box::new(places.unwrap_or_default()),
         };
         let (key, fact) = (FactKey::Members(step.network), Fact::Members(fact).into());
         step.tell(Message::Observer(observer::Input::Fact(key, fact)));

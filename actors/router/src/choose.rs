@@ -546,7 +546,7 @@ pub(crate) fn meant(table: &Table, query: &Query) -> Option<ModelId> {
 }
 
 /// What the text of a question means.
-enum Meaning<'a> {
+pub(crate) enum Meaning<'a> {
     /// The one that it names; once a request has begun with a model, only that one.
     Model(ModelId),
     /// No model has such a name: those of this family and mode.
@@ -554,7 +554,7 @@ enum Meaning<'a> {
 }
 
 impl<'a> Meaning<'a> {
-    fn of(table: &Table, query: &'a Query) -> Self {
+    pub(crate) fn of(table: &Table, query: &'a Query) -> Self {
         let model = query.pinned.or_else(|| match &query.auto {
             Some(auto) => crate::auto::best(table, query, auto),
             None => table.names.model(&query.model),
@@ -565,7 +565,7 @@ impl<'a> Meaning<'a> {
         model.map_or(Self::Lineage(&query.model), Self::Model)
     }
 
-    fn fits(&self, advert: &ModelAdvert) -> bool {
+    pub(crate) fn fits(&self, advert: &ModelAdvert) -> bool {
         match self {
             Self::Model(model) => advert.model == *model,
             Self::Lineage(text) => advert.lineage.is_meant_by(text),

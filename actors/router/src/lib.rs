@@ -19,11 +19,14 @@
 //! A provider that would drop some of a request's parameters is chosen only if no other can be. A
 //! choice carries the model's defaults for the name that the client has used (`preset.rs`).
 //!
+//! The models of a sleeping member stay listed. If no computer that is awake can take a request,
+//! the waker is told, and the request is told to wait (`sleepers.rs`).
+//!
 //! # Inputs
 //! `router::Input`: `Peer` and `PeerGone` from sessions, `Local` from workers, `Offered` from
 //! rosters, `Route`, `Outcome` and `Kept` from requests, `Standby` from gossip stores, `Held`
-//! from the lender. After `Down` of a session or a worker nothing is routed to its provider until
-//! the next incarnation reports.
+//! from the lender, `Sleepers` from the waker. After `Down` of a session or a worker nothing is
+//! routed to its provider until the next incarnation reports.
 //!
 //! # Output
 //! `Proxy::Routed` for each question, exactly one; `Gateway::Models` and the Models fact when the
@@ -58,6 +61,7 @@
 //! | Kept                | ·                   | ·                   |
 //! | Standby             | ·                   | ·                   |
 //! | Held                | ·                   | ·                   |
+//! | Sleepers            | models              | models              |
 //! | NoRoom              | room                | room                |
 //! | NoRoom, own         | ·                   | ·                   |
 //! | Room                | ·                   | ·                   |
@@ -96,6 +100,7 @@ mod gone;
 mod names;
 mod preset;
 mod room;
+mod sleepers;
 mod table;
 
 use choose::{Verdict, choose, meant};
@@ -106,8 +111,8 @@ use messages::observer::{Fact, FactKey};
 use messages::ports::gateway;
 use messages::router::{Input, NoRoute, Other, Outcome, Query};
 use messages::{
-    Address, List, Message, Micros, ModelAdvert, Mono, Now, limits::LISTED_MAX, observer,
-    peer_session, request_proxy, roster,
+    Address, List, Message, Micros, ModelAdvert, ModelId, Mono, NodeId, Now, limits::LISTED_MAX,
+    observer, peer_session, request_proxy, roster, waker,
 };
 use room::Named;
 use serde::{Deserialize, Serialize};
@@ -198,7 +203,7 @@ impl Router {
         &self,
         now: Mono,
         query: &Query,
-        verdict: Verdict,
+        mut verdict: Verdict,
         others: Vec<Other>,
         out: &mut Outbox,
     ) {
@@ -218,6 +223,16 @@ impl Router {
                 out.tell(Message::Roster(network, wanted));
             }
         }
+        if let Err(why) = &mut verdict
+            && let Some(sleeper) = self.table.sleeper_for(query, why)
+        {
+            kernel::sometimes!(true, "router: only a sleeping computer has the model");
+            out.tell(Message::Waker(waker::Input::Wanted(
+                sleeper.network,
+                sleeper.node,
+            )));
+            *why = NoRoute::Asleep(sleeper.name.clone());
+        }
         let choice = verdict.map(Box::new);
         let routed = request_proxy::Input::Routed {
             attempt: query.attempt,
@@ -225,6 +240,14 @@ impl Router {
             others: List::truncated(others),
         };
         out.tell(Message::Proxy(query.request, routed));
+    }
+
+    fn on_no_room(&mut self, now: Mono, origin: NodeId, model: ModelId, out: &mut Outbox) {
+        for (network, room) in self.table.room_for(now, origin, model, &mut self.entropy) {
+            kernel::sometimes!(true, "router: a refused member is told who has room");
+            let room = peer_session::Input::Room(room);
+            out.tell(Message::Session(network, origin, room));
+        }
     }
 
     /// After the table changed. Answers the waiting questions that a provider fits, and after the
@@ -346,20 +369,17 @@ impl Machine for Router {
                     self.on_change(now, out);
                 }
             }
-            Input::NoRoom { origin, model } => {
-                let room = self.table.room_for(now, origin, model, &mut self.entropy);
-                for (network, room) in room {
-                    kernel::sometimes!(true, "router: a refused member is told who has room");
-                    let room = peer_session::Input::Room(room);
-                    out.tell(Message::Session(network, origin, room));
-                }
-            }
+            Input::NoRoom { origin, model } => self.on_no_room(now, origin, model, out),
             Input::Room(network, room) => self.named.remember(now, network, room),
             Input::Route(query) => self.on_route(now, *query, out),
             Input::Kept(turn, kept) => self.table.conversations.remember(Some(turn), kept.into()),
             Input::Standby(network, true) => drop(self.table.standby.insert(network)),
             Input::Standby(network, false) => drop(self.table.standby.remove(&network)),
             Input::Held(is_held) => self.table.is_held = is_held,
+            Input::Sleepers(sleepers) => {
+                self.table.set_sleepers(sleepers);
+                self.on_change(now, out);
+            }
             Input::Outcome { via, result } => {
                 let has_failed = matches!(result, Outcome::Lost(why) if why.is_failure());
                 self.table.forget_choice(now, via, has_failed);

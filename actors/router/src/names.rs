@@ -123,8 +123,9 @@ impl Names {
                 *sees |= advert.lineage.sees;
                 *diarizes |= advert.lineage.diarizes;
                 *context = advert.context.max(*context);
-                // Some provider has it in memory.
-                if !known.compute.is_loaded() && advert.compute.is_loaded() {
+                // Some provider has it in memory, or at least is awake.
+                let is_readier = advert.compute.is_loaded() || known.compute.is_asleep();
+                if !known.compute.is_loaded() && is_readier {
                     *known = advert;
                 }
             }

@@ -34,6 +34,8 @@ pub(crate) struct Table {
     pub(crate) is_held: bool,
     /// The networks that this node is no member of any more.
     pub(crate) left: Left,
+    /// The members that can be woken.
+    pub(crate) sleepers: Vec<messages::waker::Sleeper>,
 }
 
 /// One peer or device.

@@ -835,6 +835,12 @@ pub(crate) enum NetworkCommand {
     ///
     /// `when-idle on|off`: share this computer only while you are not using it.
     ///
+    /// `at-once N|off`: how many requests of members this computer takes at once, in all networks.
+    ///
+    /// `wake on|off`: whether members may wake this computer when they need one of its models.
+    ///
+    /// `local-search on|off`: whether this computer searches the local network for lost members.
+    ///
     /// `auto on|off`: whether your requests for the model `auto` may go to its members.
     ///
     /// `standby on|off`: whether an idle member keeps up with your long conversations, so that it

@@ -22,6 +22,7 @@ mod manual;
 mod models;
 mod moving;
 mod owners;
+mod page_settings;
 mod pull;
 mod records;
 mod remove;

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 #[cfg(test)]
 mod tests;
 
-/// Keys of the table. All but the last four stand in the table of a single model too.
-pub(crate) const KEYS: [&str; 16] = [
+/// Keys of the table. All but the last six stand in the table of a single model too.
+pub(crate) const KEYS: [&str; 18] = [
     "threads",
     "context",
     "parallel",
@@ -30,9 +30,11 @@ pub(crate) const KEYS: [&str; 16] = [
     "idle_unload",
     "disk_cache",
     "kernels",
+    "gpu_memory",
+    "main_memory",
     "models",
 ];
-const OF_MODELS: usize = KEYS.len() - 4;
+const OF_MODELS: usize = KEYS.len() - 6;
 
 /// What is said; all else follows the machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
@@ -101,6 +103,12 @@ pub(crate) struct Llama {
     #[arg(long, value_name = "WHOSE", ignore_case = true)]
     #[arg(value_parser = PossibleValuesParser::new(Kernels::WORDS))]
     pub(crate) kernels: Option<String>,
+    /// The memory limit on each GPU, such as 6GiB. --memory applies as well.
+    #[arg(long, value_name = "SIZE", value_parser = limit)]
+    pub(crate) gpu_memory: Option<u64>,
+    /// The limit for main memory, such as 8GiB. --memory applies as well.
+    #[arg(long, value_name = "SIZE", value_parser = limit)]
+    pub(crate) main_memory: Option<u64>,
     /// What holds for single models instead, by their names.
     #[arg(skip)]
     pub(crate) models: BTreeMap<String, OfModel>,
@@ -112,7 +120,7 @@ pub(crate) struct OfModel {
     #[serde(skip_serializing_if = "Option::is_none")]
     threads: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    context: Option<u32>,
+    pub(crate) context: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     parallel: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -201,6 +209,8 @@ impl Llama {
             tuning.models.insert(name.clone(), of(words, own.batch));
         }
         tuning.disk_cache = self.disk_cache.or(file.disk_cache);
+        tuning.limits.gpu = self.gpu_memory.or(file.gpu_memory);
+        tuning.limits.main = self.main_memory.or(file.main_memory);
         let kernels = self.kernels.as_ref().or(file.kernels.as_ref());
         tuning.kernels = kernels
             .and_then(|word| word.parse().ok())
@@ -300,6 +310,8 @@ fn defaults(used: &InUse) -> [(&'static str, String); KEYS.len() - 1] {
         ),
         ("disk_cache", "disk_cache = \"4GiB\"".to_owned()),
         ("kernels", "kernels = \"auto\"".to_owned()),
+        ("gpu_memory", "gpu_memory: no limit of its own".to_owned()),
+        ("main_memory", "main_memory: no limit of its own".to_owned()),
     ]
 }
 
@@ -351,4 +363,10 @@ const OF_DRIVERS: [&str; 8] = [
 /// A size in a flag or in the file.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     bytes_of(text).ok_or_else(|| "enter a size, for example 6GiB".to_owned())
+}
+
+/// A memory limit. A few bytes are a number whose unit was left out.
+pub(crate) fn limit(text: &str) -> Result<u64, String> {
+    let limit = bytes_of(text).filter(|bytes| *bytes >= 1 << 20);
+    limit.ok_or_else(|| "enter a size with its unit, for example 6GiB".to_owned())
 }

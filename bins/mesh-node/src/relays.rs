@@ -30,10 +30,10 @@ pub(crate) fn chosen(home: &Path, file: &File, serve: &Serve) -> Result<Vec<Rela
             }
         }
     }
-    // Relays of Nostr carry no packets: some public ones make room for them.
-    let calls = chosen.iter().filter(|of| of.relay.is_nostr()).count();
+    // Relays of Nostr and STUN servers carry no packets: some public ones make room for them.
+    let calls = chosen.iter().filter(|of| !of.relay.is_carrier()).count();
     if texts.iter().any(|text| is_public(text)) && chosen.len() - calls <= RELAYS_MAX {
-        chosen.sort_by_key(|of| !of.relay.is_nostr());
+        chosen.sort_by_key(|of| of.relay.is_carrier());
         chosen.truncate(RELAYS_MAX);
     }
     ensure!(
@@ -63,7 +63,7 @@ fn is_public(text: &str) -> bool {
 /// Warns what the operators of public relays see of a node that uses them. A relay of Nostr sees
 /// less: `docs/RELAY.md` says what.
 pub(crate) fn log_relay_visibility(relays: &[RelayAccess]) {
-    let open = |of: &&RelayAccess| of.relay.serves == Serves::Anybody && !of.relay.is_nostr();
+    let open = |of: &&RelayAccess| of.relay.serves == Serves::Anybody && of.relay.is_carrier();
     let names: Vec<&str> = relays
         .iter()
         .filter(open)

@@ -48,6 +48,7 @@ impl Uniform for crate::downloader::Input {}
 impl Uniform for crate::scheduler::Input {}
 impl Uniform for fetcher::Command {}
 impl Uniform for idle_probe::Command {}
+impl Uniform for crate::ports::lan::Command {}
 impl Uniform for lending_store::Command {}
 impl Uniform for model_store::Command {}
 impl Uniform for nostr::Command {}

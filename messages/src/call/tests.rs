@@ -12,6 +12,7 @@ fn a_call_is_read_as_it_was_written() {
         },
         answers: true,
         addrs: List::truncated([SocketAddr::from(([192, 0, 2, 1], 7337)); 20]),
+        introduction: None,
     };
     assert_eq!(call.addrs.len(), ADDRS_MAX);
     let text = call.to_string();

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 pub const PERSONS_MAX: usize = 1_024;
 /// Keys: each request is compared with all of them.
 pub const KEYS_MAX: usize = 256;
+/// The highest cap on members' requests at once: no device queues more.
+pub const AT_ONCE_MAX: u32 = 1_024;
 
 /// The rules, as their file has them. They hold in all networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +28,13 @@ pub struct Rules {
     pub keys: BTreeMap<Name, Key>,
     /// Bytes of memory for parts of the models of members; nothing: it computes no such part.
     pub memory: Option<u64>,
+    /// The most requests of members at once; nothing: as many as the devices take.
+    pub at_once: Option<u32>,
+    /// Whether members may wake this computer for its models.
+    pub wake: bool,
+    /// Whether it looks for lost members on the local network. Until somebody chooses, it only
+    /// listens for members that look for it.
+    pub local_search: Option<bool>,
 }
 
 /// An API key that has a name.
@@ -65,6 +74,13 @@ impl Limit {
 }
 
 impl Rules {
+    /// Turns the local search on, unless somebody has made a choice. Returns whether it did.
+    pub fn begin_local_search(&mut self) -> bool {
+        let is_new = self.local_search.is_none();
+        self.local_search.get_or_insert(true);
+        is_new
+    }
+
     /// The limit that holds for an account.
     #[must_use]
     pub fn limit_of(&self, account: &Account) -> Limit {
@@ -94,12 +110,18 @@ impl Rules {
             persons,
             keys,
             memory,
+            at_once,
+            wake,
+            local_search,
         } = self;
         let settings = [
             (*is_paused != before.is_paused).then_some(Change::Paused(*is_paused)),
             (*when_idle != before.when_idle).then_some(Change::WhenIdle(*when_idle)),
             (*everybody != before.everybody).then_some(Change::Everybody(*everybody)),
             (*memory != before.memory).then_some(Change::Memory(*memory)),
+            (*at_once != before.at_once).then_some(Change::AtOnce(*at_once)),
+            (*wake != before.wake).then_some(Change::Wake(*wake)),
+            (*local_search != before.local_search).then_some(Change::LocalSearch(*local_search)),
         ];
         let persons = differences(persons, &before.persons, Change::Person);
         let keys = differences(keys, &before.keys, Change::Key);
@@ -114,6 +136,9 @@ impl Rules {
             Change::WhenIdle(when_idle) => self.when_idle = when_idle,
             Change::Everybody(limit) => self.everybody = limit,
             Change::Memory(memory) => self.memory = memory,
+            Change::AtOnce(at_once) => self.at_once = at_once,
+            Change::Wake(wake) => self.wake = wake,
+            Change::LocalSearch(is_on) => self.local_search = is_on,
             Change::Person(name, Some(limit)) => drop(self.persons.insert(name, limit)),
             Change::Person(name, None) => drop(self.persons.remove(&name)),
             Change::Key(name, Some(key)) => drop(self.keys.insert(name, key)),
@@ -137,6 +162,12 @@ pub enum Change {
     Person(Name, Option<Limit>),
     /// Adds or revokes a key.
     Key(Name, Option<Key>),
+    /// Sets [`Rules::at_once`].
+    AtOnce(Option<u32>),
+    /// Sets [`Rules::wake`].
+    Wake(bool),
+    /// Sets [`Rules::local_search`].
+    LocalSearch(Option<bool>),
 }
 
 fn differences<T: Clone + PartialEq>(

@@ -117,6 +117,13 @@ pub enum Interim {
     },
     /// More of the JSON of a tool call that later text will contain.
     Preview(Text),
+    /// The computer that has the model is being woken. This comes before `Started`.
+    Waking {
+        /// What users call it.
+        name: crate::Name,
+        /// The time until the request gives up.
+        left: Micros,
+    },
 }
 
 /// How an answer came together.
@@ -162,7 +169,7 @@ impl Command {
             Self::Delta { text, .. } | Self::Interim(_, Interim::Preview(text)) => {
                 Class::Data(text.len() + 64)
             }
-            Self::Interim(_, Interim::Reading { .. }) => Class::Data(64),
+            Self::Interim(_, Interim::Reading { .. } | Interim::Waking { .. }) => Class::Data(64),
             Self::Models(_) => Class::Coalesce(Coalesce::Models),
             Self::Chat(.., chat) => Class::Data(chat.weight()),
             Self::CancelChat(..)

@@ -237,6 +237,10 @@ pub enum Request {
     RevokeAccess(String),
     /// The networks in which this node's requests may have a standby.
     StandbyNetworks,
+    /// Which connected members lend nothing, and why.
+    Holds,
+    /// The networks that have a STUN server.
+    StunNetworks,
 }
 
 /// The feature of nodes that know [`Request::Manage`].
@@ -327,6 +331,8 @@ impl Request {
             | Self::Depart(_)
             | Self::AutoNetworks
             | Self::StandbyNetworks
+            | Self::Holds
+            | Self::StunNetworks
             | Self::Introduced
             | Self::Actor(..)
             | Self::Roster { .. }
@@ -503,6 +509,8 @@ pub enum Response {
     Overview(String),
     /// Who has access.
     Access(Vec<crate::access::Row>),
+    /// The connected members that lend nothing, and why.
+    Holds(Vec<(NodeId, crate::Hold)>),
 }
 
 /// A message with its version and length.

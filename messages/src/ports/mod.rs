@@ -9,6 +9,7 @@ pub mod engine;
 pub mod fetcher;
 pub mod gateway;
 pub mod idle_probe;
+pub mod lan;
 pub mod lending_store;
 pub mod management;
 pub mod model_store;

@@ -51,7 +51,8 @@ pub enum Command {
         /// The revocations, signed by the issuers.
         records: Vec<SignedRecord>,
     },
-    /// Connect. An existing connection to the peer is used. Answered by `LinkUp` or `DialFailed`.
+    /// Connect. An existing connection to the peer is used, and a dial that is underway starts
+    /// again if there is a new address. Answered by `LinkUp` or `DialFailed`.
     Dial {
         /// The network.
         network: NetworkId,
@@ -140,6 +141,8 @@ pub enum Command {
     AskForCache(DeviceId, NodeId, cache::Question),
     /// From a worker: answer that question of a peer.
     GiveCache(NodeId, cache::Question, cache::Answer),
+    /// From the locator: this node's port is also reached at the router's public address.
+    Outside(Option<std::net::Ipv4Addr>),
 }
 
 /// Why a dial led to no session. The last two are the roster's, and come after a handshake.
@@ -212,6 +215,7 @@ impl Command {
             | Self::ResetActors
             | Self::AskForCache(..)
             | Self::GiveCache(..)
+            | Self::Outside(_)
             | Self::Attach(_)
             | Self::Detach(_)
             | Self::Relays { .. }

@@ -148,6 +148,9 @@ pub struct Capabilities {
     /// Its state and size.
     #[serde(skip)]
     pub condition: Condition,
+    /// Its network cards, by which members wake it or ask it to wake others.
+    #[serde(skip)]
+    pub cards: crate::lan::Cards,
 }
 
 /// A model as its field encodes it: its lineage is in another field, which older programs do not
@@ -188,9 +191,9 @@ impl Capabilities {
         if lineage.iter().any(|it| *it != Lineage::default()) {
             fields.push(field(11, &lineage));
         }
-        if !self.relays.is_empty() {
-            fields.push(field(12, &self.relays));
-        }
+        // Released nodes would take a STUN server for a relay.
+        let (stun, relays): (Vec<&Relay>, Vec<_>) = self.relays.iter().partition(|it| it.is_stun());
+        fields.extend((!relays.is_empty()).then(|| field(12, &relays)));
         if self.nostr.is_some() {
             fields.push(field(13, &self.nostr));
         }
@@ -223,12 +226,12 @@ impl Capabilities {
         let details: Vec<&ModelDetails> = details.collect();
         let has_details = details.iter().any(|it| it.are_known());
         fields.extend(has_details.then(|| field(21, &details)));
-        fields.extend(self.later_fields(&details));
+        fields.extend(self.later_fields(&details, &stun));
         encode_fields(&fields, CAPABILITIES_BYTES_MAX)
     }
 
     /// The fields from 22 on. `details` are in the order of the fields 1 and 14.
-    fn later_fields(&self, details: &[&ModelDetails]) -> Vec<Field> {
+    fn later_fields(&self, details: &[&ModelDetails], stun: &[&Relay]) -> Vec<Field> {
         let mut fields = Vec::new();
         let tools = Vec::from_iter(details.iter().map(|it| it.calls_tools));
         let splits = self.llms.iter().map(|of| (of.model, &of.details.split));
@@ -242,6 +245,9 @@ impl Capabilities {
         let presets = Vec::from_iter(details.iter().map(|it| &it.preset));
         let has_presets = presets.iter().any(|it| **it != Advertised::None);
         fields.extend(has_presets.then(|| field(26, &presets)));
+        fields.extend((!self.cards.is_empty()).then(|| field(27, &self.cards)));
+        fields.extend((!stun.is_empty()).then(|| field(28, &stun)));
+        fields.extend(self.condition.at_once.map(|most| field(29, &Some(most))));
         fields
     }
 
@@ -253,6 +259,7 @@ impl Capabilities {
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut read = Self::default();
         let mut models = ModelFields::default();
+        let (mut stun, mut at_once) = (List::<Relay, RELAYS_MAX>::new(), None);
         for Field { tag, body } in &decode_fields(bytes, CAPABILITIES_BYTES_MAX)? {
             match tag {
                 1 => models.llms = value(body),
@@ -281,9 +288,14 @@ impl Capabilities {
                 24 => models.tools = value(body),
                 25 => models.diarizing = value(body),
                 26 => models.presets = value(body),
+                27 => read.cards = value(body),
+                28 => stun = value(body),
+                29 => at_once = value(body),
                 _ => {}
             }
         }
+        read.relays = List::truncated(read.relays.into_iter().chain(stun));
+        read.condition.at_once = at_once;
         read.llms = List::truncated(models.adverts());
         if read.paces.len() != read.llms.len() {
             // They belong to other models.

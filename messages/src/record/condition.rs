@@ -13,6 +13,9 @@ pub struct Condition {
     pub vram_mb: Option<u32>,
     /// Whether it has left this network. Only owners say so, because nobody can remove them.
     pub has_left: bool,
+    /// The most requests of members that it takes at once. Records have it in a field of its own.
+    #[serde(skip)]
+    pub at_once: Option<u32>,
 }
 
 /// Why a computer lends nothing in any network.

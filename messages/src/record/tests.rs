@@ -56,7 +56,16 @@ fn whole() -> Capabilities {
             ram_mb: Some(16_000),
             vram_mb: Some(8_000),
             has_left: true,
+            at_once: Some(3),
         },
+        cards: List::truncated([crate::lan::Card {
+            subnet: crate::lan::Subnet {
+                network: [192, 168, 1, 0].into(),
+                prefix: 24,
+            },
+            router: Some([1, 2]),
+            mac: Some(crate::lan::Mac([3; 6])),
+        }]),
     }
 }
 
@@ -85,7 +94,12 @@ fn without(tag: u8) -> Capabilities {
         15 => left.paces = empty.paces,
         18 => left.name = empty.name,
         19 => left.title = empty.title,
-        23 => left.condition = empty.condition,
+        23 => {
+            left.condition = empty.condition;
+            left.condition.at_once = whole().condition.at_once;
+        }
+        27 => left.cards = empty.cards,
+        29 => left.condition.at_once = None,
         other => panic!("no such field: {other}"),
     }
     left
@@ -150,10 +164,10 @@ fn a_nodes_status_has_the_fields_of_the_first_release() {
 
 #[test]
 fn a_field_that_is_missing_leaves_its_default_and_the_rest_survives() {
-    for tag in (1..=13).chain([15, 18, 19, 23]) {
+    for tag in (1..=13).chain([15, 18, 19, 23, 27, 29]) {
         let mut fields = fields(&whole().encode().unwrap());
         fields.retain(|(found, _)| *found != tag);
-        assert_eq!(fields.len(), 16);
+        assert_eq!(fields.len(), 18);
         check(&fields, &without(tag));
     }
     check(&[], &Capabilities::default());
@@ -161,7 +175,7 @@ fn a_field_that_is_missing_leaves_its_default_and_the_rest_survives() {
 
 #[test]
 fn a_field_that_cannot_be_read_becomes_its_default_and_the_rest_survives() {
-    for tag in (1..=13).chain([15, 18, 19, 23]) {
+    for tag in (1..=13).chain([15, 18, 19, 23, 27, 29]) {
         for damage in [cut, lengthen, fill] {
             let mut fields = fields(&whole().encode().unwrap());
             for (_, body) in fields.iter_mut().filter(|(found, _)| *found == tag) {

@@ -160,3 +160,31 @@ fn a_relay_names_its_second_port_or_none() {
         assert_eq!(SecondPort::parse(none), None);
     }
 }
+
+#[test]
+fn a_stun_server_has_one_form_and_carries_nothing() {
+    let read = |text: &str| text.parse::<RelayAccess>().map(|it| it.relay);
+    for text in [
+        "stun:example.org",
+        " STUN:Example.org:3478 ",
+        "stun://example.org:3478/",
+    ] {
+        let relay = read(text).unwrap();
+        assert_eq!(relay.stun_address(), Some("example.org:3478"), "{text}");
+        assert!(relay.is_sound() && !relay.is_carrier() && relay.issuer_key().is_none());
+        let key = NostrKey([7; 32]);
+        assert_eq!(relay.with_issuer_key(key).issuer_key(), Some(key));
+    }
+    let at_443 = read("stun:192.0.2.1:443").unwrap();
+    assert_eq!(at_443.stun_address(), Some("192.0.2.1:443"));
+    for text in [
+        "stun:",
+        "stun:a.org:0",
+        "stun:a.org#key",
+        "stuns:a.org",
+        "stun:a.org/x",
+    ] {
+        assert_eq!(read(text), Err(RelayError::Address), "{text}");
+    }
+    assert_eq!(&*url_of("stun:8443").unwrap(), "https://stun:8443/");
+}

@@ -7,6 +7,7 @@ use driver_engine::{Engines, LlamaEngine, ModelStore, SplitStore, StageRunner, S
 use driver_handle::{BlockingDriver, HandleDriver};
 use driver_idle::IdleProbe;
 use driver_iroh::{IrohConfig, IrohTransport};
+use driver_lan::Lan;
 use driver_nostr::NostrClient;
 use driver_scripted::{ScriptedConfig, ScriptedEngine};
 use driver_store::RedbStore;
@@ -123,6 +124,7 @@ impl DriverFactory for Factory {
                 let is_computing = move || node.is_computing() || stages.are_running();
                 Box::new(IdleProbe::new(Arc::new(is_computing), port))
             }
+            Address::Lan => Box::new(Lan::new(&self.transport.secret_key, port)),
             Address::ModelStore => Box::new(ModelStore::new(self.engines()?, port)),
             Address::SplitStore => Box::new(SplitStore::new(self.engines()?, port)),
             Address::StageRunner => Box::new(StageRunner::new(Arc::clone(&self.stages), port)),
@@ -138,6 +140,8 @@ impl DriverFactory for Factory {
             | Address::Splitter
             | Address::StageHost
             | Address::Steward
+            | Address::Waker
+            | Address::Locator
             | Address::Access
             | Address::Lender
             | Address::Worker(_)

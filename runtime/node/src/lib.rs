@@ -39,6 +39,7 @@ pub use driver_api::{ApiKey, ChatStream, Delta, Done, Maintenance};
 pub use driver_control as control;
 pub use driver_engine::remove_stages;
 pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
+pub use driver_lan::{Interface, interfaces};
 pub use driver_page::{
     activity_json, decision_name, edit_records, meant_network, mode_name, permission_json,
     permissions_json, policy_name, progress_json, prompt_id, prompt_json, prompts_json,
@@ -65,6 +66,7 @@ pub use management::{
 pub use messages::downloader::{Downloaded, Progress};
 pub use messages::lender::RulesInForce;
 pub use messages::{Chat, ModelError, Neighbourhood, NetworkId, NodeId, RelayAccess};
+pub use node::UPSTREAM;
 pub use node::{Node, StartError};
 pub use prompts as catalog;
 pub use split::size;

@@ -26,9 +26,9 @@ impl Models {
         options: &Options,
     ) -> Result<Self, String> {
         let command = &config.engine_command;
-        let machine = Capacity::of_this_machine(command, settings)?;
-        let most = settings.memory.unwrap_or(u64::MAX);
-        let vram = machine.gpus().map(|gpu| gpu.total.min(most)).sum();
+        let machine = Capacity::of_this_machine(command, settings)?.within(options.tuning.limits);
+        let most = |gpu| machine.limit_on(std::slice::from_ref(gpu), settings);
+        let vram = machine.gpus().map(|gpu| gpu.total.min(most(gpu))).sum();
         let served = served::read(home).unwrap_or_else(|error| {
             tracing::warn!("{}: {error}", home.join(platform::home::SERVED).display());
             Vec::new()

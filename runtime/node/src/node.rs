@@ -45,7 +45,7 @@ mod tests;
 /// The device of the scripted engine.
 const DEVICE: DeviceId = DeviceId(0);
 /// The first other server: no computer has so many devices.
-const UPSTREAM: DeviceId = DeviceId(1_000);
+pub const UPSTREAM: DeviceId = DeviceId(1_000);
 /// Requests that another server gets at once, unless its user says more: most compute a few, and
 /// keep the rest waiting where nobody sees it.
 const UPSTREAM_SLOTS: u32 = 4;
@@ -263,7 +263,11 @@ impl Node {
         let (control, local) = LocalClient::pair();
         let computer = computer_of(models.as_ref(), &settings.llama);
         let commands = commands_of(&config, &options, computer).within(control.clone());
-        let machine = lent_of(machine_of(&config.version), &settings.llama, vram);
+        let machine = lent_of(
+            machine_of(&config.version),
+            [settings.llama.memory, options.tuning.limits.main],
+            vram,
+        );
         let access = LocalAccess {
             home: home.path().to_owned(),
             machine: machine.clone(),
@@ -542,6 +546,7 @@ async fn start_actors(
         stages: true,
         steward: true,
         access: true,
+        lan: true,
         apps: services.app_seeds().to_vec(),
         library: services.models.as_ref().map(|it| it.library.clone()),
     };
@@ -581,8 +586,8 @@ fn commands_of(config: &Config, options: &Options, computer: Computer) -> Client
 }
 
 /// A machine with the memory that its models may use.
-fn lent_of(machine: Machine, settings: &LlamaSettings, vram: u64) -> Machine {
-    let most = settings.memory.and_then(megabytes);
+fn lent_of(machine: Machine, limits: [Option<u64>; 2], vram: u64) -> Machine {
+    let most = limits.into_iter().flatten().filter_map(megabytes);
     Machine {
         ram_mb: machine.ram_mb.into_iter().chain(most).min(),
         vram_mb: megabytes(vram),

@@ -193,6 +193,7 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::SplitStore
         | Address::StageRunner
         | Address::Monitor
+        | Address::Lan
         | Address::ModelStore => &[],
         Address::Downloader => &[("downloads", 16), ("pieces", 8 * 24)],
         Address::Splitter => &[("models", 1)],
@@ -200,6 +201,8 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         Address::App(_) => &[("open", 4_096)],
         Address::Access => &[("waiting", 256), ("browsers", 64), ("phones", 16)],
         Address::Steward => &[("changes", 64)],
+        Address::Waker => &[("waking", 256)],
+        Address::Locator => &[("lost", 64)],
         Address::StageHost => &[("loans", 64)],
         Address::Library => &[("models", 256), ("tasks", 1_024)],
         Address::Lender => &[("waiting", 8_192)],

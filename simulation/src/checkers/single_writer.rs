@@ -9,7 +9,7 @@ use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
 use messages::observer::{FactKey, Input as Observed};
 use messages::ports::store::{Command as Stored, Key, Table};
-use messages::ports::{control, engine, gateway, stage_link, stream, transport};
+use messages::ports::{control, engine, gateway, lan, stage_link, stream, transport};
 use messages::wire::latest::{Gossip, TreeMessage};
 use messages::{
     Address, DeviceId, Message, NetworkId, RecordKey, Signature, SignedRecord, Stamp,
@@ -61,6 +61,12 @@ impl SingleWriter {
             for signed in records_in(said) {
                 self.passes_on(at, signed, in_tree, found);
             }
+        }
+        if let Message::Signaler(_, relay_signaler::Input::NotReached { introduction, .. }) =
+            message
+            && let Some(own) = introduction
+        {
+            self.passes_on(at, &own.record, false, found);
         }
     }
 
@@ -145,6 +151,10 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::Splitter(input) => splitter_hears(who, input),
         Message::StageHost(input) => stage_host_hears(who, input),
         Message::Steward(input) => steward_hears(who, input),
+        Message::Waker(input) => waker_hears(who, input),
+        Message::Locator(input) => locator_hears(who, input),
+        Message::Lan(lan::Command::Cards(_) | lan::Command::Wake(..)) => who == Address::Waker,
+        Message::Lan(_) => who == Address::Locator,
         Message::Exchange(input) => exchange_hears(who, input),
         Message::App(_, input) => app_hears(who, input),
         Message::Monitor(_) => who == Address::Observer,
@@ -219,6 +229,26 @@ fn steward_hears(who: Address, input: &messages::steward::Input) -> bool {
     }
 }
 
+fn waker_hears(who: Address, input: &messages::waker::Input) -> bool {
+    use messages::waker::Input;
+    match input {
+        Input::Network(..) => who == Address::Observer,
+        Input::Wakeable(_) => who == Address::Lender,
+        Input::Cards(_) => who == Address::Lan,
+        Input::Wanted(..) => who == Address::Router,
+        Input::Asked(network, _) => matches!(who, Address::Session(of, _) if of == *network),
+    }
+}
+
+fn locator_hears(who: Address, input: &messages::locator::Input) -> bool {
+    use messages::locator::Input;
+    who == match input {
+        Input::Network(..) => Address::Observer,
+        Input::Search(_) => Address::Lender,
+        Input::Heard { .. } | Input::Probed(_) => Address::Lan,
+    }
+}
+
 fn splitter_hears(who: Address, input: &messages::splitter::Input) -> bool {
     use messages::splitter::Input;
     who == match input {
@@ -279,6 +309,8 @@ fn lender_hears(who: Address, input: &lender::Input) -> bool {
         Input::Models(_) => Address::Gateway,
         Input::Attach(network) => Address::Publisher(*network),
         Input::AttachAccess => Address::Access,
+        Input::AttachWaker => Address::Waker,
+        Input::AttachLocator => Address::Locator,
         Input::AttachSplitter => Address::Splitter,
         Input::AttachStageHost => Address::StageHost,
         Input::Admin { .. } => Address::Control,
@@ -349,6 +381,7 @@ fn transport_hears(who: Address, command: &transport::Command) -> bool {
         | Command::Fetch { .. }
         | Command::Answer { .. } => who == Address::Control,
         Command::Held(_) => who == Address::Lender,
+        Command::Outside(_) => who == Address::Locator,
         Command::Stage(command) => who == actor_of(command),
         Command::Actors(..) | Command::ResetActors => who == Address::Exchange,
         Command::Download(_) => who == Address::Downloader,
@@ -408,6 +441,9 @@ fn roster_hears(who: Address, network: NetworkId, input: &roster::Input) -> bool
         Input::Loaded(_) | Input::Committed(_) | Input::CommitFailed(_) => Address::Store,
         Input::Bound(_) | Input::Relayed | Input::DialFailed { .. } => Address::Transport,
         Input::LinkUp { .. } if who == Address::Transport => who,
+        Input::Introduced { .. } if who == Address::Signaler(network) => who,
+        Input::Seek { at: Some(_), .. } => Address::Locator,
+        Input::Seek { at: None, .. } => Address::Waker,
         // A session that has ended returns a link that arrived too late for it.
         Input::LinkUp { peer, .. }
         | Input::Judge { peer, .. }
@@ -439,7 +475,8 @@ fn publisher_hears(who: Address, network: NetworkId, input: &catalog_publisher::
         Input::Accepting(_) => Address::GossipStore(network),
         Input::Reached { .. } | Input::Names(..) => Address::Roster(network),
         Input::Signaler => Address::Signaler(network),
-        Input::Held(_) => Address::Lender,
+        Input::Held(..) => Address::Lender,
+        Input::Cards(_) => Address::Waker,
         Input::Depart => Address::Control,
         Input::Leave => return false,
     }
@@ -495,6 +532,7 @@ fn session_hears(who: Address, network: NetworkId, input: &peer_session::Input) 
         Input::Gossip(_) => who == Address::GossipStore(network),
         Input::Open { request, .. } => who == Address::Proxy(*request),
         Input::Room(_) => who == Address::Router,
+        Input::Wake(_) => who == Address::Waker,
         Input::Permit(_) => matches!(who, Address::Proxy(_)),
         Input::Leave => false,
     }
@@ -515,6 +553,7 @@ fn router_hears(who: Address, input: &router::Input) -> bool {
         Input::Route(query) => who == Address::Proxy(query.request),
         Input::Outcome { .. } | Input::Kept(..) => matches!(who, Address::Proxy(_)),
         Input::Held(_) => who == Address::Lender,
+        Input::Sleepers(_) => who == Address::Waker,
         Input::Standby(network, _) => who == Address::GossipStore(*network),
     }
 }
@@ -528,6 +567,8 @@ fn observer_hears(who: Address, input: &Observed) -> bool {
                 FactKey::Device(device) => Address::Worker(*device),
                 FactKey::Models => Address::Router,
                 FactKey::Relay => Address::Transport,
+                FactKey::Sleepers => Address::Waker,
+                FactKey::Mapping => Address::Locator,
                 FactKey::Engine(device) => Address::Scheduler(*device),
             }
         }

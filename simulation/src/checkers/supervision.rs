@@ -5,7 +5,7 @@ use super::deadlines::Deadlines;
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::{Instance, NodeIndex, Time};
 use crate::world::World;
-use kernel::{Effect, Exit, Incarnation, TraceEvent};
+use kernel::{Effect, Exit, Incarnation, Signal, TraceEvent};
 use messages::{Address, Message, Micros, Mono, app};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -54,6 +54,12 @@ impl Checker for Supervision {
             self.started(at, (*who, *incarnation), found);
         } else if let Seen::Step(who, _, TraceEvent::Exit(exit)) = seen {
             self.ended(at, *who, exit, found);
+        } else if let Seen::Step(who @ Address::App(_), _, TraceEvent::Signal(signal)) = seen
+            && let Signal::Returned { message, .. } = signal
+            && message.to() == Address::Store
+        {
+            // Like a failed write, a write that the store had no room for fails its actor.
+            self.planned.insert((at.node, *who));
         } else if let Seen::Planned(who) = seen {
             self.planned.insert((at.node, *who));
         } else if matches!(seen, Seen::Dies) {
@@ -190,6 +196,9 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         | Address::StageHost
         | Address::StageRunner
         | Address::Steward
+        | Address::Waker
+        | Address::Locator
+        | Address::Lan
         | Address::Exchange
         | Address::App(_)
         | Address::Monitor

@@ -66,6 +66,8 @@ pub(crate) struct Transport {
     /// The outside address of this node, and the peer that reported it.
     outside: Option<(NodeId, SocketAddr)>,
     own: Option<SocketAddr>,
+    /// The public address that the locator has announced.
+    public: Option<Ipv4Addr>,
     /// The links that ended last: a session that still sends on one is told.
     gone: BTreeMap<LinkId, NodeId>,
     dials: BTreeMap<u64, Dial>,
@@ -149,6 +151,10 @@ impl Transport {
                 self.networks.remove(&network);
             }
             Command::Held(is_held) => self.is_held = is_held,
+            Command::Outside(ip) => {
+                self.public = ip;
+                self.tell_all_bound(ctx);
+            }
             Command::Person {
                 network,
                 peer,

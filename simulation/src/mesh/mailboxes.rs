@@ -153,6 +153,18 @@ fn late_update(who: Address) -> Option<Message> {
             Message::StageHost(stage_host::Input::Link(Token(0), stage_link::Event::Sent))
         }
         Address::Steward => Message::Steward(messages::steward::Input::Committed(Token(0))),
+        Address::Waker => Message::Waker(messages::waker::Input::Network(network, Box::default())),
+        Address::Locator => {
+            Message::Locator(messages::locator::Input::Network(network, Box::default()))
+        }
+        Address::Lan => {
+            let (to, addrs, is_answer) = (Vec::new(), List::new(), true);
+            Message::Lan(messages::ports::lan::Command::Beacon {
+                to,
+                addrs,
+                is_answer,
+            })
+        }
         Address::Exchange => {
             let (name, incarnation) = (messages::ActorName::HANDLE, 0);
             Message::Exchange(messages::exchange::Input::Attach { name, incarnation })

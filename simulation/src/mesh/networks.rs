@@ -8,8 +8,8 @@ use ed25519_dalek::{Signer as _, SigningKey};
 use kernel::Signer;
 use messages::roster::{Contact, Input, Seed};
 use messages::{
-    Credential, Delegate, Delegated, Digest, Grant, Joined, Label, List, Message, NodeId,
-    Signature, SignedGrant, TicketKey, Wall, network_of,
+    Credential, Delegate, Delegated, Digest, Grant, Joined, Label, List, Message, NodeId, Relay,
+    Serves, Signature, SignedGrant, TicketKey, Wall, network_of,
 };
 use std::sync::Arc;
 
@@ -32,6 +32,8 @@ impl Mesh {
             }];
         }
         let (me, plan) = (self.id(node), &self.world.plan);
+        let is_named =
+            !plan.splits.is_empty() || plan.steward || plan.lan || !plan.actors.is_empty();
         let seed = |owner: NodeIndex| {
             // A ticket has the address of its issuer.
             let issuer = self.let_in_by(node).unwrap_or(owner);
@@ -39,10 +41,18 @@ impl Mesh {
                 node: self.id(issuer),
                 addrs: List::truncated([self.world.network.address(issuer)]),
             };
-            // Tickets name no relay of Nostr, and members learn them from the owner's record. A
-            // member of a community has its relay's address.
+            // Members learn a relay of Nostr from the owner's record, unless it is a community's or
+            // there is a STUN server.
             let relay = self.world.plan.nostr;
-            let relay = relay.filter(|_| node == owner || self.is_community());
+            let relay = relay.filter(|_| node == owner || self.is_community() || plan.net.stun);
+            let stun = plan.net.stun.then(|| Relay {
+                url: Label::truncated("stun://stun.simulated:3478/"),
+                serves: Serves::Anybody,
+            });
+            let stun = stun.map(|it| match node == owner {
+                true => it,
+                false => it.with_issuer_key(key_of(contact.node)),
+            });
             Seed {
                 network: network_of(self.id(owner), ""),
                 me,
@@ -52,14 +62,14 @@ impl Mesh {
                 name: Label::default(),
                 credential: self.credential_by(owner, me),
                 contacts: (node != owner).then_some(contact).into_iter().collect(),
-                relays: List::truncated(relay.map(NostrRelay::named)),
+                relays: List::truncated(relay.map(NostrRelay::named).into_iter().chain(stun)),
                 neighbourhood: self.world.plan.neighbourhood,
                 nostr: Some(key_of(me)),
                 revokes_unknown: node == owner && self.is_community(),
                 has_actors: false,
-                computer: match plan.splits.is_empty() && !plan.steward && plan.actors.is_empty() {
-                    true => messages::Name::default(),
-                    false => messages::Name::new(&Self::computer_name(node)),
+                computer: match is_named {
+                    true => messages::Name::new(&Self::computer_name(node)),
+                    false => messages::Name::default(),
                 },
             }
         };

@@ -96,7 +96,7 @@ impl Mesh {
     pub fn forget(&mut self, node: NodeIndex) {
         self.world.show(node, &Seen::Spoiled);
         self.world.nodes[node].disk.leave(self.network);
-        self.world.plan.apps.forget(node);
+        self.world.plan.apps.rejoin(node);
         let invited = self.clock(self.owner).wall;
         let (times, at) = self.forgot.entry(self.id(node)).or_default();
         (*times, *at) = (*times + 1, invited);
@@ -164,6 +164,7 @@ impl Mesh {
     /// sleep, timers have as much time left as when the sleep began.
     pub fn thaw(&mut self, node: NodeIndex) {
         let time = self.world.time;
+        self.world.resuming.remove(&node);
         let place = &mut self.world.nodes[node];
         let missed = place.frozen.take().unwrap_or_default();
         let slept = place.clock.resume(time);
@@ -333,7 +334,11 @@ impl Mesh {
     #[cfg(feature = "conformance")]
     pub(crate) fn next_at(&self) -> Option<Time> {
         let looks = self.leaving.iter().map(|leaving| leaving.look);
-        looks.chain(self.world.events.next_at()).min()
+        let resumes = self.world.resuming.values().copied();
+        looks
+            .chain(resumes)
+            .chain(self.world.events.next_at())
+            .min()
     }
 
     /// Processes the next event of the world or of a leaving node. Returns false if there is none
@@ -345,6 +350,17 @@ impl Mesh {
     }
 
     fn next_event(&mut self, until: Time) -> bool {
+        let resumes = self.world.resuming.iter().map(|(node, at)| (*at, *node));
+        let Some((at, node)) = resumes.min().filter(|(at, _)| *at <= until) else {
+            return self.next_of_running(until);
+        };
+        if !self.next_of_running(at) {
+            self.thaw(node);
+        }
+        true
+    }
+
+    fn next_of_running(&mut self, until: Time) -> bool {
         let looks = self.leaving.iter().map(|leaving| leaving.look);
         let next = looks.enumerate().min_by_key(|(_, look)| *look);
         let Some((place, look)) = next.filter(|(_, look)| *look <= until) else {

@@ -3,6 +3,7 @@
 
 use crate::event::{NodeIndex, Time};
 use messages::Micros;
+use messages::lan::Subnet;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -106,6 +107,8 @@ pub(super) struct NatBox {
     pub(super) inside: Vec<Hop>,
     mappings: Vec<Mapping>,
     next_port: u16,
+    /// Whether a packet keeps its port, if no other mapping has that.
+    keeps_ports: bool,
 }
 
 /// The first port that a box assigns.
@@ -120,6 +123,7 @@ impl NatBox {
             inside: Vec::new(),
             mappings: Vec::new(),
             next_port: FIRST_PORT,
+            keeps_ports: false,
         }
     }
 
@@ -148,9 +152,11 @@ impl NatBox {
             });
             self.mappings.len() - 1
         });
+        let has_it = |of: &Mapping| of.port == inside.port() && of.last + expiry >= now;
+        let keeps = self.keeps_ports && !self.mappings.iter().any(has_it);
         let mapping = &mut self.mappings[place];
         if mapping.port == 0 || mapping.last + expiry < now {
-            mapping.port = self.next_port;
+            mapping.port = if keeps { inside.port() } else { self.next_port };
             mapping.permits.clear();
             self.next_port = self.next_port.checked_add(1).unwrap_or(FIRST_PORT);
         }
@@ -324,6 +330,29 @@ impl AddressPlan {
             new.inside.push(hop);
         }
         self.boxes.push(new);
+    }
+
+    /// Boxes with one mapping for all destinations keep ports, as most home routers do. Nodes
+    /// behind one box listen on different ports, as real ones do.
+    pub(super) fn keep_ports(&mut self) {
+        for of in &mut self.boxes {
+            of.keeps_ports = of.nat.mapping == Dependence::Endpoint;
+        }
+        for (port, home) in (PORT..).zip(self.homes.iter_mut().filter(|it| it.behind.is_some())) {
+            home.addr.set_port(port);
+        }
+    }
+
+    pub(super) fn lan_of(&self, node: NodeIndex) -> (Subnet, [u8; 2]) {
+        let Some(at) = self.homes[node].behind else {
+            let (network, prefix) = (Ipv4Addr::UNSPECIFIED, 1);
+            return (Subnet { network, prefix }, [0xff; 2]);
+        };
+        let (network, prefix) = (Ipv4Addr::from_bits(LAN_FIRST & !0xff), 24);
+        (
+            Subnet { network, prefix },
+            u16::try_from(at).unwrap_or(0).to_be_bytes(),
+        )
     }
 
     /// The boxes that a node is behind, from the innermost.

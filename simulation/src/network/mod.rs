@@ -29,6 +29,7 @@ use addresses::AddressPlan;
 use connection::{Connections, DIALLER, Hold};
 use faults::{Closed, Faults};
 use kernel::Entropy;
+use messages::locator::Mapping;
 use messages::{Micros, NodeId};
 use path::Paths;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +73,8 @@ pub(crate) struct Plan {
     pub(crate) access: Vec<(NodeIndex, Rates)>,
     /// Whether nodes learn their outside addresses from the peers that they dial.
     pub(crate) reflection: bool,
+    /// Whether there is a STUN server. Boxes with one mapping for all destinations then keep ports.
+    pub(crate) stun: bool,
     /// The path from a node to the relay, where there is one.
     pub(crate) relay: Option<PathModel>,
     /// Nodes that have none of the abilities that a Hello names.
@@ -149,6 +152,7 @@ impl Plan {
             boxes: Vec::new(),
             access: Vec::new(),
             reflection: false,
+            stun: false,
             relay: None,
             first_release: BTreeSet::new(),
         }
@@ -160,6 +164,9 @@ impl Network {
         let mut addresses = AddressPlan::new(ids.len());
         for (behind, nat) in &plan.boxes {
             addresses.shelter(behind, *nat);
+        }
+        if plan.stun {
+            addresses.keep_ports();
         }
         let mut paths = Paths::new(plan.path);
         for (one, two) in addresses.neighbours() {
@@ -224,6 +231,22 @@ impl Network {
     /// Where a node listens, as it knows itself.
     pub(crate) fn address(&self, node: NodeIndex) -> SocketAddr {
         self.addresses.address(node).into()
+    }
+
+    /// A node's subnet, and what tells its router from others.
+    pub(crate) fn lan_of(&self, node: NodeIndex) -> (messages::lan::Subnet, [u8; 2]) {
+        self.addresses.lan_of(node)
+    }
+
+    /// What a STUN server tells a node.
+    pub(crate) fn mapping(&mut self, now: Time, node: NodeIndex) -> Mapping {
+        match self.addresses.reflexive(now, node) {
+            Some(seen) if seen.port() == self.address(node).port() => {
+                Mapping::KeepsPorts(*seen.ip())
+            }
+            Some(_) => Mapping::ChangesPorts,
+            None => Mapping::Unanswered,
+        }
     }
 
     /// The outside address that a node learns from an answer to its dial. `None` if no node reports

@@ -244,6 +244,9 @@ impl File {
             | Fault::Pause(node)
             | Fault::Resume(node)
             | Fault::Limit { node, .. }
+            | Fault::AtOnce { node, .. }
+            | Fault::Wakeable { node, .. }
+            | Fault::LocalSearch { node, .. }
             | Fault::LendMemory { node, .. }
             | Fault::Download { node, .. }
             | Fault::ForgetDownload { node, .. }

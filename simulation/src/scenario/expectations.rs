@@ -206,7 +206,12 @@ impl Run<'_> {
             is_true(answer, asked, has_shed)
         });
         let crashes = self.mesh.crashes().into_iter();
-        let injected = ["killed", "its state cannot be written to the disk"];
+        // The supervision checker verifies that a fault has caused each of these.
+        let injected = [
+            "killed",
+            "its state cannot be written to the disk",
+            "the store takes no commands",
+        ];
         let unasked = crashes.filter(|crash| !injected.iter().any(|it| crash.ends_with(it)));
         broken.extend(unasked.map(|crash| format!("an actor crashed: {crash}")));
         broken
@@ -589,6 +594,7 @@ const fn kind(why: &Failure) -> Option<FailureKind> {
         Failure::Unsupported(_) => FailureKind::Unsupported,
         Failure::ProvidersLost { .. } => FailureKind::ProvidersLost,
         Failure::DeadlineExceeded => FailureKind::DeadlineExceeded,
+        Failure::NotWoken(_) => FailureKind::NotWoken,
         Failure::Internal => FailureKind::Internal,
         Failure::Stopping => return None,
     })

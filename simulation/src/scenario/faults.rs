@@ -9,6 +9,7 @@ use crate::{ClientId, DiskFault, EngineFault, Mesh};
 use kernel::Entropy;
 use kernel::scripted::ANSWER_TOKENS;
 use messages::gossip_store::{AdminRequest, Setting};
+use messages::lending::Change;
 use messages::library::Request;
 use messages::{Accepting, Address, DeviceId, downloader};
 use std::mem::replace;
@@ -81,6 +82,9 @@ impl Run<'_> {
             Fault::Pause(node) => self.on(node, Mesh::is_up, |mesh, at| mesh.pause(at, true)),
             Fault::Resume(node) => self.on(node, Mesh::is_up, |mesh, at| mesh.pause(at, false)),
             Fault::Limit { node, requests } => self.limit(node, *requests),
+            Fault::AtOnce { node, requests } => self.change(node, Change::AtOnce(*requests)),
+            Fault::Wakeable { node, on } => self.change(node, Change::Wake(*on)),
+            Fault::LocalSearch { node, on } => self.change(node, Change::LocalSearch(Some(*on))),
             Fault::PutModel {
                 node,
                 path,
@@ -153,7 +157,12 @@ impl Run<'_> {
         self.fault_history.engines_stood |= makes_engines_stand(fault);
         self.fault_history.has_rules |= matches!(
             fault,
-            Fault::Pause(_) | Fault::Limit { .. } | Fault::LendMemory { .. }
+            Fault::Pause(_)
+                | Fault::Limit { .. }
+                | Fault::LendMemory { .. }
+                | Fault::AtOnce { .. }
+                | Fault::Wakeable { .. }
+                | Fault::LocalSearch { .. }
         );
         self.fault_history.has_model_files |= matches!(fault, Fault::PutModel { .. });
         self.fault_history.has_downloads |= matches!(fault, Fault::Download { .. });
@@ -215,6 +224,12 @@ impl Run<'_> {
 
     fn limit(&mut self, who: &Who, requests: Option<u64>) -> bool {
         self.on(who, Mesh::is_up, |mesh, at| mesh.limit(at, requests))
+    }
+
+    fn change(&mut self, who: &Who, change: Change) -> bool {
+        self.on(who, Mesh::is_up, |mesh, at| {
+            mesh.change_rules(at, vec![change])
+        })
     }
 
     fn ask_library(&mut self, who: &Who, request: Request) -> bool {
@@ -350,6 +365,9 @@ impl Run<'_> {
             Actor::StageHost => matches!(who, Address::StageHost),
             Actor::StageRunner => matches!(who, Address::StageRunner),
             Actor::Steward => matches!(who, Address::Steward),
+            Actor::Waker => matches!(who, Address::Waker),
+            Actor::Locator => matches!(who, Address::Locator),
+            Actor::Lan => matches!(who, Address::Lan),
             Actor::Any => !matches!(who, Address::Proxy(_) | Address::Stream(_)),
             Actor::EngineOf(device) => who == Address::Engine(DeviceId(*device)),
             Actor::WorkerOf(device) => who == Address::Worker(DeviceId(*device)),
@@ -387,6 +405,9 @@ impl Run<'_> {
             Address::StageHost => Actor::StageHost,
             Address::StageRunner => Actor::StageRunner,
             Address::Steward => Actor::Steward,
+            Address::Waker => Actor::Waker,
+            Address::Locator => Actor::Locator,
+            Address::Lan => Actor::Lan,
             Address::Scheduler(_) => Actor::Scheduler,
             Address::Exchange => Actor::Exchange,
             Address::App(name) => Actor::App(name.to_string()),

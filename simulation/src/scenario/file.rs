@@ -118,6 +118,14 @@ pub(crate) struct MeshPart {
     /// Whether each node has a name and a steward.
     #[serde(default)]
     pub(crate) steward: bool,
+    /// Whether each node has a name, a waker and a locator. The nodes behind one box share a local
+    /// network, and so do those in the open. A magic packet resumes a suspended node after 3 s.
+    #[serde(default)]
+    pub(crate) lan: bool,
+    /// Whether the owner names a STUN server, which implies `lan`. Boxes then keep ports, unless
+    /// their `mapping` depends on the destination.
+    #[serde(default)]
+    pub(crate) stun: bool,
     /// The providers that have a further device with a scheduler, which serves the models of their
     /// library. It has four gibibytes, and a model takes one more than its file. Loading takes 2 s,
     /// and a model is unloaded after a minute without a request.

@@ -243,6 +243,7 @@ impl Plan {
             .map(|it| (it.node, it.token.0))
             .collect();
         builder.steward = part.steward;
+        builder.lan = part.lan || part.stun;
         builder.scheduled.clone_from(&part.scheduled);
         builder.add_apps(&part.apps);
         builder.shuffled = part.shuffled;
@@ -293,6 +294,7 @@ impl Plan {
         };
         net.access = part.access.iter().map(rates).collect();
         net.reflection = part.reflection;
+        net.stun = part.stun;
         let jitter = part.relay_jitter.0;
         let relay = |away: Span| PathModel::new(Latency::new(away.0, jitter));
         net.relay = part.relay.map(relay);

@@ -48,6 +48,9 @@ impl World {
                 it.gateway.begin_chat(ctx.now, (*actor, *id), seed, ctx.out);
             });
         }
+        if let Mail::Message(Message::Lan(command)) = mail {
+            return self.drive_lan(node, command);
+        }
         self.with_drivers(node, |drivers, disk, ctx| drivers.take(disk, to, mail, ctx));
     }
 
@@ -195,6 +198,7 @@ impl World {
                 drivers.transport.stages = StageLinks::new(delay, incarnation.n);
             }
             Address::Fetcher => drivers.fetcher = Fetcher::default(),
+            Address::Lan => drivers.listens_to.clear(),
             Address::StageRunner => drivers.stages = StageRunner::default(),
             Address::Store => drivers.store = Store::new(incarnation.n),
             // Clients keep what they have seen; their connections belonged to the server.
@@ -214,6 +218,8 @@ impl World {
             Address::Stream(_)
             | Address::Control
             | Address::Steward
+            | Address::Waker
+            | Address::Locator
             | Address::Exchange
             | Address::App(_)
             | Address::Monitor
@@ -355,6 +361,7 @@ impl World {
                 to: call.from,
                 answers: true,
                 addrs,
+                introduction: None,
                 ..*call
             };
             let key = key_of(owner);

@@ -94,12 +94,12 @@ fn the_status_is_the_same_on_the_management_port_and_the_command_line() {
     let (status, text) = calm(&b, || out(&b, &["status"]));
     let word = |value: &Value| value.as_str().expect("a text").to_owned();
     let mut expected = vec![
-        format!("node       {}", b.id),
         format!("name       {}", word(&status["name"])),
         format!("version    {} (boot 1)", env!("CARGO_PKG_VERSION")),
         "ready      yes".to_owned(),
         format!("api        http://{}/v1", b.api),
         format!("management http://{}", b.console),
+        format!("node       {}", b.id),
     ];
     let networks = status["networks"].as_array().expect("networks");
     assert_eq!(networks.len(), 2);
@@ -109,25 +109,23 @@ fn the_status_is_the_same_on_the_management_port_and_the_command_line() {
             &network["members"],
             &network["active"],
         );
-        let line = format!("{id} members {members} active {active} accepting available");
-        format!(
-            "network    {line}\n           name {}",
-            word(&network["name"])
-        )
+        let name = word(&network["name"]);
+        let line = format!("{name}: members {members} active {active} accepting available");
+        format!("network    {line}\n           id {id}")
     }));
     let peer = &status["peers"][0];
     let path = word(&peer["path"]);
     expected.push(format!(
-        "peer       {} active {path} rtt µs available",
-        a.id
+        "peer       {}: active {path} rtt µs available",
+        word(&peer["name"])
     ));
-    expected.push(format!("           name {}", word(&peer["name"])));
+    expected.push(format!("           id {}", a.id));
     let hardware = peer["hardware"].as_array().expect("a list");
     let hardware: Vec<String> = hardware.iter().map(word).collect();
     assert!(hardware.iter().any(|line| line.ends_with("GiB memory")));
     expected.push(format!("           {}", hardware.join(", ")));
     expected.push("model      scripted  scripted:text".to_owned());
-    expected.push("device     0 ready running 0 waiting 0 at once 2048\n".to_owned());
+    expected.push("device     local engine: ready running 0 waiting 0 at once 2048\n".to_owned());
     // The round-trip time varies.
     let (before, after) = text.split_once(" rtt ").expect("a peer");
     let after = after.trim_start_matches(|c: char| c.is_ascii_digit());
@@ -374,7 +372,7 @@ fn the_status_names_a_member_that_is_not_reached_and_says_why() {
     );
     let status = b.status();
     let name = status["names"][&a.id].as_str().expect("a name");
-    let line = format!("\n           not reached: {name} {}: {why}\n", a.id);
+    let line = format!("\n           not reached: {name}: {why}\n");
     assert!(text.contains(&line), "{text}");
 }
 
@@ -397,4 +395,23 @@ fn the_flags_of_a_running_node_are_shown_with_its_configuration() {
     assert!(node.wait());
     let shown = out(&home, &["config", "show"]);
     assert!(!shown.contains("4096"), "{shown}");
+}
+
+#[test]
+fn members_see_a_pause_and_a_cap_and_an_invitation_names_its_computers() {
+    let a = scripted(&Folder::new(), "0", &[]);
+    let b = Node::serve(&Folder::new(), &["--join", &ticket(&a)]);
+    b.wait_for_providers(1);
+    let tickets = json_of(&a, &["ticket", "list"]);
+    let mut tickets = tickets["tickets"].as_array().expect("a list").iter();
+    assert!(tickets.any(|it| it["computers"] == json!([b.id])));
+
+    let page = super::rules::Client::page(&b);
+    out(&a, &["network", "set", "at-once", "2"]);
+    out(&a, &["pause"]);
+    crate::until("the pause and the cap arrive", || {
+        let computers = page.send("GET", "/api/computers", "").json();
+        out(&b, &["members"]).contains(" paused ") && computers["computers"][&a.id]["at_once"] == 2
+    });
+    assert!(out(&a, &["members"]).contains("this computer, paused"));
 }

@@ -143,6 +143,20 @@ fn the_manual_names_every_port_of_a_node_as_root() {
                 seen.extend(check("NETWORKS.md", &words));
             }
         }
+        let (home, words) = (Folder::new(), format!("serve {}", engines[0]));
+        let started: Vec<&str> = words.split(' ').collect();
+        let node = Node::start(&home, &mut command(&home, &started));
+        let member = Node::serve(&Folder::new(), &["--join", &crate::ticket(&node)]);
+        member.wait_for_providers(1);
+        drop(member);
+        for setting in ["on", "off"] {
+            out(&node, &["network", "set", "local-search", setting]);
+            seen.extend(check(
+                "NETWORKS.md",
+                &format!("{words}, local-search {setting}"),
+            ));
+        }
+        drop(node);
         // It looks for a code that nobody has made.
         let home = Folder::new();
         let mut join = command(&home, &["join", "4821-9037"]);

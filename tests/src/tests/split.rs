@@ -196,7 +196,7 @@ fn a_member_of_another_network_does_not_become_the_helper_by_taking_its_name() {
             fs::remove_file(anna.home.path().join("helpers.json")).unwrap();
         }
         anna = Node::serve(&anna.home, &split);
-        says(&anna, "name desktop~");
+        says(&anna, "desktop~");
         says(&anna, &format!("waiting for a helper: {expected}"));
         assert_eq!((stages(&eve), children(&eve).len()), (0, 0));
     }

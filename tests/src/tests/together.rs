@@ -61,7 +61,7 @@ fn a_group_serves_its_own_network_without_a_restart_and_only_it_replaces_a_helpe
         let error = &post(&family.api, CHAT, &chat(COUNT, false)).json()["error"];
         let why = error["message"].as_str().unwrap_or_default();
         error["reason"] == "no_helper"
-            && why.contains("ben: it is not lending memory at the moment")
+            && why.contains("ben, but it is not lending memory at the moment")
     });
     assert_eq!((stages(&dora), children(&dora).len()), (0, 0));
 

@@ -267,8 +267,11 @@ impl Dials {
     }
 
     /// The peer reports where it listens. Returns whether it is to be dialled now; a dial that is
-    /// underway goes to its earlier addresses, and is soon followed by the next.
-    pub(super) fn called(&mut self, peer: NodeId, now: Mono) -> bool {
+    /// underway starts again only if the peer has moved.
+    pub(super) fn called(&mut self, peer: NodeId, now: Mono, has_moved: bool) -> bool {
+        if has_moved && self.is_open() {
+            self.in_flight.answered(&peer);
+        }
         self.peers.entry(peer).or_default().failures = 0;
         self.is_open() && !self.is_underway(peer) && self.take_this(now, peer)
     }

@@ -211,7 +211,11 @@ fn signals(bench: &mut Fixture) -> Vec<relay_signaler::Input> {
 fn a_member_whose_addresses_lead_nowhere_is_called() {
     let mut bench = member();
     let (peer, key) = (node(PEER), NostrKey([PEER; 32]));
-    let call = relay_signaler::Input::NotReached { peer, key };
+    let call = relay_signaler::Input::NotReached {
+        peer,
+        key,
+        introduction: None,
+    };
     for why in [
         DialError::TimedOut,
         DialError::WrongPeer,

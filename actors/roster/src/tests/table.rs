@@ -113,6 +113,7 @@ fn requests_and_calls() -> Vec<Row> {
         ("Called", [NOTHING, now([TellSignaler, Dial]), NOTHING]),
         always("Called, other", NOTHING),
         always("Unanswered", NOTHING),
+        ("Seek", [NOTHING, now([Dial]), NOTHING]),
         always("Rejoined", NOTHING),
         always("Leave", NOTHING),
     ]
@@ -224,6 +225,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Rejoined => ["Rejoined"],
     Input::Called { .. } => ["Called", "Called, other"],
     Input::Unanswered(_) => ["Unanswered"],
+    Input::Seek { .. } => ["Seek"],
     Input::Leave => ["Leave"],
 });
 
@@ -263,6 +265,9 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     | Address::StageHost
     | Address::StageRunner
     | Address::Steward
+    | Address::Waker
+    | Address::Locator
+    | Address::Lan
     | Address::Exchange
     | Address::App(_)
     | Address::Monitor
@@ -299,6 +304,9 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     | Message::StageHost(_)
     | Message::StageRunner(_)
     | Message::Steward(_)
+    | Message::Waker(_)
+    | Message::Locator(_)
+    | Message::Lan(_)
     | Message::Exchange(_)
     | Message::App(..)
     | Message::Monitor(_)
@@ -390,6 +398,11 @@ fn happen(bench: &mut Fixture, row: &str) -> Cell {
         "Called" | "Called, other" => {
             bench.tell(introduced(OWNER, [relays::with_key(PEER)]));
             relays::called(PEER, if row == "Called" { PEER } else { ME })
+        }
+        "Seek" => {
+            bench.tell(introduced(OWNER, [relays::with_key(PEER)]));
+            let (peer, at) = (node(PEER), Some(([192, 0, 2, 77], 1).into()));
+            Input::Seek { peer, at }
         }
         "Unanswered" => Input::Unanswered(vec![node(PEER)]),
         "Leave" => Input::Leave,

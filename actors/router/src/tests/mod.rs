@@ -3,6 +3,7 @@
 mod auto;
 mod caches;
 mod choice;
+mod sleepers;
 mod table;
 
 use crate::Router;
@@ -243,6 +244,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Kept(..) => ["Kept"],
     Input::Standby(..) => ["Standby"],
     Input::Held(_) => ["Held"],
+    Input::Sleepers(_) => ["Sleepers"],
     Input::NoRoom { .. } => ["NoRoom", "NoRoom, own"],
     Input::Room(..) => ["Room"],
 });
@@ -305,10 +307,8 @@ fn in_phase(phase: &str) -> Rig {
 }
 
 fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
-    let (session, worker) = (
-        Address::Session(NETWORK, node(1)),
-        Address::Worker(DeviceId(0)),
-    );
+    let session = Address::Session(NETWORK, node(1));
+    let worker = Address::Worker(DeviceId(0));
     match input {
         "Started" => rig.signal(Signal::Started(Incarnation { boot: 1, n: 2 })),
         "Peer, new models" => rig.report(peer(2, &[advert("more", 3, "a")])),
@@ -338,6 +338,7 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
         "Kept" => rig.tell(Input::Kept(1, caches::kept(1))),
         "Standby" => rig.tell(Input::Standby(NETWORK, true)),
         "Held" => rig.tell(Input::Held(true)),
+        "Sleepers" => rig.tell(sleepers::asleep(5, &[advert("away", 4, "a")])),
         "NoRoom" => {
             rig.report(peer(2, &[advert("far", 1, "a")]));
             rig.tell(no_room(1))

@@ -1,7 +1,7 @@
 //! `mesh-node doctor`: what is wrong with a node, the evidence for it, and what to do.
 
-use super::status::snapshot_of;
-use super::ticket::is_open;
+use super::status::{device_name, snapshot_of};
+use super::ticket::{is_open, seen_at};
 use crate::cli::Serve;
 use crate::file::{File, config};
 use crate::flags;
@@ -14,8 +14,9 @@ use messages::observer::{
     Snapshot,
 };
 use messages::ports::transport::{DialError, PathKind};
+use messages::waker::Sleep;
 use messages::wire::latest::Deny;
-use messages::{Micros, NetworkId, NodeId};
+use messages::{DeviceId, Micros, NetworkId, NodeId};
 use node::store::Home;
 use node::{free_disk, public_relays};
 use serde::Serialize;
@@ -28,6 +29,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+mod card;
+mod lan;
 mod system;
 #[cfg(test)]
 mod tests;
@@ -72,11 +75,14 @@ pub(super) fn run(home: &Path) -> Output {
             let without_relay = relays.peek().is_none().then_some(about.node);
             let mut listen = [&flags.listen, &file.listen].into_iter();
             let listen = listen.find(|listen| !listen.is_empty());
+            let rules = super::client(home).rules().unwrap_or_default().rules;
             let own = Own {
                 without_relay,
                 is_near: listen.is_some_and(|all| all.iter().all(|at| at.ip().is_loopback())),
+                searches: rules.local_search == Some(true),
             };
             findings.extend(examine(about.why_not.as_deref(), own, &snapshot));
+            findings.extend(rules.wake.then(|| card::examine(&snapshot)));
             let is_public = relays.any(|relay| relay.trim().eq_ignore_ascii_case(PUBLIC));
             let is_asked = flags.port_mapping || file.port_mapping || is_public;
             findings.extend(is_asked.then(|| of_port_mapping(&snapshot)));
@@ -185,6 +191,8 @@ struct Own {
     without_relay: Option<NodeId>,
     /// Whether it is to listen on this computer alone.
     is_near: bool,
+    /// Whether it searches the local network for lost members.
+    searches: bool,
 }
 
 /// The findings from the data that a running node reports.
@@ -212,7 +220,7 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
     let relay = snapshot.relay();
     for (id, fact) in snapshot.networks() {
         let relay = relay.filter(|_| own.without_relay != Some(fact.owner));
-        findings.extend(of_network(id, fact, own.is_near, relay));
+        findings.extend(of_network((id, fact), own, relay, snapshot));
     }
     for (_, node, fact) in snapshot.peers() {
         findings.push(of_peer(node, fact, relay));
@@ -220,7 +228,7 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
     name_all(&mut findings, snapshot);
     for (device, fact) in snapshot.devices() {
         let files = snapshot.files(device);
-        findings.push(of_device(device.0, fact, files));
+        findings.push(of_device(device, fact, files));
         findings.extend(files.iter().map(of_model));
     }
     if let Some(fact) = relay {
@@ -229,19 +237,32 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
         // The answer of a relay that is gone may be old.
         findings.extend(fact.ahead.filter(|_| fact.connected).map(of_clock));
     }
-    findings.push(match snapshot.models().count() {
-        0 => warning(
-            "models",
-            "no model is available on this computer or from a connected member",
-            "Add one with `mesh-node serve --model FILE.gguf`.",
-        ),
-        some => ok("models", format!("{some} available")),
-    });
+    findings.extend(snapshot.mapping().map(|it| lan::of_mapping(it, relay)));
+    findings.push(of_models(snapshot));
     findings
 }
 
-fn of_device(device: u16, fact: &DeviceFact, files: &[ModelFact]) -> Finding {
-    let about = format!("device {device}");
+fn of_models(snapshot: &Snapshot) -> Finding {
+    let none = "no model is available on this computer or from a connected member";
+    let misses_members = snapshot.networks().any(|(_, it)| !it.unreached.is_empty());
+    let asleep = snapshot
+        .models()
+        .filter(|it| it.compute.is_asleep())
+        .count();
+    match (snapshot.models().count() - asleep, asleep) {
+        (0, 0) if misses_members => warning("models", none, "Reconnect the members listed above."),
+        (0, 0) => warning(
+            "models",
+            none,
+            "Add one with `mesh-node serve --model FILE.gguf`.",
+        ),
+        (awake, 0) => ok("models", format!("{awake} available")),
+        (awake, _) => ok("models", format!("{awake} available, {asleep} asleep")),
+    }
+}
+
+fn of_device(device: DeviceId, fact: &DeviceFact, files: &[ModelFact]) -> Finding {
+    let about = device_name(device);
     let said = fact.why_not.as_deref().unwrap_or("ready");
     if fact.ready {
         // Each model has a finding of its own.
@@ -305,10 +326,10 @@ fn name_all(findings: &mut [Finding], snapshot: &Snapshot) {
 }
 
 fn of_network(
-    id: NetworkId,
-    fact: &NetworkFact,
-    is_near: bool,
+    (id, fact): (NetworkId, &NetworkFact),
+    own: Own,
     relay: Option<&RelayFact>,
+    snapshot: &Snapshot,
 ) -> Vec<Finding> {
     let about = match &*fact.label {
         "" => format!("network {}", id.short()),
@@ -330,40 +351,58 @@ fn of_network(
              operator, then join again with `mesh-node network add`.",
         ));
     }
-    findings.push(reach(&about, &fact.addrs, is_near, relay));
     let relay = relay.map(|relay| relay.connected);
+    let outside = seen_at(snapshot);
+    findings.push(reach(&about, &fact.addrs, own.is_near, (relay, outside)));
     for away in &fact.unreached {
-        let next = match &away.why {
-            DialError::TimedOut if relay == Some(true) => {
-                "That computer is off or cannot reach the relay. Run `mesh-node doctor` on it."
-            }
-            DialError::TimedOut if relay == Some(false) => {
-                "That computer is off, or is reachable only through the relay, which this computer \
-                 cannot reach."
-            }
-            DialError::TimedOut => {
-                "If that computer is on and in your local network, a firewall on one of the two \
-                 computers is blocking the connection: open mesh-node's UDP port there. If it is \
-                 somewhere else, you need a relay (see docs/RELAY.md) or a VPN."
-            }
-            DialError::NoAddress => {
-                "That computer has not connected since its address changed. Start mesh-node on it."
-            }
-            DialError::WrongPeer => {
-                "Another computer now has that member's address. Restart mesh-node on the member's \
-                 computer."
-            }
-            DialError::Refused => {
-                "That computer cannot take more connections, or another program is using its \
-                 address. mesh-node will try again shortly."
-            }
-            DialError::Closed => "mesh-node will try again shortly.",
-            DialError::Denied(why) | DialError::NotAdmitted(why) => after_denial(why),
-        };
         let about = format!("member {}", away.peer);
-        findings.push(warning(&about, away.why.to_string(), next));
+        findings.push(match snapshot.sleepers().find(|it| it.node == away.peer) {
+            Some(sleeper) if own.searches || sleeper.state != Sleep::OutOfReach => {
+                lan::of_sleeper(about, sleeper.state)
+            }
+            Some(_) | None => {
+                let advice = relay
+                    .is_none()
+                    .then(|| lan::advice(&away.why, own, snapshot));
+                let next = advice
+                    .flatten()
+                    .unwrap_or_else(|| after_dial(&away.why, relay));
+                warning(about, away.why.to_string(), next)
+            }
+        });
     }
     findings
+}
+
+/// What to do about a member that is not reached. `relay`: whether this node reaches its relay.
+const fn after_dial(why: &DialError, relay: Option<bool>) -> &'static str {
+    match (why, relay) {
+        (DialError::TimedOut, Some(true)) => {
+            "That computer is off or cannot reach the relay. Run `mesh-node doctor` on it."
+        }
+        (DialError::TimedOut, Some(false)) => {
+            "That computer is off, or is reachable only through the relay, which this computer \
+             cannot reach."
+        }
+        (DialError::TimedOut, None) => {
+            "If that computer is on and in your local network, a firewall on one of the two \
+             computers is blocking the connection: open mesh-node's UDP port and UDP 7339 there. \
+             If it is somewhere else, you need a relay (see docs/RELAY.md) or a VPN."
+        }
+        (DialError::NoAddress, _) => {
+            "That computer has not connected since its address changed. Start mesh-node on it."
+        }
+        (DialError::WrongPeer, _) => {
+            "Another computer now has that member's address. Restart mesh-node on the member's \
+             computer."
+        }
+        (DialError::Refused, _) => {
+            "That computer cannot take more connections, or another program is using its address. \
+             mesh-node will try again shortly."
+        }
+        (DialError::Closed, _) => "mesh-node will try again shortly.",
+        (DialError::Denied(why) | DialError::NotAdmitted(why), _) => after_denial(why),
+    }
 }
 
 /// What to do where one of two nodes does not admit the other.
@@ -381,8 +420,12 @@ const fn after_denial(why: &Deny) -> &'static str {
 }
 
 /// Who can reach these addresses.
-fn reach(about: &str, addrs: &[SocketAddr], is_near: bool, relay: Option<&RelayFact>) -> Finding {
-    let outside = relay.and_then(|relay| relay.outside);
+fn reach(
+    about: &str,
+    addrs: &[SocketAddr],
+    is_near: bool,
+    (relay, outside): (Option<bool>, Option<SocketAddr>),
+) -> Finding {
     let text: Vec<String> = addrs.iter().map(ToString::to_string).collect();
     let text = text.join(", ");
     if addrs.iter().all(|addr| addr.ip().is_loopback()) && !is_near {
@@ -402,7 +445,7 @@ fn reach(about: &str, addrs: &[SocketAddr], is_near: bool, relay: Option<&RelayF
     }
     let from = if addrs.iter().any(|addr| is_open(*addr, outside)) {
         "from anywhere"
-    } else if relay.is_some_and(|relay| relay.connected) {
+    } else if relay == Some(true) {
         "on the local network and over a VPN, and from elsewhere through the relay"
     } else {
         "on the local network and over a VPN"
@@ -483,7 +526,7 @@ fn of_ntp(text: &str) -> Option<Finding> {
 fn of_port_mapping(snapshot: &Snapshot) -> Finding {
     let about = "port_mapping";
     let mut addrs = snapshot.networks().flat_map(|(_, fact)| &fact.addrs[..]);
-    let outside = snapshot.relay().and_then(|relay| relay.outside);
+    let outside = seen_at(snapshot);
     match addrs.find(|addr| addr.is_ipv4() && is_open(**addr, outside)) {
         Some(addr) => ok(about, format!("this computer is reachable at {addr}")),
         None => warning(

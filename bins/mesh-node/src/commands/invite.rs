@@ -38,6 +38,9 @@ pub(super) fn invite(home: &Path, arguments: &Arguments, as_json: bool) -> Resul
             PUBLIC_RELAYS
         });
     }
+    if made.begins_local_search {
+        print::note(ticket::LOCAL_SEARCH);
+    }
     if let Some(why) = &made.why_no_code {
         print::error(&format!("could not create a code: {why}"));
     }
@@ -98,6 +101,9 @@ pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output>
     let mut outcome = client(home).join(&if text == "-" { piped()? } else { text })?;
     let (network, was_member) = (outcome.value.network, outcome.value.was_member);
     let mut notes = Vec::new();
+    if outcome.value.begins_local_search {
+        notes.push(ticket::LOCAL_SEARCH.to_owned());
+    }
     if !outcome.value.is_invitation {
         notes.extend(was_member.then(|| "This computer was already a member.".to_owned()));
         notes.push(format!(

@@ -1,7 +1,7 @@
-//! Leaving, backups and restores that the page asks for. `serve` stops the node for the two that
-//! need it, and starts it again.
+//! Leaving, backups, restores and settings that the page asks for. `serve` stops the node for those
+//! that need it, and starts it again.
 
-use super::{backup, owners};
+use super::{backup, owners, page_settings, service};
 use crate::cli::Serve;
 use crate::file::{self, File};
 use crate::{check, print};
@@ -27,11 +27,13 @@ enum State {
     Preparing,
     Leave(NetworkId),
     Restore(PathBuf),
+    /// The configuration has changed.
+    Restart,
 }
 
 impl State {
     const fn needs_stop(&self) -> bool {
-        matches!(self, Self::Leave(_) | Self::Restore(_))
+        matches!(self, Self::Leave(_) | Self::Restore(_) | Self::Restart)
     }
 }
 
@@ -54,6 +56,7 @@ impl PageMaintenance {
         let state = self.state.borrow().clone();
         let done = match state {
             State::Idle(_) | State::Preparing => return,
+            State::Restart => Ok(()),
             State::Leave(network) => {
                 owners::finish_leaving(&self.home, network).context("Could not leave the network")
             }
@@ -149,6 +152,22 @@ impl node::Maintenance for PageMaintenance {
             let _ = fs::remove_dir_all(folder);
             tried
         })
+    }
+
+    fn settings(&self, change: Value) -> Result<Value, String> {
+        let change: page_settings::Change = serde_json::from_value(change)
+            .map_err(|why| format!("These settings are not valid: {why}"))?;
+        let said = |error| print::sentence(&error);
+        if let Some(is_on) = change.login {
+            service::set_at_login(&self.home, is_on).map_err(said)?;
+        }
+        let edits = change.edits(&self.home).map_err(said)?;
+        if !edits.is_empty() {
+            self.begin(State::Restart, || page_settings::write(&self.home, &edits))?;
+        }
+        let mut all = page_settings::read(&self.home).map_err(said)?;
+        all["restarts"] = json!(!edits.is_empty());
+        Ok(all)
     }
 
     fn failure(&self) -> Option<String> {

@@ -35,10 +35,15 @@ fn list(home: &Path) -> Result<Output> {
             "family": &*model.lineage.family,
             "mode": &*model.lineage.mode,
             "inputs": model.lineage.inputs(),
+            "asleep": model.compute.is_asleep(),
         })
     });
     let rows: Vec<Value> = rows.collect();
     // Scripts compare whole lines.
     let names = snapshot.models().map(|model| model.name.to_string());
-    Ok(Output::new(json!({ "models": rows }), names))
+    let mut output = Output::new(json!({ "models": rows }), names);
+    let asleep = snapshot.models().filter(|model| model.compute.is_asleep());
+    let note = |name| format!("{name} is on a sleeping computer. A request wakes it.");
+    output.notes.extend(asleep.map(|model| note(&model.name)));
+    Ok(output)
 }

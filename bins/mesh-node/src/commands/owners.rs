@@ -8,9 +8,9 @@ use anyhow::{Context, Result, bail, ensure};
 use messages::ports::store::{Asker, Table};
 use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
-use messages::{NetworkId, Rank};
+use messages::{Hold, NetworkId, NodeId, Rank};
 use node::commands::{Network, Rejoin, composed, now};
-use node::control::Request;
+use node::control::{Request, Response};
 use node::store::{Database, Home, read_key};
 use node::{OwnNetwork, id_of};
 use serde_json::{Value, json};
@@ -21,23 +21,48 @@ pub(super) fn members(home: &Path, named: Option<&str>) -> Result<Output> {
     let network = client(home).meant_network(named)?;
     let mut lines = vec![format!("network {} {}", network.name(), network.id)];
     let mut rows: Vec<Value> = Vec::new();
+    let (holds, snapshot) = (holds(home, network.me.node), snapshot_of(home)?.1);
     for member in &network.fact.members {
         let (name, role) = (network.names.node(member.node), member.rank.name());
-        let state = match member.is_here {
-            _ if member.node == network.me.node => "this computer",
-            true => "connected",
-            false => "not connected",
+        let is_paused = holds.contains(&(member.node, Hold::Paused));
+        let is_asleep = snapshot
+            .sleepers()
+            .any(|it| it.node == member.node && it.state.is_offered());
+        let state = match (member.node == network.me.node, member.is_here) {
+            (true, _) if is_paused => "this computer, paused",
+            (true, _) => "this computer",
+            (_, true) if is_paused => "paused",
+            (_, true) => "connected",
+            (_, false) if is_asleep => "asleep",
+            (_, false) => "not connected",
         };
         lines.push(format!(
             "{name:<24} {role:<10} {state:<13} {}",
             member.node.short()
         ));
         let (node, connected) = (member.node.to_string(), member.is_here);
-        rows.push(json!({ "node": node, "name": name, "role": role, "connected": connected }));
+        rows.push(json!({
+            "node": node,
+            "name": name,
+            "role": role,
+            "connected": connected,
+            "paused": is_paused,
+            "asleep": is_asleep,
+        }));
     }
     let json =
         json!({ "network": network.id.to_string(), "name": network.name(), "members": rows });
     Ok(Output::new(json, lines))
+}
+
+/// The computers that lend nothing. A node of an earlier release does not say that of others.
+fn holds(home: &Path, me: NodeId) -> Vec<(NodeId, Hold)> {
+    let is_paused = client(home).rules().is_ok_and(|it| it.rules.is_paused);
+    let mut holds = Vec::from_iter(is_paused.then_some((me, Hold::Paused)));
+    if let Ok(Response::Holds(others)) = client(home).ask(&Request::Holds) {
+        holds.extend(others);
+    }
+    holds
 }
 
 pub(super) fn add(home: &Path, named: Option<&str>, who: &str, is_sure: bool) -> Result<Output> {

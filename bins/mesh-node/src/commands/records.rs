@@ -237,8 +237,8 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
             let shares_files = client.shares_files()?;
             let word = |is_on| if is_on { "on" } else { "off" };
             let on = word(settings.auto_gossip);
-            let when_idle = Client::new(&client.home).rules()?.rules.when_idle;
-            let idle = if when_idle { ", when-idle" } else { "" };
+            let rules = Client::new(&client.home).rules()?.rules;
+            let idle = if rules.when_idle { ", when-idle" } else { "" };
             let mut lines = vec![
                 format!("network     {}", shared.network),
                 format!("auto-gossip {on}"),
@@ -258,6 +258,17 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
                     lines.push(format!("{name:<11} {}", word(json[name] == true)));
                 }
             }
+            let most = rules
+                .at_once
+                .map_or_else(|| "off".to_owned(), |it| it.to_string());
+            lines.extend([
+                format!("at-once     {most}"),
+                format!("wake        {}", word(rules.wake)),
+                format!(
+                    "local-search {}",
+                    rules.local_search.map_or("only listens", word)
+                ),
+            ]);
             if let Ok(network) = Client::new(&client.home).network(shared.network) {
                 let invite = network
                     .me
@@ -275,6 +286,9 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
     })
 }
 
+const WAKE_NOTE: &str = "Members can now wake this computer for its models. Run `mesh-node doctor` \
+                         to check that its network card is set up for that.";
+
 fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
     let home = &client.home;
     if let Some(network) = client.network.filter(|_| setting == "name") {
@@ -291,6 +305,18 @@ fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
     match (setting, value) {
         ("accepting", "when-idle") | ("when-idle", "on") => return set_when_idle(client, true),
         ("when-idle", "off") => return set_when_idle(client, false),
+        ("at-once", most) => return Ok(Output::of(&Client::new(home).set_at_once(most)?, ["set"])),
+        ("local-search", "on" | "off") => {
+            let outcome = Client::new(home).set_local_search(value == "on")?;
+            return Ok(Output::of(&outcome, ["set"]));
+        }
+        ("wake", "on" | "off") => {
+            let mut output = Output::of(&Client::new(home).set_wake(value == "on")?, ["set"]);
+            output
+                .notes
+                .extend((value == "on").then(|| WAKE_NOTE.to_owned()));
+            return Ok(output);
+        }
         _ => {}
     }
     let chosen = setting_of(client, setting, value)?;
@@ -389,8 +415,9 @@ fn setting_of(client: &RecordsClient, setting: &str, value: &str) -> Result<Sett
         _ => bail!(
             "{setting} {value}: use auto-gossip on|off, prompts newest|own, trusted \
              all|none|NODE,…, accepting available|limited|busy|when-idle, when-idle on|off, \
-             share-files on|off, auto on|off, standby on|off, name NAME, \
-             members-invite on|off, or relays none|public|URL,…"
+             share-files on|off, auto on|off, standby on|off, at-once N|off, wake on|off, \
+             local-search on|off, name NAME, members-invite on|off, or \
+             relays none|public|URL,…"
         ),
     })
 }

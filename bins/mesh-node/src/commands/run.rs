@@ -144,7 +144,8 @@ fn load(home: &Path, reference: &str) -> Result<String> {
         let fact = files.filter(|file| *file.name == *model.name).last();
         // A download is listed before it is loaded.
         let is_underway = fact.is_some_and(|fact| fact.state == ModelState::Loading);
-        let listed = snapshot.models().find(|it| it.model == model.id());
+        let mut awake = snapshot.models().filter(|it| !it.compute.is_asleep());
+        let listed = awake.find(|it| it.model == model.id());
         if let Some(listed) = listed.filter(|it| it.compute.is_loaded() || !is_underway) {
             let twin = format!("{}@", model.name);
             let has_twin = snapshot.models().any(|it| it.name.starts_with(&twin));

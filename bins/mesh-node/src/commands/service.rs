@@ -97,6 +97,24 @@ pub(super) fn run(home: &Path, command: &ServiceCommand) -> Result<Output> {
     }
 }
 
+pub(super) fn starts_at_login(home: &Path) -> bool {
+    Service::of(home).is_ok_and(|it| system::is_installed(&it).unwrap_or(false))
+}
+
+/// Adds or removes the service for the next login. The running node is left alone.
+pub(super) fn set_at_login(home: &Path, is_on: bool) -> Result<()> {
+    let service = Service::of(home)?;
+    if is_on == system::is_installed(&service)? {
+        return Ok(());
+    }
+    if !is_on {
+        return system::disable(&service);
+    }
+    system::check()?;
+    super::config::can_start(&service.home, &File::read(&service.home)?.0)?;
+    system::enable(&service)
+}
+
 fn install(service: &Service, before_login: bool) -> Result<Output> {
     system::check()?;
     // The service would fail again and again by a mistake in the configuration.

@@ -19,7 +19,6 @@ pub(super) fn show(home: &Path) -> Result<Output> {
     let mut value = status_json(about.node, about.boot, &about.version, why_not, &snapshot);
     let ready = why_not.map_or_else(|| "yes".to_owned(), |why| format!("no: {why}"));
     let mut lines = vec![
-        format!("node       {}", about.node),
         format!("name       {}", called.node(about.node)),
         format!("version    {} (boot {})", about.version, about.boot),
         format!("ready      {ready}"),
@@ -34,6 +33,7 @@ pub(super) fn show(home: &Path) -> Result<Output> {
         lines.push(format!("api        http://{}/v1", about.api));
         lines.push(format!("management http://{}", about.console));
     }
+    lines.push(format!("node       {}", about.node));
     lines.extend(of_rules(
         &Client::new(home).rules().unwrap_or_default(),
         &mut value,
@@ -85,6 +85,16 @@ fn of_rules(in_force: &RulesInForce, json: &mut Value) -> Vec<String> {
     }
     let memory = rules.memory.map(node::size);
     lending.extend(memory.map(|size| format!("{size} of memory, for parts of members' models")));
+    lending.extend(
+        rules
+            .at_once
+            .map(|most| format!("members' requests at once: {most} at most")),
+    );
+    lending.extend(
+        rules
+            .wake
+            .then(|| "members may wake this computer".to_owned()),
+    );
     lending.extend(in_force.is_unsaved.then(|| UNSAVED.to_owned()));
     for (key, lines) in [("lending", &lending), ("helpers", &in_force.helpers)] {
         if !lines.is_empty() {
@@ -108,14 +118,14 @@ fn of_peer(peer: &Value, fact: &PeerFact) -> Vec<String> {
         false => &*fact.phase,
     };
     let mut lines = vec![format!(
-        "peer       {} {} {} rtt {} µs {}",
-        text(&peer["node"]),
+        "peer       {}: {} {} rtt {} µs {}",
+        text(&peer["name"]),
         phase,
         text(&peer["path"]),
         peer["rtt_us"],
         text(&peer["accepting"])
     )];
-    lines.push(format!("           name {}", text(&peer["name"])));
+    lines.push(format!("           id {}", text(&peer["node"])));
     let hardware = peer["hardware"].as_array().into_iter().flatten();
     let hardware: Vec<&str> = hardware.map(text).collect();
     if !hardware.is_empty() {
@@ -126,17 +136,19 @@ fn of_peer(peer: &Value, fact: &PeerFact) -> Vec<String> {
 
 /// A network, why it refuses this node, and the members that it does not reach.
 fn of_network((id, fact): (NetworkId, &NetworkFact), names: &Names) -> Vec<String> {
-    let mut lines = vec![format!(
-        "network    {id} members {} active {} accepting {}",
-        fact.members,
-        fact.active,
-        fact.accepting.map_or("unknown", Accepting::name)
-    )];
-    if !fact.label.is_empty() {
-        lines.push(format!("           name {}", &*fact.label));
-    } else if names.network(id) != id.short() {
-        lines.push(format!("           name {}", names.network(id)));
-    }
+    let name = match &*fact.label {
+        "" => names.network(id),
+        label => label.to_owned(),
+    };
+    let mut lines = vec![
+        format!(
+            "network    {name}: members {} active {} accepting {}",
+            fact.members,
+            fact.active,
+            fact.accepting.map_or("unknown", Accepting::name)
+        ),
+        format!("           id {id}"),
+    ];
     if let Some(why) = &fact.refused {
         let refused = if fact.is_duplicate() { "" } else { "refused: " };
         lines.push(format!("           {refused}{}", &**why));
@@ -144,16 +156,29 @@ fn of_network((id, fact): (NetworkId, &NetworkFact), names: &Names) -> Vec<Strin
     let unreached = fact.unreached.iter();
     lines.extend(unreached.map(|it| {
         let name = names.node(it.peer);
-        format!("           not reached: {name} {}: {}", it.peer, it.why)
+        format!("           not reached: {name}: {}", it.why)
     }));
     lines
+}
+
+/// What users call a device. Only `--json` has its number.
+pub(super) fn device_name(id: DeviceId) -> String {
+    let (kind, before) = match id.0.checked_sub(node::UPSTREAM.0) {
+        Some(before) => ("upstream server", before),
+        None if id >= DeviceId::GROUP => return "split model".to_owned(),
+        None => ("local engine", id.0),
+    };
+    match before {
+        0 => kind.to_owned(),
+        _ => format!("{kind} {}", before + 1),
+    }
 }
 
 /// What a device does, where its models run, and which it cannot serve.
 fn of_device(id: DeviceId, fact: &DeviceFact, files: &[ModelFact]) -> Vec<String> {
     let mut lines = vec![format!(
-        "device     {} {} running {} waiting {} at once {}",
-        id.0,
+        "device     {}: {} running {} waiting {} at once {}",
+        device_name(id),
         if fact.ready { "ready" } else { "not ready" },
         fact.load.active,
         fact.load.queued,
@@ -192,7 +217,9 @@ fn names(model: &Value) -> String {
             text(input).replace("audio", "recording")
         );
     }
-    if model["loaded"] == false {
+    if model["asleep"] == true {
+        names.push_str("  (asleep: a request wakes its computer)");
+    } else if model["loaded"] == false {
         names.push_str("  (not in memory: its first request loads it)");
     }
     names

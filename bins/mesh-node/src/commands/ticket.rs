@@ -5,12 +5,15 @@ use super::{client, other_answer, seconds};
 use crate::cli::{NewTicket, Ticket as Command};
 use crate::print::{self, Output};
 use anyhow::{Context, Result, ensure};
-use messages::{NetworkId, PUBLIC_DIGITS, Serves, Ticket, Wall};
+use messages::locator::Mapping;
+use messages::observer::Snapshot;
+use messages::{NetworkId, PUBLIC_DIGITS, Relay, Serves, Ticket, Wall};
 use node::commands::{
-    Code, TicketInfo, check_code, check_ticket, digits_of, now, random_digits, refuse_own,
-    ticket_of,
+    Code, TicketInfo, check_code, check_ticket, digits_of, is_local_code, now, random_digits,
+    refuse_own, ticket_of,
 };
 use node::control::{Request, Response};
+use node::store::lending::{read_rules, write_rules};
 use node::store::{Database, Home, load_or_create};
 use node::{id_of, membership_of};
 use serde_json::json;
@@ -31,6 +34,11 @@ pub(super) const PUBLIC_RELAYS: &str = "This computer has no relay of its own, s
                                         much they send, but never the content. This computer also \
                                         asks your router to forward its port. To undo this, run \
                                         `mesh-node config unset relays` and restart mesh-node.";
+
+pub(super) const LOCAL_SEARCH: &str = "From now on this computer searches the local network for \
+                                       members that it has lost, such as after a new router. \
+                                       Strangers cannot recognise it by that. To undo this, run \
+                                       `mesh-node network set local-search off`.";
 
 pub(super) fn run(
     home: &Path,
@@ -87,7 +95,10 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
             "`--anywhere` works only for this computer's own network. For another network, use \
              `mesh-node invite --anywhere`."
         );
-        if client(home).use_public_relays()? {
+        let (about, snapshot) = snapshot_of(home)?;
+        let mut own = snapshot.networks().filter(|(_, it)| it.owner == about.node);
+        let has_stun = own.any(|(id, _)| client(home).has_stun(id));
+        if !has_stun && client(home).use_public_relays()? {
             print::note(PUBLIC_RELAYS);
         }
     }
@@ -97,10 +108,16 @@ fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) 
     let ticket = Ticket::parse(&text);
     // The ticket names relays that anybody may use where its node has none of its own.
     let mut relays = ticket.iter().flat_map(|ticket| ticket.relays.iter());
-    let is_by_public = new.anywhere && relays.any(|relay| relay.serves == Serves::Anybody);
+    let is_by_public =
+        new.anywhere && relays.any(|it| it.serves == Serves::Anybody && it.is_carrier());
     let whose = if is_own { OWN_NETWORK } else { OTHER_NETWORK };
     let output = match &code {
-        Some(code) => offer(home, &ticket?, text, code)?.note(whose),
+        Some(code) => {
+            let mut output = offer(home, &ticket?, text, code)?.note(whose);
+            let begins = !new.anywhere && client(home).begin_local_search();
+            output.notes.extend(begins.then(|| LOCAL_SEARCH.to_owned()));
+            output
+        }
         None => {
             let mut output = Output::new(json!({ "ticket": text }), [text]).note(whose);
             let works = |ticket: &Ticket| where_it_works(ticket, is_own, outside(home));
@@ -153,7 +170,16 @@ fn where_it_works(ticket: &Ticket, is_own: bool, outside: Option<SocketAddr>) ->
 
 /// The same, with this advice for a ticket that works in this house alone.
 pub(super) fn reach_of(ticket: &Ticket, outside: Option<SocketAddr>, advice: &str) -> String {
-    if let Some(relay) = ticket.relays.first() {
+    let find = |is: fn(&Relay) -> bool| ticket.relays.iter().find(|it| is(it));
+    if find(Relay::is_carrier).is_none()
+        && find(Relay::is_nostr).is_some()
+        && find(Relay::is_stun).is_some()
+    {
+        return "It works in other homes too, if both routers keep their ports. `mesh-node doctor` \
+                says whether this one does."
+            .to_owned();
+    }
+    if let Some(relay) = find(|it| !it.is_stun()) {
         return format!("It works wherever {} can be reached.", relay.url);
     }
     match ticket.addrs.iter().find(|addr| is_open(**addr, outside)) {
@@ -167,9 +193,20 @@ pub(super) fn reach_of(ticket: &Ticket, outside: Option<SocketAddr>, advice: &st
     }
 }
 
-/// Where a relay sees the running node.
+/// Where the running node is seen from outside.
 pub(super) fn outside(home: &Path) -> Option<SocketAddr> {
-    snapshot_of(home).ok()?.1.relay()?.outside
+    seen_at(&snapshot_of(home).ok()?.1)
+}
+
+/// Where a relay or a STUN server sees a node.
+pub(super) fn seen_at(snapshot: &Snapshot) -> Option<SocketAddr> {
+    snapshot.relay().and_then(|it| it.outside).or_else(|| {
+        let Mapping::KeepsPorts(ip) = snapshot.mapping()? else {
+            return None;
+        };
+        let mut addrs = snapshot.networks().flat_map(|(_, fact)| fact.addrs.iter());
+        addrs.find(|it| it.ip() == ip).copied()
+    })
 }
 
 /// Whether everybody reaches this node at an address: one of its own, or one whose port a router
@@ -239,6 +276,7 @@ pub(crate) fn join_by_codes(home: &Path, join: Vec<String>) -> Result<Vec<String
         if used.contains(&digits) {
             continue;
         }
+        let is_local = is_local_code(&text);
         match ticket_of(&text) {
             Ok(ticket) => {
                 let joined = membership_of(&ticket, id_of(&signer), now())?;
@@ -249,10 +287,23 @@ pub(crate) fn join_by_codes(home: &Path, join: Vec<String>) -> Result<Vec<String
                 let text = last.join("\n");
                 // Without this file the next start looks for the code again, and goes on.
                 let _ = std::fs::write(home.path().join(USED), text);
+                if is_local && let Err(why) = begin_local_search(home.path()) {
+                    tracing::warn!("the search for lost members was not turned on: {why}");
+                }
             }
             Err(why) if !database.memberships()?.is_empty() => tracing::warn!("{why:#}"),
             Err(why) => return Err(why.into()),
         }
     }
     Ok(tickets)
+}
+
+/// For a home that this process holds, before its node starts.
+fn begin_local_search(home: &Path) -> Result<(), String> {
+    let mut rules = read_rules(home)?;
+    if rules.begin_local_search() {
+        write_rules(home, &rules)?;
+        tracing::info!("{LOCAL_SEARCH}");
+    }
+    Ok(())
 }

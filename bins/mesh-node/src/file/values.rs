@@ -26,6 +26,8 @@ enum Kind {
     Context,
     Batch,
     Size,
+    /// A memory limit.
+    Limit,
     Time,
     HttpAddress,
     Addresses,
@@ -88,7 +90,7 @@ const SERVER_KEYS: [Key; 5] = [
     ("headers", Kind::Pairs, r#"{ Authorization = "Bearer …" }"#),
 ];
 
-const LLAMA_KEYS: [Key; 16] = [
+const LLAMA_KEYS: [Key; 18] = [
     ("threads", U32, "6"),
     ("context", Kind::Context, "32768"),
     ("parallel", U32, "4"),
@@ -104,6 +106,8 @@ const LLAMA_KEYS: [Key; 16] = [
     ("idle_unload", Kind::Time, r#""10min""#),
     ("disk_cache", Kind::Size, r#""4GiB""#),
     ("kernels", Kind::Word(&Kernels::WORDS), r#""llama.cpp""#),
+    ("gpu_memory", Kind::Limit, r#""6GiB""#),
+    ("main_memory", Kind::Limit, r#""8GiB""#),
     ("models", Kind::Models, "{ NAME = { context = 8192 } }"),
 ];
 
@@ -183,6 +187,7 @@ impl Kind {
             (Self::Context, Some(text), _) => number(units::context(text).ok().map(u64::from)),
             (Self::Batch, Some(text), _) => number(units::batch(text).ok().map(u64::from)),
             (Self::Size, Some(text), _) => number(llama::bytes(text).ok()),
+            (Self::Limit, Some(text), _) => number(llama::limit(text).ok()),
             (Self::Time, Some(text), _) => number(units::seconds(text).ok()),
             (Self::HttpAddress, Some(text), _) => address(units::http_address(text)),
             (Self::Collector, Some(text), _) => read_collector(text).ok().map(Value::from),
@@ -202,6 +207,7 @@ impl Kind {
             Self::Context => "a number of tokens",
             Self::Batch => return format!("a number of tokens from {BATCH_MIN} to {BATCH_MAX}"),
             Self::Size => "a size",
+            Self::Limit => "a size with its unit",
             Self::Time => "a time",
             Self::HttpAddress => "an IP address and a port from 0 to 65535",
             Self::Addresses => "a list of IP addresses with ports from 0 to 65535",

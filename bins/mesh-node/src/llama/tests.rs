@@ -59,6 +59,8 @@ fn a_flag_wins_over_the_table_and_the_table_over_the_machine() {
         "# llama.idle_unload: models stay in memory",
         "# llama.disk_cache = \"4GiB\"",
         "# llama.kernels = \"auto\"",
+        "# llama.gpu_memory: no limit of its own",
+        "# llama.main_memory: no limit of its own",
     ];
     assert_eq!(file.others(&Llama::default(), &used), left);
     assert_eq!(

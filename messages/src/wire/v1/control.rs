@@ -201,6 +201,8 @@ pub enum ControlFrame {
     Renew(Box<Credential>),
     /// The receiver may give a cache of the sender's conversation to another node.
     Permit(Box<Permit>),
+    /// A request of the sender waits for this member, which sleeps on the receiver's local network.
+    Wake(NodeId),
 }
 
 impl ControlFrame {
@@ -229,6 +231,7 @@ impl ControlFrame {
             | Self::Duplicate(())
             | Self::Room(_)
             | Self::Permit(_)
+            | Self::Wake(_)
             | Self::Renew(_) => FRAME_BYTES,
         }
     }
@@ -250,4 +253,5 @@ frames!(ControlFrame, CONTROL_FRAME_BYTES_MAX, {
     13 => Room(Room),
     14 => Renew(Box<Credential>),
     15 => Permit(Box<Permit>),
+    16 => Wake(NodeId),
 });

@@ -74,7 +74,9 @@ impl Client {
         let is_alone = self.free_memory(watch)?;
         let (_, settings) = self.planned_for();
         let machine = Capacity::of_this_machine(&self.engine.command, &settings);
-        let machine = machine.map_err(Error::Refused)?;
+        let machine = machine
+            .map_err(Error::Refused)?
+            .within(self.engine.tuning.limits);
         if machine.fit_file(model.clone(), &settings).context == 0 {
             let why = format!(
                 "{} does not fit in the memory that is free here.",

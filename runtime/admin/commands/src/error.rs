@@ -49,6 +49,11 @@ pub enum Error {
     InvalidName(String),
     #[error("Enter a number with its unit, such as 20GiB or 500MiB, or \"off\".")]
     InvalidSize,
+    #[error(
+        "Enter a number from 1 to {}, or \"off\".",
+        messages::lending::AT_ONCE_MAX
+    )]
+    InvalidCap,
     #[error("{}", no_lender(.0))]
     NoLender(Vec<String>),
     #[error(
@@ -274,6 +279,7 @@ impl Error {
             Self::NoNetworkId { why, .. } | Self::NoTicketKey(why) => why.code(),
             Self::InvalidName(_) => "invalid_name",
             Self::InvalidSize => "invalid_size",
+            Self::InvalidCap => "invalid_number",
             Self::NoLender(_) => "no_lender",
             Self::SeveralNetworks(_)
             | Self::AmbiguousNetwork { .. }

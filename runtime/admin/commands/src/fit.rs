@@ -143,7 +143,7 @@ impl Client {
 
     fn advice(&self, speeds: Speeds) -> (Advice, Vec<Advised>) {
         let (capacity, settings) = self.planned_for();
-        let memory = memory_limit().min(settings.memory.unwrap_or(u64::MAX));
+        let memory = memory_limit().min(capacity.limit_on(&[], &settings));
         let largest = for_memory(memory, capacity.gpus());
         let best = for_speeds(largest, speeds);
         let advised = ALL.iter().map(|advice| {

@@ -48,6 +48,8 @@ pub struct Invitation {
     /// Whether this invitation has made the network use the public relays.
     #[serde(skip)]
     pub adds_public_relays: bool,
+    /// Whether this invitation has turned on the local search for lost members.
+    pub begins_local_search: bool,
     /// Whether this node began the network.
     #[serde(skip)]
     pub is_own: bool,
@@ -68,7 +70,8 @@ impl Client {
         let person = asked.person.as_deref().map(name_of).transpose()?;
         let network = self.meant_network(asked.network.as_deref())?;
         check_right(&network)?;
-        let lacks_relays = asked.anywhere && network.fact.relays.is_empty();
+        let lacks_relays =
+            asked.anywhere && network.fact.relays.is_empty() && !self.has_stun(network.id);
         let adds_public_relays = lacks_relays && self.add_public_relays(&network)?;
         let holder = person.clone().unwrap_or_default();
         let ticket = self.new_ticket(network.id, holder, asked.expires, Offer::Usual)?;
@@ -77,6 +80,7 @@ impl Client {
         let code = check_code(&ticket).is_ok().then(open).transpose();
         let why_no_code = code.as_ref().err().map(ToString::to_string);
         let code = code.unwrap_or_default();
+        let begins_local_search = code.is_some() && !asked.anywhere && self.begin_local_search();
         let is_lost = adds_public_relays && network.is_own && self.config.is_none();
         Ok(Outcome::new(Invitation {
             network: network.id,
@@ -90,9 +94,17 @@ impl Client {
             may_invite: ticket.right == Right::Controller,
             ticket,
             adds_public_relays,
+            begins_local_search,
             is_own: network.is_own,
         })
         .warn(is_lost.then(|| UNTIL_STOP.to_owned())))
+    }
+
+    /// Whether a network has a STUN server. Its owner has then chosen to do without public relays.
+    #[must_use]
+    pub fn has_stun(&self, network: NetworkId) -> bool {
+        let answer = self.ask(&Request::StunNetworks);
+        matches!(answer, Ok(Response::Networks(all)) if all.contains(&network))
     }
 
     /// Returns whether they are new to the user.

@@ -33,6 +33,9 @@ pub struct Joined {
     /// Whether the ticket was made for a person. Only then does the command wait for members.
     #[serde(skip)]
     pub is_invitation: bool,
+    /// Whether its code has turned on the local search for lost members.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub begins_local_search: bool,
     /// What the running node has found there.
     #[serde(flatten)]
     pub meeting: Option<Meeting>,
@@ -57,7 +60,8 @@ pub struct Meeting {
 impl Client {
     /// Joins a network, now or at the node's next start.
     pub fn join(&self, code: &str) -> Result<Outcome<Joined>, Error> {
-        let text = ticket_of(code.trim_start_matches('\u{feff}').trim())?;
+        let code = code.trim_start_matches('\u{feff}').trim();
+        let text = ticket_of(code)?;
         let grant = Ticket::parse(&text).ok().map(|ticket| ticket.grant.grant);
         let is_invitation = grant.as_ref().is_some_and(|it| it.mark() != Mark::Plain);
         let status = self.snapshot().ok();
@@ -79,11 +83,13 @@ impl Client {
                 self.join_by_ticket(&text)?
             }
         };
+        let begins_local_search = is_local_code(code) && self.begin_local_search();
         let meeting = (is_invitation && snapshot.is_some()).then(|| self.meet(network));
         Ok(Outcome::new(Joined {
             network,
             was_member,
             is_invitation,
+            begins_local_search,
             meeting: meeting.transpose()?,
         }))
     }
@@ -182,6 +188,12 @@ pub fn digits_of(text: &str) -> Option<String> {
     let known = |c: char| c.is_ascii_digit() || c == '-' || c.is_whitespace();
     let digits: String = code.chars().filter(char::is_ascii_digit).collect();
     (digits.len() == DIGITS && code.chars().all(known)).then_some(digits)
+}
+
+/// Whether a text is a code for the local network.
+#[must_use]
+pub fn is_local_code(text: &str) -> bool {
+    digits_of(text).is_some() && !text.contains('@')
 }
 
 /// The relay at which a member offers a code; without one, it is on the local network.

@@ -43,7 +43,9 @@ pub use client::{Client, ConfigError, ConfigFile, NodeStatus, lock_home, now};
 pub use error::Error;
 pub use fit::{Advised, Computer, Fits, ModelFit, SearchResults};
 pub use invite::{Code, Invitation, check_code, random_digits};
-pub use join::{Joined, Meeting, check_ticket, community_of, digits_of, refuse_own, ticket_of};
+pub use join::{
+    Joined, Meeting, check_ticket, community_of, digits_of, is_local_code, refuse_own, ticket_of,
+};
 pub use linked::{LinkCode, Linked, LinkedComputer, Moved, links_row};
 pub use manage::{ManagedModel, Managers};
 pub use messages::command::{Command, Invite, Manage, Remove, SetLimit, SetNetworkLimit};
@@ -75,6 +77,9 @@ impl Client {
             Command::Pause { paused } => self.pause(*paused)?.json(),
             Command::WhenIdle { on, .. } => self.set_when_idle(*on)?.json(),
             Command::Rules => self.limits()?.json(),
+            Command::LocalSearch { on } => self.set_local_search(*on)?.json(),
+            Command::Wake { on } => self.set_wake(*on)?.json(),
+            Command::AtOnce { most } => self.set_at_once(most)?.json(),
             Command::Revoke { network, ticket } => self.revoke(Some(network), ticket)?.json(),
             Command::Invitations { network } => self.tickets(Some(network))?.json(),
             Command::Limit(limit) => self.set_limit(limit)?.json(),

@@ -11,7 +11,7 @@ use driver_store::lending::{read_rules, write_rules};
 use messages::Name;
 use messages::command::SetLimit;
 use messages::lender::RulesInForce;
-use messages::lending::{Account, Limit, PERSONS_MAX, Rules};
+use messages::lending::{AT_ONCE_MAX, Account, Limit, PERSONS_MAX, Rules};
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -46,6 +46,15 @@ pub struct Limits {
     pub when_idle: bool,
     /// Whether it cannot tell when that is.
     pub idle_unknown: bool,
+    /// The most requests of members at once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at_once: Option<u32>,
+    /// Whether members may wake it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub wake: bool,
+    /// Whether it searches the local network for lost members, if somebody has chosen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_search: Option<bool>,
     /// The limits that the owners of networks have set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<NetworkWideLimits>,
@@ -59,6 +68,9 @@ impl From<RulesInForce> for Limits {
             paused: in_force.rules.is_paused,
             when_idle: in_force.rules.when_idle,
             idle_unknown: in_force.is_idle_unknown,
+            at_once: in_force.rules.at_once,
+            wake: in_force.rules.wake,
+            local_search: in_force.rules.local_search,
             networks: Vec::new(),
         }
     }
@@ -139,6 +151,43 @@ impl Client {
     /// Lends only while nobody uses this computer, in all networks, or ends that rule.
     pub fn set_when_idle(&self, is_on: bool) -> Result<Outcome<Done>, Error> {
         let edited = self.set_rule(|rules| rules.when_idle = is_on)?;
+        Ok(Outcome::done().unsaved(edited.is_unsaved))
+    }
+
+    /// Searches the local network for lost members, or ends that.
+    pub fn set_local_search(&self, is_on: bool) -> Result<Outcome<Done>, Error> {
+        let edited = self.set_rule(|rules| rules.local_search = Some(is_on))?;
+        Ok(Outcome::done().unsaved(edited.is_unsaved))
+    }
+
+    /// Turns that search on along with a local code, unless the user has made a choice. Returns
+    /// whether it is new. The code works without it, so a failure is not an error.
+    #[must_use]
+    pub fn begin_local_search(&self) -> bool {
+        let mut is_new = false;
+        let edited = self.set_rule(|rules| is_new = rules.begin_local_search());
+        edited.is_ok() && is_new
+    }
+
+    /// Lets members wake this computer for its models, or ends that.
+    pub fn set_wake(&self, is_on: bool) -> Result<Outcome<Done>, Error> {
+        let edited = self.set_rule(|rules| rules.wake = is_on)?;
+        Ok(Outcome::done().unsaved(edited.is_unsaved))
+    }
+
+    /// Caps the members' requests at once at a number, or lifts the cap with `off`.
+    pub fn set_at_once(&self, most: &str) -> Result<Outcome<Done>, Error> {
+        let most = match most.trim() {
+            off if off.eq_ignore_ascii_case("off") => None,
+            number => {
+                let most = number
+                    .parse()
+                    .ok()
+                    .filter(|it| (1..=AT_ONCE_MAX).contains(it));
+                Some(most.ok_or(Error::InvalidCap)?)
+            }
+        };
+        let edited = self.set_rule(|rules| rules.at_once = most)?;
         Ok(Outcome::done().unsaved(edited.is_unsaved))
     }
 

@@ -31,12 +31,22 @@ pub struct TicketInfo {
     pub controller: bool,
     /// Whether it was withdrawn.
     pub revoked: bool,
+    /// The ids of the computers whose membership ends with it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub computers: Vec<String>,
 }
 
 impl Client {
     /// Lists the tickets of a network; without a name, those of the node's own.
     pub fn tickets(&self, network: Option<&str>) -> Result<Outcome<Tickets>, Error> {
         let network = network.map(|text| self.network_id(text)).transpose()?;
+        let status = self.snapshot().ok();
+        let computers = |ticket| {
+            let networks = status.iter().flat_map(|it| it.snapshot.members());
+            let members = networks.flat_map(|(_, fact)| &fact.members);
+            let bound = members.filter(|it| it.basis.depends_on(ticket) && !it.rank.is_owner());
+            bound.map(|it| it.node.to_string()).collect()
+        };
         let info = |row: TicketRow| TicketInfo {
             ticket: row.ticket,
             name: row.name.to_string(),
@@ -44,6 +54,7 @@ impl Client {
             expires: row.expires.map(Wall::as_secs),
             controller: row.controls,
             revoked: row.revoked,
+            computers: computers(row.ticket),
         };
         let tickets = self.ticket_rows(network)?.into_iter().map(info).collect();
         Ok(Outcome::new(Tickets { tickets }))

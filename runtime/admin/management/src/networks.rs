@@ -128,7 +128,7 @@ impl Networks {
     /// Later seeds of the node's own network have these relays, unless some carry packets already.
     pub fn add_relays(&self, relays: &[Relay]) {
         let mut own = self.relays.locked();
-        if own.iter().all(Relay::is_nostr) {
+        if !own.iter().any(Relay::is_carrier) {
             own.extend_from_slice(relays);
         }
     }

@@ -11,6 +11,8 @@
 //! ├─ stage-host   the stages that it computes for members; their runner
 //! ├─ access       who may use and manage this computer, with access-store
 //! ├─ steward      changes of membership that take several steps
+//! ├─ waker        wakes the computer that has a model
+//! ├─ locator      finds lost members and the public address; lan: the driver of both
 //! ├─ exchange     the messages of application actors; apps: those actors and their drivers
 //! ├─ monitor      readiness, when members were last seen, the log about networks
 //! ├─ transport    one endpoint for all networks
@@ -49,6 +51,8 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
         Seed::Observer => erased(::observer::Observer::new(ctx)),
         Seed::Access => erased(::access::Access::default()),
         Seed::Lender => erased(::lender::Lender::new(ctx)),
+        Seed::Waker => erased(::waker::Waker::default()),
+        Seed::Locator => erased(::locator::Locator::default()),
         Seed::Library(seed) => erased(::library::Library::new(seed.clone(), ctx)),
         Seed::Downloader => erased(::downloader::Downloader::new(ctx)),
         Seed::Splitter(seed) => erased(::splitter::Splitter::new(seed.clone(), ctx)),
@@ -82,6 +86,8 @@ pub struct Plan {
     pub steward: bool,
     /// Whether it has the actor for access.
     pub access: bool,
+    /// Whether it has a waker, a locator and their driver.
+    pub lan: bool,
     /// Its application actors, and the handle if it has one.
     pub apps: Vec<app::Seed>,
 }
@@ -134,6 +140,7 @@ impl Plan {
             };
             children.push(Child::new(Address::Steward, Seed::Steward(seed)));
         }
+        children.extend(self.lan.then(lan_children).into_iter().flatten());
         if self.control {
             children.push(Child::driver(Address::Monitor));
             children.push(Child::driver(Address::Control));
@@ -155,6 +162,14 @@ impl Plan {
         children.extend(self.networks.iter().cloned().flat_map(of));
         children
     }
+}
+
+fn lan_children() -> [Child; 3] {
+    [
+        Child::driver(Address::Lan),
+        Child::new(Address::Waker, Seed::Waker),
+        Child::new(Address::Locator, Seed::Locator),
+    ]
 }
 
 /// The exchange and the application actors, if there are any.

@@ -239,7 +239,7 @@ pub(crate) fn refusal(attempt: u32, denial: Denial) -> Vec<JobReply> {
     };
     match denial {
         Denial::Paused | Denial::KeyRevoked => vec![busy(RETRY_AFTER_MS)],
-        Denial::Reserved => vec![busy(RESERVED_RETRY_MS)],
+        Denial::Reserved | Denial::Full => vec![busy(RESERVED_RETRY_MS)],
         Denial::Unavailable => vec![busy(RESTART_RETRY_MS)],
         Denial::Limit(limit) => {
             let limited = JobReply::Limited(Limited { attempt, limit });

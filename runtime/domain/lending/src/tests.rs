@@ -259,6 +259,9 @@ fn changes_turn_any_rules_into_any_others() {
         persons: [(Name::new("ben"), limit(2))].into(),
         keys: [(Name::new("editor"), key())].into(),
         memory: Some(5),
+        at_once: Some(2),
+        wake: true,
+        local_search: Some(false),
     };
     let other = Rules {
         persons: [(Name::new("ben"), limit(3))].into(),

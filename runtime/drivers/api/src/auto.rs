@@ -74,7 +74,17 @@ async fn allowed_models(
     let peers = peers.filter(|(network, _, it)| networks.contains(network) && it.is_active());
     let others = peers.flat_map(|(_, _, it)| &it.inventory.models);
     let own = own.map(|it| it.model);
-    Ok(own.chain(others.map(|it| it.model)).collect())
+    let awake: BTreeSet<_> = own.chain(others.map(|it| it.model)).collect();
+    let models = gate.front.models();
+    let chats = models.iter().filter(|it| it.lineage.writes());
+    if chats.clone().any(|it| awake.contains(&it.model)) {
+        return Ok(awake);
+    }
+    // Only then does `auto` wake a computer.
+    Ok(chats
+        .filter(|it| it.compute.is_asleep())
+        .map(|it| it.model)
+        .collect())
 }
 
 /// Whether this computer has a model of that name. That of a member never gets the name's requests.

@@ -321,13 +321,21 @@ async fn start(
     Ok((call, Answer::new(ask, index, key, arrival.at.wall)))
 }
 
+/// Other streams cannot show a status, or still have to learn whether their prompt is too long.
+const fn shows_waking(ask: &Ask) -> bool {
+    ask.stream && !ask.truncates && !matches!(ask.shape, Shape::Responses | Shape::Messages)
+}
+
 /// Waits until a provider accepts the request.
 async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
     let mut event = call.next().await;
     // Providers that have refused are named before the failure.
-    while let Some(early @ (Event::Ignored(_) | Event::Seen(_))) = event {
+    while let Some(early @ (Event::Ignored(_) | Event::Seen(_) | Event::Interim(_))) = event {
         if let Event::Ignored(names) = early {
             answer.ignore(&names);
+        } else if shows_waking(&answer.ask) && matches!(early, Event::Interim(_)) {
+            // A computer is being woken, which only a stream that has begun can show.
+            return Ok(());
         }
         event = call.next().await;
     }

@@ -26,7 +26,7 @@ pub(crate) fn failure_of(denial: Denial) -> Failure {
         Denial::Paused => Failure::Paused,
         Denial::KeyRevoked => Failure::KeyRevoked,
         Denial::Limit(limit) => Failure::Limited(limit),
-        Denial::Reserved => Failure::Reserved,
+        Denial::Reserved | Denial::Full => Failure::Reserved,
         Denial::Unavailable => Failure::Internal,
     }
 }
@@ -160,12 +160,8 @@ impl ApiError {
             Failure::ProvidersLost {
                 engine_error: Some(error),
                 ..
-            } => {
-                let error = without_places(error);
-                let message =
-                    format!("The model {model} failed on the computer that runs it: {error}");
-                Self::new(502, "peer_failed", &message).because("engine_failed")
-            }
+            } => Self::new(502, "peer_failed", &not_running(model, error)).because("engine_failed"),
+            Failure::NotWoken(name) => Self::not_woken(model, name),
             Failure::ProvidersLost { attempts, why, .. } => {
                 let message = format!(
                     "The answer could not be completed: {why} (computers tried: {attempts}). Try \
@@ -236,9 +232,21 @@ impl ApiError {
 
     /// A split model lacks a helper.
     pub(crate) fn waiting(model: &str, why: &str) -> Self {
-        let why = without_places(why);
-        Self::overloaded(&format!("The model {model} cannot run right now: {why}"))
-            .because("no_helper")
+        Self::overloaded(&not_running(model, why)).because("no_helper")
+    }
+
+    /// It has no `Retry-After`: a client that tried again at once would wait as long again.
+    fn not_woken(model: &str, name: &str) -> Self {
+        let wait = messages::waker::WAKE_WAIT.0 / 1_000_000;
+        let what = if crate::auto::is_named(model) {
+            "a model"
+        } else {
+            model
+        };
+        let message = format!(
+            "{name} has {what}, but did not wake within {wait} s. Turn it on, then try again."
+        );
+        Self::new(504, "timeout", &message).because("not_woken")
     }
 
     /// The last provider of a model is gone.
@@ -342,6 +350,33 @@ impl IntoResponse for ApiError {
     }
 }
 
+/// The innermost cause in an engine's error, as one sentence. Engines of all releases put the
+/// model's name and its state before it.
+fn not_running(model: &str, error: &str) -> String {
+    let error = without_places(error);
+    let why = error
+        .split_once(" is not served: ")
+        .map_or(&*error, |(_, why)| why);
+    let Some(helpers) = why.strip_prefix("waiting for a helper: ") else {
+        let why = why.trim_end_matches('.');
+        return format!("{model} could not run: {why}. Choose another model.");
+    };
+    let first = helpers
+        .split("; ")
+        .next()
+        .unwrap_or(helpers)
+        .trim_end_matches('.');
+    if first.ends_with("is still getting its part") || first.ends_with("was overloaded") {
+        return format!("{model} is not ready: {first}. Try again in a moment.");
+    }
+    let cause = match first.split_once(": ") {
+        Some((name, why)) if why.starts_with("it") => format!("{name}, but {why}"),
+        Some((name, why)) => format!("{name} ({why})"),
+        None => format!("a second computer, but {first}"),
+    };
+    format!("{model} needs {cause}. Check that computer, then try again.")
+}
+
 /// An engine's error without addresses and paths, which are only its owner's business.
 fn without_places(error: &str) -> String {
     let is_place = |word: &str| word.contains("://") || word.matches(['/', '\\']).count() > 1;
@@ -349,4 +384,36 @@ fn without_places(error: &str) -> String {
         .split(' ')
         .map(|word| if is_place(word) { "…" } else { word });
     words.collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_engine_s_error_gives_one_cause() {
+        let then = "Check that computer, then try again.";
+        for (error, said) in [
+            (
+                "Anna/laptop: it stopped responding; pc: gone",
+                "Anna/laptop, but it stopped responding",
+            ),
+            ("pc: update it", "pc (update it)"),
+            (
+                "pc is not connected",
+                "a second computer, but pc is not connected",
+            ),
+        ] {
+            let error = format!("X is not served: waiting for a helper: {error}");
+            assert_eq!(
+                super::not_running("X", &error),
+                format!("X needs {said}. {then}")
+            );
+        }
+        let said = super::not_running("X", "X is not served: /srv/anna/x.gguf is missing");
+        assert_eq!(said, "X could not run: … is missing. Choose another model.");
+        let said = super::not_running("X", "waiting for a helper: pc is still getting its part");
+        assert_eq!(
+            said,
+            "X is not ready: pc is still getting its part. Try again in a moment."
+        );
+    }
 }

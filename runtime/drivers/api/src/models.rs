@@ -90,7 +90,7 @@ impl Models {
         gone.filter(move |(_, at)| now.0.saturating_sub(at.0) < GONE.0)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &ModelAdvert> {
+    pub fn iter(&self) -> impl Iterator<Item = &ModelAdvert> + Clone {
         self.adverts.iter()
     }
 
@@ -152,7 +152,8 @@ impl Models {
             .iter()
             .chain(self.just_gone(now).map(|(it, _)| it));
         let takes = |it: &ModelAdvert| kind.is_some_and(|kind| it.lineage.takes(kind));
-        let found = served.min_by_key(|it| (!takes(it), !it.compute.is_loaded()));
+        let found =
+            served.min_by_key(|it| (!takes(it), it.compute.is_asleep(), !it.compute.is_loaded()));
         let found = found.into_iter().chain(away).filter(hears);
         let found = found.min_by_key(|it| !takes(it));
         found.map(|it| it.name.clone()).ok_or_else(|| {
@@ -173,7 +174,13 @@ impl Models {
                 it.details.infills && it.lineage.writes()
             }
         });
-        let found = able.min_by_key(|it| (!it.compute.is_loaded(), it.details.file_bytes));
+        let found = able.min_by_key(|it| {
+            (
+                it.compute.is_asleep(),
+                !it.compute.is_loaded(),
+                it.details.file_bytes,
+            )
+        });
         found.map(|it| it.name.clone()).ok_or_else(|| {
             let what = if is_rerank {
                 "reranks"
@@ -223,6 +230,7 @@ fn model_json(advert: &ModelAdvert, since: Wall) -> Value {
         ("infills", advert.details.infills),
         ("diarize", advert.lineage.diarizes),
         ("tools", advert.details.calls_tools),
+        ("asleep", advert.compute.is_asleep()),
     ];
     for (name, _) in abilities.into_iter().filter(|(_, has)| *has) {
         about[name] = true.into();

@@ -188,4 +188,9 @@ pub trait Maintenance: std::fmt::Debug + Send + Sync {
     fn restore(&self, file: &Path) -> Result<(), String>;
     /// Why the last leaving or restore has failed after the node had stopped.
     fn failure(&self) -> Option<String>;
+    /// Changes the settings that `change` names, and returns all of them: `login`, `gpu_memory`,
+    /// `main_memory` and `contexts`. All but the first restart the node.
+    fn settings(&self, _change: Value) -> Result<Value, String> {
+        Err("This program does not offer that on its page.".to_owned())
+    }
 }

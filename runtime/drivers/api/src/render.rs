@@ -106,6 +106,9 @@ pub(crate) trait Events: Debug + Send {
     /// Writes what a waiting user is shown, where clients skip what they do not know.
     fn status(&mut self, _status: &str, _out: &mut Vec<u8>) {}
 
+    /// The model is known only now, after the response's head.
+    fn started_late(&mut self, _model: &ModelAdvert) {}
+
     /// Writes an event that adds nothing to the answer. Agents give up on a stream that has only
     /// comments or pings.
     fn keep_alive(&mut self, out: &mut Vec<u8>);

@@ -72,6 +72,7 @@ impl Writer {
             match event {
                 Event::Started { served_by, .. } if self.named == Some(served_by) => {}
                 Event::Started { served_by, model } => {
+                    events.started_late(&model);
                     events.name("served", served_by, out);
                     let helpers = model.details.split.helpers.iter();
                     helpers.for_each(|it| events.name("helped", *it, out));
@@ -83,6 +84,10 @@ impl Writer {
                 Event::Text(text) => events.text(&String::from_utf8_lossy(&text), reader, out),
                 Event::Interim(Interim::Reading { percent, left }) => {
                     events.status(&reading(percent, left), out)
+                }
+                Event::Interim(Interim::Waking { name, left }) => {
+                    let left = left.0.div_ceil(1_000_000);
+                    events.status(&format!("Waking {name}… (giving up in {left} s)"), out);
                 }
                 Event::Interim(Interim::Preview(text)) => {
                     let text = String::from_utf8_lossy(&text.0);

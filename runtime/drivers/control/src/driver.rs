@@ -325,6 +325,8 @@ impl Handler {
                 duties.ask_actor(name, message).await.map(Response::Actor)
             }
             Request::Introduced => self.introduced().await,
+            Request::Holds => self.holds().await,
+            Request::StunNetworks => self.stun_networks().await,
             Request::Login => {
                 self.blocking(|it| it.login_link().map(Response::Link))
                     .await
@@ -441,6 +443,10 @@ impl Handler {
             return Ok(answer);
         };
         snapshot.children.retain(|(who, _)| who.is_among(types));
+        let knows_lan = Address::Waker.is_among(types);
+        if !knows_lan {
+            snapshot.drop_lan();
+        }
         let Some(after) = after else {
             return Ok(Response::Status(about, snapshot));
         };
@@ -451,6 +457,12 @@ impl Handler {
         // This step came with the same version as that address.
         if !Address::Access.is_among(types) {
             (steps.events).retain(|it| !matches!(it.step, Step::Ignored { .. }));
+        }
+        if !knows_lan {
+            steps
+                .events
+                .iter_mut()
+                .for_each(|it| it.step.forget_sleep());
         }
         let activity = Activity {
             actors,

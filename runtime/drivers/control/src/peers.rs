@@ -112,6 +112,27 @@ impl Handler {
         Ok(Response::Networks(networks.into_keys().collect()))
     }
 
+    pub(crate) async fn holds(&self) -> Result<Response, String> {
+        let answer = self.status().await?;
+        let Response::Status(_, snapshot) = answer else {
+            return Ok(answer);
+        };
+        let peers = snapshot.peers();
+        let holds = peers.filter_map(|(_, node, it)| Some((node, it.inventory.condition.hold?)));
+        Ok(Response::Holds(holds.collect()))
+    }
+
+    pub(crate) async fn stun_networks(&self) -> Result<Response, String> {
+        let answer = self.status().await?;
+        let Response::Status(_, snapshot) = answer else {
+            return Ok(answer);
+        };
+        let with_stun = snapshot
+            .members()
+            .filter(|(_, it)| !it.places.stun.is_empty());
+        Ok(Response::Networks(with_stun.map(|(id, _)| id).collect()))
+    }
+
     /// Asks another node.
     pub(crate) async fn ask_node(
         &self,

@@ -186,7 +186,7 @@ impl Shared {
         let mut asked = JoinSet::new();
         // Relays that serve anybody are not run by `mesh-relay`, and do not support codes.
         let ours = ticket.relays.iter();
-        for relay in ours.filter(|relay| relay.serves != Serves::Anybody) {
+        for relay in ours.filter(|relay| relay.serves != Serves::Anybody && !relay.is_stun()) {
             let (url, text, shared) = (relay.url.clone(), offer.to_string(), Arc::clone(self));
             asked.spawn(async move {
                 let endpoint = shared.endpoint.wait().await;

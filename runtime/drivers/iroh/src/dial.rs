@@ -5,13 +5,24 @@ use iroh::endpoint::{
     ConnectError, ConnectWithOptsError, ConnectingError, Connection, ConnectionError,
 };
 use iroh::{Endpoint, EndpointAddr, EndpointId};
+use messages::limits::ADDRS_MAX;
 use messages::ports::transport::DialError;
 use messages::wire::latest::ALPN;
 use messages::{NetworkId, NodeId, roster};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::timeout;
+
+/// A dial that is underway.
+#[derive(Debug)]
+pub(crate) struct Dial {
+    /// The networks that wait for it.
+    networks: Vec<NetworkId>,
+    /// It starts again when they change.
+    addrs: watch::Sender<Vec<SocketAddr>>,
+}
 
 impl Shared {
     /// Connects to a peer, or uses an existing connection.
@@ -34,29 +45,51 @@ impl Shared {
         let Ok(id) = EndpointId::from_bytes(&peer.0) else {
             return fail(DialError::WrongPeer);
         };
-        if let Some(waiting) = links.dials.get_mut(&peer) {
-            if !waiting.contains(&network) {
-                waiting.push(network);
+        if let Some(dial) = links.dials.get_mut(&peer) {
+            if !dial.networks.contains(&network) {
+                dial.networks.push(network);
+            }
+            let known = dial.addrs.borrow().clone();
+            if addrs.iter().any(|addr| !known.contains(addr)) {
+                let others = known.iter().filter(|addr| !addrs.contains(addr));
+                let all = addrs.iter().chain(others).take(ADDRS_MAX);
+                dial.addrs.send_replace(all.copied().collect());
             }
             return;
         }
         if links.dials.len() >= DIALS_MAX {
             return fail(DialError::TimedOut);
         }
-        links.dials.insert(peer, vec![network]);
-        let addrs = addrs.iter().copied();
-        let addr = addrs.fold(EndpointAddr::new(id), EndpointAddr::with_ip_addr);
-        self.spawn(Arc::clone(self).dial_out(network, peer, addr));
+        let (networks, (addrs, changes)) = (vec![network], watch::channel(addrs.to_vec()));
+        links.dials.insert(peer, Dial { networks, addrs });
+        self.spawn(Arc::clone(self).dial_out(network, id, changes));
     }
 
-    async fn dial_out(self: Arc<Self>, network: NetworkId, peer: NodeId, addr: EndpointAddr) {
-        let endpoint = self.endpoint.wait().await;
-        let result = match timeout(DIAL_WAIT, self.connect(endpoint, network, addr)).await {
-            Ok(result) => result.map_err(|error| why_not(&error)),
-            Err(_) => Err(DialError::TimedOut),
+    async fn dial_out(
+        self: Arc<Self>,
+        network: NetworkId,
+        id: EndpointId,
+        mut addrs: watch::Receiver<Vec<SocketAddr>>,
+    ) {
+        let (endpoint, peer) = (self.endpoint.wait().await, NodeId(*id.as_bytes()));
+        let result = loop {
+            let known = addrs.borrow_and_update().clone().into_iter();
+            let addr = known.fold(EndpointAddr::new(id), EndpointAddr::with_ip_addr);
+            tokio::select! {
+                biased;
+                result = timeout(DIAL_WAIT, self.connect(endpoint, network, addr)) => break result,
+                Ok(()) = addrs.changed() => {}
+            }
         };
+        let result = result.map_or(Err(DialError::TimedOut), |it| {
+            it.map_err(|error| why_not(&error))
+        });
         let mut links = self.links();
-        let networks = links.dials.remove(&peer).unwrap_or_default();
+        let networks = links
+            .dials
+            .remove(&peer)
+            .map(|it| it.networks)
+            .unwrap_or_default();
         let link = result.and_then(|conn: Connection| match conn.remote_id().as_bytes() {
             id if *id != peer.0 => {
                 conn.close(code::OVER, b"another node was called");

@@ -148,6 +148,7 @@ impl Shared {
             Command::Download(question) => self.spawn(Arc::clone(self).download(question)),
             Command::Stage(command) => self.stage_command(command),
             Command::Actors(stream, command) => self.actor_command(stream, command),
+            Command::Outside(ip) => drop(self.outside.send_replace(ip)),
             Command::ResetActors => self.reset_actors(),
             Command::AskForCache(device, peer, question) => {
                 self.spawn(Arc::clone(self).ask_for_cache(device, peer, question));

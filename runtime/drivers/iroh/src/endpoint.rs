@@ -94,6 +94,7 @@ impl Shared {
         self.spawn(Arc::clone(self).watch_relays());
         self.spawn(Arc::clone(self).follow_home_relay());
         self.spawn(Arc::clone(self).keep_port_mapped());
+        self.spawn(Arc::clone(self).keep_outside());
         while let Some(incoming) = endpoint.accept().await {
             self.take_connection(incoming);
         }

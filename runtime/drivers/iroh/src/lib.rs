@@ -73,6 +73,7 @@ mod jobs;
 mod joining;
 mod line;
 mod links;
+mod outside;
 mod port_mapping;
 mod reconnect;
 mod relays;

@@ -98,7 +98,7 @@ pub(crate) struct Links {
     /// The persons whose computers the rosters have admitted.
     pub(crate) persons: BTreeMap<(NetworkId, NodeId), messages::Name>,
     /// Dials under way, and for which networks.
-    pub(crate) dials: BTreeMap<NodeId, Vec<NetworkId>>,
+    pub(crate) dials: BTreeMap<NodeId, crate::dial::Dial>,
     /// Where incoming connections in the handshake come from.
     pub(crate) handshakes: Vec<Source>,
 }

@@ -37,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) media: Arc<tokio::sync::Semaphore>,
     /// Whether the owner lends nothing, as the lender has last announced.
     pub(crate) is_held: std::sync::atomic::AtomicBool,
+    /// The router's public address, as the locator has last announced it.
+    pub(crate) outside: tokio::sync::watch::Sender<Option<std::net::Ipv4Addr>>,
     links: Mutex<Links>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -62,6 +64,7 @@ impl Shared {
             actor_streams: crate::actors::ActorStreams::default(),
             media,
             is_held: false.into(),
+            outside: tokio::sync::watch::Sender::new(None),
             links,
             tasks,
         })

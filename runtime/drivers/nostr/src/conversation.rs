@@ -31,8 +31,8 @@ const CALL_ME_NOW: Kind = Kind::Custom(24_622);
 const MEMBERS: Kind = Kind::Custom(13_534);
 /// Names of the content of [`CALL_ME_NOW`]: relays of two ages write them.
 const TYPES: [&str; 2] = ["buzz-iroh-call-me-now", "sprout-iroh-call-me-now"];
-/// Characters of an encrypted call: the longest has 2,000.
-const CONTENT_MAX: usize = 4_096;
+/// Characters of an encrypted call: the longest, which has an introduction, has 7,000.
+const CONTENT_MAX: usize = 8_192;
 /// How long relays may keep a call, in seconds: its receiver dials at once.
 const CALL_TIME: u64 = 60;
 /// Events that are verified in a second. Each costs a tenth of a millisecond, and anybody who knows

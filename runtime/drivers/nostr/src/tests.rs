@@ -45,6 +45,7 @@ fn call() -> Call {
         to: NodeId([3; 32]),
         attempt: Attempt { boot: 1, n: 7 },
         answers: false,
+        introduction: None,
         addrs: List::truncated([([192, 0, 2, 1], 7337).into()]),
     }
 }

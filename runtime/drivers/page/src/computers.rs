@@ -8,8 +8,9 @@ use messages::{Condition, Label};
 use serde_json::{Map, Value, json};
 
 /// `computers` has, by id: version, hardware[], hold (`paused`, `in_use`, `no_rules`; for other
-/// computers only), `memory_bytes`, `gpu_bytes`, `holds_bytes` (about the largest model file that
-/// it has room for), and models[] (name, loaded, `memory_bytes`, bytes, abilities).
+/// computers only), `at_once` (their cap on members' requests), `memory_bytes`, `gpu_bytes`,
+/// `holds_bytes` (about the largest model file that it has room for), and
+/// models[] (name, loaded, `memory_bytes`, bytes, abilities).
 pub(crate) async fn list(State(at): State<Listener>) -> Result<Response, ApiError> {
     let (snapshot, config) = (snapshot(&at.gate).await?, at.gate.front.config());
     let machine = config.node.machine();
@@ -66,6 +67,7 @@ fn computer<const N: usize>(version: &str, hardware: &[Label<N>], has: &Inventor
         "version": version,
         "hardware": hardware,
         "hold": has.condition.hold,
+        "at_once": has.condition.at_once,
         "memory_bytes": memory,
         "gpu_bytes": Some(own_gpu).filter(|it| *it > 0),
         "holds_bytes": memory.map(|memory| holds(memory, own_gpu)),

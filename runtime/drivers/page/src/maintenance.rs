@@ -1,5 +1,5 @@
-//! Leaving a network, backups and restores. A backup holds the node's keys, so these routes are
-//! only for a browser of the node's own user on the same computer.
+//! Leaving a network, backups, restores, and the program's settings. A backup holds the node's
+//! keys, so these routes are only for a browser of the node's own user on the same computer.
 
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
@@ -33,6 +33,7 @@ pub(crate) fn routes() -> Router<Listener> {
         .route("/api/leave", post(leave))
         .route("/api/backup", post(backup))
         .route("/api/restore", post(restore))
+        .route("/api/settings", post(settings))
 }
 
 /// `POST /api/session`: whether the browser is a `phone`, whether it `manages`, whether it
@@ -100,6 +101,16 @@ async fn leave(
     let unknown = |_| ApiError::value("network", "This computer is not in that network.");
     let network = network.parse().map_err(unknown)?;
     Ok(ok(&run(&at, move |it, _| it.leave(network)).await?))
+}
+
+/// `POST /api/settings`: see [`Maintenance::settings`].
+async fn settings(
+    State(at): State<Listener>,
+    parts: Parts,
+    Sent(change): Sent<serde_json::Value>,
+) -> Result<Response, ApiError> {
+    check(&at, &parts).await?;
+    Ok(ok(&run(&at, move |it, _| it.settings(change)).await?))
 }
 
 /// Deletes a file with secret keys, however its request ends.

@@ -45,6 +45,7 @@ const VIEWS: &[File] = files![
     "files.js",
     "maintenance.js",
     "limits.js",
+    "lending.js",
     "catalog.js",
     "bench.js",
     "managed.js",

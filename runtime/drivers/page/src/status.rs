@@ -34,6 +34,9 @@ use serde_json::{Value, json};
 ///              node's clock before the relay's); null where there is none
 /// models[]     id, digest, context, family, mode, inputs[] (text|image|audio),
 ///              loaded (whether it is in memory somewhere: if not, its first request loads it)
+///              asleep (whether only a sleeping computer has it)
+/// sleepers[]   node, models[], state (asleep|waking|out_of_reach|did_not_wake|woken_too_often):
+///              absent members whose owners let others wake them
 /// actors[]     address, type (as in the sources: `Roster`, `InferenceWorker`, …), branch (of the
 ///              supervision tree), state (running|restarting|failed|gone), starts, why
 /// ```
@@ -79,6 +82,9 @@ pub fn status_json(
         "devices": devices,
         "relay": relay.map(relay_json),
         "models": snapshot.models().map(model_json).collect::<Vec<_>>(),
+        "sleepers": Vec::from_iter(snapshot.sleepers().map(|it| {
+            json!({ "node": it.node.to_string(), "state": it.state, "models": it.models })
+        })),
         "actors": snapshot.children.iter().map(actor_json).collect::<Vec<_>>(),
     })
 }
@@ -260,6 +266,7 @@ fn model_json(advert: &ModelAdvert) -> Value {
         "mode": unless_empty(&advert.lineage.mode),
         "inputs": advert.lineage.inputs(),
         "loaded": advert.compute.is_loaded(),
+        "asleep": advert.compute.is_asleep(),
     })
 }
 

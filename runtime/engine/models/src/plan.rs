@@ -22,7 +22,7 @@ pub use settings::{Helpers, LlamaSettings};
 pub use splits::helpers_of;
 pub use splits::{Computer, can_split, least, read_group, why_unsplittable};
 pub use tuning::Tuner;
-pub use tuning::{CacheChoice, Kernels, ModelTuning, Speculation, Tuning};
+pub use tuning::{CacheChoice, Kernels, MemoryLimits, ModelTuning, Speculation, Tuning};
 
 mod cores;
 mod fit;
@@ -48,6 +48,7 @@ pub struct Capacity {
     /// Which of them are used where a model's own settings name none.
     pub(crate) chosen: Vec<usize>,
     pub(crate) unused_gpu: Option<String>,
+    pub(crate) limits: MemoryLimits,
 }
 
 /// Bytes of main memory that this process can have: the computer's, within the system's limits.
@@ -80,6 +81,35 @@ impl Capacity {
             memory: free_memory(main_memory().as_ref()),
             ..self.clone()
         }
+        .within(self.limits)
+    }
+
+    /// The same machine with its owner's limits.
+    #[must_use]
+    pub fn within(mut self, limits: MemoryLimits) -> Self {
+        self.memory = self.memory.min(limits.main.unwrap_or(u64::MAX));
+        Self { limits, ..self }
+    }
+
+    /// Its owner's limits.
+    #[must_use]
+    pub const fn limits(&self) -> MemoryLimits {
+        self.limits
+    }
+
+    /// The limit on each of these GPUs, or on the processor if there are none.
+    #[must_use]
+    pub fn limit_on(&self, gpus: &[Device], settings: &LlamaSettings) -> u64 {
+        let gpu = self.limits.gpu.filter(|_| !gpus.is_empty());
+        let main = self
+            .limits
+            .main
+            .filter(|_| gpus.iter().all(Device::shares_memory));
+        [settings.memory, gpu, main]
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or(u64::MAX)
     }
 
     /// A machine with so many bytes of free main memory and these GPUs, to plan with.
@@ -91,6 +121,7 @@ impl Capacity {
             chosen: choose(&gpus, gpus.len(), &[]).unwrap_or_default(),
             gpus,
             unused_gpu: None,
+            limits: MemoryLimits::default(),
         }
     }
 
@@ -117,6 +148,7 @@ impl Capacity {
             gpus,
             chosen,
             unused_gpu,
+            limits: MemoryLimits::default(),
         })
     }
 
@@ -208,8 +240,8 @@ pub fn engines(
         need(model, is_on_demand, settings, machine)
     });
     let needs = needs.collect::<Result<Vec<Need>, _>>()?;
-    let most = settings.memory.unwrap_or(u64::MAX);
-    let rooms = machine.gpus.iter().map(|gpu| gpu_room(gpu.free, most));
+    let most = |gpu| machine.limit_on(std::slice::from_ref(gpu), settings);
+    let rooms = machine.gpus.iter().map(|gpu| gpu_room(gpu.free, most(gpu)));
     let mut seats = place(&rooms.collect::<Vec<u64>>(), &needs);
     if seats.is_empty() {
         seats.push(Placement::default());
@@ -226,7 +258,7 @@ pub fn engines(
         config.checked.clone_from(&found.checked);
         config.advice.clone_from(&found.advice);
         config.cache = (!config.gpus.is_empty()).then(|| home.join(platform::home::CACHE));
-        let fit = |config: &mut LlamaConfig| fit(config, settings, cores.max(1), memory);
+        let fit = |config: &mut LlamaConfig| fit(config, (settings, machine), cores.max(1), memory);
         fit(&mut config);
         while let Some((at, why)) = one_too_many(&config, settings) {
             let model = config.models.remove(at);
@@ -261,7 +293,12 @@ pub fn split_engine(
     config.cache = (!config.gpus.is_empty()).then(|| home.join(platform::home::CACHE));
     config.checked.clone_from(&found.checked);
     config.split = Some(split);
-    fit(&mut config, settings, machine.cores, machine.memory);
+    fit(
+        &mut config,
+        (settings, machine),
+        machine.cores,
+        machine.memory,
+    );
     Ok(config)
 }
 
@@ -279,7 +316,7 @@ pub fn computer(
     let own = own.map(|(_, own)| own);
     let gpus = gpus_of(own, settings, machine)?.into_iter();
     let gpus: Vec<Device> = gpus.map(|at| machine.gpus[at].clone()).collect();
-    let most = settings.memory.unwrap_or(u64::MAX);
+    let most = machine.limit_on(&gpus, settings);
     // Other programs keep as much of the main memory as of a GPU's.
     let free = gpus
         .iter()
@@ -331,12 +368,12 @@ fn one_too_many(config: &LlamaConfig, settings: &LlamaSettings) -> Option<(usize
     }
     let limit = |model: &ModelFile| {
         let own = settings.models.get(&model.name);
-        own.and_then(|own| own.memory).or(settings.memory)
+        own.and_then(|own| own.memory).unwrap_or(config.memory_max)
     };
     let mib = |bytes: u64| bytes.div_ceil(1 << 20);
     let mut models = config.models.iter().enumerate();
     models.find_map(|(at, model)| {
-        let (needed, most) = (config.least(model), limit(model)?);
+        let (needed, most) = (config.least(model), limit(model));
         let why = format!(
             "it needs {} MiB even with a short context, but the memory limit is {} MiB",
             mib(needed),
@@ -368,7 +405,12 @@ fn need(
 
 /// Fills in the settings that the user left out. `memory` is the memory that the processor's models
 /// may share.
-fn fit(config: &mut LlamaConfig, settings: &LlamaSettings, cores: u32, memory: u64) {
+fn fit(
+    config: &mut LlamaConfig,
+    (settings, machine): (&LlamaSettings, &Capacity),
+    cores: u32,
+    memory: u64,
+) {
     let usual = requests(settings.exact);
     config.all = Run {
         threads: settings.threads.unwrap_or(cores).min(THREADS_MAX),
@@ -390,7 +432,7 @@ fn fit(config: &mut LlamaConfig, settings: &LlamaSettings, cores: u32, memory: u
         let few = (!settings.exact && settings.parallel.is_none()).then_some(RESERVED_REQUESTS);
         own.parallel = own.parallel.or(few);
     }
-    config.memory_max = settings.memory.unwrap_or(u64::MAX);
+    config.memory_max = machine.limit_on(&config.gpus, settings);
     // The part of a model on a GPU depends on its own layers too.
     config.divide_memory(memory);
 }

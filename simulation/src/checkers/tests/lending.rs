@@ -23,7 +23,7 @@ fn ask(mesh: &mut Mesh) {
 fn is_announcement(message: &Message) -> bool {
     matches!(
         message,
-        Message::Publisher(_, catalog_publisher::Input::Held(_))
+        Message::Publisher(_, catalog_publisher::Input::Held(..))
     )
 }
 

@@ -29,6 +29,7 @@ fn start(mesh: &mut Mesh) {
         workers: Vec::new(),
         machine: messages::catalog_publisher::Machine::default(),
         control: false,
+        lan: false,
         library: None,
         downloads: false,
         splits: false,

@@ -65,7 +65,7 @@ impl Transport {
         }
     }
 
-    fn tell_all_bound(&self, ctx: &mut DriverCtx<'_>) {
+    pub(super) fn tell_all_bound(&self, ctx: &mut DriverCtx<'_>) {
         for network in &self.networks {
             self.tell_bound(*network, ctx);
         }
@@ -73,7 +73,12 @@ impl Transport {
 
     pub(super) fn tell_bound(&self, network: NetworkId, ctx: &mut DriverCtx<'_>) {
         let outside = self.outside.map(|(_, addr)| addr);
-        let addrs = List::truncated(self.own.into_iter().chain(outside));
+        let public = self
+            .public
+            .zip(self.own)
+            .map(|(ip, own)| SocketAddr::from((ip, own.port())));
+        let public = public.filter(|it| Some(*it) != self.own);
+        let addrs = List::truncated(self.own.into_iter().chain(outside).chain(public));
         let bound = Roster::Bound(addrs);
         ctx.tell(Message::Roster(network, bound));
     }
@@ -105,8 +110,16 @@ impl Transport {
             entry.carried.entry(network).or_default();
             return ctx.tell(entry.up(*link, network));
         }
-        if let Some(dial) = self.dials.values_mut().find(|dial| dial.peer == peer) {
+        if let Some((connection, dial)) = self.dials.iter_mut().find(|(_, dial)| dial.peer == peer)
+        {
             dial.networks.insert(network);
+            if addrs.iter().any(|addr| !dial.addrs.contains(addr)) {
+                dial.addrs.retain(|addr| !addrs.contains(addr));
+                dial.addrs.extend(addrs);
+                dial.tries = 0;
+                ctx.network
+                    .dial(ctx.now, (self.index, *connection), peer, &dial.addrs);
+            }
             return;
         }
         if addrs.is_empty() {

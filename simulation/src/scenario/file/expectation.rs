@@ -295,6 +295,8 @@ pub(crate) enum FailureKind {
     ProvidersLost,
     /// No token came in time.
     DeadlineExceeded,
+    /// The computer that has the model did not wake.
+    NotWoken,
     /// The node has a defect.
     Internal,
     /// The request's actor died.

@@ -153,6 +153,12 @@ pub(crate) enum Fault {
     /// The owner of a running node limits the requests of each person in a day. Without a number
     /// there is no limit.
     Limit { node: Who, requests: Option<u64> },
+    /// That owner takes so many requests of members at once. Without a number there is no cap.
+    AtOnce { node: Who, requests: Option<u32> },
+    /// That owner lets members wake the computer, or ends that. The mesh needs `lan`.
+    Wakeable { node: Who, on: bool },
+    /// That owner turns the local search for lost members on or off. The mesh needs `lan`.
+    LocalSearch { node: Who, on: bool },
     /// A model's file is written. The home has its models below `/models`, and its downloads below
     /// `/models/hub`. Files with the same `weights` are copies. Each gibibyte takes five seconds to
     /// digest, and no device serves more than eight.
@@ -371,6 +377,12 @@ pub(crate) enum Actor {
     StageRunner,
     /// Changes of membership that take several steps.
     Steward,
+    /// The `Waker`.
+    Waker,
+    /// The `Locator`.
+    Locator,
+    /// The driver of both.
+    Lan,
     /// One that is drawn from all that are alive, except streams and requests.
     Any,
     /// The engine of this device.

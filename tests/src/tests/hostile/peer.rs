@@ -120,6 +120,7 @@ impl Peer {
                 | ControlFrame::Leave(_)
                 | ControlFrame::Gossip(_)
                 | ControlFrame::Duplicate(())
+                | ControlFrame::Wake(_)
                 | ControlFrame::Permit(_)
                 | ControlFrame::Room(_) => {}
             }

@@ -134,7 +134,7 @@ fn the_relay_of_another_network_brings_nobody_into_ones_own() {
     for (without_relay, is_reached) in [(None, true), (Some(owner), false)] {
         let own = Own {
             without_relay,
-            is_near: false,
+            ..Own::default()
         };
         let findings = examine(None, own, &snapshot);
         let mut texts = findings.iter().map(|it| &it.evidence);
@@ -196,7 +196,7 @@ fn a_device_that_does_not_serve_says_why() {
         (false, "loading", Level::Warning, "loading"),
         (false, "exited with 3", Level::Fault, "exited with 3"),
     ] {
-        let expected = format!("device 1: {expected}");
+        let expected = format!("local engine 2: {expected}");
         assert_eq!(said(vec![device(ready, text)]), [(level, expected)]);
     }
 }
@@ -224,14 +224,14 @@ fn each_model_of_a_device_has_a_finding_of_its_own() {
         (ModelState::Loaded, "on the processor"),
     ];
     let expected = [
-        (Level::Ok, "device 1: ready".to_owned()),
+        (Level::Ok, "local engine 2: ready".to_owned()),
         (Level::Warning, "model m: not served: no file".to_owned()),
         (Level::Warning, "model m: 12 % are read".to_owned()),
         (Level::Warning, format!("model m: {part}")),
         (Level::Ok, "model m: on the processor".to_owned()),
     ];
     assert_eq!(found(true, &models), expected);
-    let none = "device 1: none of its models can be served".to_owned();
+    let none = "local engine 2: none of its models can be served".to_owned();
     assert_eq!(found(false, &models[..1])[0], (Level::Fault, none));
 }
 
@@ -253,7 +253,12 @@ fn who_can_reach_a_node_follows_from_where_it_listens() {
         assert_eq!((found.len(), found[0].0), (1, level), "{addr}");
         assert!(found[0].1.contains(expected), "{addr}: {}", found[0].1);
     }
-    let by_choice = reach("home", &["127.0.0.1:7337".parse().unwrap()], true, None);
+    let by_choice = reach(
+        "home",
+        &["127.0.0.1:7337".parse().unwrap()],
+        true,
+        (None, None),
+    );
     let next = by_choice.next.expect("what to do");
     assert!(next.contains("config set listen"), "{next}");
 }
@@ -276,7 +281,13 @@ fn a_member_that_even_the_relay_does_not_reach_is_to_look_itself() {
     let next = |connected| {
         let mut relay = relay_fact();
         relay.connected = connected;
-        let member = of_network(NETWORK, &fact, false, Some(&relay)).remove(1);
+        let member = of_network(
+            (NETWORK, &fact),
+            Own::default(),
+            Some(&relay),
+            &node_of(vec![]),
+        )
+        .remove(1);
         assert_eq!(member.level, Level::Warning);
         assert_eq!(member.about, format!("member {PEER}"));
         assert_eq!(member.evidence, "it does not answer at any known address");
@@ -290,7 +301,7 @@ fn a_member_that_even_the_relay_does_not_reach_is_to_look_itself() {
 fn who_is_not_admitted_reads_what_to_do() {
     let next = |why| {
         let fact = network_fact("192.168.1.4:7337", Some(why));
-        let member = of_network(NETWORK, &fact, false, None).remove(1);
+        let member = of_network((NETWORK, &fact), Own::default(), None, &node_of(vec![])).remove(1);
         (member.evidence, member.next.expect("what to do"))
     };
     let (evidence, old) = next(DialError::Denied(Deny::Version));
@@ -344,4 +355,79 @@ fn an_actor_that_stays_down_is_a_fault() {
     let levels: Vec<Level> = findings.iter().map(|finding| finding.level).collect();
     assert_eq!(levels, [Level::Fault, Level::Fault, Level::Warning]);
     assert_eq!(findings[1].evidence, "restarting: disk");
+}
+
+/// The advice on a member that does not answer, and on the models.
+fn advice_for_lost(searches: bool, more: Vec<(FactKey, Fact)>) -> [&'static str; 2] {
+    let lost = network_fact("192.168.1.4:7337", Some(DialError::TimedOut));
+    let own = Own {
+        searches,
+        ..Own::default()
+    };
+    let findings = examine(
+        None,
+        own,
+        &node_of([vec![of_network_fact(lost)], more].concat()),
+    );
+    ["member", "models"].map(|about| {
+        let found = findings.iter().find(|it| it.about.starts_with(about));
+        found.unwrap().next.unwrap_or_default()
+    })
+}
+
+#[test]
+fn a_lost_member_is_searched_for_before_a_firewall_is_blamed() {
+    let [member, models] = advice_for_lost(false, vec![]);
+    assert!(member.contains("Look for my computers") && !member.contains("firewall"));
+    assert!(!models.contains("--model"));
+    assert!(advice_for_lost(true, vec![])[0].contains("firewall"));
+}
+
+#[test]
+fn a_router_that_changes_ports_needs_a_relay_and_a_stun_address_is_not_open() {
+    use messages::locator::Mapping;
+    let mapping = |it| (FactKey::Mapping, Fact::Mapping(it));
+    assert!(
+        advice_for_lost(true, vec![mapping(Mapping::ChangesPorts)])[0].contains("need a relay")
+    );
+    let kept = mapping(Mapping::KeepsPorts([203, 0, 113, 7].into()));
+    let found = said(vec![
+        of_network_fact(network_fact("203.0.113.7:7337", None)),
+        kept,
+    ]);
+    assert!(
+        found[0].1.ends_with("on the local network and over a VPN"),
+        "{found:?}"
+    );
+    assert!(found[1].1.ends_with("the router keeps ports"), "{found:?}");
+}
+
+#[test]
+fn a_sleeping_member_is_not_a_problem_until_it_fails_to_wake() {
+    let advice = |state| {
+        let sleeper = messages::waker::SleeperFact {
+            node: PEER,
+            state,
+            models: vec![],
+        };
+        advice_for_lost(
+            true,
+            vec![(FactKey::Sleepers, Fact::Sleepers(vec![sleeper]))],
+        )[0]
+    };
+    assert_eq!(advice(Sleep::Asleep), "");
+    assert!(advice(Sleep::DidNotWake).contains("network card"));
+}
+
+#[test]
+fn devices_have_names() {
+    let names = [0, 499, 500, 1_000, 1_001].map(|id| device_name(DeviceId(id)));
+    let expected = [
+        "local engine",
+        "split model",
+        "split model",
+        "upstream server",
+        "upstream server 2",
+    ];
+    assert_eq!(names, expected);
 }

@@ -17,13 +17,19 @@ pub(super) fn check() -> Result<()> {
         .map(drop)
 }
 
-pub(super) fn install(service: &Service, _before_login: bool) -> Result<()> {
+/// launchd loads the file at the next login.
+pub(super) fn enable(service: &Service) -> Result<()> {
     let path = path(service)?;
     let folder = path.parent().context("a folder")?;
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+    fs::write(&path, agent(service)?).with_context(|| path.display().to_string())
+}
+
+pub(super) fn install(service: &Service, _before_login: bool) -> Result<()> {
     // One of an older release may be loaded.
     let _ = ask("launchctl", &["bootout", &target(service)?]);
-    fs::write(&path, agent(service)?).with_context(|| path.display().to_string())?;
+    enable(service)?;
+    let path = path(service)?;
     for _ in 1..LOADS {
         if ask("launchctl", &["bootstrap", &domain()?, text(&path)?]).is_ok() {
             return Ok(());
@@ -40,6 +46,10 @@ pub(super) fn start(service: &Service) -> Result<()> {
 pub(super) fn uninstall(service: &Service) -> Result<()> {
     // It may not be loaded.
     let _ = ask("launchctl", &["bootout", &target(service)?]);
+    disable(service)
+}
+
+pub(super) fn disable(service: &Service) -> Result<()> {
     let path = path(service)?;
     fs::remove_file(&path).with_context(|| path.display().to_string())
 }

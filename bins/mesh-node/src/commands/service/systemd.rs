@@ -13,16 +13,25 @@ pub(super) fn check() -> Result<()> {
 }
 
 pub(super) fn install(service: &Service, before_login: bool) -> Result<()> {
-    let path = path(service)?;
-    let folder = path.parent().context("a folder")?;
-    fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
-    fs::write(&path, unit(service)?).with_context(|| path.display().to_string())?;
-    control(&["daemon-reload"])?;
-    control(&["enable", &name(service)])?;
+    enable(service)?;
     if before_login {
         ask("loginctl", &["enable-linger"]).context("mesh-node will start only at login")?;
     }
     Ok(())
+}
+
+pub(super) fn enable(service: &Service) -> Result<()> {
+    let path = path(service)?;
+    let folder = path.parent().context("a folder")?;
+    fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+    let is_new = !path.exists();
+    fs::write(&path, unit(service)?).with_context(|| path.display().to_string())?;
+    let enabled = control(&["daemon-reload"]).and_then(|_| control(&["enable", &name(service)]));
+    if enabled.is_err() && is_new {
+        // The file alone would count as an installed service.
+        let _ = fs::remove_file(&path);
+    }
+    enabled.map(drop)
 }
 
 pub(super) fn start(service: &Service) -> Result<()> {
@@ -30,8 +39,16 @@ pub(super) fn start(service: &Service) -> Result<()> {
 }
 
 pub(super) fn uninstall(service: &Service) -> Result<()> {
+    remove(service, &["disable", "--now", &name(service)])
+}
+
+pub(super) fn disable(service: &Service) -> Result<()> {
+    remove(service, &["disable", &name(service)])
+}
+
+fn remove(service: &Service, disable: &[&str]) -> Result<()> {
     // Without a manager nothing runs, and the file is removed all the same.
-    let _ = control(&["disable", "--now", &name(service)]);
+    let _ = control(disable);
     let path = path(service)?;
     fs::remove_file(&path).with_context(|| path.display().to_string())?;
     let _ = control(&["daemon-reload"]);

@@ -17,6 +17,10 @@ pub(super) fn check() -> Result<()> {
 }
 
 pub(super) fn install(service: &Service, _before_login: bool) -> Result<()> {
+    enable(service)
+}
+
+pub(super) fn enable(service: &Service) -> Result<()> {
     let launcher = service.program.with_file_name(LAUNCHER);
     let launcher = launcher.exists().then_some(launcher);
     let launcher = launcher.with_context(|| {
@@ -48,6 +52,11 @@ pub(super) fn start(service: &Service) -> Result<()> {
 }
 
 pub(super) fn uninstall(service: &Service) -> Result<()> {
+    disable(service)
+}
+
+/// Deleting a task does not end its program.
+pub(super) fn disable(service: &Service) -> Result<()> {
     ask("schtasks", &["/Delete", "/F", "/TN", &name(service)?]).map(drop)
 }
 

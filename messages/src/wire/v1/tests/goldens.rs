@@ -126,7 +126,7 @@ fn prefaces_have_these_bytes() {
 #[test]
 fn kinds_of_a_later_version_are_skipped_whatever_their_body() {
     for body in [&b""[..], &[0], &[0xff; 100]] {
-        for kind in (16..=u16::MAX).chain([0]) {
+        for kind in (17..=u16::MAX).chain([0]) {
             assert_eq!(ControlFrame::decode_body(kind, body), Ok(None));
         }
         for kind in [0, 6, 7, 99, u16::MAX] {
@@ -136,4 +136,11 @@ fn kinds_of_a_later_version_are_skipped_whatever_their_body() {
             assert_eq!(JobReply::decode_body(kind, body), Ok(None));
         }
     }
+}
+
+#[test]
+fn a_request_to_wake_a_member_has_these_bytes() {
+    let wake = crate::wire::latest::ControlFrame::Wake(crate::NodeId([1; 32]));
+    let golden = format!("220000001000{}", "01".repeat(32));
+    check(&[wake], &[("wake", golden.leak())]);
 }

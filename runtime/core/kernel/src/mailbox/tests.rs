@@ -99,6 +99,9 @@ fn every_mailbox_has_a_reserve_for_control_and_room_for_two_of_the_largest_jobs(
         Address::StageHost,
         Address::StageRunner,
         Address::Steward,
+        Address::Waker,
+        Address::Locator,
+        Address::Lan,
         Address::Monitor,
     ] {
         let limits = address.profile().mailbox;

@@ -106,6 +106,13 @@ impl Events for Stream {
         out.extend_from_slice(format!(": status {status}\n").as_bytes());
     }
 
+    fn started_late(&mut self, model: &messages::ModelAdvert) {
+        if self.answer.ask.auto.is_some() {
+            self.answer.ask.model = model.name.clone();
+            self.before = Self::before(&self.answer);
+        }
+    }
+
     fn keep_alive(&mut self, out: &mut Vec<u8>) {
         self.choice(out, self.nothing(), None, None);
     }
@@ -179,23 +186,26 @@ impl Events for Stream {
 }
 
 impl Stream {
-    pub(super) fn new(answer: Answer) -> Self {
-        let object = match is_text(&answer) {
+    fn before(answer: &Answer) -> String {
+        let object = match is_text(answer) {
             true => "text_completion",
             false => "chat.completion.chunk",
         };
-        let before = format!(
+        format!(
             "data: {{\"id\":{},\"object\":\"{object}\",\"created\":{},\"model\":{},\
              \"system_fingerprint\":{},\"choices\":[",
-            quoted(&id(&answer)),
+            quoted(&id(answer)),
             answer.created.as_secs(),
             quoted(&answer.ask.model),
             quoted(&answer.fingerprint()),
-        );
+        )
+    }
+
+    pub(super) fn new(answer: Answer) -> Self {
         Self {
             lines: answer.lines(),
+            before: Self::before(&answer),
             answer,
-            before,
             calls: 0,
             sent: None,
             scored: Vec::new(),

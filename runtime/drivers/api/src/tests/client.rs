@@ -254,6 +254,7 @@ impl Response {
             ("No computer that has this model is online", "no_provider"),
             ("The last computer", "no_provider"),
             ("cannot read pictures", "no_image_input"),
+            ("did not wake", "not_woken"),
         ];
         if let Some((_, reason)) = reasons.iter().find(|(words, _)| message.contains(words)) {
             assert!(

@@ -384,3 +384,38 @@ async fn a_request_ends_when_its_split_model_gets_a_helper_that_was_not_chosen()
     assert_eq!(body.matches(": helped by").count(), 2, "{body}");
     assert!(body.contains("a helper that you have not chosen"), "{body}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_sees_that_a_computer_is_being_woken_and_that_it_did_not_wake() {
+    use messages::ports::gateway::Interim;
+    let mut stage = Stage::new().await;
+    let waking = || Interim::Waking {
+        name: "tower".into(),
+        left: messages::Micros(88_500_000),
+    };
+    let why = || messages::request_proxy::Failure::NotWoken("tower".into());
+    let (mut client, request) = stage.asked(&streamed("silent")).await;
+    stage.tell(Command::Interim(request, waking()));
+    let (head, mut seen) = (client.head().await, String::new());
+    while !seen.contains(": status Waking tower… (giving up in 89 s)") {
+        stage.tell(Command::Interim(request, waking()));
+        seen += &client.text().await;
+    }
+    stage.tell(Command::Failed {
+        request,
+        why: why(),
+    });
+    let rest = client.rest(head, false).await.body;
+    assert!(
+        rest.contains("did not wake within 90 s. Turn it on"),
+        "{rest}"
+    );
+
+    let (mut client, request) = stage.asked(&script("silent")).await;
+    stage.tell(Command::Interim(request, waking()));
+    stage.tell(Command::Failed {
+        request,
+        why: why(),
+    });
+    client.response(false).await.is("504 timeout");
+}

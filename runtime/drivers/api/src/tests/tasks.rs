@@ -149,5 +149,9 @@ fn a_client_reads_what_the_engine_said_of_its_failure() {
     let error = ApiError::of(&failure, "big", "messages");
     assert_eq!((error.status, error.code), (502, "peer_failed"));
     assert!(!error.message.contains("srv"), "{}", error.message);
-    assert!(error.message.ends_with("CUDA out of memory") && !error.message.contains("Try again"));
+    assert!(
+        error
+            .message
+            .ends_with("CUDA out of memory. Choose another model.")
+    );
 }

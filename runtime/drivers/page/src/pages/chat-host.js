@@ -18,7 +18,8 @@ export async function noModel() {
   if (download) return { text: `Getting ${download.asked}: ${catalog.progressOf(download)}` };
   const { text, needsModel, isRemoved } = inventory.whyNoModel();
   if (isRemoved) return { text, next: make("a", { href: "#/computers", text: "Join or leave" }) };
-  return { text, next: needsModel && make("a", { href: "#/models", text: "Choose a model" }) };
+  if (!needsModel) return { text, next: inventory.searchButton() };
+  return { text, next: make("a", { href: "#/models", text: "Choose a model" }) };
 }
 
 /**

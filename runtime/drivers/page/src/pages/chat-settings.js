@@ -60,6 +60,8 @@ const select = (label) => /** @type {any} */ (make("select", { "aria-label": lab
 export class Controls {
   /** @type {string[]} The chat models that are online. */
   models = [];
+  /** @type {string[]} Those of them whose computer has to be woken. */
+  asleep = [];
   /** @type {Options} */
   options = { mine: [] };
   model = select("Model");
@@ -125,7 +127,7 @@ export class Controls {
     const { settings, stored } = chat;
     settings.model ||= this.models[0] ?? "";
     const names = [...new Set([...this.models, ...(this.models.length ? ["auto"] : [])])];
-    const models = names.map((it) => [it, it]);
+    const models = names.map((it) => [it, this.asleep.includes(it) ? `${it} (asleep)` : it]);
     if (settings.model && !names.includes(settings.model) && (names.length || stored.length)) {
       models.unshift([settings.model, `${settings.model} (offline)`]);
     }

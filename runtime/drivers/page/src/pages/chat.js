@@ -536,6 +536,7 @@ async function listModels() {
   [seeing, canHear, hasListed] = [taking("image"), taking("audio").length > 0, true];
   canDiarize = data.some(({ mesh }) => mesh.diarize);
   controls.models = names;
+  controls.asleep = data.filter(({ mesh }) => mesh.asleep).map(({ id }) => id);
   controls.show();
   if (!couldSee && seeing.length && tray.hasPicture()) {
     chat.settings.model = seeing[0];

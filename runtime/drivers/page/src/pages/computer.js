@@ -17,6 +17,7 @@ import {
 } from "./dom.js";
 import * as inventory from "./inventory.js";
 import { removeButton } from "./invitations.js";
+import * as lending from "./lending.js";
 import { backupSection } from "./maintenance.js";
 import { confirmDeletion, modelName, modelState, ownModels } from "./models.js";
 import { question, rules, session, slow, task } from "./node.js";
@@ -59,7 +60,8 @@ export function load(id) {
     isAsking = true;
     void managed.load(id).finally(() => (isAsking = false));
   }
-  return Promise.all([managers.load(null), catalog.load(), standby.load()]);
+  const own = id === status().node && lending.load();
+  return Promise.all([managers.load(null), catalog.load(), standby.load(), own]);
 }
 
 /** @returns {{ paused?: boolean, when_idle?: boolean }} */
@@ -88,6 +90,7 @@ function facts(member, details) {
     ["System", system && `${SYSTEMS[system]} (${architecture})`],
     ["Processor", hardware.find((it) => / threads?$/.test(it))],
     ["Graphics", gpus.join("; ")],
+    ["Requests at once", details?.at_once && `At most ${details.at_once}`],
     ["Version", details?.version && `mesh-node ${details.version}`],
   ].filter(([, value]) => value);
   const rows = all.map(([text, value]) =>
@@ -183,6 +186,8 @@ function ownSections() {
       together.lendSwitch(),
       ...[...offered].toSorted().map(managerSwitch),
     ]),
+    ...lending.limits(),
+    lending.availability(),
     standby.section(),
     backupSection(),
   ];
@@ -279,7 +284,7 @@ export function show(id) {
         answer?.shown && button(paused ? "Resume" : "Pause", () => manage(id, { pause: !paused })),
         removeButton(member, within),
       ];
-  const offline = note("Its details appear here when it is online.");
+  const offline = note(inventory.whyAbsent(id));
   return [
     back,
     head("h1", titleOf(id), ...buttons),

@@ -23,7 +23,8 @@ export const load = (id) =>
 
 function row(network, member) {
   const isThis = member.node === node.status.node;
-  const models = inventory.all()[member.node]?.models.map(({ name }) => name) ?? [];
+  const asleep = node.status.sleepers.find((it) => it.node === member.node)?.models;
+  const models = inventory.all()[member.node]?.models.map(({ name }) => name) ?? asleep ?? [];
   const link = make("a", {
     text: inventory.titleOf(member.node),
     href: `#/computers/${member.node}`,
@@ -83,13 +84,19 @@ function nextStep() {
   return !isRemoved && make("p", { class: "hint", text: `${text} ` }, [link]);
 }
 
+function searchOffer() {
+  const search = inventory.searchButton();
+  const text = "If a computer is on but shows as offline, its address may have changed. ";
+  return search && make("p", { class: "hint", text }, [search]);
+}
+
 export function show(id) {
   if (id) return computer.show(id);
   const adding = canInvite() && button("Add a computer", () => invite(true), { class: "main" });
   const phone = !session.phone && button("Use on your phone", phones.add);
   return [
     head("h1", "Computers", phone, button("Join a network", join), adding),
-    make("div", {}, [nextStep(), together.summary()]),
+    make("div", {}, [nextStep(), searchOffer(), together.summary()]),
     access.section(true),
     ...networks().map(section),
     linked.section(),

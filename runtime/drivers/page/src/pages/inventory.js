@@ -1,7 +1,7 @@
 // What each computer has and how it is doing, in the words that all views use.
 
-import { make, moment } from "./dom.js";
-import { node, read, rules, slow, wasRemovedFrom } from "./node.js";
+import { button, make, moment } from "./dom.js";
+import { node, read, rules, slow, task, wasRemovedFrom } from "./node.js";
 
 /** @typedef {{ pictures: boolean, tools: boolean, speech: boolean, vectors: boolean }} Abilities */
 /**
@@ -17,6 +17,7 @@ import { node, read, rules, slow, wasRemovedFrom } from "./node.js";
  * @property {string} version
  * @property {string[]} hardware
  * @property {"paused" | "in_use" | "no_rules" | null} hold
+ * @property {number | null} at_once
  * @property {number | null} memory_bytes
  * @property {number | null} gpu_bytes
  * @property {number | null} holds_bytes
@@ -46,6 +47,7 @@ import { node, read, rules, slow, wasRemovedFrom } from "./node.js";
  * @property {string} node
  * @property {number} boot
  * @property {Network[]} networks
+ * @property {{ node: string, state: string, models: string[] }[]} sleepers
  * @property {{ files: { model: string, state: string }[] }[]} devices
  * @property {{ id: string, mode: string | null, inputs: string[] }[]} models
  * @property {{ node: string, phase: string, fresh: boolean, accepting: string, models: string[] }[]} peers
@@ -96,6 +98,36 @@ export function namesOf(ids) {
   return list.format(ids.length > NAMED_MAX ? [...names, `${ids.length - NAMED_MAX} more`] : names);
 }
 
+/** @type {Record<string, string>} */
+const ABSENT = {
+  asleep: "A request for one of its models wakes it.",
+  waking: "It is being woken.",
+  out_of_reach: "No computer on its last known local network is online to wake it.",
+  did_not_wake: "It did not wake. Turn it on, and check that Wake-on-LAN is set up there.",
+  woken_too_often: "It was woken too often, and is left asleep for up to an hour.",
+};
+
+/** @type {(id: string) => string} */
+const sleepOf = (id) => status().sleepers.find((it) => it.node === id)?.state ?? "";
+
+/** @type {(id: string) => string} */
+export const whyAbsent = (id) => ABSENT[sleepOf(id)] ?? "Its details appear here when it is online.";
+
+/** @returns {string[]} The other members that are offline. A community's relay finds its own. */
+function lost() {
+  const own = status().networks.filter((it) => !it.label && !it.refused);
+  const away = own.flatMap((it) => it.computers).filter((it) => !it.connected);
+  return [...new Set(away.map((it) => it.node))].filter((id) => id !== status().node);
+}
+
+/** @returns {Element | false} The offer to search for lost members, while that is off. */
+export function searchButton() {
+  const own = /** @type {{ local_search?: boolean } | null} */ (rules.value);
+  const search = () => task("local_search", { on: true });
+  const isOffered = own !== null && !own.local_search && lost().length > 0;
+  return isOffered && button("Look for my computers", search, { class: "main" });
+}
+
 /**
  * @param {string} id
  * @returns {[string, string]} Its state in words, and the class of a colour.
@@ -110,6 +142,8 @@ export function stateOf(id) {
   }
   const peers = status().peers.filter((it) => it.node === id && it.phase === "active" && it.fresh);
   if (!peers.length) {
+    if (sleepOf(id) === "asleep") return ["Asleep", "quiet"];
+    if (sleepOf(id) === "waking") return ["Waking…", "quiet"];
     /** @type {Record<string, number>} */
     const times = seen.value ?? {};
     return [times[id] ? `Offline since ${moment(times[id])}` : "Offline", "quiet"];
@@ -148,6 +182,15 @@ export function whyNoModel() {
   if (held) {
     const state = held[1].hold === "paused" ? "is paused" : "is not shared right now";
     return { text: `${titleOf(held[0])} has a model, but ${state}.`, needsModel: false };
+  }
+  const sleeper = status().sleepers.find((it) => it.models.length > 0);
+  if (sleeper && !file) {
+    const text = `${titleOf(sleeper.node)} has a model, but is offline. ${whyAbsent(sleeper.node)}`;
+    return { text, needsModel: false };
+  }
+  if (lost().length > 0 && !file) {
+    const text = `${namesOf(lost())} ${lost().length > 1 ? "are" : "is"} offline, and no other computer has a model.`;
+    return { text, needsModel: !searchButton() };
   }
   const isAlone = members().every((it) => it.node === status().node);
   if (file) return { text: `${file.model} is not loaded.`, needsModel: true };

@@ -5,6 +5,9 @@ import * as inventory from "./inventory.js";
 import { limitFields, owns, setLimit } from "./limits.js";
 import { mayInvite, meIn, networks, node, question, slow, task, titleOf } from "./node.js";
 
+const SEARCH =
+  "From now on this computer looks for members on the local network if it loses them, such as with a new router. You can turn that off in its Settings.";
+
 // Whom this computer can remove, by network.
 export const removable = slow(10_000, () => question("removable"));
 
@@ -23,7 +26,7 @@ export function invite(isOwn) {
     : field("Name", "person", { required: true });
   const options = open.map((network) => [network.id, titleOf(network)]);
   const hint =
-    "If the network has no relay yet, it starts using public ones. They see addresses, but never what is said.";
+    "If the network has no relay or STUN server yet, it starts using public relays. They see addresses, but never what is said.";
   const fields = [
     name,
     Object.assign(choice("Network", "network", options), { hidden: open.length === 1 }),
@@ -39,7 +42,7 @@ export function invite(isOwn) {
   dialog(isOwn ? "Add a computer" : "Invite a person", fields, { action: "Invite", submit });
 }
 
-function showInvitation({ network, person, code, elsewhere, link, qr }) {
+function showInvitation({ network, person, code, elsewhere, link, qr, begins_local_search }) {
   const members = () => node.status.networks.find(({ id }) => id === network)?.computers ?? [];
   const before = new Set(members().map((member) => member.node));
   const state = make("p", { role: "status", class: "quiet", text: "Waiting for the computer…" });
@@ -55,6 +58,7 @@ function showInvitation({ network, person, code, elsewhere, link, qr }) {
     ]),
     note(`${codes.length ? "Or send" : "Send"} this link. Anyone who has it can join, until you revoke it under People.`),
     shared(link, qr),
+    begins_local_search && note(SEARCH),
     state,
   ]);
   const timer = setInterval(() => {
@@ -71,10 +75,12 @@ export function join() {
   const hint = "Ask a member to choose “Add a computer” or “Invite a person”, and to give you the code or the link.";
   const code = field("Invitation", "code", { required: true, autocomplete: "off", hint });
   const submit = async (values) => {
-    const { name, refused, reached } = await task("join", values);
+    const { name, refused, reached, begins_local_search } = await task("join", values);
     if (refused) throw new Error(`Could not join ${name}. ${sentence(refused)}`);
     const why = "mesh-node keeps trying. Check that the other computer is on. If it is in another home, ask for an invitation with “The computer is in another home” turned on.";
-    if (reached === false) dialog("Joined, but not connected yet", [note(why, "")]);
+    const search = begins_local_search && note(SEARCH);
+    if (reached === false) dialog("Joined, but not connected yet", [note(why, ""), search]);
+    else if (search) dialog(`You have joined ${name}`, [search]);
   };
   dialog("Join a network", [code], { action: "Join", submit });
 }

@@ -18,9 +18,10 @@ const POLL_MS = 250;
  * @param {() => Promise<T>} step
  * @returns {Promise<T>}
  */
-async function withRestart(step) {
+export async function withRestart(step) {
   const before = `${status().node} ${status().boot}`;
   const answer = await step();
+  if (/** @type {{ restarts?: boolean }} */ (answer).restarts === false) return answer;
   const end = performance.now() + RESTART_WAIT_MS;
   while (`${status().node} ${status().boot}` === before) {
     if (performance.now() > end) throw new Error("mesh-node has not come back. Start it again.");

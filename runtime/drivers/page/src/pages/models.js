@@ -109,6 +109,13 @@ function otherModels() {
     const [{ bytes }] = copies;
     return [name, modelName(name, copies[0]), where, bytes ? fitsOn(bytes) : "", actions(copy)];
   });
+  for (const { id: name } of node.status.models.filter((it) => it.asleep)) {
+    const sleepers = node.status.sleepers.filter(({ models }) => models.includes(name));
+    const where = make("span", { text: namesOf(sleepers.map((it) => it.node)) }, [
+      make("small", { text: "Asleep: a request wakes it" }),
+    ]);
+    if (rows.every(([key]) => key !== name)) rows.push([name, modelName(name, {}), where, "", ""]);
+  }
   rows.sort(([a], [b]) => a.localeCompare(b));
   return rows.length > 0 && table("On other computers", ["Model", "Where", "Memory", ""], rows);
 }

@@ -103,9 +103,16 @@ function invitations(network) {
   const valid = (invited.value?.[network.id] ?? []).filter(({ revoked }) => !revoked);
   return valid.map(({ ticket, name, issued }) => {
     const [who, made] = [name || "someone", moment(issued * 1000)];
-    const cost = "Its link stops working, and the computers that joined with it are removed.";
     const revoke = () => task("revoke", { network: network.id, ticket });
-    const asking = () => askFirst(`Revoke the invitation for ${who}?`, cost, "Revoke", revoke);
+    const asking = async () => {
+      // Somebody may have joined since the list was read.
+      const { tickets } = await question("invitations", { network: network.id });
+      const names = (tickets.find((it) => it.ticket === ticket)?.computers ?? []).map(inventory.titleOf);
+      const cost = names.length
+        ? `This removes ${new Intl.ListFormat("en").format(names)} from the network, and the link stops working.`
+        : "The link stops working. No computer that is known here has joined with it.";
+      askFirst(`Revoke the invitation for ${who}?`, cost, "Revoke", revoke);
+    };
     const revoking = button("Revoke", asking, { of: `the invitation for ${who}` });
     return [ticket, who, titleOf(network), made, actions(revoking)];
   });

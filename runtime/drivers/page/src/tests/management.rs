@@ -141,7 +141,9 @@ async fn the_status_has_a_stable_schema_and_only_the_console_has_it() {
         "models": [{
             "id": "builtin", "digest": advert("builtin").model.to_string(), "context": 4096,
             "family": "tiny", "mode": "chat", "inputs": ["text"], "loaded": true,
+            "asleep": false,
         }],
+        "sleepers": [],
         "actors": [
             {
                 "address": "router", "type": "Router", "branch": "node/gateway",

@@ -79,7 +79,7 @@ impl Capacity {
         let gpus = gpus_of(settings.models.get(&model.name), settings, self).unwrap_or_default();
         let mut config = LlamaConfig::new(DeviceId(0), vec![model], Vec::new());
         config.gpus = gpus.into_iter().map(|at| self.gpus[at].clone()).collect();
-        super::fit(&mut config, settings, self.cores, self.memory);
+        super::fit(&mut config, (settings, self), self.cores, self.memory);
         config
     }
 }

@@ -19,6 +19,7 @@ fn machine(gpus: Vec<Device>) -> Capacity {
         chosen: choose(&gpus, gpus.len(), &[]).unwrap(),
         gpus,
         unused_gpu: None,
+        limits: MemoryLimits::default(),
     }
 }
 
@@ -324,4 +325,32 @@ fn the_memory_limit_holds_for_a_gpu_that_shares_the_main_memory() {
 #[test]
 fn a_macs_running_programs_keep_most_of_their_memory() {
     assert_eq!([2, 7, 15].map(|used| free_on_macos(16, used)), [14, 10, 10]);
+}
+
+#[test]
+fn each_kind_of_memory_has_its_own_limit() {
+    let limits = MemoryLimits {
+        gpu: Some(6 << 30),
+        main: Some(2 << 30),
+    };
+    let limit = |gpus, settings: &LlamaSettings| {
+        let engines = fitted(settings, &machine(gpus).within(limits)).unwrap();
+        (engines[0].memory_max, engines[0].memory().free)
+    };
+    let (card, usual) = (
+        || vec![gpu(0, DeviceKind::Gpu, 12 << 30)],
+        LlamaSettings::default(),
+    );
+    assert_eq!(limit(vec![], &usual), (2 << 30, Some(2 << 30)));
+    assert_eq!(limit(card(), &usual), (6 << 30, Some(2 << 30)));
+    assert_eq!(
+        limit(card(), &for_all(|it| it.memory = Some(4 << 30))).0,
+        4 << 30
+    );
+    let small = MemoryLimits {
+        main: Some(1 << 10),
+        gpu: None,
+    };
+    let engines = fitted(&usual, &machine(vec![]).within(small)).unwrap();
+    assert!(engines[0].unserved[0].why.contains("the memory limit is"));
 }

@@ -20,6 +20,17 @@ pub struct Tuning {
     pub disk_cache: Option<u64>,
     /// Whose kernels compute on the processor, also for the stages of other members' models.
     pub kernels: Kernels,
+    /// Limits for each kind of memory. `LlamaSettings::memory` holds as well.
+    pub limits: MemoryLimits,
+}
+
+/// The most bytes that models and their requests may take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MemoryLimits {
+    /// On each GPU.
+    pub gpu: Option<u64>,
+    /// In main memory, of which an integrated GPU's is a part.
+    pub main: Option<u64>,
 }
 
 /// How a model is tuned. What is absent is left to the engine.

@@ -85,6 +85,7 @@ impl Engines {
     /// This computer as it is now, for a stage of the model of this name.
     pub(crate) fn computer_now(&self, model: &str) -> Result<Computer, String> {
         let machine = Capacity::of_this_machine(&self.command, &self.settings)?;
+        let machine = machine.within(self.machine.limits());
         let mut now = computer(model, &self.command, (&self.settings, &machine), &self.home)?;
         now.kernels = self.kernels.clone();
         // Whole models may load at the same time, so the free memory does not show them.

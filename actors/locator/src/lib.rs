@@ -1,0 +1,164 @@
+//! Locator: helps members find each other without a relay.
+//!
+//! # Role
+//! Looks for lost members on the local network (`search.rs`), and learns this node's public address
+//! from a STUN server (`outside.rs`). There is one per node. Dialling is the roster's job.
+//!
+//! # Inputs
+//! `locator::Input`: members, own addresses and STUN servers from the observer; the setting
+//! `local-search` from the lender; beacons and the results of probes from the driver. `Down` of
+//! these three and of the transport.
+//!
+//! # Output
+//! To the driver: whose beacons to report, beacons, and probes. To the rosters: where a member is.
+//! To the transport: the public address. To the observer: what the router does with ports.
+//!
+//! | input                  | search on       | nobody has chosen | search off |
+//! |------------------------|-----------------|-------------------|------------|
+//! | a member is lost       | listen, beacon  | listen            | ·          |
+//! | own addresses change   | beacon          | ·                 | ·          |
+//! | beacon of a lost one   | dial, answer    | dial              | ·          |
+//! | answer of a lost one   | dial            | dial              | ·          |
+//! | all are back           | ·               | stop listening    | ·          |
+//!
+//! # Invariants
+//! No beacon is sent unless the search is on, and no probe unless a network names a STUN server.
+//! Beacons repeat after a second, and after twice as long each time, up to 30 s. Each member's
+//! beacons count once a second.
+//!
+//! # Failure
+//! None of its own. A lost beacon or probe is repeated.
+//!
+//! # After restart
+//! It asks for the members and the setting again. The transport keeps the public address meanwhile.
+
+mod outside;
+mod search;
+#[cfg(test)]
+mod tests;
+
+use kernel::{Deadline, Failure, Machine, Outbox, Signal, View, Watched};
+use messages::lan::Places;
+use messages::locator::Input;
+use messages::{Address, Follower, Message, Mono, NetworkId, Now, lender, observer};
+use outside::Outside;
+use search::Search;
+use serde::{Deserialize, Serialize};
+
+/// Finds members. See the crate's page.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Locator {
+    search: Search,
+    outside: Outside,
+    watched: Watched,
+}
+
+impl Locator {
+    fn on_network(&mut self, now: Mono, network: NetworkId, places: Places) {
+        let has_changed = self
+            .search
+            .follow(now, network, places.addrs, &places.members);
+        self.outside.follow(now, network, places.stun, has_changed);
+    }
+
+    /// Watches an actor, and tells or asks it what one of the two may have missed.
+    fn resync(&mut self, who: Address, out: &mut Outbox) {
+        out.watch(who);
+        if who == Address::Observer {
+            out.tell(Message::Observer(observer::Input::Follow(
+                Follower::Locator,
+            )));
+            self.outside.tell_observer(out);
+        } else if who == Address::Lender {
+            out.tell(Message::Lender(lender::Input::AttachLocator));
+        } else if who == Address::Transport {
+            self.outside.tell_transport(out);
+        } else {
+            self.search.forget_driver();
+        }
+    }
+
+    /// Ends each step: sends what is due.
+    fn settle(&mut self, now: Mono, out: &mut Outbox) {
+        self.search.advance(now, out);
+        self.outside.advance(now, self.search.lost() > 0, out);
+    }
+}
+
+impl Machine for Locator {
+    type Input = Input;
+
+    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
+        let now = now.mono;
+        match input {
+            Input::Network(network, places) => self.on_network(now, network, *places),
+            Input::Search(setting) => self.search.set(now, setting),
+            Input::Heard {
+                peer,
+                addr,
+                is_answer,
+            } => {
+                self.search.on_heard(now, (peer, addr), is_answer, out);
+            }
+            Input::Probed(mapping) => self.outside.on_probed(now, mapping, out),
+        }
+        self.settle(now, out);
+        Ok(())
+    }
+
+    fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
+        match signal {
+            Signal::Started(_) => WATCHED.into_iter().for_each(|who| self.resync(who, out)),
+            Signal::Down { who, why, .. } => {
+                if self.watched.on_down(now.mono, who, &why) {
+                    self.resync(who, out);
+                }
+            }
+            Signal::Returned { message, why } => {
+                if WATCHED.contains(&message.to()) {
+                    self.watched.on_returned(now.mono, message.to(), why);
+                }
+            }
+        }
+        self.settle(now.mono, out);
+        Ok(())
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        Deadline::earliest([
+            self.search.deadline(),
+            self.outside.deadline(),
+            self.watched.deadline(),
+        ])
+    }
+
+    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        for who in self.watched.take_due(now.mono) {
+            self.resync(who, out);
+        }
+        self.settle(now.mono, out);
+        Ok(())
+    }
+
+    fn view(&self) -> View {
+        View {
+            phase: self.search.phase(),
+            facts: vec![
+                ("lost", self.search.lost().to_string()),
+                ("beacons", self.search.beacons.to_string()),
+                ("public address", self.outside.describe()),
+            ],
+        }
+    }
+
+    fn invariants(&self) {
+        self.search.invariants();
+    }
+}
+
+const WATCHED: [Address; 4] = [
+    Address::Lan,
+    Address::Lender,
+    Address::Transport,
+    Address::Observer,
+];

@@ -1,0 +1,36 @@
+//! The wait for a sleeping computer. The router has it woken, and says so at each question.
+
+use crate::RequestProxy;
+use crate::search::Question;
+use kernel::Outbox;
+use messages::ports::gateway::Interim;
+use messages::request_proxy::Failure;
+use messages::waker::WAKE_WAIT;
+use messages::{Micros, Mono, Name};
+
+impl RequestProxy {
+    pub(crate) fn on_asleep(&mut self, now: Mono, name: Name, out: &mut Outbox) {
+        let until = *self.wakes_by.get_or_insert(now + WAKE_WAIT);
+        if until <= now {
+            kernel::sometimes!(true, "request: its computer does not wake");
+            return self.fail(Failure::NotWoken(name), out);
+        }
+        // A provider that fell asleep with the job is given up by its own silence.
+        if self.phase.attempt().is_none() {
+            self.quiet = now;
+        }
+        self.search.forget();
+        self.search.has_seen_model = true;
+        self.phase.ask(Question::Pause(now + ASK_AGAIN));
+        self.deliver_interim(
+            Interim::Waking {
+                name,
+                left: until.since(now),
+            },
+            out,
+        );
+    }
+}
+
+/// Short beside the seconds that a computer takes to wake.
+const ASK_AGAIN: Micros = Micros::from_millis(500);

@@ -1,0 +1,81 @@
+//! Members that can be woken. Their models are listed, but no request is routed to one that sleeps.
+
+use crate::choose::{Meaning, bar};
+use crate::names::{Place, Standing};
+use crate::table::Table;
+use messages::router::{NoRoute, Query, Via};
+use messages::waker::Sleeper;
+use messages::{Compute, List, ModelAdvert};
+
+impl Table {
+    pub(crate) fn set_sleepers(&mut self, mut sleepers: Vec<Sleeper>) {
+        // Models of computers that are awake take their names first.
+        let (standing, place) = (Standing::Withdrawn, Some(Place::Remote));
+        for sleeper in &mut sleepers {
+            sleeper
+                .models
+                .iter_mut()
+                .for_each(|it| it.compute = Compute::ASLEEP);
+            self.names.add(standing, place, &sleeper.models);
+        }
+        for sleeper in std::mem::replace(&mut self.sleepers, sleepers) {
+            self.names.remove(standing, place, &sleeper.models);
+        }
+    }
+
+    /// The computer to wake for a request that has no route. It is the same one each time.
+    pub(crate) fn sleeper_for(&self, query: &Query, why: &NoRoute) -> Option<&Sleeper> {
+        // An owner who puts a computer to sleep during an answer does not want it woken at once.
+        let has_begun = query.pinned.is_some() || query.waits_at.is_some();
+        if self.sleepers.is_empty() || has_begun || matches!(why, NoRoute::Busy { .. }) {
+            return None;
+        }
+        let meaning = Meaning::of(self, query);
+        let fits = |advert: &ModelAdvert| match query.auto {
+            Some(_) => advert.lineage.writes(),
+            None => meaning.fits(advert),
+        };
+        if self.has_awake(query, fits) {
+            return None;
+        }
+        let offers = self.sleepers.iter().filter(|it| self.is_asleep(it));
+        let offers = offers.flat_map(|it| it.models.iter().map(move |advert| (it, advert)));
+        let able = offers.filter(|(it, advert)| fits(advert) && can_take(query, it, advert));
+        let quality = |advert| query.auto.as_ref().map(|auto| auto.quality(advert));
+        let best = able.max_by_key(|(it, advert)| (quality(advert), advert.context, it.node));
+        best.map(|(sleeper, _)| sleeper)
+    }
+
+    /// Whether a computer that is awake may yet take the request, although it has just refused it
+    /// or is no neighbour.
+    fn has_awake(&self, query: &Query, fits: impl Fn(&ModelAdvert) -> bool) -> bool {
+        let unbarred = Query {
+            exclude: List::new(),
+            ..query.clone()
+        };
+        let mut providers = self.providers.iter();
+        let is_near = providers.any(|(via, provider)| {
+            let mut adverts = provider.report.models.iter();
+            adverts.any(|it| fits(it) && bar(&unbarred, *via, &provider.report, it).is_none())
+        });
+        is_near || self.is_part() && self.elsewhere().any(fits)
+    }
+
+    fn is_asleep(&self, sleeper: &Sleeper) -> bool {
+        let provider = self
+            .providers
+            .get(&Via::Peer(sleeper.network, sleeper.node));
+        provider.is_none_or(|it| !it.report.is_reachable)
+    }
+}
+
+fn can_take(query: &Query, sleeper: &Sleeper, advert: &ModelAdvert) -> bool {
+    let via = Via::Peer(sleeper.network, sleeper.node);
+    query
+        .wish
+        .iter()
+        .all(|wish| wish.allows_offer(sleeper.node, advert))
+        && query.auto.iter().all(|auto| auto.allows(via))
+        && query.media.is_none_or(|it| advert.lineage.takes(it))
+        && advert.context > query.context_above
+}

@@ -1,0 +1,128 @@
+//! Which request wakes a computer.
+
+use super::*;
+use messages::router::{Auto, Wish};
+use messages::waker::{self, Sleeper};
+
+pub(super) fn asleep(number: u8, models: &[ModelAdvert]) -> Input {
+    let (name, models) = ("tower".into(), models.to_vec());
+    Input::Sleepers(vec![Sleeper {
+        network: NETWORK,
+        node: node(number),
+        name,
+        models,
+    }])
+}
+
+/// A router that is past gathering, and knows that node 5 can be woken for "big".
+fn rig() -> Rig {
+    let mut rig = Rig::new();
+    rig.at(600);
+    rig.tell(asleep(5, &[advert("big", 4, "a")]));
+    rig
+}
+
+/// Whether the question wakes node 5. The request is told so if, and only if, it does.
+fn wakes(rig: &mut Rig, query: Query) -> bool {
+    let effects = rig.ask(query);
+    let wanted = kernel::told!(&effects, Message::Waker(waker::Input::Wanted(_, it)) => *it).next();
+    let choice = kernel::told!(&effects, Message::Proxy(_, Told::Routed { choice, .. }) => choice);
+    let told = choice
+        .filter(|it| **it == Err(NoRoute::Asleep("tower".into())))
+        .count();
+    assert_eq!(wanted, (told == 1).then(|| node(5)));
+    told == 1
+}
+
+#[test]
+fn a_model_is_listed_as_asleep_only_while_no_computer_that_is_awake_has_it() {
+    let mut rig = rig();
+    let listed = |rig: &Rig| {
+        let models = rig.on.actor.table.names.models();
+        Vec::from_iter(models.iter().map(|it| it.compute.is_asleep()))
+    };
+    assert_eq!(listed(&rig), [true]);
+    for compute in [advert("big", 4, "a").compute, messages::Compute::NOT_LOADED] {
+        rig.report(peer(
+            1,
+            &[ModelAdvert {
+                compute,
+                ..advert("big", 4, "a")
+            }],
+        ));
+        assert_eq!(listed(&rig), [false]);
+    }
+    rig.tell(gone(1));
+    rig.tell(Input::Sleepers(Vec::new()));
+    assert!(listed(&rig).is_empty());
+}
+
+#[test]
+fn a_request_wakes_a_computer_only_if_that_one_could_take_it() {
+    let (mut rig, big) = (rig(), || query(1, "big"));
+    let auto = |networks| {
+        Some(Auto {
+            networks,
+            has_tools: false,
+        })
+    };
+    assert!(wakes(&mut rig, big()));
+    assert!(wakes(
+        &mut rig,
+        Query {
+            auto: auto(vec![NETWORK]),
+            ..query(1, "auto")
+        }
+    ));
+    for other in [
+        query(1, "small"),
+        Query {
+            auto: auto(Vec::new()),
+            ..query(1, "auto")
+        },
+        Query {
+            wish: Some(Wish::Only(vec![node(1)])),
+            ..big()
+        },
+        Query {
+            context_above: u32::MAX,
+            ..big()
+        },
+        Query {
+            media: Some(messages::MediaKind::Picture),
+            ..big()
+        },
+        Query {
+            pinned: Some(advert("big", 4, "a").model),
+            ..big()
+        },
+    ] {
+        assert!(!wakes(&mut rig, other.clone()), "{other:?}");
+    }
+}
+
+#[test]
+fn nobody_is_woken_while_a_computer_that_is_awake_may_still_answer() {
+    let mut rig = rig();
+    rig.report(peer(1, &[advert("big", 4, "a")]));
+    let exclude = List::truncated([peer_via(1)]);
+    assert!(!wakes(
+        &mut rig,
+        Query {
+            exclude,
+            ..query(1, "big")
+        }
+    ));
+    rig.tell(gone(1));
+    // Its engine restarts, but the computer answers.
+    rig.report(peer(5, &[]));
+    assert!(!wakes(&mut rig, query(2, "big")));
+    rig.report(PeerState {
+        contact: Contact::Quiet,
+        ..peer(5, &[advert("big", 4, "a")])
+    });
+    assert!(
+        wakes(&mut rig, query(3, "big")),
+        "its session has not ended yet"
+    );
+}

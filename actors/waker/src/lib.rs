@@ -1,0 +1,249 @@
+//! Waker: wakes the computer that has a model.
+//!
+//! # Role
+//! Knows which members can be woken, and has them woken while a request waits. It also publishes
+//! this computer's network cards, so that members can wake it or ask it to wake others. There is
+//! one per node. Whether a request needs a sleeping computer is the router's decision.
+//!
+//! # Inputs
+//! `waker::Input`: the members from the observer, the owner's switch from the lender, the cards
+//! from the driver, and wishes from the router and from sessions. `Down` of all but the sessions,
+//! and of the catalog publishers.
+//!
+//! # Output
+//! To the router, the members that can be woken; to the observer, the absent ones; to the
+//! publishers, the cards. Each round of a wake sends a magic packet on each local network that this
+//! computer shares with the sleeper, and has the roster dial it. For a request of this node, it
+//! also asks two connected members on the sleeper's local network.
+//!
+//! | input                     | a member that is | becomes         |
+//! |---------------------------|------------------|-----------------|
+//! | Wanted, Asked             | asleep           | waking          |
+//! | Network: it is connected  | any              | not listed      |
+//! | the wake's time is over   | waking           | asleep          |
+//! | the same, a second time   | waking           | did not wake    |
+//! | the 12th wake in an hour  | waking           | woken too often |
+//! | the hour is over          | woken too often  | asleep          |
+//! | Network: no neighbour     | asleep           | out of reach    |
+//!
+//! # Invariants
+//! Only the hardware address comes from the sleeper's record: a packet goes to a subnet of this
+//! computer's own cards. A member is woken only if this node's own copy of its record allows that,
+//! whoever asks. A record has this computer's hardware address only while its owner's switch is on.
+//!
+//! # Failure
+//! None of its own. A lost packet or question is repeated in the next round.
+//!
+//! # After restart
+//! It asks for the members and the switch again. Requests that still wait begin new wakes, and
+//! members that did not wake are offered again.
+
+mod sleepers;
+#[cfg(test)]
+mod tests;
+
+use kernel::{Deadline, Failure, Machine, Outbox, Signal, View, Watched};
+use messages::lan::{Addrs, Card, Cards, Places};
+use messages::observer::{self, Fact, FactKey};
+use messages::ports::lan;
+use messages::waker::{Input, Sleeper, SleeperFact};
+use messages::{
+    Address, Follower, List, Message, Micros, Mono, NetworkId, Now, catalog_publisher, lender,
+    router,
+};
+use serde::{Deserialize, Serialize};
+use sleepers::Sleepers;
+use std::collections::BTreeMap;
+
+/// Wakes computers. See the crate's page.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Waker {
+    sleepers: Sleepers,
+    /// `None` until the lender has told.
+    is_wakeable: Option<bool>,
+    addrs: Addrs,
+    /// `None` until the driver has told.
+    cards: Option<Cards>,
+    /// When the cards are read again: a new router may leave all addresses as they were.
+    read_at: Option<Mono>,
+    /// What each actor was told last; nothing if that is not known.
+    published: BTreeMap<NetworkId, Option<Cards>>,
+    offered: Option<Vec<Sleeper>>,
+    shown: Option<Vec<SleeperFact>>,
+    watched: Watched,
+}
+
+impl Waker {
+    fn on_network(&mut self, now: Mono, network: NetworkId, places: Places, out: &mut Outbox) {
+        if !places.addrs.is_empty() {
+            if self.addrs != places.addrs {
+                self.addrs = places.addrs;
+                self.read_cards(now, out);
+            }
+            self.published.entry(network).or_insert_with(|| {
+                out.watch(Address::Publisher(network));
+                None
+            });
+        }
+        self.sleepers.follow(network, places.members);
+    }
+
+    fn read_cards(&mut self, now: Mono, out: &mut Outbox) {
+        if !self.addrs.is_empty() {
+            out.tell(Message::Lan(lan::Command::Cards(self.addrs.clone())));
+            self.read_at = Some(now + READ_AGAIN);
+        }
+    }
+
+    fn on_cards(&mut self, cards: &Cards) {
+        let known = self.cards.take().unwrap_or_default();
+        // The system forgets the router's address while no packet goes there.
+        let router_of = |card: &Card| known.iter().find(|it| it.subnet == card.subnet)?.router;
+        let cards = cards.iter().map(|card| Card {
+            router: card.router.or_else(|| router_of(card)),
+            ..*card
+        });
+        self.cards = Some(List::truncated(cards));
+    }
+
+    /// Watches an actor, and tells or asks it what one of the two may have missed.
+    fn resync(&mut self, now: Mono, who: Address, out: &mut Outbox) {
+        out.watch(who);
+        if let Address::Publisher(network) = who {
+            self.published.insert(network, None);
+        } else if who == Address::Observer {
+            out.tell(Message::Observer(observer::Input::Follow(Follower::Waker)));
+            self.shown = None;
+        } else if who == Address::Lender {
+            out.tell(Message::Lender(lender::Input::AttachWaker));
+        } else if who == Address::Router {
+            self.offered = None;
+        } else {
+            self.read_cards(now, out);
+        }
+    }
+
+    /// Ends each step: takes the rounds that are due, and tells others what has changed.
+    fn settle(&mut self, now: Mono, out: &mut Outbox) {
+        let own = self.cards.clone().unwrap_or_default();
+        self.sleepers.advance(now, &own, out);
+        let offered = self.sleepers.offered(&own);
+        if self.offered.as_ref() != Some(&offered) {
+            self.offered = Some(offered.clone());
+            out.tell(Message::Router(router::Input::Sleepers(offered)));
+        }
+        let shown = self.sleepers.facts(&own);
+        if self.shown.as_ref() != Some(&shown) {
+            self.shown = Some(shown.clone());
+            let fact = Box::new(Fact::Sleepers(shown));
+            out.tell(Message::Observer(observer::Input::Fact(
+                FactKey::Sleepers,
+                fact,
+            )));
+        }
+        // What an earlier incarnation has published holds until both are known.
+        let cards = match (&self.cards, self.is_wakeable) {
+            (Some(cards), Some(true)) => cards.clone(),
+            (Some(cards), Some(false)) => Card::without_macs(cards),
+            (None, _) | (_, None) => return,
+        };
+        for (network, published) in &mut self.published {
+            if published.replace(cards.clone()).as_ref() != Some(&cards) {
+                let input = catalog_publisher::Input::Cards(cards.clone());
+                out.tell(Message::Publisher(*network, input));
+            }
+        }
+    }
+}
+
+impl Machine for Waker {
+    type Input = Input;
+
+    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
+        let (now, is_own) = (now.mono, matches!(input, Input::Wanted(..)));
+        match input {
+            Input::Network(network, places) => self.on_network(now, network, *places, out),
+            Input::Wakeable(is_on) => self.is_wakeable = Some(is_on),
+            Input::Cards(cards) => self.on_cards(&cards),
+            Input::Wanted(network, node) | Input::Asked(network, node) => {
+                let own = self.cards.as_deref().unwrap_or_default();
+                // Each waiting request repeats its wish twice a second.
+                if !self.sleepers.want(now, (network, node), is_own, own) {
+                    return Ok(());
+                }
+            }
+        }
+        self.settle(now, out);
+        Ok(())
+    }
+
+    fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
+        let now = now.mono;
+        match signal {
+            Signal::Started(_) => WATCHED
+                .into_iter()
+                .for_each(|who| self.resync(now, who, out)),
+            Signal::Down { who, why, .. } => {
+                if self.watched.on_down(now, who, &why) {
+                    self.resync(now, who, out);
+                }
+            }
+            Signal::Returned { message, why } => {
+                let who = message.to();
+                if WATCHED.contains(&who) || matches!(who, Address::Publisher(_)) {
+                    self.watched.on_returned(now, who, why);
+                }
+            }
+        }
+        self.settle(now, out);
+        Ok(())
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        Deadline::earliest([
+            self.sleepers.deadline(),
+            Deadline::at(self.read_at, "read the network cards"),
+            self.watched.deadline(),
+        ])
+    }
+
+    fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        let now = now.mono;
+        for who in self.watched.take_due(now) {
+            self.resync(now, who, out);
+        }
+        if self.read_at.take_if(|at| *at <= now).is_some() {
+            self.read_cards(now, out);
+        }
+        self.settle(now, out);
+        Ok(())
+    }
+
+    fn view(&self) -> View {
+        let (waking, offered) = (self.sleepers.waking(), self.offered.as_ref());
+        View {
+            phase: if waking > 0 { "waking" } else { "idle" },
+            facts: vec![
+                ("wakeable", offered.map_or(0, Vec::len).to_string()),
+                ("waking", waking.to_string()),
+                (
+                    "cards",
+                    self.cards.as_ref().map_or(0, |it| it.len()).to_string(),
+                ),
+            ],
+        }
+    }
+
+    fn invariants(&self) {
+        self.sleepers.invariants();
+    }
+}
+
+const WATCHED: [Address; 4] = [
+    Address::Lan,
+    Address::Lender,
+    Address::Router,
+    Address::Observer,
+];
+/// A computer rarely goes to sleep within a minute of getting a new router.
+const READ_AGAIN: Micros = Micros::from_secs(60);

@@ -1,0 +1,244 @@
+//! The members that can be woken, and the wakes that are underway.
+
+use kernel::{Deadline, Outbox};
+use messages::lan::{Card, Mac, Place, Subnet};
+use messages::ports::lan;
+use messages::waker::{Sleep, Sleeper, SleeperFact, WAKE_WAIT};
+use messages::{Message, Micros, Mono, NetworkId, NodeId, peer_session, roster};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Sleepers {
+    /// The members of each network that publish cards.
+    networks: BTreeMap<NetworkId, Vec<Place>>,
+    wakes: BTreeMap<NodeId, Wake>,
+    /// Wakes in a row after which a member did not come.
+    failures: BTreeMap<NodeId, u32>,
+    budgets: BTreeMap<NodeId, Budget>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Wake {
+    network: NetworkId,
+    next_round: Mono,
+    until: Mono,
+    /// When a request of this node last waited for it. Only then are other members asked, so that
+    /// questions do not circle.
+    wanted: Option<Mono>,
+}
+
+/// The wakes of one member in the hour since the first of them.
+#[derive(Debug, Serialize, Deserialize)]
+struct Budget {
+    wakes: u32,
+    until: Mono,
+}
+
+impl Sleepers {
+    pub(crate) fn follow(&mut self, network: NetworkId, mut members: Vec<Place>) {
+        members.retain(|it| !it.cards.is_empty());
+        self.networks.insert(network, members);
+        let networks = &self.networks;
+        self.failures.retain(|node, _| {
+            let mut its = networks
+                .values()
+                .flatten()
+                .filter(|it| it.node == *node)
+                .peekable();
+            its.peek().is_some() && its.all(|it| !it.is_here)
+        });
+    }
+
+    /// A request waits for a member. Returns whether a wake begins.
+    pub(crate) fn want(
+        &mut self,
+        now: Mono,
+        (network, node): (NetworkId, NodeId),
+        is_own: bool,
+        own: &[Card],
+    ) -> bool {
+        let wanted = is_own.then_some(now);
+        if let Some(wake) = self.wakes.get_mut(&node) {
+            wake.wanted = wanted.or(wake.wanted);
+            return false;
+        }
+        let may_wake = self.wakeable(network, node).is_some_and(|it| {
+            let is_near = || packets(own, it).next().is_some();
+            self.state(network, it, own) == Sleep::Asleep && (is_own || is_near())
+        });
+        if may_wake {
+            let (wakes, until) = (0, now + HOUR);
+            self.budgets
+                .entry(node)
+                .or_insert(Budget { wakes, until })
+                .wakes += 1;
+            let (next_round, until) = (now, now + WAKE_MAX);
+            self.wakes.insert(
+                node,
+                Wake {
+                    network,
+                    next_round,
+                    until,
+                    wanted,
+                },
+            );
+        }
+        may_wake
+    }
+
+    /// Takes the rounds that are due, and ends the wakes that are over.
+    pub(crate) fn advance(&mut self, now: Mono, own: &[Card], out: &mut Outbox) {
+        self.budgets.retain(|_, budget| now < budget.until);
+        let due = Vec::from_iter(self.wakes.extract_if(.., |_, wake| wake.next_round <= now));
+        for (node, mut wake) in due {
+            let Some(sleeper) = self.wakeable(wake.network, node) else {
+                continue;
+            };
+            // A session outlives its peer's sleep by some seconds.
+            let is_first = wake.next_round + WAKE_MAX == wake.until;
+            let is_wanted = wake.wanted.is_some_and(|at| now < at + ROUND);
+            if sleeper.is_here && !is_first && (!is_wanted || wake.until <= now) {
+                continue;
+            }
+            if wake.until <= now {
+                kernel::sometimes!(true, "waker: a computer does not wake");
+                *self.failures.entry(node).or_default() += 1;
+                continue;
+            }
+            self.round(&wake, sleeper, own, out);
+            wake.next_round = now + ROUND;
+            self.wakes.insert(node, wake);
+        }
+    }
+
+    fn round(&self, wake: &Wake, sleeper: &Place, own: &[Card], out: &mut Outbox) {
+        let (network, peer) = (wake.network, sleeper.node);
+        for (subnet, mac) in packets(own, sleeper) {
+            out.tell(Message::Lan(lan::Command::Wake(subnet, mac)));
+        }
+        let asked = if wake.wanted.is_some() { ASKED_MAX } else { 0 };
+        for neighbour in self.neighbours(network, sleeper).take(asked) {
+            kernel::sometimes!(true, "waker: a member is asked to wake another");
+            out.tell(Message::Session(
+                network,
+                neighbour,
+                peer_session::Input::Wake(peer),
+            ));
+        }
+        // The sleeper takes longer to notice that its connections have ended.
+        out.tell(Message::Roster(
+            network,
+            roster::Input::Seek { peer, at: None },
+        ));
+    }
+
+    fn wakeable(&self, network: NetworkId, node: NodeId) -> Option<&Place> {
+        let mut members = self.networks.get(&network)?.iter();
+        members.find(|it| it.node == node && !it.wakes_for.is_empty())
+    }
+
+    /// The connected members whose broadcasts reach a sleeper.
+    fn neighbours(&self, network: NetworkId, sleeper: &Place) -> impl Iterator<Item = NodeId> {
+        let members = self.networks.get(&network).into_iter().flatten();
+        let others = members.filter(|it| it.is_here && it.node != sleeper.node);
+        let near = others.filter(|it| packets(&it.cards, sleeper).next().is_some());
+        near.map(|it| it.node)
+    }
+
+    fn state(&self, network: NetworkId, sleeper: &Place, own: &[Card]) -> Sleep {
+        let node = &sleeper.node;
+        if self.wakes.contains_key(node) {
+            Sleep::Waking
+        } else if self
+            .failures
+            .get(node)
+            .is_some_and(|it| *it >= FAILURES_MAX)
+        {
+            Sleep::DidNotWake
+        } else if self
+            .budgets
+            .get(node)
+            .is_some_and(|it| it.wakes >= WAKES_MAX)
+        {
+            Sleep::WokenTooOften
+        } else if packets(own, sleeper).next().is_some()
+            || self.neighbours(network, sleeper).next().is_some()
+        {
+            Sleep::Asleep
+        } else {
+            Sleep::OutOfReach
+        }
+    }
+
+    fn all(&self, own: &[Card]) -> impl Iterator<Item = (NetworkId, &Place, Sleep)> {
+        let networks = self.networks.iter();
+        let members = networks.flat_map(|(id, members)| members.iter().map(|it| (*id, it)));
+        let wakeable = members.filter(|(_, it)| !it.wakes_for.is_empty());
+        wakeable.map(move |(network, it)| (network, it, self.state(network, it, own)))
+    }
+
+    /// The members that a request may wake. Connected ones are among them, because the router is
+    /// the first to notice that one has fallen silent.
+    pub(crate) fn offered(&self, own: &[Card]) -> Vec<Sleeper> {
+        let all = self.all(own);
+        let offered = all.filter(|(.., state)| matches!(state, Sleep::Asleep | Sleep::Waking));
+        let sleeper = |(network, it, _): (_, &Place, _)| Sleeper {
+            network,
+            node: it.node,
+            name: it.name.clone(),
+            models: it.wakes_for.clone(),
+        };
+        offered.map(sleeper).collect()
+    }
+
+    pub(crate) fn facts(&self, own: &[Card]) -> Vec<SleeperFact> {
+        let fact = |(_, it, state): (_, &Place, _)| SleeperFact {
+            node: it.node,
+            state,
+            models: it.wakes_for.iter().map(|it| it.name.to_string()).collect(),
+        };
+        self.all(own)
+            .filter(|(_, it, _)| !it.is_here)
+            .map(fact)
+            .collect()
+    }
+
+    pub(crate) fn waking(&self) -> usize {
+        self.wakes.len()
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Deadline> {
+        let round = self.wakes.values().map(|it| it.next_round).min();
+        let hour = self.budgets.values().map(|it| it.until).min();
+        Deadline::earliest([
+            Deadline::at(round, "wake a computer"),
+            Deadline::at(hour, "allow a computer's wakes again"),
+        ])
+    }
+
+    pub(crate) fn invariants(&self) {
+        let most = self.budgets.values().map(|it| it.wakes).max();
+        assert!(most <= Some(WAKES_MAX), "a computer was woken too often");
+    }
+}
+
+/// The magic packets by which a computer with these cards reaches a sleeper.
+fn packets(cards: &[Card], sleeper: &Place) -> impl Iterator<Item = (Subnet, Mac)> {
+    sleeper.cards.iter().filter_map(|its| {
+        let near = cards.iter().find(|card| card.shares_lan(its))?;
+        Some((near.subnet, its.mac?))
+    })
+}
+
+/// A card may miss a packet while its computer is still falling asleep.
+const ROUND: Micros = Micros::from_secs(5);
+/// A wake outlasts the request that began it, so that one request begins only one.
+const WAKE_MAX: Micros = Micros(WAKE_WAIT.0 + ROUND.0);
+/// One of them may have just fallen asleep itself.
+const ASKED_MAX: usize = 2;
+/// One failure may be a cable or an update. After two, the computer is off or cannot be woken.
+const FAILURES_MAX: u32 = 2;
+/// Enough for a computer that sleeps after five idle minutes.
+const WAKES_MAX: u32 = 12;
+const HOUR: Micros = Micros::from_secs(3_600);
