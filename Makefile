@@ -4,7 +4,7 @@ SHELL := bash
 .NOTPARALLEL:
 .PHONY: help setup fmt check test programs lint rust-lint scripts unit docs once real gpu clients \
   openai package cuda try debian windows systems service install household \
-  natlab acme browser nostr deny quick sim fresh demo bench speed split-speed looking \
+  natlab router acme browser nostr deny quick sim fresh demo bench speed split-speed looking \
   alone long long-agents long-short released chats kernels kernels-short granite mcp chat-real
 
 # A login shell may not have run since Rust was installed.
@@ -160,6 +160,12 @@ browser: household ## All stories in Chromium and one in Firefox, with nodes tha
 	$(call STORY,media)
 	$(call STORY,together)
 
+router: ## A new router and a sleeping computer, in Chromium and network namespaces; needs root
+	@.ci/setup router
+	cargo build --locked $(ALL) --bins
+	tools/npm/install.sh tools/browser "$(TARGET)/browser"
+	$(call STORY,router)
+
 mcp: ## The chat's tools, with MCP servers from npm in a network namespace
 	cargo build --locked $(ALL) --bins
 	tools/npm/install.sh tools/clients/mcp "$(TARGET)/clients/mcp"
@@ -217,9 +223,12 @@ windows: package ## The package for Windows in one network with Linux, by Wine; 
 	python3 tools/package/windows.py "$(TARGET)/package" "$(TARGET)/debian" \
 	  "$(TARGET)/debug/mesh-node"
 
-natlab: ## Which home routers let two nodes meet, in network namespaces; needs root and nftables
+natlab: ## Which home routers let two nodes meet, in network namespaces; needs root
+	@.ci/setup natlab
 	cargo build --locked $(LEAN) --bins
 	python3 tools/natlab/natlab.py "$(TARGET)/debug" --write docs/BENCHMARKS.md
+	tools/npm/install.sh tools/nostr "$(TARGET)/nostr"
+	python3 -B tools/natlab/stun.py "$(TARGET)/debug" "$(TARGET)/nostr" --write docs/BENCHMARKS.md
 
 acme: ## A relay that gets its certificate from an ACME server; needs root and Debian's pebble
 	cargo build --locked -p mesh-relay
