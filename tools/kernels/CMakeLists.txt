@@ -3,7 +3,7 @@ cmake_minimum_required(VERSION 3.19)
 project(kernels C CXX)
 
 get_filename_component(kernels ../../runtime/engine/llama/kernels ABSOLUTE)
-set(CMAKE_PROJECT_llama.cpp_INCLUDE "${PROJECT_SOURCE_DIR}/../llama/kernels.cmake")
+set(CMAKE_PROJECT_llama.cpp_INCLUDE "${kernels}/kernels.cmake")
 add_subdirectory("${LLAMA}" llama.cpp EXCLUDE_FROM_ALL)
 
 # OURS has more flags for our sources. Warnings are errors there.

@@ -6,12 +6,16 @@ if(CMAKE_VERSION VERSION_LESS 3.19)
   message(FATAL_ERROR "mesh-node needs CMake 3.19 or later.")
 endif()
 
-include("${CMAKE_CURRENT_LIST_DIR}/kernels.cmake")
-
-# The rest shortens the build without changing its optimisation. Packages build shared libraries,
-# and compile each file by itself.
+# A package has a shared library for each kind of processor, and each gets our kernels here. All
+# other builds get them from the build script of the crate `llama`, and do not need this file.
 if(BUILD_SHARED_LIBS)
+  include("${CMAKE_CURRENT_LIST_DIR}/../../runtime/engine/llama/kernels/kernels.cmake")
   return()
+endif()
+
+# The rest only shortens the build. For example, compiling CUDA for every kind of GPU takes hours.
+if(NOT CMAKE_CROSSCOMPILING AND NOT DEFINED ENV{GGML_NATIVE})
+  set(GGML_NATIVE ON CACHE BOOL "" FORCE)
 endif()
 
 # Sets properties on those sources of a target whose names match a pattern.
@@ -38,6 +42,19 @@ function(mesh_shorten_build)
   # The command line and the downloads of llama.cpp's own programs, which the linker would drop.
   mesh_set_on_sources(
     llama-common "^(arg|console|download|hf-cache|preset)[.]cpp$" HEADER_FILE_ONLY ON)
+  if(MSVC)
+    return()
+  endif()
+  # The linker drops these too. The crate `llama` brings its own ggml-cpu.
+  foreach(target ggml-cpu cpp-httplib)
+    target_compile_options(${target} PRIVATE -O0)
+  endforeach()
+  # These prepare the computation, and take little of its time.
+  if("$ENV{PROFILE}" STREQUAL "debug")
+    foreach(target llama llama-common mtmd)
+      target_compile_options(${target} PRIVATE -Og)
+    endforeach()
+  endif()
 endfunction()
 
 # The targets exist only at the end of llama.cpp's own file.

@@ -16,8 +16,11 @@ export CMAKE_DISABLE_FIND_PACKAGE_OpenSSL=TRUE
 rm -f "$folder"/{,x86_64-pc-windows-gnu/}dist/{,deps/,examples/}{,lib}{ggml,llama,mtmd}*.{so*,dll}
 build=(cargo build --locked --profile dist -p mesh-node --features)
 
-# RUSTFLAGS replaces the flags of .cargo/config.toml, which build for this machine alone. Libraries
-# are looked for beside the program, also those that other libraries need.
+# llama.cpp's bindings do not see the kernels, but run CMake again when such a variable changes.
+GGML_MESH_SOURCES=$(cat runtime/engine/llama/kernels/* tools/llama/* | cksum | cut -d ' ' -f 1)
+export GGML_MESH_SOURCES
+
+# Libraries are looked for beside the program, also those that other libraries need.
 case $system in
   linux)
     if [ "$(uname -m)" = x86_64 ]; then

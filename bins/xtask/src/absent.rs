@@ -54,6 +54,7 @@ const RULES: [Rule; 7] = [
         folders: BELOW_BINS,
         except: &[
             "runtime/engine/llama/build.rs",
+            "runtime/engine/llama/build/kernels.rs",
             "runtime/engine/llama/src/sandbox/linux/drivers.rs",
             "runtime/engine/models/src/ipc/process.rs",
         ],

@@ -1,5 +1,9 @@
-//! Compiles whisper.cpp, and the calls for chat and MTP that llama.cpp's bindings lack. Checks
-//! the shaders for Vulkan.
+//! Compiles our kernels, whisper.cpp, and the calls for chat and MTP that llama.cpp's bindings
+//! lack. Checks the shaders for Vulkan.
+
+#[cfg(feature = "llama")]
+#[path = "build/kernels.rs"]
+mod kernels;
 
 use std::error::Error;
 
@@ -7,6 +11,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=src/chat");
     println!("cargo::rerun-if-changed=src/speculation/nextn.cpp");
+    #[cfg(feature = "llama")]
+    kernels::compile()?;
     #[cfg(feature = "llama")]
     chat::compile()?;
     #[cfg(feature = "gpu")]
@@ -119,10 +125,6 @@ mod chat {
     pub(super) fn compile() -> Result<(), Box<dyn Error>> {
         let llama = source()?;
         let folders = ["common", "src", "include", "ggml/include", "vendor"];
-        // Without this project's .cargo/config.toml, ggml has none of our kernels to choose.
-        let choice = cached("MESH_KERNELS")?
-            .is_none()
-            .then_some("kernels/choice.cpp");
         cc::Build::new()
             .cpp(true)
             .std("c++17")
@@ -133,7 +135,6 @@ mod chat {
             .includes(folders.map(|folder| llama.join(folder)))
             .files(["chat", "tools"].map(|name| format!("src/chat/{name}.cpp")))
             .file("src/speculation/nextn.cpp")
-            .files(choice)
             .compile("mesh_chat");
         Ok(())
     }
@@ -152,11 +153,13 @@ mod chat {
         Ok(out.ok_or("no folder of llama.cpp")?.join("build"))
     }
 
-    /// An internal variable of llama.cpp's build.
-    fn cached(name: &str) -> Result<Option<String>, Box<dyn Error>> {
+    /// A variable of llama.cpp's build.
+    pub(super) fn cached(name: &str) -> Result<Option<String>, Box<dyn Error>> {
         let notes = fs::read_to_string(build_folder()?.join("CMakeCache.txt"))?;
-        let prefix = format!("{name}:INTERNAL=");
-        let value = notes.lines().find_map(|line| line.strip_prefix(&prefix));
-        Ok(value.map(str::to_owned))
+        let prefix = format!("{name}:");
+        let value = notes
+            .lines()
+            .find_map(|line| line.strip_prefix(&prefix)?.split_once('='));
+        Ok(value.map(|(_, value)| value.to_owned()))
     }
 }

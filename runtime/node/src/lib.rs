@@ -59,6 +59,8 @@ pub use hardware::{free_disk, host_name};
 pub use host::{LogTail, escape_controls};
 pub use hub::{Places, Settings as HubSettings};
 pub use lending;
+#[cfg(feature = "llama")]
+pub use llama::missing_optimisations;
 pub use management::{
     Admins, AdminsError, Called, JoinError, NOSTR_KEY_FILE, OwnNetwork, close_community, key_file,
     membership_of, nostr_secret,

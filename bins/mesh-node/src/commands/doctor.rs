@@ -62,6 +62,8 @@ pub(super) fn run(home: &Path) -> Output {
     findings.extend(system::engine(
         is_set_off || running.is_ok() && sandbox::is_off(home),
     ));
+    #[cfg(feature = "llama")]
+    findings.push(system::build(&node::missing_optimisations()));
     findings.extend(system::model(home));
     findings.extend(system::firewall());
     findings.extend(system::local_network(

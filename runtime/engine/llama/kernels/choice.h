@@ -1,5 +1,5 @@
-// Which kernels compute. The engine and every processor variant of ggml link with ggml-base, so the
-// choice lives there. src/kernels.rs mirrors this file.
+// Which kernels compute. In a package the choice lives in ggml-base, which the engine and every
+// processor variant link with. src/kernels.rs mirrors this file.
 #pragma once
 
 #include "ggml.h"

@@ -25,6 +25,30 @@ unsafe extern "C" {
     safe fn mesh_kernel_choice() -> &'static Choice;
 }
 
+/// Identifies the source of our kernels. `None` if this build lacks them.
+const DIGEST: Option<&str> = option_env!("MESH_KERNELS_DIGEST");
+
+/// What this build lacks to run at full speed on this processor: our kernels, or instruction sets.
+#[must_use]
+pub fn missing_optimisations() -> Vec<&'static str> {
+    let instructions = native::instructions();
+    let mut missing = missing(DIGEST.is_some(), &instructions);
+    // Only those of x86-64 are known by name.
+    if instructions.is_empty() && option_env!("MESH_GENERIC_CPU").is_some() {
+        missing.push("the processor's optional instructions");
+    }
+    missing
+}
+
+fn missing(has_kernels: bool, instructions: &[native::Instructions]) -> Vec<&'static str> {
+    let unused = instructions.iter().filter(|it| it.there && !it.built);
+    let mut missing = Vec::from_iter(unused.map(|it| it.name));
+    if !has_kernels || missing.contains(&"AVX2") {
+        missing.insert(0, "mesh-node's kernels");
+    }
+    missing
+}
+
 /// The kernels of this process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chosen(Option<Timing>);
@@ -33,7 +57,7 @@ impl Chosen {
     /// Call it before anything computes.
     pub(super) fn new(setup: KernelSetup, is_exact: bool) -> Result<Self, String> {
         llama::backend()?;
-        let revision = option_env!("GGML_MESH_REVISION").unwrap_or_default();
+        let revision = DIGEST.unwrap_or_default();
         let program = [env!("CARGO_PKG_VERSION"), revision, &native::build(&[])];
         let key = Digest::of("mesh-node kernels", &program.map(str::as_bytes)).short();
         let (allowed, timing) = choose(setup, is_exact, key, time);
@@ -155,6 +179,23 @@ mod tests {
             assert_eq!(chosen, expected, "{setup:?}, exact: {is_exact}");
         }
         assert_eq!(choose(KernelSetup::default(), false, 7, || None), none);
+    }
+
+    #[test]
+    fn a_build_names_what_it_lacks_for_this_processor() {
+        let set = |name, built, there| native::Instructions { name, built, there };
+        let ours = "mesh-node's kernels";
+        assert!(
+            missing(
+                true,
+                &[set("AVX2", true, true), set("AVX-512", false, false)]
+            )
+            .is_empty()
+        );
+        assert_eq!(missing(true, &[set("AVX-512", false, true)]), ["AVX-512"]);
+        assert_eq!(missing(true, &[set("AVX2", false, true)]), [ours, "AVX2"]);
+        assert_eq!(missing(false, &[]), [ours]);
+        assert!(!missing_optimisations().contains(&ours));
     }
 
     /// The choice holds for the whole process, so this test starts one of its own.

@@ -59,6 +59,7 @@ use self::llama::Weights;
 use self::model::Model;
 use self::partner::{Helpers, ThroughParent};
 use heartbeat::Heartbeat;
+pub use kernels::missing_optimisations;
 use messages::List;
 use messages::limits::MEDIA_BYTES_MAX;
 use messages::ports::engine::Command;

@@ -54,6 +54,22 @@ fn of_engine(found: &Confinement) -> Finding {
     }
 }
 
+/// Whether this build runs at full speed here.
+#[cfg(feature = "llama")]
+pub(super) fn build(missing: &[&str]) -> Finding {
+    if missing.is_empty() {
+        return ok("build", "includes mesh-node's kernels");
+    }
+    warning(
+        "build",
+        format!(
+            "slower than it could be on this processor: it lacks {}",
+            missing.join(", ")
+        ),
+        "Build mesh-node on this computer with a current C++ compiler, or install a package.",
+    )
+}
+
 /// A GPU that is not used, and a model to begin with.
 pub(super) fn model(home: &Path) -> Vec<Finding> {
     let client = planning_client(home)

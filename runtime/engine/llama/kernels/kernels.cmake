@@ -1,9 +1,8 @@
-# Compiles runtime/engine/llama/kernels into every processor variant of ggml, without changing
-# llama.cpp's files. seam.cpp there describes the two calls that are redirected.
+# Compiles the kernels into every processor variant of ggml, without changing llama.cpp's files.
+# seam.cpp describes the two calls that are redirected.
 function(mesh_add_kernels)
-  set(ggml "${PROJECT_SOURCE_DIR}/ggml/src")
-  get_filename_component(kernels
-    "${CMAKE_CURRENT_FUNCTION_LIST_DIR}/../../runtime/engine/llama/kernels" ABSOLUTE)
+  set(ggml "${ggml_SOURCE_DIR}/src")
+  set(kernels "${CMAKE_CURRENT_FUNCTION_LIST_DIR}")
 
   # The kernels depend on how these files call accelerators, define the two operations, and lay out
   # weights and caches.
@@ -17,14 +16,18 @@ function(mesh_add_kernels)
     file(SHA256 "${ggml}/${name}" digest)
     if(NOT digest STREQUAL expected)
       message(FATAL_ERROR "ggml's ${name} has changed. Read what has changed, put ${digest} into "
-                          "tools/llama/kernels.cmake, and run `make kernels`.")
+                          "${CMAKE_CURRENT_FUNCTION_LIST_FILE}, and run `make kernels`.")
     endif()
   endwhile()
 
   set_property(SOURCE "${ggml}/ggml-cpu/ggml-cpu.c" DIRECTORY "${ggml}" APPEND
     PROPERTY COMPILE_DEFINITIONS
     ggml_cpu_extra_work_size=mesh_work_size ggml_cpu_extra_compute_forward=mesh_compute_forward)
-  target_sources(ggml-base PRIVATE "${kernels}/choice.cpp")
+  if(BUILD_SHARED_LIBS)
+    target_sources(ggml-base PRIVATE "${kernels}/choice.cpp")
+  else()
+    target_sources(ggml-cpu PRIVATE "${kernels}/choice.cpp")
+  endif()
   get_property(variants DIRECTORY "${ggml}" PROPERTY BUILDSYSTEM_TARGETS)
   list(FILTER variants INCLUDE REGEX "^ggml-cpu")
   list(FILTER variants EXCLUDE REGEX "-feats$")
@@ -36,5 +39,5 @@ function(mesh_add_kernels)
   set(MESH_KERNELS ON CACHE INTERNAL "")
 endfunction()
 
-# The targets exist only at the end of llama.cpp's own file.
+# The targets exist only at the end of the including project.
 cmake_language(DEFER CALL mesh_add_kernels)
