@@ -1,10 +1,11 @@
 //! What the name of a grant says: whose ticket it is, and what its holder is to the network.
 //!
 //! Released nodes verify grants and know no other fields, so all of it is in the signed name: the
-//! person, then U+001F, a letter, and for a successor its [`Origin`] in base32.
+//! person, then U+001F, a letter, and for a successor its [`Origin`] in base32. A replacement
+//! goes on with U+001F and its [`Predecessor`].
 
 use crate::limits::NAME_BYTES_MAX;
-use crate::{Credential, Grant, Label, Name, TicketKey, base32};
+use crate::{Credential, Digest, Grant, Label, Name, NodeId, TicketKey, base32};
 use serde::{Deserialize, Serialize};
 
 const SEPARATOR: char = '\u{1f}';
@@ -62,7 +63,37 @@ impl Origin {
     }
 }
 
+/// The membership that a replacement ticket continues: a digest of the computer and its old ticket.
+/// So the removed computer, which had the same ticket, cannot pass for the one that stayed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor(Digest);
+
+impl Predecessor {
+    /// This computer's membership by this ticket.
+    #[must_use]
+    pub fn new(node: NodeId, ticket: TicketKey) -> Self {
+        Self(Digest::of(
+            "mesh-node predecessor v1",
+            &[&node.0, &ticket.0],
+        ))
+    }
+
+    /// The name of the replacement's grant. Its mark is `Invited` or `Plain`.
+    #[must_use]
+    pub fn name(self, person: &Name, is_invited: bool) -> Label<NAME_BYTES_MAX> {
+        let (person, digest) = (plain_name(person), base32::encode(&self.0.0));
+        let mark = if is_invited { "i" } else { "" };
+        Label::truncated(&format!("{person}{SEPARATOR}{mark}{SEPARATOR}{digest}"))
+    }
+}
+
 impl Mark {
+    /// Whether the ticket stems from `invite`, which gives more rights than `ticket new`.
+    #[must_use]
+    pub const fn is_invited(self) -> bool {
+        matches!(self, Self::Invited | Self::Successor(_))
+    }
+
     /// The name of a grant with this mark.
     #[must_use]
     pub fn name(self, person: &str) -> Label<NAME_BYTES_MAX> {
@@ -88,7 +119,7 @@ impl Mark {
             let (guest, host) = (TicketKey(*guest), host.try_into().ok()?);
             Some(Self::Successor(Origin { guest, host }))
         };
-        match name.split_once(SEPARATOR).map(|(_, mark)| mark) {
+        match name.split(SEPARATOR).nth(1) {
             None => Self::Plain,
             Some("i") => Self::Invited,
             Some("c") => Self::CoOwner,
@@ -118,6 +149,13 @@ impl Grant {
     #[must_use]
     pub fn mark(&self) -> Mark {
         Mark::of(&self.name)
+    }
+
+    /// The membership that its ticket replaces, as its issuer says.
+    #[must_use]
+    pub fn predecessor(&self) -> Option<Predecessor> {
+        let bytes = base32::decode(self.name.split(SEPARATOR).nth(2)?)?;
+        Some(Predecessor(Digest(bytes.try_into().ok()?)))
     }
 }
 

@@ -83,7 +83,7 @@ pub use ids::{
     DeviceId, IdError, JobId, LinkId, ModelId, NetworkId, NodeId, NostrKey, QueryId, RequestId,
     StreamId, TicketKey, Token,
 };
-pub use invitation::{Basis, Mark, Origin, Rank, plain_name};
+pub use invitation::{Basis, Mark, Origin, Predecessor, Rank, plain_name};
 pub use job::{
     Attachment, ChatMessage, Compute, Controls, Counted, DailyLimit, Dry, EndReason, Form, Infill,
     Job, JobLevel, Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal, Role,

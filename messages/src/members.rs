@@ -1,7 +1,7 @@
 //! The members of a network as users know them: by name.
 
 use crate::limits::{NAMED_MAX, RELAYS_MAX};
-use crate::{Basis, List, Name, NetworkId, NodeId, Rank, Relay, TicketKey, Wall};
+use crate::{Basis, List, Name, NetworkId, NodeId, Predecessor, Rank, Relay, TicketKey, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +20,10 @@ pub struct MembersFact {
     /// control socket.
     #[serde(skip)]
     pub departed: Vec<NodeId>,
-    /// When each connected member's ticket was issued. It does not cross the control socket.
+    /// When each connected member's ticket was issued, and what it replaces. It does not cross the
+    /// control socket.
     #[serde(skip)]
-    pub issued: Vec<(NodeId, Wall)>,
+    pub issued: Vec<(NodeId, Wall, Option<Predecessor>)>,
     /// When each revoked ticket was revoked. It does not cross the control socket.
     #[serde(skip)]
     pub revoked: Vec<(TicketKey, Wall)>,

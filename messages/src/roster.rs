@@ -263,6 +263,8 @@ pub enum Offer {
     Controller,
     /// An owner, once it has the network's key.
     CoOwner,
+    /// What this member is now, and no more. The ticket names the one that it replaces.
+    Replacement(NodeId),
 }
 
 /// A setting that concerns all members.

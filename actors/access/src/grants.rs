@@ -1,15 +1,20 @@
 //! Ends a grant with the membership that it was given to.
 //!
-//! A renewal and a new invitation both replace a revoked ticket. A renewal is issued just before
-//! the revocation, and a new invitation after it. Both times are signed, so a computer that was off
-//! can tell the two apart.
+//! A computer can return from a revocation with a renewal, which keeps its grants, or with a new
+//! invitation, which does not. A renewal names its predecessor in its signed name, so a computer
+//! that was off can tell the two apart.
+//!
+//! A community's tickets and successors are shared by several computers, and so cannot name one.
+//! They count as renewals if they were issued just before the revocation.
 
 use messages::access::{Binding, Grants, Membership};
-use messages::{Basis, MemberFact, MembersFact, Micros, NetworkId, NodeId, TicketKey, Wall};
+use messages::{
+    Basis, MemberFact, MembersFact, Micros, NetworkId, NodeId, Predecessor, TicketKey, Wall,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The longest time from a renewal to the revocation. An older ticket is another invitation.
+/// The longest time from such a shared renewal to the revocation.
 const RENEWAL: Micros = Micros::from_secs(60);
 /// The most memberships of one grant. A member that may invite can give itself any number.
 const MEMBERSHIPS_MAX: usize = 256;
@@ -18,13 +23,15 @@ const MEMBERSHIPS_MAX: usize = 256;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
     members: Vec<MemberFact>,
-    issued: Vec<(NodeId, Wall)>,
+    issued: Vec<(NodeId, Wall, Option<Predecessor>)>,
+    is_community: bool,
     revoked: Vec<(TicketKey, Wall)>,
 }
 
-impl From<MembersFact> for Report {
-    fn from(fact: MembersFact) -> Self {
+impl Report {
+    pub(crate) fn new(fact: MembersFact, is_community: bool) -> Self {
         Self {
+            is_community,
             members: fact.members.into_vec(),
             issued: fact.issued,
             revoked: fact.revoked,
@@ -96,12 +103,14 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
         if ends.is_empty() {
             // Another ticket proves to be a renewal only when the old one is revoked.
             is_kept = earlier().any(|(.., basis)| *basis == member.basis);
-        } else if let Some(&(_, issued)) = fact.issued.iter().find(|(of, _)| *of == node) {
+        } else if let Some(&(_, issued, named)) = fact.issued.iter().find(|(of, ..)| *of == node) {
             let may_be_renewal = ends
                 .iter()
                 .all(|&(person, end)| *person == member.person && issued <= end);
-            let is_related = ends.iter().all(|(_, end)| end.since(issued) <= RENEWAL);
-            is_kept = may_be_renewal && is_related;
+            let is_shared = fact.is_community || member.basis.origin.is_some();
+            let is_recent = ends.iter().all(|(_, end)| end.since(issued) <= RENEWAL);
+            is_kept = is_shared && may_be_renewal && is_recent
+                || earlier().any(|it| replaces(member, named, it));
             is_unproven |= may_be_renewal;
             held.retain(|(of, ..)| of != network);
         }
@@ -124,6 +133,21 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
     }
 }
 
+/// Whether a member's ticket names this membership as its predecessor. That counts only from an
+/// issuer who could end the membership: an owner, or the controller who invited the member.
+fn replaces(
+    member: &MemberFact,
+    named: Option<Predecessor>,
+    (_, person, old): &Membership,
+) -> bool {
+    let new = member.basis;
+    let may_replace = new.own == new.by_owner || new.by_owner.is_some_and(|it| old.depends_on(it));
+    let is_named = old
+        .own
+        .is_some_and(|it| named == Some(Predecessor::new(member.node, it)));
+    is_named && may_replace && *person == member.person
+}
+
 /// When a membership was revoked, if it was.
 fn end_of(basis: &Basis, fact: &Report) -> Option<Wall> {
     let ends = fact.revoked.iter().filter(|(it, _)| basis.depends_on(*it));
@@ -138,6 +162,7 @@ mod tests {
     const NODE: NodeId = NodeId([1; 32]);
 
     /// A ticket's number is the second in which it was issued. Ticket 1 may be revoked at 100.
+    /// Tickets 3 and 99 name it as their predecessor.
     fn reports(person: &str, ticket: u8, is_revoked: bool) -> Reports {
         let at = |secs: u8| Wall(u64::from(secs) * 1_000_000);
         let member = MemberFact {
@@ -147,24 +172,33 @@ mod tests {
             rank: Rank::Member,
             basis: Basis {
                 own: Some(TicketKey([ticket; 32])),
-                ..Basis::default()
+                by_owner: Some(TicketKey([ticket; 32])),
+                origin: None,
             },
             expires: None,
             is_here: true,
         };
         let fact = MembersFact {
             members: List::truncated([member]),
-            issued: vec![(NODE, at(ticket))],
+            issued: vec![(
+                NODE,
+                at(ticket),
+                [3, 99]
+                    .contains(&ticket)
+                    .then(|| Predecessor::new(NODE, TicketKey([1; 32]))),
+            )],
             revoked: Vec::from_iter(is_revoked.then(|| (TicketKey([1; 32]), at(100)))),
             ..MembersFact::default()
         };
-        [(NetworkId([2; 32]), fact.into())].into()
+        [(NetworkId([2; 32]), Report::new(fact, false))].into()
     }
 
     #[test]
     fn only_a_renewal_keeps_a_grant_after_a_revocation() {
         for (person, ticket, expected) in [
             ("ben", 99, State::Valid),
+            ("ben", 3, State::Valid),
+            ("ben", 98, State::Unproven),
             ("ben", 101, State::Ended),
             ("ben", 2, State::Unproven),
             ("dora", 99, State::Ended),
@@ -175,6 +209,25 @@ mod tests {
             let state = review(NODE, &mut held, &reports(person, ticket, true));
             assert_eq!(state, expected, "{person} {ticket}");
         }
+    }
+
+    #[test]
+    fn a_predecessor_counts_only_for_its_computer_and_from_its_issuer() {
+        let after = |ticket, change: fn(&mut Report)| {
+            let (mut held, mut now) = (Vec::new(), reports("ben", ticket, true));
+            review(NODE, &mut held, &reports("ben", 1, false));
+            now.values_mut().for_each(change);
+            review(NODE, &mut held, &now)
+        };
+        let of_sibling = after(99, |it| {
+            it.issued[0].2 = Some(Predecessor::new(NodeId([9; 32]), TicketKey([1; 32])))
+        });
+        let by_stranger = after(99, |it| {
+            it.members[0].basis.by_owner = Some(TicketKey([7; 32]))
+        });
+        assert_eq!([of_sibling, by_stranger], [State::Unproven; 2]);
+        let in_community = [98, 2].map(|ticket| after(ticket, |it| it.is_community = true));
+        assert_eq!(in_community, [State::Valid, State::Unproven]);
     }
 
     #[test]

@@ -34,7 +34,7 @@ mod grants;
 #[cfg(test)]
 mod tests;
 
-use grants::Reports;
+use grants::{Report, Reports};
 use kernel::{Deadline, Failure, Machine, Outbox, Signal, View, Watched};
 use messages::access::{Answer, Grants, Input, Request, Table, Visitors};
 use messages::ports::access_store::Command;
@@ -196,7 +196,10 @@ impl Machine for Access {
             Input::Saved(..) => {}
             Input::Keys(keys) => self.table.keys = Some(keys),
             Input::Network(view) => {
-                self.reports.insert(view.id, view.members.into());
+                self.reports.insert(
+                    view.id,
+                    Report::new(view.members, view.standing.is_labelled),
+                );
                 if !self.is_settled && view.all.iter().all(|it| self.reports.contains_key(it)) {
                     self.settles_at.get_or_insert(now.mono + SETTLE);
                 }

@@ -5,7 +5,7 @@ use crate::identity::Identity;
 use crate::relays::RelayList;
 use crate::tickets::Refusal;
 use messages::roster::Choice;
-use messages::{Credential, Mark, Relay, Serves, Stamp, TicketKey, Title, Wall};
+use messages::{Credential, Relay, Serves, Stamp, TicketKey, Title, Wall};
 use serde::{Deserialize, Serialize};
 
 /// The order of the fields is part of the stored format.
@@ -87,7 +87,7 @@ impl Choices {
 
 /// Whether a member may add these relays: an owner any, an invited controller public ones.
 pub(crate) fn may_name(member: &Credential, relays: &[Relay]) -> bool {
-    let is_invited = matches!(member.mark(), Mark::Invited | Mark::Successor(_));
+    let is_invited = member.mark().is_invited();
     let is_public = |relay: &Relay| relay.serves == Serves::Anybody && relay.is_carrier();
     member.rank().is_owner()
         || is_invited && matches!(member, Credential::Controller(_)) && relays.iter().all(is_public)

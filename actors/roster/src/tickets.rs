@@ -32,6 +32,17 @@ pub(crate) struct NewTicket {
     pub(crate) relays: RelayList,
 }
 
+impl NewTicket {
+    pub(crate) fn new(name: Label<NAME_BYTES_MAX>, expires: Option<Wall>, controls: bool) -> Self {
+        Self {
+            name,
+            expires,
+            controls,
+            ..Self::default()
+        }
+    }
+}
+
 /// Why a user's request is refused. A node id is that of the network's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
@@ -132,7 +143,10 @@ impl Tickets {
             return Err(Refusal::TooMany);
         }
         // A ticket is later than those of the same name before it, even if the clock was set back.
-        let same = self.0.values().filter(|issued| issued.name == new.name);
+        let same = self
+            .0
+            .values()
+            .filter(|it| plain_name(&it.name) == plain_name(&new.name));
         let secret = entropy.bytes();
         let grant = Grant {
             owner: node.seed.owner,

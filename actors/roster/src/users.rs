@@ -20,7 +20,7 @@ use messages::roster::{AdminRequest, Offer};
 use messages::wire::latest::Deny;
 use messages::{
     Capabilities, Credential, List, Mark, MembersFact, Message, Micros, Mono, Name, NodeId,
-    QueryId, Rank, Stamp, Ticket, TicketKey, Title, Wall, catalog_publisher,
+    Predecessor, QueryId, Rank, Stamp, Ticket, TicketKey, Title, Wall, catalog_publisher,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -67,14 +67,17 @@ impl Roster {
                 name,
                 expires,
                 controls,
-            } => self.issue(query, (Mark::Plain, &name), (expires, controls), step)?,
+            } => self.issue(
+                query,
+                NewTicket::new(Mark::Plain.name(&name), expires, controls),
+                step,
+            )?,
             AdminRequest::Invite {
                 person,
                 expires,
                 offer,
             } => {
-                let (mark, controls) = self.terms(offer)?;
-                self.issue(query, (mark, &person), (expires, controls), step)?;
+                self.issue(query, self.terms(&person, expires, offer)?, step)?;
             }
             AdminRequest::TicketList => {
                 let rows = self.gate.tickets().list(&self.node, self.gate.revoked());
@@ -117,31 +120,47 @@ impl Roster {
         !self.choices.latest(self.naming.title()).owners_invite_alone
     }
 
-    /// The mark of an invitation, and whether it makes a controller.
-    fn terms(&self, offer: Offer) -> Result<(Mark, bool), Refusal> {
-        let lets_invite = self.node.is_owner() && self.members_invite();
-        match offer {
-            Offer::Usual => Ok((Mark::Invited, lets_invite)),
-            Offer::Controller => Ok((Mark::Invited, true)),
-            Offer::CoOwner if self.node.seed.me == self.node.seed.owner => Err(Refusal::NoCoOwners),
-            Offer::CoOwner => Ok((Mark::CoOwner, true)),
-        }
+    /// The ticket that an offer stands for.
+    fn terms(
+        &self,
+        person: &Name,
+        expires: Option<Wall>,
+        offer: Offer,
+    ) -> Result<NewTicket, Refusal> {
+        let (mark, controls) = match offer {
+            Offer::Usual => (Mark::Invited, self.node.is_owner() && self.members_invite()),
+            Offer::Controller => (Mark::Invited, true),
+            Offer::CoOwner if self.node.seed.me == self.node.seed.owner => {
+                return Err(Refusal::NoCoOwners);
+            }
+            Offer::CoOwner => (Mark::CoOwner, true),
+            Offer::Replacement(peer) => match self.replacement(peer, person, expires) {
+                Some(new) => return Ok(new),
+                // A member whose credential is unknown gets the fewest rights.
+                None => (Mark::Plain, false),
+            },
+        };
+        Ok(NewTicket::new(mark.name(person), expires, controls))
+    }
+
+    /// A ticket with no more rights, and no later expiry, than the member's present one.
+    fn replacement(&self, peer: NodeId, person: &Name, expires: Option<Wall>) -> Option<NewTicket> {
+        let held = self.members.credential(peer)?;
+        Some(NewTicket::new(
+            Predecessor::new(peer, held.own_ticket()?).name(person, held.mark().is_invited()),
+            expires.into_iter().chain(held.expires()).min(),
+            self.node.is_owner() && held.rank() >= Rank::Controller,
+        ))
     }
 
     fn issue(
         &mut self,
         query: QueryId,
-        (mark, name): (Mark, &str),
-        (expires, controls): (Option<Wall>, bool),
+        mut new: NewTicket,
         step: &mut Step<'_>,
     ) -> Result<(), Refusal> {
-        let new = NewTicket {
-            name: mark.name(name),
-            expires,
-            controls,
-            addrs: self.advert.addrs().unwrap_or_default(),
-            relays: self.relays.for_tickets(),
-        };
+        new.addrs = self.advert.addrs().unwrap_or_default();
+        new.relays = self.relays.for_tickets();
         let (tickets, revoked) = (self.gate.tickets(), self.gate.revoked());
         let made = tickets.issue(&self.node, revoked, new, step.wall, &mut self.entropy);
         let (ticket, issued) = made?;
@@ -363,7 +382,11 @@ impl Roster {
         });
         let issued = members.iter().filter(|it| it.is_here).filter_map(|it| {
             let joined = self.members.credential(it.node)?.joined()?;
-            Some((it.node, joined.grant.grant.issued))
+            Some((
+                it.node,
+                joined.grant.grant.issued,
+                joined.grant.grant.predecessor(),
+            ))
         });
         let issued = issued.collect();
         let revoked = self.gate.revoked().after(None);

@@ -25,7 +25,8 @@
 //!
 //! # Invariants
 //! Nothing is revoked before each member who stays was offered its ticket. A row is deleted only
-//! when its revocations are durable or refused. A full disk delays no revocation.
+//! when its revocations are durable or refused. A full disk delays no revocation. A replacement
+//! ticket has no more rights, and no later expiry, than the one that it replaces.
 //!
 //! # Failure
 //! None of its own. A query or a write without an answer is repeated. If the roster refuses a new

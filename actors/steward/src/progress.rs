@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kernel::{Outbox, sometimes};
 use messages::ports::control;
 use messages::ports::store::{self, Asker, Key, Table};
-use messages::roster::{self, AdminRequest};
+use messages::roster::{self, AdminRequest, Offer};
 use messages::steward::{self, Change, Error, Renewal, Renewed, Report, RosterAnswer};
 use messages::wire::files::encode;
 use messages::{
@@ -344,7 +344,11 @@ impl Progress {
             (Phase::Inviting, Some(renewal), _) => AdminRequest::Invite {
                 person: renewal.person.clone(),
                 expires: renewal.expires,
-                offer: renewal.offer,
+                offer: match renewal.offer {
+                    // Earlier releases ask for this in a removal, also in rows that they left.
+                    Offer::Usual => Offer::Replacement(renewal.node),
+                    Offer::Controller | Offer::CoOwner | Offer::Replacement(_) => renewal.offer,
+                },
             },
             (Phase::Offering(ticket), Some(renewal), _) => AdminRequest::Renew {
                 peer: renewal.node,

@@ -94,7 +94,13 @@ impl Rig {
             } else if matches!(request, AdminRequest::Renew { peer: DORA, .. }) {
                 Seen::Renew
             } else {
-                assert!(matches!(request, AdminRequest::Invite { .. }));
+                assert!(matches!(
+                    request,
+                    AdminRequest::Invite {
+                        offer: Offer::Replacement(DORA),
+                        ..
+                    }
+                ));
                 Seen::Invite
             };
         }

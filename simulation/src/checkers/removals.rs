@@ -1,5 +1,6 @@
 //! A removal is complete or goes on: the steward revokes only what its row names, only after the
-//! new tickets, and deletes the row only when the revocations are on the disk.
+//! new tickets, and deletes the row only when the revocations are on the disk. No replacement
+//! ticket has more rights, or a later expiry, than the one that it replaces.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -9,7 +10,7 @@ use kernel::TraceEvent;
 use messages::ports::store::{Asker, Command, Key, Table};
 use messages::roster::{AdminRequest, Input as Roster};
 use messages::steward::{Change, Input, RosterAnswer};
-use messages::{Address, Message, QueryId, TicketKey};
+use messages::{Address, MemberFact, Message, NetworkId, NodeId, QueryId, Rank, Ticket, TicketKey};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
@@ -25,6 +26,8 @@ struct Steward {
     excused: BTreeSet<TicketKey>,
     /// The changes whose rows were deleted in this event.
     deleted: Vec<Change>,
+    /// Each member, as it was last reported.
+    members: BTreeMap<(NetworkId, NodeId), MemberFact>,
 }
 
 impl Steward {
@@ -42,6 +45,10 @@ impl Steward {
                     self.on_row(key, Some(value));
                 }
             }
+        } else if let Input::Network(view) = input {
+            let members = view.others().iter();
+            self.members
+                .extend(members.map(|it| ((view.id, it.node), it.clone())));
         } else if let Input::Roster(query, answer) = input {
             match (self.revocations.get(query), answer) {
                 (Some(ticket), RosterAnswer::Failed(_)) => drop(self.excused.insert(*ticket)),
@@ -53,6 +60,24 @@ impl Steward {
                 _ => {}
             }
         }
+    }
+
+    /// Why a member who stays must not get this ticket.
+    fn fault_of_replacement(&self, peer: NodeId, ticket: &str) -> Option<&'static str> {
+        // A change that revokes nothing is a promotion that an owner has asked for.
+        let removals = self.rows.values().filter(|it| !it.revocations.is_empty());
+        removals
+            .flat_map(|it| it.renewals.iter())
+            .find(|it| it.node == peer)?;
+        let ticket = Ticket::parse(ticket).ok()?;
+        let old = self.members.get(&(ticket.grant.grant.network(), peer))?;
+        let new = membership::join(&ticket, peer);
+        // Guests and members have the same rights.
+        if new.rank() > old.rank.max(Rank::Member) {
+            return Some("a replacement ticket has more rights than the old one");
+        }
+        let outlasts = old.expires.is_some_and(|end| !new.is_over(end));
+        outlasts.then_some("a replacement ticket expires later than the old one")
     }
 
     /// Why it must not revoke this ticket now.
@@ -92,6 +117,11 @@ impl Checker for Removals {
                 if let Some(fault) = steward.fault_of(*ticket) {
                     found.report(at.node, fault);
                 }
+            } else if let Message::Roster(_, Roster::Admin { request, .. }) = message
+                && let AdminRequest::Renew { peer, ticket } = request
+                && let Some(fault) = steward.fault_of_replacement(*peer, ticket)
+            {
+                found.report(at.node, fault);
             }
         }
     }

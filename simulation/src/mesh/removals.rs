@@ -16,7 +16,7 @@ impl Mesh {
             held: self.credential(self.id(*kept)).own_ticket(),
             person: Name::new("kept"),
             expires: None,
-            offer: Offer::Usual,
+            offer: Offer::Replacement(self.id(*kept)),
         };
         let change = Change {
             network: self.network,

@@ -184,6 +184,37 @@ fn a_removal_names_the_guests_and_keeps_those_who_stay_also_if_they_are_away() {
 }
 
 #[test]
+fn a_removal_promotes_nobody_and_the_list_of_tickets_names_earlier_promotions() {
+    let anna = anna();
+    let lab = out(
+        &anna,
+        &["ticket", "new", "--name", "lab", "--expires-in", "1d"],
+    );
+    let [one, two] = ["one", "two"].map(|name| {
+        let node = Node::serve(&home(None, name), &["--join", lab.trim()]);
+        wait_for_role(&anna, &format!("lab/{name}"), "member");
+        node
+    });
+    let said = crate::run(&anna, &["remove", "lab/one"]).stderr;
+    assert!(String::from_utf8_lossy(&said).contains("no longer works"));
+    wait_for_refusal(&one);
+    until("the other one stays", || ask(&two).status == 200);
+    wait_for_role(&two, "lab/two", "member");
+    refused_with(&two, &["invite", "eve", "--network", "Home"], "invite");
+    let list = json_of(&anna, &["ticket", "list"]);
+    assert_eq!(list["tickets"][0]["expires"], list["tickets"][1]["expires"]);
+    assert!(list["warning"].is_null(), "{list}");
+
+    // This is the ticket that version 0.5 made in that removal.
+    link(&anna, "lab");
+    let list = json_of(&anna, &["ticket", "list"]);
+    assert!(
+        list["warning"].to_string().contains("ticket revoke"),
+        "{list}"
+    );
+}
+
+#[test]
 fn a_name_that_a_member_takes_gets_it_neither_trust_nor_a_guests_place() {
     let anna = anna();
     let ben = joined("desk", &link(&anna, "ben"));

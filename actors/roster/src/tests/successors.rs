@@ -185,3 +185,48 @@ fn a_guests_roster_that_has_not_read_its_rows_tells_the_steward_to_ask_later() {
     let answer = messages::Message::Steward(steward::Input::Roster(query, later));
     assert!(told.contains(&kernel::Effect::Tell(answer)), "{told:?}");
 }
+
+#[test]
+fn a_replacement_keeps_rank_mark_and_expiry_and_names_its_predecessor() {
+    let (person, expires) = (
+        messages::Name::new(&"x".repeat(99)),
+        Some(messages::Wall(u64::MAX / 2)),
+    );
+    let invitation = |expires, offer| AdminRequest::Invite {
+        person: person.clone(),
+        expires,
+        offer,
+    };
+    let plain = |controls| AdminRequest::TicketNew {
+        name: messages::Label::truncated(&person),
+        expires,
+        controls,
+    };
+    let controller = || member(&invite(&mut owner(), "ben"));
+    for (mut issuer, request) in [
+        (owner(), plain(false)),
+        (owner(), plain(true)),
+        (owner(), invitation(expires, Offer::Usual)),
+        (controller(), plain(false)),
+        (controller(), invitation(expires, Offer::Usual)),
+    ] {
+        let old = issue_by(&mut issuer, admin(request));
+        issuer.admit(GUEST, join(&old, node(GUEST)));
+        let new = issue_by(
+            &mut issuer,
+            admin(invitation(None, Offer::Replacement(node(GUEST)))),
+        );
+        let terms = |ticket| {
+            let held = join(ticket, node(GUEST));
+            (held.rank(), held.mark(), held.expires(), held.person())
+        };
+        assert_eq!(terms(&new), terms(&old));
+        let predecessor = messages::Predecessor::new(node(GUEST), old.key());
+        assert_eq!(new.grant.grant.predecessor(), Some(predecessor));
+    }
+    let unknown = issue_by(
+        &mut owner(),
+        admin(invitation(None, Offer::Replacement(node(GUEST)))),
+    );
+    assert_eq!(join(&unknown, node(GUEST)).rank(), Rank::Member);
+}

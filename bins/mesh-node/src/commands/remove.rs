@@ -8,6 +8,9 @@ use node::commands::{Error, Guest, Remove};
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
+const REVOKED: &str = "The ticket or link that they joined with no longer works, even for other \
+                       computers that share it. Create a new one to add a computer.";
+
 pub(super) fn run(home: &Path, arguments: &Arguments) -> Result<Output> {
     let is_said = arguments.keep_guests || arguments.with_guests;
     let mut asked = Remove {
@@ -40,10 +43,11 @@ pub(super) fn run(home: &Path, arguments: &Arguments) -> Result<Output> {
             removal.removed.join(", ")
         )
     };
-    Ok(Output::of(
-        &outcome,
-        removal.stayed.iter().map(stays).chain([last]),
-    ))
+    let mut output = Output::of(&outcome, removal.stayed.iter().map(stays).chain([last]));
+    output
+        .notes
+        .extend((!removal.removed.is_empty()).then(|| REVOKED.to_owned()));
+    Ok(output)
 }
 
 /// Asks about each guest, and returns the ids of those who stay.

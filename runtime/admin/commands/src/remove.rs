@@ -103,7 +103,8 @@ impl Client {
         };
         let (staying, going): (Vec<_>, Vec<_>) = plan.guests.iter().copied().partition(stays);
         let staying = [plan.siblings, staying].concat();
-        let renewals = Vec::from_iter(staying.iter().map(|it| renewal(&network, it)));
+        let renewal = |it: &&MemberFact| Renewal::of(it, Offer::Replacement(it.node));
+        let renewals = Vec::from_iter(staying.iter().map(renewal));
         let report = self.change_members(network.id, &renewals, &Vec::from_iter(plan.tickets))?;
         let name = |member: &&MemberFact| network.names.node(member.node);
         let mut removal = Removal {
@@ -129,18 +130,6 @@ impl Client {
             .unsaved(report.is_unsaved)
             .warn(warnings))
     }
-}
-
-fn renewal(network: &Network, member: &MemberFact) -> Renewal {
-    let keeps_right = member.rank == Rank::Controller && network.me.rank.is_owner();
-    Renewal::of(
-        member,
-        if keeps_right {
-            Offer::Controller
-        } else {
-            Offer::Usual
-        },
-    )
 }
 
 /// A whole name of a person means all of that person's computers. Anything else means one computer,

@@ -3,9 +3,9 @@
 use crate::client::Client;
 use crate::error::Error;
 use driver_control::{Request, Response};
-use messages::roster::AdminRequest;
+use messages::roster::{AdminRequest, Offer};
 use messages::steward::{Change, RENEWALS_MAX, REVOCATIONS_MAX, Renewal, Renewed, Report};
-use messages::{List, MemberFact, NetworkId, TicketKey};
+use messages::{List, MemberFact, NetworkId, Rank, Ticket, TicketKey};
 use std::time::Duration;
 
 /// Three round trips over a relay, and a report of a large network.
@@ -56,11 +56,30 @@ impl Client {
         Ok(whole)
     }
 
+    /// An earlier release makes no replacements, and its usual invitation may promote a member.
+    fn ticket_without_steward(&self, network: NetworkId, it: &Renewal) -> Result<Ticket, Error> {
+        if !matches!(it.offer, Offer::Replacement(_)) {
+            return self.new_ticket(network, it.person.clone(), it.expires, it.offer);
+        }
+        let known = self.network(network)?;
+        let is_controller = |of: &MemberFact| of.node == it.node && of.rank == Rank::Controller;
+        let request = Request::TicketNew {
+            network: Some(network),
+            name: it.person.to_string(),
+            expires: it.expires,
+            controls: known.me.rank.is_owner() && known.others().iter().any(is_controller),
+        };
+        let Response::Ticket(text) = self.ask(&request)? else {
+            return Err(Error::OtherAnswer);
+        };
+        Ok(Ticket::parse(&text)?)
+    }
+
     /// The steward's steps, for a node that has not been restarted since an update.
     fn change_without_steward(&self, change: &Change) -> Result<Report, Error> {
         let (network, mut report) = (change.network, Report::default());
         for it in change.renewals.iter() {
-            let made = self.new_ticket(network, it.person.clone(), it.expires, it.offer)?;
+            let made = self.ticket_without_steward(network, it)?;
             let (peer, ticket) = (it.node, made.to_string());
             let request = AdminRequest::Renew { peer, ticket };
             let has_it = |it: &MemberFact| it.node == peer && it.basis.depends_on(made.key());
@@ -88,7 +107,6 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use messages::roster::Offer;
     use messages::{Name, NodeId};
 
     #[test]
@@ -98,7 +116,7 @@ mod tests {
             held: Some(TicketKey([3; 32])),
             person: Name::new(&"x".repeat(Name::BYTES_MAX)),
             expires: Some(messages::Wall(u64::MAX)),
-            offer: Offer::Usual,
+            offer: Offer::Replacement(NodeId([1; 32])),
         };
         let sizes = |renewals, revocations| {
             let renewals = vec![renewal.clone(); renewals];

@@ -5,8 +5,9 @@ use crate::error::Error;
 use crate::outcome::{Done, Outcome, as_text};
 use driver_control::{Request, Response};
 use messages::ports::control::TicketRow;
-use messages::{NetworkId, Ticket, TicketKey, Wall};
+use messages::{Name, NetworkId, Ticket, TicketKey, Wall};
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// The tickets of one network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -36,6 +37,28 @@ pub struct TicketInfo {
     pub computers: Vec<String>,
 }
 
+/// Warns of each valid ticket for controllers that followed a revoked one for members of the same
+/// name. A removal by version 0.5 or earlier left such pairs.
+fn promotions(rows: &[TicketRow]) -> Vec<String> {
+    let mut first = BTreeMap::new();
+    for row in rows.iter().filter(|it| it.revoked && !it.controls) {
+        let issued = first.entry(Name::new(&row.name)).or_insert(row.issued);
+        *issued = row.issued.min(*issued);
+    }
+    let is_promoted = |it: &&TicketRow| {
+        let before = first.get(&Name::new(&it.name));
+        it.controls && !it.revoked && before.is_some_and(|at| *at < it.issued)
+    };
+    let warning = |it: &TicketRow| {
+        format!(
+            "The ticket \"{}\" can invite, but an earlier one of that name could not. If you did \
+             not intend that, run `mesh-node ticket revoke {}` and create a new one.",
+            &*it.name, it.ticket
+        )
+    };
+    rows.iter().filter(is_promoted).map(warning).collect()
+}
+
 impl Client {
     /// Lists the tickets of a network; without a name, those of the node's own.
     pub fn tickets(&self, network: Option<&str>) -> Result<Outcome<Tickets>, Error> {
@@ -56,8 +79,10 @@ impl Client {
             revoked: row.revoked,
             computers: computers(row.ticket),
         };
-        let tickets = self.ticket_rows(network)?.into_iter().map(info).collect();
-        Ok(Outcome::new(Tickets { tickets }))
+        let rows = self.ticket_rows(network)?;
+        let warnings = promotions(&rows);
+        let tickets = rows.into_iter().map(info).collect();
+        Ok(Outcome::new(Tickets { tickets }).warn(warnings))
     }
 
     /// Revokes a ticket, given by its text, its key or its name.

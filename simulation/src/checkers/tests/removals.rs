@@ -2,9 +2,9 @@
 
 use super::{caught_if, intercept};
 use crate::{DiskFault, Mesh, millis, secs};
-use messages::roster::{AdminRequest, Input as Roster};
+use messages::roster::{AdminRequest, Input as Roster, Offer};
 use messages::steward::{Input, RosterAnswer};
-use messages::{Address, Message};
+use messages::{Address, List, MemberFact, Message, Wall};
 
 fn household() -> Mesh {
     let mut builder = Mesh::seed(1).nodes(3).engines(&[0]).checked();
@@ -57,5 +57,46 @@ fn a_resumed_removal_that_revokes_before_it_renews_is_caught() {
         mesh.run_for(secs(20));
         caught_if(planted, &mesh, "removals", "before those who stay");
         assert_eq!(mesh.is_active(0, 2), !planted);
+    }
+}
+
+#[test]
+fn a_replacement_that_promotes_its_member_is_caught() {
+    for planted in [false, true] {
+        let mut mesh = household();
+        intercept(&mut mesh, move |_, _, message| {
+            if let Message::Roster(_, Roster::Admin { request, .. }) = message
+                && let AdminRequest::Invite { offer, .. } = request
+                && planted
+            {
+                *offer = Offer::Usual;
+            }
+            true
+        });
+        mesh.remove(1, &[2]);
+        mesh.run_for(secs(3));
+        caught_if(planted, &mesh, "removals", "more rights");
+    }
+}
+
+#[test]
+fn a_replacement_that_outlasts_the_old_ticket_is_caught() {
+    for planted in [false, true] {
+        let mut mesh = household();
+        intercept(&mut mesh, move |_, _, message| {
+            if let Message::Steward(Input::Network(view)) = message {
+                let expires = planted.then_some(Wall(u64::MAX));
+                let members = view.members.members.iter().cloned();
+                view.members.members =
+                    List::truncated(members.map(|it| MemberFact { expires, ..it }));
+            }
+            true
+        });
+        // Its next incarnation is told the members again.
+        mesh.kill_actor(0, Address::Steward);
+        mesh.run_for(secs(3));
+        mesh.remove(1, &[2]);
+        mesh.run_for(secs(3));
+        caught_if(planted, &mesh, "removals", "expires later");
     }
 }

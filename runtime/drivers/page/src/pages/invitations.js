@@ -103,6 +103,7 @@ export function remove(title, name, from) {
   const hint = "Otherwise they are removed too.";
   const fields = [
     note(`${title} will no longer be able to use the network ${from.map(titleOf).join(" or ")}.`, ""),
+    note("The invitation that they used will stop working. Computers that stay get a new one."),
     field("Keep the people they invited", "keep", { type: "checkbox", hint }),
   ];
   const submit = async ({ keep }) => {
