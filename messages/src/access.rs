@@ -65,6 +65,8 @@ pub struct Table {
     pub has_api_key: bool,
     /// Unknown until the lender has read its rules.
     pub keys: Option<NamedKeys>,
+    /// The setting `proxy-keys`, which arrives with the keys.
+    pub proxy_keys: Option<bool>,
     /// Browsers, phones and guests.
     pub clients: Clients,
     /// The grants that are in force.
@@ -153,8 +155,8 @@ pub enum Input {
     Grants(Grants),
     /// A write has ended.
     Saved(Token, Result<(), String>),
-    /// From the lender, whose rules hold them with their limits.
-    Keys(NamedKeys),
+    /// From the lender, whose rules hold them with their limits, and the setting `proxy-keys`.
+    Keys(NamedKeys, Option<bool>),
     /// From the observer.
     Network(Box<NetworkView>),
 }

@@ -42,6 +42,7 @@ mod moving;
 mod nostr;
 mod page;
 mod ports;
+mod proxies;
 #[cfg(feature = "llama")]
 mod pull;
 #[cfg(feature = "real")]

@@ -194,7 +194,9 @@ impl Machine for Access {
                     .for_each(|query| tell(out, Command::Answer(query, answer.clone())));
             }
             Input::Saved(..) => {}
-            Input::Keys(keys) => self.table.keys = Some(keys),
+            Input::Keys(keys, proxy_keys) => {
+                (self.table.keys, self.table.proxy_keys) = (Some(keys), proxy_keys);
+            }
             Input::Network(view) => {
                 self.reports.insert(
                     view.id,

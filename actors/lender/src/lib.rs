@@ -201,8 +201,7 @@ impl Lender {
             };
             self.subscribers.set_switches(&self.lending.rules, out);
             self.subscribers.set_terms(terms, hold, out);
-            let keys = self.lending.rules.key_digests();
-            self.subscribers.set_keys(keys, out);
+            self.subscribers.set_keys(&self.lending.rules, out);
             self.admissions.review_all(now.wall, &mut self.lending, out);
         } else {
             self.subscribers

@@ -20,7 +20,7 @@ pub(crate) struct Subscribers {
     /// Until the rules are known, everything is off.
     switches: Switches,
     /// `None` until the rules are known. Access keeps the keys that it has meanwhile.
-    keys: Option<NamedKeys>,
+    keys: Option<(NamedKeys, Option<bool>)>,
     /// The publishers, the splitter, the stage host, access, the waker and the locator. Each
     /// attaches at its start. The router is added at the first hold.
     attached: BTreeSet<Address>,
@@ -101,7 +101,8 @@ impl Subscribers {
         }
     }
 
-    pub(crate) fn set_keys(&mut self, keys: NamedKeys, out: &mut Outbox) {
+    pub(crate) fn set_keys(&mut self, rules: &Rules, out: &mut Outbox) {
+        let keys = (rules.key_digests(), rules.proxy_keys);
         if self.keys.as_ref() != Some(&keys) {
             if self.keys.replace(keys).is_none() {
                 self.tell(Address::Gateway, out);
@@ -120,7 +121,7 @@ impl Subscribers {
         } else if who == Address::Access {
             self.keys
                 .clone()
-                .map(|keys| Message::Access(access::Input::Keys(keys)))
+                .map(|(keys, proxy_keys)| Message::Access(access::Input::Keys(keys, proxy_keys)))
         } else {
             self.terms.map(|terms| {
                 if let Address::Publisher(network) = who {

@@ -396,7 +396,7 @@ fn access_gets_the_keys_at_each_change_and_after_its_restart() {
     let (digest, limit) = (Digest([7; 32]), Limit::default());
     let added = it.change(Change::Key("editor".into(), Some(Key { digest, limit })));
     for effects in [added, it.tell(Input::AttachAccess)] {
-        let keys = told!(effects, Message::Access(messages::access::Input::Keys(it)) => it);
+        let keys = told!(effects, Message::Access(messages::access::Input::Keys(it, _)) => it);
         let expected = BTreeMap::from([("editor".into(), digest)]);
         assert_eq!(Vec::from_iter(keys), [expected]);
     }

@@ -841,6 +841,8 @@ pub(crate) enum NetworkCommand {
     ///
     /// `local-search on|off`: whether this computer searches the local network for lost members.
     ///
+    /// `proxy-keys on|off`: whether requests that a proxy forwards need an API key.
+    ///
     /// `auto on|off`: whether your requests for the model `auto` may go to its members.
     ///
     /// `standby on|off`: whether an idle member keeps up with your long conversations, so that it

@@ -35,6 +35,9 @@ pub struct Rules {
     /// Whether it looks for lost members on the local network. Until somebody chooses, it only
     /// listens for members that look for it.
     pub local_search: Option<bool>,
+    /// Whether a request that a proxy has forwarded needs a key. Until somebody chooses, it counts
+    /// as local, with a warning.
+    pub proxy_keys: Option<bool>,
 }
 
 /// An API key that has a name.
@@ -113,6 +116,7 @@ impl Rules {
             at_once,
             wake,
             local_search,
+            proxy_keys,
         } = self;
         let settings = [
             (*is_paused != before.is_paused).then_some(Change::Paused(*is_paused)),
@@ -122,6 +126,7 @@ impl Rules {
             (*at_once != before.at_once).then_some(Change::AtOnce(*at_once)),
             (*wake != before.wake).then_some(Change::Wake(*wake)),
             (*local_search != before.local_search).then_some(Change::LocalSearch(*local_search)),
+            (*proxy_keys != before.proxy_keys).then_some(Change::ProxyKeys(*proxy_keys)),
         ];
         let persons = differences(persons, &before.persons, Change::Person);
         let keys = differences(keys, &before.keys, Change::Key);
@@ -139,6 +144,7 @@ impl Rules {
             Change::AtOnce(at_once) => self.at_once = at_once,
             Change::Wake(wake) => self.wake = wake,
             Change::LocalSearch(is_on) => self.local_search = is_on,
+            Change::ProxyKeys(is_on) => self.proxy_keys = is_on,
             Change::Person(name, Some(limit)) => drop(self.persons.insert(name, limit)),
             Change::Person(name, None) => drop(self.persons.remove(&name)),
             Change::Key(name, Some(key)) => drop(self.keys.insert(name, key)),
@@ -168,6 +174,8 @@ pub enum Change {
     Wake(bool),
     /// Sets [`Rules::local_search`].
     LocalSearch(Option<bool>),
+    /// Sets [`Rules::proxy_keys`].
+    ProxyKeys(Option<bool>),
 }
 
 fn differences<T: Clone + PartialEq>(

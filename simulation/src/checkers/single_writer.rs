@@ -183,7 +183,7 @@ fn is_written_by(who: Address, message: &Message) -> bool {
                 | Address::Library
                 | Address::Steward
         ),
-        Message::Access(messages::access::Input::Keys(_)) => who == Address::Lender,
+        Message::Access(messages::access::Input::Keys(..)) => who == Address::Lender,
         Message::Access(messages::access::Input::Network(_)) => who == Address::Observer,
         Message::Access(_) => who == Address::AccessStore,
         Message::AccessStore(_) => who == Address::Access,

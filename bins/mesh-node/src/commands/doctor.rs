@@ -31,6 +31,7 @@ use std::time::Duration;
 
 mod card;
 mod lan;
+mod proxies;
 mod system;
 #[cfg(test)]
 mod tests;
@@ -65,6 +66,7 @@ pub(super) fn run(home: &Path) -> Output {
     #[cfg(feature = "llama")]
     findings.push(system::build(&node::missing_optimisations()));
     findings.extend(system::model(home));
+    findings.extend(proxies::examine(home));
     findings.extend(system::firewall());
     findings.extend(system::local_network(
         running.as_ref().ok().map(|(_, it)| it),

@@ -264,6 +264,7 @@ pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Res
             lines.extend([
                 format!("at-once     {most}"),
                 format!("wake        {}", word(rules.wake)),
+                format!("proxy-keys  {}", word(rules.proxy_keys == Some(true))),
                 format!(
                     "local-search {}",
                     rules.local_search.map_or("only listens", word)
@@ -308,6 +309,10 @@ fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
         ("at-once", most) => return Ok(Output::of(&Client::new(home).set_at_once(most)?, ["set"])),
         ("local-search", "on" | "off") => {
             let outcome = Client::new(home).set_local_search(value == "on")?;
+            return Ok(Output::of(&outcome, ["set"]));
+        }
+        ("proxy-keys", "on" | "off") => {
+            let outcome = Client::new(home).set_proxy_keys(value == "on")?;
             return Ok(Output::of(&outcome, ["set"]));
         }
         ("wake", "on" | "off") => {
@@ -416,7 +421,7 @@ fn setting_of(client: &RecordsClient, setting: &str, value: &str) -> Result<Sett
             "{setting} {value}: use auto-gossip on|off, prompts newest|own, trusted \
              all|none|NODE,…, accepting available|limited|busy|when-idle, when-idle on|off, \
              share-files on|off, auto on|off, standby on|off, at-once N|off, wake on|off, \
-             local-search on|off, name NAME, members-invite on|off, or \
+             local-search on|off, proxy-keys on|off, name NAME, members-invite on|off, or \
              relays none|public|URL,…"
         ),
     })

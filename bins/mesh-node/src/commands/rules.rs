@@ -103,6 +103,30 @@ fn in_words(limit: Limit) -> String {
     }
 }
 
+/// Turns `proxy-keys` on, unless the owner has made a choice. It is a change of its own, because a
+/// running node of an earlier release takes the key but not this setting.
+fn with_proxy_keys(home: &Path, chosen: Option<bool>, output: Output) -> Output {
+    let mut output = match chosen.ok_or_else(|| client(home).set_proxy_keys(true)) {
+        Ok(true) => output,
+        Ok(false) => {
+            output.note("Requests through a proxy need no key, because proxy-keys is off.")
+        }
+        Err(Ok(_)) => output.note(
+            "From now on, requests that a proxy forwards need a key. Programs on this computer do \
+             not, and neither does a proxy that adds no header such as X-Forwarded-For. To undo \
+             this, run `mesh-node network set proxy-keys off`.",
+        ),
+        Err(Err(_)) => {
+            return output.warn(
+                "Requests through a proxy still need no key. Restart mesh-node, then run \
+                 `mesh-node network set proxy-keys on`.",
+            );
+        }
+    };
+    output.json["proxy_keys"] = chosen.unwrap_or(true).into();
+    output
+}
+
 pub(super) fn keys(home: &Path, command: &Keys) -> Result<Output> {
     match command {
         Keys::New { name, per_day } => {
@@ -129,10 +153,11 @@ pub(super) fn keys(home: &Path, command: &Keys) -> Result<Output> {
             })?;
             let output = Output::new(json!({ "name": name, "key": text }), [text]);
             let output = output.unsaved(edited.is_unsaved);
-            Ok(output.note(format!(
+            let output = output.note(format!(
                 "Created the key {name} ({}). Copy it now: it will not be shown again.",
                 in_words(limit)
-            )))
+            ));
+            Ok(with_proxy_keys(home, edited.rules.proxy_keys, output))
         }
         Keys::List => {
             let keys = client(home).rules()?.rules.keys;

@@ -131,6 +131,7 @@ impl Client {
         Ok(Table {
             has_api_key: self.config.as_ref().is_some_and(|it| it.has_api_key()),
             keys: None,
+            proxy_keys: None,
             clients: Clients {
                 visitors: visitors.unwrap_or_default(),
                 ..Clients::default()

@@ -169,6 +169,12 @@ impl Client {
         edited.is_ok() && is_new
     }
 
+    /// Sets whether requests that a proxy has forwarded need a key.
+    pub fn set_proxy_keys(&self, is_on: bool) -> Result<Outcome<Done>, Error> {
+        let edited = self.set_rule(|rules| rules.proxy_keys = Some(is_on))?;
+        Ok(Outcome::done().unsaved(edited.is_unsaved))
+    }
+
     /// Lets members wake this computer for its models, or ends that.
     pub fn set_wake(&self, is_on: bool) -> Result<Outcome<Done>, Error> {
         let edited = self.set_rule(|rules| rules.wake = is_on)?;

@@ -262,6 +262,7 @@ fn changes_turn_any_rules_into_any_others() {
         at_once: Some(2),
         wake: true,
         local_search: Some(false),
+        proxy_keys: Some(true),
     };
     let other = Rules {
         persons: [(Name::new("ben"), limit(3))].into(),

@@ -12,7 +12,7 @@ use messages::ports::access_store::Command;
 use messages::{Address, Message, Token};
 use std::io::ErrorKind;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -55,6 +55,8 @@ pub(crate) struct Published {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) published: watch::Sender<Published>,
+    /// The log warns of unchecked forwarded requests once.
+    pub(crate) proxy_warning: Once,
     waiting: Queries<Answer>,
     /// The content of `visitors.json`. It is locked while either file is read or written.
     files: Mutex<Visitors>,
@@ -87,6 +89,7 @@ impl Shared {
         });
         Self {
             published: watch::Sender::new(Published { table, port: None }),
+            proxy_warning: Once::new(),
             waiting: Queries::default(),
             files: Mutex::new(visitors),
         }

@@ -5,6 +5,7 @@ use crate::access::Restarting;
 use crate::api::Listener;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::forwarded::is_forwarded;
 use crate::front::Side;
 use axum::extract::{Request, State};
 use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -162,9 +163,7 @@ pub(crate) fn not_logged_in(side: Side) -> ApiError {
 pub async fn is_own_browser(parts: &Parts) -> bool {
     let text = |name| parts.headers.get(name).and_then(|it| it.to_str().ok());
     let site = text("origin").and_then(|site| site.strip_prefix("http://"));
-    let is_direct = ["forwarded", "x-forwarded-for", "x-real-ip"]
-        .iter()
-        .all(|it| text(it).is_none());
+    let is_direct = !is_forwarded(&parts.headers);
     is_direct && site.is_some() && site == text("host") && is_own_user(parts).await
 }
 

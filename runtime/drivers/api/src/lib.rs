@@ -23,6 +23,7 @@ mod completion;
 mod config;
 mod downloads;
 mod error;
+mod forwarded;
 mod front;
 mod gateway;
 pub mod guard;

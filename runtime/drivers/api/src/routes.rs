@@ -3,12 +3,13 @@
 use crate::api::Listener;
 use crate::ask::{Ask, Shape};
 use crate::body::Holds;
+use crate::caller::Caller;
 use crate::completion::{self, Arrival};
 use crate::error::ApiError;
 use crate::front::Side;
 use crate::links::log_in;
 use crate::models::{model, models};
-use crate::{body, guard, health, ollama, phones};
+use crate::{body, forwarded, guard, health, ollama, phones};
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, Uri};
@@ -90,6 +91,10 @@ async fn passed(
     // What methods there are is no secret, and a browser asks for them without the key.
     if request.method() != Method::OPTIONS {
         check(&at, &request)?;
+        if forwarded::is_forwarded(request.headers()) {
+            let caller = Caller::of(request.extensions());
+            forwarded::check(&at, caller).await?;
+        }
     }
     Ok(next.run(request).await)
 }

@@ -725,7 +725,7 @@ async fn a_keys_request_ends_when_the_actor_for_access_stays_down() {
     stage
         .system
         .tell(messages::Message::Access(messages::access::Input::Keys(
-            keys,
+            keys, None,
         )));
     stage.front.read_access().await.unwrap();
     let headers = "Host: localhost\r\nAuthorization: Bearer mesh-key-1\r\nExpect: 100-continue";

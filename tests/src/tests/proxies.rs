@@ -1,0 +1,63 @@
+//! Requests that a proxy has forwarded.
+
+use crate::{CHAT, Folder, Node, chat, get, out, request_with_all, run, scripted};
+
+const FORWARDED: (&str, &str) = ("X-Forwarded-For", "192.0.2.1");
+
+/// The statuses of a chat, the node's status and its metrics.
+fn statuses(node: &Node, headers: &[(&str, &str)]) -> [u16; 3] {
+    [
+        (&node.api, ("POST", CHAT), &*chat(7, 4, false)),
+        (&node.console, ("GET", "/api/status"), ""),
+        (&node.console, ("GET", "/metrics"), ""),
+    ]
+    .map(|(address, route, body)| request_with_all(address, route, headers, body).status)
+}
+
+#[test]
+fn the_first_named_key_closes_both_ports_to_proxies_unless_the_owner_objects() {
+    let home = Folder::new();
+    let node = scripted(&home, "0", &[]);
+    let made = run(&node, &["keys", "new", "--name", "app"]);
+    assert!(String::from_utf8_lossy(&made.stderr).contains("proxy-keys off"));
+    let key = format!("Bearer {}", String::from_utf8_lossy(&made.stdout).trim());
+    for header in [
+        FORWARDED,
+        ("Forwarded", "for=é"),
+        ("X-Real-IP", ""),
+        ("Via", "1.1 Caddy"),
+    ] {
+        assert_eq!(statuses(&node, &[header]), [401; 3], "{header:?}");
+    }
+    assert_eq!(
+        statuses(&node, &[FORWARDED, ("Authorization", "Bearer wrong")]),
+        [401; 3]
+    );
+    assert_eq!(
+        statuses(&node, &[FORWARDED, ("Authorization", &key)]),
+        [200, 401, 401]
+    );
+    assert_eq!(get(&node.api, "/v1/models").status, 200);
+
+    out(&node, &["keys", "revoke", "app"]);
+    drop(node);
+    let node = scripted(&home, "0", &[]);
+    assert_eq!(statuses(&node, &[FORWARDED]), [401; 3]);
+    out(&node, &["network", "set", "proxy-keys", "off"]);
+    out(&node, &["keys", "new", "--name", "other"]);
+    assert_eq!(statuses(&node, &[FORWARDED]), [200; 3]);
+    assert!(!home.log().contains("proxy-keys"));
+}
+
+#[test]
+fn a_home_with_an_older_key_keeps_serving_and_warns() {
+    let home = Folder::new();
+    out(&home, &["keys", "new", "--name", "app"]);
+    let file = home.path().join("rules.json");
+    let rules = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(file, rules.replace(r#","proxy_keys":true"#, "")).unwrap();
+    let node = scripted(&home, "0", &[]);
+    assert_eq!(statuses(&node, &[FORWARDED]), [200; 3]);
+    assert_eq!(home.log().matches("proxy-keys on").count(), 1);
+    assert!(out(&node, &["doctor"]).contains("warning  proxies"));
+}
