@@ -3,6 +3,7 @@
 //! It decides nothing: the actor `turns` says which call runs, and for how long. Dropping a call or
 //! a [`Toolbox`] ends its processes. Each error is a sentence for the user and the model.
 
+mod arguments;
 mod child;
 mod files;
 mod mcp;
@@ -218,18 +219,15 @@ impl Toolbox {
     /// Reads a call.
     ///
     /// # Errors
-    /// The tool is not on, or an argument is missing.
+    /// The tool is not on, or it would not apply the arguments as they are.
     pub fn invocation(&self, name: &str, arguments: &str) -> Result<Invocation<'_>, String> {
         let tool = self.tools.iter().find(|it| it.alias == name);
         let tool = tool.ok_or_else(|| format!("The tool {name} is not turned on in this chat."))?;
         let arguments: Map<String, Value> = serde_json::from_str(arguments)
             .map_err(|error| format!("The arguments are not a JSON object: {error}"))?;
-        let required = tool.parameters["required"]
-            .as_array()
-            .filter(|_| tool.server.is_none());
-        let mut required = required.into_iter().flatten().filter_map(Value::as_str);
-        if let Some(name) = required.find(|it| !arguments.get(*it).is_some_and(Value::is_string)) {
-            return Err(format!("The argument {name} must be a string."));
+        arguments::check_names(&tool.parameters, &arguments)?;
+        if tool.server.is_none() {
+            arguments::check_values(&tool.parameters, &arguments)?;
         }
         Ok(Invocation {
             toolbox: self,

@@ -153,8 +153,11 @@ async fn the_file_tools_cannot_leave_the_folder_or_reach_the_home() {
         "hard",
         "pipe",
     ] {
-        for tool in [READ_FILE, WRITE_FILE] {
-            let done = call(&tools, tool, json!({ "path": path, "content": "x" })).await;
+        for (tool, arguments) in [
+            (READ_FILE, json!({ "path": path })),
+            (WRITE_FILE, json!({ "path": path, "content": "x" })),
+        ] {
+            let done = call(&tools, tool, arguments).await;
             assert!(done.is_err(), "{tool} {path}: {done:?}");
         }
     }
@@ -234,4 +237,33 @@ async fn a_server_runs_while_its_toolbox_lives_and_a_prompt_only_narrows_the_cho
             .unwrap_err()
             .contains("Choose from")
     );
+}
+
+#[tokio::test]
+async fn a_call_with_an_argument_that_would_be_ignored_is_refused() {
+    let stage = Stage::new("arguments");
+    let tools = stage.open(&BUILT_IN, None).await.unwrap();
+    for (tool, arguments, name) in [
+        (
+            WRITE_FILE,
+            r#"{"path":"a","content":"b","append":true}"#,
+            "append",
+        ),
+        (SHELL, r#"{"command":"rm a","cwd":"old"}"#, "cwd"),
+        (READ_FILE, r#"{"path":"a","from_line":"7"}"#, "from_line"),
+        (READ_FILE, r#"{"path":"a","from_line":-7}"#, "from_line"),
+    ] {
+        let why = tools.invocation(tool, arguments).unwrap_err();
+        assert!(why.contains(&format!("argument {name}")), "{why}");
+    }
+    let given = Map::from_iter([("dry_run".to_owned(), json!(true))]);
+    let takes = |schema| arguments::check_names(&schema, &given).is_ok();
+    assert!(!takes(json!({ "properties": {} })));
+    assert!(!takes(
+        json!({ "properties": {}, "additionalProperties": false })
+    ));
+    assert!(takes(
+        json!({ "properties": {}, "additionalProperties": {} })
+    ));
+    assert!(takes(json!({ "type": "object" })));
 }
