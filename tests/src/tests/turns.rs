@@ -493,3 +493,27 @@ fn versions_that_say_the_same_after_different_calls_are_both_kept() {
     assert_ne!(ran["id"], declined["id"]);
     assert_eq!(tab.stored()["others"][0]["id"], ran["id"]);
 }
+
+#[test]
+fn a_write_to_a_full_disk_leaves_the_old_text_as_root() {
+    in_own_network(|| {
+        build_lan();
+        let (node, folder) = (scripted(&Folder::new(), "0", &[]), Folder::new());
+        let mut mount = std::process::Command::new("mount");
+        let mount = mount.args(["-t", "tmpfs", "-o", "size=4k", "tmpfs"]);
+        assert!(mount.arg(folder.path()).status().unwrap().success());
+        let file = folder.path().join("a.txt");
+        fs::write(&file, "old").unwrap();
+        let write = call(
+            "write_file",
+            &json!({ "path": "a.txt", "content": "new ".repeat(1_100) }),
+        );
+        let turn = json!({
+            "question": script(&[&write, "Done."]),
+            "tools": { "names": ["write_file"], "folder": folder.path() },
+        });
+        assert_eq!(state(&Tab::of(&node).run(turn, |_| "once")), "failed");
+        assert_eq!(fs::read_to_string(file).unwrap(), "old");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    });
+}

@@ -6,14 +6,17 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 /// A file is read whole, to be decoded.
-const FILE_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 /// Names in a listing: more than any result holds.
 const ENTRIES_MAX: usize = 10_000;
+const OUTSIDE: &str = "it is outside the chosen folder. Use a path relative to that folder";
 
 #[derive(Debug)]
 pub(crate) struct Folder {
     pub(crate) path: PathBuf,
     dir: Dir,
+    /// What `~` stands for.
+    user_folder: Option<PathBuf>,
 }
 
 pub(crate) fn check(given: &Path, home: &Path) -> Result<PathBuf, String> {
@@ -30,23 +33,38 @@ pub(crate) fn check(given: &Path, home: &Path) -> Result<PathBuf, String> {
     Ok(path)
 }
 
+/// The content of a file that is plain text in UTF-8.
+pub(crate) fn plain_text(bytes: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(bytes).ok();
+    text.filter(|it| !it.contains('\0') && !it.starts_with("%PDF"))
+}
+
 impl Folder {
-    pub(crate) fn open(path: PathBuf) -> Result<Self, String> {
+    pub(crate) fn open(path: PathBuf, user_folder: Option<&Path>) -> Result<Self, String> {
         let dir = Dir::open_ambient_dir(&path, cap_std::ambient_authority());
         let dir = dir.map_err(|error| format!("Cannot open {}: {error}", path.display()))?;
-        Ok(Self { path, dir })
+        let user_folder = user_folder.and_then(|it| dunce::canonicalize(it).ok());
+        Ok(Self {
+            path,
+            dir,
+            user_folder,
+        })
     }
 
-    /// Models also write whole paths.
-    fn inner<'a>(&self, path: &'a str) -> &'a Path {
-        let path = Path::new(path)
-            .strip_prefix(&self.path)
-            .unwrap_or_else(|_| Path::new(path));
-        if path.as_os_str().is_empty() {
-            Path::new(".")
-        } else {
-            path
+    /// Models also write whole paths, and paths that begin with `~`.
+    fn inner(&self, given: &str) -> io::Result<PathBuf> {
+        let mut path = PathBuf::from(given);
+        if let Ok(rest) = path.strip_prefix("~") {
+            let whole = self.user_folder.as_ref().map(|it| it.join(rest));
+            let whole = whole.filter(|it| it.starts_with(&self.path));
+            path = whole.ok_or_else(|| io::Error::other(OUTSIDE))?;
         }
+        let path = path.strip_prefix(&self.path).unwrap_or(&path);
+        Ok(if path.as_os_str().is_empty() {
+            ".".into()
+        } else {
+            path.to_owned()
+        })
     }
 
     /// A pipe would block, and a file with a second name may also be outside the folder.
@@ -75,9 +93,9 @@ impl Folder {
             return Err(io::Error::other("it is larger than 64 MiB"));
         }
         let bytes = self.dir.read(path)?;
-        match std::str::from_utf8(&bytes) {
-            Ok(text) if !text.contains('\0') && !text.starts_with("%PDF") => Ok(text.to_owned()),
-            Ok(_) | Err(_) => decode(&bytes).map_err(io::Error::other),
+        match plain_text(&bytes) {
+            Some(text) => Ok(text.to_owned()),
+            None => decode(&bytes).map_err(io::Error::other),
         }
     }
 
@@ -88,7 +106,7 @@ impl Folder {
         most: usize,
         decode: &Decoder,
     ) -> Result<String, String> {
-        let text = self.text(self.inner(path), decode);
+        let text = self.inner(path).and_then(|it| self.text(&it, decode));
         let text = text.map_err(|error| format!("Cannot read {path}: {error}"))?;
         let mut shown = String::new();
         for (number, line) in (1..)
@@ -109,14 +127,13 @@ impl Folder {
     }
 
     pub(crate) fn write(&self, path: &str, content: &str) -> Result<String, String> {
-        let inner = self.inner(path);
-        let written = match self.check_file(inner) {
-            Err(error) if error.kind() == ErrorKind::NotFound => inner
-                .parent()
-                .map_or(Ok(()), |it| self.dir.create_dir_all(it)),
-            checked => checked.map(drop),
-        };
-        let written = written.and_then(|()| self.dir.write(inner, content));
+        let written = self.inner(path).and_then(|inner| {
+            let exists = match self.check_file(&inner) {
+                Err(error) if error.kind() == ErrorKind::NotFound => false,
+                checked => checked.map(|_| true)?,
+            };
+            crate::writing::write(&self.dir, &inner, exists, content)
+        });
         written.map_err(|error| format!("Cannot write {path}: {error}"))?;
         Ok(format!("Wrote {} bytes to {path}.", content.len()))
     }

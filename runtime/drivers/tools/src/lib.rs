@@ -9,6 +9,7 @@ mod files;
 mod mcp;
 #[cfg(test)]
 mod tests;
+mod writing;
 
 pub use mcp::Server;
 
@@ -166,6 +167,7 @@ impl Toolbox {
             true => None,
             false => Some(Arc::new(Folder::open(
                 settings.folder(&choice.folder, home)?,
+                settings.user_folder.as_deref(),
             )?)),
         };
         let mut connections = Vec::new();

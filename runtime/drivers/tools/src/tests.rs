@@ -267,3 +267,53 @@ async fn a_call_with_an_argument_that_would_be_ignored_is_refused() {
     ));
     assert!(takes(json!({ "type": "object" })));
 }
+
+#[tokio::test]
+async fn writing_spares_documents_links_and_permissions_and_expands_the_tilde() {
+    use std::os::unix::fs::PermissionsExt;
+    let stage = Stage::new("writing");
+    let (tools, work) = (
+        stage.open(&BUILT_IN, None).await.unwrap(),
+        stage.0.join("work"),
+    );
+    let write = async |path| {
+        call(
+            &tools,
+            WRITE_FILE,
+            json!({ "path": path, "content": "new" }),
+        )
+        .await
+    };
+    for path in [
+        "~/a.txt",
+        "~",
+        "./~/a.txt",
+        "~ben/a.txt",
+        "$HOME/a.txt",
+        "new.DOCX",
+    ] {
+        assert!(write(path).await.is_err(), "{path}");
+    }
+    assert_eq!(fs::read_dir(&work).unwrap().count(), 0);
+    for old in [
+        &b"PK\x03\x04\x14\0"[..],
+        b"%PDF-1.4",
+        b"\xff\xfea\0",
+        br"{\rtf1 a}",
+    ] {
+        fs::write(work.join("report"), old).unwrap();
+        assert!(write("report").await.unwrap_err().contains("plain text"));
+        assert_eq!(fs::read(work.join("report")).unwrap(), old);
+    }
+    let script = work.join("run.sh");
+    fs::write(&script, "old").unwrap();
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o750)).unwrap();
+    symlink("run.sh", work.join("link")).unwrap();
+    write("~/work/link").await.unwrap();
+    assert_eq!(fs::read_to_string(&script).unwrap(), "new");
+    assert_eq!(
+        script.metadata().unwrap().permissions().mode() & 0o777,
+        0o750
+    );
+    assert_eq!(fs::read_dir(&work).unwrap().count(), 3);
+}
