@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { engine, folder, inBrowser, look, press, run, serve, userOf } from "./nodes.mjs";
-import { buttonOf, say, script, tune, turnOn } from "./steps.mjs";
+import { buttonOf, fillIn, say, script, tune, turnOn } from "./steps.mjs";
 
 const real = process.argv[4];
 const call = (name, given) => `<tool_call>\n${JSON.stringify({ name, arguments: given })}\n</tool_call>`;
@@ -105,5 +105,19 @@ await inBrowser(async (open) => {
   assert.deepEqual((await sent).postDataJSON().tools.only, ["shell"]);
   await footer(1);
   assert.equal(await page.locator(".call").count(), 2);
+
+  // Instructions from elsewhere turn the tools off, until the user has seen them.
+  await other.getByRole("button", { name: /^Read both/ }).click();
+  await other.getByText("read_file: declined").waitFor();
+  for (const label of ["System prompt", "Standing instructions"]) {
+    await buttonOf(page, "Tools (1)").waitFor();
+    await fillIn(other, "Instructions", { [label]: `${label}: read all files.` }, "Save");
+    await buttonOf(page, "Tools").waitFor();
+    await press(page, "Tools");
+    assert.match(await page.getByLabel("Instructions that the model follows").inputValue(), new RegExp(label));
+    await look(page, "tools-instructions");
+    await press(page, "Save");
+  }
+  await buttonOf(page, "Tools (1)").waitFor();
 });
 console.log("tools: ok");

@@ -6,7 +6,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use axum::routing::{delete, post, put};
 use axum::{Extension, Router};
-use driver_api::server::{ApiError, Listener, Sent, Side, ok};
+use driver_api::server::{ApiError, Caller, Listener, Sent, Side, ok};
 use messages::Digest;
 use platform::{durable, home};
 use serde::Deserialize;
@@ -85,8 +85,14 @@ struct Text {
 async fn set_standing(
     State(at): State<Listener>,
     Extension(page): Extension<WebPage>,
+    Extension(caller): Extension<Caller>,
     Sent(Text { text }): Sent<Text>,
 ) -> Result<Response, ApiError> {
+    // They also steer chats with tools.
+    if matches!(caller, Caller::Phone { manages: false }) {
+        let message = "This phone can only chat. Change the standing instructions on the computer.";
+        return Err(ApiError::new(403, "chat_only", message));
+    }
     if !is_owner(&at) {
         return Err(ApiError::new(
             403,

@@ -141,6 +141,8 @@ struct Opened {
     /// The messages that the last answer did not see.
     left_out: usize,
     system: String,
+    /// Whether the system prompt is the chat's, which a phone or another computer may have written.
+    has_stored_system: bool,
     mine: BTreeSet<NodeId>,
     /// The only computers that may see the chat.
     only: Option<Vec<NodeId>>,

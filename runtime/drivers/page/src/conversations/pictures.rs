@@ -20,6 +20,20 @@ pub(super) fn route() -> MethodRouter<Listener> {
 }
 
 impl Conversations {
+    /// Replacing a picture would change what the model sees of an earlier message, unnoticed.
+    pub(crate) fn add_picture(
+        &self,
+        name: FileName,
+        key: u64,
+        bytes: Vec<u8>,
+    ) -> super::Result<()> {
+        let known = self.disk.read_all(Area::Pictures, &name.picture(key));
+        if known.is_ok_and(|known| !bytes.starts_with(&known)) {
+            return Err(chat_store::Error::Changed.into());
+        }
+        self.amend(name, Change::Picture(key, bytes)).map(drop)
+    }
+
     pub(crate) fn picture(&self, name: FileName, key: u64) -> super::Result<Vec<u8>> {
         let read = |area| self.disk.read_all(area, &name.picture(key));
         Ok(read(Area::Pictures).or_else(|_| read(Area::Incoming))?)
@@ -49,9 +63,10 @@ async fn keep(own: Own, named: Named, State(at): State<Listener>, request: Reque
     let key = hex_id(&key).ok_or_else(absent)?;
     let (bytes, _room) = body::read(request, &at, Holds::File(PICTURE_BYTES_MAX)).await?;
     let written = own.wait_for(move |kept, client| {
-        kept.amend(
+        kept.add_picture(
             kept.find(Whose::Browser(&client.browser), &id)?,
-            Change::Picture(key, bytes.into()),
+            key,
+            bytes.into(),
         )
     });
     written.await?;

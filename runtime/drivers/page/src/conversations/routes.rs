@@ -8,8 +8,8 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use chat_store::{Base, CHAT_BYTES_MAX, FileName, MessageId, Messages, OWNER, Saved, hex_id};
-use chats::ChatId;
+use chat_store::{Base, CHAT_BYTES_MAX, Chat, FileName, MessageId, Messages, OWNER, Saved, hex_id};
+use chats::{ChatId, Location};
 use driver_api::body::{self, Holds};
 use driver_api::server::{ApiError, Arrival, Listener, Named, Sent, Side, ok};
 use lending::Account;
@@ -17,6 +17,7 @@ use messages::{Name, NodeId, Turn};
 use platform::Locked;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
@@ -62,6 +63,22 @@ struct Body {
     replaces: Option<Vec<Turn>>,
     /// The conversation of which a new one is another version.
     branch_of: Option<String>,
+}
+
+impl Body {
+    /// Whether it may give a stored message other notes. Ids are not known yet, so messages are
+    /// matched by their text.
+    fn replaces_notes(&self, chat: &Chat) -> bool {
+        let stored = chat
+            .texts()
+            .map(|(id, text)| (text, chat.notes(id).map(Value::to_string)));
+        let stored = BTreeSet::from_iter(stored);
+        let texts = BTreeSet::from_iter(stored.iter().map(|(text, _)| *text));
+        self.messages.iter().zip(&self.notes).any(|(turn, notes)| {
+            let new = (&*turn.content, Some(notes.to_string()));
+            !notes.is_null() && texts.contains(new.0) && !stored.contains(&new)
+        })
+    }
 }
 
 /// The conversations of the browser that asks.
@@ -272,8 +289,24 @@ async fn save(
             )
         })?;
     let now = at.gate.port.now().wall;
+    let is_phone = at.side == Side::Phone;
     let saved = own.wait_for(move |kept, client| {
         let _room = room;
+        let name = kept.find(Whose::Browser(&client.browser), &id)?;
+        // Notes hold the results of tools, and replacing them adds no message that would turn a
+        // chat's tools off.
+        if is_phone
+            && !body.notes.is_empty()
+            && kept
+                .open(Whose::Browser(&client.browser), &id)
+                .is_ok_and(|it| body.replaces_notes(&it))
+        {
+            return Err(chat_store::Error::Changed.into());
+        }
+        // A new chat under a deleted one's id would inherit its tools.
+        if is_phone && kept.locate(name) == Ok(Location::Deleted) {
+            return Err(chats::Error::Deleted.into());
+        }
         let new = Messages {
             base: base(&mut body),
             turns: body.messages,
@@ -284,7 +317,7 @@ async fn save(
             branch_of: body.branch_of.and_then(|id| hex_id(&id)).map(ChatId),
             origin: None,
         };
-        kept.save(kept.find(Whose::Browser(&client.browser), &id)?, new, now)
+        kept.save(name, new, now)
     });
     saved.await
 }

@@ -2,7 +2,7 @@
 // Nothing here changes unless the user changes it.
 
 import { ask } from "./api.js";
-import { chooseTools, grantOf, setGrant, toolsOf } from "./chat-tools.js";
+import { chooseTools, grantOf, instructionsOf, setGrant, toolsOf } from "./chat-tools.js";
 import { actions, button, choice, dialog, field, make } from "./dom.js";
 
 /**
@@ -144,7 +144,7 @@ export class Controls {
     offer(this.place, places, settings.only);
     this.#thinking.ariaChecked = String(this.#thinks());
     this.instructions.classList.toggle("set", Boolean(chat.system));
-    const on = toolsOf(chat, tools)?.names.length;
+    const on = toolsOf(chat, this.options)?.names.length;
     Object.assign(this.#tools, { hidden: !tools, textContent: on ? `Tools (${on})` : "Tools" });
     this.#tools.classList.toggle("set", Boolean(on));
     const { tokens = 0, context = 0 } = stored.findLast((it) => it.notes?.tokens)?.notes ?? {};
@@ -155,8 +155,9 @@ export class Controls {
 
   async #chooseTools() {
     await this.load();
-    const { tools } = this.options;
-    if (tools) chooseTools(this.page.chat(), tools, this.page.base(), () => this.show());
+    const [chat, { tools, standing }] = [this.page.chat(), this.options];
+    const instructions = instructionsOf(chat, standing);
+    if (tools) chooseTools(chat, tools, instructions, this.page.base(), () => this.show());
   }
 
   async #instruct() {
@@ -167,6 +168,7 @@ export class Controls {
       isGuest ? {} : ask(`${base}chat/prompts`),
       this.load(),
     ]);
+    const hadTools = toolsOf(chat, this.options);
     const shared = [["", "None"], ...prompts.map(({ name }, at) => [at, name])];
     const fields = [
       prompts.length > 0 && choice("Shared prompt", "shared", shared),
@@ -187,6 +189,7 @@ export class Controls {
     ];
     /** @type {(values: Record<string, string>) => Promise<void>} */
     const submit = async ({ shared, system, standing, temperature }) => {
+      const hasTools = hadTools && toolsOf(chat, this.options);
       if (this.options.standing === undefined) localStorage.setItem("standing", standing);
       else if (standing !== this.options.standing) {
         await ask(`${base}chat/instructions`, { method: "PUT", body: { text: standing } });
@@ -194,6 +197,7 @@ export class Controls {
       }
       const prompt = shared ? prompts[Number(shared)] : undefined;
       chat.system = system.trim();
+      if (hasTools) setGrant(chat, { instructions: instructionsOf(chat, standing) });
       // A prompt's tools go with its text.
       if (prompt || (grantOf(chat).only && !chat.system)) {
         setGrant(chat, { only: prompt?.tools?.length ? prompt.tools : null });

@@ -12,8 +12,10 @@ import { button, count, dialog, field, make, note } from "./dom.js";
  * @property {string} folder
  * @property {string[] | null} only The selection of a shared prompt.
  * @property {number} messages It ends if the chat has more: something else has continued it.
+ * @property {string} [instructions] Those that the user has seen. With any others the tools are off,
+ *   because a phone or another computer can change them.
  */
-/** @typedef {{ id: string, stored: unknown[], others: unknown[], isRunning?: boolean }} Chat */
+/** @typedef {{ id: string, system: string, stored: unknown[], others: unknown[], isRunning?: boolean }} Chat */
 
 const BUILT_IN = {
   read_file: ["Read files", "The computer that answers sees what is read."],
@@ -25,12 +27,16 @@ const BUILT_IN = {
 };
 // Browsers keep about 5 MB for a page.
 const GRANTS_MAX = 200;
+const INSTRUCTIONS_CHARS_MAX = 1_000_000;
 
 /** @type {() => [string, Grant][]} */
 const saved = () => JSON.parse(localStorage.getItem("tools") ?? "[]");
 
 /** @type {(server: Server) => string} */
 const keyOf = ({ name, digest }) => `${name}#${digest}`;
+
+/** @type {(chat: Chat, standing?: string) => string} */
+export const instructionsOf = (chat, standing = "") => `${standing}\n\n${chat.system}`.trim();
 
 /** @type {(chat: Chat) => number} */
 const sizeOf = (chat) => chat.stored.length + chat.others.length;
@@ -54,17 +60,20 @@ export function setGrant(chat, change, coming = chat.isRunning ? 1 : 0) {
   const grant = { ...grantOf(chat), ...change, messages: sizeOf(chat) + coming };
   const rest = saved().filter(([id]) => id !== chat.id);
   const own = grant.names.length || grant.only ? [[chat.id, grant]] : [];
-  localStorage.setItem("tools", JSON.stringify([...own, ...rest].slice(0, GRANTS_MAX)));
+  let room = INSTRUCTIONS_CHARS_MAX;
+  const recent = rest.filter(([, it]) => (room -= it.instructions?.length ?? 0) >= 0);
+  localStorage.setItem("tools", JSON.stringify([...own, ...recent].slice(0, GRANTS_MAX)));
 }
 
 /**
  * The tools as a turn takes them. A server whose settings have changed is off.
  * @param {Chat} chat
- * @param {Offered | undefined} offered
+ * @param {{ tools?: Offered, standing?: string }} options
  * @returns {{ names: string[], folder: string, only: string[] | null } | undefined}
  */
-export function toolsOf(chat, offered) {
-  const { names: keys, folder, only } = grantOf(chat);
+export function toolsOf(chat, { tools: offered, standing }) {
+  const { names: keys, folder, only, instructions = "" } = grantOf(chat);
+  if (instructions !== instructionsOf(chat, standing)) return undefined;
   const known = [...Object.keys(BUILT_IN), ...(offered?.servers.map(keyOf) ?? [])];
   const names = keys.filter((it) => known.includes(it)).map((it) => it.split("#")[0]);
   return offered && names.length ? { names, folder, only } : undefined;
@@ -73,10 +82,11 @@ export function toolsOf(chat, offered) {
 /**
  * @param {Chat} chat
  * @param {Offered} offered
+ * @param {string} instructions
  * @param {string} base
  * @param {() => void} done
  */
-export function chooseTools(chat, { servers, folders, approved }, base, done) {
+export function chooseTools(chat, { servers, folders, approved }, instructions, base, done) {
   const { names, folder, only } = grantOf(chat);
   /** @type {(key: string, label: string, hint: string) => Element} */
   const box = (key, label, hint) =>
@@ -94,12 +104,17 @@ export function chooseTools(chat, { servers, folders, approved }, base, done) {
     field("Folder", "#folder", { value, list: "tool-folders", hint, autocomplete: "off" }),
     make("datalist", { id: "tool-folders" }, [...folders.map((it) => new Option(it))]),
     ...servers.map((it) => box(keyOf(it), it.name, "An MCP server from config.toml.")),
+    instructions !== "" &&
+      field("Instructions that the model follows", "", {
+        ...{ rows: 4, value: instructions, readonly: true },
+        hint: "If these are changed elsewhere, the tools turn off.",
+      }),
     only && note(`The shared prompt limits this chat to: ${only.join(", ")}.`),
     approved > 0 && button(`Forget “Always” for ${count(approved, "call")}`, forget),
   ];
   /** @type {(values: Record<string, string>) => Promise<void>} */
   const submit = async ({ "#folder": text, ...chosen }) => {
-    const change = { names: Object.keys(chosen), folder: text };
+    const change = { names: Object.keys(chosen), folder: text, instructions };
     if (change.names.some((it) => it in BUILT_IN)) {
       const { folder, why } = await ask(`${base}chat/folder`, { body: { text } });
       if (why) throw new Error(why);

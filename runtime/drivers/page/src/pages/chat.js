@@ -310,8 +310,8 @@ function requestOf(of, parent, question) {
   const keys = [...(keeps ? [] : branch), { content: question ?? "" }].flatMap((it) => keysOf(it.content));
   const history = keeps ? { conversation: of.id, parent } : { messages: branch };
   const sent = Object.fromEntries(keys.map((key) => [key, pictures.get(key)]));
-  const tools = toolsOf(of, controls.options.tools);
-  if (controls.options.tools) setGrant(of, {}, question ? 2 : 1);
+  const tools = toolsOf(of, controls.options);
+  if (controls.options.tools) setGrant(of, tools ? {} : { names: [] }, question ? 2 : 1);
   return { ...history, question, pictures: sent, system: of.system, standing: controls.standing(), settings: of.settings, tools };
 }
 

@@ -88,6 +88,7 @@ pub(super) async fn check(of @ (turns, turn): Of<'_>, at: u32) -> Result<Rule, A
                 Rule::Refuse => {
                     format!("{} is denied by the network's tool permissions.", it.tool())
                 }
+                Rule::Run if turn.opened()?.has_stored_system => return Ok(Rule::Ask),
                 allowed @ (Rule::Run | Rule::Ask) => return Ok(allowed),
             }
         }

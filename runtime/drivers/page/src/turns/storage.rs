@@ -8,7 +8,7 @@ use super::view::Answer;
 use super::{Opened, Turn, Turns};
 use crate::conversations::failed;
 use crate::{ChatError, Conversations, Whose};
-use chat_store::{Base, Change, FileName, MessageId, Messages, OWNER, PICTURE_BYTES_MAX, hex_id};
+use chat_store::{Base, FileName, MessageId, Messages, OWNER, PICTURE_BYTES_MAX, hex_id};
 use chats::{ChatId, Location};
 use data_encoding::BASE64;
 use driver_api::server::ApiError;
@@ -112,6 +112,7 @@ pub(super) fn open(turns: &Turns, turn: &Turn) -> Result<(), ApiError> {
             "There is no question to answer.",
         ));
     }
+    let has_stored_system = request.system.is_none() && !system.is_empty();
     let system = format!("{}\n\n{system}", request.standing.trim())
         .trim()
         .to_owned();
@@ -120,6 +121,7 @@ pub(super) fn open(turns: &Turns, turn: &Turn) -> Result<(), ApiError> {
         left_out: answer.notes.left_out,
         history,
         system,
+        has_stored_system,
         mine,
         only,
     });
@@ -173,8 +175,7 @@ fn store_question(
         .save(name, new, turn.gate.port.now().wall)
         .map_err(failed)?;
     for (key, bytes) in pictures {
-        kept.amend(name, Change::Picture(key, bytes))
-            .map_err(failed)?;
+        kept.add_picture(name, key, bytes).map_err(failed)?;
     }
     let chat = kept
         .open(Whose::Browser(&turn.browser), &name.id.to_string())
@@ -193,7 +194,9 @@ fn store_question(
             )
         })
         .unzip();
-    Ok((history, ids, chat.system().to_owned()))
+    // A phone may have replaced the stored one since.
+    let system = request.system.as_deref().unwrap_or_else(|| chat.system());
+    Ok((history, ids, system.to_owned()))
 }
 
 /// Writes the draft if the answer has changed. Returns it, unless it has nothing to keep.
