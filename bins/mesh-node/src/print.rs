@@ -133,6 +133,19 @@ pub(crate) fn note(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
+/// Asks a question, and reads one line. It is empty at the end of the input. What the user typed
+/// before seeing the question is not an answer to it.
+pub(crate) fn ask(question: &str) -> io::Result<String> {
+    platform::terminal::discard_input();
+    let question = question.replace(char::is_control, "\u{fffd}");
+    let _ = write!(io::stderr(), "{question} ");
+    let mut answer = String::new();
+    if io::stdin().read_line(&mut answer)? == 0 {
+        note("");
+    }
+    Ok(answer)
+}
+
 /// The code of an error that has one, as a line of JSON. It goes to the standard error, because
 /// scripts take an empty output for a failure.
 pub(crate) fn error_code(error: &anyhow::Error) {

@@ -4,7 +4,6 @@ use super::hub::{MODEL, PONG, hub, hub_with, out};
 use crate::{Folder, Node, command, finish, why_failed};
 use serde_json::{Value, json};
 use std::fs;
-use std::process::Command;
 
 /// The published files of the README's model, at a 128th of their sizes, and a draft model.
 fn published() -> (String, Value) {
@@ -82,16 +81,15 @@ fn a_mistyped_name_reaches_the_hub_only_if_the_user_agrees() {
         assert!(why_failed(&refused).contains("its name as ORG/NAME"));
     }
     let at_terminal = |answer: &str| {
-        let script =
-            r#"echo "$1" | script -qec '"$NODE" --home "$FOLDER" pull my-secret' /dev/null"#;
-        let mut shell = Command::new("sh");
-        shell
-            .args(["-c", script, "sh", answer])
-            .env("HF_ENDPOINT", &hub);
-        shell
-            .env("NODE", crate::binary("mesh-node"))
-            .env("FOLDER", home.path());
-        let shown = String::from_utf8(finish(shell.env("SHELL", "/bin/sh")).stdout).unwrap();
+        let typist = [
+            "python3",
+            "-c",
+            super::turns::TYPIST,
+            "",
+            &format!("{answer}\n"),
+        ];
+        let mut pull = crate::within(&typist, &crate::command(&home, &["pull", "my-secret"]));
+        let shown = String::from_utf8(finish(pull.env("HF_ENDPOINT", &hub)).stdout).unwrap();
         assert!(shown.contains("for it? [y/N]"), "{shown}");
     };
     at_terminal("");

@@ -396,6 +396,24 @@ fn a_chat_longer_than_the_context_loses_its_beginning_and_its_document_is_search
     assert!(notes["tokens"].as_u64() < notes["context"].as_u64());
 }
 
+/// Runs a command in a terminal. It types one text at once, and another when it is asked.
+pub(super) const TYPIST: &str = "
+import os, pty, sys
+from subprocess import Popen
+from contextlib import suppress
+keyboard, terminal = pty.openpty()
+os.write(keyboard, sys.argv[1].encode())
+run = Popen(sys.argv[3:], stdin=terminal, stdout=terminal, stderr=terminal)
+os.close(terminal)
+shown = b''
+with suppress(OSError):
+    while byte := os.read(keyboard, 1):
+        shown += byte
+        if shown.endswith((b'[N]o:', b'[y/N]')):
+            os.write(keyboard, sys.argv[2].encode())
+os.write(1, shown)
+";
+
 #[test]
 fn run_asks_in_a_terminal_and_runs_no_call_without_one() {
     let (node, folder) = (scripted(&Folder::new(), "0", &[]), Folder::new());
@@ -418,12 +436,14 @@ fn run_asks_in_a_terminal_and_runs_no_call_without_one() {
     let file = folder.path().join("a\u{202e}.txt");
     assert_eq!(out(&node, &words), "Done.\n");
     assert!(!file.exists());
-    let typed = node.home.path().join("typed");
-    fs::write(&typed, "o\n").unwrap();
-    let terminal = ["python3", "-c", "import pty, sys; pty.spawn(sys.argv[1:])"];
-    let mut run = within(&terminal, &command(&node, &words));
-    let shown =
-        String::from_utf8(finish(run.stdin(fs::File::open(typed).unwrap())).stdout).unwrap();
+    let answer = |early, late| {
+        let terminal = ["python3", "-c", TYPIST, early, late];
+        String::from_utf8(finish(&mut within(&terminal, &command(&node, &words))).stdout).unwrap()
+    };
+    for early in ["yes\n", "yes"] {
+        assert!(answer(early, "\n").contains("declined") && !file.exists());
+    }
+    let shown = answer("", "o\n");
     assert!(
         shown.contains(r#"path: "a\u{202e}.txt""#) && shown.contains("Done."),
         "{shown}"

@@ -237,7 +237,7 @@ fn decide(approval: &Value) -> Result<&'static str> {
         print::note("Declined: approving a call needs an interactive terminal.");
         return Ok("no");
     }
-    let typed = prompt("Run it? [o]nce, [a]lways for this command, or [N]o: ")?;
+    let typed = print::ask("Run it? [o]nce, [a]lways for this command, or [N]o:")?;
     Ok(match &*typed.trim().to_lowercase() {
         "o" | "once" | "y" | "yes" => "once",
         "a" | "always" => "always",

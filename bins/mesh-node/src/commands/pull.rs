@@ -99,11 +99,8 @@ pub(super) fn unknown(named: &str, form: Form) -> anyhow::Error {
     let endpoint = hub.endpoint();
     let can_ask = form == Form::Text && io::stdin().is_terminal() && io::stderr().is_terminal();
     let agrees = can_ask && {
-        print::note(&format!(
-            "{named} was not found. Search {endpoint} for it? [y/N]"
-        ));
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer).is_ok() && answer.trim().starts_with(['y', 'Y'])
+        let question = format!("{named} was not found. Search {endpoint} for it? [y/N]");
+        print::ask(&question).is_ok_and(|it| it.trim().starts_with(['y', 'Y']))
     };
     let next = match agrees {
         true => hub.near(named),

@@ -58,12 +58,8 @@ fn who_stays(host: &str, guests: &[Guest]) -> Result<Vec<String>> {
     ));
     let mut staying = Vec::new();
     for guest in guests {
-        print::note(&format!("Keep {}? [Y/n]", guest.name));
-        let mut answer = String::new();
-        ensure!(
-            io::stdin().read_line(&mut answer)? > 0,
-            "Nobody was removed."
-        );
+        let answer = print::ask(&format!("Keep {}? [Y/n]", guest.name))?;
+        ensure!(!answer.is_empty(), "Nobody was removed.");
         if !answer.trim().to_lowercase().starts_with('n') {
             staying.push(guest.node.to_string());
         }

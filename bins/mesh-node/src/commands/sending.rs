@@ -47,12 +47,7 @@ fn choose(text: &str, mut fitting: Vec<Receiver>, as_json: bool) -> Result<Recei
         let state = if it.is_online { "" } else { " (offline)" };
         print::note(&format!("  {}. {}{state}", at + 1, it.name));
     }
-    let _ = write!(
-        io::stderr(),
-        "Which computer should get it? Enter its number: "
-    );
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
+    let answer = print::ask("Which computer should get it? Enter its number:")?;
     let number = answer.trim().trim_end_matches('.').parse::<usize>().ok();
     match number.and_then(|it| fitting.get(it.checked_sub(1)?)) {
         Some(chosen) => Ok(chosen.clone()),

@@ -159,15 +159,13 @@ fn agrees(together: &Together, pool: &Pool) -> Result<bool> {
         .group
         .as_ref()
         .map(|it| format!(" This stops {}.", it.model));
-    print::note(&format!(
+    let answer = print::ask(&format!(
         "Run it together with {}, in the network {}? They can read its prompts and \
          answers.{} [y/N]",
         names(pool).join(", "),
         pool.name,
         replaced.unwrap_or_default()
-    ));
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
+    ))?;
     Ok(answer.trim().starts_with(['y', 'Y']))
 }
 

@@ -17,6 +17,7 @@ pub mod macos;
 #[cfg(unix)]
 pub mod signals;
 pub mod sleep;
+pub mod terminal;
 #[cfg(windows)]
 pub mod windows;
 
