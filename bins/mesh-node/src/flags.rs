@@ -52,7 +52,7 @@ fn without_secret(relay: &str) -> String {
     relay.split('#').next().unwrap_or_default().to_owned()
 }
 
-/// The flags of a `serve` command that are settings, without the secrets of relays.
+/// The flags of a `serve` command that are settings, without the secrets in their URLs.
 fn of_serve(arguments: impl Iterator<Item = String>) -> Vec<String> {
     let mut flags = Vec::new();
     let mut is_serve = false;
@@ -68,7 +68,7 @@ fn of_serve(arguments: impl Iterator<Item = String>) -> Vec<String> {
                 flags.extend([argument, without_secret(&relay)]);
             }
             text if text.starts_with("--relay=") => flags.push(without_secret(text)),
-            _ => flags.push(argument),
+            _ => flags.push(crate::redact::url(&argument)),
         }
     }
     flags

@@ -47,11 +47,15 @@ pub(crate) fn exporter(to: Option<&str>, me: NodeId) -> Result<Option<SpanExport
     let mut exporter = match exporter.with_endpoint(endpoint(to)).build() {
         Ok(exporter) => exporter,
         Err(why @ ExporterBuildError::InvalidConfiguration(_)) => {
-            return Err(StartError::Config(format!("otlp {to}: {why}")));
+            // The reason quotes the address, and a service logs this error.
+            return Err(StartError::Config(match to.contains(['@', '?']) {
+                true => "otlp: this is not a valid URL".to_owned(),
+                false => format!("otlp {to}: {why}"),
+            }));
         }
         // A system without certificates, for example: the node serves without traces.
         Err(why) => {
-            tracing::warn!("otlp {to}: no traces are sent: {why}");
+            tracing::warn!("otlp: no traces are sent: {why}");
             return Ok(None);
         }
     };

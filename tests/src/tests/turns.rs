@@ -580,3 +580,24 @@ fn a_phone_stores_nothing_that_runs_a_command_unasked_as_root() {
         assert_eq!(send("PUT", &chat, forged), 409);
     });
 }
+
+#[test]
+fn the_secrets_in_a_url_reach_neither_the_log_nor_the_chat_nor_the_settings() {
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (home, address) = (Folder::new(), server.local_addr().unwrap());
+    std::thread::spawn(move || server.incoming().for_each(drop));
+    let base = format!("http://me:hush-1@{address}");
+    let config = format!("otlp = '{base}'\n[mcp.wiki]\nurl = '{base}/hush-2/mcp?key=hush-3'\n");
+    fs::write(home.path().join("config.toml"), config).unwrap();
+    let node = scripted(&home, "0", &["--otlp", &base]);
+    let error = refused_with(
+        &node,
+        &["run", "scripted", "Hello", "--tools", "wiki"],
+        "wiki is not available",
+    );
+    let [text, json] =
+        [&["config", "show"][..], &["config", "show", "--json"]].map(|it| out(&node, it));
+    for shown in [error, text, json, home.log()] {
+        assert!(!shown.contains("hush"), "{shown}");
+    }
+}

@@ -149,10 +149,19 @@ impl Connection {
 impl Server {
     /// An error without the URL, which may hold a key.
     fn hide(&self, error: &Failure) -> String {
-        match self.url.parse::<reqwest::Url>() {
-            Ok(url) => error.to_string().replace(url.as_str(), "its address"),
-            Err(_) => error.to_string(),
-        }
+        let Ok(url) = self.url.parse::<reqwest::Url>() else {
+            return error.to_string();
+        };
+        // reqwest removes the password from the URL that it reports, and servers quote the path.
+        let path = Some(url.path()).filter(|it| *it != "/");
+        let parts = [url.query(), url.fragment(), path, url.password()]
+            .into_iter()
+            .flatten();
+        let secrets = parts.chain(self.headers.values().map(String::as_str));
+        let text = error.to_string().replace(url.as_str(), "its address");
+        secrets
+            .filter(|it| !it.is_empty())
+            .fold(text, |text, it| text.replace(it, "…"))
     }
 }
 
