@@ -415,3 +415,16 @@ fn members_see_a_pause_and_a_cap_and_an_invitation_names_its_computers() {
     });
     assert!(out(&a, &["members"]).contains("this computer, paused"));
 }
+
+#[test]
+fn a_join_fails_if_it_is_refused_and_is_pending_if_nobody_answers() {
+    let [owner, joiner, late] = [(); 3].map(|()| Node::serve(&Folder::new(), &[]));
+    let [revoked, valid] = [(); 2].map(|()| crate::ticket(&owner));
+    out(&owner, &["ticket", "revoke", &revoked]);
+    let refusal = run(&joiner, &["join", &revoked]);
+    assert!(crate::why_failed(&refusal).contains("refused") && refusal.stdout.is_empty());
+    assert!(out(&joiner, &["join", &valid]).starts_with("joined "));
+    drop(owner);
+    assert!(out(&late, &["join", &valid]).starts_with("pending "));
+    assert_eq!(json_of(Folder::new(), &["join", &valid])["pending"], true);
+}

@@ -115,22 +115,41 @@ pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output>
             .context("This computer has joined the network, but is not connected yet")?;
         notes.push(KEEPS_RUNNING.to_owned());
         outcome.value.meeting = Some(client(home).meet(network)?);
-    } else if outcome.value.meeting.is_none() {
-        notes.push(
-            "This computer will connect when mesh-node starts. To start it, run `mesh-node serve`."
-                .to_owned(),
-        );
     }
-    let meeting = outcome.value.meeting.as_ref();
-    let lines = meeting.map_or_else(
-        || vec![format!("joined {network}")],
-        |it| describe(it, was_member),
-    );
-    let mut output = Output::of(&outcome, lines);
+    let joined = &outcome.value;
+    let mut output = Output::of(&outcome, [format!("joined {network}")]);
+    output.json["pending"] = joined
+        .meeting
+        .iter()
+        .all(|it| !it.reached && it.refused.is_none())
+        .into();
+    match &joined.meeting {
+        Some(Meeting {
+            refused: Some(why),
+            name,
+            ..
+        }) => {
+            output.lines.clear();
+            output.faults = vec![format!("The network {name} refused this computer: {why}")];
+            output.is_failure = true;
+            notes.retain(|it| [KEEPS_RUNNING, ticket::LOCAL_SEARCH].contains(&&**it));
+        }
+        Some(meeting) if !meeting.reached => {
+            output.lines = vec![format!("pending {network}")];
+            notes.insert(0, UNREACHED.to_owned());
+        }
+        Some(meeting) if joined.is_invitation => output.lines = describe(meeting, was_member),
+        Some(_) => {}
+        None => notes.insert(0, NOT_RUNNING.to_owned()),
+    }
     output.notes.extend(notes);
-    output.is_failure = meeting.is_some_and(|it| it.refused.is_some());
     Ok(output)
 }
+
+const UNREACHED: &str = "The join is pending: no member could be reached yet. mesh-node keeps \
+                         trying. Run `mesh-node doctor` to find out why.";
+const NOT_RUNNING: &str = "The join is pending until mesh-node starts and a member accepts the \
+                           ticket. To start it, run `mesh-node serve`.";
 
 /// The code or the link on the standard input, where other users of this computer cannot read it.
 fn piped() -> Result<String> {
@@ -143,9 +162,6 @@ fn describe(meeting: &Meeting, was_member: bool) -> Vec<String> {
     let Meeting {
         name, me, models, ..
     } = meeting;
-    if let Some(why) = &meeting.refused {
-        return vec![format!("The network {name} refused this computer: {why}")];
-    }
     let first = if was_member {
         format!("This computer is already a member of the network {name}, as {me}.")
     } else {
@@ -156,10 +172,7 @@ fn describe(meeting: &Meeting, was_member: bool) -> Vec<String> {
             "You can use {} now: mesh-node run {first}",
             models.join(", ")
         ),
-        None if meeting.reached => "No member offers a model at the moment.".to_owned(),
-        None => {
-            "No member could be reached yet. Run `mesh-node doctor` to find out why.".to_owned()
-        }
+        None => "No member offers a model at the moment.".to_owned(),
     };
     vec![first, second]
 }

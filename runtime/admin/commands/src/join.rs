@@ -30,7 +30,7 @@ pub struct Joined {
     pub network: NetworkId,
     /// Whether this computer was a member before.
     pub was_member: bool,
-    /// Whether the ticket was made for a person. Only then does the command wait for members.
+    /// Whether the ticket was made for a person. Only then does the command wait for models.
     #[serde(skip)]
     pub is_invitation: bool,
     /// Whether its code has turned on the local search for lost members.
@@ -84,7 +84,7 @@ impl Client {
             }
         };
         let begins_local_search = is_local_code(code) && self.begin_local_search();
-        let meeting = (is_invitation && snapshot.is_some()).then(|| self.meet(network));
+        let meeting = snapshot.map(|_| self.meet_members(network, is_invitation));
         Ok(Outcome::new(Joined {
             network,
             was_member,
@@ -134,6 +134,10 @@ impl Client {
 
     /// Waits until the running node has met the members of a network, for 14 seconds at most.
     pub fn meet(&self, id: NetworkId) -> Result<Meeting, Error> {
+        self.meet_members(id, true)
+    }
+
+    fn meet_members(&self, id: NetworkId, awaits_offers: bool) -> Result<Meeting, Error> {
         let models_in = |snapshot: &Snapshot| {
             let peers = snapshot.peers().filter(|(of, ..)| *of == id);
             let models = peers.flat_map(|(.., peer)| &peer.models);
@@ -144,7 +148,7 @@ impl Client {
             (fact.active > 0).then_some(())
         });
         let reached = met?.is_some();
-        if reached {
+        if reached && awaits_offers {
             self.wait(OFFERS, |_, it| {
                 let mut facts = it.members();
                 let is_named = facts.any(|(of, fact)| of == id && !fact.name.is_empty());
