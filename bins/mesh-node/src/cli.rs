@@ -563,7 +563,7 @@ fn rate(text: &str) -> Result<u32, String> {
     text.parse().map_err(|_| wanted.to_owned())
 }
 
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Serve {
     /// A model to serve: `builtin`, the path of a .gguf file, or a name in the models folder. Can
     /// be repeated.

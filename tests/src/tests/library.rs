@@ -218,3 +218,28 @@ fn an_operator_loads_only_what_the_node_has() {
     assert_eq!(load("org/repo"), Response::Done);
     assert!(matches!(&served(&home)[..], [line] if line.ends_with("known.gguf")));
 }
+
+#[test]
+fn a_setting_is_refused_while_the_node_could_not_start_again() {
+    let (home, files) = (Folder::new(), Folder::new());
+    let path = put(&files, "moved.gguf", 0);
+    let node = serve(&home, &["--model", &path]);
+    node.wait_for_model("moved", true);
+    let (page, origin) = (
+        super::rules::Client::page(&node),
+        format!("http://{}", node.console),
+    );
+    let headers = [("authorization", &*page.bearer), ("origin", &*origin)];
+    let change = json!({ "main_memory": 4_u64 << 30 }).to_string();
+    let save =
+        || crate::request_with_all(&node.console, ("POST", "/api/settings"), &headers, &change);
+    fs::rename(&path, files.path().join("elsewhere")).unwrap();
+    let refusal = save().text();
+    assert!(
+        refusal.contains("Nothing was changed") && refusal.contains("moved.gguf"),
+        "{refusal}"
+    );
+    assert_eq!(ask(&node, "moved").status, 200);
+    put(&files, "moved.gguf", 0);
+    assert_eq!(save().json()["restarts"], true);
+}

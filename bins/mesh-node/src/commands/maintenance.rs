@@ -4,7 +4,7 @@
 use super::{backup, owners, page_settings, service};
 use crate::cli::Serve;
 use crate::file::{self, File};
-use crate::{check, print};
+use crate::{check, print, serve};
 use anyhow::{Context, Result, anyhow, ensure};
 use messages::NetworkId;
 use node::store::backup::Restored;
@@ -17,6 +17,8 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub(crate) struct PageMaintenance {
     home: PathBuf,
+    /// The flags with which the node starts again.
+    flags: Serve,
     state: watch::Sender<State>,
 }
 
@@ -38,9 +40,10 @@ impl State {
 }
 
 impl PageMaintenance {
-    pub(crate) fn new(home: &Path) -> Self {
+    pub(crate) fn new(home: &Path, flags: &Serve) -> Self {
         Self {
             home: home.to_owned(),
+            flags: flags.clone(),
             state: watch::Sender::new(State::Idle(None)),
         }
     }
@@ -68,6 +71,11 @@ impl PageMaintenance {
                 (restored.context("Could not restore the backup")).and_then(|it| ensure_whole(&it))
             }
         };
+        self.report(done);
+    }
+
+    /// Ends a step. The page and the log show its failure.
+    pub(crate) fn report(&self, done: Result<()>) {
         let failure = done.err().as_ref().map(print::sentence);
         failure.iter().for_each(|why| tracing::error!("{why}"));
         self.state.send_replace(State::Idle(failure));
@@ -85,7 +93,16 @@ impl PageMaintenance {
         if !has_begun {
             return Err("mesh-node is about to restart. Try again in a moment.".to_owned());
         }
-        let prepared = prepare().map_err(|error| print::sentence(&error));
+        // A restore brings its own settings, and rehearses with those.
+        let can_restart = match matches!(next, State::Restore(_)) {
+            true => Ok(()),
+            false => serve::can_start(&self.home, &self.flags),
+        };
+        let can_restart =
+            can_restart.context("Nothing was changed, because mesh-node would not start again");
+        let prepared = can_restart
+            .and_then(|()| prepare())
+            .map_err(|error| print::sentence(&error));
         self.state.send_replace(if prepared.is_ok() {
             next
         } else {
