@@ -137,6 +137,11 @@ openai:
 	tools/clients/install.sh openai "$(TARGET)/clients/openai"
 	$(CLIENTS) openai
 
+completions: ## Tab completion in Bash, Zsh and fish
+	@.ci/setup shells
+	cargo build --locked $(ALL) --bins
+	python3 -B tools/clients/completions.py "$(TARGET)/debug/mesh-node"
+
 STORY = node tools/browser/$(1).mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
 
 household: ## One household's story in Chromium

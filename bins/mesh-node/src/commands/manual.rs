@@ -10,7 +10,10 @@ use std::path::Path;
 pub(super) fn completions(shell: Shell) -> Result<Output> {
     let mut script = Vec::new();
     generate(shell, &mut Cli::command(), "mesh-node", &mut script);
-    print::bytes(&script)?;
+    // For Bash, clap_complete spells a hyphen in the program's name in two ways, and so never
+    // recognises a subcommand.
+    let script = String::from_utf8(script)?.replace("mesh__subcmd__node", "mesh__node");
+    print::bytes(script.as_bytes())?;
     Ok(Output::default())
 }
 
