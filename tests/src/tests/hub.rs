@@ -315,9 +315,7 @@ fn a_model_in_the_home_is_loaded_when_a_client_asks_and_leaves_when_nobody_does(
     let question = chat(PONG, false).replace("builtin", "tiny-q8_0");
     let ask = || post(&node.api, "/v1/chat/completions", &question);
     let first = ask();
-    assert_eq!(first.status, 503, "{}", first.text());
-    assert!(first.header("retry-after").is_some());
-    until("it is served", || ask().text().contains("PONG"));
+    assert!(first.text().contains("PONG"), "{}", first.text());
     let in_memory = || out(&mut command(&home, &["ps"]));
     assert!(in_memory().starts_with("Tiny-Q8_0 "));
     until("it is out of memory", || in_memory().is_empty());

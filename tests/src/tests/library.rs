@@ -185,8 +185,8 @@ fn the_library_and_its_store_recover_from_a_kill_and_no_model_leaves_memory() {
         });
         let name = format!("new{variant}");
         put(&home, &format!("models/{name}.gguf"), variant);
-        assert_eq!(ask(&node, &name).status, 503, "it is offered now");
-        assert_eq!(children(&node), engine);
+        assert_eq!(ask(&node, &name).status, 200, "it is offered now");
+        assert!(engine.iter().all(|pid| children(&node).contains(pid)));
         out(&node, &["models", "load", &name]);
         until("it answers", || ask(&node, &name).status == 200);
     }
@@ -242,4 +242,23 @@ fn a_setting_is_refused_while_the_node_could_not_start_again() {
     assert_eq!(ask(&node, "moved").status, 200);
     put(&files, "moved.gguf", 0);
     assert_eq!(save().json()["restarts"], true);
+}
+
+#[test]
+fn the_first_request_waits_for_the_load_and_counts_once() {
+    let files = Folder::new();
+    // The check of so large a file outlasts the start.
+    let path = put(&files, "large.gguf", 0);
+    fs::File::options()
+        .write(true)
+        .open(&path)
+        .unwrap()
+        .set_len(1 << 30)
+        .unwrap();
+    for (model, name) in [("builtin", "builtin"), (&path, "large"), (&path, "auto")] {
+        let node = serve(&Folder::new(), &["--model", model]);
+        let reply = ask(&node, name);
+        assert_eq!(reply.status, 200, "{name}: {}", reply.text());
+        assert_eq!(super::household::requests(&node, "person", "you"), 1);
+    }
 }

@@ -8,6 +8,7 @@ use crate::error::ApiError;
 use crate::health::loading;
 use crate::in_progress::{Call, Event, Gate};
 use crate::library;
+use crate::load_wait::{LoadWait, OnWait};
 use crate::render::{Answer, Completed, Provider};
 use crate::sse::{Choices, EventStream};
 use crate::tabs::Patience;
@@ -66,10 +67,37 @@ pub struct Arrival {
 pub(crate) async fn run(
     gate: &Arc<Gate>,
     mut arrival: Arrival,
-    ask: Ask,
+    // Each future keeps room for what it is passed, for as long as the request waits.
+    mut ask: Box<Ask>,
+    on_wait: OnWait<'_>,
 ) -> Result<Response, ApiError> {
-    // Each future below keeps room for what it is passed, for as long as the request waits.
-    let mut ask = Box::new(ask);
+    let first = arrival.id;
+    let mut wait = LoadWait::new(arrival.at.mono);
+    loop {
+        // A request for a listed model waits at its provider, and needs no copy.
+        let again = gate
+            .front
+            .models()
+            .find(&ask.model)
+            .is_none()
+            .then(|| ask.clone());
+        ask = match (attempt(gate, &mut arrival, ask).await, again) {
+            (Err(error), Some(again)) if error.reason == Some("loading") => {
+                Box::pin(wait.finish(gate, &again.model, error, on_wait)).await?;
+                again
+            }
+            (answered, _) => return answered,
+        };
+        arrival.id = gate.front.mint();
+        tracing::debug!(target: STEPS, request = %arrival.id, %first, "after the model's load");
+    }
+}
+
+async fn attempt(
+    gate: &Arc<Gate>,
+    arrival: &mut Arrival,
+    mut ask: Box<Ask>,
+) -> Result<Response, ApiError> {
     if ask.model.is_empty() {
         ask.model = gate.front.models().any_for(ask.shape)?;
     }
@@ -92,7 +120,7 @@ pub(crate) async fn run(
         return unload(gate, arrival, ask).await;
     }
     let model = ask.model.clone();
-    let answered = shortened(gate, &mut arrival, ask, first).await;
+    let answered = shortened(gate, arrival, ask, first).await;
     // While the answer runs: a time of zero holds for the next idle moment.
     if let Some(secs) = keep_alive.filter(|_| answered.is_ok()) {
         library::keep_loaded(gate, &model, secs).await;
@@ -101,7 +129,7 @@ pub(crate) async fn run(
 }
 
 /// Answers a request that only frees a model's memory, or says why the model stays.
-async fn unload(gate: &Arc<Gate>, arrival: Arrival, ask: Box<Ask>) -> Result<Response, ApiError> {
+async fn unload(gate: &Arc<Gate>, arrival: &Arrival, ask: Box<Ask>) -> Result<Response, ApiError> {
     let (model, models) = (ask.model.clone(), gate.front.models());
     let own = Answer::new(*ask.clone(), 0, String::new(), arrival.at.wall);
     // The request must not load the model first.
@@ -113,7 +141,7 @@ async fn unload(gate: &Arc<Gate>, arrival: Arrival, ask: Box<Ask>) -> Result<Res
         let stays = library::keep_loaded(gate, &model, 0).await;
         return Ok(reply(200, own.unloaded(stays.as_deref())));
     }
-    let response = answer(gate, &arrival, ask).await?;
+    let response = answer(gate, arrival, ask).await?;
     let server = response.headers().get(SERVED_BY).cloned();
     let is_here = (server.as_ref()).is_none_or(|it| *it == gate.front.config().me.to_string());
     let stays = library::keep_loaded(gate, &model, 0).await;

@@ -31,6 +31,7 @@ mod health;
 mod in_progress;
 mod library;
 mod links;
+mod load_wait;
 mod local;
 mod metrics;
 mod models;

@@ -26,8 +26,6 @@ use tokio::time::{sleep, timeout};
 
 /// A gateway that has failed is back within this time, unless it has used up its restarts.
 const GATEWAY_WAIT: Duration = Duration::from_secs(5);
-/// How long a request waits for a model that loads: a large file on a slow disk.
-const LOADING_WAIT: Micros = Micros::from_secs(600);
 /// So long after its start, a node may not have met the member that serves a model.
 const MEETING_WAIT: Micros = Micros::from_secs(10);
 /// The pause before such a request is made again.
@@ -281,8 +279,8 @@ impl Front {
         Ok((gate.ok_or_else(interrupted)?, gateway))
     }
 
-    /// Runs a request up to the body of its answer. It waits for a model that is on its way, as
-    /// clients of the API do by their own retries.
+    /// Runs a request up to the body of its answer. A node that has just started also waits for
+    /// a member that has the model.
     async fn request(
         &self,
         who: &Principal,
@@ -292,10 +290,10 @@ impl Front {
     ) -> Result<Lines, ApiError> {
         let ask = Ask::parse(shape, body.to_string().as_bytes())?;
         let (gate, mut gateway) = self.gateway().await?;
-        let begun = gate.port.now().mono;
         loop {
+            let running = completion::run(&gate, arrival(&gate, who), ask.clone().into(), on_wait);
             let answered = tokio::select! {
-                answered = completion::run(&gate, arrival(&gate, who), ask.clone()) => answered,
+                answered = running => answered,
                 _ = gateway.changed() => return Err(interrupted()),
             };
             let error = match answered.map(axum::response::Response::into_parts) {
@@ -309,14 +307,8 @@ impl Front {
                 }
                 Err(error) => error,
             };
-            let now = gate.port.now().mono;
-            let is_loading = error.reason == Some("loading") && now.since(begun) < LOADING_WAIT;
-            let is_early = error.status == 404 && now.0 < MEETING_WAIT.0;
-            if !is_loading && !is_early {
+            if error.status != 404 || gate.port.now().mono.0 >= MEETING_WAIT.0 {
                 return Err(error);
-            }
-            if is_loading {
-                on_wait(&error.message);
             }
             sleep(RETRY_PAUSE).await;
         }

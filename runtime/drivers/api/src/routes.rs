@@ -165,7 +165,7 @@ fn complete(shape: Shape) -> MethodRouter<Listener> {
         } else {
             parse()?
         };
-        completion::run(&at.gate, arrival, ask).await
+        completion::run(&at.gate, arrival, ask.into(), &|_| ()).await
     };
     post(run)
 }
@@ -189,7 +189,7 @@ fn transcribe(translates: bool) -> MethodRouter<Listener> {
             ask.options.media.kind(),
             arrival.at.wall,
         )?;
-        completion::run(&at.gate, arrival, ask).await
+        completion::run(&at.gate, arrival, ask.into(), &|_| ()).await
     };
     post(run)
 }

@@ -230,7 +230,8 @@ fn a_history_that_no_node_takes_is_cut_before_it_is_sent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_model_that_loads_is_no_unknown_one() {
-    let stage = Stage::new().await;
+    let limit = std::time::Duration::from_secs(1);
+    let stage = Stage::with(|config| config.limits.silence_time = limit).await;
     let mut body = script("say x");
     for name in ["smol", "Smol:latest"] {
         body["model"] = name.into();

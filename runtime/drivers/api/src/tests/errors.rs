@@ -235,8 +235,25 @@ async fn who_asks_for_a_model_whose_provider_left_hears_that() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_asks_for_a_model_that_a_member_loads_hears_how_far_it_is() {
+async fn a_request_waits_for_a_model_that_a_member_loads() {
     let mut stage = Stage::new().await;
+    let coming = ModelAdvert {
+        compute: Compute::coming(10),
+        ..advert("scripted")
+    };
+    stage.tell(Command::Models(List::truncated([advert("other"), coming])));
+    stage.lists(1).await;
+    let (mut client, request) = stage.asked(&script("silent")).await;
+    let why = Failure::UnknownModel;
+    stage.tell(Command::Failed { request, why });
+    let early = tokio::time::timeout(std::time::Duration::from_secs(2), client.response(false));
+    assert!(early.await.is_err(), "it has not waited");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_whose_model_does_not_load_in_time_hears_how_far_it_is() {
+    let limit = std::time::Duration::from_secs(3);
+    let mut stage = Stage::with(|config| config.limits.silence_time = limit).await;
     let coming = |name, percent| ModelAdvert {
         compute: Compute::coming(percent),
         ..advert(name)
