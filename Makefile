@@ -2,10 +2,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup fmt check test programs lint rust-lint scripts unit docs once real gpu clients \
-  openai package cuda try debian windows systems service install household \
-  natlab router acme browser nostr deny quick sim fresh demo bench speed split-speed looking \
-  alone long long-agents long-short released chats kernels kernels-short granite mcp chat-real
+.PHONY: $(shell sed -nE 's/^([a-z-]+):( .*)?$$/\1/p' Makefile)
 
 # A login shell may not have run since Rust was installed.
 export PATH := $(HOME)/.cargo/bin:$(PATH)
@@ -26,13 +23,41 @@ MEDIA := tools/models/media/fetch.sh "$(MESH_MODELS)/media" && \
   tools/models/speakers.sh "$(MESH_MODELS)/speakers"
 MODELS := tools/models/fetch.sh "$(MESH_MODELS)" && $(MEDIA) && \
   tools/models/tasks/fetch.sh "$(MESH_MODELS)/tasks"
-# Long runs are worth a build of their own.
-SIM := cargo run --locked --release -q -p mesh-sim --
-# Short ones take what the tests have built: it is half as fast.
-QUICK := $(TARGET)/debug/mesh-sim
+# The simulator, optimised. Its tests have the same features, so that they share the build.
+SIMULATOR := --profile sim --package simulation --package mesh-sim \
+  --features simulation/conformance
+SIM := cargo run --locked -q --profile sim -p mesh-sim --features simulation/conformance --
 
-help: ## Say what can be made
-	@sed -nE 's/^([a-z]+):.*## (.*)/  make \1\t\2/p' Makefile | expand -t 18
+# A build that is made once gains nothing from pieces that a second one could reuse. Plain cargo
+# commands stay incremental and keep line tables, and share all dependencies with these targets.
+export CARGO_INCREMENTAL ?= 0
+export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= 1
+export CARGO_PROFILE_DEV_DEBUG ?= false
+
+# `##@` starts a group of `make help`, and `##` describes a target. `make full` runs the targets of
+# all groups named "Checks", unless this machine lacks something in their brackets.
+help:
+	@sed -nE 's/^##@ (.*)/\1/p; s/^([a-z-]+):.*## (.*)/  \1\t\2/p' Makefile | expand -t 16
+
+##@ Getting started
+
+DEMO := MESH_NODE="$(TARGET)/debug/mesh-node" tools/demo/demo.sh
+
+# With the features of the tests, so that `make test` compiles nothing again.
+demo: ## Three real nodes, a failover, the console and fifty simulated nodes
+	@.ci/setup build
+	cargo build --locked $(ALL) --bin mesh-node --bin mesh-sim
+	@$(DEMO)
+
+GPU_BACKEND ?= $(if $(findstring Darwin arm64,$(MACHINE)),metal)
+BINDIR ?= $(HOME)/.cargo/bin
+
+install: ## Build mesh-node for this computer, and put it in BINDIR; GPU_BACKEND=cuda, vulkan, rocm
+	@.ci/setup build
+	cargo build --locked --release -p mesh-node --features "$(GPU_BACKEND)"
+	mkdir -p "$(BINDIR)" && install "$(TARGET)/release/mesh-node" "$(BINDIR)"
+
+##@ Development
 
 setup: ## Install what a fresh Debian machine lacks
 	@.ci/setup
@@ -43,37 +68,27 @@ fmt: ## Format the sources
 check: ## Rust's lints, the project's own checks, all tests that need no llama.cpp
 	$(MAKE) --no-print-directory rust-lint unit ALL="$(LEAN)"
 
-# A build that is made once gains nothing from pieces that a second one could reuse. Plain cargo
-# commands stay incremental, and share all dependencies with these two. .ci/run sets the same.
-test demo: export CARGO_INCREMENTAL := 0
-test demo: export CARGO_PROFILE_DEV_CODEGEN_UNITS := 1
+real: ## Fetch and make model files as people have them, and run the tests that take them
+	$(MODELS)
+	cargo build --locked $(ALL) --bins && .ci/tests $(ALL) real
 
-# The tests of the crates come last, so that their counts are the last lines.
-test: setup programs openai nostr once long-short kernels-short unit ## Build, and run the tests
+bins:
+	@.ci/setup build
+	cargo build --locked $(ALL) --bins
+
+##@ Checks of every commit, which .ci/run runs
+
+test: setup unit ## Unit tests, system tests and the 50-node tests [linux]
 
 # Everything that tests run. The models that some of them take are fetched meanwhile.
 programs:
 	{ $(if $(findstring real,$(ALL)),$(MODELS),:); } & \
-	  cargo build --locked $(ALL) --bins --tests && wait $$!
+	  cargo build --locked $(ALL) --exclude simulation --bins --tests && wait $$!
 
-# With the features of the tests, so that `make test` compiles nothing again.
-demo: ## Two nodes on this machine, one question across; ONCE=1 ends after the answer
-	@.ci/setup build
-	cargo build --locked $(ALL) --bin mesh-node
-	@MESH_NODE="$(TARGET)/debug/mesh-node" tools/demo/demo.sh
+unit: programs
+	.ci/tests $(ALL)
 
-once:
-	@ONCE=1 MESH_NODE="$(TARGET)/debug/mesh-node" tools/demo/demo.sh
-
-GPU_BACKEND ?= $(if $(findstring Darwin arm64,$(MACHINE)),metal)
-BINDIR ?= $(HOME)/.cargo/bin
-
-install: ## Build mesh-node for this computer, and put it in BINDIR; GPU_BACKEND=cuda, vulkan, rocm
-	@.ci/setup build
-	cargo build --locked --release -p mesh-node --features "$(GPU_BACKEND)"
-	mkdir -p "$(BINDIR)" && install "$(TARGET)/release/mesh-node" "$(BINDIR)"
-
-lint: rust-lint systems docs scripts ## All lints: Rust for three systems, its docs, the scripts
+lint: rust-lint gpu-lint systems docs scripts ## Rust for three systems, its docs, the scripts
 
 DENY := tools/deny/check.sh "$(TARGET)/deny"
 
@@ -88,70 +103,81 @@ scripts:
 	@.ci/setup lint
 	tools/lint/check.sh "$(TARGET)/lint"
 
-service: ## The node as a service of a real systemd; needs root and Debian's systemd
-	cargo build --locked $(ALL) --bins
-	tools/service/systemd.sh "$(TARGET)/debug/mesh-node"
+# The code that all back ends for GPUs share, and the tests behind features.
+gpu-lint:
+	cargo clippy --locked $(ALL),llama/gpu,system-tests/gpu,examples/long --all-targets \
+	  -- -D warnings
 
-systems: ## Lints for Windows and macOS, without llama.cpp
+# Windows and macOS, without llama.cpp.
+systems:
 	tools/systems/check.sh
 
 # It uses what the lints have compiled of other crates.
 docs:
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked $(ALL) --no-deps
 
-unit: programs
-	.ci/tests $(ALL)
-
-# Beside each other, tests hide races that only a fast computer loses.
-alone: programs ## The system tests one at a time, and again while every core is busy
-	$(ALONE)
-	trap 'kill $$(jobs -p)' EXIT; \
-	  for _ in $$(seq "$$(getconf _NPROCESSORS_ONLN)"); do yes >/dev/null & done; $(ALONE)
-
-ALONE = cargo nextest run --locked $(ALL) --no-fail-fast --test-threads 1 -E 'package(system-tests)'
-
-real: ## Fetch and make model files as people have them, and run the tests that take them
-	$(MODELS)
-	cargo build --locked $(ALL) --bins && .ci/tests $(ALL) real
-
-GPU := --package mesh-node --package system-tests \
-  --features mesh-node/vulkan,system-tests/gpu
-
-# The first build of the back end takes a quarter of an hour.
-gpu: ## Two GPUs, for which the processor stands in, and the loss of one; needs Debian 12
-	tools/gpu/setup.sh "$(TARGET)/package/vulkan"
-	tools/models/fetch.sh "$(MESH_MODELS)"
-	export VULKAN_SDK="$(TARGET)/package/vulkan" && cargo build --locked $(GPU) --bins && \
-	  cargo clippy --locked $(GPU) --all-targets -- -D warnings && .ci/tests $(GPU) gpu::
-
 CLIENTS := python3 tools/clients/clients.py "$(TARGET)/debug/mesh-node" "$(TARGET)/clients"
 
-clients: openai ## Client libraries and coding agents, at a node whose model another serves
-	tools/clients/install.sh others "$(TARGET)/clients/others"
-	$(MODELS)
-	$(CLIENTS) others
-	tools/clients/ollama.sh "$(TARGET)/debug/mesh-node" "$(TARGET)/clients/ollama"
-
-openai:
-	cargo build --locked $(ALL) --bins
+smoke: bins ## The demo, shells, OpenAI's SDKs, Nostr, and short runs of `long` and `kernels`
+	@.ci/setup shells
+	ONCE=1 $(DEMO)
+	python3 -B tools/clients/completions.py "$(TARGET)/debug/mesh-node"
 	tools/clients/install.sh openai "$(TARGET)/clients/openai"
 	$(CLIENTS) openai
+	tools/npm/install.sh tools/nostr "$(TARGET)/nostr"
+	node tools/nostr/community.mjs "$(TARGET)/debug" "$(TARGET)/nostr"
+	node tools/nostr/calls.mjs "$(TARGET)/debug" "$(TARGET)/nostr"
+	tools/models/fetch.sh "$(MESH_MODELS)"
+	tools/models/long/fetch.sh "$(MESH_MODELS)/long"
+	python3 -uB tools/bench/long.py "$(TARGET)/debug/mesh-node" "$(MESH_MODELS)" short
+	$(KERNELS) short
 
-completions: ## Tab completion in Bash, Zsh and fish
-	@.ci/setup shells
-	cargo build --locked $(ALL) --bins
-	python3 -B tools/clients/completions.py "$(TARGET)/debug/mesh-node"
+BASELINES := start-10 start-50 failover late-join degree6-50 degree6-50-bare catch-up-10 \
+  catch-up-1000 spread-50 share-1000
+
+quick: ## The simulator's tests, all scenario files, 300 random seeds and the short baselines
+	.ci/tests $(SIMULATOR)
+	cargo test --locked $(ALL),examples/long --test examples simulated::
+	run() { $(SIM) run --checked --seed 7 --nodes 5 --kill-at 20; }; \
+		first=$$(run) && second=$$(run) && echo "$$first" && \
+		diff <(echo "$$first") <(echo "$$second")
+	$(SIM) marks
+	$(SIM) bench $(addprefix --only ,$(BASELINES))
+
+RELEASED ?= ../shared/released
+
+# The examples are built with everything else, so they only have to be unchanged.
+released: bins ## The examples of version 0.4, and the homes and programs of all releases [releases]
+	cd examples && sha256sum --quiet --check released.sha256
+	@[ -d "$(RELEASED)" ] || echo "no released programs in $(RELEASED): their checks are skipped"
+	for homes in $(wildcard $(RELEASED)/*/homes.tar.gz); do \
+	  python3 "$(RELEASED)/check.py" "$$(dirname "$$homes")" "$(TARGET)/debug/mesh-node"; done
 
 STORY = node tools/browser/$(1).mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
 
-household: ## One household's story in Chromium
+household: bins ## One household's story in Chromium
 	@.ci/setup browser
-	cargo build --locked $(ALL) --bins
 	tools/npm/install.sh tools/browser "$(TARGET)/browser"
 	$(call STORY,household)
 
-browser: household ## All stories in Chromium and one in Firefox, with nodes that are killed
-	@.ci/setup firefox
+MINUTES ?= 1
+
+# Seeds that no earlier tree has had: they follow from what is committed, so an author who
+# is about to land can run them first (`make fresh MINUTES=5`). What fails says how it is run again.
+fresh: ## Random seeds that no earlier commit has run, for MINUTES
+	first=$$((16#$$(git rev-parse 'HEAD^{tree}' | cut -c 1-12))) && \
+		$(SIM) swarm --seeds $$first..$$((first + 1000000)) --minutes $(MINUTES)
+
+##@ Checks that take longer
+
+sim: ## More seeds and nodes than `quick`, and the proof that seeds replay
+	$(SIM) swarm --seeds 1000..1420
+	$(SIM) meta --seeds 0..20
+	$(SIM) bench --only spread-500
+
+browser: bins ## The other stories in Chromium and one in Firefox, with nodes that are killed
+	@.ci/setup browser && .ci/setup firefox
+	tools/npm/install.sh tools/browser "$(TARGET)/browser"
 	$(MODELS)
 	$(call STORY,manage)
 	$(call STORY,phone)
@@ -165,14 +191,16 @@ browser: household ## All stories in Chromium and one in Firefox, with nodes tha
 	$(call STORY,media)
 	$(call STORY,together)
 
-router: ## A new router and a sleeping computer, in Chromium and network namespaces; needs root
+router: bins ## A new router and a sleeping computer, in network namespaces [root linux]
 	@.ci/setup router
-	cargo build --locked $(ALL) --bins
 	tools/npm/install.sh tools/browser "$(TARGET)/browser"
 	$(call STORY,router)
 
-mcp: ## The chat's tools, with MCP servers from npm in a network namespace
-	cargo build --locked $(ALL) --bins
+clients: bins ## Client libraries, coding agents and MCP servers [linux micromamba]
+	tools/clients/install.sh others "$(TARGET)/clients/others"
+	$(MODELS)
+	$(CLIENTS) others
+	tools/clients/ollama.sh "$(TARGET)/debug/mesh-node" "$(TARGET)/clients/ollama"
 	tools/npm/install.sh tools/clients/mcp "$(TARGET)/clients/mcp"
 	unshare --map-root-user --net python3 -B tools/clients/mcp_servers.py \
 	  "$(TARGET)/debug/mesh-node" "$(TARGET)/clients/mcp/node_modules"
@@ -182,7 +210,7 @@ XQUAD ?= ../shared/inputs/xquad.en.json
 RETRIEVAL = python3 -B tools/bench/retrieval.py "$(TARGET)/debug/mesh-node" "$(XQUAD)" \
   "$(MESH_MODELS)/smol.gguf"
 
-chat-real: household ## The story of the tools with SmolLM3, and the search of a long document
+chat-real: household ## The story of the tools with SmolLM3, and document search [xquad]
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	mkdir -p "$(TARGET)/speed"
 	$(call GET,$(DENSE),ggml-org/SmolLM3-3B-GGUF,SmolLM3-Q4_K_M.gguf)
@@ -190,112 +218,28 @@ chat-real: household ## The story of the tools with SmolLM3, and the search of a
 	$(RETRIEVAL)
 	$(if $(EMBEDDER),$(RETRIEVAL) "$(EMBEDDER)")
 
-nostr: ## Communities and calls, with a client and a relay of Nostr from npm
-	cargo build --locked $(ALL) --bins
-	tools/npm/install.sh tools/nostr "$(TARGET)/nostr"
-	node tools/nostr/community.mjs "$(TARGET)/debug" "$(TARGET)/nostr"
-	node tools/nostr/calls.mjs "$(TARGET)/debug" "$(TARGET)/nostr"
-
-# The lints do the same, except for the list of known faults, which is at GitHub.
-deny: ## Licences, sources and known faults of all dependencies, by cargo-deny
-	$(DENY)
-
-SYSTEM ?=
-
-# Variants of llama.cpp's code for each kind of processor, and that for GPUs, take half an hour.
-package: ## What people install, for this system; with SYSTEM=windows for Windows, on Debian
-	$(if $(findstring windows,$(SYSTEM)),tools/windows/setup.sh)
-	tools/package/package.sh "$(TARGET)/package" $(SYSTEM)
-
-# A kind of GPU, such as 86-real, takes some 30 minutes on two cores, and without a choice there are
-# ten.
-cuda: ## The module for NVIDIA's GPUs, a package of its own; with GPUS=86-real for one kind
-	tools/package/cuda.sh "$(TARGET)/package" "$(GPUS)"
-
-PYTHON ?= python3
-
-try: ## An answer of the package for this system alone, and one over two nodes
-	[ "$$(uname -s)" != Linux ] || $(MEDIA)
-	$(PYTHON) tools/package/try.py "$(TARGET)/package"
-
-debian: ## The Debian package in a clean root; needs root and Debian's debootstrap
-	python3 tools/package/debian.py "$(TARGET)/package" "$(TARGET)/debian"
-
-windows: SYSTEM := windows
-windows: package ## The package for Windows in one network with Linux, by Wine; needs Debian 12
-	cargo build --locked -p mesh-node
-	$(MEDIA)
-	python3 tools/package/windows.py "$(TARGET)/package" "$(TARGET)/debian" \
-	  "$(TARGET)/debug/mesh-node"
-
-natlab: ## Which home routers let two nodes meet, in network namespaces; needs root
+natlab: bins ## Which home routers let two nodes meet [root linux]
 	@.ci/setup natlab
-	cargo build --locked $(LEAN) --bins
-	python3 tools/natlab/natlab.py "$(TARGET)/debug" --write docs/BENCHMARKS.md
+	python3 tools/natlab/natlab.py "$(TARGET)/debug" $(if $(WRITE),--write docs/BENCHMARKS.md)
 	tools/npm/install.sh tools/nostr "$(TARGET)/nostr"
-	python3 -B tools/natlab/stun.py "$(TARGET)/debug" "$(TARGET)/nostr" --write docs/BENCHMARKS.md
+	python3 -B tools/natlab/stun.py "$(TARGET)/debug" "$(TARGET)/nostr" \
+	  $(if $(WRITE),--write docs/BENCHMARKS.md)
 
-acme: ## A relay that gets its certificate from an ACME server; needs root and Debian's pebble
-	cargo build --locked -p mesh-relay
+acme: bins ## A relay that gets its certificate from an ACME server [root debian12]
+	@.ci/setup acme
 	python3 tools/acme/acme.py "$(TARGET)/debug"
 
-BASELINES := start-10 start-50 failover late-join degree6-50 degree6-50-bare catch-up-10 \
-  catch-up-1000 spread-50 share-1000
+service: bins ## The node as a service of a real systemd [root debian12]
+	@.ci/setup service
+	tools/service/systemd.sh "$(TARGET)/debug/mesh-node"
 
-quick: ## Every scenario file, 300 seeds with random faults, the marks and the short baselines
-	cargo build --locked $(ALL) --bins
-	run() { $(QUICK) run --checked --seed 7 --nodes 5 --kill-at 20; }; \
-		first=$$(run) && second=$$(run) && echo "$$first" && \
-		diff <(echo "$$first") <(echo "$$second")
-	$(QUICK) marks
-	$(QUICK) bench $(addprefix --only ,$(BASELINES))
+# Beside each other, tests hide races that only a fast computer loses.
+alone: programs ## The system tests one at a time, and again while every core is busy [root]
+	$(ALONE)
+	trap 'kill $$(jobs -p)' EXIT; \
+	  for _ in $$(seq "$$(getconf _NPROCESSORS_ONLN)"); do yes >/dev/null & done; $(ALONE)
 
-sim: quick ## The same with more seeds and nodes, and the proof that seeds replay
-	$(SIM) swarm --seeds 1000..1420
-	$(SIM) meta --seeds 0..20
-	$(SIM) bench --only spread-500
-
-RELEASED ?= ../shared/released
-
-# The examples are built with everything else, so they only have to be unchanged.
-released: ## The examples of version 0.4, and the homes and programs of all releases
-	cargo build --locked $(ALL) --bins
-	cd examples && sha256sum --quiet --check released.sha256
-	@[ -d "$(RELEASED)" ] || echo "no released programs in $(RELEASED): their checks are skipped"
-	for homes in $(wildcard $(RELEASED)/*/homes.tar.gz); do \
-	  python3 "$(RELEASED)/check.py" "$$(dirname "$$homes")" "$(TARGET)/debug/mesh-node"; done
-
-MINUTES ?= 1
-
-# Seeds that no earlier tree has had: they follow from what is committed, so an author who
-# is about to land can run them first (`make fresh MINUTES=5`). What fails says how it is run again.
-fresh:
-	cargo build --locked $(ALL) --bins
-	first=$$((16#$$(git rev-parse 'HEAD^{tree}' | cut -c 1-12))) && \
-		$(QUICK) swarm --seeds $$first..$$((first + 1000000)) --minutes $(MINUTES)
-
-bench: ## What the mesh costs, and models beside llama.cpp's own server: ratios in one run
-	cargo build --locked --release -p mesh-node --no-default-features
-	cargo bench --locked -q -p system-tests --bench mesh
-	$(MAKE) --no-print-directory speed
-	cargo build --locked --release --manifest-path tools/bench/actors/Cargo.toml \
-	  --target-dir "$(TARGET)"
-	cargo bench --locked -q -p system-tests --bench mesh -- actors
-
-looking: ## What a console costs a node, in instructions; needs valgrind
-	cargo build --locked --release -p mesh-node --no-default-features
-	python3 tools/bench/looking.py "$(TARGET)/release/mesh-node"
-
-# BEFORE names the program of the release 859949f6, whose stages take turns.
-chats: ## 20,000 chats and one of 5,000 turns on two linked nodes; needs Linux
-	cargo build --locked --release -p mesh-node
-	unshare --map-root-user --net python3 -u tools/bench/chats.py "$(TARGET)/release/mesh-node"
-
-split-speed: ## A model that is split over several nodes: speed, memory and pauses
-	cargo build --locked --release -p mesh-node
-	tools/models/fetch.sh "$(MESH_MODELS)"
-	python3 tools/bench/chain.py "$(MESH_MODELS)/smol.gguf" --node "$(TARGET)/release/mesh-node" \
-	  $(if $(BEFORE),--before "$(BEFORE)" prompt groups) stages memory pause
+ALONE = cargo nextest run --locked $(ALL) --no-fail-fast --test-threads 1 -E 'package(system-tests)'
 
 KERNELS := tools/kernels/check.sh "$(TARGET)/kernels"
 MEASURE := "$(TARGET)/kernels/programs/measure"
@@ -310,14 +254,82 @@ granite:
 # Code and prose that the models do not know by heart.
 TEXT = <(cat examples/{client,ping,queue,serve}.rs docs/{ARCHITECTURE,PROTOCOL}.md)
 
-kernels: granite ## Our kernels against f64 and llama.cpp's; needs qemu-user and g++ for ARM
+kernels: granite ## Our kernels against f64 and llama.cpp's, also for ARM [debian12]
+	@.ci/setup kernels
 	$(KERNELS) long threads arm
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	$(MEASURE) "$(GRANITE)" $(TEXT) f16 perplexity 2048
 	$(MEASURE) "$(MESH_MODELS)/smol.gguf" $(TEXT) q8_0 perplexity 2048
 
-kernels-short:
-	$(KERNELS) short
+GPU := --package mesh-node --package system-tests \
+  --features mesh-node/vulkan,system-tests/gpu
+
+# The first build of the back end takes a quarter of an hour.
+gpu: ## Two GPUs, for which the processor stands in, and the loss of one [root debian12]
+	tools/gpu/setup.sh "$(TARGET)/package/vulkan"
+	tools/models/fetch.sh "$(MESH_MODELS)"
+	export VULKAN_SDK="$(TARGET)/package/vulkan" && cargo build --locked $(GPU) --bins && \
+	  cargo clippy --locked $(GPU) --all-targets -- -D warnings && .ci/tests $(GPU) gpu::
+
+# The lints do the same, except for the list of known faults, which is at GitHub.
+deny: ## Licences, sources and known faults of all dependencies, by cargo-deny [github]
+	$(DENY)
+
+##@ Checks of the packages
+
+SYSTEM ?=
+
+# Variants of llama.cpp's code for each kind of processor, and that for GPUs, take half an hour.
+package: ## What people install, for this system; with SYSTEM=windows for Windows, on Debian
+	$(if $(findstring windows,$(SYSTEM)),tools/windows/setup.sh)
+	tools/package/package.sh "$(TARGET)/package" $(SYSTEM)
+
+# A kind of GPU, such as 86-real, takes some 30 minutes on two cores, and without a choice there are
+# ten.
+cuda: ## The module for NVIDIA's GPUs, a package of its own; GPUS=86-real for one kind [debian12]
+	tools/package/cuda.sh "$(TARGET)/package" "$(GPUS)"
+
+PYTHON ?= python3
+
+try: ## An answer of the package for this system alone, and one over two nodes
+	[ "$$(uname -s)" != Linux ] || $(MEDIA)
+	$(PYTHON) tools/package/try.py "$(TARGET)/package"
+
+debian: ## The Debian package in a clean root [root debian12]
+	@.ci/setup debian
+	python3 tools/package/debian.py "$(TARGET)/package" "$(TARGET)/debian"
+
+windows: SYSTEM := windows
+windows: package ## The package for Windows in one network with Linux, by Wine [root debian12]
+	cargo build --locked $(ALL) --bins
+	$(MEDIA)
+	python3 tools/package/windows.py "$(TARGET)/package" "$(TARGET)/debian" \
+	  "$(TARGET)/debug/mesh-node"
+
+##@ Checks of speed and size
+
+bench: ## What the mesh costs, as ratios in one run
+	cargo build --locked --release -p mesh-node --no-default-features
+	cargo bench --locked -q -p system-tests --bench mesh
+	cargo build --locked --release --manifest-path tools/bench/actors/Cargo.toml \
+	  --target-dir "$(TARGET)"
+	cargo bench --locked -q -p system-tests --bench mesh -- actors
+
+looking: ## What a console costs a node, in instructions [linux]
+	@.ci/setup looking
+	cargo build --locked --release -p mesh-node --no-default-features
+	python3 tools/bench/looking.py "$(TARGET)/release/mesh-node"
+
+chats: ## 20,000 chats and one of 5,000 turns on two linked nodes [linux]
+	cargo build --locked --release -p mesh-node
+	unshare --map-root-user --net python3 -u tools/bench/chats.py "$(TARGET)/release/mesh-node"
+
+# BEFORE names the program of the release 859949f6, whose stages take turns.
+split-speed: ## A model that is split over several nodes: speed, memory and pauses
+	cargo build --locked --release -p mesh-node
+	tools/models/fetch.sh "$(MESH_MODELS)"
+	python3 tools/bench/chain.py "$(MESH_MODELS)/smol.gguf" --node "$(TARGET)/release/mesh-node" \
+	  $(if $(BEFORE),--before "$(BEFORE)" prompt groups) stages memory pause
 
 # The server comes from a Python package, unless LLAMA_SERVER names a program. LARGE and DENSE name
 # files of SmolLM2-1.7B-Instruct and SmolLM3-3B in Q4_K_M; those that are missing are downloaded.
@@ -330,7 +342,7 @@ SERVER = python3 -m venv "$(TARGET)/speed" && "$(TARGET)/speed/bin/python" -m pi
 SPEED = "$(TARGET)/speed/bin/python" tools/bench/speed.py --node "$(TARGET)/release/mesh-node"
 DEPTH = $(subst speed.py,depth.py,$(SPEED))
 
-speed: granite
+speed: granite ## Models beside llama.cpp's own server, as ratios in one run
 	cargo build --locked --release -p mesh-node
 	cargo bench --locked -q -p system-tests --bench mesh -- copy send
 	tools/models/fetch.sh "$(MESH_MODELS)"
@@ -339,7 +351,7 @@ speed: granite
 	$(call GET,$(LARGE),HuggingFaceTB/SmolLM2-1.7B-Instruct-GGUF,smollm2-1.7b-instruct-q4_k_m.gguf)
 	$(SPEED) "$(LARGE)" --draft "$(MESH_MODELS)/smol.gguf" --parallel 4 8 -- \
 	  one several edit drafts unload pause
-	$(DEPTH) "$(GRANITE)" sweep parallel --plot docs/context.png
+	$(DEPTH) "$(GRANITE)" sweep parallel $(if $(WRITE),--plot docs/context.png)
 	$(DEPTH) "$(MESH_MODELS)/smol.gguf" q8_0 --contexts 4000
 	$(DEPTH) "$(MESH_MODELS)/long/hybrid.gguf" sweep --contexts 200 4000
 	$(call GET,$(DENSE),ggml-org/SmolLM3-3B-GGUF,SmolLM3-Q4_K_M.gguf)
@@ -358,12 +370,7 @@ long: ## An agent's conversation beside llama.cpp's server, and real agents that
 	[ "$$(uname -s)" != Linux ] || $(MAKE) --no-print-directory long-agents
 
 # The agents run in a network namespace, which only Linux has.
-long-agents:
-	cargo build --locked $(ALL) --bins
+long-agents: bins
 	tools/npm/install.sh tools/clients/others "$(TARGET)/clients/others"
 	unshare --map-root-user --net python3 -uB tools/clients/patience.py \
 	  "$(TARGET)/debug/mesh-node" "$(TARGET)/clients/others/node_modules"
-
-long-short: programs
-	tools/models/long/fetch.sh "$(MESH_MODELS)/long"
-	python3 -uB tools/bench/long.py "$(TARGET)/debug/mesh-node" "$(MESH_MODELS)" short

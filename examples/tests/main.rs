@@ -6,6 +6,7 @@
 mod handle;
 mod manual;
 mod programs;
+#[cfg(feature = "long")]
 mod simulated;
 
 use std::path::PathBuf;

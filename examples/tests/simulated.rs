@@ -75,5 +75,6 @@ fn run(seed: u64) -> Report {
 
 #[test]
 fn a_thousand_texts_are_summarised_while_workers_die_and_the_seed_replays() {
-    assert_eq!(run(7), run(7));
+    let replay = std::thread::spawn(|| run(7));
+    assert_eq!(run(7), replay.join().unwrap());
 }

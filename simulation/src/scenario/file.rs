@@ -38,8 +38,8 @@ use toml::Spanned;
 pub(crate) struct File {
     /// One sentence that says what holds as long as the scenario passes.
     pub(crate) guards: Spanned<String>,
-    /// The seeds of a test run. `make check` runs each combination of `each` once, and at least
-    /// four seeds; `make quick` runs all.
+    /// The seeds of a test run. The file's test runs each combination of `each` once, and at least
+    /// four seeds; `mesh-sim` runs all.
     pub(crate) seeds: Spanned<Seeds>,
     /// The table `[each]`: values that vary with the seed, by name. `"$name"` stands for one of
     /// them anywhere in the file, so they are read first. Each seed gets one combination, and the
@@ -50,8 +50,8 @@ pub(crate) struct File {
     /// Whether the scenario also runs through real hosts and supervisors. The traces must be equal.
     #[serde(default)]
     pub(crate) hosts: bool,
-    /// Whether the seeds take more than some ten seconds in a debug build. Then `make check` only
-    /// reads the file (and, with `hosts`, runs one seed on real hosts), and `make quick` runs it.
+    /// Whether the seeds take more than some ten seconds. Then the file's test only
+    /// reads the file (and, with `hosts`, runs one seed on real hosts), and `mesh-sim` runs it.
     #[serde(default)]
     pub(crate) long: bool,
     /// A known bug that is not fixed, in a sentence. The scenario must fail until the bug is fixed.
