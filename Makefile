@@ -72,6 +72,10 @@ real: ## Fetch and make model files as people have them, and run the tests that 
 	$(MODELS)
 	cargo build --locked $(ALL) --bins && .ci/tests $(ALL) real
 
+full: setup ## Every check below that this machine can run; resumes an unfinished run
+	@python3 -B tools/full/full.py "$(TARGET)/full" $(if $(RESTART),--restart) \
+	  --only $(ONLY) --skip $(SKIP)
+
 bins:
 	@.ci/setup build
 	cargo build --locked $(ALL) --bins
@@ -122,6 +126,7 @@ smoke: bins ## The demo, shells, OpenAI's SDKs, Nostr, and short runs of `long` 
 	@.ci/setup shells
 	ONCE=1 $(DEMO)
 	python3 -B tools/clients/completions.py "$(TARGET)/debug/mesh-node"
+	python3 -B tools/full/test_full.py
 	tools/clients/install.sh openai "$(TARGET)/clients/openai"
 	$(CLIENTS) openai
 	tools/npm/install.sh tools/nostr "$(TARGET)/nostr"
