@@ -550,9 +550,12 @@ pub(crate) struct Console {
     /// View only: turn off the keys that change anything.
     #[arg(long)]
     pub(crate) read_only: bool,
-    /// With --json, print one object and exit instead of printing one every second.
+    /// Print the tree of actors and exit. With --json, print one object, not one a second.
     #[arg(long)]
     pub(crate) once: bool,
+    /// Restart one actor, such as `router`, and exit.
+    #[arg(long, value_name = "ACTOR", conflicts_with_all = ["open", "read_only", "once"])]
+    pub(crate) restart: Option<String>,
     /// Open the console in a browser and log in. The printed link works once.
     #[arg(long, conflicts_with_all = ["node", "read_only", "once"])]
     pub(crate) open: bool,

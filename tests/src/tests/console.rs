@@ -31,7 +31,13 @@ fn scripts_see_the_actors_and_the_way_of_requests() {
     let steps: Vec<&str> = steps.filter_map(|step| step["step"].as_str()).collect();
     assert_eq!(steps.first(), Some(&"received"), "{status}");
     assert_eq!(steps.last(), Some(&"finished"), "{status}");
-    refused(&node, &["console", "--once"]);
+    refused_with(&node, &["console", "--restart", "nobody"], "router");
+    out(&node, &["console", "--restart", "Router"]);
+    until("the tree shows the restart", || {
+        let tree = out(&node, &["console", "--once"]);
+        tree.lines()
+            .any(|it| it.split_whitespace().eq(["Router", "running", "1"]))
+    });
 }
 
 /// Runs the console on a terminal, with these keys.

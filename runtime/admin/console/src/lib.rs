@@ -17,7 +17,7 @@ mod views;
 #[cfg(test)]
 mod tests;
 
-use driver_control::{ClientError, Request, Response, ask};
+use driver_control::{ClientError, Request, Response, ask, ask_at};
 use driver_page::{activity_json, status_json};
 use link::{Link, follow};
 use messages::activity::Cursor;
@@ -200,6 +200,43 @@ fn view(place: &Place, after: Cursor) -> Result<Response, ConsoleError> {
     } else {
         why
     }))
+}
+
+/// The supervision tree as lines of text: each actor, its state and its restarts.
+///
+/// # Errors
+/// [`ConsoleError`]: the node does not answer.
+pub fn tree(place: &Place) -> Result<Vec<String>, ConsoleError> {
+    let mut model = Model::default();
+    model.take(Duration::ZERO, Ok(view(place, Cursor::default())?));
+    let head = View::Actors.columns().iter().map(|it| it.name.to_owned());
+    let rows = View::Actors.rows(&model, "").into_iter().map(|it| it.cells);
+    let line = |cells: Vec<String>| match &cells[..] {
+        [actor, state, restarts, ..] => format!("{actor:<36} {state:<10} {restarts}")
+            .trim_end()
+            .to_owned(),
+        branch => branch.concat(),
+    };
+    Ok([head.collect()].into_iter().chain(rows).map(line).collect())
+}
+
+/// Restarts the actor with this address, as the key `r` does.
+///
+/// # Errors
+/// [`ConsoleError`]: there is no such actor, or the node refuses.
+pub fn restart(place: &Place, address: &str) -> Result<(), ConsoleError> {
+    let mut model = Model::default();
+    model.take(Duration::ZERO, Ok(view(place, Cursor::default())?));
+    let all = || model.snapshot.children.iter().map(|(actor, _)| *actor);
+    let Some(actor) = all().find(|it| it.to_string().eq_ignore_ascii_case(address)) else {
+        let known = Vec::from_iter(all().map(|it| it.to_string())).join(", ");
+        let why = format!("There is no actor {address}. Choose from {known}.");
+        return Err(ConsoleError::Refused(why));
+    };
+    if let Response::Refused(why) = ask_at(&place.home, place.node, &Request::Restart { actor })? {
+        return Err(ConsoleError::Refused(why));
+    }
+    Ok(())
 }
 
 /// What the console shows, for scripts: the status of the node, and besides its keys
