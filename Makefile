@@ -41,7 +41,7 @@ help:
 
 ##@ Getting started
 
-DEMO := MESH_NODE="$(TARGET)/debug/mesh-node" tools/demo/demo.sh
+DEMO := tools/demo/demo.sh "$(TARGET)/debug"
 
 # With the features of the tests, so that `make test` compiles nothing again.
 demo: ## Three real nodes, a failover, the console and fifty simulated nodes
@@ -75,6 +75,13 @@ real: ## Fetch and make model files as people have them, and run the tests that 
 full: setup ## Every check below that this machine can run; resumes an unfinished run
 	@python3 -B tools/full/full.py "$(TARGET)/full" $(if $(RESTART),--restart) \
 	  --only $(ONLY) --skip $(SKIP)
+
+pictures: bins ## Record docs/demo.svg and docs/page.png again
+	@.ci/setup browser
+	python3 -B tools/demo/record.py "$(TARGET)/debug" docs/demo.svg
+	tools/models/fetch.sh "$(MESH_MODELS)"
+	tools/npm/install.sh tools/browser "$(TARGET)/browser"
+	$(call STORY,picture) docs/page.png
 
 bins:
 	@.ci/setup build

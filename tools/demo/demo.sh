@@ -1,17 +1,13 @@
 #!/usr/bin/env bash
-# Two nodes on this machine: A has the built-in model, B has none and answers with A's. Runs until
-# Ctrl-C; with ONCE=1 it ends after the first answer. MESH_NODE names the program.
+# demo.sh FOLDER: three real nodes, a failover, the console and the simulator, with the programs in
+# that folder. In a terminal the nodes then run until Ctrl-C, unless ONCE=1.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 # Logs are shown as text, wherever they are shown.
 export NO_COLOR=1
 
-prompt='Reply with exactly one word: PONG'
-expected=PONG
-messages='[{"role":"user","content":"'$prompt'"}]'
-request='{"model":"builtin","temperature":0,"stream":true,"messages":'$messages'}'
-# The port that B's API has by default.
+# The port that the laptop's API has by default.
 api_port=9337
 # Seconds for one step; each takes less than one where nothing else runs.
 patience=60
@@ -59,7 +55,7 @@ all_alive() { # all_alive WHAT
   done
 }
 
-within() { # within WHAT COMMAND...: tries until it succeeds, both nodes live and the time lasts
+within() { # within WHAT COMMAND...: tries until it succeeds, the nodes live and the time lasts
   local what=$1 deadline=$((SECONDS + patience))
   shift
   until "$@"; do
@@ -91,67 +87,122 @@ serve() { # serve NAME ADDRESS ARGUMENT...: starts a node whose API is at an add
   pids+=($!)
   names+=("$name")
   within "node $name starts" ready "$name"
-  say "node $name runs: $(printed "$name" node)"
 }
-
-lists_model() { node "$1" models 2>/dev/null | grep -qx builtin; }
 
 taken() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-ask() { # ask URL: prints the answer as it arrives and leaves it in $answer
-  local line piece
-  answer=
+step() { printf '\n== %s\n' "$*"; }
+shown() { printf '$ %s\n' "$*"; }
+
+provide() { serve "$1" 127.0.0.1:0 --model builtin --threads 1 --join "$ticket"; }
+
+request() { # request PROMPT
+  printf '{"model":"builtin","temperature":0,"stream":true,'
+  printf '"messages":[{"role":"user","content":"%s"}]}' "$1"
+}
+
+post() { # post PROMPT [OPTION...]
+  curl -sSN --noproxy '*' --max-time "$patience" "$api/chat/completions" \
+    -H 'content-type: application/json' -d "$(request "$1")" "${@:2}" 2>&1
+}
+
+answers() { post Hello --fail -H "x-mesh-node: $(printed "$1" node)" >/dev/null; }
+
+show_request() {
+  shown "curl -N $api/chat/completions -H 'content-type: application/json' \\"
+  printf "    -d '%s'\n" "$(request "$1" | sed $'s/"messages/\\\n         &/')"
+}
+
+# Prints the answer as it arrives. Leaves it in $answer, and its providers' places in $providers.
+ask() { # ask PROMPT [TEXT]: kills the provider when the answer has reached that text
+  local line at ids=()
+  for at in "${!names[@]}"; do ids[at]=$(printed "${names[at]}" node); done
+  answer='' providers=()
   while IFS= read -r line; do
-    [[ $line =~ \"content\":\"([^\"\\]*)\" ]] || continue
-    piece=${BASH_REMATCH[1]}
-    printf '%s' "$piece"
-    answer+=$piece
-  done < <(curl -sSN --noproxy '*' --max-time "$patience" --dump-header "$folder/headers" \
-    "$1/chat/completions" -H 'content-type: application/json' -d "$request" 2>&1 |
-    tee "$folder/body")
+    if [[ $line =~ \"content\":\"([^\"\\]*)\" ]]; then
+      printf '%s' "${BASH_REMATCH[1]}"
+      answer+=${BASH_REMATCH[1]}
+    fi
+    for at in "${!ids[@]}"; do
+      # A header names the first provider, and a comment in the stream each later one.
+      [[ $line == *served[-\ ]by*"${ids[at]}"* ]] || continue
+      [ ${#providers[@]} -eq 0 ] || printf '\n[%s was killed]\n' "${names[providers[0]]}"
+      printf '[%s] ' "${names[at]}"
+      providers+=("$at")
+    done
+    if [ $# -eq 2 ] && [[ $answer == "$2"* ]]; then
+      disown "${pids[providers[0]]}"
+      kill -KILL "${pids[providers[0]]}"
+      set -- "$1"
+    fi
+  done < <(post "$1" --include | tee "$folder/body")
   printf '\n'
 }
 
-[ -n "${MESH_NODE:-}" ] || fail "run \`make demo\`, which builds the program"
-program=$MESH_NODE
+shows_restart() {
+  node laptop console --once >"$folder/tree" && grep -Eq 'Router +running +1$' "$folder/tree"
+}
 
+[ $# -eq 1 ] || fail "run \`make demo\`, which builds the programs"
+program=${1#"$PWD"/}/mesh-node
+simulator=${1#"$PWD"/}/mesh-sim
 folder=$(mktemp -d)
-serve A 127.0.0.1:0 --model builtin
-if taken "$api_port"; then
-  say "port $api_port is taken, so B gets another"
-  api_port=0
-fi
-serve B "127.0.0.1:$api_port"
 
-ticket=$(node A ticket new --name demo 2>"$folder/said") ||
-  fail "node A makes no ticket: $(<"$folder/said")"
-node B join "$ticket" >"$folder/said" 2>&1 || fail "node B does not join: $(<"$folder/said")"
-within "node B sees A's model" lists_model B
-say "node B joined by ticket and lists A's model"
+step "1. Three real nodes answer an OpenAI request. The laptop has no model."
+! taken "$api_port" || api_port=0
+serve laptop "127.0.0.1:$api_port"
+api=$(printed laptop api)
+ticket=$(node laptop ticket new --name demo 2>"$folder/said") ||
+  fail "no ticket was created: $(<"$folder/said")"
+for name in tower mac; do provide "$name"; done
+for name in tower mac; do within "$name joins" answers "$name"; done
+prompt='Reply with exactly one word: PONG'
+show_request "$prompt"
+ask "$prompt"
+[ "$answer" = PONG ] || fail "the answer is not PONG: $(<"$folder/body")"
 
-api=$(printed B api)
-say "to B: $prompt"
-ask "$api"
-[ "$answer" = "$expected" ] || fail "the answer is not $expected: $(cat "$folder/body")"
-served_by=$(sed -nE 's/^x-mesh-served-by: *([a-z0-9]+).*/\1/p' "$folder/headers")
-[ "$served_by" = "$(printed A node)" ] || fail "served by '$served_by', which is not node A"
-say "served by node A: $served_by"
+step "2. The provider is killed in mid-answer, and the other one continues."
+prompt='Count from 1 to 100'
+show_request "$prompt"
+for attempt in 1 2 3 4 5; do
+  ask "$prompt" '1, 2, 3'
+  [ "$answer, " = "$(printf '%s, ' {1..100})" ] || fail "the text is wrong: $(<"$folder/body")"
+  at=${providers[0]}
+  name=${names[at]}
+  unset "names[at]" "pids[at]"
+  provide "$name"
+  within "$name returns" answers "$name"
+  [ ${#providers[@]} -eq 1 ] || break
+  # The built-in model is tiny: the whole answer takes a fraction of a second.
+  [ "$attempt" -lt 5 ] || fail "every answer was complete before its provider was killed"
+  echo "The answer was complete before the kill. Asking again."
+done
+echo "No number is missing or repeated, and $name is running again. To kill it yourself:"
+shown "kill -9 $!"
 
-if [ "${ONCE:-0}" = 1 ]; then
-  say "ok"
-  exit 0
-fi
+step "3. The console restarts an actor, and shows it in the supervision tree."
+shown "$program --home $folder/laptop console --restart router"
+node laptop console --restart router >/dev/null || fail "the router was not restarted"
+shown "$program --home $folder/laptop console --once"
+within "the console shows the restart" shows_restart
+awk '/^[^ ]/ { shown = /^(actor|gateway)/ } shown { print; next } /^ / { more++ }
+  END { print "(and " more " more actors)" }' "$folder/tree"
+within "the new router routes" answers tower
 
-cat <<END
+step "4. Fifty simulated nodes, with NATs and a late joiner, converge. Twice."
+scenario=simulation/scenarios/90_fifty_nodes_converge.toml
+shown "$simulator scenario $scenario"
+for run in 1 2; do
+  "$simulator" scenario "$scenario" >"$folder/run$run" 2>&1 || fail "$(<"$folder/run$run")"
+  sed -nE 's/^(seed .* trace .{16}).*/\1/p' "$folder/run$run" | grep . || fail "there is no digest"
+done
+cmp -s "$folder/run1" "$folder/run2" || fail "the two runs differ"
+echo "The digests match: a seed replays every step."
 
-  node A  $(printed A api)   management $(printed A management)
-  node B  $api   management $(printed B management)
-
-  curl -N $api/chat/completions -H 'content-type: application/json' \\
-    -d '$request'
-
-END
+echo
+say "all four steps passed in $SECONDS s"
+[ "${ONCE:-0}" != 1 ] && [ -t 0 ] || exit 0
 # Ctrl-C is how it is meant to end.
 trap 'exit 0' INT TERM
-say "both nodes run until Ctrl-C"
-while all_alive "the demo"; do sleep 1; done
+say "the nodes run until Ctrl-C: try the commands above, or open $(printed laptop management)"
+wait "${pids[0]}" || fail "the laptop's node has ended"
