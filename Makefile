@@ -318,6 +318,9 @@ windows: package ## The package for Windows in one network with Linux, by Wine [
 	python3 tools/package/windows.py "$(TARGET)/package" "$(TARGET)/debian" \
 	  "$(TARGET)/debug/mesh-node"
 
+git-install: granite ## `cargo install --git` and the package answer each other, on our kernels
+	python3 -B tools/package/git_install.py "$(TARGET)" "$(GRANITE)"
+
 ##@ Checks of speed and size
 
 bench: ## What the mesh costs, as ratios in one run

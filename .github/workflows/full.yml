@@ -10,7 +10,7 @@ permissions:
   contents: read
 
 env:
-  PACKAGES: package cuda try debian windows
+  PACKAGES: package cuda try debian windows git-install
   SPEED_CHECKS: bench looking chats split-speed speed long
 
 jobs:
