@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::PathBuf;
 
 const MANUAL: &str = "../docs/EMBEDDING.md";
+const README: &str = "../README.md";
 
 #[expect(
     clippy::disallowed_methods,
@@ -21,6 +22,12 @@ fn main() -> Result<(), Box<dyn Error>> {
             None => programs.push(code.to_owned()),
         }
     }
+    println!("cargo::rerun-if-changed={README}");
+    let readme = std::fs::read_to_string(README)?;
+    let test = readme
+        .split("```")
+        .find_map(|block| block.strip_prefix("rust"));
+    programs.push(test.ok_or("the README has no test")?.to_owned());
     let modules = programs.iter().enumerate();
     let modules = modules.map(|(at, code)| format!("mod program_{at} {{{code}}}\n"));
     let file = PathBuf::from(std::env::var("OUT_DIR")?).join("manual.rs");

@@ -1,4 +1,4 @@
-//! The code of `docs/EMBEDDING.md`: its programs compile, and its test runs.
+//! The code of `docs/EMBEDDING.md` and of the README: programs compile, and tests run.
 
 #![allow(
     dead_code,
