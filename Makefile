@@ -65,7 +65,7 @@ setup: ## Install what a fresh Debian machine lacks
 fmt: ## Format the sources
 	cargo fmt --all
 
-check: ## Rust's lints, the project's own checks, all tests that need no llama.cpp
+check: ## Rust's lints, the project's own checks, and `test` without llama.cpp
 	$(MAKE) --no-print-directory rust-lint unit ALL="$(LEAN)"
 
 real: ## Fetch and make model files as people have them, and run the tests that take them
@@ -129,7 +129,7 @@ docs:
 
 CLIENTS := python3 tools/clients/clients.py "$(TARGET)/debug/mesh-node" "$(TARGET)/clients"
 
-smoke: bins ## The demo, shells, OpenAI's SDKs, Nostr, and short runs of `long` and `kernels`
+smoke: bins ## The demo, shells, OpenAI's SDKs, Nostr, short runs of `long` and `kernels` [linux]
 	@.ci/setup shells
 	ONCE=1 $(DEMO)
 	python3 -B tools/clients/completions.py "$(TARGET)/debug/mesh-node"
@@ -246,7 +246,7 @@ service: bins ## The node as a service of a real systemd [root debian12]
 	tools/service/systemd.sh "$(TARGET)/debug/mesh-node"
 
 # Beside each other, tests hide races that only a fast computer loses.
-alone: programs ## The system tests one at a time, and again while every core is busy [root]
+alone: programs ## The system tests one at a time, and again on busy cores [root linux nextest]
 	$(ALONE)
 	trap 'kill $$(jobs -p)' EXIT; \
 	  for _ in $$(seq "$$(getconf _NPROCESSORS_ONLN)"); do yes >/dev/null & done; $(ALONE)
@@ -257,7 +257,7 @@ KERNELS := tools/kernels/check.sh "$(TARGET)/kernels"
 MEASURE := "$(TARGET)/kernels/programs/measure"
 GRANITE := $(TARGET)/kernels/granite-3.1-1b-q4_k_m.gguf
 
-granite:
+granite: setup
 	$(KERNELS) programs
 	tools/models/long/fetch.sh "$(MESH_MODELS)/long" granite
 	[ -f "$(GRANITE)" ] || { "$(TARGET)/kernels/programs/quantize" \
@@ -292,7 +292,7 @@ deny: ## Licences, sources and known faults of all dependencies, by cargo-deny [
 SYSTEM ?=
 
 # Variants of llama.cpp's code for each kind of processor, and that for GPUs, take half an hour.
-package: ## What people install, for this system; with SYSTEM=windows for Windows, on Debian
+package: ## What people install, for this system, or with SYSTEM=windows for Windows [packaging]
 	$(if $(findstring windows,$(SYSTEM)),tools/windows/setup.sh)
 	tools/package/package.sh "$(TARGET)/package" $(SYSTEM)
 
@@ -303,7 +303,7 @@ cuda: ## The module for NVIDIA's GPUs, a package of its own; GPUS=86-real for on
 
 PYTHON ?= python3
 
-try: ## An answer of the package for this system alone, and one over two nodes
+try: ## An answer of the package for this system alone, and one over two nodes [packaging]
 	[ "$$(uname -s)" != Linux ] || $(MEDIA)
 	$(PYTHON) tools/package/try.py "$(TARGET)/package"
 
@@ -318,12 +318,12 @@ windows: package ## The package for Windows in one network with Linux, by Wine [
 	python3 tools/package/windows.py "$(TARGET)/package" "$(TARGET)/debian" \
 	  "$(TARGET)/debug/mesh-node"
 
-git-install: granite ## `cargo install --git` and the package answer each other, on our kernels
+git-install: package granite ## `cargo install --git` and the package use our kernels [packaging]
 	python3 -B tools/package/git_install.py "$(TARGET)" "$(GRANITE)"
 
 ##@ Checks of speed and size
 
-bench: ## What the mesh costs, as ratios in one run
+bench: ## What the mesh costs, as ratios in one run [linux]
 	cargo build --locked --release -p mesh-node --no-default-features
 	cargo bench --locked -q -p system-tests --bench mesh
 	cargo build --locked --release --manifest-path tools/bench/actors/Cargo.toml \
@@ -340,7 +340,7 @@ chats: ## 20,000 chats and one of 5,000 turns on two linked nodes [linux]
 	unshare --map-root-user --net python3 -u tools/bench/chats.py "$(TARGET)/release/mesh-node"
 
 # BEFORE names the program of the release 859949f6, whose stages take turns.
-split-speed: ## A model that is split over several nodes: speed, memory and pauses
+split-speed: ## A model that is split over several nodes: speed, memory and pauses [linux]
 	cargo build --locked --release -p mesh-node
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	python3 tools/bench/chain.py "$(MESH_MODELS)/smol.gguf" --node "$(TARGET)/release/mesh-node" \
@@ -357,7 +357,7 @@ SERVER = python3 -m venv "$(TARGET)/speed" && "$(TARGET)/speed/bin/python" -m pi
 SPEED = "$(TARGET)/speed/bin/python" tools/bench/speed.py --node "$(TARGET)/release/mesh-node"
 DEPTH = $(subst speed.py,depth.py,$(SPEED))
 
-speed: granite ## Models beside llama.cpp's own server, as ratios in one run
+speed: granite ## Models beside llama.cpp's own server, as ratios in one run [linux]
 	cargo build --locked --release -p mesh-node
 	cargo bench --locked -q -p system-tests --bench mesh -- copy send
 	tools/models/fetch.sh "$(MESH_MODELS)"
@@ -375,7 +375,7 @@ speed: granite ## Models beside llama.cpp's own server, as ratios in one run
 
 PARTS ?= moves providers granite hybrid window
 
-long: ## An agent's conversation beside llama.cpp's server, and real agents that wait 22 minutes
+long: ## An agent's conversation beside llama.cpp's server, and agents that wait for it [linux]
 	cargo build --locked --release -p mesh-node
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	tools/models/long/fetch.sh "$(MESH_MODELS)/long" granite

@@ -1,4 +1,4 @@
-# Starts nodes on Linux, macOS and Windows at each push, and gets an answer across two of them. Only
+# Starts nodes on Linux, macOS and Windows at each push, and gets answers across them. Only
 # here do the sandboxes of macOS and Windows run before a release.
 name: start
 

@@ -41,6 +41,10 @@ def is_debian_12() -> bool:
     return file.exists() and file.read_text().startswith("12") and platform.machine() == "x86_64"
 
 
+def can_package() -> bool:
+    return platform.system() == "Darwin" or (os.geteuid() == 0 and bool(shutil.which("apt-get")))
+
+
 def exists(variable: str, default: str) -> bool:
     return Path(os.environ.get(variable, f"../shared/{default}")).exists()
 
@@ -50,6 +54,8 @@ NEEDS: dict[str, tuple[str, Callable[[], bool]]] = {
     "linux": ("Linux", lambda: platform.system() == "Linux"),
     "debian12": ("Debian 12 on x86-64", is_debian_12),
     "micromamba": ("micromamba", lambda: bool(shutil.which("micromamba"))),
+    "nextest": ("cargo-nextest", lambda: bool(shutil.which("cargo-nextest"))),
+    "packaging": ("macOS, or apt as root", can_package),
     "github": ("access to GitHub", lambda: resolves("github.com")),
     "releases": ("the released programs in RELEASED", lambda: exists("RELEASED", "released")),
     "xquad": ("xquad.en.json in XQUAD", lambda: exists("XQUAD", "inputs/xquad.en.json")),
@@ -89,7 +95,7 @@ def main() -> int:
     results = {target: Result(*saved.get(target, ["not run", 0, ""])) for target in targets}
     for target, needs in targets.items():
         is_wanted = target in (options.only or targets) and target not in options.skip
-        if results[target].state == "passed" or not is_wanted:
+        if not is_wanted or (results[target].state == "passed" and not options.only):
             continue
         if missing := [name for name, has in (NEEDS[it] for it in needs) if not has()]:
             results[target] = Result("skipped", 0, f"needs {' and '.join(missing)}")

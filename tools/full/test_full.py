@@ -37,7 +37,7 @@ class Full(unittest.TestCase):
                 return done.returncode, Path(folder, "ran").read_text().split()
 
             self.assertEqual(run(), (1, ["red", "green"]))
-            self.assertEqual(run("--only", "green"), (1, []))
+            self.assertEqual(run("--only", "green"), (1, ["green"]))
             self.assertEqual(run("--restart"), (1, ["red", "green"]))
             Path(folder, "fixed").touch()
             self.assertEqual(run(), (0, ["red"]))
