@@ -92,7 +92,12 @@ async fn an_idle_stream_costs_little() {
     // These streams cause the allocations that happen only once.
     let _first = open(&stage, 10).await;
     let Some(before) = resident() else { return };
-    let _streams = open(&stage, STREAMS).await;
+    // A few at a time. Otherwise the result also holds the freed memory of all requests that were
+    // starting at once, and their number depends on the server's speed.
+    let mut streams = Vec::new();
+    while streams.len() < STREAMS {
+        streams.extend(open(&stage, 20).await);
+    }
     let each = resident().unwrap_or(before).saturating_sub(before) / STREAMS;
     eprintln!("{each} bytes for each stream");
     assert!(each <= BYTES_MAX, "{each} bytes for each stream");
