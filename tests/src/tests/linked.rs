@@ -283,7 +283,9 @@ fn five_thousand_turns_and_more_than_two_thousand_chats_are_saved_and_copied() {
     link_chats(&tower, &laptop);
     until("the laptop lists all", || listed(&laptop).len() == 2_102);
     let there = Client::page(&laptop);
-    let parent = there.send("GET", &path(""), "").json()["ids"][9_999].take();
+    let opened = there.send("GET", &path(""), "");
+    assert_eq!(opened.status, 200, "{}", opened.text());
+    let parent = opened.json()["ids"][9_999].take();
     let more = json!({ "parent": parent, "messages": [{ "role": "user", "content": SECRET }] });
     assert_eq!(
         there

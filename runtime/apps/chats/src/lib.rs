@@ -74,6 +74,9 @@ const TICK: Duration = Duration::from_secs(30);
 const ANNOUNCE_AFTER: Duration = Duration::from_millis(100);
 /// The wait for another computer: a chunk over a slow line. It is shorter than a command's wait.
 const PEER_WAIT: Duration = Duration::from_secs(12);
+/// The wait for a driver, here or on another computer, to read the largest chat from a slow disk.
+/// An ask still fails at once when that computer disconnects.
+const DISK_WAIT: Duration = Duration::from_secs(120);
 
 /// The key of the saved links. It has a value on a computer that was ever linked.
 pub const GROUP: &str = "group";

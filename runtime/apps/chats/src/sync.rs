@@ -8,7 +8,7 @@ use crate::store::{Digest, Done, Fault, Operation, STORE, Store};
 use crate::{
     Answer, Answered, Asker, Awaited, CHATS, Chats, Ctx, Error, Message, NodeId, PEER_WAIT,
 };
-use crate::{ChatId, Question, Response, Tag, holds_branches};
+use crate::{ChatId, DISK_WAIT, Question, Response, Tag, holds_branches};
 use actor::{Failure, Outcome, Reply};
 use serde::{Deserialize, Serialize};
 use std::collections::btree_map::Entry::Vacant;
@@ -229,7 +229,9 @@ impl Chats {
             return Ok(Some(Err(Error::Busy)));
         }
         self.relayed += 1;
-        ctx.ask(STORE.at(ctx.node()), operation, PEER_WAIT, Tag(awaited))?;
+        let is_whole = matches!(operation, Operation::Offer(..) | Operation::ReadBack(..));
+        let wait = if is_whole { DISK_WAIT } else { PEER_WAIT };
+        ctx.ask(STORE.at(ctx.node()), operation, wait, Tag(awaited))?;
         Ok(None)
     }
 

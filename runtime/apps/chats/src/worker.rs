@@ -8,14 +8,11 @@ use crate::plan::{Inputs, Plan, plan};
 use crate::store::{Done, Fault, IDS_MAX, Operation, Proof, STORE, Store};
 use crate::sync::cursor_key;
 use crate::{Answer, Awaited, CHATS, ChatId, Chats, Ctx, Error, Message, NodeId, PEER_WAIT};
-use crate::{Question, Response, Tag};
+use crate::{DISK_WAIT, Question, Response, Tag};
 use actor::{Outcome, Reply};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-/// The wait for the driver: the largest chats on a slow disk.
-const DISK_WAIT: Duration = Duration::from_secs(120);
 /// Changed chats that are remembered one by one. Beyond it all are read again.
 const CHANGED_MAX: usize = 2 * IDS_MAX;
 /// Failed chats that are tried again at each tick, so that an idle computer stays quiet. After as
@@ -128,8 +125,10 @@ impl Worker {
         task: Task,
     ) -> Outcome {
         self.task = Some(task);
+        let is_chunk = matches!(ask, Ask::Read(..));
+        let wait = if is_chunk { PEER_WAIT } else { DISK_WAIT };
         let question = Message::Peer(Question(ask));
-        Ok(ctx.ask(CHATS.at(peer), &question, PEER_WAIT, Tag(Awaited::Work))?)
+        Ok(ctx.ask(CHATS.at(peer), &question, wait, Tag(Awaited::Work))?)
     }
 
     /// The driver may have done anything, so all files are read again.

@@ -1,12 +1,19 @@
 //! Crashes at every step of a move, and seeded runs of everything at once.
 
+use super::User;
 use super::chats::{CHAT, Home};
+use crate::apps::chat_disk::Disk;
 use crate::apps::chat_disk::FolderChange::{BackUp, Cut, Empty, Lose, Restore};
+use crate::tests::met;
 use crate::{Mesh, millis, secs};
-use chats::{Answer, CHATS, ChatId, Location, Request};
+use actor::{Actor, Context, Name, Outcome, Registration, Sender};
+use chats::store::{Done, Fault, Operation};
+use chats::{Answer, CHATS, ChatId, Chats, Error, Location, Request};
 use kernel::Entropy;
 use messages::Address;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 #[test]
 fn a_crash_at_any_step_of_a_move_loses_no_chat_and_doubles_none() {
@@ -49,6 +56,68 @@ fn a_crash_at_any_step_of_a_move_loses_no_chat_and_doubles_none() {
         }
         assert!(crashes > 20, "only {crashes} steps");
     }
+}
+
+/// A driver that takes 40 s to read a whole chat.
+#[derive(Serialize, Deserialize)]
+struct SlowDisk {
+    #[serde(skip)]
+    disk: Disk,
+}
+
+impl Actor for SlowDisk {
+    type Message = Operation;
+    type Reply = Result<Done, Fault>;
+    type Tag = (Sender<Self::Reply>, Operation);
+
+    fn handle(
+        &mut self,
+        ctx: &mut Context<Self>,
+        from: Sender<Self::Reply>,
+        operation: Operation,
+    ) -> Outcome {
+        if matches!(operation, Operation::Offer(..) | Operation::ReadBack(..)) {
+            ctx.after(Duration::from_secs(40), (from, operation))?;
+            return Ok(());
+        }
+        self.on_timer(ctx, (from, operation))
+    }
+
+    fn on_timer(&mut self, ctx: &mut Context<Self>, (from, operation): Self::Tag) -> Outcome {
+        Ok(ctx.reply(&from, &self.disk.files().operate(operation))?)
+    }
+}
+
+#[test]
+fn a_chat_moves_between_slow_disks_and_a_crash_ends_the_wait_at_once() {
+    let disks = vec![Disk::default(), Disk::default()];
+    let mut builder = (Mesh::seed(1).nodes(2))
+        .actor(0..2, Chats::registration())
+        .actor(0..2, Chats::announcement())
+        .actor(0..2, User::<Chats>::registration());
+    for (node, disk) in disks.iter().cloned().enumerate() {
+        let new = move || SlowDisk { disk: disk.clone() };
+        let slow = Registration::new(Name::new("chats.driver"), new);
+        builder = builder.actor([node], slow.in_all_networks());
+    }
+    let mesh = met(builder);
+    let mut home = Home { mesh, disks };
+    home.link(0, 1);
+    home.say(0, CHAT, "long");
+    home.settle();
+    assert_eq!(home.error(1, Request::Pull(vec![CHAT])), None);
+    home.mesh.run_for(secs(100));
+    assert_eq!([home.texts(0), home.texts(1)], [vec![], vec!["long"]]);
+
+    let Ok(Answer::Started(job)) = home.ask(0, Request::Open(CHAT)) else {
+        panic!()
+    };
+    home.mesh.kill(1);
+    home.mesh.run_for(secs(20));
+    let Ok(Answer::Progress(progress)) = home.ask(0, Request::Progress(job)) else {
+        panic!()
+    };
+    assert_eq!(progress.error, Some(Error::SourceOffline));
 }
 
 struct Run {
