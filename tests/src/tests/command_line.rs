@@ -428,3 +428,28 @@ fn a_join_fails_if_it_is_refused_and_is_pending_if_nobody_answers() {
     assert!(out(&late, &["join", &valid]).starts_with("pending "));
     assert_eq!(json_of(Folder::new(), &["join", &valid])["pending"], true);
 }
+
+#[test]
+fn a_revoked_ticket_does_not_replace_a_working_one() {
+    let owner = Node::serve(&Folder::new(), &[]);
+    let [revoked, valid] = [(); 2].map(|()| crate::ticket(&owner));
+    let [mut member, removed] =
+        [&valid, &revoked].map(|it| Node::serve(&Folder::new(), &["--join", it]));
+    let has_peers = |node: &Node, count| {
+        crate::until("its peers are right", || {
+            json_of(node, &["status"])["peers"]
+                .as_array()
+                .unwrap()
+                .len()
+                == count
+        });
+    };
+    has_peers(&member, 2);
+    out(&owner, &["ticket", "revoke", &revoked]);
+    has_peers(&member, 1);
+    drop(removed);
+    crate::refused_with(&member, &["join", &revoked], "was revoked");
+    let start = super::household::power_cut(&mut member);
+    crate::refused_with(&member.home, &["join", &revoked], "was revoked");
+    has_peers(&start(), 1);
+}

@@ -8,7 +8,7 @@ use driver_control::{Request, Response};
 use driver_iroh::redeem;
 use driver_store::{Database, Home, KEY_FILE, NodeSigner, load_or_create};
 use kernel::Signer;
-use management::{JoinError, OwnNetwork, close_community, key_file, membership_of};
+use management::{JoinError, NotJoined, OwnNetwork, key_file, membership_of, store_membership};
 use messages::observer::Snapshot;
 use messages::{Grant, Mark, NetworkId, NodeId, Ticket, relay_url};
 use serde::Serialize;
@@ -108,9 +108,11 @@ impl Client {
                 let joined = membership_of(ticket, signer.node(), now())?;
                 let database = Database::open(&home)?;
                 refuse_own(&signer, &database, joined.network())?;
-                close_community(&database, ticket)?;
-                database.join(&joined)?;
-                Ok(joined.network())
+                match store_membership(&database, ticket, &joined) {
+                    Ok(()) => Ok(joined.network()),
+                    Err(NotJoined::Home(why)) => Err(why.into()),
+                    Err(why) => Err(Error::Refused(why.to_string())),
+                }
             }
         }
     }

@@ -1,9 +1,11 @@
 //! The membership that a ticket gives a node.
 
+use crate::NotJoined;
 use driver_store::{Database, Home, HomeError, Membership, load_or_create};
 use kernel::Signer;
 use membership::TicketFault;
 use messages::gossip_store::Setting;
+use messages::ports::store::{Key, Table};
 use messages::roster::Contact;
 use messages::wire::latest::Deny;
 use messages::{
@@ -89,6 +91,35 @@ fn welcomed(welcome: Welcome, me: NodeId, now: Wall) -> Result<Membership, JoinE
         relays: welcome.relays,
         name: welcome.name,
     })
+}
+
+/// Stores the membership that `text` gives, in place of an earlier one in that network.
+///
+/// # Errors
+/// The ticket is known to be revoked, and would only replace a working one. Or the home cannot be
+/// read or written.
+pub fn store_membership(
+    database: &Database,
+    text: &str,
+    membership: &Membership,
+) -> Result<(), NotJoined> {
+    let credential = &membership.credential;
+    for ticket in credential
+        .ticket()
+        .into_iter()
+        .chain(credential.own_ticket())
+    {
+        let revocation = Key {
+            network: membership.network(),
+            table: Table::Revoked,
+            row: ticket.0.to_vec().into(),
+        };
+        if database.row(&revocation)?.is_some() {
+            return Err(NotJoined::Revoked);
+        }
+    }
+    close_community(database, text)?;
+    Ok(database.join(membership)?)
 }
 
 /// Comes before a membership is stored. If the text that gave it is a community's, the node serves

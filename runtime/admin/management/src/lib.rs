@@ -16,7 +16,9 @@ mod standby;
 
 pub use admins::{Admins, AdminsError};
 pub use auto::auto_networks;
-pub use joining::{JoinError, close_community, learn_tickets, membership_of, opened_by};
+pub use joining::{
+    JoinError, close_community, learn_tickets, membership_of, opened_by, store_membership,
+};
 pub use keyring::{KeyError, Keyring, OwnNetwork, key_file};
 pub use monitor::{Monitor, MonitorConfig, Presence};
 pub use networks::{Called, Networks, NetworksConfig, NotJoined};

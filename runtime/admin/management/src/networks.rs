@@ -1,6 +1,6 @@
 //! The networks of a running node, and the seeds from which their rosters start.
 
-use crate::joining::{JoinError, close_community, membership_of};
+use crate::joining::{JoinError, membership_of, store_membership};
 use crate::keyring::{Keyring, OwnNetwork};
 use crate::nostr_keys::NostrKeys;
 use driver_iroh::ask_to_enter;
@@ -26,6 +26,9 @@ pub enum NotJoined {
     /// The ticket does not open it.
     #[error(transparent)]
     Ticket(#[from] JoinError),
+    /// This home holds a revocation of the ticket.
+    #[error("This invitation was revoked, so nothing was changed. Ask a member for a new one.")]
+    Revoked,
     /// The membership cannot be stored.
     #[error(transparent)]
     Home(#[from] HomeError),
@@ -115,8 +118,7 @@ impl Networks {
         if membership.network() == self.config.own.id() {
             return Err(JoinError::Own.into());
         }
-        close_community(database, ticket)?;
-        database.join(&membership)?;
+        store_membership(database, ticket, &membership)?;
         Ok(self.seed(membership))
     }
 
