@@ -203,6 +203,9 @@ fn a_removal_promotes_nobody_and_the_list_of_tickets_names_earlier_promotions() 
     refused_with(&two, &["invite", "eve", "--network", "Home"], "invite");
     let list = json_of(&anna, &["ticket", "list"]);
     assert_eq!(list["tickets"][0]["expires"], list["tickets"][1]["expires"]);
+    out(&anna, &["ticket", "revoke", &crate::ticket(&anna)]);
+    out(&anna, &["ticket", "new", "--controller"]);
+    let list = json_of(&anna, &["ticket", "list"]);
     assert!(list["warning"].is_null(), "{list}");
 
     // This is the ticket that version 0.5 made in that removal.

@@ -38,10 +38,11 @@ pub struct TicketInfo {
 }
 
 /// Warns of each valid ticket for controllers that followed a revoked one for members of the same
-/// name. A removal by version 0.5 or earlier left such pairs.
+/// name. A removal by version 0.5 or earlier left such pairs. Unnamed tickets are unrelated.
 fn promotions(rows: &[TicketRow]) -> Vec<String> {
     let mut first = BTreeMap::new();
-    for row in rows.iter().filter(|it| it.revoked && !it.controls) {
+    let revoked = rows.iter().filter(|it| it.revoked && !it.controls);
+    for row in revoked.filter(|it| !it.name.is_empty()) {
         let issued = first.entry(Name::new(&row.name)).or_insert(row.issued);
         *issued = row.issued.min(*issued);
     }
