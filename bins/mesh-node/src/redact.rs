@@ -48,6 +48,24 @@ pub(crate) fn arguments(all: &[String]) -> Vec<String> {
     previous.zip(all).map(shown).collect()
 }
 
+/// A line of `config.toml`, counted from 0, which may not be valid TOML. Of an MCP server's
+/// settings only the key is left.
+pub(crate) fn config_line(text: &str, number: usize) -> String {
+    let lines = Vec::from_iter(text.lines().take(number + 1).map(str::trim));
+    let line = lines.get(number).copied().unwrap_or_default();
+    let table = lines.iter().rposition(|it| it.starts_with('['));
+    // Before the first table, `mcp = { …` or `mcp.NAME.args = [ …` may go on over several lines.
+    let openers = table.map_or(&lines[..], |at| &lines[at..=at]);
+    let is_mcp = |it: &&str| it.trim_start_matches(['[', ' ', '"']).starts_with("mcp");
+    if openers.iter().any(is_mcp) && table != Some(number) {
+        let key = line.split_once('=').map(|(key, _)| key.trim_end());
+        let key = key.filter(|it| !it.contains(['"', '\'', ':']));
+        return key.map_or_else(|| "…".to_owned(), |key| format!("{key} = …"));
+    }
+    // The secret of a relay follows a `#`.
+    url(line.split('#').next().unwrap_or_default().trim_end())
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

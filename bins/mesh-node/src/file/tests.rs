@@ -267,3 +267,29 @@ fn a_dot_between_thousands_and_a_comment_after_a_tab_change_no_value() {
     let refused = File::parse("llama = { context = 128.000 }").unwrap_err();
     assert!(refused.to_string().contains("32768"), "{refused}");
 }
+
+#[test]
+fn a_fault_shows_no_secret() {
+    for (text, shown) in [
+        (
+            "[mcp.a]\nurl = https://me:SECRET@host/?k=SECRET",
+            "`url = …`",
+        ),
+        ("[mcp.a]\nheaders = 'Bearer SECRET'", "`headers = …`"),
+        ("[mcp.a.env]\nA = 'SECRET' 'b'", "`A = …`"),
+        (
+            "[mcp.a]\nargs = [\n'--key', 'SECRET=' 'b'\n]",
+            "line 3 (`…`)",
+        ),
+        ("mcp.a.args = [\n'SECRET' 'b'\n]", "line 2 (`…`)"),
+        (
+            "[mcp.a]\ncommand = 'a'\n[llama]\nthreads = 'x'",
+            "threads = 'x'",
+        ),
+        ("relays = 'relay.lan#SECRET' 'b'", "relay.lan"),
+        ("otlp = 'http://me:SECRET@host' 'b'", "http://host"),
+    ] {
+        let line = fault(text);
+        assert!(line.contains(shown) && !line.contains("SECRET"), "{line}");
+    }
+}
