@@ -7,6 +7,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use node::{ApiKey, BUILTIN, Config, Engine, gguf, locate};
 use std::fs::File;
 use std::io::BufReader;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 
 #[cfg(test)]
@@ -14,6 +15,16 @@ pub(crate) mod tests;
 
 /// The one model of the scripted engine.
 const SCRIPTED: &str = "scripted";
+
+/// Checks that this computer has the addresses on which the node is to listen.
+pub(crate) fn check_addresses(config: &Config) -> Result<()> {
+    let tcp = [config.api, config.console];
+    for address in config.listen.iter().chain(&tcp).map(SocketAddr::ip) {
+        let is_here = address.is_unspecified() || UdpSocket::bind((address, 0)).is_ok();
+        ensure!(is_here, "this computer does not have the address {address}");
+    }
+    Ok(())
+}
 
 /// Checks that the node can start with this configuration: models, engine and addresses fit each
 /// other. Returns the errors of single models, without which it starts. If no model of the command

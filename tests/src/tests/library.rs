@@ -219,20 +219,53 @@ fn an_operator_loads_only_what_the_node_has() {
     assert!(matches!(&served(&home)[..], [line] if line.ends_with("known.gguf")));
 }
 
+fn save_a_setting(node: &Node) -> Reply {
+    let (page, origin) = (
+        super::rules::Client::page(node),
+        format!("http://{}", node.console),
+    );
+    let headers = [("authorization", &*page.bearer), ("origin", &*origin)];
+    let change = json!({ "main_memory": 4_u64 << 30 }).to_string();
+    crate::request_with_all(&node.console, ("POST", "/api/settings"), &headers, &change)
+}
+
+#[test]
+fn a_setting_never_ends_a_node_whose_address_is_gone_or_taken() {
+    let home = Folder::new();
+    let listen_at = |address: &str| {
+        fs::write(
+            home.path().join("config.toml"),
+            format!("listen = ['{address}']"),
+        )
+        .unwrap();
+    };
+    listen_at("127.0.0.1:0");
+
+    let node = Node::start(&home, &mut crate::command(&home, &crate::SERVE));
+    // This range is for documentation, and nothing is sent to it.
+    listen_at("192.0.2.1:7337");
+    let refusal = save_a_setting(&node).text();
+    assert!(refusal.contains("does not have the address"), "{refusal}");
+
+    let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    listen_at(&taken.local_addr().unwrap().to_string());
+    assert_eq!(save_a_setting(&node).json()["restarts"], true);
+    until("it has fallen back", || {
+        home.log().contains("keeps its earlier settings")
+    });
+    until("it runs again", || {
+        std::net::TcpStream::connect(&node.api).is_ok()
+    });
+    assert_eq!(json_of(&node, &["status"])["node"], node.id);
+}
+
 #[test]
 fn a_setting_is_refused_while_the_node_could_not_start_again() {
     let (home, files) = (Folder::new(), Folder::new());
     let path = put(&files, "moved.gguf", 0);
     let node = serve(&home, &["--model", &path]);
     node.wait_for_model("moved", true);
-    let (page, origin) = (
-        super::rules::Client::page(&node),
-        format!("http://{}", node.console),
-    );
-    let headers = [("authorization", &*page.bearer), ("origin", &*origin)];
-    let change = json!({ "main_memory": 4_u64 << 30 }).to_string();
-    let save =
-        || crate::request_with_all(&node.console, ("POST", "/api/settings"), &headers, &change);
+    let save = || save_a_setting(&node);
     fs::rename(&path, files.path().join("elsewhere")).unwrap();
     let refusal = save().text();
     assert!(

@@ -10,7 +10,6 @@ use messages::NetworkId;
 use node::store::backup::Restored;
 use serde_json::{Value, json};
 use std::fs;
-use std::net::{SocketAddr, UdpSocket};
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 use tokio::sync::watch;
 
@@ -120,12 +119,7 @@ fn rehearse(backup: &Path, folder: &Path) -> Result<()> {
         let flags = Serve::default();
         let config = file::config(folder, &File::read(folder)?.0, &flags)?;
         check::check(&config, &flags)?;
-        let tcp = [config.api, config.console];
-        for address in config.listen.iter().chain(&tcp).map(SocketAddr::ip) {
-            let is_here = address.is_unspecified() || UdpSocket::bind((address, 0)).is_ok();
-            ensure!(is_here, "this computer does not have the address {address}");
-        }
-        Ok(())
+        check::check_addresses(&config)
     };
     check().map_err(|error: anyhow::Error| {
         let why =
@@ -175,12 +169,19 @@ impl node::Maintenance for PageMaintenance {
         let change: page_settings::Change = serde_json::from_value(change)
             .map_err(|why| format!("These settings are not valid: {why}"))?;
         let said = |error| print::sentence(&error);
-        if let Some(is_on) = change.login {
-            service::set_at_login(&self.home, is_on).map_err(said)?;
-        }
+        let set_login = || {
+            change
+                .login
+                .map_or(Ok(()), |it| service::set_at_login(&self.home, it))
+        };
         let edits = change.edits(&self.home).map_err(said)?;
-        if !edits.is_empty() {
-            self.begin(State::Restart, || page_settings::write(&self.home, &edits))?;
+        if edits.is_empty() {
+            set_login().map_err(said)?;
+        } else {
+            self.begin(State::Restart, || {
+                set_login()?;
+                page_settings::write(&self.home, &edits)
+            })?;
         }
         let mut all = page_settings::read(&self.home).map_err(said)?;
         all["restarts"] = json!(!edits.is_empty());
