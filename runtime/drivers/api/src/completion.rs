@@ -71,6 +71,9 @@ pub(crate) async fn run(
     mut ask: Box<Ask>,
     on_wait: OnWait<'_>,
 ) -> Result<Response, ApiError> {
+    if ask.model.is_empty() {
+        ask.model = gate.front.models().any_for(ask.shape)?;
+    }
     let first = arrival.id;
     let mut wait = LoadWait::new(arrival.at.mono);
     loop {
@@ -98,9 +101,6 @@ async fn attempt(
     arrival: &mut Arrival,
     mut ask: Box<Ask>,
 ) -> Result<Response, ApiError> {
-    if ask.model.is_empty() {
-        ask.model = gate.front.models().any_for(ask.shape)?;
-    }
     if auto::is_asked(&ask) {
         auto::prepare(gate, &mut ask).await?;
     } else if auto::is_named(&ask.model) && !auto::is_own_model(gate).await? {

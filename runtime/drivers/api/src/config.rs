@@ -70,6 +70,8 @@ pub struct HttpLimits {
     /// Without a token or progress in the prompt, while the provider's engine works: the request
     /// may be queued behind a long one. A long prompt of its own extends it.
     pub silence_time: Duration,
+    /// How long the first load of a request's model may show no progress. Ollama waits as long.
+    pub load_time: Duration,
     /// How long a client may take nothing of what is written to it: as long as a worker waits for
     /// a full consumer.
     pub stall_time: Duration,
@@ -94,6 +96,7 @@ impl HttpLimits {
         head_time: Duration::from_secs(30),
         body_time: Duration::from_secs(30),
         silence_time: Duration::from_secs(3_600),
+        load_time: Duration::from_secs(300),
         stall_time: Duration::from_secs(30),
         keep_alive: Duration::from_secs(5),
         connections: 2_048,

@@ -4,13 +4,11 @@
 use crate::error::ApiError;
 use crate::health::loading;
 use crate::in_progress::Gate;
+use messages::Mono;
 use messages::model_name::is_spelling_of;
-use messages::{Micros, Mono};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a load may show no progress. Ollama waits as long.
-const STALL_MAX: Micros = Micros::from_secs(300);
 /// The list of models does not show the check of a file, so the node is asked this often.
 const POLL: Duration = Duration::from_secs(1);
 
@@ -44,18 +42,23 @@ impl LoadWait {
         on_wait: OnWait<'_>,
     ) -> Result<(), ApiError> {
         let (mut changes, is_auto) = (gate.front.model_changes(), crate::auto::is_named(model));
-        // This ends the wait for a load that keeps starting over.
-        let total_max = gate.front.config().limits.silence_time;
+        let limits = &gate.front.config().limits;
         loop {
             let now = gate.port.now().mono;
-            let waited = Duration::from_micros(now.since(self.begun).0);
-            if now.since(self.advanced) >= STALL_MAX || waited >= total_max {
+            let since = |then| Duration::from_micros(now.since(then).0);
+            // The second limit ends the wait for a load that keeps starting over.
+            if since(self.advanced) >= limits.load_time || since(self.begun) >= limits.silence_time
+            {
                 return Err(error);
             }
             on_wait(&error.message);
             let has_changed = timeout(POLL, changes.changed()).await.is_ok();
             let (own, models) = (loading(gate).await, gate.front.models());
             let percent = models.percent_read(model);
+            // This comes first, because a repository's name is no spelling of its model's.
+            if (percent, &own) != (self.progress.0, &self.progress.1) {
+                (self.progress, self.advanced) = ((percent, own.clone()), now);
+            }
             let here = own
                 .iter()
                 .find(|(name, _)| is_auto || is_spelling_of(model, name));
@@ -70,9 +73,6 @@ impl LoadWait {
                 (None, Some((name, how_far))) if !is_over => ApiError::loading(name, how_far),
                 _ => return Ok(()),
             };
-            if (percent, &own) != (self.progress.0, &self.progress.1) {
-                (self.progress, self.advanced) = ((percent, own), now);
-            }
         }
     }
 }

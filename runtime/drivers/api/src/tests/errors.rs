@@ -251,6 +251,30 @@ async fn a_request_waits_for_a_model_that_a_member_loads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn progress_extends_the_wait_for_a_load_until_it_stalls() {
+    let limit = std::time::Duration::from_secs(4);
+    let mut stage = Stage::with(|config| config.limits.load_time = limit).await;
+    let loading = |percent| {
+        let coming = ModelAdvert {
+            compute: Compute::coming(percent),
+            ..advert("scripted")
+        };
+        Command::Models(List::truncated([advert("other"), coming]))
+    };
+    stage.tell(loading(0));
+    stage.lists(1).await;
+    let (mut client, request) = stage.asked(&script("silent")).await;
+    let why = Failure::UnknownModel;
+    stage.tell(Command::Failed { request, why });
+    for percent in (10..=70).step_by(10) {
+        tokio::time::sleep(limit / 4).await;
+        stage.tell(loading(percent));
+    }
+    let response = client.response(false).await;
+    assert!(response.body.contains("70 %"), "{}", response.body);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_whose_model_does_not_load_in_time_hears_how_far_it_is() {
     let limit = std::time::Duration::from_secs(3);
     let mut stage = Stage::with(|config| config.limits.silence_time = limit).await;
