@@ -6,9 +6,8 @@ SHELL := bash
 
 # A login shell may not have run since Rust was installed.
 export PATH := $(HOME)/.cargo/bin:$(PATH)
-MACHINE := $(shell uname -sm)
 # llama.cpp and Ollama build for Intel's Macs without Metal too.
-ifeq ($(MACHINE),Darwin x86_64)
+ifeq ($(shell uname -sm),Darwin x86_64)
 export GGML_METAL := OFF
 endif
 
@@ -49,7 +48,6 @@ demo: ## Three real nodes, a failover, the console and fifty simulated nodes
 	cargo build --locked $(ALL) --bin mesh-node --bin mesh-sim
 	@$(DEMO)
 
-GPU_BACKEND ?= $(if $(findstring Darwin arm64,$(MACHINE)),metal)
 BINDIR ?= $(HOME)/.cargo/bin
 
 install: ## Build mesh-node for this computer, and put it in BINDIR; GPU_BACKEND=cuda, vulkan, rocm

@@ -15,6 +15,10 @@ add_target() {
   rustup target add "$1"
 }
 
+cargo tree --locked -p mesh-node --target aarch64-apple-darwin --format '{p} {f}' --prefix none |
+  grep -E '^llama v.*metal' >/dev/null ||
+  { echo "a plain build for Apple silicon would not use its GPU" && exit 1; }
+
 compiler=$PWD/tools/systems/cc
 for target in x86_64-pc-windows-gnu aarch64-apple-darwin; do
   if ! add_target "$target"; then
