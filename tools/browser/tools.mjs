@@ -119,5 +119,22 @@ await inBrowser(async (open) => {
     await press(page, "Save");
   }
   await buttonOf(page, "Tools (1)").waitFor();
+
+  // So does a switch to another branch, unless the user makes it here.
+  await buttonOf(page, "Edit").last().click();
+  await page.getByRole("dialog").getByLabel("Message").fill(script("Never mind.", "Fine."));
+  await press(page.getByRole("dialog"), "Send");
+  await footer(1);
+  await buttonOf(page, "Regenerate").waitFor();
+  await press(page, "Other version");
+  await page.getByText("Read it again.").waitFor();
+  await buttonOf(page, "Tools (1)").waitFor();
+  await buttonOf(other, "Other version").waitFor();
+  await other.getByText("Read it again.").waitFor();
+  await press(other, "Other version");
+  await buttonOf(page, "Tools").waitFor();
+  await page.reload();
+  await page.getByText("Never mind.").waitFor();
+  await buttonOf(page, "Tools").waitFor();
 });
 console.log("tools: ok");

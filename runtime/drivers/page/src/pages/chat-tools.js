@@ -12,10 +12,13 @@ import { button, count, dialog, field, make, note } from "./dom.js";
  * @property {string} folder
  * @property {string[] | null} only The selection of a shared prompt.
  * @property {number} messages It ends if the chat has more: something else has continued it.
+ * @property {Message["id"][]} [unseen] The first messages of the other branches. It ends if the chat
+ *   switches to one of those elsewhere: a phone may have written it.
  * @property {string} [instructions] Those that the user has seen. With any others the tools are off,
  *   because a phone or another computer can change them.
  */
-/** @typedef {{ id: string, system: string, stored: unknown[], others: unknown[], isRunning?: boolean }} Chat */
+/** @typedef {import("./chat-tree.js").Message} Message */
+/** @typedef {{ id: string, system: string, stored: Message[], others: Message[], isRunning?: boolean }} Chat */
 
 const BUILT_IN = {
   read_file: ["Read files", "The computer that answers sees what is read."],
@@ -48,7 +51,8 @@ const sizeOf = (chat) => chat.stored.length + chat.others.length;
 export function grantOf(chat) {
   const grant = saved().find(([id]) => id === chat.id)?.[1];
   const none = { names: [], folder: grant?.folder ?? "", only: grant?.only ?? null, messages: 0 };
-  return grant && sizeOf(chat) <= grant.messages ? grant : none;
+  const unseen = new Set(grant?.unseen);
+  return grant && sizeOf(chat) <= grant.messages && !chat.stored.some((it) => unseen.has(it.id)) ? grant : none;
 }
 
 /**
@@ -57,7 +61,9 @@ export function grantOf(chat) {
  * @param {number} coming The messages that this browser is about to add.
  */
 export function setGrant(chat, change, coming = chat.isRunning ? 1 : 0) {
-  const grant = { ...grantOf(chat), ...change, messages: sizeOf(chat) + coming };
+  const others = new Set(chat.others.map((it) => it.id));
+  const unseen = chat.others.filter((it) => !others.has(it.parent ?? "")).map((it) => it.id);
+  const grant = { ...grantOf(chat), ...change, unseen, messages: sizeOf(chat) + coming };
   const rest = saved().filter(([id]) => id !== chat.id);
   const own = grant.names.length || grant.only ? [[chat.id, grant]] : [];
   let room = INSTRUCTIONS_CHARS_MAX;

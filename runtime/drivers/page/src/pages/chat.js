@@ -159,7 +159,9 @@ async function showVersion(tip) {
   const [of, tree] = [chat, withTip(chat, tip)];
   await fetchPictures(of.id, tree.stored);
   if (running || of !== chat) return;
+  const grant = grantOf(of);
   Object.assign(of, tree);
+  setGrant(of, grant);
   showMessages();
   await saveChoices(of);
 }
