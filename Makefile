@@ -63,9 +63,6 @@ setup: ## Install what a fresh Debian machine lacks
 fmt: ## Format the sources
 	cargo fmt --all
 
-check: ## Rust's lints, the project's own checks, and `test` without llama.cpp
-	$(MAKE) --no-print-directory rust-lint unit ALL="$(LEAN)"
-
 real: ## Fetch and make model files as people have them, and run the tests that take them
 	$(MODELS)
 	cargo build --locked $(ALL) --bins && .ci/tests $(ALL) real
@@ -179,6 +176,9 @@ fresh: ## Random seeds that no earlier commit has run, for MINUTES
 		$(SIM) swarm --seeds $$first..$$((first + 1000000)) --minutes $(MINUTES)
 
 ##@ Checks that take longer
+
+check: ## Rust's lints, the project's own checks, and `test` without llama.cpp [linux]
+	$(MAKE) --no-print-directory rust-lint unit ALL="$(LEAN)"
 
 sim: ## More seeds and nodes than `quick`, and the proof that seeds replay
 	$(SIM) swarm --seeds 1000..1420

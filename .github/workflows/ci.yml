@@ -20,7 +20,8 @@ jobs:
       image: rust:1.95.0-bookworm
       # Tests create network namespaces and mounts, and leave orphans to be reaped.
       options: --privileged --init
-    timeout-minutes: 120
+    # Each run starts without a cache, which takes up to two hours on two slow cores.
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory '*'
