@@ -119,7 +119,9 @@ fn guests_obey_the_pause_and_their_limit_as_root() {
         let anna = anna();
         let guest = Client::guest(&anna);
         let document = || guest.send("POST", "/chat/documents", "Hello").status;
-        assert_eq!([guest.ask(4).status, document()], [200; 2]);
+        // The engine's process reads documents.
+        let read = if cfg!(feature = "llama") { 200 } else { 400 };
+        assert_eq!([guest.ask(4).status, document()], [200, read]);
         out(&anna, &["pause"]);
         assert_eq!([guest.ask(4).status, document()], [503; 2]);
         out(&anna, &["resume"]);
