@@ -249,7 +249,8 @@ alone: programs ## The system tests one at a time, and again on busy cores [root
 	trap 'kill $$(jobs -p)' EXIT; \
 	  for _ in $$(seq "$$(getconf _NPROCESSORS_ONLN)"); do yes >/dev/null & done; $(ALONE)
 
-ALONE = cargo nextest run --locked $(ALL) --no-fail-fast --test-threads 1 -E 'package(system-tests)'
+ALONE = cargo nextest run --locked $(ALL) --exclude simulation --exclude mesh-sim --no-fail-fast \
+  --test-threads 1 -E 'package(system-tests)'
 
 KERNELS := tools/kernels/check.sh "$(TARGET)/kernels"
 MEASURE := "$(TARGET)/kernels/programs/measure"
@@ -257,6 +258,7 @@ GRANITE := $(TARGET)/kernels/granite-3.1-1b-q4_k_m.gguf
 
 granite: setup
 	$(KERNELS) programs
+	tools/models/fetch.sh "$(MESH_MODELS)"
 	tools/models/long/fetch.sh "$(MESH_MODELS)/long" granite
 	[ -f "$(GRANITE)" ] || { "$(TARGET)/kernels/programs/quantize" \
 	  "$(MESH_MODELS)/long/granite.gguf" "$(GRANITE).part" && mv "$(GRANITE).part" "$(GRANITE)"; }
@@ -267,7 +269,6 @@ TEXT = <(cat examples/{client,ping,queue,serve}.rs docs/{ARCHITECTURE,PROTOCOL}.
 kernels: granite ## Our kernels against f64 and llama.cpp's, also for ARM [debian12]
 	@.ci/setup kernels
 	$(KERNELS) long threads arm
-	tools/models/fetch.sh "$(MESH_MODELS)"
 	$(MEASURE) "$(GRANITE)" $(TEXT) f16 perplexity 2048
 	$(MEASURE) "$(MESH_MODELS)/smol.gguf" $(TEXT) q8_0 perplexity 2048
 
@@ -358,7 +359,6 @@ DEPTH = $(subst speed.py,depth.py,$(SPEED))
 speed: granite ## Models beside llama.cpp's own server, as ratios in one run [linux]
 	cargo build --locked --release -p mesh-node
 	cargo bench --locked -q -p system-tests --bench mesh -- copy send
-	tools/models/fetch.sh "$(MESH_MODELS)"
 	$(SERVER)
 	$(SPEED) "$(MESH_MODELS)/smol.gguf" one several prompts
 	$(call GET,$(LARGE),HuggingFaceTB/SmolLM2-1.7B-Instruct-GGUF,smollm2-1.7b-instruct-q4_k_m.gguf)

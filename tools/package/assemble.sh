@@ -69,7 +69,7 @@ debian() {
   local root=$folder/debian architecture
   architecture=$(dpkg --print-architecture)
   local share=$root/usr/share package=$folder/mesh-node_${version}_$architecture.deb
-  rm -rf "$root"
+  rm -rf "$root" "$folder"/mesh-node_*.deb
   mkdir -p "$root"/{DEBIAN,usr/{bin,lib/mesh-node}} "$share"/{man/man1,doc/mesh-node} \
     "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}
   cp -r "$new"/{mesh-node,lib} "$root/usr/lib/mesh-node"
