@@ -220,7 +220,7 @@ XQUAD ?= ../shared/inputs/xquad.en.json
 RETRIEVAL = python3 -B tools/bench/retrieval.py "$(TARGET)/debug/mesh-node" "$(XQUAD)" \
   "$(MESH_MODELS)/smol.gguf"
 
-chat-real: household ## The story of the tools with SmolLM3, and document search [xquad]
+chat-real: household ## The story of the tools with SmolLM3, and document search [xquad dense]
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	mkdir -p "$(TARGET)/speed"
 	$(call GET,$(DENSE),ggml-org/SmolLM3-3B-GGUF,SmolLM3-Q4_K_M.gguf)
@@ -311,7 +311,7 @@ debian: ## The Debian package in a clean root [root debian12]
 	python3 tools/package/debian.py "$(TARGET)/package" "$(TARGET)/debian"
 
 windows: SYSTEM := windows
-windows: package ## The package for Windows in one network with Linux, by Wine [root debian12]
+windows: package ## The Windows package beside Linux nodes, by Wine [root debian12 rust-windows]
 	cargo build --locked $(ALL) --bins
 	$(MEDIA)
 	python3 tools/package/windows.py "$(TARGET)/package" "$(TARGET)/debian" \
@@ -356,7 +356,7 @@ SERVER = python3 -m venv "$(TARGET)/speed" && "$(TARGET)/speed/bin/python" -m pi
 SPEED = "$(TARGET)/speed/bin/python" tools/bench/speed.py --node "$(TARGET)/release/mesh-node"
 DEPTH = $(subst speed.py,depth.py,$(SPEED))
 
-speed: granite ## Models beside llama.cpp's own server, as ratios in one run [linux]
+speed: granite ## Models beside llama.cpp's own server, as ratios in one run [linux dense large]
 	cargo build --locked --release -p mesh-node
 	cargo bench --locked -q -p system-tests --bench mesh -- copy send
 	$(SERVER)

@@ -49,6 +49,24 @@ def exists(variable: str, default: str) -> bool:
     return Path(os.environ.get(variable, f"../shared/{default}")).exists()
 
 
+def has_model(variable: str, path: str) -> bool:
+    """Whether a variable names a model's file, or the hub offers it."""
+    if Path(os.environ.get(variable, "")).is_file():
+        return True
+    ask = ["curl", "-fsIL", "--max-time", "30", f"https://huggingface.co/{path}"]
+    return subprocess.call(ask, stdout=subprocess.DEVNULL) == 0
+
+
+def can_target_windows() -> bool:
+    listed = ["rustup", "target", "list", "--installed"]
+    if not shutil.which("rustup"):
+        return False
+    return b"windows-gnu" in subprocess.check_output(listed) or resolves("static.rust-lang.org")
+
+
+DENSE = "ggml-org/SmolLM3-3B-GGUF/resolve/main/SmolLM3-Q4_K_M.gguf"
+LARGE = "HuggingFaceTB/SmolLM2-1.7B-Instruct-GGUF/resolve/main/smollm2-1.7b-instruct-q4_k_m.gguf"
+
 NEEDS: dict[str, tuple[str, Callable[[], bool]]] = {
     "root": ("root", lambda: os.geteuid() == 0),
     "linux": ("Linux", lambda: platform.system() == "Linux"),
@@ -57,6 +75,9 @@ NEEDS: dict[str, tuple[str, Callable[[], bool]]] = {
     "nextest": ("cargo-nextest", lambda: bool(shutil.which("cargo-nextest"))),
     "packaging": ("macOS, or apt as root", can_package),
     "github": ("access to GitHub", lambda: resolves("github.com")),
+    "rust-windows": ("Rust's target for Windows", can_target_windows),
+    "dense": ("SmolLM3-3B from the hub or in DENSE", lambda: has_model("DENSE", DENSE)),
+    "large": ("SmolLM2-1.7B from the hub or in LARGE", lambda: has_model("LARGE", LARGE)),
     "releases": ("the released programs in RELEASED", lambda: exists("RELEASED", "released")),
     "xquad": ("xquad.en.json in XQUAD", lambda: exists("XQUAD", "inputs/xquad.en.json")),
 }
