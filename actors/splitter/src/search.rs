@@ -487,6 +487,8 @@ impl Search {
         let shortage = self.shortage.clone();
         let shortage = shortage.filter(|(node, _)| self.peers.contains_key(node));
         let mut reasons = Vec::from_iter(BTreeMap::from_iter(shown.chain(shortage)).into_values());
+        // Askers are told the first one, which should not depend on random ids.
+        reasons.sort();
         if reasons.is_empty() {
             let absent = || format!("{} is not connected", self.model.with.join(" or "));
             reasons.push(self.unresolved.clone().unwrap_or_else(absent));

@@ -315,6 +315,14 @@ fn the_plan_follows_the_memory_that_the_owner_has_by_then() {
 }
 
 #[test]
+fn reasons_are_in_the_order_of_names_and_not_of_ids() {
+    let mut computers = [NotLending; 11];
+    (computers[0], computers[2], computers[10]) = (Well, Older, Older);
+    let why = answer(&mut World::of_two(&computers), strike(0, Killed, 9)).unwrap_err();
+    assert!(why.ends_with("pc10: update it; pc2: update it"), "{why}");
+}
+
+#[test]
 fn with_nobody_left_there_is_one_reason_after_ten_seconds() {
     let mut world = World::of_two(&[Well, Well, Older, NotLending]);
     world.computers[1].offer = offer(8);
