@@ -290,7 +290,7 @@ deny: ## Licences, sources and known faults of all dependencies, by cargo-deny [
 
 SYSTEM ?=
 
-# Variants of llama.cpp's code for each kind of processor, and that for GPUs, take half an hour.
+# Variants of llama.cpp's code for each kind of processor, and that for GPUs, are slow to build.
 package: ## What people install, for this system, or with SYSTEM=windows for Windows [packaging]
 	$(if $(findstring windows,$(SYSTEM)),tools/windows/setup.sh)
 	tools/package/package.sh "$(TARGET)/package" $(SYSTEM)
