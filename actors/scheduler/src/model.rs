@@ -160,7 +160,8 @@ impl Model {
     /// Takes its entry of the next plan. `clock` orders wishes and requests.
     pub(crate) fn follow(&mut self, spec: ModelSpec, clock: u64) {
         let changes = spec.changes;
-        let is_new = changes.files || !std::mem::replace(&mut self.is_planned, true);
+        let was_planned = std::mem::replace(&mut self.is_planned, true);
+        let is_new = changes.files || !was_planned;
         let is_unloaded = spec.policy == Policy::Unloaded;
         let is_changed = is_new || is_unloaded != (self.spec.policy == Policy::Unloaded);
         let is_wanted = changes.load && !is_unloaded;

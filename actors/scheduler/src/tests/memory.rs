@@ -136,6 +136,18 @@ fn a_model_with_new_files_finishes_its_answers_and_loads_again() {
 }
 
 #[test]
+fn a_model_that_returns_with_new_files_during_its_last_answer_loads_again() {
+    let mut rig = Rig::ready(&[4], &[]);
+    let mut spec = rig.plan.models[0].clone();
+    spec.changes.files = true;
+    rig.begin(0);
+    rig.change(|plan| plan.models.clear());
+    rig.change(|plan| plan.models.push(spec));
+    rig.end(0);
+    assert_eq!(rig.run(), [0]);
+}
+
+#[test]
 fn memory_stays_free_for_an_unloaded_model_but_not_for_an_unloaded_download() {
     let mut rig = Rig::ready(&[4, 4, 4], &[0, 2]);
     rig.change(|plan| {
