@@ -312,3 +312,19 @@ fn stop_strings_and_budgets_follow_the_reasoning_of_each_format_at_another_node(
         );
     }
 }
+
+#[test]
+fn one_request_may_have_more_texts_than_its_provider_takes_at_once() {
+    let a = serve(&["embed.gguf"]);
+    let b = Node::serve(&Folder::new(), &["--join", &ticket(&a)]);
+    b.wait_for_model("embed", true);
+    out(&a, &["network", "set", "at-once", "2"]);
+    let texts = Vec::from_iter((0..64).map(|number| format!("{} cats", number % 2)));
+    let body = json!({ "model": "embed", "input": texts });
+    let reply = post(&b.api, "/v1/embeddings", &body.to_string());
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    let reply = reply.json();
+    let data = reply["data"].as_array().expect("a list");
+    let indices = Vec::from_iter(data.iter().filter_map(|it| it["index"].as_u64()));
+    assert_eq!(indices, Vec::from_iter(0..64));
+}

@@ -239,7 +239,8 @@ pub(crate) fn refusal(attempt: u32, denial: Denial) -> Vec<JobReply> {
     };
     match denial {
         Denial::Paused | Denial::KeyRevoked => vec![busy(RETRY_AFTER_MS)],
-        Denial::Reserved | Denial::Full => vec![busy(RESERVED_RETRY_MS)],
+        Denial::Reserved => vec![busy(RESERVED_RETRY_MS)],
+        Denial::Full => vec![busy(FULL_RETRY_MS)],
         Denial::Unavailable => vec![busy(RESTART_RETRY_MS)],
         Denial::Limit(limit) => {
             let limited = JobReply::Limited(Limited { attempt, limit });
@@ -252,6 +253,8 @@ pub(crate) fn refusal(attempt: u32, denial: Denial) -> Vec<JobReply> {
 const RETRY_AFTER_MS: u32 = 30_000;
 /// Retry delay while the same person's running answers hold the rest of the limit.
 const RESERVED_RETRY_MS: u32 = 5_000;
+/// Retry delay at the owner's cap on requests at once. A place may become free at any moment.
+const FULL_RETRY_MS: u32 = 1_000;
 /// Retry delay while the lender restarts.
 const RESTART_RETRY_MS: u32 = 1_000;
 /// Another provider may become free at any time, and each request costs the asker one routing.

@@ -20,11 +20,11 @@ use messages::preset::Parameter;
 use messages::request_proxy::{Failure, Seed};
 use messages::router::{BadWish, Wish};
 use messages::{Digest, Label, Micros, Now, Pace, Prompt, RequestId, TraceContext};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// How often a conversation is shortened for one request: the number of tokens that are left out is
 /// an estimate.
@@ -190,7 +190,7 @@ async fn answer(gate: &Arc<Gate>, arrival: &Arrival, ask: Box<Ask>) -> Result<Re
 async fn stream(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Response, ApiError> {
     let mut calls = Vec::with_capacity(asks.len());
     for (index, ask) in asks.iter().enumerate() {
-        calls.push(start(gate, arrival, index, ask).await?);
+        calls.push(start(gate, arrival, index, index == 0, ask).await?);
     }
     let (call, answer) = calls.first_mut().ok_or_else(ApiError::lost)?;
     // Proxies close a connection that is silent for a minute, and a model may be loaded for longer.
@@ -211,19 +211,7 @@ async fn stream(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Res
 
 /// All answers in one body.
 async fn whole(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Response, ApiError> {
-    let mut all: Vec<Completed> = Vec::new();
-    for some in asks.chunks(AT_ONCE) {
-        // They are read at the same time, because a request is given up if nobody reads its answer.
-        let mut reading = JoinSet::new();
-        for (index, ask) in (all.len()..).zip(some) {
-            let (call, answer) = start(gate, arrival, index, ask).await?;
-            reading.spawn(read(call, answer));
-        }
-        while let Some(read) = reading.join_next().await {
-            // A task that panics is a defect of this node.
-            all.push(read.unwrap_or_else(|_| Err(ApiError::lost()))?);
-        }
-    }
+    let mut all = read_in_batches(gate, arrival, asks).await?;
     all.sort_by_key(|completed| completed.answer.index);
     let mut body = reply(200, Answer::whole(&all)?);
     let seen_by = BTreeSet::from_iter(all.iter().flat_map(|it| it.answer.witnesses()));
@@ -235,6 +223,60 @@ async fn whole(gate: &Arc<Gate>, arrival: &Arrival, asks: &[Ask]) -> Result<Resp
     }
     Ok(described(body, first.provider, &first.ask.ignored))
 }
+
+/// A provider may take fewer requests at once than a batch has. The rest are sent again, and the
+/// next batches shrink to what it took. If it takes none of the first batch, the client is told.
+async fn read_in_batches(
+    gate: &Arc<Gate>,
+    arrival: &Arrival,
+    asks: &[Ask],
+) -> Result<Vec<Completed>, ApiError> {
+    let (mut all, mut at_once) = (Vec::new(), AT_ONCE);
+    let mut left = VecDeque::from_iter(0..asks.len());
+    let (mut answered_at, mut refused_at) = (Instant::now(), Instant::now());
+    while !left.is_empty() {
+        if refused_at.elapsed() >= SHRUNK_FOR {
+            at_once = AT_ONCE;
+        }
+        // They are read at the same time, because a request is given up if nobody reads its answer.
+        let mut reading = JoinSet::new();
+        for index in Vec::from_iter(left.drain(..at_once.min(left.len()))) {
+            let is_first = all.is_empty() && reading.is_empty();
+            let (call, answer) = start(gate, arrival, index, is_first, &asks[index]).await?;
+            reading.spawn(async move { (index, read(call, answer).await) });
+        }
+        let (before, mut refusal) = (all.len(), None);
+        while let Some(read) = reading.join_next().await {
+            // A task that panics is a defect of this node.
+            match read.map_err(|_| ApiError::lost())? {
+                (index, Err(error)) if error.reason == Some("busy") => {
+                    left.push_back(index);
+                    (refusal, refused_at) = (Some(error), Instant::now());
+                }
+                (_, completed) => {
+                    all.push(completed?);
+                    answered_at = Instant::now();
+                }
+            }
+        }
+        if let Some(error) = refusal {
+            if all.is_empty() || answered_at.elapsed() >= BUSY_WAIT_MAX {
+                return Err(error);
+            }
+            at_once = (all.len() - before).max(1);
+            let wait = Duration::from_millis(error.retry_after_ms.unwrap_or(0).into());
+            sleep_until(refused_at + wait.min(RETRY_WAIT_MAX)).await;
+        }
+    }
+    Ok(all)
+}
+
+/// Another provider may have room before the one that names a longer wait.
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Answers that are done are already counted, so the rest wait out somebody else's long answer.
+const BUSY_WAIT_MAX: Duration = Duration::from_secs(60);
+/// Each try of a full batch may cost two seconds.
+const SHRUNK_FOR: Duration = Duration::from_secs(20);
 
 /// Names the nodes that serve a request, and what its answer is made without.
 fn described(mut response: Response, provider: Option<Provider>, ignored: &Ignored) -> Response {
@@ -283,11 +325,12 @@ fn each(gate: &Gate, mut ask: Ask) -> Vec<Ask> {
     all.collect()
 }
 
-/// Starts the request for the answer with this index.
+/// Starts the request for the answer with this index. The first to start has the client's id.
 async fn start(
     gate: &Arc<Gate>,
     arrival: &Arrival,
     index: usize,
+    is_first: bool,
     ask: &Ask,
 ) -> Result<(Call, Answer), ApiError> {
     let config = gate.front.config();
@@ -299,12 +342,12 @@ async fn start(
         );
         ApiError::new(400, "invalid_header", &message)
     })?;
-    let request = match index {
-        0 => arrival.id,
-        _ => gate.front.mint(),
+    let request = match is_first {
+        true => arrival.id,
+        false => gate.front.mint(),
     };
     // The client knows the first one's id alone.
-    if index > 0 {
+    if !is_first {
         tracing::debug!(target: STEPS, %request, first = %arrival.id, "another answer");
     }
     let key = format!("{}-{}", config.me.short(), arrival.id);
@@ -339,8 +382,8 @@ async fn start(
         tenant: arrival.tenant,
         silence: Micros(u64::try_from(silence).unwrap_or(u64::MAX)),
     };
-    let patience = match (index, ask.stream) {
-        (0, _) => Patience::Usual,
+    let patience = match (is_first, ask.stream) {
+        (true, _) => Patience::Usual,
         (_, false) => Patience::Unbounded,
         (_, true) => Patience::None,
     };

@@ -113,13 +113,17 @@ impl Stage {
     /// answer has no such sign, so the test tells the gateway again.
     pub(super) async fn started(&mut self) -> RequestId {
         let request = self.job().await;
+        self.accept(request);
+        request
+    }
+
+    pub(super) fn accept(&self, request: RequestId) {
         self.tell(Command::Started {
             prompt_tokens: 1,
             request,
             served_by: ME,
             model: advert("scripted").into(),
         });
-        request
     }
 
     pub(super) fn delta(&self, request: RequestId, offset: u64, text: &str) {

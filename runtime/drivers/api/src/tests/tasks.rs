@@ -155,3 +155,31 @@ fn a_client_reads_what_the_engine_said_of_its_failure() {
             .ends_with("CUDA out of memory. Choose another model.")
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prompt_that_is_refused_as_busy_is_sent_again_once_another_has_its_answer() {
+    use messages::ports::gateway::{Command, Resumption};
+    use messages::request_proxy::Failure;
+    let mut stage = Stage::new().await;
+    let body = json!({ "prompt": ["silent", "say b"] });
+    let mut client = stage.ask("/v1/completions", &body).await;
+    for is_refused in [true, true, false] {
+        let request = loop {
+            let job = stage.next_job().await;
+            if super::probes::said(&job.prompt)[0].1 == "silent" {
+                break job.id.request;
+            }
+        };
+        if is_refused {
+            let why = Failure::Busy { retry_after_ms: 1 };
+            stage.tell(Command::Failed { request, why });
+        } else {
+            stage.accept(request);
+            stage.delta(request, 0, "a");
+            stage.finish(request, 1, Resumption::default());
+        }
+    }
+    let reply = client.response(false).await.json();
+    let texts = json!({ "choices": [{ "text": "a" }, { "text": "b" }] });
+    assert!(has(&reply, &texts), "{reply}");
+}
