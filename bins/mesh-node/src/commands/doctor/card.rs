@@ -24,7 +24,16 @@ pub(super) fn examine(snapshot: &Snapshot) -> Finding {
             .networks()
             .any(|(_, it)| card.port_among(&it.addrs).is_some())
     };
-    cards.retain(|card| card.card.mac.is_some() && listens(card));
+    cards.retain(listens);
+    if !cards.is_empty() && cards.iter().all(|it| it.card.mac.is_none()) {
+        return warning(
+            ABOUT,
+            "the system does not report the network card's hardware address, so nobody can wake \
+             this computer",
+            "Connect this computer by another card, or keep it awake in its power settings.",
+        );
+    }
+    cards.retain(|it| it.card.mac.is_some());
     of_cards(&Vec::from_iter(
         cards.iter().map(|it| (&*it.name, is_armed(it))),
     ))
