@@ -1,5 +1,5 @@
 //! Keeps an idle computer from going to sleep while it works for somebody. Closing the lid and the
-//! user's own command still put it to sleep.
+//! user's own command still put it to sleep, except for a Mac on mains power.
 //!
 //! Systems grant this to a process, so all nodes of a process share one request.
 

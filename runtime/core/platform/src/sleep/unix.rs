@@ -20,7 +20,8 @@ impl Inhibitor {
         if running.is_some_and(|child| matches!(child.try_wait(), Ok(None))) {
             return;
         }
-        self.running = programs().into_iter().skip(self.tried).find_map(|words| {
+        let all = programs(cfg!(target_os = "macos"));
+        self.running = all.into_iter().skip(self.tried).find_map(|words| {
             self.tried += 1;
             let mut command = Command::new(&words[0]);
             command.args(&words[1..]).process_group(0);
@@ -42,11 +43,12 @@ impl Drop for Inhibitor {
 
 /// The commands to try, in order. GNOME ignores logind's idle inhibitors, and KDE keeps the screen
 /// unlocked for them. logind's sleep inhibitors would block the user's own command too.
-fn programs() -> Vec<Vec<String>> {
+fn programs(is_macos: bool) -> Vec<Vec<String>> {
     let me = std::process::id().to_string();
     let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-    if cfg!(target_os = "macos") {
-        return vec![owned(&["/usr/bin/caffeinate", "-i", "-w", &me])];
+    if is_macos {
+        // After a wake by the network the screen stays off, and only `-s` holds. It needs mains.
+        return vec![owned(&["/usr/bin/caffeinate", "-i", "-s", "-w", &me])];
     }
     let gnome = [
         "gnome-session-inhibit",
@@ -68,4 +70,13 @@ fn programs() -> Vec<Vec<String>> {
     let wait = ["tail", "--pid", &me, "-f", "/dev/null"];
     let all = [&gnome[..], &kde, &logind];
     all.map(|words| owned(&[words, &wait].concat())).into()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_mac_is_kept_awake_on_battery_and_in_a_dark_wake() {
+        let command = super::programs(true).concat().join(" ");
+        assert!(command.contains("caffeinate -i -s "), "{command}");
+    }
 }
