@@ -55,10 +55,19 @@ pub(super) fn explain(config: &LlamaConfig, model: &ModelFile, cause: Cause, why
     // Mac, llama.cpp starts Metal even for the processor.
     let has_driver = !config.gpus.is_empty() || cfg!(target_os = "macos");
     let may_be_driver = has_driver && matches!(cause, Cause::Crashed | Cause::Faulty);
+    let is_cuda_lost = why.contains("the driver of CUDA");
     let for_ollama = with_advice_for_ollama(&model.path, why);
     match (config.is_confined, cause == Cause::Sandbox) {
         _ if cause == Cause::Unservable => why.to_owned(),
         (true, true) => advised(why, &format!("To run without the sandbox, {SETTING}")),
+        (true, false) if is_cuda_lost => advised(
+            why,
+            &format!(
+                "{AFTER_SLEEP}. Otherwise the sandbox may be the cause: if you trust this \
+                 file, {SETTING}"
+            ),
+        ),
+        (false, _) if is_cuda_lost => advised(why, AFTER_SLEEP),
         (true, false) if is_denied || may_be_driver && for_ollama == why => {
             let advice = format!("The sandbox may be the cause: if you trust this file, {SETTING}");
             advised(why, &advice)
@@ -68,6 +77,8 @@ pub(super) fn explain(config: &LlamaConfig, model: &ModelFile, cause: Cause, why
 }
 
 const SETTING: &str = "set `sandbox = false` in config.toml and restart mesh-node";
+/// NVIDIA's driver for Linux can lose CUDA in a suspend, and only root can reload it.
+const AFTER_SLEEP: &str = "If this computer has slept, restart it";
 /// The words of the system for a denied call, and ours for a GPU that was listed before the sandbox
 /// and is missing inside it.
 const DENIALS: [&str; 3] = [
@@ -128,6 +139,17 @@ mod tests {
             assert!(said.len() <= REASON_BYTES_MAX, "{said}");
             config.is_confined = false;
             assert_eq!(explain(&config, &config.models[0], cause, why), why);
+        }
+    }
+
+    #[test]
+    fn a_lost_cuda_driver_is_blamed_on_sleep_before_the_sandbox() {
+        let (mut config, why) = (config(1), "the driver of CUDA0 could not start");
+        for is_confined in [true, false] {
+            config.is_confined = is_confined;
+            let said = explain(&config, &config.models[0], Cause::Refused, why);
+            assert!(said.starts_with(&format!("{why}. {AFTER_SLEEP}")), "{said}");
+            assert_eq!(said.contains("sandbox"), is_confined, "{said}");
         }
     }
 
