@@ -74,6 +74,7 @@ async function add(page, computer) {
 async function lend(page) {
   await openComputer(page, "tower");
   await flip(page, "Let members wake this computer");
+  await page.getByText(/Warning: the network card eth0/).waitFor();
   await fillIn(page, "Change requests at once", { "requests at once": "2" }, "Save");
   await page.getByText("At most 2 from members.").waitFor();
   const limits = { "Main memory": "1.5", "Context of builtin": "384" };

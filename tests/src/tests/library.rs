@@ -220,13 +220,27 @@ fn an_operator_loads_only_what_the_node_has() {
 }
 
 fn save_a_setting(node: &Node) -> Reply {
+    post_settings(node, &json!({ "main_memory": 4_u64 << 30 }))
+}
+
+fn post_settings(node: &Node, change: &serde_json::Value) -> Reply {
     let (page, origin) = (
         super::rules::Client::page(node),
         format!("http://{}", node.console),
     );
     let headers = [("authorization", &*page.bearer), ("origin", &*origin)];
-    let change = json!({ "main_memory": 4_u64 << 30 }).to_string();
+    let change = change.to_string();
     crate::request_with_all(&node.console, ("POST", "/api/settings"), &headers, &change)
+}
+
+#[test]
+fn the_page_is_told_why_this_computer_cannot_be_woken() {
+    let node = Node::serve(&Folder::new(), &[]);
+    let warning = post_settings(&node, &json!({})).json()["wake_warning"].to_string();
+    assert!(
+        warning.contains("does not listen on any local network"),
+        "{warning}"
+    );
 }
 
 #[test]

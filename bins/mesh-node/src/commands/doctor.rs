@@ -118,6 +118,14 @@ pub(super) fn run(home: &Path) -> Output {
     }
 }
 
+/// The warning that `doctor` gives about waking this computer, if any.
+pub(super) fn wake_warning(home: &Path) -> Option<String> {
+    let finding = card::examine(&snapshot_of(home).ok()?.1);
+    let next = finding.next.filter(|_| finding.level != Level::Ok)?;
+    let warning = format!("Warning: {}. {next}", finding.evidence);
+    Some(warning.replace('`', "\""))
+}
+
 fn configuration(home: &Path) -> Finding {
     let about = "config.toml";
     let read = File::read(home).and_then(|(file, unknown)| {

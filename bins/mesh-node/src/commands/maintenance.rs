@@ -1,7 +1,7 @@
 //! Leaving, backups, restores and settings that the page asks for. `serve` stops the node for those
 //! that need it, and starts it again.
 
-use super::{backup, owners, page_settings, service};
+use super::{backup, doctor, owners, page_settings, service};
 use crate::cli::Serve;
 use crate::file::{self, File};
 use crate::{check, print, serve};
@@ -185,6 +185,8 @@ impl node::Maintenance for PageMaintenance {
         }
         let mut all = page_settings::read(&self.home).map_err(said)?;
         all["restarts"] = json!(!edits.is_empty());
+        // The page needs it before the switch is on. A node that restarts may not answer.
+        all["wake_warning"] = json!(edits.is_empty().then(|| doctor::wake_warning(&self.home)));
         Ok(all)
     }
 

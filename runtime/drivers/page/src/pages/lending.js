@@ -14,6 +14,7 @@ import { change, rules, session, slow, task } from "./node.js";
  * @property {number | null} main_memory
  * @property {number | null} memory
  * @property {Record<string, number>} contexts
+ * @property {string | null} wake_warning
  */
 
 const GB = 1e9;
@@ -149,6 +150,7 @@ export function availability() {
     make("h2", { text: "Availability" }),
     now && toggle("Start when I log in", now.login, login, atLogin),
     toggle("Let members wake this computer", wake, () => task("wake", { on: !wake }), waking),
+    wake && now?.wake_warning && note(now.wake_warning, "hint"),
     toggle("Look for my computers", searches ?? false, () => setSearch(!searches), search),
     searches === undefined &&
       make("p", { class: "quiet", text: "It still listens for members that look for it. " }, [
