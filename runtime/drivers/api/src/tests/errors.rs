@@ -252,19 +252,26 @@ async fn a_request_waits_for_a_model_that_a_member_loads() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn progress_extends_the_wait_for_a_load_until_it_stalls() {
+    let named = script("silent");
+    let unnamed = json!({ "model": "", "input_prefix": "a", "input_suffix": "silent" });
+    tokio::join!(
+        follows_a_load(CHAT, named),
+        follows_a_load("/infill", unnamed)
+    );
+}
+
+async fn follows_a_load(path: &str, body: serde_json::Value) {
     let limit = std::time::Duration::from_secs(4);
     let mut stage = Stage::with(|config| config.limits.load_time = limit).await;
     let loading = |percent| {
-        let coming = ModelAdvert {
-            compute: Compute::coming(percent),
-            ..advert("scripted")
-        };
+        let mut coming = advert("scripted");
+        (coming.compute, coming.details.infills) = (Compute::coming(percent), true);
         Command::Models(List::truncated([advert("other"), coming]))
     };
     stage.tell(loading(0));
     stage.lists(1).await;
-    let (mut client, request) = stage.asked(&script("silent")).await;
-    let why = Failure::UnknownModel;
+    let mut client = stage.ask(path, &body).await;
+    let (request, why) = (stage.job().await, Failure::UnknownModel);
     stage.tell(Command::Failed { request, why });
     for percent in (10..=70).step_by(10) {
         tokio::time::sleep(limit / 4).await;
