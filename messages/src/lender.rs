@@ -114,6 +114,21 @@ pub struct Admit {
     pub demand: Demand,
     /// Whether it waits while other work of its account has reserved the rest of a limit.
     pub may_wait: bool,
+    /// The answer of a member's job. Another computer may have counted it already.
+    pub answer: Option<AnswerId>,
+}
+
+/// Identifies an answer at each computer that works on it. It reveals nothing of the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AnswerId(pub u64);
+
+/// How far a member's answer is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Milestone {
+    /// This computer has accepted it.
+    Begun(AnswerId),
+    /// This computer has written its last token.
+    Finished(AnswerId),
 }
 
 /// A batch of usage. It names its account, so a lender that has restarted still counts it.
@@ -133,6 +148,8 @@ pub struct Report {
     pub used: Used,
     /// Whether the work has ended.
     pub is_last: bool,
+    /// Set in the first report about a member's answer, and in the one that completes it.
+    pub milestone: Option<Milestone>,
 }
 
 /// Records of the kinds `Limit` and `Usage`.

@@ -1,8 +1,8 @@
 //! The work that waits for a verdict, and the work that has been admitted.
 
 use kernel::Outbox;
-use lending::{Account, Denial, Lending, Tab};
-use messages::lender::{Admit, Report, Verdict, Work};
+use lending::{Account, Denial, Lending, Tab, Used};
+use messages::lender::{Admit, AnswerId, Report, Verdict, Work};
 use messages::ports::{gateway, stream};
 use messages::{Address, Message, Name, NetworkId, Wall};
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,8 @@ struct Admitted {
     answer: u64,
     /// Whether it counts against the cap on members' requests.
     is_capped: bool,
+    /// Set if it continues an answer that another computer has counted.
+    continues: Option<(NetworkId, AnswerId)>,
 }
 
 /// Where some work is in `waiting`.
@@ -134,7 +136,20 @@ impl Admissions {
         }
         let context = admit.model.and_then(|model| lending.contexts.get(&model));
         let demand = context.map_or(admit.demand, |context| admit.demand.within(*context));
-        match lending.admit_in(now, &admit.account, admit.network, demand) {
+        let (person, today) = (admit.account.name(), lending.ledger.turn_to(now));
+        let continues = (admit.network.zip(admit.answer))
+            .filter(|(id, answer)| lending.network_wide.claim(*id, &person, today, *answer));
+        kernel::sometimes!(
+            continues.is_some(),
+            "lender: another computer has counted the answer"
+        );
+        // The network's limit has allowed it already. This computer's own limits still apply.
+        let network = admit.network.filter(|_| continues.is_none());
+        let verdict = lending.admit_in(now, &admit.account, network, demand);
+        if let Some((id, answer)) = continues.filter(|_| verdict.is_err()) {
+            lending.network_wide.release(id, &person, answer);
+        }
+        match verdict {
             Ok(tab) => {
                 self.arrivals += 1;
                 let (arrival, answer) = (self.arrivals, demand.answer);
@@ -144,6 +159,7 @@ impl Admissions {
                     arrival,
                     answer,
                     is_capped,
+                    continues,
                 };
                 self.admitted.insert(admit.work, admitted);
                 watch(admit.work, out);
@@ -165,14 +181,23 @@ impl Admissions {
     ) {
         lending.ledger.turn_to(now);
         if let Some(network) = it.network {
-            lending.count_in(now, network, &it.account, it.used);
+            let is_counted = (self.admitted.get(&it.work)).is_some_and(|it| it.continues.is_some());
+            let requests = if is_counted { 0 } else { it.used.requests };
+            let used = Used {
+                requests,
+                ..it.used
+            };
+            lending.count_in(now, network, &it.account, used);
+            if let Some(milestone) = it.milestone {
+                (lending.network_wide).note(network, it.account.name(), milestone);
+            }
         }
         let Some(admitted) = self.admitted.get_mut(&it.work) else {
             lending.count(now, it.account.clone(), (it.model, it.node), it.used);
             return self.review(now, &it.account, lending, out);
         };
         self.queued.remove(&it.account, admitted.arrival);
-        lending.accept(&mut admitted.tab, it.model, it.node);
+        lending.begin(&mut admitted.tab, (it.model, it.node), it.used.requests);
         let (prompt, answer) = (it.used.prompt_tokens, it.used.answer_tokens);
         lending.spend(now, &admitted.tab, prompt, answer);
         if prompt > 0 {
@@ -202,7 +227,17 @@ impl Admissions {
     /// Returns the account, if the work had been admitted.
     fn forget(&mut self, work: Work, lending: &mut Lending) -> Option<Account> {
         self.stop_waiting(work);
-        let Admitted { tab, arrival, .. } = self.admitted.remove(&work)?;
+        let Admitted {
+            tab,
+            arrival,
+            continues,
+            ..
+        } = self.admitted.remove(&work)?;
+        if let Some((network, answer)) = continues.filter(|_| !tab.has_begun()) {
+            lending
+                .network_wide
+                .release(network, &tab.asker().name(), answer);
+        }
         self.queued.remove(tab.asker(), arrival);
         lending.close(&tab);
         Some(tab.asker().clone())

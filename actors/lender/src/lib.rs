@@ -52,11 +52,11 @@ mod tests;
 use admissions::Admissions;
 use idle::Idle;
 use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, Signal, View};
-use lending::{Ledger, Lending};
+use lending::{Account, Ledger, Lending};
 use messages::lender::{Input, Model, Status, Work};
 use messages::ports::lending_store::{Loaded, Saved, StoreError, Terms};
 use messages::ports::{control, idle_probe};
-use messages::{Address, Hold, Message, Now, QueryId};
+use messages::{Address, Hold, MemberFact, Message, Now, QueryId};
 use networks::Networks;
 use serde::{Deserialize, Serialize};
 use storage::{Lost, Query, Storage};
@@ -301,6 +301,10 @@ impl Machine for Lender {
                 lending.network_wide.set_owners(view.id, owners);
                 let members = view.members.members.iter().map(|it| it.node);
                 lending.network_wide.set_members(view.id, members.collect());
+                let person =
+                    |it: &MemberFact| (it.node, Account::Person(it.person.folded()).name());
+                let persons = view.members.members.iter().map(person);
+                lending.network_wide.set_persons(view.id, persons.collect());
                 let me = view.members.members.first();
                 self.admissions.set_owner(view.id, me.map(|it| &it.person));
                 self.review(now, out);

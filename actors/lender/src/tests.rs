@@ -1,5 +1,6 @@
 //! One lender on a bench, with a store that the test controls.
 
+mod continuations;
 mod meter;
 
 use super::*;
@@ -131,6 +132,7 @@ impl Fixture {
                 sound: 0,
             },
             may_wait: matches!(work, Work::Request(_)),
+            answer: None,
         };
         verdicts(&self.tell(Input::Admit(Box::new(admit))))
     }
@@ -144,6 +146,7 @@ impl Fixture {
             node: NodeId([2; 32]),
             used,
             is_last,
+            milestone: None,
         };
         verdicts(&self.tell(Input::Report(Box::new(report))))
     }
@@ -486,6 +489,7 @@ fn the_cap_neither_counts_nor_refuses_the_owners_other_computers() {
                 sound: 0,
             },
             may_wait: false,
+            answer: None,
         };
         verdicts(&fixture.tell(Input::Admit(Box::new(admit))))
             .remove(0)

@@ -324,6 +324,7 @@ impl StageHost {
                 node: loan.owner,
                 used: std::mem::take(&mut loan.used),
                 is_last: false,
+                milestone: None,
             };
             out.tell(Message::Lender(lender::Input::Report(report.into())));
             self.reported = now;

@@ -2,9 +2,10 @@
 
 use super::RecordError;
 use super::fields::{Field, decode_fields, encode_fields, field, fields, value};
-use crate::Wall;
+use crate::lender::AnswerId;
 use crate::lending::{Day, Limit, Used};
 use crate::limits::RECORD_BYTES_MAX;
+use crate::{List, Wall};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -31,15 +32,26 @@ fields!(SharedLimit, RECORD_BYTES_MAX, {
 });
 
 /// The value of a `Usage` record: what its author has served the person that its id names.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedUsage {
     /// On which day.
     pub day: Day,
     /// How much.
     pub used: Used,
+    /// The latest of these answers that it has not finished. Another computer may continue them.
+    pub unfinished: List<AnswerId, UNFINISHED_MAX>,
+}
+
+/// As many answers as a device computes at once.
+const UNFINISHED_MAX: usize = 16;
+
+impl SharedUsage {
+    /// The most answers in [`Self::unfinished`].
+    pub const UNFINISHED_MAX: usize = UNFINISHED_MAX;
 }
 
 fields!(SharedUsage, RECORD_BYTES_MAX, {
     1 => day,
     2 => used,
+    3 => unfinished,
 });

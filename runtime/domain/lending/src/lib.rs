@@ -71,6 +71,12 @@ impl Tab {
     pub const fn asker(&self) -> &Account {
         &self.asker
     }
+
+    /// Whether a provider has taken it.
+    #[must_use]
+    pub const fn has_begun(&self) -> bool {
+        self.served.is_some()
+    }
 }
 
 impl Lending {
@@ -233,10 +239,19 @@ impl Lending {
     /// A provider has taken a request. `node` is the other computer: the one that asked for a
     /// member's job, the one that serves a client's request.
     pub fn accept(&mut self, tab: &mut Tab, model: ModelId, node: NodeId) {
+        self.begin(tab, (model, node), 1);
+    }
+
+    /// The same for work that counts as so many requests. Copying an answer's cache counts as none.
+    pub fn begin(&mut self, tab: &mut Tab, of: (ModelId, NodeId), requests: u64) {
         if tab.served.is_none() {
-            tab.served = Some((model, node));
+            tab.served = Some(of);
             self.ledger.end_waiting(tab.day, &tab.account);
-            self.ledger.add(&tab.account, (model, node), Used::REQUEST);
+            let used = Used {
+                requests,
+                ..Used::default()
+            };
+            self.ledger.add(&tab.account, of, used);
         }
         if let Some(reserved) = self.reservations.get(&tab.account, tab.reservation) {
             reserved.has_begun = true;

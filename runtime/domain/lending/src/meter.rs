@@ -1,10 +1,10 @@
 //! The serving end of a member's job, as the lender sees it. Both transports use it.
 
 use crate::{Account, Demand, Denial, Used};
-use messages::lender::{Admit, Input, Report, Work};
+use messages::lender::{Admit, AnswerId, Input, Milestone, Report, Work};
 use messages::wire::cache::Follow;
 use messages::wire::latest::{JobReply, Limited, Refused, Waits};
-use messages::{Job, Micros, ModelId, Name, NetworkId, NodeId, Refusal, StreamId, Wall};
+use messages::{Digest, Job, Micros, ModelId, Name, NetworkId, NodeId, Refusal, StreamId, Wall};
 
 /// Counts the replies to one job, and reports them in batches. No reply waits for the lender.
 #[derive(Debug)]
@@ -14,6 +14,9 @@ pub struct Meter {
     network: NetworkId,
     of: (ModelId, NodeId),
     attempt: u32,
+    answer: AnswerId,
+    /// What the next report says about the answer.
+    milestone: Option<Milestone>,
     phase: Phase,
     /// The pieces of the answer so far. Each has at least one token.
     pieces: u64,
@@ -67,6 +70,8 @@ impl Meter {
             network,
             of: (job.model, peer),
             attempt: job.id.attempt,
+            answer: answer_id(peer, job),
+            milestone: None,
             phase: match job.options.transfer.follow {
                 Some(Follow::Standby) => Phase::Standby { is_reserved: true },
                 Some(Follow::Move) => Phase::Following {
@@ -97,6 +102,7 @@ impl Meter {
                 None => Demand::of(&job.prompt, &job.options, job.max_tokens, None),
             },
             may_wait: false,
+            answer: (self.phase == Phase::Queued).then_some(self.answer),
         }))
     }
 
@@ -132,6 +138,9 @@ impl Meter {
                 ..Used::REQUEST
             };
             self.counted = self.unreported;
+            self.milestone = Some(Milestone::Begun(self.answer));
+        } else if let (JobReply::End(_), Phase::Running { .. }) = (reply, self.phase) {
+            self.milestone = Some(Milestone::Finished(self.answer));
         } else if let JobReply::Tokens(batch) = reply {
             self.pieces += batch.tokens.len() as u64;
             self.count_up_to(0, self.pieces);
@@ -228,8 +237,18 @@ impl Meter {
             node: self.of.1,
             used: std::mem::take(&mut self.unreported),
             is_last,
+            milestone: self.milestone.take(),
         }))
     }
+}
+
+/// It is the same for every attempt of a request, and `peer` cannot name another node's request.
+fn answer_id(peer: NodeId, job: &Job) -> AnswerId {
+    let (request, trace) = (job.id.request, job.trace.trace_id());
+    let most = job.max_tokens.map_or(u64::MAX, u64::from);
+    let numbers = [request.boot, request.n, job.template_time.0, most].map(u64::to_le_bytes);
+    let parts = [&peer.0, numbers.as_flattened(), trace.as_bytes()];
+    AnswerId(Digest::of("mesh-node answer", &parts).short())
 }
 
 pub(crate) fn refusal(attempt: u32, denial: Denial) -> Vec<JobReply> {

@@ -1,10 +1,12 @@
 //! Limits that hold for a whole network. Its owners publish them as records, and each computer
 //! publishes what it has served the people who have one.
 
+mod continuations;
 #[cfg(test)]
 mod tests;
 
 use crate::{Day, Limit, PERSONS_MAX, Row, Used};
+use continuations::Continuations;
 use messages::gossip_store::Fact;
 use messages::lender::{NetworkLimits, Records};
 use messages::lending::Account;
@@ -34,6 +36,8 @@ struct Network {
     usage: BTreeMap<Name, BTreeMap<NodeId, SharedUsage>>,
     /// What this computer has served. It counts everyone, because a limit may be set at noon.
     served: BTreeMap<Name, Used>,
+    continuations: Continuations,
+    persons: BTreeMap<NodeId, Name>,
     members: BTreeSet<NodeId>,
     /// The people whose counts an earlier incarnation has published.
     published: BTreeSet<Name>,
@@ -67,8 +71,10 @@ impl NetworkWide {
                 continue;
             }
             let usage = value.and_then(|it| SharedUsage::decode(&it).ok());
-            if let Some(own) = usage.filter(|it| author == records.me && it.day == today) {
+            let is_own = |it: &&SharedUsage| author == records.me && it.day == today;
+            if let Some(own) = usage.as_ref().filter(is_own) {
                 network.restore(name.clone(), own.used, is_first);
+                network.continuations.restore(name.clone(), &own.unfinished);
             }
             set(&mut network.usage, name, author, usage);
         }
@@ -193,6 +199,7 @@ impl Network {
     fn turn_to(&mut self, today: Day) {
         if std::mem::replace(&mut self.day, today) != today {
             self.served.clear();
+            self.continuations = Continuations::default();
         }
     }
 
@@ -268,17 +275,18 @@ impl Network {
     fn own_usage(&self, me: NodeId) -> impl Iterator<Item = Fact> {
         let names = BTreeSet::from_iter(self.served.keys().chain(self.usage.keys()));
         names.into_iter().filter_map(move |name| {
-            let published = self.usage.get(name).and_then(|it| it.get(&me)).copied();
+            let published = self.usage.get(name).and_then(|it| it.get(&me));
             let served = self.served.get(name).copied();
             let current = served.map(|used| SharedUsage {
                 day: self.day,
                 used,
+                unfinished: self.continuations.unfinished(name),
             });
             // After a restart the owners are not known at once. Today's count must survive that.
             let is_needed = self.limit_of(name) != Limit::default() || published.is_some();
             let current = current.filter(|_| is_needed);
-            let value = current.and_then(|it| it.encode().ok());
-            (current != published).then(|| fact(Kind::USAGE, name, value))
+            let value = current.as_ref().and_then(|it| it.encode().ok());
+            (current.as_ref() != published).then(|| fact(Kind::USAGE, name, value))
         })
     }
 

@@ -74,6 +74,7 @@ impl Tabs {
             model: None,
             demand,
             may_wait: patience != Patience::None,
+            answer: None,
         }));
         let ask = Effect::Tell(Message::Lender(admit));
         self.port.post(vec![Effect::Watch(Address::Lender), ask]);
@@ -172,6 +173,7 @@ impl Tab {
                 node,
                 used,
                 is_last,
+                milestone: None,
             })));
         }
     }

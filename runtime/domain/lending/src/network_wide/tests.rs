@@ -28,7 +28,12 @@ fn limit(person: Option<&str>, chosen: u64, most: Option<u64>) -> Fact {
 
 fn usage(person: &str, day: Day, count: u64) -> Fact {
     let used = requests(count);
-    fact(Kind::USAGE, person, SharedUsage { day, used }.encode().ok())
+    let usage = SharedUsage {
+        day,
+        used,
+        ..SharedUsage::default()
+    };
+    fact(Kind::USAGE, person, usage.encode().ok())
 }
 
 fn hear(all: &mut NetworkWide, records: impl IntoIterator<Item = (NodeId, Fact)>) {

@@ -1,0 +1,111 @@
+//! Answers that move between computers under a network-wide limit of one request.
+
+use super::*;
+use messages::lender::{AnswerId, Milestone, Records};
+use messages::{Kind, Label, List, Name, SharedLimit, SharedUsage};
+
+const ME: NodeId = NodeId([7; 32]);
+const OTHER: NodeId = NodeId([8; 32]);
+const CARLAS: NodeId = NodeId([9; 32]);
+const ANSWER: AnswerId = AnswerId(5);
+
+fn carla() -> Account {
+    Account::Person(Name::new("carla"))
+}
+
+/// This computer has served Carla's one request, and lists these answers as unfinished.
+fn spent_by(author: NodeId, unfinished: &[AnswerId]) -> Fixture {
+    let mut it = Fixture::on(Disk::default());
+    let network_wide = &mut it.bench.actor.lending.network_wide;
+    network_wide.set_owners(NETWORK, [OTHER].into());
+    let persons = [(ME, "anna"), (OTHER, "ben"), (CARLAS, "carla")];
+    network_wide.set_persons(
+        NETWORK,
+        persons.map(|(node, it)| (node, Name::new(it))).into(),
+    );
+    let limit = SharedLimit {
+        chosen: NOON,
+        limit: Some(Limit {
+            requests_per_day: Some(1),
+            tokens_per_day: None,
+        }),
+    };
+    let usage = SharedUsage {
+        day: Day::of(NOON),
+        used: Used::REQUEST,
+        unfinished: List::truncated(unfinished.iter().copied()),
+    };
+    let id = || Label::truncated("carla");
+    it.tell(Input::Records(Box::new(Records {
+        network: NETWORK,
+        me: ME,
+        is_all: true,
+        values: vec![
+            ((Kind::LIMIT, OTHER, id()), limit.encode().ok()),
+            ((Kind::USAGE, author, id()), usage.encode().ok()),
+        ],
+    })));
+    it
+}
+
+fn is_admitted(it: &mut Fixture, n: u64) -> bool {
+    let effects = it.tell(Input::Admit(Box::new(Admit {
+        work: job(n),
+        account: carla(),
+        network: Some(NETWORK),
+        model: Some(MODEL),
+        demand: Demand::default(),
+        may_wait: false,
+        answer: Some(ANSWER),
+    })));
+    verdicts(&effects) == [(n, Ok(()))]
+}
+
+/// What the lender publishes after this report.
+fn report(it: &mut Fixture, n: u64, milestone: Milestone) -> Option<SharedUsage> {
+    let is_last = matches!(milestone, Milestone::Finished(_));
+    let mut effects = it.tell(Input::Report(Box::new(Report {
+        work: job(n),
+        account: carla(),
+        network: Some(NETWORK),
+        model: MODEL,
+        node: NodeId([2; 32]),
+        used: if is_last {
+            Used::default()
+        } else {
+            Used::REQUEST
+        },
+        is_last,
+        milestone: Some(milestone),
+    })));
+    effects.extend(it.wait(Micros::from_secs(3)));
+    let facts =
+        told!(effects, Message::GossipStore(_, messages::gossip_store::Input::Publish(it)) => it);
+    SharedUsage::decode(&facts.flatten().last()?.value?).ok()
+}
+
+#[test]
+fn a_claim_to_resume_lifts_no_limit_unless_another_computer_lists_the_answer() {
+    assert!(!is_admitted(&mut spent_by(OTHER, &[]), 1));
+    assert!(!is_admitted(&mut spent_by(OTHER, &[AnswerId(6)]), 1));
+    assert!(!is_admitted(&mut spent_by(ME, &[ANSWER]), 1));
+    assert!(!is_admitted(&mut spent_by(CARLAS, &[ANSWER]), 1));
+    assert!(is_admitted(&mut spent_by(OTHER, &[ANSWER]), 1));
+}
+
+#[test]
+fn an_answer_is_continued_once_and_is_no_further_request() {
+    let mut it = spent_by(OTHER, &[ANSWER]);
+    assert!(is_admitted(&mut it, 1));
+    assert!(!is_admitted(&mut it, 2), "the first job holds the claim");
+    it.tell(Input::Close(job(1)));
+    assert!(is_admitted(&mut it, 3), "the first job has never begun");
+    let begun = report(&mut it, 3, Milestone::Begun(ANSWER)).unwrap();
+    assert_eq!(
+        (begun.used.requests, &*begun.unfinished),
+        (0, &[ANSWER][..])
+    );
+    let finished = report(&mut it, 3, Milestone::Finished(ANSWER)).unwrap();
+    assert_eq!(*finished.unfinished, []);
+    assert!(!is_admitted(&mut it, 4));
+}
