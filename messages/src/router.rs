@@ -182,6 +182,18 @@ pub struct Query {
     pub warm: Option<Via>,
     /// Set if a standby is wanted for this provider. The router answers only if there is one.
     pub standby_for: Option<Via>,
+    /// Which sleeping computers may be woken for it.
+    pub wake: Wake,
+}
+
+/// Which sleeping computers a request may wake.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Wake {
+    /// None: a provider still has its answer.
+    Nobody,
+    /// Any but those that have worked on its answer. An owner who puts a computer to sleep during
+    /// an answer does not want it woken at once.
+    AllBut(List<NodeId, EXCLUDED_MAX>),
 }
 
 /// How fast a prompt is being read, by the asker's clock.
@@ -231,6 +243,7 @@ impl Query {
             prefill: None,
             warm: None,
             standby_for: None,
+            wake: Wake::AllBut(List::new()),
         }
     }
 }

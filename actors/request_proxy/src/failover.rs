@@ -56,6 +56,7 @@ impl RequestProxy {
             prefill: None,
             warm: self.following.via(),
             standby_for: None,
+            wake: self.may_wake(),
         }
     }
 
@@ -467,7 +468,7 @@ impl RequestProxy {
     pub(crate) fn progress(&mut self, now: Mono) {
         self.quiet = now;
         self.expires = Some(now + self.seed.silence);
-        self.engine_error = None;
+        (self.engine_error, self.wakes_by) = (None, None);
         self.search.forget();
     }
 

@@ -108,7 +108,8 @@
 //!   after 10 s of silence.
 //! - A provider that receives the job slowly, some of it each second: the client's patience. The
 //!   request loses only a place in a queue that it never had.
-//! - A computer that sleeps: 90 s, during which the client is told so (`waking.rs`).
+//! - A computer that sleeps: 90 s, during which the client is told so, and then 10 s until it lends
+//!   (`waking.rs`).
 //! - While the client takes nothing, none of these limits runs: it is the client's own time.
 //!
 //! A provider that sends Waits after Accepted asks to be relieved. It keeps the job until another

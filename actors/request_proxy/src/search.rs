@@ -17,6 +17,8 @@ pub(crate) struct ProviderSearch {
     pub(crate) lost: u32,
     /// Whether the router has known the model, although it had no provider to offer.
     pub(crate) has_seen_model: bool,
+    /// The search is not given up before this time.
+    pub(crate) not_before: Mono,
     /// Providers that are not to be asked, oldest first; at most [`EXCLUDED_MAX`].
     ruled_out: VecDeque<RuledOut>,
 }
@@ -131,7 +133,7 @@ impl ProviderSearch {
             Why::Busy(_) if progress.is_none() => BUSY_MAX,
             Why::Busy(_) | Why::Lost => SEARCH_MAX,
         };
-        let at = self.since? + limit;
+        let at = (self.since? + limit).max(self.not_before);
         let progress = progress.filter(|_| self.lost < 2);
         let at = progress.map_or(at, |last| at.max(last + RETURN_MAX));
         Deadline::at(at, "there is no provider")

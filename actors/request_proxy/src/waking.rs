@@ -5,10 +5,20 @@ use crate::search::Question;
 use kernel::Outbox;
 use messages::ports::gateway::Interim;
 use messages::request_proxy::Failure;
+use messages::router::Wake;
 use messages::waker::WAKE_WAIT;
-use messages::{Micros, Mono, Name};
+use messages::{List, Micros, Mono, Name};
 
 impl RequestProxy {
+    /// An answer that has begun wakes nobody for a provider that may yet go on. One that has
+    /// filled its context is complete, and does not risk that for a computer that may not wake.
+    pub(crate) fn may_wake(&self) -> Wake {
+        match self.filled || self.first.is_some() && self.phase.attempt().is_some() {
+            true => Wake::Nobody,
+            false => Wake::AllBut(List::truncated(self.witnesses.workers())),
+        }
+    }
+
     pub(crate) fn on_asleep(&mut self, now: Mono, name: Name, out: &mut Outbox) {
         let until = *self.wakes_by.get_or_insert(now + WAKE_WAIT);
         if until <= now {
@@ -20,6 +30,7 @@ impl RequestProxy {
             self.quiet = now;
         }
         self.search.forget();
+        self.search.not_before = now + RESUME_WAIT;
         self.search.has_seen_model = true;
         self.phase.ask(Question::Pause(now + ASK_AGAIN));
         self.deliver_interim(
@@ -34,3 +45,5 @@ impl RequestProxy {
 
 /// Short beside the seconds that a computer takes to wake.
 const ASK_AGAIN: Micros = Micros::from_millis(500);
+/// A computer that has just woken connects before it knows that nobody uses it.
+const RESUME_WAIT: Micros = Micros::from_secs(10);

@@ -21,6 +21,12 @@ impl Witnesses {
         self.0.insert(node, true);
     }
 
+    /// The computers that have accepted the job, or have followed it.
+    pub(crate) fn workers(&self) -> impl Iterator<Item = NodeId> {
+        let named = self.0.iter().filter(|(_, is_named)| **is_named);
+        named.map(|(node, _)| *node)
+    }
+
     pub(crate) fn on_follower(&mut self, request: RequestId, node: NodeId, out: &mut Outbox) {
         if self.0.insert(node, true) != Some(true) {
             tell(request, vec![node], false, out);

@@ -20,7 +20,8 @@
 //! choice carries the model's defaults for the name that the client has used (`preset.rs`).
 //!
 //! The models of a sleeping member stay listed. If no computer that is awake can take a request,
-//! the waker is told, and the request is told to wait (`sleepers.rs`).
+//! the waker is told, and the request is told to wait (`sleepers.rs`). So is an answer that has
+//! lost its provider, but it wakes no computer that has worked on it.
 //!
 //! # Inputs
 //! `router::Input`: `Peer` and `PeerGone` from sessions, `Local` from workers, `Offered` from

@@ -3,7 +3,7 @@
 use crate::choose::{Meaning, bar};
 use crate::names::{Place, Standing};
 use crate::table::Table;
-use messages::router::{NoRoute, Query, Via};
+use messages::router::{NoRoute, Query, Via, Wake};
 use messages::waker::Sleeper;
 use messages::{Compute, List, ModelAdvert};
 
@@ -25,20 +25,25 @@ impl Table {
 
     /// The computer to wake for a request that has no route. It is the same one each time.
     pub(crate) fn sleeper_for(&self, query: &Query, why: &NoRoute) -> Option<&Sleeper> {
-        // An owner who puts a computer to sleep during an answer does not want it woken at once.
-        let has_begun = query.pinned.is_some() || query.waits_at.is_some();
-        if self.sleepers.is_empty() || has_begun || matches!(why, NoRoute::Busy { .. }) {
+        let Wake::AllBut(spared) = &query.wake else {
+            return None;
+        };
+        if self.sleepers.is_empty()
+            || query.waits_at.is_some()
+            || matches!(why, NoRoute::Busy { .. })
+        {
             return None;
         }
         let meaning = Meaning::of(self, query);
         let fits = |advert: &ModelAdvert| match query.auto {
-            Some(_) => advert.lineage.writes(),
-            None => meaning.fits(advert),
+            Some(_) if query.pinned.is_none() => advert.lineage.writes(),
+            Some(_) | None => meaning.fits(advert),
         };
         if self.has_awake(query, fits) {
             return None;
         }
-        let offers = self.sleepers.iter().filter(|it| self.is_asleep(it));
+        let offers =
+            (self.sleepers.iter()).filter(|it| self.is_asleep(it) && !spared.contains(&it.node));
         let offers = offers.flat_map(|it| it.models.iter().map(move |advert| (it, advert)));
         let able = offers.filter(|(it, advert)| fits(advert) && can_take(query, it, advert));
         let quality = |advert| query.auto.as_ref().map(|auto| auto.quality(advert));

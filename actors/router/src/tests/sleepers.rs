@@ -1,7 +1,7 @@
 //! Which request wakes a computer.
 
 use super::*;
-use messages::router::{Auto, Wish};
+use messages::router::{Auto, Wake, Wish};
 use messages::waker::{self, Sleeper};
 
 pub(super) fn asleep(number: u8, models: &[ModelAdvert]) -> Input {
@@ -93,12 +93,18 @@ fn a_request_wakes_a_computer_only_if_that_one_could_take_it() {
             ..big()
         },
         Query {
-            pinned: Some(advert("big", 4, "a").model),
+            wake: Wake::Nobody,
+            ..big()
+        },
+        Query {
+            wake: Wake::AllBut(List::truncated([node(5)])),
             ..big()
         },
     ] {
         assert!(!wakes(&mut rig, other.clone()), "{other:?}");
     }
+    let pinned = Some(advert("big", 4, "a").model);
+    assert!(wakes(&mut rig, Query { pinned, ..big() }));
 }
 
 #[test]
