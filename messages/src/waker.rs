@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 /// How long a request waits for a computer to wake. One that hibernates takes about a minute.
 pub const WAKE_WAIT: Micros = Micros::from_secs(90);
 
+/// In the features of a computer that lends nothing only because it is in use. It counts as idle
+/// once it sleeps, so members may wake it.
+pub const IDLE_IN_SLEEP: &str = "idle-in-sleep";
+
 /// A message to the waker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {

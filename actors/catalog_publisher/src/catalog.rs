@@ -188,6 +188,9 @@ impl Catalog {
             inputs.extend((!inputs.contains(input)).then_some(*input));
         }
         let hearing = llms.iter().filter(|model| model.lineage.hears());
+        let is_open = self.accepting.is_some_and(|it| it != Accepting::Busy);
+        let idle_in_sleep = (is_open && self.hold == Some(Hold::InUse))
+            .then(|| Label::truncated(messages::waker::IDLE_IN_SLEEP));
         Capabilities {
             asr: List::truncated(hearing.map(|model| model.name.clone())),
             diarize: llms.iter().any(|model| model.lineage.diarizes),
@@ -206,7 +209,7 @@ impl Catalog {
             },
             cards: self.cards.clone(),
             hardware: self.machine.hardware.clone(),
-            features: self.machine.features.clone(),
+            features: List::truncated(self.machine.features.iter().cloned().chain(idle_in_sleep)),
             app_version: self.machine.app_version.clone(),
             addrs,
             relays,

@@ -2,7 +2,7 @@
 
 use kernel::Deadline;
 use messages::ports::idle_probe::Sample;
-use messages::{Micros, Mono};
+use messages::{Micros, Mono, Now, Wall};
 use serde::{Deserialize, Serialize};
 
 /// What cannot be measured counts as use.
@@ -16,6 +16,10 @@ pub(crate) struct Idle {
     /// Until when the last use of a GPU by another program counts.
     gpu_until: Option<Mono>,
     was_computing: bool,
+    /// The wall time of the last sample, which goes on while the computer sleeps.
+    sampled: Option<Wall>,
+    /// When the first sample after the last sleep came.
+    resumed: Option<Mono>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,9 +64,14 @@ impl Idle {
         true
     }
 
-    pub(crate) fn take(&mut self, now: Mono, sample: Sample) {
+    pub(crate) fn take(&mut self, Now { mono: now, wall }: Now, sample: Sample) {
         if self.next.is_none() {
             return;
+        }
+        let gap = self.sampled.replace(wall).map(|last| wall.since(last));
+        // A probe that has hung leaves a gap too, but with requests in it.
+        if gap >= Some(SAMPLE_EVERY.times(self.unanswered.into()) + SLEEP_MIN) {
+            (self.resumed, self.gpu_until) = (Some(now), None);
         }
         self.unanswered = 0;
         // No driver tells whose work it measures, so a GPU's load counts only between answers.
@@ -72,9 +81,11 @@ impl Idle {
             self.gpu_until = Some(now + IDLE_AFTER);
         }
         let uses_gpu = self.gpu_until.is_some_and(|until| now < until);
+        // Whoever put the computer to sleep has left it, and GNOME counts the resume as input.
+        let counts = |since| self.resumed.is_none_or(|at| since + JITTER < now.since(at));
         self.state = match sample.since_input {
             None => State::Unknown,
-            Some(since) if since < IDLE_AFTER || uses_gpu => State::InUse,
+            Some(since) if since < IDLE_AFTER && counts(since) || uses_gpu => State::InUse,
             Some(_) => State::Idle,
         };
     }
@@ -90,3 +101,8 @@ const UNANSWERED_MAX: u32 = 3;
 const IDLE_AFTER: Micros = Micros::from_secs(300);
 /// A desktop and a video stay below this.
 const GPU_PERCENT: u64 = 30;
+/// A sample that is this late follows a sleep. Members notice none that is shorter, and a stall or
+/// a correction of the clock rarely takes as long.
+const SLEEP_MIN: Micros = Micros::from_secs(10);
+/// Some systems report the idle time in whole seconds.
+const JITTER: Micros = Micros::from_secs(2);

@@ -199,7 +199,9 @@ impl Lender {
                 true => Hold::Paused,
                 false => Hold::InUse,
             };
-            self.subscribers.set_switches(&self.lending.rules, out);
+            // It would refuse whoever woke it.
+            let can_lend = !self.idle.is_unknown();
+            (self.subscribers).set_switches(&self.lending.rules, can_lend, out);
             self.subscribers.set_terms(terms, hold, out);
             self.subscribers.set_keys(&self.lending.rules, out);
             self.admissions.review_all(now.wall, &mut self.lending, out);
@@ -285,7 +287,7 @@ impl Machine for Lender {
             Input::Loaded(loaded) => self.on_loaded(now, *loaded, out),
             Input::Saved(saved) => self.on_saved(now, &saved, out),
             Input::Sample(sample) => {
-                self.idle.take(now.mono, sample);
+                self.idle.take(now, sample);
                 self.enforce(now, out);
             }
             Input::Records(records) => {

@@ -59,13 +59,14 @@ impl Subscribers {
     }
 
     /// Comes before the first terms, which make the lender tell everybody.
-    pub(crate) fn set_switches(&mut self, rules: &Rules, out: &mut Outbox) {
+    pub(crate) fn set_switches(&mut self, rules: &Rules, can_lend: bool, out: &mut Outbox) {
         let Rules {
             at_once,
             wake,
             local_search,
             ..
         } = *rules;
+        let wake = wake && can_lend;
         let switches = Switches {
             at_once,
             wake,

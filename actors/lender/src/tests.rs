@@ -503,3 +503,20 @@ fn the_cap_neither_counts_nor_refuses_the_owners_other_computers() {
     ];
     assert_eq!(all, [Ok(()), Ok(()), Err(Denial::Full), Ok(())]);
 }
+
+#[test]
+fn a_computer_whose_idle_time_is_unknown_is_not_woken() {
+    let mut it = Fixture::on(Disk::default());
+    it.change(Change::Wake(true));
+    it.change(Change::WhenIdle(true));
+    it.tell(Input::AttachWaker);
+    for (since_input, is_wakeable) in [(None, false), (Some(Micros(0)), true)] {
+        it.next_deadline();
+        let effects = it.tell(Input::Sample(Sample {
+            since_input,
+            ..Sample::default()
+        }));
+        let told = told!(effects, Message::Waker(messages::waker::Input::Wakeable(it)) => it);
+        assert_eq!(told.last(), Some(is_wakeable));
+    }
+}

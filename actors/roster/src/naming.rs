@@ -122,7 +122,10 @@ fn fact(node: NodeId, credential: &Credential, computer: Name, is_here: bool) ->
 
 fn place(node: NodeId, published: &Capabilities, is_here: bool, has_stopped: bool) -> Place {
     let has_mac = published.cards.iter().any(|card| card.mac.is_some());
-    let may_wake = has_mac && !has_stopped && published.accepting != Accepting::Busy;
+    let lends = published.accepting != Accepting::Busy
+        || !is_here
+            && (published.features.iter()).any(|it| &**it == messages::waker::IDLE_IN_SLEEP);
+    let may_wake = has_mac && !has_stopped && lends;
     // A split model would need its helpers too.
     let is_whole =
         |it: &&ModelAdvert| !it.compute.is_coming() && it.details.split.helpers.is_empty();
