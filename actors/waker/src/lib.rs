@@ -22,7 +22,7 @@
 //! | Network: it is connected  | any              | not listed      |
 //! | the wake's time is over   | waking           | asleep          |
 //! | the same, a second time   | waking           | did not wake    |
-//! | the 12th wake in an hour  | waking           | woken too often |
+//! | the 30th wake in an hour  | waking           | woken too often |
 //! | the hour is over          | woken too often  | asleep          |
 //! | Network: no neighbour     | asleep           | out of reach    |
 //!

@@ -64,8 +64,9 @@ impl Sleepers {
             return false;
         }
         let may_wake = self.wakeable(network, node).is_some_and(|it| {
-            let is_near = || packets(own, it).next().is_some();
-            self.state(network, it, own) == Sleep::Asleep && (is_own || is_near())
+            // A member that cannot reach an awake computer keeps asking for it.
+            let can_help = || !it.is_here && packets(own, it).next().is_some();
+            self.state(network, it, own) == Sleep::Asleep && (is_own || can_help())
         });
         if may_wake {
             let (wakes, until) = (0, now + HOUR);
@@ -239,6 +240,6 @@ const WAKE_MAX: Micros = Micros(WAKE_WAIT.0 + ROUND.0);
 const ASKED_MAX: usize = 2;
 /// One failure may be a cable or an update. After two, the computer is off or cannot be woken.
 const FAILURES_MAX: u32 = 2;
-/// Enough for a computer that sleeps after five idle minutes.
-const WAKES_MAX: u32 = 12;
+/// Windows sleeps again two minutes after the network has woken it.
+const WAKES_MAX: u32 = 30;
 const HOUR: Micros = Micros::from_secs(3_600);

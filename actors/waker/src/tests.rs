@@ -144,10 +144,10 @@ fn after_two_wakes_in_vain_a_computer_is_not_offered_until_it_is_seen() {
 }
 
 #[test]
-fn a_computer_is_woken_twelve_times_in_an_hour() {
+fn a_computer_is_woken_thirty_times_in_an_hour() {
     let mut bench = waker(&[member(1, 0, false)]);
     let mut woken = 0;
-    for _ in 0..30 {
+    for _ in 0..40 {
         woken += packets(&bench.tell(ASKED)).len();
         bench.tell(network(&[member(1, 0, true)]));
         bench.wait(Micros::from_secs(60));
@@ -155,9 +155,20 @@ fn a_computer_is_woken_twelve_times_in_an_hour() {
     }
     assert_eq!(
         (woken, state(&bench)),
-        (12, (Some(Sleep::WokenTooOften), false))
+        (30, (Some(Sleep::WokenTooOften), false))
     );
     bench.wait(Micros::from_secs(1_800));
+    assert_eq!(state(&bench), (Some(Sleep::Asleep), true));
+}
+
+#[test]
+fn a_member_that_cannot_reach_an_awake_computer_uses_up_no_wakes() {
+    let mut bench = waker(&[member(1, 0, true)]);
+    for _ in 0..100 {
+        bench.tell(ASKED);
+        bench.wait(Micros::from_secs(5));
+    }
+    bench.tell(network(&[member(1, 0, false)]));
     assert_eq!(state(&bench), (Some(Sleep::Asleep), true));
 }
 
