@@ -200,7 +200,10 @@ impl Group {
             self.shared.standings.insert(node, standing);
         }
         for node in theirs.standings.keys().chain([&peer]) {
-            self.dropped.remove(node);
+            // What was seen under the link that has ended would end the new one.
+            if self.dropped.remove(node).is_some() {
+                self.seen.remove(node);
+            }
         }
         self.seen.remove(&peer);
         self.merge(me, peer, &theirs);
@@ -272,8 +275,15 @@ impl Group {
         self.seen.retain(|node, _| linked.contains(node));
         for node in linked {
             let Some(member) = members.get(node) else {
-                if let Some(seen) = self.seen.get_mut(&node) {
-                    seen.is_absent |= members.lacks(node);
+                let Some(seen) = self.seen.get_mut(&node).filter(|_| members.lacks(node)) else {
+                    continue;
+                };
+                seen.is_absent = true;
+                // Until the two met again, a chat would seem to be deleted on both.
+                if seen.own_memberships.is_disjoint(&members.own_memberships()) {
+                    self.drop_link(me, node);
+                    // Deletions that wait for another linked computer still go there.
+                    was_removed |= self.links(me).next().is_none();
                 }
                 continue;
             };

@@ -164,12 +164,6 @@ impl Chats {
             .in_all_networks()
     }
 
-    /// Whether this computer has a link, even if to one that is absent.
-    #[must_use]
-    pub fn has_links(&self, me: NodeId) -> bool {
-        self.group.links(me).next().is_some()
-    }
-
     fn is_linked(&self, me: NodeId) -> bool {
         self.group.others(me).next().is_some()
     }

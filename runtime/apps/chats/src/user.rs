@@ -14,6 +14,9 @@ use actor::{Failure, Outcome, Reply};
 /// Chats in one reply. With the longest titles they fit into a message.
 const ROWS_MAX: usize = 200;
 
+/// The members are known by then, unless a network cannot be loaded at all.
+const MEMBERS_WAIT: std::time::Duration = std::time::Duration::from_secs(10);
+
 impl Chats {
     /// Returns nothing if the answer comes later.
     pub(crate) fn on_request(
@@ -48,6 +51,7 @@ impl Chats {
                 Ok(Answer::Done)
             }
             Request::Write(id, ticket) => return self.write(ctx, user, id, ticket),
+            Request::Delete(_) if self.may_have_lost_links(ctx) => Err(Error::Restarting),
             Request::Delete(id) => self.delete(ctx, id).map(done)?,
             Request::Deleted(ids) => Ok(Answer::Deleted(self.find_deleted(ctx, ids)?)),
             Request::SetForeignDeleted(id, true) => {
@@ -106,6 +110,12 @@ impl Chats {
         }
         let apply = Operation::Apply(ticket, self.catalog.stamp(ctx, id));
         self.serve(ctx, &apply, Awaited::Write(user.clone(), id))
+    }
+
+    /// After a new invitation, a chat would only seem to be deleted on the other computers too.
+    fn may_have_lost_links(&self, ctx: &Ctx) -> bool {
+        let is_starting = !ctx.members().is_loaded() && ctx.uptime() < MEMBERS_WAIT;
+        is_starting && self.group.links(ctx.node()).next().is_some()
     }
 
     fn delete(&mut self, ctx: &mut Ctx, id: ChatId) -> Outcome {

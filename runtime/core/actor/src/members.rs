@@ -46,6 +46,15 @@ fn ids_in(view: &NetworkView) -> BTreeSet<NodeId> {
     others.map(|member| member.node).collect()
 }
 
+fn number(view: &NetworkView, member: &MemberFact) -> u64 {
+    let basis = postcard::to_stdvec(&member.basis).unwrap_or_default();
+    Digest::of("mesh-node membership", &[&view.id.0, &basis]).short()
+}
+
+fn own_number(view: &NetworkView) -> Option<u64> {
+    Some(number(view, view.members.members.first()?))
+}
+
 impl Members {
     pub(crate) fn new(seed: &app::Seed) -> Self {
         let all = seed.all_networks.iter().flatten().copied();
@@ -95,14 +104,16 @@ impl Members {
                 own_memberships: BTreeSet::new(),
             });
             member.is_isolated &= !view.sharing.gossips;
-            let number = |fact: &MemberFact| {
-                let basis = postcard::to_stdvec(&fact.basis).unwrap_or_default();
-                Digest::of("mesh-node membership", &[&view.id.0, &basis]).short()
-            };
-            member.memberships.insert(number(fact));
-            (member.own_memberships).extend(view.members.members.first().map(number));
+            member.memberships.insert(number(view, fact));
+            member.own_memberships.extend(own_number(view));
         }
         found
+    }
+
+    /// The numbers of this node's memberships, also in networks that refuse it at the moment.
+    #[must_use]
+    pub fn own_memberships(&self) -> BTreeSet<u64> {
+        self.views.values().filter_map(own_number).collect()
     }
 
     /// Whether a node is in none of the networks, as after a removal, or has not been heard of.
@@ -110,9 +121,14 @@ impl Members {
     /// it is true only of a node that was seen to leave another one.
     #[must_use]
     pub fn lacks(&self, node: NodeId) -> bool {
-        let has_all = self.awaited.iter().all(|it| self.views.contains_key(it));
         let is_certain = self.joined().all(is_complete) || self.departed.contains(&node);
-        has_all && is_certain && self.get(node).is_none()
+        self.is_loaded() && is_certain && self.get(node).is_none()
+    }
+
+    /// Whether every network has reported since the actor's start.
+    #[must_use]
+    pub fn is_loaded(&self) -> bool {
+        self.awaited.iter().all(|it| self.views.contains_key(it))
     }
 }
 
