@@ -107,22 +107,9 @@ impl Apps {
             .inspect(|it| it.files().inspected.clear());
     }
 
-    pub(crate) fn rejoin(&self, node: NodeIndex) {
-        self.forget(node);
-        self.ledger.promises().rejoined.insert(node);
-    }
-
     /// A stored tombstone stays, and a node that has one shows the deleted messages in no chat.
     fn check_deletions(&self, mesh: &Mesh) -> Result<(), String> {
-        let mut all = self.ledger.promises();
-        let has_noticed = |node: NodeIndex| {
-            let phase = mesh.phase(node, messages::Address::App(CHATS.untyped()));
-            let actor = mesh
-                .actor(node, CHATS)
-                .filter(|_| phase.as_deref() != Some("starting"));
-            actor.is_some_and(|it| !it.has_links(mesh.id(node)))
-        };
-        all.rejoined.retain(|node| !has_noticed(*node));
+        let all = self.ledger.promises();
         for ((node, disk), (chat, deleted)) in self
             .disks
             .iter()

@@ -11,6 +11,7 @@ use crate::mesh::Mesh;
 use crate::models::Model;
 use crate::network::{Nat, Network, PathModel, Plan};
 use crate::node::{Node, NodeKey};
+use crate::releases::Release;
 use crate::world::World;
 use ed25519_dalek::SigningKey;
 use kernel::{Entropy, Signer, Trace};
@@ -150,7 +151,7 @@ impl MeshBuilder {
 
     /// Sets which nodes speak as the first release does: without the abilities that a Hello names.
     pub fn first_release(mut self, nodes: &[NodeIndex]) -> Self {
-        self.net.first_release = nodes.iter().copied().collect();
+        self.net.releases = nodes.iter().map(|it| (*it, Release::First)).collect();
         self
     }
 
@@ -245,6 +246,11 @@ impl MeshBuilder {
         (0..self.nodes).filter(is_here).collect()
     }
 
+    fn speed_of(&self, node: NodeIndex) -> (Micros, Micros) {
+        let speed = self.speeds.get(&node).copied();
+        speed.unwrap_or((self.step, Micros::ZERO))
+    }
+
     /// Starts the mesh and lets time pass until the condition holds. Returns the mesh as it is
     /// then, or `None` if the condition does not hold within this time.
     #[must_use]
@@ -266,8 +272,7 @@ impl MeshBuilder {
                 });
                 let serving = [(&self.engines, Model::First), (&self.second, Model::Second)];
                 let serving = serving.iter().filter(|(nodes, _)| nodes.contains(&index));
-                let speed = self.speeds.get(&index).copied();
-                let (step, further) = speed.unwrap_or((self.step, Micros::ZERO));
+                let (step, further) = self.speed_of(index);
                 let engines = serving.map(|(_, model)| Device {
                     model: *model,
                     step_us: step.0,
@@ -288,6 +293,7 @@ impl MeshBuilder {
                     split: None,
                     clock: NodeClock::new(self.clocks.get(&index).copied().unwrap_or_default()),
                     past: BTreeMap::new(),
+                    input: None,
                     reasons: None,
                 }
             })
@@ -318,7 +324,9 @@ impl MeshBuilder {
             issued: BTreeSet::new(),
             leaving: Vec::new(),
             household: BTreeMap::new(),
-            renewed: std::collections::BTreeSet::new(),
+            renewed: BTreeSet::new(),
+            struck_loads: BTreeSet::new(),
+            commands: 0,
         };
         for node in here {
             mesh.start(node);

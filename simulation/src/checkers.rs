@@ -4,6 +4,7 @@
 //! It keeps its own small model and does not rely on the state of actors, so that it does not
 //! repeat an actor's mistake. Its cost is proportional to what happened.
 
+mod acknowledgements;
 mod admission;
 mod agreement;
 mod caches;
@@ -26,6 +27,7 @@ mod wasted_work;
 pub(crate) mod tests;
 
 pub(crate) use agreement::parts_of;
+pub(crate) use supervision::DISK_IS_LATE;
 pub(crate) use unbroken::Unbroken;
 
 use crate::MeshBuilder;
@@ -99,6 +101,8 @@ pub(crate) enum Seen<'a> {
     Thaws(Time),
     /// From now on the node's disk may lose data that it has confirmed.
     Spoiled,
+    /// From now on the node's disk takes seconds for each operation.
+    SlowDisk,
     /// The node has a new address.
     Moved,
     /// Some fault begins or ends, here or on a path of this node.
@@ -203,6 +207,10 @@ impl Checks {
                 Box::<requests_end_once::RequestsEndOnce>::default(),
             ),
             ("admission", Box::<admission::Admission>::default()),
+            (
+                "acknowledgements",
+                Box::<acknowledgements::Acknowledgements>::default(),
+            ),
             ("lending", Box::<lending::Lending>::default()),
             ("library", Box::<library::Library>::default()),
             ("downloads", Box::<downloads::Downloads>::default()),

@@ -258,12 +258,14 @@ impl Mesh {
     /// Whether a node's disk holds the revocation of another's ticket.
     #[must_use]
     pub fn knows_revoked(&self, at: NodeIndex, node: NodeIndex) -> bool {
-        let Some(ticket) = self.credential(self.id(node)).own_ticket() else {
+        let mut rows = self.world.nodes[at].disk.load(Asker::Roster(self.network));
+        rows.retain(|(key, _)| key.table == Table::Revoked);
+        // Deriving a ticket's key is slow.
+        if rows.is_empty() || node == self.owner {
             return false;
-        };
-        let rows = self.world.nodes[at].disk.load(Asker::Roster(self.network));
-        let mut keys = rows.iter().map(|(key, _)| key);
-        keys.any(|key| key.table == Table::Revoked && key.row.as_ref() == ticket.0)
+        }
+        let ticket = self.ticket_key(node);
+        rows.iter().any(|(key, _)| key.row.as_ref() == ticket.0)
     }
 
     /// Whether an actor or driver of a node is running.

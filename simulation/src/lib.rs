@@ -42,6 +42,7 @@ mod mesh;
 mod models;
 mod network;
 mod node;
+mod releases;
 mod rewind;
 pub mod scenario;
 pub mod swarm;

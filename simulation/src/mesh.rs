@@ -11,6 +11,7 @@ mod nodes;
 mod paths;
 mod records;
 mod removals;
+pub(crate) mod settings;
 mod splits;
 mod watching;
 
@@ -95,6 +96,10 @@ pub struct Mesh {
     pub(crate) household: BTreeMap<NodeIndex, messages::roster::Seed>,
     /// The nodes that may have got a new ticket from a steward.
     pub(crate) renewed: BTreeSet<NodeIndex>,
+    /// The models whose processes were struck while they loaded, with their nodes.
+    pub(crate) struck_loads: BTreeSet<(NodeIndex, String)>,
+    /// The number of commands that users have given.
+    pub(crate) commands: u64,
 }
 
 impl std::fmt::Debug for Mesh {

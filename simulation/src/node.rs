@@ -14,6 +14,7 @@ use crate::drivers::store::{Disk, Store};
 use crate::drivers::transport::{DriverCtx, Transport};
 use crate::event::{Event, NodeIndex, Time};
 use crate::executor::{Executor, Outlet};
+use crate::mesh::settings::Cause;
 use crate::world::checking::Reasons;
 use ed25519_dalek::{Signer as _, SigningKey};
 use kernel::{
@@ -44,6 +45,8 @@ pub(crate) struct Node {
     pub(crate) clock: NodeClock,
     /// What clients of earlier boots have seen.
     pub(crate) past: BTreeMap<RequestId, Answer>,
+    /// The world time of the last input at its keyboard, if its system reports that.
+    pub(crate) input: Option<(i64, Cause)>,
     /// What it says, if a test asked for it.
     pub(crate) reasons: Option<Reasons>,
 }

@@ -14,6 +14,7 @@ mod faults;
 pub(crate) mod file;
 pub(crate) mod plan;
 mod recovery;
+pub(crate) mod reference;
 pub(crate) mod run;
 pub(crate) mod values;
 mod write;

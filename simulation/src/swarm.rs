@@ -1,28 +1,35 @@
 //! Seeds that draw their own mesh, workload and faults, and what every run must fulfil.
 //!
-//! A run has two halves. While faults strike, nothing false may happen: no panic, no broken
-//! invariant, no crash that no fault planned, no answer with a wrong byte, and nothing that a
-//! checker objects to. Then a drawn core of the nodes is healed, all others stay as they are, and
-//! the core must make progress.
+//! Even seeds are calm: see `calm.rs`. An odd seed's run has two halves. While faults strike,
+//! nothing false may happen: no panic, no broken invariant, no crash that no fault planned, no
+//! answer with a wrong byte, and nothing that a checker objects to. Then a drawn core of the nodes
+//! is healed, all others stay as they are, and the core must make progress.
 //!
 //! What was drawn is a [`Scenario`], which repeats the run without a draw.
 
 mod apps;
 pub mod bench;
+mod calm;
 mod conversations;
 mod downloads;
+mod episodes;
 mod faults;
 mod lending;
 mod library;
 pub mod meta;
+mod pairs;
 mod plan;
 mod removals;
 mod run;
+mod settings;
 mod shrink;
 mod splits;
 mod stage;
+#[cfg(test)]
+mod tests;
 
 pub use faults::{FAULTS, FaultKind, Mix};
+pub use pairs::{Pair, all_pairs};
 pub use plan::{Plan, Topology, Workload};
 #[cfg(test)]
 pub(crate) use shrink::kind_of;
@@ -48,6 +55,10 @@ pub struct Outcome {
     pub crashes: Vec<String>,
     /// The faults that had an effect on some node.
     pub struck: BTreeSet<FaultKind>,
+    /// The features that were active when each kind of fault struck.
+    pub pairs: BTreeSet<Pair>,
+    /// The requests that the reference model required to be answered.
+    pub covered: u64,
     /// All that happened, as far as it came.
     pub(crate) file: File,
 }
@@ -78,6 +89,8 @@ impl Outcome {
             tally: Tally::default(),
             crashes: Vec::new(),
             struck: BTreeSet::new(),
+            pairs: BTreeSet::new(),
+            covered: 0,
             file,
         }
     }

@@ -3,7 +3,8 @@
 use crate::scenarios::on_threads;
 use anyhow::{Result, ensure};
 use clap::Args;
-use simulation::swarm::{Plan, Tally};
+use simulation::swarm::{Pair, Plan, Tally, all_pairs};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::process::Command;
 use std::sync::Mutex;
@@ -28,6 +29,9 @@ pub(crate) struct Campaign {
     /// Runs without checkers, as fast as possible.
     #[arg(long)]
     unchecked: bool,
+    /// Begins no seed after one has failed.
+    #[arg(long)]
+    fail_fast: bool,
 }
 
 /// What came of a seed.
@@ -38,6 +42,9 @@ struct Ran {
     virtual_us: u64,
     steps: u64,
     tally: Tally,
+    is_calm: bool,
+    covered: u64,
+    pairs: BTreeSet<Pair>,
 }
 
 #[expect(clippy::disallowed_methods, reason = "a campaign's limit is wall time")]
@@ -46,11 +53,15 @@ pub(crate) fn run(campaign: &Campaign, draw: fn(u64) -> Plan) -> Result<()> {
     let limit = campaign
         .minutes
         .map(|minutes| Duration::from_secs_f64(minutes * 60.0));
-    let results = Mutex::new(Vec::new());
+    let results = Mutex::new(Vec::<Ran>::new());
     let Range { start, end } = campaign.seeds;
     say!("swarm seeds {start}..{end} commit {}", commit());
     let running = Running::default();
-    let seeds = (start..end).take_while(|_| limit.is_none_or(|limit| begun.elapsed() < limit));
+    let has_failed = || (results.lock()).is_ok_and(|all| all.iter().any(|ran| ran.has_failed));
+    let goes_on = |_: &u64| {
+        limit.is_none_or(|limit| begun.elapsed() < limit) && !(campaign.fail_fast && has_failed())
+    };
+    let seeds = (start..end).take_while(goes_on);
     std::thread::scope(|scope| {
         let (working, over) = channel::<()>();
         let running = &running;
@@ -80,11 +91,42 @@ pub(crate) fn run(campaign: &Campaign, draw: fn(u64) -> Plan) -> Result<()> {
         seconds(most(|ran| ran.tally.agreed_us)),
         seconds(most(|ran| ran.tally.ended_us)),
     );
+    coverage(&results);
     let bad = results.iter().filter(|ran| ran.has_failed);
     let bad: Vec<u64> = bad.map(|ran| ran.seed).collect();
     ensure!(bad.is_empty(), "{} seeds failed: {bad:?}", bad.len());
     Ok(())
 }
+
+/// Prints how much the seeds have shown.
+fn coverage(results: &[Ran]) {
+    let calm = results.iter().filter(|ran| ran.is_calm);
+    let asked: u64 = calm
+        .clone()
+        .map(|ran| ran.tally.asked - ran.tally.gone)
+        .sum();
+    let covered: u64 = calm.map(|ran| ran.covered).sum();
+    let percent = (100 * covered).checked_div(asked).unwrap_or(0);
+    say!("calm seeds: {covered} of {asked} awaited requests had to be answered ({percent} %)");
+    let all = all_pairs();
+    let has_met = |pair: &&Pair| results.iter().any(|ran| ran.pairs.contains(pair));
+    let missing = Vec::from_iter(all.iter().filter(|pair| !has_met(pair)));
+    say!(
+        "{} of {} pairs of a feature and a fault never met",
+        missing.len(),
+        all.len()
+    );
+    for pairs in missing
+        .chunk_by(|one, two| one.0 == two.0)
+        .filter(|_| results.len() >= MANY)
+    {
+        let faults = Vec::from_iter(pairs.iter().map(|(_, fault)| *fault));
+        say!("  {}: {}", pairs[0].0, faults.join(", "));
+    }
+}
+
+/// After fewer seeds, most pairs are missing.
+const MANY: usize = 100;
 
 /// The seeds that run now, and since when.
 #[derive(Default)]
@@ -167,6 +209,9 @@ fn one(mut plan: Plan, campaign: &Campaign, results: &Mutex<Vec<Ran>>) {
         virtual_us: outcome.report.map_or(0, |report| report.time_us),
         steps: outcome.report.map_or(0, |report| report.steps),
         tally: outcome.tally,
+        is_calm: plan.is_calm(),
+        covered: outcome.covered,
+        pairs: outcome.pairs,
     });
 }
 
@@ -227,7 +272,7 @@ mod tests {
     /// The plan of one seed names a node that does not exist.
     fn impossible(seed: u64) -> Plan {
         let mut plan = quiet(seed);
-        if seed == 8 {
+        if seed == 9 {
             plan.core.push(9);
         }
         plan
@@ -236,15 +281,16 @@ mod tests {
     #[test]
     fn a_seed_that_fails_fails_the_campaign_and_is_named() {
         let campaign = Campaign {
-            seeds: 7..9,
+            seeds: 9..10,
             minutes: None,
             jobs: 2,
             verbose: false,
             unchecked: false,
+            fail_fast: false,
         };
         let verdict = |draw| run(&campaign, draw).map_err(|error| error.to_string());
         assert_eq!(verdict(quiet), Ok(()));
-        assert_eq!(verdict(impossible), Err("1 seeds failed: [8]".to_owned()));
+        assert_eq!(verdict(impossible), Err("1 seeds failed: [9]".to_owned()));
     }
 
     #[test]

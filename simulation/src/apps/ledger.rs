@@ -34,9 +34,6 @@ pub(super) struct Promises {
     pub(super) tombstones: BTreeSet<(NodeIndex, ChatId)>,
     /// Deletions without an answer.
     deleting: Vec<ChatId>,
-    /// The computers that have joined again, and have yet to notice that this ended their links.
-    /// What they delete meanwhile stays private, like any deletion on a computer without links.
-    pub(super) rejoined: BTreeSet<NodeIndex>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -82,8 +79,7 @@ impl Ledger {
                 if let Some(at) = all.deleting.iter().position(|it| *it == chat) {
                     all.deleting.remove(at);
                 }
-                let is_shared = is_stored && !all.rejoined.contains(&node);
-                all.tombstones.extend(is_shared.then_some((node, chat)));
+                all.tombstones.extend(is_stored.then_some((node, chat)));
             }
         }
         0

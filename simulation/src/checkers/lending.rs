@@ -2,7 +2,7 @@
 //!
 //! No job is admitted during a confirmed pause, or beyond a confirmed limit on requests, also after
 //! a crash or with a clock that was set back. Rules that are confirmed as stored were written. The
-//! stored usage of a day never shrinks.
+//! stored usage of a day never shrinks, and has no more requests than were served.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -30,6 +30,8 @@ struct Model {
     writing: Option<Save>,
     stored_rules: Rules,
     stored_requests: BTreeMap<Day, u64>,
+    /// The requests that all incarnations were told of.
+    served: u64,
 }
 
 impl Checker for Lending {
@@ -87,6 +89,7 @@ impl Model {
             self.accounts.insert(admit.work, admit.account.clone());
         } else if let Input::Report(it) = input {
             *self.begun.entry(it.account.clone()).or_default() += it.used.requests;
+            self.served += it.used.requests;
         }
     }
 
@@ -118,6 +121,9 @@ impl Model {
         self.writing = Some(save.clone());
         let stored = |day| self.stored_requests.get(&day).copied().unwrap_or(0);
         let shrinks = requests_of(save).any(|(day, requests)| requests < stored(day));
+        if requests_of(save).any(|(_, requests)| requests > self.served) {
+            return Some("it counts more requests than it has served");
+        }
         shrinks.then_some("it overwrites a day's usage with less")
     }
 

@@ -25,12 +25,16 @@ const BIRTH_US: Time = 10_000_000;
 /// How often the actors of a node are checked.
 const COUNT_US: Time = 1_000_000;
 
+/// How an application actor fails whose load waits behind many others on a slow disk.
+pub(crate) const DISK_IS_LATE: &str = "the disk has not answered for 30 s";
+
 #[derive(Default)]
 pub(super) struct Supervision {
     children: BTreeMap<(NodeIndex, Address), Child>,
     /// The actors that must be restarted, and by when.
     due: Deadlines<Address, BIRTH_US>,
     planned: BTreeSet<(NodeIndex, Address)>,
+    slow_disks: BTreeSet<NodeIndex>,
     counted: BTreeMap<NodeIndex, Time>,
 }
 
@@ -62,6 +66,8 @@ impl Checker for Supervision {
             self.planned.insert((at.node, *who));
         } else if let Seen::Planned(who) = seen {
             self.planned.insert((at.node, *who));
+        } else if matches!(seen, Seen::SlowDisk) {
+            self.slow_disks.insert(at.node);
         } else if matches!(seen, Seen::Dies) {
             self.children.retain(|(node, _), _| *node != at.node);
             self.due.dies(at.node);
@@ -103,7 +109,9 @@ impl Supervision {
     }
 
     fn ended(&mut self, at: &EventContext, who: Address, exit: &Exit, found: &mut Findings) {
-        let planned = self.planned.remove(&(at.node, who));
+        let is_late = matches!(exit, Exit::Failed(why) if why == DISK_IS_LATE);
+        let planned =
+            self.planned.remove(&(at.node, who)) || is_late && self.slow_disks.contains(&at.node);
         if exit.is_abnormal() && !planned {
             found.report(at.node, format!("{who} {exit}, which nobody had planned"));
         }

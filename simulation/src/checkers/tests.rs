@@ -1,6 +1,7 @@
 //! Each checker catches a bug that is planted in the world around the actors, and reports nothing
 //! in the same world without the bug.
 
+mod acknowledgements;
 mod apps;
 mod caches;
 mod connected;
@@ -12,6 +13,7 @@ mod limits;
 mod membership;
 pub(crate) mod plant;
 mod processes;
+mod reference;
 mod removals;
 mod splits;
 mod supervision;

@@ -22,7 +22,7 @@ use kernel::Signal;
 use messages::peer_session::{Input as Session, LinkLoss};
 use messages::ports::transport::{Command, DialError, PathInfo, Traffic};
 use messages::roster::Input as Roster;
-use messages::wire::latest::{ControlFrame, Frame, HEADER_BYTES, Header, Hello};
+use messages::wire::latest::{ControlFrame, Frame, HEADER_BYTES, Header};
 use messages::{Address, Label, LinkId, Message, Micros, NetworkId, NodeId, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -353,11 +353,11 @@ impl Transport {
             return;
         };
         entry.is_admitted |= matches!(*frame, ControlFrame::Admit(()));
-        let is_old = |node| ctx.network.first_release.contains(&node);
-        if let ControlFrame::Hello(hello) = &mut *frame
-            && (is_old(self.index) || is_old(entry.peer_index))
-        {
-            hello.features &= Hello::ANSWER;
+        if let ControlFrame::Hello(hello) = &mut *frame {
+            let ends = [self.index, entry.peer_index].into_iter();
+            for release in ends.filter_map(|node| ctx.network.releases.get(&node)) {
+                hello.features &= release.features();
+            }
         }
         let frame = match ctx.network.carries_frames {
             true => {

@@ -1,16 +1,17 @@
 //! What the owner of a node lends.
 
 use super::Mesh;
+use super::settings::PERSON;
 use crate::event::NodeIndex;
 use lending::{Change, Limit, Rules};
 use messages::lender::Input;
-use messages::{Message, QueryId};
+use messages::{Message, Name};
 
 impl Mesh {
     /// The owner of a running node changes its rules.
     pub(crate) fn change_rules(&mut self, node: NodeIndex, changes: Vec<Change>) {
         let admin = Input::Admin {
-            query: QueryId(u64::MAX),
+            query: self.next_query(),
             changes,
             saves_usage: false,
         };
@@ -31,9 +32,30 @@ impl Mesh {
         self.change_rules(node, vec![Change::Everybody(limit)]);
     }
 
-    /// Whether a node has no rules, neither stored nor waiting for a write.
+    /// The owner ends every rule that keeps members out.
+    pub(crate) fn lift_rules(&mut self, node: NodeIndex) {
+        let changes = vec![
+            Change::Paused(false),
+            Change::WhenIdle(false),
+            Change::Everybody(Limit::default()),
+            Change::Person(Name::new(PERSON), None),
+            Change::Memory(None),
+            Change::AtOnce(None),
+            Change::Wake(false),
+        ];
+        self.change_rules(node, changes);
+    }
+
+    /// Whether a node has no such rules, neither stored nor waiting for a write.
     pub(crate) fn has_no_rules(&self, node: NodeIndex) -> bool {
         let is_saved = (self.boot(node)).is_none_or(|it| it.drivers.lending.unsaved.is_none());
-        is_saved && self.world.nodes[node].disk.lending.rules == Rules::default()
+        let stored = self.rules(node);
+        let lifted = Rules {
+            keys: stored.keys.clone(),
+            local_search: stored.local_search,
+            proxy_keys: stored.proxy_keys,
+            ..Rules::default()
+        };
+        is_saved && *stored == lifted
     }
 }

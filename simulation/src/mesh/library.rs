@@ -61,6 +61,11 @@ impl Mesh {
         is_meant: impl Fn(&Process) -> bool,
         health: Health,
     ) -> bool {
+        let loading = self
+            .processes(node)
+            .filter(|it| is_meant(it) && !it.is_loaded());
+        let loading = Vec::from_iter(loading.map(|it| (node, it.name.clone())));
+        self.struck_loads.extend(loading);
         let mut has_struck = false;
         self.world.with_drivers(node, |drivers, _, ctx| {
             has_struck = drivers.processes.strike(ctx.now, is_meant, health, ctx.out);

@@ -182,6 +182,12 @@ impl Mesh {
         }
     }
 
+    /// The ticket by which a member has joined.
+    pub(crate) fn ticket_key(&self, node: NodeIndex) -> TicketKey {
+        let secret = SigningKey::from_bytes(&self.ticket(self.owner, self.id(node)).0);
+        TicketKey(secret.verifying_key().to_bytes())
+    }
+
     /// The secret of the ticket by which a node joins. It changes each time the node has forgotten
     /// the network.
     fn ticket(&self, owner: NodeIndex, me: NodeId) -> Digest {

@@ -2,6 +2,7 @@
 //! engines fail.
 
 use super::Mesh;
+use super::settings::Cause;
 use crate::apps::chat_disk::FolderChange;
 use crate::checkers::Seen;
 use crate::drivers::engine::{Engine, EngineFault};
@@ -96,7 +97,7 @@ impl Mesh {
     pub fn forget(&mut self, node: NodeIndex) {
         self.world.show(node, &Seen::Spoiled);
         self.world.nodes[node].disk.leave(self.network);
-        self.world.plan.apps.rejoin(node);
+        self.world.plan.apps.forget(node);
         let invited = self.clock(self.owner).wall;
         let (times, at) = self.forgot.entry(self.id(node)).or_default();
         (*times, *at) = (*times + 1, invited);
@@ -166,8 +167,12 @@ impl Mesh {
         let time = self.world.time;
         self.world.resuming.remove(&node);
         let place = &mut self.world.nodes[node];
+        let was_frozen = place.frozen.is_some();
         let missed = place.frozen.take().unwrap_or_default();
         let slept = place.clock.resume(time);
+        if let Some(input) = place.input.as_mut().filter(|_| was_frozen) {
+            *input = (time.cast_signed(), Cause::Resume);
+        }
         if self.is_up(node) {
             self.world.network.silence(time, node, false);
         }
@@ -252,6 +257,8 @@ impl Mesh {
         }
         if !matches!(fault, DiskFault::None | DiskFault::Slow(_)) {
             self.world.show(node, &Seen::Spoiled);
+        } else if fault != DiskFault::None {
+            self.world.show(node, &Seen::SlowDisk);
         }
         self.world.nodes[node].disk.set(fault);
     }
@@ -404,7 +411,8 @@ impl Mesh {
         // A frozen node continues from this state when it resumes.
         if self.world.nodes[node].frozen.is_none() {
             let late = time >= leaving.until;
-            let is_released = self.world.network.first_release.contains(&node);
+            let release = self.world.network.releases.get(&node);
+            let is_released = release.is_some_and(|it| !it.moves_caches());
             let asks = |who: &Address| matches!(who, Address::Proxy(_));
             let works = |who: &Address| asks(who) || matches!(who, Address::Stream(_));
             let needs_peers = |who: &Address| if is_released { asks(who) } else { works(who) };

@@ -9,8 +9,7 @@ use messages::gossip_store::{
 use messages::limits::AHEAD_MAX;
 use messages::ports::store::Asker;
 use messages::{
-    Accepting, Address, Kind, Label, Message, QueryId, RecordClass, RecordKey, SignedRecord, Stamp,
-    ToolMode,
+    Accepting, Address, Kind, Label, Message, RecordClass, RecordKey, SignedRecord, Stamp, ToolMode,
 };
 use prompts::{
     PermissionEdit, PromptEdit, edit_permission, edit_prompt, permission, prompt, unset_permission,
@@ -105,7 +104,7 @@ impl Mesh {
     /// A user sends a request about a node's records: see [`Mesh::told`].
     pub fn ask_records(&mut self, node: NodeIndex, request: AdminRequest) {
         let input = Input::Admin {
-            query: QueryId(u64::MAX),
+            query: self.next_query(),
             asker: messages::observer::Asker::Gateway,
             request: Box::new(request),
         };

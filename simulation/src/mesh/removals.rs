@@ -5,7 +5,7 @@ use crate::event::NodeIndex;
 use messages::ports::store::Asker;
 use messages::roster::Offer;
 use messages::steward::{Change, Input, Renewal};
-use messages::{List, Message, Name, QueryId};
+use messages::{List, Message, Name};
 
 impl Mesh {
     /// The owner revokes a node's ticket, after these nodes have got new ones.
@@ -24,7 +24,7 @@ impl Mesh {
             revocations: List::truncated(self.credential(self.id(node)).own_ticket()),
         };
         self.renewed.extend(keeps);
-        let input = Input::Change(QueryId(node as u64), Box::new(change));
+        let input = Input::Change(self.next_query(), Box::new(change));
         self.tell(self.owner, Message::Steward(input));
     }
 

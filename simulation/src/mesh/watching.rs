@@ -21,7 +21,7 @@ impl Mesh {
         }
     }
 
-    fn reasons(&self, node: NodeIndex) -> Option<&Reasons> {
+    pub(crate) fn reasons(&self, node: NodeIndex) -> Option<&Reasons> {
         self.world.nodes[node].reasons.as_ref()
     }
 

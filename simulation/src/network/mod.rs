@@ -24,6 +24,7 @@ pub(crate) use packet::{Body, OnWire, Packet, Way};
 pub use path::{Latency, PathModel, Tail};
 
 use crate::event::{Driven, NodeIndex, Time};
+use crate::releases::Release;
 use access::Access;
 use addresses::AddressPlan;
 use connection::{Connections, DIALLER, Hold};
@@ -78,7 +79,7 @@ pub(crate) struct Plan {
     /// The path from a node to the relay, where there is one.
     pub(crate) relay: Option<PathModel>,
     /// Nodes that have none of the abilities that a Hello names.
-    pub(crate) first_release: BTreeSet<NodeIndex>,
+    pub(crate) releases: BTreeMap<NodeIndex, Release>,
 }
 
 /// How often rare events took place.
@@ -122,7 +123,7 @@ pub(crate) struct Network {
     reflection: bool,
     relay: Option<Relay>,
     /// Nodes that have none of the abilities that a Hello names.
-    pub(crate) first_release: BTreeSet<NodeIndex>,
+    pub(crate) releases: BTreeMap<NodeIndex, Release>,
     /// Why the last dial of one node to another failed, if boxes are involved.
     obstacles: BTreeMap<(NodeIndex, NodeId), Obstacle>,
     /// The packets that arrive, to be scheduled before the timers.
@@ -154,7 +155,7 @@ impl Plan {
             reflection: false,
             stun: false,
             relay: None,
-            first_release: BTreeSet::new(),
+            releases: BTreeMap::new(),
         }
     }
 }
@@ -186,7 +187,7 @@ impl Network {
             addresses,
             reflection: plan.reflection,
             relay,
-            first_release: plan.first_release.clone(),
+            releases: plan.releases.clone(),
             obstacles: BTreeMap::new(),
             arrivals: Vec::new(),
             timers: Vec::new(),

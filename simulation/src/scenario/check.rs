@@ -83,6 +83,7 @@ impl File {
         let single = single.chain(mesh.clock.iter().map(|of| of.node));
         let single = single.chain(mesh.access.iter().map(|of| of.node));
         let single = single.chain(mesh.prefill.iter().map(|of| of.node));
+        let single = single.chain(mesh.released.iter().map(|of| of.node));
         let mut all = groups.flatten().copied().chain(single);
         all.try_for_each(|node| self.node(node))
     }
@@ -248,6 +249,8 @@ impl File {
             | Fault::Wakeable { node, .. }
             | Fault::LocalSearch { node, .. }
             | Fault::LendMemory { node, .. }
+            | Fault::Set { node, .. }
+            | Fault::Input { node, .. }
             | Fault::Download { node, .. }
             | Fault::ForgetDownload { node, .. }
             | Fault::Hub { node, .. }
@@ -349,6 +352,7 @@ impl File {
         match that {
             Expectation::Admitted
             | Expectation::Connected
+            | Expectation::Settles
             | Expectation::Drawn(_)
             | Expectation::Packets(_)
             | Expectation::Bytes(_)

@@ -122,6 +122,10 @@ impl Run<'_> {
             Expectation::Version { node, of, is } => self.version(*node, *of, is),
             Expectation::Silent { between, and } => self.silent(between, and),
             Expectation::Recovers(nodes) => self.recovers(nodes),
+            Expectation::Settles => {
+                let failures = self.settle();
+                ensure(failures.is_empty(), || failures.join("\n"))
+            }
         }
     }
 
@@ -211,6 +215,7 @@ impl Run<'_> {
             "killed",
             "its state cannot be written to the disk",
             "the store takes no commands",
+            crate::checkers::DISK_IS_LATE,
         ];
         let unasked = crashes.filter(|crash| !injected.iter().any(|it| crash.ends_with(it)));
         broken.extend(unasked.map(|crash| format!("an actor crashed: {crash}")));

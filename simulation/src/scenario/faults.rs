@@ -19,6 +19,7 @@ impl Run<'_> {
     #[expect(clippy::too_many_lines, reason = "an arm for each fault")]
     pub(crate) fn strike(&mut self, fault: &Fault) -> bool {
         self.remember(fault);
+        self.note(fault);
         self.mesh.world.show(0, &Seen::Fault);
         match fault {
             Fault::Kill(node) => self.on(node, Mesh::is_up, Mesh::kill),
@@ -85,6 +86,8 @@ impl Run<'_> {
             Fault::AtOnce { node, requests } => self.change(node, Change::AtOnce(*requests)),
             Fault::Wakeable { node, on } => self.change(node, Change::Wake(*on)),
             Fault::LocalSearch { node, on } => self.change(node, Change::LocalSearch(Some(*on))),
+            Fault::Set { node, to } => self.on(node, Mesh::is_up, |mesh, at| mesh.choose(at, to)),
+            Fault::Input { node, ago } => self.on(node, always, |mesh, at| mesh.input(at, ago.0)),
             Fault::PutModel {
                 node,
                 path,
@@ -163,6 +166,7 @@ impl Run<'_> {
                 | Fault::AtOnce { .. }
                 | Fault::Wakeable { .. }
                 | Fault::LocalSearch { .. }
+                | Fault::Set { .. }
         );
         self.fault_history.has_model_files |= matches!(fault, Fault::PutModel { .. });
         self.fault_history.has_downloads |= matches!(fault, Fault::Download { .. });

@@ -8,6 +8,7 @@ pub(crate) mod expectation;
 pub(crate) mod fault;
 
 use super::values::{Seeds, Span};
+use crate::releases::Release;
 use crate::{Dependence, Kind};
 use expectation::Expectation;
 use fault::{Fault, TailPart};
@@ -140,6 +141,9 @@ pub(crate) struct MeshPart {
     /// The nodes that speak as version 0.1 does.
     #[serde(default)]
     pub(crate) first_release: Vec<usize>,
+    /// The nodes that speak as any released version does.
+    #[serde(default)]
+    pub(crate) released: Vec<ReleasedPart>,
     /// The time that an engine needs for a token.
     pub(crate) step: Option<Span>,
     /// The nodes whose engines take time for prompts, cache conversations, and slow down as the
@@ -209,6 +213,16 @@ pub(crate) struct MeshPart {
     pub(crate) nostr: Option<Span>,
     /// The delay from the relay of a community to every node. It takes the place of `nostr`.
     pub(crate) community: Option<Span>,
+}
+
+/// A node that speaks as a released version does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReleasedPart {
+    /// The node's number.
+    pub(crate) node: usize,
+    /// Its version.
+    pub(crate) is: Release,
 }
 
 /// How fast a node reads prompts.

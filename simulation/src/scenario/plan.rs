@@ -223,6 +223,8 @@ impl Plan {
             .engines(&part.engines)
             .absent(&part.absent)
             .first_release(&part.first_release);
+        let released = part.released.iter().map(|it| (it.node, it.is));
+        builder.net.releases.extend(released);
         builder.second.clone_from(&part.second);
         builder.networks.clone_from(&part.networks);
         for split in &part.split {

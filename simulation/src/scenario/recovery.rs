@@ -284,11 +284,7 @@ impl<'a> Recovery<'a> {
         let mut left = all.to_vec();
         while !left.is_empty() && self.mesh.time() < end {
             for node in &left {
-                self.mesh.pause(*node, false);
-                self.mesh.limit(*node, None);
-                if !self.mesh.world.plan.splits.is_empty() {
-                    self.mesh.lend_memory(*node, 0);
-                }
+                self.mesh.lift_rules(*node);
             }
             self.mesh.run_for(TOLD);
             left.retain(|node| !self.mesh.has_no_rules(*node));
@@ -609,7 +605,7 @@ fn left(mesh: &Mesh, core: &[NodeIndex]) -> Vec<String> {
     core.iter().flat_map(|node| left_on(mesh, *node)).collect()
 }
 
-fn left_on(mesh: &Mesh, node: NodeIndex) -> Vec<String> {
+pub(super) fn left_on(mesh: &Mesh, node: NodeIndex) -> Vec<String> {
     let mut left = Vec::new();
     let jobs = mesh.jobs(node);
     if jobs > 0 {
@@ -630,6 +626,8 @@ fn left_on(mesh: &Mesh, node: NodeIndex) -> Vec<String> {
             "a worker counts jobs of nobody"
         } else if matches!(who, Address::Session(..)) && reports(&["jobs there", "jobs here"]) {
             "a session counts jobs of nobody"
+        } else if who == Address::Lender && reports(&["admitted", "waiting"]) {
+            "a lender keeps a reservation of nobody"
         } else if who == Address::Router && reports(&["waiting"]) {
             "a router keeps a question of nobody"
         } else {

@@ -7,6 +7,7 @@ use super::file::expectation::Expectation;
 use super::file::{AskPart, Count, Trigger, Waiting, When};
 use super::plan::{Expected, Plan, Planned};
 use super::recovery::{FaultHistory, Recovered};
+use super::reference::Reference;
 use super::values::Who;
 use crate::models::Model;
 use crate::{Ask, ClientId, Mesh, MeshBuilder, State, millis, secs};
@@ -100,6 +101,7 @@ pub(crate) struct Run<'a> {
     /// Bytes that were sent before the last fault.
     pub(super) sent_before: Vec<u64>,
     pub(crate) fault_history: FaultHistory,
+    pub(crate) reference: Reference,
     /// Set once nodes had to recover: the run ends with that.
     pub(crate) recovered: Option<Recovered>,
 }
@@ -135,6 +137,7 @@ impl<'a> Run<'a> {
             looks_always: false,
             sent_before: Vec::new(),
             fault_history: FaultHistory::default(),
+            reference: Reference::default(),
             recovered: None,
         }
     }
@@ -295,7 +298,7 @@ impl<'a> Run<'a> {
                     self.judge(expected);
                 }
                 // Minutes later, the other items of this moment would mean something else.
-                if self.recovered.is_some() {
+                if self.recovered.is_some() || expected.part.that == Expectation::Settles {
                     return true;
                 }
             }
@@ -364,6 +367,7 @@ impl<'a> Run<'a> {
         let model = part.model.as_deref().and_then(Model::of);
         let seed = model.unwrap_or_default().seed(seed);
         let client = self.mesh.ask(part.node, ask);
+        self.reference.note_request(client, part, self.mesh.time());
         let asked = Asked {
             stop: part.stop.clone(),
             conversation: of,

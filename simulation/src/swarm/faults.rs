@@ -465,7 +465,7 @@ fn tail(draw: &mut Entropy) -> TailPart {
 
 /// Any actor but a leaf: a leaf is a stream of the transport, ends with its ends, and is never
 /// killed.
-fn anybody(stage: &Stage<'_>, draw: &mut Entropy, node: NodeIndex) -> Option<Actor> {
+pub(super) fn anybody(stage: &Stage<'_>, draw: &mut Entropy, node: NodeIndex) -> Option<Actor> {
     let mut able = stage.run.mesh.addresses(node);
     able.retain(|who| !matches!(who, Address::Stream(_)));
     let who = able.get(index(draw, able.len()))?;

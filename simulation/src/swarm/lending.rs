@@ -38,7 +38,7 @@ impl Owners {
             return;
         };
         let node = Who::Node(at);
-        let fault = match draw.below(8) {
+        let fault = match draw.below(10) {
             0 | 1 => Fault::Pause(node),
             2 | 3 => Fault::Resume(node),
             4 => Fault::Limit {
@@ -52,6 +52,14 @@ impl Owners {
             6 => Fault::KillActor {
                 node,
                 actor: Actor::Lender,
+            },
+            7 => Fault::AtOnce {
+                node,
+                requests: one_of(draw, &[None, Some(1), Some(4)]),
+            },
+            8 => Fault::LocalSearch {
+                node,
+                on: of(draw, 700),
             },
             _ => return crash_at_midnight(stage, draw, at),
         };

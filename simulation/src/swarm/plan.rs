@@ -4,14 +4,15 @@ use super::conversations::Conversation;
 use super::faults::{Mix, drift, skew};
 use crate::builder::section;
 use crate::event::NodeIndex;
+use crate::releases::Release;
 use crate::scenario::file::fault::Fault;
-use crate::scenario::file::{ClockPart, File, MeshPart, NatKind, NatPart};
+use crate::scenario::file::{ClockPart, File, MeshPart, NatKind, NatPart, ReleasedPart};
 use crate::scenario::values::{Span, Who};
 use crate::{Clock, Dependence, Nat, millis, secs};
 use kernel::Entropy;
 use messages::Micros;
 
-/// Longer than any run.
+/// Longer than most runs.
 const LIMIT: Micros = secs(600);
 
 /// Which nodes can reach each other before the first fault.
@@ -131,7 +132,7 @@ impl Plan {
         let alone = housed.is_empty();
         let outer = outer(&mut section(seed, "outer boxes"), &boxes);
         let mut around = section(seed, "surroundings");
-        Self {
+        let plan = Self {
             seed,
             nodes,
             engines,
@@ -162,7 +163,8 @@ impl Plan {
             round_max: millis(one_of(&mut draw, &[100, 800, 800, 3_000])),
             core,
             checked: true,
-        }
+        };
+        if plan.is_calm() { plan.calmed() } else { plan }
     }
 
     /// The mesh as a scenario in which nothing happens yet.
@@ -176,7 +178,7 @@ impl Plan {
         };
         // The first box of a node stands next to it.
         let boxed = self.boxes.iter().chain(&self.outer);
-        let mesh = MeshPart {
+        let mut mesh = MeshPart {
             nodes: self.nodes,
             engines: self.engines.clone(),
             second: self.second.clone(),
@@ -200,12 +202,38 @@ impl Plan {
             costs: self.costs,
             relay: self.relay.map(Span),
             relay_jitter: Span(Micros(self.relay.map_or(0, |leg| leg.0 / 4))),
+            lan: of(&mut section(self.seed, "lan"), 300),
             ..MeshPart::default()
         };
+        if self.is_calm() {
+            self.furnish(&mut mesh);
+        }
+        mesh.released = self.released(&mesh);
         let guards = format!("nodes recover from what seed {} drew", self.seed);
         let mut file = File::new(guards, self.seed, mesh);
         file.limit = Span(LIMIT);
         file
+    }
+
+    /// In one seed of four, some nodes speak as released versions do.
+    fn released(&self, mesh: &MeshPart) -> Vec<ReleasedPart> {
+        let draw = &mut section(self.seed, "releases");
+        // An earlier release may read a long prompt twice, which the checkers count as waste.
+        let share = if mesh.prefill.is_empty() {
+            one_of(draw, &[0, 0, 0, 500])
+        } else {
+            0
+        };
+        let release = |node| {
+            let oldest = if mesh.apps.contains(&node) {
+                Release::Actors
+            } else {
+                Release::First
+            };
+            let is = one_of(draw, &Release::ALL).max(oldest);
+            of(draw, share).then_some(ReleasedPart { node, is })
+        };
+        (0..self.nodes).filter_map(release).collect()
     }
 
     /// A box before a node, and before those that share it.

@@ -23,7 +23,7 @@ use messages::Micros;
 
 /// The time before the first fault. Sessions last the 10 s after which nodes remember each other,
 /// and what they remember is on their disks.
-const MEETING: Micros = secs(15);
+pub(super) const MEETING: Micros = secs(15);
 
 /// Computers are linked by then, and most models are loaded.
 const SETTING_UP: Micros = secs(8);
@@ -58,14 +58,36 @@ impl Plan {
         let run = Run::new(&scenario, self.seed, builder);
         let mut stage = Stage::new(self, run, &mut outcome.file);
         watch(&mut stage.run.mesh);
+        if self.is_calm() {
+            self.play_calmly(&mut stage, watch);
+        } else {
+            self.play_roughly(&mut stage, watch);
+        }
+        watch(&mut stage.run.mesh);
+        let Stage {
+            mut run,
+            struck,
+            pairs,
+            ..
+        } = stage;
+        (outcome.struck, outcome.pairs) = (struck, pairs);
+        outcome.covered = run.reference.covered;
+        outcome.tally = tally(&run);
+        outcome.crashes = run.mesh.crashes();
+        let ran = run.close();
+        outcome.report = Some(ran.report);
+        outcome.failures = ran.failures;
+    }
+
+    fn play_roughly(&self, stage: &mut Stage<'_>, watch: &mut dyn FnMut(&mut Mesh)) {
         for gap in self.gaps() {
             stage.act(gap);
         }
-        let mut helpers = Helpers::new(&mut stage);
+        let mut helpers = Helpers::new(stage);
         stage.wait(MEETING);
         let mut conversation = Conversation::draw(self);
         if let Some(conversation) = &mut conversation {
-            conversation.begin(&mut stage);
+            conversation.begin(stage);
         }
         let mut faults = section(self.seed, "faults");
         let mut clients = section(self.seed, "clients");
@@ -77,39 +99,29 @@ impl Plan {
         let mut removals = Removals::new(self.seed);
         let (mut collectors, mut users) = (Collectors::new(self), Users::new(self));
         if collectors.node.is_some() || !users.nodes.is_empty() {
-            collectors.begin(&mut stage);
-            users.begin(&mut stage);
+            collectors.begin(stage);
+            users.begin(stage);
             stage.wait(SETTING_UP);
         }
         for _ in 0..self.rounds {
             if let Some(conversation) = &mut conversation {
-                conversation.ask(&mut stage);
+                conversation.ask(stage);
             }
-            collectors.ask(&mut stage);
-            self.arrivals(&mut stage, &mut clients);
-            self.publications(&mut stage, &mut records, often);
-            owners.strike(&mut stage);
-            downloaders.strike(&mut stage);
-            helpers.strike(&mut stage);
-            removals.strike(&mut stage);
-            collectors.strike(&mut stage);
-            users.strike(&mut stage);
-            self.mix.strike(&mut stage, &mut faults);
+            collectors.ask(stage);
+            self.arrivals(stage, &mut clients);
+            self.publications(stage, &mut records, often);
+            owners.strike(stage);
+            downloaders.strike(stage);
+            helpers.strike(stage);
+            removals.strike(stage);
+            collectors.strike(stage);
+            users.strike(stage);
+            self.mix.strike(stage, &mut faults);
             // The next requests come after these faults, not before them.
             stage.wait(Micros(1 + faults.below(self.round_max.0)));
             watch(&mut stage.run.mesh);
         }
         stage.recover();
-        watch(&mut stage.run.mesh);
-        let Stage {
-            mut run, struck, ..
-        } = stage;
-        outcome.struck = struck;
-        outcome.tally = tally(&run);
-        outcome.crashes = run.mesh.crashes();
-        let ran = run.close();
-        outcome.report = Some(ran.report);
-        outcome.failures = ran.failures;
     }
 
     fn publications(&self, stage: &mut Stage<'_>, draw: &mut Entropy, often: u64) {

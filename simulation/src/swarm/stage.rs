@@ -1,6 +1,7 @@
 //! A run whose faults and requests are drawn. All of them are written down as a scenario.
 
 use super::faults::FaultKind;
+use super::pairs::{Pair, made_by};
 use super::plan::Plan;
 use crate::builder::section;
 use crate::event::NodeIndex;
@@ -17,6 +18,9 @@ use toml::Spanned;
 /// Messages that wait on a busy node: more than an idle one ever has.
 const BUSY: usize = 12;
 
+/// Requests end within this time of the last event.
+const ENDING: Micros = crate::secs(300);
+
 /// A run, and what has happened so far.
 pub(super) struct Stage<'a> {
     pub(super) plan: &'a Plan,
@@ -29,6 +33,7 @@ pub(super) struct Stage<'a> {
     between: Option<Between>,
     /// Faults that had an effect on some node.
     pub(super) struck: BTreeSet<FaultKind>,
+    pub(super) pairs: BTreeSet<Pair>,
 }
 
 /// A time, and between which of its events the next fault strikes: a time alone does not tell.
@@ -48,6 +53,7 @@ impl<'a> Stage<'a> {
             file,
             between: None,
             struck: BTreeSet::new(),
+            pairs: BTreeSet::new(),
         }
     }
 
@@ -59,6 +65,7 @@ impl<'a> Stage<'a> {
     /// The world may panic within this span: the file has to come so far too.
     fn lasts(&mut self, span: Micros) {
         self.file.lasts = Span(Micros(self.run.mesh.time() + span.0));
+        self.file.limit = (self.file.limit).max(Span(self.file.lasts.0 + ENDING));
     }
 
     /// Lets time pass until many messages wait on a node, for a second at most. Returns whether
@@ -96,7 +103,10 @@ impl<'a> Stage<'a> {
             what: what.clone(),
         };
         self.file.fault.push(Spanned::new(0..0, part));
-        self.run.strike(&what)
+        let pairs = made_by(&what, &self.run.mesh);
+        let has_struck = self.run.strike(&what);
+        self.pairs.extend(pairs.into_iter().filter(|_| has_struck));
+        has_struck
     }
 
     /// A client sends a request.
@@ -121,18 +131,33 @@ impl<'a> Stage<'a> {
     /// Heals the core, which has to recover.
     pub(super) fn recover(&mut self) {
         let nodes = Nodes::Of(self.plan.core.clone());
-        let now = Span(Micros(self.run.mesh.time()));
-        let part = ExpectPart {
-            at: Some(now),
-            after: None,
-            always: false,
-            network: 0,
-            that: Expectation::Recovers(nodes.clone()),
-        };
-        self.file.expect.push(Spanned::new(0..0, part));
+        self.expect(Expectation::Recovers(nodes.clone()));
         for failure in self.run.recover(&nodes) {
             self.run.fail(failure);
         }
+    }
+
+    /// Lets the mesh come to rest. Returns whether it agrees with the reference model.
+    pub(super) fn settle(&mut self) -> bool {
+        // In a scenario, the expectations of a moment come before its faults.
+        self.wait(Micros(1));
+        self.expect(Expectation::Settles);
+        let failures = self.run.settle();
+        let is_well = failures.is_empty() && self.run.mesh.violations().is_empty();
+        failures.into_iter().for_each(|it| self.run.fail(it));
+        self.wait(Micros(1));
+        is_well
+    }
+
+    fn expect(&mut self, that: Expectation) {
+        let part = ExpectPart {
+            at: Some(Span(Micros(self.run.mesh.time()))),
+            after: None,
+            always: false,
+            network: 0,
+            that,
+        };
+        self.file.expect.push(Spanned::new(0..0, part));
     }
 }
 

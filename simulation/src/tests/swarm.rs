@@ -8,7 +8,7 @@ use messages::Address;
 use std::collections::BTreeSet;
 
 /// Seeds of one test run; `mesh-sim swarm` runs as many as there is time for.
-const SEEDS: std::ops::Range<u64> = 0..22;
+const SEEDS: std::ops::Range<u64> = 0..44;
 
 #[test]
 fn every_seed_is_safe_and_makes_progress_and_every_fault_strikes() {
@@ -17,7 +17,7 @@ fn every_seed_is_safe_and_makes_progress_and_every_fault_strikes() {
     let has_tail =
         |fault: &Fault| matches!(fault, Fault::Path { is, .. } if is.tail.is_some_and(is_long));
     let mut tails = 0;
-    for seed in SEEDS {
+    for seed in SEEDS.filter(|seed| !Plan::draw(*seed).is_calm()) {
         let outcome = Plan::draw(seed).run();
         assert_eq!(outcome.failures, Vec::<String>::new(), "seed {seed}");
         assert!(outcome.report.is_some(), "seed {seed}");

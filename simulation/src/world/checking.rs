@@ -5,16 +5,26 @@ use super::World;
 use crate::checkers::{Checks, EventContext, Seen};
 use crate::drivers::gateway::Answer;
 use crate::event::{Instance, NodeIndex, Time};
-use kernel::{Now, StepInput, Trace, TraceEvent, View};
-use messages::observer::{ChildState, Fact, FactKey, Input as Observed, NetworkFact};
+use crate::node::Boot;
+use kernel::{Incarnation, Now, StepInput, Trace, TraceEvent, View};
+use messages::lan::Mac;
+use messages::lender::NetworkLimits;
+use messages::observer::{ChildState, Fact, FactKey, Input as Observed, NetworkFact, Snapshot};
 use messages::peer_session::Ended;
 use messages::ports::stream::Command;
 use messages::ports::transport::DialError;
-use messages::ports::{control, gateway};
+use messages::ports::{access_store, control, gateway, lan};
 use messages::roster::Input as Roster;
+use messages::wire::cache::Follow;
 use messages::wire::latest::JobReply;
-use messages::{Address, Message, NodeId, Refusal, RequestId};
-use std::collections::BTreeMap;
+use messages::{Address, Message, NodeId, QueryId, Refusal, RequestId};
+use messages::{
+    NetworkView, access, gossip_store, lender, peer_session, splitter, stage_host, steward,
+};
+use std::collections::{BTreeMap, VecDeque};
+
+/// About as many actors take part in one command.
+const RECENT_MAX: usize = 5;
 
 /// The changes of one event. Checkers inspect nothing else.
 #[derive(Debug, Default)]
@@ -96,12 +106,94 @@ pub(crate) struct Reasons {
     pub(crate) children: BTreeMap<Address, ChildState>,
     /// The answers to requests of users, in order.
     pub(crate) answers: Vec<control::Answer>,
+    /// Its latest answer to `mesh-node status`.
+    pub(crate) snapshot: Option<Snapshot>,
+    /// The network-wide limits in its latest answer about its rules.
+    pub(crate) limits: Option<NetworkLimits>,
+    /// What each follower of its observer was last told.
+    pub(crate) views: BTreeMap<Address, NetworkView>,
+    /// The actors and drivers that have last taken a message, the latest one last.
+    pub(crate) recent: VecDeque<Address>,
+    /// The commands that have no answer yet, and the incarnation that has taken each.
+    pub(crate) unanswered: BTreeMap<QueryId, (Address, Option<Incarnation>)>,
+    /// What it has sent that needs a switch to be on.
+    pub(crate) sent: Vec<Switched>,
     /// The same for commands, as they are sent: no simulated node has a control socket.
     #[cfg(test)]
     pub(crate) printed: Vec<control::Answer>,
 }
 
+/// Something that a node sends only while a switch is on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Switched {
+    Beacon,
+    MagicPacket(Mac),
+    Standby,
+}
+
 impl Reasons {
+    /// The node answers a command.
+    pub(super) fn print(&mut self, query: QueryId, answer: &control::Answer) {
+        self.unanswered.remove(&query);
+        if let control::Answer::Snapshot(snapshot) = answer {
+            self.snapshot = Some(snapshot.clone());
+        } else if let control::Answer::Rules(status) = answer
+            && let Ok(status) = &**status
+        {
+            self.limits = status.networks.first().map(|(_, it)| it.clone());
+        }
+        #[cfg(test)]
+        self.printed.push(answer.clone());
+    }
+
+    fn note_command(&mut self, message: &Message, boot: Option<&Boot>) {
+        let to = message.to();
+        if !self.recent.contains(&to) {
+            self.recent
+                .drain(..usize::from(self.recent.len() == RECENT_MAX));
+            self.recent.push_back(to);
+        }
+        if let Message::Lender(lender::Input::Admin { query, .. })
+        | Message::GossipStore(_, gossip_store::Input::Admin { query, .. })
+        | Message::Access(access::Input::Request(query, _)) = message
+        {
+            self.unanswered
+                .insert(*query, (to, boot.and_then(|it| it.live(to))));
+        } else if let Message::Gateway(gateway::Command::Answer { query, .. })
+        | Message::AccessStore(access_store::Command::Answer(query, _)) = message
+        {
+            self.unanswered.remove(query);
+        }
+    }
+
+    fn note_switched(&mut self, message: &Message) {
+        let sent = if let Message::Lan(lan::Command::Beacon { .. }) = message {
+            Switched::Beacon
+        } else if let Message::Lan(lan::Command::Wake(_, mac)) = message {
+            Switched::MagicPacket(*mac)
+        } else if let Message::Session(_, _, peer_session::Input::Open { job, .. }) = message
+            && job.options.transfer.follow == Some(Follow::Standby)
+        {
+            Switched::Standby
+        } else {
+            return;
+        };
+        if !self.sent.contains(&sent) {
+            self.sent.push(sent);
+        }
+    }
+
+    fn note_view(&mut self, message: &Message) {
+        if let Message::Splitter(splitter::Input::Network(view))
+        | Message::StageHost(stage_host::Input::Network(view))
+        | Message::Steward(steward::Input::Network(view))
+        | Message::Lender(lender::Input::Network(view))
+        | Message::Access(access::Input::Network(view)) = message
+        {
+            self.views.insert(message.to(), (**view).clone());
+        }
+    }
+
     /// The node's observer receives a fact.
     fn show(&mut self, shown: &Observed) {
         match shown {
@@ -180,9 +272,13 @@ impl World {
 
     /// An actor or driver of a node takes a message.
     pub(super) fn hear(&mut self, node: NodeIndex, message: &Message) {
-        let Some(reasons) = &mut self.nodes[node].reasons else {
+        let place = &mut self.nodes[node];
+        let Some(reasons) = &mut place.reasons else {
             return;
         };
+        reasons.note_command(message, place.boot.as_ref());
+        reasons.note_switched(message);
+        reasons.note_view(message);
         if let Message::Observer(shown) = message {
             reasons.show(shown);
         } else if let Message::Roster(_, Roster::Ended { peer, why }) = message {

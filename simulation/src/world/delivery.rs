@@ -17,11 +17,11 @@ impl World {
     /// Sends a message. It goes through the switchboard only if it may have to wait or be returned.
     pub(super) fn post(&mut self, node: NodeIndex, from: Source, message: Message) {
         let to = message.to();
-        #[cfg(test)]
-        if let Message::Control(messages::ports::control::Command::Answer { answer, .. }) = &message
+        if let Message::Control(messages::ports::control::Command::Answer { query, answer }) =
+            &message
             && let Some(reasons) = &mut self.nodes[node].reasons
         {
-            reasons.printed.push((**answer).clone());
+            reasons.print(*query, answer);
         }
         self.mailbox_changes(node, to);
         let Some(boot) = &mut self.nodes[node].boot else {

@@ -20,7 +20,7 @@ use kernel::{Exit, Incarnation, Mail, Source};
 use messages::ports::stage_link::Link;
 use messages::ports::{engine, gateway, processes};
 use messages::wire::files::FileAnswer;
-use messages::{Address, Call, Label, Message, NostrKey, downloader, network_of};
+use messages::{Address, Call, Label, Message, Micros, NostrKey, downloader, network_of};
 use std::mem::take;
 
 /// How often frames of a stage are sent again over a path that does not carry them.
@@ -47,6 +47,12 @@ impl World {
             return self.with_drivers(node, |it, _, ctx| {
                 it.gateway.begin_chat(ctx.now, (*actor, *id), seed, ctx.out);
             });
+        }
+        let place = &mut self.nodes[node];
+        if let (Address::IdleProbe, Some((at, _)), Some(boot)) = (to, place.input, &mut place.boot)
+        {
+            let since = Micros(self.time.cast_signed().abs_diff(at));
+            boot.drivers.lending.sample.since_input = Some(since);
         }
         if let Mail::Message(Message::Lan(command)) = mail {
             return self.drive_lan(node, command);

@@ -66,7 +66,7 @@ impl World {
         near.filter(|it| !self.network.is_cut(node, *it)).collect()
     }
 
-    fn card(&self, node: NodeIndex) -> Card {
+    pub(crate) fn card(&self, node: NodeIndex) -> Card {
         let (subnet, router) = self.network.lan_of(node);
         let mac = self.nodes[node].me.0.first_chunk().copied().map(Mac);
         Card {

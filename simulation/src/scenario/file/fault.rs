@@ -4,6 +4,7 @@ use crate::apps::Action;
 use crate::drivers::fetcher::HubIs;
 use crate::drivers::processes::Health;
 use crate::hostile::{Forged, Garbage, Unfit};
+use crate::mesh::settings::Choice;
 use crate::scenario::values::{Span, Who};
 use crate::{About, DiskFault, EngineFault, Mode};
 use messages::Accepting;
@@ -159,6 +160,15 @@ pub(crate) enum Fault {
     Wakeable { node: Who, on: bool },
     /// That owner turns the local search for lost members on or off. The mesh needs `lan`.
     LocalSearch { node: Who, on: bool },
+    /// The user of a running node changes any other setting.
+    Set { node: Who, to: Choice },
+    /// Somebody has last used a node's keyboard so long ago. From now on its system reports the
+    /// idle time, and resets that at each resume.
+    Input {
+        node: Who,
+        #[serde(default)]
+        ago: Span,
+    },
     /// A model's file is written. The home has its models below `/models`, and its downloads below
     /// `/models/hub`. Files with the same `weights` are copies. Each gibibyte takes five seconds to
     /// digest, and no device serves more than eight.

@@ -29,7 +29,7 @@ fn a_failing_run_is_shrunk_to_what_it_takes() {
     for seed in 0..400 {
         // Every attempt runs the whole mesh again, and a small one shows as much.
         let plan = Plan::draw(seed);
-        if plan.nodes > 12 || !plan.mix.faults.contains(&FaultKind::KillActor) {
+        if plan.is_calm() || plan.nodes > 12 || !plan.mix.faults.contains(&FaultKind::KillActor) {
             continue;
         }
         let long = plan.run().file;

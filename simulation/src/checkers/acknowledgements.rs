@@ -1,0 +1,207 @@
+//! What a user is told is stored is on the disk at that moment, so it would survive a power cut
+//! right behind the answer. It stays there until a later command changes the same thing.
+
+use super::{Checker, EventContext, Findings, Seen};
+use crate::drivers::store::DiskFault;
+use crate::event::{NodeIndex, Time};
+use crate::mesh::settings::has_setting;
+use crate::node::Node;
+use crate::world::World;
+use kernel::TraceEvent;
+use lending::Change;
+use messages::gossip_store::{self, AdminRequest, Fact, Setting};
+use messages::ports::store::{Asker, Table};
+use messages::ports::{access_store, control, gateway};
+use messages::{
+    Digest, Message, NetworkId, QueryId, SignedRecord, TicketKey, access, lender, steward,
+};
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+
+/// How often a node's disk is read between two acknowledgements.
+const LOOK_US: Time = 2_000_000;
+
+#[derive(Default)]
+pub(super) struct Acknowledgements(BTreeMap<NodeIndex, Commands>);
+
+#[derive(Default)]
+struct Commands {
+    /// In the order of their arrival, without those that a confirmed one has replaced.
+    writes: Vec<Write>,
+    look: Time,
+    /// Whether the disk may have lost what it had confirmed.
+    is_spoiled: bool,
+}
+
+struct Write {
+    query: QueryId,
+    value: Value,
+    is_confirmed: bool,
+}
+
+#[derive(Debug)]
+enum Value {
+    Rule(Change),
+    Setting(NetworkId, Setting),
+    Record(NetworkId, Fact),
+    Guests(Option<Digest>),
+    Revocation(NetworkId, TicketKey),
+}
+
+impl Checker for Acknowledgements {
+    fn see(&mut self, at: &EventContext, seen: &Seen<'_>, _: &mut Findings) {
+        if let Seen::Step(_, _, TraceEvent::Message(message)) = seen
+            && let Some((query, values)) = command_of(message)
+        {
+            let writes = values.into_iter().map(|value| Write {
+                query,
+                value,
+                is_confirmed: false,
+            });
+            self.0.entry(at.node).or_default().writes.extend(writes);
+        } else if let Seen::Spoiled = seen {
+            self.0.entry(at.node).or_default().is_spoiled = true;
+        } else if let Some(commands) = self.0.get_mut(&at.node) {
+            let confirmed = seen.told().filter_map(|(_, it)| confirmed_by(it));
+            confirmed.for_each(|query| commands.confirm(query));
+        }
+    }
+
+    fn after(&mut self, world: &World, node: NodeIndex, found: &mut Findings) {
+        let Some(commands) = self.0.get_mut(&node) else {
+            return;
+        };
+        let place = &world.nodes[node];
+        // A full disk refuses writes, and loses none.
+        if commands.is_spoiled && place.disk.fault != DiskFault::Full || place.disk.discards {
+            return commands.writes.clear();
+        }
+        commands.is_spoiled = false;
+        if world.time < commands.look {
+            return;
+        }
+        commands.look = world.time + LOOK_US;
+        let writes = &commands.writes;
+        for (at, write) in writes.iter().enumerate().filter(|(_, it)| it.is_confirmed) {
+            let mut allowed = (writes[at..].iter()).filter(|it| it.value.replaces(&write.value));
+            if !allowed.any(|it| it.value.is_stored(place)) {
+                let what = &write.value;
+                found.report(node, format!("a confirmed change is not stored: {what:?}"));
+            }
+        }
+    }
+}
+
+impl Commands {
+    fn confirm(&mut self, query: QueryId) {
+        let is_its = |it: &Write| it.query == query && !it.is_confirmed;
+        while let Some(at) = self.writes.iter().position(is_its) {
+            let mut later = self.writes.split_off(at);
+            later[0].is_confirmed = true;
+            self.writes.retain(|it| !later[0].value.replaces(&it.value));
+            self.writes.append(&mut later);
+            self.look = 0;
+        }
+    }
+}
+
+impl Value {
+    /// Whether both are values of the same thing.
+    fn replaces(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Rule(Change::Key(one, _)), Self::Rule(Change::Key(two, _)))
+            | (Self::Rule(Change::Person(one, _)), Self::Rule(Change::Person(two, _))) => {
+                one == two
+            }
+            (Self::Rule(one), Self::Rule(two)) => discriminant(one) == discriminant(two),
+            (Self::Setting(here, one), Self::Setting(there, two)) => {
+                here == there && discriminant(one) == discriminant(two)
+            }
+            (Self::Record(here, one), Self::Record(there, two)) => {
+                (here, one.kind, &one.id) == (there, two.kind, &two.id)
+            }
+            (Self::Guests(_), Self::Guests(_)) => true,
+            (Self::Revocation(_, one), Self::Revocation(_, two)) => one == two,
+            _ => false,
+        }
+    }
+
+    fn is_stored(&self, Node { disk, me, .. }: &Node) -> bool {
+        match self {
+            Self::Rule(change) => {
+                let mut changed = disk.lending.rules.clone();
+                changed.apply(change.clone());
+                changed == disk.lending.rules
+            }
+            Self::Setting(network, setting) => has_setting(disk, *network, setting),
+            Self::Record(network, fact) => {
+                let rows = disk.load(Asker::GossipStore(*network)).into_iter();
+                let mut records =
+                    rows.filter_map(|(_, it)| postcard::from_bytes::<SignedRecord>(&it).ok());
+                let own = records.find(|it| {
+                    let record = &it.record;
+                    (record.author, record.kind, &record.id) == (*me, fact.kind, &fact.id)
+                });
+                own.and_then(|it| it.record.value.clone()) == fact.value
+            }
+            Self::Guests(link) => disk.access.visitors.guests.as_ref().map(|it| it.digest) == *link,
+            Self::Revocation(network, ticket) => {
+                let mut rows = disk.load(Asker::Roster(*network)).into_iter();
+                rows.any(|(key, _)| key.table == Table::Revoked && key.row.as_ref() == ticket.0)
+            }
+        }
+    }
+}
+
+/// What a message asks to store.
+fn command_of(message: &Message) -> Option<(QueryId, Vec<Value>)> {
+    if let Message::Lender(lender::Input::Admin { query, changes, .. }) = message {
+        Some((*query, changes.iter().cloned().map(Value::Rule).collect()))
+    } else if let Message::GossipStore(id, gossip_store::Input::Admin { query, request, .. }) =
+        message
+    {
+        let values = match (**request).clone() {
+            AdminRequest::Read(_) => Vec::new(),
+            AdminRequest::Set(all) => all.into_iter().map(|it| Value::Setting(*id, it)).collect(),
+            AdminRequest::Publish(all) => {
+                all.into_iter().map(|it| Value::Record(*id, it)).collect()
+            }
+        };
+        Some((*query, values))
+    } else if let Message::GossipStore(id, gossip_store::Input::Publish(facts)) = message {
+        // Nobody confirms these, but they may replace a confirmed record.
+        let replaces = facts.iter().filter(|it| it.kind != messages::Kind::USAGE);
+        let values = replaces.map(|it| Value::Record(*id, it.clone()));
+        Some((QueryId(u64::MAX), values.collect()))
+    } else if let Message::Access(access::Input::Request(query, request)) = message
+        && let access::Request::Guests(link) = &**request
+    {
+        let link = link.as_ref().map(|(it, _)| it.digest);
+        Some((*query, vec![Value::Guests(link)]))
+    } else if let Message::Steward(steward::Input::Change(query, change)) = message {
+        let revocation = |it: &TicketKey| Value::Revocation(change.network, *it);
+        Some((*query, change.revocations.iter().map(revocation).collect()))
+    } else {
+        None
+    }
+}
+
+/// The command of which a message says that it is stored.
+fn confirmed_by(message: &Message) -> Option<QueryId> {
+    if let Message::AccessStore(access_store::Command::Answer(query, answer)) = message {
+        return (*answer == access::Answer::Done).then_some(*query);
+    }
+    let (Message::Control(control::Command::Answer { query, answer })
+    | Message::Gateway(gateway::Command::Answer { query, answer })) = message
+    else {
+        return None;
+    };
+    let is_stored = if let control::Answer::Rules(status) = &**answer {
+        matches!(&**status, Ok(it) if !it.is_unsaved)
+    } else if let control::Answer::Steward(report) = &**answer {
+        matches!(&**report, Ok(it) if !it.is_unsaved)
+    } else {
+        **answer == control::Answer::Done
+    };
+    is_stored.then_some(*query)
+}

@@ -1,0 +1,192 @@
+//! What each fault may excuse until the next moment of rest.
+
+use super::causes::{Harm, Request};
+use crate::apps::Action;
+use crate::event::{NodeIndex, Time};
+use crate::scenario::file::fault::{Actor, Fall, Fault};
+use crate::scenario::values::Who;
+use crate::{EngineFault, Mesh};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What has happened since the last moment of rest.
+#[derive(Debug, Default)]
+pub(super) struct Since {
+    pub(super) requests: Vec<Request>,
+    /// The worst that each node has suffered as a provider.
+    pub(super) providers: BTreeMap<NodeIndex, Harm>,
+    /// The same as an asker, and when it was first harmed.
+    pub(super) askers: BTreeMap<NodeIndex, (Harm, Time)>,
+    /// The paths that were cut or healed, from both ends.
+    pub(super) paths: BTreeSet<(NodeIndex, NodeIndex)>,
+    /// The nodes whose users have changed a setting.
+    pub(super) changed: BTreeSet<NodeIndex>,
+    /// The nodes that have suffered anything but a sleep.
+    pub(super) struck: BTreeSet<NodeIndex>,
+    /// The nodes that were stopped while all others were there to hear it.
+    pub(super) stopped: BTreeSet<NodeIndex>,
+    /// The askers whose crashes may have hidden a model from a new request.
+    pub(super) lost_models: BTreeSet<NodeIndex>,
+    /// Whether the answer to a command may be lost.
+    pub(super) lost_answers: bool,
+    /// Whether something takes longer than a restart.
+    pub(super) is_slow: bool,
+    /// Whether there was a fault that the model knows nothing about.
+    pub(super) is_unknown: bool,
+}
+
+/// What a fault does to one node.
+enum Effect<'a> {
+    Crash(&'a Actor),
+    Sleep,
+    /// It may be unable to ask or to answer for any time.
+    Outage,
+    /// It may be unable to answer.
+    Engine(Harm),
+    Hold,
+    Setting,
+}
+
+/// The node that a fault strikes, if it strikes one.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the others strike no single node"
+)]
+fn effect_of(fault: &Fault) -> Option<(NodeIndex, Effect<'_>)> {
+    let (who, effect) = match fault {
+        Fault::KillActor { node, actor }
+        | Fault::Fall(Fall {
+            node,
+            actor: Some(actor),
+            ..
+        }) => (node, Effect::Crash(actor)),
+        Fault::Suspend(node) => (node, Effect::Sleep),
+        Fault::Kill(node)
+        | Fault::Close(node)
+        | Fault::Drain(node)
+        | Fault::Start(node)
+        | Fault::Freeze(node)
+        | Fault::Thaw(node)
+        | Fault::Rebind(node)
+        | Fault::Forget(node)
+        | Fault::Revoke(node)
+        | Fault::Remove { node, .. }
+        | Fault::Disk { node, .. }
+        | Fault::Fall(Fall { node, .. }) => (node, Effect::Outage),
+        Fault::Engine {
+            node,
+            is: EngineFault::Crash,
+        } => (node, Effect::Engine(Harm::Brief)),
+        Fault::Wedge(node)
+        | Fault::Unwedge(node)
+        | Fault::Engine { node, .. }
+        | Fault::Process { node, .. }
+        | Fault::LoadModel { node, .. }
+        | Fault::UnloadModel { node, .. }
+        | Fault::Download { node, .. } => (node, Effect::Engine(Harm::Lasting)),
+        Fault::Pause(node) | Fault::Resume(node) | Fault::Input { node, .. } => {
+            (node, Effect::Hold)
+        }
+        Fault::Limit { node, .. }
+        | Fault::AtOnce { node, .. }
+        | Fault::Wakeable { node, .. }
+        | Fault::LocalSearch { node, .. }
+        | Fault::LendMemory { node, .. }
+        | Fault::Accepting { node, .. }
+        | Fault::Share { node, .. }
+        | Fault::Standby { node, .. }
+        | Fault::Set { node, .. } => (node, Effect::Setting),
+        _ => return None,
+    };
+    let Who::Node(node) = who else { return None };
+    Some((*node, effect))
+}
+
+impl Since {
+    pub(super) fn note(&mut self, fault: &Fault, mesh: &Mesh) {
+        let Some((node, effect)) = effect_of(fault) else {
+            return self.note_other(fault);
+        };
+        if matches!(fault, Fault::Drain(_)) && mesh.hears_all(node) {
+            self.stopped.insert(node);
+        }
+        if !matches!(effect, Effect::Sleep) {
+            self.struck.insert(node);
+        }
+        match effect {
+            Effect::Crash(actor) => self.note_crash(node, actor, mesh.time()),
+            Effect::Sleep | Effect::Outage => {
+                self.harm(node, Harm::Lasting, mesh.time());
+                self.is_slow = true;
+            }
+            Effect::Engine(harm) => {
+                self.harm_provider(node, harm);
+                self.is_slow |= harm == Harm::Lasting;
+            }
+            Effect::Hold => self.harm_provider(node, Harm::Held),
+            Effect::Setting => {
+                self.harm_provider(node, Harm::Lasting);
+                self.changed.insert(node);
+                self.is_slow |= matches!(fault, Fault::LendMemory { .. } | Fault::Share { .. });
+            }
+        }
+    }
+
+    fn note_crash(&mut self, node: NodeIndex, actor: &Actor, now: Time) {
+        use Actor as A;
+        self.harm(node, Harm::Brief, now);
+        // The client's connection ends with these.
+        if matches!(actor, A::Gateway | A::Request | A::RequestOf(_) | A::Any) {
+            self.askers.insert(node, (Harm::Lasting, now));
+        }
+        if !matches!(actor, A::Router | A::Observer | A::Access | A::Steward) {
+            self.lost_models.insert(node);
+        }
+        self.is_slow |= matches!(
+            actor,
+            A::Transport | A::Splitter | A::SplitStore | A::StageHost | A::StageRunner
+        );
+        self.lost_answers |= matches!(actor, A::Gateway | A::AccessStore | A::Any);
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "any other fault excuses everything"
+    )]
+    fn note_other(&mut self, fault: &Fault) {
+        match fault {
+            Fault::Cut { between, and } => {
+                for pair in between.iter().flat_map(|a| and.iter().map(move |b| (a, b))) {
+                    if let (Who::Node(one), Who::Node(two)) = pair {
+                        self.paths.extend([(*one, *two), (*two, *one)]);
+                    }
+                }
+                self.is_slow = true;
+            }
+            Fault::Heal | Fault::NostrGone(_) => self.is_slow = true,
+            Fault::SlowReader { of, .. } => {
+                let named = self.requests.iter_mut().filter(|it| it.name == *of);
+                named.for_each(|it| it.is_read_slowly = true);
+            }
+            Fault::HangUp(_)
+            | Fault::Publish(_)
+            | Fault::Withdraw { .. }
+            | Fault::Permit { .. }
+            | Fault::Edit { .. }
+            | Fault::PutModel { .. }
+            | Fault::Hub { .. } => {}
+            Fault::User { does, .. } => self.is_slow |= *does != Action::Accept,
+            _ => (self.is_unknown, self.is_slow) = (true, true),
+        }
+    }
+
+    fn harm_provider(&mut self, node: NodeIndex, harm: Harm) {
+        let worst = self.providers.entry(node).or_insert(harm);
+        *worst = harm.max(*worst);
+    }
+
+    fn harm(&mut self, node: NodeIndex, harm: Harm, now: Time) {
+        self.harm_provider(node, harm);
+        let (worst, _) = self.askers.entry(node).or_insert((harm, now));
+        *worst = harm.max(*worst);
+    }
+}

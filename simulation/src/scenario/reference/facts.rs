@@ -1,0 +1,148 @@
+//! What is true in the world, read from its disks, power and paths, and not from any actor.
+
+use crate::Mesh;
+use crate::event::NodeIndex;
+use crate::mesh::settings::Cause;
+use crate::models::Model;
+use lending::Account;
+use messages::observer::{Asker, Fact, Input, ModelFact, ModelState, Snapshot};
+use messages::{Accepting, Address, Hold, Message, QueryId};
+use std::collections::BTreeSet;
+
+/// The idle time after which a computer with `when-idle` lends.
+const IDLE_AFTER_US: u64 = 300_000_000;
+
+impl Mesh {
+    pub(crate) fn runs(&self, node: NodeIndex) -> bool {
+        self.is_up(node) && !self.is_frozen(node)
+    }
+
+    pub(crate) fn is_asleep(&self, node: NodeIndex) -> bool {
+        self.world.nodes[node].clock.asleep_since().is_some()
+    }
+
+    pub(crate) fn is_member(&self, node: NodeIndex) -> bool {
+        !self.knows_revoked(self.owner, node)
+    }
+
+    /// The members that run.
+    pub(crate) fn running(&self) -> Vec<NodeIndex> {
+        let all = 0..self.world.nodes.len();
+        all.filter(|it| self.runs(*it) && self.is_member(*it))
+            .collect()
+    }
+
+    pub(super) fn is_cut(&self, one: NodeIndex, two: NodeIndex) -> bool {
+        self.world.network.is_cut(one, two) || self.world.network.is_cut(two, one)
+    }
+
+    /// The members with which a running member must have a session.
+    pub(super) fn peers(&self, node: NodeIndex) -> Vec<NodeIndex> {
+        let mut peers = self.running();
+        peers.retain(|it| *it != node && !self.is_cut(node, *it));
+        peers
+    }
+
+    /// Whether a node has a session with every other one.
+    pub(super) fn hears_all(&self, node: NodeIndex) -> bool {
+        let mut others = (0..self.world.nodes.len()).filter(|it| *it != node);
+        others.all(|it| {
+            self.peers(node).contains(&it) && self.is_active(node, it) && self.is_active(it, node)
+        })
+    }
+
+    /// Why a node lends nothing. `None` if either is right: a lender that has restarted since a
+    /// sleep takes the resume for input.
+    pub(super) fn hold(&self, node: NodeIndex) -> Option<Option<Hold>> {
+        let rules = self.rules(node);
+        if rules.is_paused || !rules.when_idle {
+            return Some(rules.is_paused.then_some(Hold::Paused));
+        }
+        match self.world.nodes[node].input {
+            Some((at, _)) if self.time().cast_signed().abs_diff(at) >= IDLE_AFTER_US => Some(None),
+            Some((_, Cause::Resume)) => None,
+            Some((_, Cause::User)) | None => Some(Some(Hold::InUse)),
+        }
+    }
+
+    /// Whether a node serves members, if that can be told.
+    pub(super) fn lends(&self, node: NodeIndex) -> Option<bool> {
+        match self.accepting(node) {
+            Accepting::Busy => Some(false),
+            Accepting::Available | Accepting::Limited => Some(self.hold(node)?.is_none()),
+        }
+    }
+
+    /// The models that a node's devices offer.
+    pub(crate) fn offers(&self, node: NodeIndex) -> BTreeSet<String> {
+        let place = &self.world.nodes[node];
+        let lacks_helper = |model| model == Model::First && place.split.is_some();
+        let fixed = place.engines.iter().map(|it| it.model);
+        let fixed = fixed.filter(|it| !lacks_helper(*it) || self.is_helped(node));
+        let inventory =
+            (self.inventory(node)).filter(|_| self.world.plan.scheduled.contains(&node));
+        let entries = inventory.into_iter().flat_map(|it| &it.entries);
+        let files = entries.filter(|it| !it.is_unloaded && Model::of(&it.file.name).is_none());
+        let names = fixed.map(|it| it.advert().name.to_string());
+        let files = files.map(|it| it.file.name.clone());
+        names
+            .chain(files.filter(|it| !self.has_failed(node, it)))
+            .collect()
+    }
+
+    /// A model whose load was struck may be left out until its user loads it again.
+    pub(super) fn has_failed(&self, node: NodeIndex, model: &str) -> bool {
+        let facts = self.status(node).into_iter().flat_map(|it| &it.facts);
+        let is_failed = |it: &ModelFact| &*it.name == model && it.state == ModelState::Failed;
+        let mut engines = facts.map(|(_, fact)| fact);
+        self.struck_loads.contains(&(node, model.to_owned()))
+            && engines.any(|it| matches!(it, Fact::Engine(all) if all.iter().any(is_failed)))
+    }
+
+    /// The requests of people that a node's disk counts.
+    pub(crate) fn stored_requests(&self, node: NodeIndex) -> u64 {
+        let rows = self.world.nodes[node].disk.lending.usage.values().flatten();
+        let rows = rows.filter(|it| matches!(it.account, Account::Person(_)));
+        rows.map(|it| it.used.requests).sum()
+    }
+
+    pub(super) fn chat_figure(&self, node: NodeIndex, name: &str) -> u64 {
+        let mut facts = self
+            .facts(node, Address::App(chats::CHATS.untyped()))
+            .into_iter();
+        let figure = facts.find_map(|(of, value)| (of == name).then_some(value));
+        figure.and_then(|it| it.parse().ok()).unwrap_or(0)
+    }
+
+    /// The running members that a running member can hear from, also through others.
+    pub(super) fn connected(&self, node: NodeIndex) -> BTreeSet<NodeIndex> {
+        let (mut found, mut next) = (BTreeSet::from([node]), vec![node]);
+        while let Some(at) = next.pop() {
+            next.extend(self.peers(at).into_iter().filter(|it| found.insert(*it)));
+        }
+        found
+    }
+
+    /// The user of each running node runs `mesh-node status`.
+    pub(super) fn ask_for_status(&mut self) {
+        for node in self.running() {
+            if let Some(reasons) = &mut self.world.nodes[node].reasons {
+                reasons.snapshot = None;
+            }
+            let (query, asker) = (QueryId(0), Asker::Control);
+            self.tell(node, Message::Observer(Input::Query { query, asker }));
+        }
+    }
+
+    pub(super) fn status(&self, node: NodeIndex) -> Option<&Snapshot> {
+        self.reasons(node)?.snapshot.as_ref()
+    }
+
+    /// They run `mesh-node limit`, if the owner has ever set a network-wide limit.
+    pub(super) fn ask_for_limits(&mut self) {
+        let records = self.records(self.owner);
+        if (records.iter()).any(|it| it.record.kind == messages::Kind::LIMIT) {
+            (self.running().into_iter()).for_each(|node| self.change_rules(node, Vec::new()));
+        }
+    }
+}

@@ -1,0 +1,357 @@
+//! What each feature must have done once the mesh is at rest.
+
+use super::Reference;
+use super::causes::Harm;
+use super::status::Differences;
+use crate::apps::Action;
+use crate::drivers::processes::Health;
+use crate::event::{NodeIndex, Time};
+use crate::scenario::file::fault::{Actor, Fall, Fault};
+use crate::scenario::values::Who;
+use crate::{Mesh, State};
+use chats::{CHATS, ChatId, Location};
+use messages::gossip_store::Setting;
+use messages::{Accepting, RecordClass, SignedRecord};
+use std::collections::{BTreeMap, BTreeSet};
+use transfers::TRANSFERS;
+
+/// A command is stored within this time.
+const STORED_US: Time = 900_000;
+/// Scenarios number their chats from 0, and have few.
+const CHATS_MAX: u64 = 4;
+/// The memory that a helper needs for its part of a split model.
+const STAGE_BYTES: u64 = 6 << 30;
+
+/// What users have begun, with the time of each.
+#[derive(Debug, Default)]
+pub(super) struct Promises(Vec<(NodeIndex, Time, Promise)>);
+
+#[derive(Debug)]
+enum Promise {
+    Download(String),
+    /// Whether a model is to be served.
+    Model(String, bool),
+    File {
+        to: NodeIndex,
+        name: String,
+    },
+}
+
+impl Promises {
+    pub(super) fn note(&mut self, fault: &Fault, mesh: &Mesh) {
+        let now = mesh.time();
+        if let Fault::Download {
+            node: Who::Node(node),
+            model,
+        } = fault
+        {
+            self.0.push((*node, now, Promise::Download(model.clone())));
+        } else if let Fault::LoadModel {
+            node: Who::Node(node),
+            model,
+        }
+        | Fault::UnloadModel {
+            node: Who::Node(node),
+            model,
+        } = fault
+        {
+            self.0.retain(|(of, _, it)| {
+                of != node || !matches!(it, Promise::Model(name, _) if name == model)
+            });
+            let is_served = matches!(fault, Fault::LoadModel { .. });
+            self.0
+                .push((*node, now, Promise::Model(model.clone(), is_served)));
+        } else if let Fault::KillActor {
+            actor: Actor::ModelStore,
+            ..
+        }
+        | Fault::Fall(Fall {
+            actor: Some(Actor::ModelStore),
+            ..
+        }) = fault
+        {
+            // The library tries again.
+        } else if let Fault::Revoke(_) | Fault::Remove { .. } = fault {
+            self.0
+                .retain(|(.., it)| !matches!(it, Promise::File { .. }));
+        } else if let Fault::User {
+            node: Who::Node(node),
+            does: Action::Send { to, name },
+        } = fault
+        {
+            let (to, name) = (*to, name.clone());
+            self.0.push((*node, now, Promise::File { to, name }));
+        } else if let Fault::Kill(Who::Node(node))
+        | Fault::Close(Who::Node(node))
+        | Fault::Disk {
+            node: Who::Node(node),
+            ..
+        }
+        | Fault::KillActor {
+            node: Who::Node(node),
+            ..
+        }
+        | Fault::Fall(Fall {
+            node: Who::Node(node),
+            ..
+        }) = fault
+        {
+            self.0
+                .retain(|(of, at, _)| of != node || at + STORED_US <= now);
+        }
+    }
+}
+
+impl Reference {
+    pub(super) fn feature_differences(&self, mesh: &Mesh) -> Vec<String> {
+        let mut found = Vec::new();
+        for node in mesh.running() {
+            let found = &mut found;
+            let differences = &mut Differences { node, found };
+            drivers(mesh, differences);
+            models(mesh, differences);
+            split(mesh, differences);
+            apps(mesh, differences);
+            self.usage(mesh, differences);
+            self.commands(mesh, differences);
+            self.links(mesh, differences);
+            self.promised(mesh, differences);
+        }
+        found
+    }
+
+    /// Each command has an answer, unless its actor has crashed.
+    fn commands(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
+        let node = differences.node;
+        let live = |who| mesh.boot(node)?.live(who);
+        let all = mesh
+            .reasons(node)
+            .into_iter()
+            .flat_map(|it| it.unanswered.values());
+        for (who, _) in all.filter(|(who, it)| live(*who) == *it && !self.since.lost_answers) {
+            differences.add(&format!("has no answer to a command from [{who}]"));
+        }
+    }
+
+    /// Linked computers are in touch again after any crash of an actor.
+    fn links(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
+        let is_brief = self
+            .since
+            .askers
+            .values()
+            .all(|(harm, _)| *harm == Harm::Brief);
+        let node = differences.node;
+        if let Some(before) = self.rest.as_ref().map(|it| &it.nodes[node])
+            && is_brief
+            && before.peers == mesh.peers(node)
+            && self.since.changed.is_empty()
+        {
+            let linked = mesh.chat_figure(node, "computers online");
+            differences.compare("linked computers", linked, linked.max(before.linked));
+        }
+    }
+
+    /// Each answer for a member is counted on the disk.
+    fn usage(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
+        let node = differences.node;
+        let Some(rest) = (self.rest.as_ref()).filter(|_| !self.since.askers.contains_key(&node))
+        else {
+            return;
+        };
+        let remote = (self.since.requests.iter()).filter(|it| it.client.node() != node);
+        let served = remote.map(|it| mesh.answer(it.client));
+        let served =
+            served.filter(|it| it.served_by == Some(mesh.id(node)) && it.state != State::Waiting);
+        let least = rest.nodes[node].stored_requests + served.count() as u64;
+        let stored = mesh.stored_requests(node);
+        differences.compare("the stored usage", stored, stored.max(least));
+    }
+
+    fn promised(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
+        let node = differences.node;
+        for (.., promise) in self.promises.0.iter().filter(|(of, ..)| *of == node) {
+            match promise {
+                Promise::Download(model) => {
+                    let name = model.rsplit('/').next().unwrap_or_default();
+                    let is_it = |it: &String| it.contains(name) && it.ends_with("whole");
+                    if !mesh.downloaded(node).iter().any(is_it) {
+                        differences.add(&format!("has not downloaded [{model}]"));
+                    }
+                }
+                Promise::Model(model, _) if mesh.has_failed(node, model) => {}
+                Promise::Model(model, is_served) => {
+                    let is_offered = mesh.offers(node).contains(model);
+                    differences.compare(&format!("[{model}] being served"), is_offered, *is_served);
+                }
+                Promise::File { to, name } if mesh.peers(node).contains(to) => {
+                    let rows = mesh.actor(*to, TRANSFERS).into_iter();
+                    let mut rows = rows.flat_map(transfers::Transfers::rows);
+                    let is_offered =
+                        rows.any(|it| it.name == *name && it.state == transfers::State::Offered);
+                    if !is_offered && !mesh.world.plan.apps.received(*to).contains(name) {
+                        differences.add(&format!("has not offered [{name}] to node {to}"));
+                    }
+                }
+                Promise::File { .. } => {}
+            }
+        }
+    }
+}
+
+impl Mesh {
+    /// Whether a node exchanges opt-in records.
+    pub(super) fn gossips(&self, node: NodeIndex) -> bool {
+        !self.has_set(node, &Setting::AutoGossip(false))
+    }
+}
+
+pub(super) fn record_differences(mesh: &Mesh) -> Vec<String> {
+    let (mut found, running) = (Vec::new(), mesh.running());
+    let records = BTreeMap::from_iter(running.iter().map(|it| (*it, mesh.records(*it))));
+    for node in running {
+        let found = &mut found;
+        same_records(mesh, &records, &mut Differences { node, found });
+    }
+    found
+}
+
+/// Peers hold the same public records, and each other's opt-in ones if both share them.
+fn same_records(
+    mesh: &Mesh,
+    records: &BTreeMap<NodeIndex, Vec<SignedRecord>>,
+    differences: &mut Differences<'_>,
+) {
+    let node = differences.node;
+    let held = BTreeSet::from_iter(
+        records[&node]
+            .iter()
+            .map(|it| (it.record.key(), it.record.stamp)),
+    );
+    for peer in mesh.peers(node) {
+        let shares = mesh.gossips(node) && mesh.gossips(peer);
+        let mut own = records[&peer].iter().map(|it| &it.record);
+        let missing = own.find(|it| {
+            let is_shared = it.class == RecordClass::Public || shares;
+            it.author == mesh.id(peer) && is_shared && !held.contains(&(it.key(), it.stamp))
+        });
+        if let Some(it) = missing {
+            differences.add(&format!(
+                "lacks a record of node {peer}: [{:?} {}]",
+                it.kind, &*it.id
+            ));
+        }
+    }
+}
+
+/// Drivers have been told what the disk says, and nothing waits for a write.
+fn drivers(mesh: &Mesh, differences: &mut Differences<'_>) {
+    let node = differences.node;
+    let (Some(boot), rules, plan) = (mesh.boot(node), mesh.rules(node), &mesh.world.plan) else {
+        return;
+    };
+    let drivers = &boot.drivers;
+    differences.compare("unsaved rules", drivers.lending.unsaved.is_some(), false);
+    differences.compare("unfinished removals", mesh.unfinished_changes(node), 0);
+    if plan.apps.disks.contains_key(&node) {
+        let table = drivers.access.table.clone().unwrap_or_default();
+        let stored = &mesh.world.nodes[node].disk.access.visitors;
+        differences.compare("the keys in force", table.keys, Some(rules.key_digests()));
+        differences.compare("`proxy-keys`", table.proxy_keys, rules.proxy_keys);
+        differences.compare(
+            "the guests' link",
+            &table.clients.visitors.guests,
+            &stored.guests,
+        );
+    }
+    if let Some(searches) = rules.local_search.filter(|_| plan.lan) {
+        let listens = |it: &NodeIndex| drivers.listens_to.contains(&mesh.id(*it));
+        let peers = mesh.peers(node);
+        let is_right = match searches {
+            true => peers.iter().all(listens),
+            false => drivers.listens_to.is_empty(),
+        };
+        differences.compare("the local search following its switch", is_right, true);
+    }
+    if plan.nostr.is_some() && mesh.peers(node).contains(&mesh.owner) {
+        let is_connected = drivers.nostr.0.contains_key(&mesh.network);
+        differences.compare("a connection to the Nostr relay", is_connected, true);
+    }
+}
+
+fn models(mesh: &Mesh, differences: &mut Differences<'_>) {
+    let node = differences.node;
+    if mesh.processes(node).any(|it| it.health == Health::Frozen) {
+        differences.add("keeps a frozen process");
+    }
+    differences.compare("a settled library", mesh.is_library_settled(node), true);
+    differences.compare(
+        "all downloads being over",
+        mesh.are_downloads_over(node),
+        true,
+    );
+}
+
+/// A split model has its named helper, and no memory is lent without a reason.
+fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
+    let (node, peers) = (differences.node, mesh.peers(differences.node));
+    let splits = &mesh.world.plan.splits;
+    let is_open = |at| mesh.accepting(at) != Accepting::Busy;
+    let helps = |at: &NodeIndex| {
+        let has_memory = mesh.rules(*at).memory >= Some(STAGE_BYTES);
+        peers.contains(at) && has_memory && mesh.lends(*at) == Some(true)
+    };
+    let is_needed = splits
+        .get(&node)
+        .is_some_and(|it| it.with.iter().any(helps));
+    if is_needed && mesh.hold(node) == Some(None) && is_open(node) && !mesh.is_helped(node) {
+        differences.add("has no helper for its split model");
+    }
+    let may_help =
+        mesh.lends(node) != Some(false) && peers.iter().any(|it| splits.contains_key(it));
+    if mesh.lent(node) > 0 && !may_help {
+        differences.add("keeps the memory of a stage");
+    }
+}
+
+/// Accepted files arrive, and linked computers agree on their chats.
+fn apps(mesh: &Mesh, differences: &mut Differences<'_>) {
+    let (node, mut peers) = (differences.node, mesh.peers(differences.node));
+    peers.retain(|it| mesh.world.plan.apps.disks.contains_key(it));
+    let rows = mesh.actor(node, TRANSFERS).into_iter();
+    for row in rows.flat_map(transfers::Transfers::rows) {
+        let Some(peer) = mesh.index(row.peer).filter(|it| peers.contains(it)) else {
+            continue;
+        };
+        let has_arrived =
+            !row.is_incoming && mesh.world.plan.apps.received(peer).contains(&row.name);
+        if !row.state.has_ended() && (row.state != transfers::State::Offered || has_arrived) {
+            differences.add(&format!("has not finished the transfer of [{}]", row.name));
+        }
+    }
+    let figure = |node, name| mesh.chat_figure(node, name);
+    let locate = |node, chat| Some(mesh.actor(node, CHATS)?.locate(mesh.id(node), ChatId(chat)));
+    let has = |node, chat| match locate(node, chat) {
+        Some(Location::Elsewhere { .. }) => true,
+        Some(Location::Here) => !mesh.world.plan.apps.disks[&node]
+            .files()
+            .texts_of(ChatId(chat))
+            .is_empty(),
+        Some(Location::Deleted) | None => false,
+    };
+    let everybody = mesh.world.plan.apps.disks.len().saturating_sub(1) as u64;
+    let is_linked = |node| figure(node, "computers online") == everybody;
+    for peer in peers
+        .into_iter()
+        .filter(|it| is_linked(node) && is_linked(*it))
+    {
+        differences.compare(
+            "its chats",
+            figure(node, "records"),
+            figure(peer, "records"),
+        );
+        let is_deleted = |chat| locate(peer, chat) == Some(Location::Deleted);
+        if (0..CHATS_MAX).any(|chat| is_deleted(chat) && has(node, chat)) {
+            differences.add(&format!("keeps a chat that node {peer} has deleted"));
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! The calm half of the seeds: a household whose faults come one at a time. After each episode the
+//! mesh comes to rest, and must agree with the reference model.
+
+use super::episodes::{Episode, Episodes, THEMES};
+use super::plan::{Plan, Topology, index, of, one_of};
+use super::stage::Stage;
+use crate::builder::section;
+use crate::scenario::file::fault::Fault;
+use crate::scenario::file::{MeshPart, PrefillPart, SplitPart};
+use crate::scenario::values::{Span, Who};
+use crate::{Nat, millis};
+use messages::Micros;
+
+/// What a calm seed is about. With a few features each, rare sequences of them become likely.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Theme {
+    #[default]
+    Answers,
+    Lending,
+    Waking,
+    Conversations,
+    Records,
+    Members,
+    Addresses,
+    Models,
+    Split,
+    Apps,
+}
+
+impl Plan {
+    /// Whether its faults are so few that the reference model can tell what should happen.
+    #[must_use]
+    pub const fn is_calm(&self) -> bool {
+        self.seed.is_multiple_of(2)
+    }
+
+    /// The same plan for a few nodes that can all reach each other.
+    pub(super) fn calmed(self) -> Self {
+        let draw = &mut section(self.seed, "calm");
+        let (providers, clients) = (one_of(draw, &[1, 2, 2, 2, 3]), one_of(draw, &[1, 1, 2]));
+        let (nodes, first) = (providers + clients, index(draw, providers + clients));
+        let engines = Vec::from_iter((first..first + providers).map(|it| it % nodes));
+        // The last node is in a home of its own.
+        let relay = of(draw, 200).then(|| millis(20));
+        let boxes = relay.map(|_| (nodes - 1, Nat::PORT_RESTRICTED));
+        Self {
+            nodes,
+            engines,
+            second: self.second.into_iter().filter(|it| *it < nodes).collect(),
+            late: Vec::new(),
+            clocks: Vec::new(),
+            boxes: Vec::from_iter(boxes),
+            housed: Vec::new(),
+            outer: Vec::new(),
+            reflection: false,
+            relay,
+            degree: None,
+            one_ticket: false,
+            movers: (0..nodes).collect(),
+            step: millis(one_of(draw, &[10, 20, 50])),
+            topology: Topology::Full,
+            rounds: 12 + draw.below(16),
+            core: (0..nodes).collect(),
+            ..self
+        }
+    }
+
+    pub(super) fn themes(&self) -> Vec<Theme> {
+        let draw = &mut section(self.seed, "themes");
+        (0..=draw.below(2))
+            .map(|_| one_of(draw, &THEMES).0)
+            .collect()
+    }
+
+    /// Gives the mesh the actors of its themes, and now and then the others too.
+    pub(super) fn furnish(&self, mesh: &mut MeshPart) {
+        let (draw, themes) = (&mut section(self.seed, "furniture"), self.themes());
+        let mut has = |theme, chance| of(draw, chance) || themes.contains(&theme);
+        mesh.lan = has(Theme::Waking, 300) | has(Theme::Addresses, 0);
+        // Either gives the nodes names, without which they list no members.
+        mesh.steward = has(Theme::Members, 200) || !mesh.lan;
+        mesh.nostr = has(Theme::Addresses, 100).then_some(Span(millis(30)));
+        let apps = if has(Theme::Apps, 150) {
+            self.nodes.min(3)
+        } else {
+            0
+        };
+        mesh.apps = (0..apps).collect();
+        let provider = self.engines.first().copied();
+        mesh.scheduled = Vec::from_iter(provider.filter(|_| has(Theme::Models, 0)));
+        let split = provider
+            .filter(|_| has(Theme::Split, 0))
+            .map(|node| SplitPart {
+                node,
+                with: vec![(node + 1) % self.nodes],
+                by_name: false,
+                layers: None,
+            });
+        mesh.split = Vec::from_iter(split);
+        let token = Span(Micros(200));
+        let readers = self.engines.iter().map(|&node| PrefillPart { node, token });
+        mesh.prefill = readers
+            .filter(|_| themes.contains(&Theme::Conversations))
+            .collect();
+        mesh.stun = themes.contains(&Theme::Addresses) && of(draw, 300);
+    }
+
+    pub(super) fn play_calmly(
+        &self,
+        stage: &mut Stage<'_>,
+        watch: &mut dyn FnMut(&mut crate::Mesh),
+    ) {
+        let (draw, themes) = (&mut section(self.seed, "calm rounds"), self.themes());
+        let mut episodes = Episodes::new(self.seed);
+        for node in 0..self.nodes {
+            let (node, ago) = (Who::Node(node), Span(crate::secs(600)));
+            stage.act(Fault::Input { node, ago });
+        }
+        stage.wait(super::run::MEETING);
+        themes.iter().for_each(|it| episodes.prepare(stage, *it));
+        let of_themes = THEMES.iter().filter(|(it, _)| themes.contains(it));
+        let kinds = Vec::from_iter(of_themes.flat_map(|(_, all)| *all).copied());
+        let mut is_well = stage.settle();
+        for _ in 0..self.rounds {
+            if !is_well {
+                return;
+            }
+            let kind = match draw.below(11) {
+                0 => Episode::Crash,
+                1 | 2 => Episode::Crashes,
+                3 => Episode::Setting,
+                4 => Episode::Probe,
+                _ => one_of(draw, &kinds),
+            };
+            is_well = episodes.play(stage, kind);
+            watch(&mut stage.run.mesh);
+        }
+        // Whatever has crashed, everything works in the end.
+        let last = [Episode::Repair, Episode::Probe];
+        let _ = is_well && last.into_iter().all(|kind| episodes.play(stage, kind));
+    }
+}

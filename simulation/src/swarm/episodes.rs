@@ -1,0 +1,324 @@
+//! What happens in a calm seed between two moments of rest.
+
+mod answers;
+mod commands;
+mod faults;
+mod members;
+
+use super::calm::Theme;
+use super::plan::{index, of, one_of};
+use super::stage::Stage;
+use crate::apps::Action;
+use crate::builder::section;
+use crate::mesh::settings::Choice;
+use crate::scenario::file::fault::Fault;
+use crate::scenario::values::Who;
+use crate::{EngineFault, secs};
+use kernel::Entropy;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Episode {
+    /// Each node asks for each model.
+    #[default]
+    Probe,
+    /// An actor or driver crashes, just before or during answers.
+    Crash,
+    /// Several crash on each node.
+    Crashes,
+    /// A provider fails as a request arrives.
+    BadStart,
+    SlowClient,
+    /// Something happens to the provider of a running answer.
+    Failover,
+    /// Its owner pauses it.
+    Handover,
+    /// Clients of long answers go away.
+    HangUp,
+    /// Settings change, perhaps with a fault right behind them.
+    Setting,
+    /// A network-wide limit allows one more answer, and its provider dies.
+    LastAnswer,
+    /// A node goes off, or comes back.
+    Power,
+    Cut,
+    /// Every node runs and every path is open again.
+    Repair,
+    /// A provider sleeps, and a request wakes it. Some do so all day.
+    Sleep,
+    /// A member that cannot reach a provider asks for its model.
+    Stranger,
+    Record,
+    Removal,
+    /// A linked computer is invited again, deletes a chat at once, and is linked again.
+    Rejoin,
+    /// Addresses change.
+    Move,
+    Library,
+    Download,
+    Loan,
+    Chat,
+    File,
+    /// Nothing happens for a minute.
+    Silence,
+}
+
+use Episode as E;
+
+pub(super) const THEMES: [(Theme, &[Episode]); 10] = [
+    (
+        Theme::Answers,
+        &[
+            E::SlowClient,
+            E::BadStart,
+            E::Failover,
+            E::Handover,
+            E::Failover,
+            E::HangUp,
+            E::Power,
+            E::Cut,
+            E::Repair,
+        ],
+    ),
+    (
+        Theme::Lending,
+        &[
+            E::Setting,
+            E::Setting,
+            E::Setting,
+            E::LastAnswer,
+            E::Probe,
+            E::HangUp,
+        ],
+    ),
+    (
+        Theme::Waking,
+        &[
+            E::Sleep,
+            E::Sleep,
+            E::Stranger,
+            E::Failover,
+            E::Setting,
+            E::Repair,
+        ],
+    ),
+    (
+        Theme::Conversations,
+        &[
+            E::Failover,
+            E::Handover,
+            E::Handover,
+            E::HangUp,
+            E::Setting,
+            E::Repair,
+        ],
+    ),
+    (
+        Theme::Records,
+        &[
+            E::Record,
+            E::Record,
+            E::Setting,
+            E::Power,
+            E::Cut,
+            E::Repair,
+        ],
+    ),
+    (
+        Theme::Members,
+        &[E::Removal, E::Power, E::Repair, E::Repair, E::Silence],
+    ),
+    (
+        Theme::Addresses,
+        &[E::Move, E::Move, E::Setting, E::Power, E::Repair],
+    ),
+    (
+        Theme::Models,
+        &[
+            E::BadStart,
+            E::BadStart,
+            E::Library,
+            E::Library,
+            E::Download,
+            E::Probe,
+            E::HangUp,
+        ],
+    ),
+    (
+        Theme::Split,
+        &[E::Loan, E::Setting, E::Probe, E::Power, E::Repair],
+    ),
+    (
+        Theme::Apps,
+        &[
+            E::Rejoin,
+            E::Chat,
+            E::Chat,
+            E::File,
+            E::File,
+            E::Setting,
+            E::Power,
+            E::Repair,
+        ],
+    ),
+];
+
+/// The files of a library, and their gibibytes. They do not all fit into memory at once.
+const FILES: [(&str, u64); 3] = [("small", 0), ("medium", 1), ("large", 1)];
+
+pub(super) struct Episodes {
+    draw: Entropy,
+    /// Makes each message and each file unique.
+    count: u64,
+    /// How often a provider has been put to sleep.
+    sleeps: u64,
+}
+
+impl Episodes {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            draw: section(seed, "episodes"),
+            count: 0,
+            sleeps: 0,
+        }
+    }
+
+    /// Users set up what a theme needs.
+    pub(super) fn prepare(&mut self, stage: &mut Stage<'_>, theme: Theme) {
+        let plan = &stage.run.mesh.world.plan;
+        let (scheduled, apps) = (plan.scheduled.clone(), plan.apps.disks.len());
+        let helpers = Vec::from_iter(plan.splits.values().flat_map(|it| it.with.clone()));
+        for at in 0..stage.plan.nodes {
+            let (node, draw) = (Who::Node(at), &mut self.draw);
+            let faults = match theme {
+                Theme::Waking if stage.plan.engines.contains(&at) => {
+                    let to = Choice::WhenIdle(of(draw, 500));
+                    vec![
+                        Fault::Wakeable {
+                            node: node.clone(),
+                            on: true,
+                        },
+                        Fault::Set { node, to },
+                    ]
+                }
+                Theme::Conversations => {
+                    let is = if of(draw, 300) {
+                        EngineFault::OtherCache
+                    } else {
+                        EngineFault::None
+                    };
+                    let engine = Fault::Engine {
+                        node: node.clone(),
+                        is,
+                    };
+                    vec![
+                        engine,
+                        Fault::Standby {
+                            node,
+                            on: of(draw, 300),
+                        },
+                    ]
+                }
+                Theme::Split if helpers.contains(&at) => vec![Fault::LendMemory { node, gib: 6 }],
+                Theme::Models if scheduled.contains(&at) => fill_library(at),
+                Theme::Apps if (1..apps).contains(&at) => {
+                    stage.wait(secs(2));
+                    vec![Fault::User {
+                        node: Who::Node(0),
+                        does: Action::Link(at),
+                    }]
+                }
+                Theme::Answers
+                | Theme::Lending
+                | Theme::Waking
+                | Theme::Records
+                | Theme::Members
+                | Theme::Addresses
+                | Theme::Models
+                | Theme::Split
+                | Theme::Apps => Vec::new(),
+            };
+            for fault in faults {
+                stage.act(fault);
+            }
+        }
+        stage.wait(secs(2));
+    }
+
+    /// Plays an episode, and lets the mesh settle. Returns whether all is well.
+    pub(super) fn play(&mut self, stage: &mut Stage<'_>, kind: Episode) -> bool {
+        let running = stage.run.mesh.running();
+        let at = one_of(&mut self.draw, &running);
+        match kind {
+            _ if running.is_empty() => repair(stage),
+            E::Probe => return self.probe(stage),
+            E::Crash => self.crash_with_answers(stage, at),
+            E::Crashes => self.crash_many(stage),
+            E::SlowClient => self.slow_client(stage, at),
+            E::BadStart => self.bad_start(stage, at),
+            E::Failover | E::Handover => self.failover(stage, at, kind),
+            E::Rejoin => return self.rejoin(stage),
+            E::HangUp => self.hang_up(stage, at),
+            E::Setting => self.settings(stage, at),
+            E::LastAnswer => return self.last_answer(stage),
+            E::Power => self.power(stage),
+            E::Cut => {
+                let other = Who::Node(index(&mut self.draw, stage.plan.nodes));
+                stage.act(cut(Who::Node(at), other));
+            }
+            E::Repair => repair(stage),
+            E::Sleep => return self.sleep(stage),
+            E::Stranger => return self.stranger(stage, at),
+            E::Record => self.record(stage, at),
+            E::Removal => return self.removal(stage),
+            E::Move => return self.moves(stage, at),
+            E::Library | E::Download => self.models(stage, kind),
+            E::Loan => {
+                let gib = one_of(&mut self.draw, &[0, 1, 6, 6, 6]);
+                stage.act(Fault::LendMemory {
+                    node: Who::Node(at),
+                    gib,
+                });
+            }
+            E::Chat | E::File => self.apps(stage, kind),
+            E::Silence => stage.wait(secs(70)),
+        }
+        stage.settle()
+    }
+}
+
+fn fill_library(at: usize) -> Vec<Fault> {
+    let files = FILES
+        .into_iter()
+        .zip(1..)
+        .flat_map(|((name, gib), weights)| {
+            let (node, path, model) = (Who::Node(at), format!("/models/{name}"), name.to_owned());
+            [
+                Fault::PutModel {
+                    node: node.clone(),
+                    path,
+                    weights,
+                    gib,
+                },
+                Fault::LoadModel { node, model },
+            ]
+        });
+    files.collect()
+}
+
+fn cut(one: Who, two: Who) -> Fault {
+    Fault::Cut {
+        between: vec![one],
+        and: vec![two],
+    }
+}
+
+fn repair(stage: &mut Stage<'_>) {
+    stage.act(Fault::Heal);
+    for at in 0..stage.plan.nodes {
+        if !stage.run.mesh.is_up(at) {
+            stage.act(Fault::Start(Who::Node(at)));
+        } else if stage.run.mesh.is_frozen(at) {
+            stage.act(Fault::Thaw(Who::Node(at)));
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Clients ask, and something happens to their answers.
+
+use super::{Episode, Episodes, cut, repair};
+use crate::drivers::processes::Health;
+use crate::event::NodeIndex;
+use crate::mesh::settings::Choice;
+use crate::scenario::file::AskPart;
+use crate::scenario::file::fault::Fault;
+use crate::scenario::values::Who;
+use crate::swarm::plan::{index, of, one_of};
+use crate::swarm::stage::{Stage, name};
+use crate::{EngineFault, millis, secs};
+use messages::Micros;
+
+/// A first question of this many bytes is long enough for its cache to move.
+const DOCUMENT_BYTES: usize = 10_000;
+
+impl Episodes {
+    /// Sends a request that takes about so long, and returns its name.
+    pub(super) fn ask(
+        &mut self,
+        stage: &mut Stage<'_>,
+        node: NodeIndex,
+        model: &str,
+        takes: Micros,
+    ) -> String {
+        let is_long = !stage.run.mesh.world.plan.prefill.is_empty() && takes >= secs(1);
+        let (name, text) = (name(stage.asked() as u64), self.draw.number() >> 1);
+        // A token is several times slower behind a document.
+        let tokens = takes.0 / stage.plan.step.0 / if is_long { 2 } else { 1 };
+        stage.ask(AskPart {
+            tokens: u32::try_from(tokens.max(1)).ok(),
+            model: Some(model.to_owned()),
+            text: Some(text),
+            prompt: is_long.then_some(DOCUMENT_BYTES),
+            turn: is_long.then_some(0),
+            ..AskPart::new(name.clone(), node)
+        });
+        name
+    }
+
+    /// Any model that a running node has.
+    pub(super) fn model(&mut self, stage: &Stage<'_>) -> String {
+        let mesh = &stage.run.mesh;
+        let all = Vec::from_iter(mesh.running().into_iter().flat_map(|it| mesh.offers(it)));
+        let model = all.get(index(&mut self.draw, all.len()));
+        model.map_or("scripted", |it| it).to_owned()
+    }
+
+    pub(super) fn probe(&mut self, stage: &mut Stage<'_>) -> bool {
+        for node in (0..stage.plan.nodes)
+            .filter(|it| stage.run.mesh.runs(*it))
+            .collect::<Vec<_>>()
+        {
+            for _ in 0..=self.draw.below(2) {
+                let model = self.model(stage);
+                self.ask(stage, node, &model, millis(200));
+            }
+        }
+        stage.settle()
+    }
+
+    /// Begins an answer. Returns its provider, a while after the first token.
+    pub(super) fn begin_answer(
+        &mut self,
+        stage: &mut Stage<'_>,
+        at: NodeIndex,
+        takes: Micros,
+    ) -> Option<NodeIndex> {
+        let name = self.ask(stage, at, "scripted", takes);
+        stage.wait(Micros(takes.0 / 2 + self.draw.below(takes.0 / 4)));
+        let mesh = &stage.run.mesh;
+        mesh.index(mesh.answer(stage.run.first(&name)?.client).served_by?)
+    }
+
+    /// A member that has to ask others, if there is one.
+    pub(super) fn client(&mut self, stage: &Stage<'_>, at: NodeIndex) -> NodeIndex {
+        let mut clients = stage.run.mesh.running();
+        clients.retain(|it| !stage.plan.engines.contains(it));
+        clients
+            .get(index(&mut self.draw, clients.len()))
+            .copied()
+            .unwrap_or(at)
+    }
+
+    pub(super) fn failover(&mut self, stage: &mut Stage<'_>, at: NodeIndex, kind: Episode) {
+        let (at, takes) = (
+            self.client(stage, at),
+            secs(one_of(&mut self.draw, &[1, 5])),
+        );
+        let Some(provider) = self.begin_answer(stage, at, takes) else {
+            return;
+        };
+        let node = Who::Node(provider);
+        let engine = |is| Fault::Engine {
+            node: Who::Node(provider),
+            is,
+        };
+        let (fault, end) = match self.draw.below(10) {
+            _ if kind == Episode::Handover => {
+                (Fault::Pause(node.clone()), Some(Fault::Resume(node)))
+            }
+            0..3 => (Fault::Kill(node), None),
+            3 | 4 => (Fault::Drain(node), None),
+            5 => (cut(node, Who::Node(at)), Some(Fault::Heal)),
+            6 => (Fault::Freeze(node.clone()), Some(Fault::Thaw(node))),
+            7 => (engine(EngineFault::Wedge), Some(engine(EngineFault::Crash))),
+            8 => (engine(EngineFault::Crash), None),
+            _ => return self.crash(stage, provider),
+        };
+        stage.act(fault);
+        if let Some(end) = end {
+            stage.wait(secs(12));
+            stage.act(end);
+        }
+    }
+
+    pub(super) fn hang_up(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
+        let model = self.model(stage);
+        let clients = one_of(&mut self.draw, &[1, 1, 3, 20]);
+        let names = Vec::from_iter((0..clients).map(|_| self.ask(stage, at, &model, secs(200))));
+        for name in names {
+            stage.wait(Micros(1 + self.draw.below(1_500_000 / clients)));
+            stage.act(Fault::HangUp(name));
+        }
+    }
+
+    pub(super) fn last_answer(&mut self, stage: &mut Stage<'_>) -> bool {
+        let all = 0..stage.plan.nodes;
+        let used: u64 = all.map(|it| stage.run.mesh.stored_requests(it)).sum();
+        let limit = |most| Fault::Set {
+            node: Who::Node(0),
+            to: Choice::NetworkLimit(most),
+        };
+        stage.act(limit(used + 1));
+        stage.wait(secs(4));
+        if !stage.settle() {
+            return false;
+        }
+        let at = self.client(stage, 0);
+        if let Some(provider) = Some(at)
+            .filter(|it| stage.run.mesh.runs(*it))
+            .and_then(|at| self.begin_answer(stage, at, secs(6)))
+        {
+            stage.act(Fault::Kill(Who::Node(provider)));
+        }
+        let is_well = stage.settle();
+        repair(stage);
+        stage.wait(secs(1));
+        stage.act(limit(0));
+        is_well && stage.settle()
+    }
+
+    /// A client reads so slowly that its answer has to wait for it, and then catches up.
+    pub(super) fn slow_client(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
+        let takes = stage.plan.step.times(one_of(&mut self.draw, &[30, 1_200]));
+        let of = self.ask(stage, at, "scripted", takes);
+        let pace = |bytes_per_sec| Fault::SlowReader {
+            of: of.clone(),
+            bytes_per_sec,
+        };
+        stage.act(pace(Some(1)));
+        stage.wait(takes + secs(self.draw.below(60)));
+        stage.act(pace(None));
+    }
+
+    /// An actor of a provider, or a model's process, dies just as a request arrives.
+    pub(super) fn bad_start(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
+        let (model, provider) = (self.model(stage), stage.plan.engines[0]);
+        self.ask(stage, at, &model, secs(2));
+        let within = one_of(&mut self.draw, &[20_000, 2_500_000]);
+        stage.wait(Micros(1 + self.draw.below(within)));
+        let (node, is) = (Who::Node(provider), Health::Killed);
+        if of(&mut self.draw, 600)
+            || !stage.act(Fault::Process {
+                node,
+                model: None,
+                is,
+            })
+        {
+            self.crash(stage, provider);
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Actors crash, and the power fails.
+
+use super::Episodes;
+use crate::event::NodeIndex;
+use crate::scenario::file::fault::{Actor, Fall, Fault};
+use crate::scenario::values::Who;
+use crate::swarm::faults::anybody;
+use crate::swarm::plan::{index, of, one_of};
+use crate::swarm::stage::Stage;
+use crate::{millis, secs};
+use messages::Micros;
+
+impl Episodes {
+    /// An actor or driver crashes. In a third of the cases it does so again as it starts.
+    fn crash_actor(&mut self, stage: &mut Stage<'_>, at: NodeIndex, actor: Option<Actor>) {
+        let (Some(actor), node) = (actor, Who::Node(at)) else {
+            return;
+        };
+        stage.act(Fault::KillActor {
+            node: node.clone(),
+            actor: actor.clone(),
+        });
+        if of(&mut self.draw, 330) {
+            // The first restart comes after ten milliseconds.
+            stage.wait(Micros(9_999));
+            let (actor, effects) = (Some(actor), self.draw.below(12));
+            stage.act(Fault::Fall(Fall {
+                node,
+                actor,
+                effects,
+            }));
+        }
+    }
+
+    /// One of the actors and drivers that are at work crashes.
+    pub(super) fn crash(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
+        let recent = stage
+            .run
+            .mesh
+            .reasons(at)
+            .into_iter()
+            .flat_map(|it| &it.recent);
+        let able = Vec::from_iter(recent.filter_map(|who| stage.run.actor_at(at, *who)));
+        let actor = able.get(index(&mut self.draw, able.len())).cloned();
+        self.crash_actor(stage, at, actor);
+    }
+
+    /// Soon after a command, in most cases, an actor crashes or the power fails.
+    pub(super) fn interrupt(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
+        let within = one_of(&mut self.draw, &[1, 2_000, 30_000, 2_500_000]);
+        stage.wait(Micros(1 + self.draw.below(within)));
+        match self.draw.below(8) {
+            0..4 => self.crash(stage, at),
+            4 => self.reboot(stage, at),
+            _ => {}
+        }
+    }
+
+    /// Any actor of a node crashes, just before or during answers.
+    pub(super) fn crash_with_answers(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
+        let is_before = of(&mut self.draw, 400);
+        if is_before {
+            let actor = anybody(stage, &mut self.draw, at);
+            let actor = actor
+                .filter(|_| of(&mut self.draw, 700))
+                .or(Some(Actor::Router));
+            self.crash_actor(stage, at, actor);
+            stage.wait(Micros(1 + self.draw.below(30_000)));
+        }
+        for node in stage.run.mesh.running() {
+            let model = self.model(stage);
+            self.ask(stage, node, &model, secs(2));
+        }
+        if !is_before {
+            stage.wait(millis(600 + self.draw.below(1_000)));
+            self.crash(stage, at);
+        }
+    }
+
+    /// Several actors of each node crash, one after the other. What they fail to restore shows now,
+    /// or in a later episode.
+    pub(super) fn crash_many(&mut self, stage: &mut Stage<'_>) {
+        for _ in 0..=self.draw.below(4) {
+            for at in stage.run.mesh.running() {
+                let actor = anybody(stage, &mut self.draw, at);
+                self.crash_actor(stage, at, actor);
+            }
+            stage.wait(millis(700));
+        }
+    }
+
+    /// The power fails for a moment. In half of the cases an actor crashes during the boot.
+    pub(super) fn reboot(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
+        let (draw, node) = (&mut self.draw, Who::Node(at));
+        stage.act(Fault::Kill(node.clone()));
+        stage.wait(Micros(1 + draw.below(2_000_000)));
+        stage.act(Fault::Start(node.clone()));
+        if let Some(actor) = anybody(stage, draw, at).filter(|_| of(draw, 500)) {
+            let (actor, effects) = (Some(actor), draw.below(200));
+            stage.act(Fault::Fall(Fall {
+                node,
+                actor,
+                effects,
+            }));
+        }
+    }
+
+    pub(super) fn power(&mut self, stage: &mut Stage<'_>) {
+        let at = index(&mut self.draw, stage.plan.nodes);
+        let (mesh, node) = (&stage.run.mesh, Who::Node(at));
+        let fault = match self.draw.below(5) {
+            _ if !mesh.is_up(at) => Fault::Start(node),
+            _ if mesh.is_frozen(at) => Fault::Thaw(node),
+            0 => Fault::Kill(node),
+            1 => Fault::Drain(node),
+            2 => Fault::Suspend(node),
+            _ => return self.reboot(stage, at),
+        };
+        stage.act(fault);
+    }
+}

@@ -1,0 +1,111 @@
+//! The swarm leaves out no kind of actor, no setting and no release.
+
+use super::{Plan, meta, settings};
+use crate::releases::Release;
+use crate::scenario::plan::Plan as Scenario;
+use crate::scenario::run::Run;
+use crate::{Mesh, secs};
+use kernel::{Entropy, Mail};
+use messages::gossip_store::{self, AdminRequest, Setting};
+use messages::{Address, Message, lender};
+use serde::de::{DeserializeOwned, IntoDeserializer, value};
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+/// The variants of an enum, as serde lists them when it meets an unknown one.
+fn variants<T: DeserializeOwned + Debug>() -> BTreeSet<String> {
+    let error: value::Error = T::deserialize("?".into_deserializer()).unwrap_err();
+    let text = error.to_string();
+    let names = text.split('`').skip(3).step_by(2);
+    let names = BTreeSet::from_iter(names.map(|it| it.replace('_', "").to_lowercase()));
+    assert!(names.len() > 3, "{text}");
+    names
+}
+
+fn variant(value: &impl Debug) -> String {
+    let text = format!("{value:?}").to_lowercase();
+    text.split('(').next().unwrap().to_owned()
+}
+
+fn calm_plans() -> impl Iterator<Item = Plan> {
+    (0..120).map(Plan::draw).filter(Plan::is_calm)
+}
+
+fn with_run(plan: &Plan, act: impl FnOnce(&mut Run<'_>)) {
+    let scenario = Scenario::new(plan.file());
+    let builder = scenario.builder(Mesh::seed(plan.seed));
+    let mut run = Run::new(&scenario, plan.seed, builder);
+    run.mesh.run_for(secs(2));
+    act(&mut run);
+}
+
+#[test]
+fn calm_seeds_can_crash_every_kind_of_actor() {
+    let mut missing = variants::<Address>();
+    // Requests and streams end with their answers. No simulated node has the other two.
+    for kind in ["proxy", "stream", "control", "monitor"] {
+        assert!(missing.remove(kind), "{kind}");
+    }
+    for plan in calm_plans() {
+        with_run(&plan, |run| {
+            for node in 0..plan.nodes {
+                let all = run.mesh.addresses(node).into_iter();
+                for who in all.filter(|it| run.actor_at(node, *it).is_some()) {
+                    missing.remove(&variant(&who));
+                }
+            }
+        });
+    }
+    assert_eq!(missing, BTreeSet::new());
+}
+
+#[test]
+fn calm_seeds_draw_every_setting() {
+    let mut missing = &variants::<lending::Change>() | &variants::<Setting>();
+    with_run(&Plan::draw(0), |run| {
+        for kind in 0..settings::KINDS {
+            let fault = settings::draw(&run.mesh, &mut Entropy::from_number(kind), 0, kind);
+            run.strike(&fault);
+        }
+        let mailboxes = run.mesh.boot(0).unwrap().mailboxes.each();
+        for mail in mailboxes.flat_map(|(_, it)| &it.mail) {
+            let Mail::Message(message) = mail else {
+                continue;
+            };
+            if let Message::Lender(lender::Input::Admin { changes, .. }) = message {
+                missing.remove(&variant(&changes[0]));
+            } else if let Message::GossipStore(_, gossip_store::Input::Admin { request, .. }) =
+                message
+                && let AdminRequest::Set(all) = &**request
+            {
+                missing.remove(&variant(&all[0]));
+            }
+        }
+    });
+    assert_eq!(missing, BTreeSet::new());
+}
+
+#[test]
+fn both_kinds_of_seeds_draw_every_release() {
+    for is_calm in [false, true] {
+        let plans = (0..200)
+            .map(Plan::draw)
+            .filter(|it| it.is_calm() == is_calm);
+        let released = plans.flat_map(|plan| plan.file().mesh.released);
+        let drawn = BTreeSet::from_iter(released.map(|it| variant(&it.is)));
+        assert_eq!(drawn, variants::<Release>());
+    }
+}
+
+#[test]
+fn most_requests_of_calm_seeds_must_be_answered_and_their_files_replay() {
+    let (mut asked, mut covered) = (0, 0);
+    for plan in calm_plans().take(8) {
+        let outcome = plan.run();
+        assert_eq!(outcome.failures, Vec::<String>::new(), "seed {}", plan.seed);
+        assert_eq!(meta::rerun(plan.seed), Ok(()));
+        asked += outcome.tally.asked - outcome.tally.gone;
+        covered += outcome.covered;
+    }
+    assert!(covered * 4 > asked * 3, "{covered} of {asked}");
+}
