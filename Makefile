@@ -71,6 +71,9 @@ full: setup ## Every check below that this machine can run; resumes an unfinishe
 	@python3 -B tools/full/full.py "$(TARGET)/full" $(if $(RESTART),--restart) \
 	  --only $(ONLY) --skip $(SKIP)
 
+mutants: ## How soon the swarm finds each bug that PATCH plants; ONLY="3 7" for some
+	python3 -B tools/mutants/mutants.py "$(TARGET)/mutants" "$(PATCH)" --only $(ONLY)
+
 pictures: bins ## Record docs/demo.svg and docs/page.png again
 	@.ci/setup browser
 	python3 -B tools/demo/record.py "$(TARGET)/debug" docs/demo.svg
