@@ -184,7 +184,13 @@ impl<'a> Run<'a> {
         let until = due.chain(waits).chain(questions).min();
         let until = until.unwrap_or(u64::MAX);
         let until = until.min(now + LOOK.0);
-        let until = until.min(self.plan.file.limit.0.0).max(now);
+        let file = &self.plan.file;
+        let end = if self.is_done() {
+            file.lasts
+        } else {
+            file.limit
+        };
+        let until = until.min(end.0.0).min(file.limit.0.0).max(now);
         if !self.watches() {
             return self.mesh.run_for(Micros(until - now));
         }

@@ -34,7 +34,8 @@ fn every_seed_is_safe_and_makes_progress_and_every_fault_strikes() {
 
 #[test]
 fn seeds_draw_everything_that_there_is_to_draw() {
-    let plans: Vec<Plan> = (0..1_000).map(Plan::draw).collect();
+    let plans = (0..4_000).map(Plan::draw);
+    let plans: Vec<Plan> = plans.filter(|it| !it.is_calm()).collect();
     let has = |what: &str, holds: &dyn Fn(&Plan) -> bool| {
         assert!(plans.iter().any(holds), "no plan has {what}");
         assert!(!plans.iter().all(holds), "every plan has {what}");

@@ -33,7 +33,7 @@ impl Episodes {
         }
         self.interrupt(stage, at);
         if is_full {
-            stage.wait(secs(self.draw.below(8)));
+            stage.wait(secs(self.draw.below(8)).max(Micros(1)));
             stage.act(disk(DiskFault::None));
         }
     }

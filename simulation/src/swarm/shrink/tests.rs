@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::scenario::file::fault::Actor;
-use crate::swarm::{FaultKind, Plan};
+use crate::scenario::values::Span;
+use crate::swarm::Plan;
 
 fn ran(seed: u64) -> File {
     Plan::draw(seed).run().file
@@ -25,21 +26,22 @@ fn a_failing_run_is_shrunk_to_what_it_takes() {
         scenario.run_watched(seed, &mut |mesh| crashes = mesh.crashes());
         crashes.iter().any(|crash| crash.starts_with("1: roster"))
     };
-    let mut shrunk = None;
-    for seed in 0..400 {
-        // Every attempt runs the whole mesh again, and a small one shows as much.
-        let plan = Plan::draw(seed);
-        if plan.is_calm() || plan.nodes > 12 || !plan.mix.faults.contains(&FaultKind::KillActor) {
-            continue;
-        }
-        let long = plan.run().file;
-        let mut faults = long.fault.iter().map(Spanned::get_ref);
-        if faults.any(|part| part.what == kill()) && long.fault.len() > 20 {
-            shrunk = search(&long, 2_000, &mut fails);
-            break;
-        }
-    }
-    let (file, attempts) = shrunk.expect("some seed kills that roster");
+    // Every attempt runs the whole mesh again, and a small one shows as much.
+    let is_small = |it: &Plan| !it.is_calm() && (3..8).contains(&it.nodes) && it.late.is_empty();
+    let mut files = (0..400)
+        .map(Plan::draw)
+        .filter(is_small)
+        .map(|it| it.run().file);
+    let mut long = files.find(|it| it.fault.len() > 20).unwrap();
+    let planted = FaultPart {
+        at: Some(Span(crate::secs(5))),
+        when: None,
+        after: None,
+        what: kill(),
+        ..long.fault[0].get_ref().clone()
+    };
+    long.fault.insert(0, Spanned::new(0..0, planted));
+    let (file, attempts) = search(&long, 2_000, &mut fails).expect("it kills that roster");
     let faults = file.fault.iter().map(|part| &part.get_ref().what);
     assert_eq!(faults.collect::<Vec<_>>(), [&kill()]);
     assert_eq!(file.ask, []);
