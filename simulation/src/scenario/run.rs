@@ -148,12 +148,16 @@ impl<'a> Run<'a> {
         watch(&mut self.mesh);
         loop {
             self.look();
-            let mut any = false;
+            let (mut any, before) = (false, self.mesh.time());
             while self.recovered.is_none() && (self.set_dues() | self.fire()) {
                 any = true;
             }
             if any {
                 watch(&mut self.mesh);
+            }
+            // Requests have ended while the mesh settled.
+            if self.mesh.time() > before {
+                self.look();
             }
             let (now, file) = (self.mesh.time(), &self.plan.file);
             let is_over = self.recovered.is_some() || now >= file.limit.0.0;
