@@ -54,9 +54,12 @@ pub fn logged(home: &Folder, target: &str) -> Vec<Value> {
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     // Longer than anything takes on any machine.
     let mut looks = 3_000;
+    // Slow looks must fail with this message before the runner ends the test without one.
+    let end = crate::now() + Duration::from_secs(240);
     while !holds() {
         looks -= 1;
-        assert!(looks > 0, "it does not come about: {what}");
+        let has_time = looks > 0 && crate::now() < end;
+        assert!(has_time, "it does not come about: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -166,9 +166,13 @@ fn a_restore_lists_who_has_access_again_and_brings_no_offer_back() {
 fn a_released_grant_of_a_removed_computer_is_suspended_until_it_is_granted_again() {
     let tower = anna();
     let mut laptop = joined("laptop", &link(&tower, "ben"));
+    until("it is a member", || {
+        out(&tower, &["members"]).contains("ben/")
+    });
     out(&tower, &["remove", "ben"]);
+    // A random id can contain "ben", but no slash.
     until("it is no member", || {
-        !out(&tower, &["members"]).contains("ben")
+        !out(&tower, &["members"]).contains("ben/")
     });
     let file = tower.home.path().join("admins");
     fs::write(&file, format!("{} operator\n", laptop.id)).unwrap();
