@@ -227,8 +227,9 @@ impl<A: Actor> Hosted<A> {
             Signal::Started(incarnation) => {
                 self.incarnation = incarnation.n;
                 let token = Token(ctx.next_id());
-                ctx.storage.load(ctx.now.mono, ctx.seed.name, token, out);
+                // A watch that came second would miss a crash that takes the question along.
                 out.watch(Address::Store);
+                ctx.storage.load(ctx.now.mono, ctx.seed.name, token, out);
                 self.attach(out);
             }
             Signal::Down { who, why, .. } => {
