@@ -114,8 +114,8 @@ scripts:
 
 # The code that all back ends for GPUs share, and the tests behind features.
 gpu-lint:
-	cargo clippy --locked $(ALL),llama/gpu,system-tests/gpu,examples/long --all-targets \
-	  -- -D warnings
+	cargo clippy --locked $(ALL),llama/gpu,system-tests/gpu,examples/long,fuzz/libfuzzer \
+	  --all-targets -- -D warnings
 
 # Windows and macOS, without llama.cpp.
 systems:
@@ -187,6 +187,12 @@ sim: ## More seeds and nodes than `quick`, and the proof that seeds replay
 	$(SIM) swarm --seeds 1000..1420
 	$(SIM) meta --seeds 0..20
 	$(SIM) bench --only spread-500
+
+fuzz: MINUTES = 10
+fuzz: setup ## Each of our parsers under libFuzzer, for MINUTES; PARSERS="wire gguf" for some
+	RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/tools/fuzz/rustc.sh" \
+	  cargo build --locked $(ALL),fuzz/libfuzzer --bin fuzzer
+	tools/fuzz/fuzz.sh "$(TARGET)/debug/fuzzer" "$(TARGET)/fuzz" $(MINUTES) $(PARSERS)
 
 browser: bins ## The other stories in Chromium and one in Firefox, with nodes that are killed
 	@.ci/setup browser && .ci/setup firefox
