@@ -38,6 +38,8 @@ pub struct MeshBuilder {
     /// checks it.
     pub(crate) expires: BTreeMap<NodeIndex, Micros>,
     pub(crate) step: Micros,
+    /// How many answers each device computes at once.
+    pub(crate) slots: u32,
     /// The time of a decode step of these nodes, and what each further answer adds to it.
     pub(crate) speeds: BTreeMap<NodeIndex, (Micros, Micros)>,
     /// The time that these nodes need for the first token of a prompt.

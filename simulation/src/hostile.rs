@@ -2,12 +2,16 @@
 //! node. All are written as packets and messages, so that they pass the same checks as all others.
 
 mod frames;
+mod misdeeds;
 mod records;
+mod rows;
 #[cfg(test)]
 mod tools;
 
 pub(crate) use frames::{Forged, Garbage};
+pub(crate) use misdeeds::Misdeed;
 pub(crate) use records::Unfit;
+pub(crate) use rows::Rows;
 
 use crate::event::NodeIndex;
 use crate::mesh::{ClientId, Mesh};

@@ -144,6 +144,7 @@ impl Mesh {
             nostr: None,
             networks: Vec::new(),
             splits: BTreeMap::new(),
+            slots: 16,
             steward: false,
             lan: false,
             actors: BTreeMap::new(),
@@ -350,7 +351,7 @@ impl Mesh {
             .map(|device| inference_worker::Seed {
                 me,
                 device,
-                slots: 16,
+                slots: self.world.plan.slots,
                 queue_max: 64,
                 per_origin_max: 64,
                 has_scheduler: device == DEVICE,

@@ -12,10 +12,11 @@ use crate::event::{Driven, Time};
 use crate::models::Model;
 use crate::scenario::values::span;
 use kernel::{Exit, scripted};
+use messages::limits::MODELS_MAX;
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
 use messages::{
-    Address, DeviceId, Digest, EndReason, Job, JobId, Label, List, Message, Micros, Refusal,
-    inference_worker,
+    Address, DeviceId, Digest, EndReason, Job, JobId, Label, List, Message, Micros, ModelAdvert,
+    ModelId, Refusal, inference_worker,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +52,10 @@ pub enum EngineFault {
     Sees,
     /// From now on its caches have another format than those of other engines.
     OtherCache,
+    /// From now on its context has only so many tokens.
+    Context(u32),
+    /// From now on it also offers 63 other models. Engines with the same number offer the same.
+    ManyModels(u16),
 }
 
 /// The properties of a device.
@@ -68,6 +73,8 @@ pub(crate) struct Device {
     pub(crate) no_token_ids: bool,
     pub(crate) sees: bool,
     pub(crate) other_cache: bool,
+    pub(crate) context: Option<u32>,
+    pub(crate) many_models: Option<u16>,
 }
 
 impl Device {
@@ -83,8 +90,25 @@ impl Device {
             EngineFault::NoTokenIds => self.no_token_ids = true,
             EngineFault::Sees => self.sees = true,
             EngineFault::OtherCache => self.other_cache = true,
+            EngineFault::Context(tokens) => self.context = Some(tokens),
+            EngineFault::ManyModels(series) => self.many_models = Some(series),
             EngineFault::Wedge | EngineFault::Crash | EngineFault::Stall(_) => {}
         }
+    }
+
+    fn adverts(&self) -> List<ModelAdvert, MODELS_MAX> {
+        let mut advert = self.model.advert();
+        advert.compute.resumable &= !self.no_token_ids;
+        advert.lineage.sees = self.sees;
+        advert.context = self.context.unwrap_or(advert.context);
+        let other = |name: String| ModelAdvert {
+            model: ModelId(Digest::of("another model", &[name.as_bytes()]).0),
+            name: Label::truncated(&name),
+            ..self.model.advert()
+        };
+        let series = self.many_models.into_iter();
+        let names = series.flat_map(|it| (1..MODELS_MAX).map(move |n| format!("model-{it}-{n}")));
+        List::truncated([advert].into_iter().chain(names.map(other)))
     }
 }
 
@@ -146,6 +170,8 @@ struct Progress {
     position: u32,
     /// The position at which the text ends.
     end: u32,
+    /// The position at which the context is full.
+    room: u32,
     prefill: prefill::Prefill,
     moving: caches::Moving,
 }
@@ -191,7 +217,7 @@ impl Engine {
     }
 
     pub(crate) fn fault(&mut self, now: Time, fault: EngineFault, out: &mut DriverOut) {
-        let offered = (self.device.no_token_ids, self.device.sees);
+        let offered = self.device.adverts();
         self.device.set(fault);
         match fault {
             EngineFault::None => {
@@ -206,6 +232,8 @@ impl Engine {
             | EngineFault::OtherTokens
             | EngineFault::NoTokenIds
             | EngineFault::OtherCache
+            | EngineFault::Context(_)
+            | EngineFault::ManyModels(_)
             | EngineFault::Sees => {}
             EngineFault::Stall(span) => {
                 let stall = self.stall.get_or_insert_default();
@@ -220,7 +248,7 @@ impl Engine {
                 out.leaves_down.push((Address::Engine(self.id), exit));
             }
         }
-        if offered != (self.device.no_token_ids, self.device.sees) && now >= self.loaded {
+        if offered != self.device.adverts() && now >= self.loaded {
             self.is_ready(out);
         }
     }
@@ -305,10 +333,7 @@ impl Engine {
         if self.split.as_ref().is_some_and(|it| !it.is_helped()) {
             return;
         }
-        let mut advert = self.device.model.advert();
-        advert.compute.resumable &= !self.device.no_token_ids;
-        advert.lineage.sees = self.device.sees;
-        let models = List::truncated([advert]);
+        let models = self.device.adverts();
         self.event(Event::Ready { models }, out);
     }
 
@@ -317,7 +342,9 @@ impl Engine {
         let progress = self.jobs.get_mut(&job);
         let drawn = match progress.filter(|progress| progress.position < progress.end) {
             Some(it) if !it.prefill.is_done() || it.moving.is_held => Drawn::Later,
-            Some(it) if it.moving.follows => Drawn::End(EndReason::Length),
+            Some(it) if it.moving.follows || it.position >= it.room => {
+                Drawn::End(EndReason::Length)
+            }
             Some(progress) => {
                 let token = scripted::token(progress.seed, progress.position);
                 progress.position += 1;
@@ -332,7 +359,7 @@ impl Engine {
     fn begin(&mut self, job: Box<Job>, out: &mut DriverOut) {
         let prompt = u32::try_from(job.prompt.len() / scripted::BYTES_PER_TOKEN);
         let prompt = prompt.unwrap_or(u32::MAX);
-        let context = scripted::CONTEXT_TOKENS;
+        let context = self.device.context.unwrap_or(scripted::CONTEXT_TOKENS);
         if prompt >= context {
             let why = Refusal::ContextExceeded { context, prompt };
             return self.event(Event::Rejected { job: job.id, why }, out);
@@ -355,6 +382,7 @@ impl Engine {
                 true => 0,
                 false => u32::try_from(job.resume.len()).unwrap_or(u32::MAX),
             },
+            room: context.saturating_sub(scripted::prompt(&job.prompt).1),
             end: match job.max_tokens {
                 Some(_) => scripted::CONTEXT_TOKENS,
                 None => scripted::ANSWER_TOKENS,

@@ -5,8 +5,8 @@ use crate::event::NodeIndex;
 use crate::mesh::{ClientId, Mesh};
 use crate::network::Body;
 use kernel::scripted;
-use messages::wire::latest::{Beacon, End, JobReply};
-use messages::{EndReason, List, TokenBatch};
+use messages::wire::latest::{Accepted, Beacon, End, JobReply};
+use messages::{Digest, EndReason, List, TokenBatch};
 use serde::{Deserialize, Serialize};
 
 /// Attempts of a request that forged replies claim to belong to.
@@ -57,6 +57,8 @@ pub(crate) enum Forged {
     Old,
     /// No tokens: the provider only reports that its engine makes progress.
     Moving,
+    /// No tokens: the provider accepts the job, but has read another prompt.
+    OtherPrompt,
 }
 
 impl Mesh {
@@ -152,6 +154,12 @@ fn forged(how: Forged, (seed, known): (u64, u32), attempt: u32, steps: u64) -> V
         }),
         Forged::Old => tokens(0, known, 1, !seed),
         Forged::Moving => JobReply::Beacon(Beacon { attempt, steps }),
+        Forged::OtherPrompt => JobReply::Accepted(Accepted {
+            attempt,
+            prompt: Digest::default(),
+            prompt_tokens: 1,
+            compute: scripted::advert().compute,
+        }),
     };
     vec![only]
 }

@@ -156,9 +156,7 @@ impl Mesh {
         if models.is_empty() {
             return false;
         }
-        let keys: Vec<SigningKey> = (0..count)
-            .map(|n| SigningKey::from_bytes(&Digest::of("made up", &[&n.to_le_bytes()]).0))
-            .collect();
+        let keys: Vec<SigningKey> = (0..count).map(super::misdeeds::made_up).collect();
         let mut sent = true;
         for some in keys.chunks(BATCH_RECORDS_MAX / 2) {
             let claims = some.iter().zip(0..).map(|(key, n)| {

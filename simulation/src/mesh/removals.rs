@@ -1,13 +1,25 @@
-//! Removals, as `mesh-node remove` asks the owner's steward for them.
+//! Tickets and removals, as the commands ask for them.
 
 use super::Mesh;
 use crate::event::NodeIndex;
 use messages::ports::store::Asker;
-use messages::roster::Offer;
+use messages::roster::{self, AdminRequest, Offer};
 use messages::steward::{Change, Input, Renewal};
-use messages::{List, Message, Name};
+use messages::{Label, List, Message, Name};
 
 impl Mesh {
+    /// The user of a node asks for a ticket.
+    pub(crate) fn ask_for_ticket(&mut self, node: NodeIndex) {
+        let query = self.next_query();
+        let request = AdminRequest::TicketNew {
+            name: Label::truncated(&query.0.to_string()),
+            expires: None,
+            controls: false,
+        };
+        let input = roster::Input::Admin { query, request };
+        self.tell(node, Message::Roster(self.network, input));
+    }
+
     /// The owner revokes a node's ticket, after these nodes have got new ones.
     pub(crate) fn remove(&mut self, node: NodeIndex, keeps: &[NodeIndex]) {
         self.disturb();

@@ -230,6 +230,8 @@ impl File {
             | Fault::StaleMessages(node)
             | Fault::Forget(node)
             | Fault::Copy(node)
+            | Fault::Ticket(node)
+            | Fault::Rows { node, .. }
             | Fault::Restore(node)
             | Fault::Busy { node, .. }
             | Fault::Publish(Publish { node, .. })
@@ -282,6 +284,7 @@ impl File {
             Fault::Garbage(Bytes { from, to, .. })
             | Fault::Streams(Streams { from, to, .. })
             | Fault::Introduce { from, to }
+            | Fault::Misbehave { from, to, .. }
             | Fault::FalseOffers { from, to, .. } => self.pair(from, to),
             Fault::Record { from, to, of, .. } => self.pair(from, to).and_then(|()| self.node(*of)),
             Fault::HangUp(of) | Fault::SlowReader { of, .. } | Fault::Tokens { of, .. } => {

@@ -79,6 +79,11 @@ impl Run<'_> {
             Fault::FalseOffers { from, to, count } => {
                 self.between(from, to, |mesh, pair| mesh.false_offers(pair, *count))
             }
+            Fault::Misbehave { from, to, by } => {
+                self.between(from, to, |mesh, pair| mesh.misbehave(pair, *by))
+            }
+            Fault::Rows { node, of } => self.on(node, is_down, |mesh, at| mesh.add_rows(at, *of)),
+            Fault::Ticket(node) => self.on(node, Mesh::is_up, Mesh::ask_for_ticket),
             Fault::Accepting { node, is } => self.accept(node, *is),
             Fault::Pause(node) => self.on(node, Mesh::is_up, |mesh, at| mesh.pause(at, true)),
             Fault::Resume(node) => self.on(node, Mesh::is_up, |mesh, at| mesh.pause(at, false)),

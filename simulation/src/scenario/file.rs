@@ -146,6 +146,8 @@ pub(crate) struct MeshPart {
     pub(crate) released: Vec<ReleasedPart>,
     /// The time that an engine needs for a token.
     pub(crate) step: Option<Span>,
+    /// How many answers each device computes at once: 16 by default, and at most.
+    pub(crate) slots: Option<u32>,
     /// The nodes whose engines take time for prompts, cache conversations, and slow down as the
     /// context grows. By default prompts take no time.
     #[serde(default)]

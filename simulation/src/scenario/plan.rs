@@ -225,6 +225,9 @@ impl Plan {
             .first_release(&part.first_release);
         let released = part.released.iter().map(|it| (it.node, it.is));
         builder.net.releases.extend(released);
+        builder.slots = part
+            .slots
+            .map_or(builder.slots, |it| it.clamp(1, builder.slots));
         builder.second.clone_from(&part.second);
         builder.networks.clone_from(&part.networks);
         for split in &part.split {

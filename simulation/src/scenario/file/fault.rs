@@ -3,7 +3,7 @@
 use crate::apps::Action;
 use crate::drivers::fetcher::HubIs;
 use crate::drivers::processes::Health;
-use crate::hostile::{Forged, Garbage, Unfit};
+use crate::hostile::{Forged, Garbage, Misdeed, Rows, Unfit};
 use crate::mesh::settings::Choice;
 use crate::scenario::values::{Span, Who};
 use crate::{About, DiskFault, EngineFault, Mode};
@@ -145,6 +145,12 @@ pub(crate) enum Fault {
     /// A member makes up so many other members, by its own ticket if all nodes share one, and tells
     /// a peer. They claim to serve the network's model.
     FalseOffers { from: Who, to: Who, count: u64 },
+    /// A member sends a peer well-formed frames that no honest one would send.
+    Misbehave { from: Who, to: Who, by: Misdeed },
+    /// The database of a node that is down gets further rows.
+    Rows { node: Who, of: Rows },
+    /// A user asks for a ticket, as by `mesh-node ticket new`.
+    Ticket(Who),
     /// A user chooses whom the node serves, as by `mesh-node network set accepting busy`.
     Accepting { node: Who, is: Accepting },
     /// The owner of a running node lends nothing, as after `mesh-node pause`.

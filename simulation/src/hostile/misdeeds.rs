@@ -1,0 +1,144 @@
+//! Well-formed frames with which a member tests the limits and the trust of a peer.
+
+use super::sealed;
+use crate::About;
+use crate::event::NodeIndex;
+use crate::mesh::Mesh;
+use bytes::Bytes;
+use ed25519_dalek::SigningKey;
+use messages::limits::{ADDRS_MAX, INTRODUCTIONS_MAX};
+use messages::wire::latest::{BATCH_RECORDS_MAX, ControlFrame, Frame, Gossip, Hello};
+use messages::{
+    Capabilities, Credential, Digest, Kind, List, NodeId, SignedRecord, Stamp, TicketKey,
+};
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+
+/// What a member does to a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Misdeed {
+    /// It revokes the peer's ticket, although it has not issued it.
+    ForgedRevocation,
+    /// It is a controller, and revokes so many tickets that it has never issued.
+    Revocations(u16),
+    /// It publishes as many wrong addresses as a record holds.
+    Addresses,
+    /// It greets again, in a version of the protocol that does not exist yet.
+    OtherVersion,
+    /// It announces that it leaves, and stays.
+    FalseLeave,
+    /// It sends so many frames with as many introductions of itself as fit.
+    Introductions(u16),
+    /// It makes up an author, and shows a ticket for it.
+    NewAuthor,
+    /// The same, but shows its own credential.
+    FalseProof,
+    /// It sends so many records of its own with wrong signatures.
+    Forgeries(u16),
+    /// It sends so many records of its own from the end of time.
+    FutureRecords(u16),
+}
+
+impl Mesh {
+    /// Returns whether the two nodes are connected.
+    pub(crate) fn misbehave(&mut self, (from, to): (NodeIndex, NodeIndex), by: Misdeed) -> bool {
+        let frames = self.frames_of((from, to), by);
+        let frames = frames.iter().map(|it| it.encode().unwrap_or_default());
+        let sent = frames.filter(|it| self.send_control(from, to, it.clone()));
+        sent.count() > 0
+    }
+
+    fn frames_of(&self, (from, to): (NodeIndex, NodeIndex), by: Misdeed) -> Vec<ControlFrame> {
+        let key = &self.world.nodes[from].signer.key;
+        let introductions = |capabilities: Capabilities, count| {
+            let stamp = Stamp(self.world.now(from).wall.0);
+            let own = self.introduction(key, capabilities.encode().ok(), stamp);
+            ControlFrame::Introductions(List::truncated(vec![own; count]))
+        };
+        match by {
+            Misdeed::ForgedRevocation => vec![self.revocation(from, self.ticket_key(to))],
+            Misdeed::Revocations(count) => (0..count)
+                .map(|n| self.revocation(from, TicketKey(made_up(n.into()).to_bytes())))
+                .collect(),
+            Misdeed::Addresses => {
+                let ports = (1_024..).take(ADDRS_MAX);
+                let addrs = ports.map(|port| SocketAddr::from(([192, 0, 2, 1], port)));
+                let capabilities = Capabilities {
+                    addrs: List::truncated(addrs),
+                    ..Capabilities::default()
+                };
+                vec![introductions(capabilities, 1)]
+            }
+            Misdeed::OtherVersion => vec![ControlFrame::Hello(Hello {
+                version_min: u16::MAX,
+                version_max: u16::MAX,
+                features: 0,
+                boot: 1,
+            })],
+            Misdeed::FalseLeave => vec![ControlFrame::Leave(false)],
+            Misdeed::Introductions(count) => {
+                vec![introductions(Capabilities::default(), INTRODUCTIONS_MAX); count.into()]
+            }
+            Misdeed::NewAuthor | Misdeed::FalseProof => {
+                let key = made_up(self.time());
+                let author = NodeId(key.verifying_key().to_bytes());
+                let holder = if by == Misdeed::NewAuthor {
+                    author
+                } else {
+                    self.id(from)
+                };
+                let proof =
+                    Gossip::Credentials(List::truncated([(author, self.credential(holder))]));
+                let record = self.session_record(&key, author, 0, None);
+                let mut frames = updates(&[record]);
+                frames.push(ControlFrame::Gossip(Box::new(proof)));
+                frames
+            }
+            Misdeed::Forgeries(count) | Misdeed::FutureRecords(count) => {
+                let stamp = matches!(by, Misdeed::FutureRecords(_)).then_some(Stamp(u64::MAX));
+                let key = stamp.map_or_else(|| made_up(0), |_| key.clone());
+                let record = |id| self.session_record(&key, self.id(from), id, stamp);
+                updates(&Vec::from_iter((0..count).map(record)))
+            }
+        }
+    }
+
+    fn revocation(&self, by: NodeIndex, ticket: TicketKey) -> ControlFrame {
+        let (id, value) = match self.credential(self.id(by)) {
+            Credential::Controller(right) => {
+                let value = postcard::to_stdvec(&(ticket, &*right)).unwrap_or_default();
+                (messages::key_under(self.id(by), ticket), value)
+            }
+            Credential::Owner { .. } | Credential::Ticket(_) | Credential::Delegated(_) => {
+                (ticket, Vec::new())
+            }
+        };
+        let about = (Kind::REVOCATION, &*id.to_string());
+        let record = self.written(self.id(by), about, Bytes::from(value));
+        ControlFrame::Revoke(sealed(&self.world.nodes[by].signer.key, record).into())
+    }
+
+    fn session_record(
+        &self,
+        key: &SigningKey,
+        author: NodeId,
+        id: u16,
+        stamp: Option<Stamp>,
+    ) -> SignedRecord {
+        let about = (About::Session.kind().0, &*id.to_string());
+        let mut record = self.written(author, about, Bytes::from_static(b"made up"));
+        record.stamp = stamp.unwrap_or(record.stamp);
+        sealed(key, record)
+    }
+}
+
+pub(super) fn made_up(number: u64) -> SigningKey {
+    SigningKey::from_bytes(&Digest::of("made up", &[&number.to_le_bytes()]).0)
+}
+
+fn updates(records: &[SignedRecord]) -> Vec<ControlFrame> {
+    let update = |some: &[SignedRecord]| Gossip::Update(List::truncated(some.to_vec()));
+    let updates = records.chunks(BATCH_RECORDS_MAX).map(update);
+    updates.map(|it| ControlFrame::Gossip(it.into())).collect()
+}
