@@ -173,7 +173,7 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         Address::Session(..) => &[("links", 4), ("jobs here", 1_024), ("jobs there", 2_048)],
         // Every simulated node is configured so.
         Address::Worker(_) => &[("active", 16), ("queued", 64)],
-        Address::Router => &[("providers", 32_768), ("models", 64), ("waiting", 1_024)],
+        Address::Router => &[("providers", 32_768), ("models", 256), ("waiting", 1_024)],
         Address::Proxy(_) => &[("tokens", 131_072), ("providers", 16)],
         Address::Observer => &[("facts", 16_384), ("children", 16_384)],
         Address::Signaler(_) => &[("called", 64), ("answered", 64)],
