@@ -30,6 +30,8 @@ pub(crate) struct Leaving {
     until: Time,
     /// When to check next whether it has work left.
     look: Time,
+    /// A real stream ends only once its peer has all of it, so the leave overtakes no reply.
+    confirmed: Time,
     /// Whether its peers were told.
     left: bool,
 }
@@ -389,6 +391,7 @@ impl Mesh {
             boot: self.boot_of(node),
             until: now + DRAIN_WAIT.0,
             look: now,
+            confirmed: now,
             left: false,
         });
     }
@@ -414,12 +417,19 @@ impl Mesh {
             let release = self.world.network.releases.get(&node);
             let is_released = release.is_some_and(|it| !it.moves_caches());
             let asks = |who: &Address| matches!(who, Address::Proxy(_));
-            let works = |who: &Address| asks(who) || matches!(who, Address::Stream(_));
+            let is_stream = |who: &Address| matches!(who, Address::Stream(_));
+            let works = |who: &Address| asks(who) || is_stream(who);
             let needs_peers = |who: &Address| if is_released { asks(who) } else { works(who) };
             if leaving.left && (late || !self.addresses(node).iter().any(works)) {
                 return self.close(node);
             }
-            if !leaving.left && (late || !self.addresses(node).iter().any(needs_peers)) {
+            if !is_released && self.addresses(node).iter().any(is_stream) {
+                let jitter = self.world.plan.net.path.latency.jitter;
+                leaving.confirmed = time + DRAIN_LOOK.0 + jitter.0;
+            }
+            let is_done =
+                time >= leaving.confirmed && !self.addresses(node).iter().any(needs_peers);
+            if !leaving.left && (late || is_done) {
                 self.leave_peers(node);
                 leaving.left = true;
             }
