@@ -101,8 +101,10 @@ pub(crate) enum Seen<'a> {
     Thaws(Time),
     /// From now on the node's disk may lose data that it has confirmed.
     Spoiled,
-    /// From now on the node's disk takes seconds for each operation.
-    SlowDisk,
+    /// The node's database is emptied, or replaced by a copy.
+    Replaced,
+    /// Whether the node's disk takes seconds for each operation from now on.
+    SlowDisk(bool),
     /// The node has a new address.
     Moved,
     /// Some fault begins or ends, here or on a path of this node.

@@ -22,6 +22,8 @@ const WAIT_SPENT: Micros = Micros::from_secs(60);
 /// The time from the end of its wait to a child's new incarnation: what its start may cost, on a
 /// clock that drifts.
 const BIRTH_US: Time = 10_000_000;
+/// The last slow operation of a disk ends within this time of its repair.
+const DISK_US: Time = 10_000_000;
 /// How often the actors of a node are checked.
 const COUNT_US: Time = 1_000_000;
 
@@ -34,7 +36,8 @@ pub(super) struct Supervision {
     /// The actors that must be restarted, and by when.
     due: Deadlines<Address, BIRTH_US>,
     planned: BTreeSet<(NodeIndex, Address)>,
-    slow_disks: BTreeSet<NodeIndex>,
+    /// Until when each node's actors may fail because its disk is slow.
+    slow_disks: BTreeMap<NodeIndex, Time>,
     counted: BTreeMap<NodeIndex, Time>,
 }
 
@@ -66,8 +69,13 @@ impl Checker for Supervision {
             self.planned.insert((at.node, *who));
         } else if let Seen::Planned(who) = seen {
             self.planned.insert((at.node, *who));
-        } else if matches!(seen, Seen::SlowDisk) {
-            self.slow_disks.insert(at.node);
+        } else if let Seen::SlowDisk(is_slow) = seen {
+            let until = self.slow_disks.entry(at.node).or_default();
+            *until = if *is_slow {
+                Time::MAX
+            } else {
+                (*until).min(at.time + DISK_US)
+            };
         } else if matches!(seen, Seen::Dies) {
             self.children.retain(|(node, _), _| *node != at.node);
             self.due.dies(at.node);
@@ -110,8 +118,11 @@ impl Supervision {
 
     fn ended(&mut self, at: &EventContext, who: Address, exit: &Exit, found: &mut Findings) {
         let is_late = matches!(exit, Exit::Failed(why) if why == DISK_IS_LATE);
-        let planned =
-            self.planned.remove(&(at.node, who)) || is_late && self.slow_disks.contains(&at.node);
+        let is_slow = self
+            .slow_disks
+            .get(&at.node)
+            .is_some_and(|it| at.time < *it);
+        let planned = self.planned.remove(&(at.node, who)) || is_late && is_slow;
         if exit.is_abnormal() && !planned {
             found.report(at.node, format!("{who} {exit}, which nobody had planned"));
         }

@@ -259,9 +259,9 @@ impl Mesh {
         }
         if !matches!(fault, DiskFault::None | DiskFault::Slow(_)) {
             self.world.show(node, &Seen::Spoiled);
-        } else if fault != DiskFault::None {
-            self.world.show(node, &Seen::SlowDisk);
         }
+        let is_slow = matches!(fault, DiskFault::Slow(_));
+        self.world.show(node, &Seen::SlowDisk(is_slow));
         self.world.nodes[node].disk.set(fault);
     }
 
