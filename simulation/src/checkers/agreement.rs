@@ -12,7 +12,7 @@ use kernel::TraceEvent;
 use messages::observer::{Fact, Input as Observed};
 use messages::ports::transport::Command;
 use messages::roster::Input as Roster;
-use messages::wire::latest::ControlFrame;
+use messages::wire::latest::{ControlFrame, Deny};
 use messages::{Address, Message, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,7 @@ pub(super) struct Agreement {
 impl Checker for Agreement {
     fn see(&mut self, at: &EventContext, seen: &Seen<'_>, found: &mut Findings) {
         for (who, message) in seen.told() {
-            self.told(at, who, message);
+            self.told(at, who, message, found);
         }
         if let Seen::Step(who, _, event) = seen {
             if let (Address::Session(_, peer), TraceEvent::Exit(_)) = (who, event) {
@@ -159,7 +159,7 @@ impl Agreement {
         }
     }
 
-    fn told(&mut self, at: &EventContext, who: Address, message: &Message) {
+    fn told(&mut self, at: &EventContext, who: Address, message: &Message, found: &Findings) {
         if let Message::Roster(_, Roster::Active { peer }) = message {
             self.active.insert((at.node, *peer), at.time);
             self.gone.remove(&(at.node, *peer));
@@ -171,9 +171,12 @@ impl Agreement {
             }
         } else if let Message::Transport(Command::Send { frame, .. }) = message
             && let (Address::Session(_, peer), ControlFrame::Deny(why)) = (who, frame.as_ref())
-            && why.is_final()
         {
-            self.gone.insert((at.node, peer));
+            // A node may hear of its own revocation before any peer has refused it.
+            let is_out = matches!(why, Deny::Protocol(it) if it.ends_with("no longer a member"));
+            let own = found.index(peer).zip(found.id(at.node));
+            self.gone.extend(own.filter(|_| is_out));
+            self.gone.extend(why.is_final().then_some((at.node, peer)));
         }
     }
 
