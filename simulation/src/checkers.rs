@@ -11,6 +11,7 @@ mod caches;
 mod deadlines;
 mod downloads;
 mod grants;
+mod jobs;
 mod lending;
 mod library;
 mod processes;
@@ -213,6 +214,7 @@ impl Checks {
                 "acknowledgements",
                 Box::<acknowledgements::Acknowledgements>::default(),
             ),
+            ("jobs", Box::<jobs::Jobs>::default()),
             ("lending", Box::<lending::Lending>::default()),
             ("library", Box::<library::Library>::default()),
             ("downloads", Box::<downloads::Downloads>::default()),

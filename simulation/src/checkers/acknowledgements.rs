@@ -13,7 +13,7 @@ use messages::gossip_store::{self, AdminRequest, Fact, Setting};
 use messages::ports::store::{Asker, Table};
 use messages::ports::{access_store, control, gateway};
 use messages::{
-    Digest, Message, NetworkId, QueryId, SignedRecord, TicketKey, access, lender, steward,
+    Digest, Message, NetworkId, QueryId, SignedRecord, TicketKey, access, lender, roster, steward,
 };
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -46,6 +46,8 @@ enum Value {
     Record(NetworkId, Fact),
     Guests(Option<Digest>),
     Revocation(NetworkId, TicketKey),
+    /// By its name.
+    Ticket(NetworkId, String),
 }
 
 impl Checker for Acknowledgements {
@@ -59,6 +61,8 @@ impl Checker for Acknowledgements {
                 is_confirmed: false,
             });
             self.0.entry(at.node).or_default().writes.extend(writes);
+        } else if let Seen::Replaced = seen {
+            self.0.remove(&at.node);
         } else if let Seen::Spoiled = seen {
             self.0.entry(at.node).or_default().is_spoiled = true;
         } else if let Some(commands) = self.0.get_mut(&at.node) {
@@ -74,6 +78,7 @@ impl Checker for Acknowledgements {
         let place = &world.nodes[node];
         // A full disk refuses writes, and loses none.
         if commands.is_spoiled && place.disk.fault != DiskFault::Full || place.disk.discards {
+            commands.is_spoiled = !matches!(place.disk.fault, DiskFault::None | DiskFault::Slow(_));
             return commands.writes.clear();
         }
         commands.is_spoiled = false;
@@ -122,6 +127,7 @@ impl Value {
             }
             (Self::Guests(_), Self::Guests(_)) => true,
             (Self::Revocation(_, one), Self::Revocation(_, two)) => one == two,
+            (Self::Ticket(_, one), Self::Ticket(_, two)) => one == two,
             _ => false,
         }
     }
@@ -145,6 +151,11 @@ impl Value {
                 own.and_then(|it| it.record.value.clone()) == fact.value
             }
             Self::Guests(link) => disk.access.visitors.guests.as_ref().map(|it| it.digest) == *link,
+            Self::Ticket(network, name) => {
+                let rows = disk.load(Asker::Roster(*network)).into_iter();
+                let mut issued = rows.filter(|(key, _)| key.table == Table::Issued);
+                issued.any(|(_, it)| postcard::from_bytes::<&str>(&it) == Ok(name))
+            }
             Self::Revocation(network, ticket) => {
                 let mut rows = disk.load(Asker::Roster(*network)).into_iter();
                 rows.any(|(key, _)| key.table == Table::Revoked && key.row.as_ref() == ticket.0)
@@ -178,6 +189,10 @@ fn command_of(message: &Message) -> Option<(QueryId, Vec<Value>)> {
     {
         let link = link.as_ref().map(|(it, _)| it.digest);
         Some((*query, vec![Value::Guests(link)]))
+    } else if let Message::Roster(id, roster::Input::Admin { query, request }) = message
+        && let roster::AdminRequest::TicketNew { name, .. } = request
+    {
+        Some((*query, vec![Value::Ticket(*id, name.to_string())]))
     } else if let Message::Steward(steward::Input::Change(query, change)) = message {
         let revocation = |it: &TicketKey| Value::Revocation(change.network, *it);
         Some((*query, change.revocations.iter().map(revocation).collect()))
@@ -201,7 +216,7 @@ fn confirmed_by(message: &Message) -> Option<QueryId> {
     } else if let control::Answer::Steward(report) = &**answer {
         matches!(&**report, Ok(it) if !it.is_unsaved)
     } else {
-        **answer == control::Answer::Done
+        matches!(**answer, control::Answer::Done | control::Answer::Ticket(_))
     };
     is_stored.then_some(*query)
 }

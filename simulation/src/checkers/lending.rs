@@ -1,18 +1,20 @@
 //! What an owner was told about the rules is true, and stored usage is never lost.
 //!
-//! No job is admitted during a confirmed pause, or beyond a confirmed limit on requests, also after
-//! a crash or with a clock that was set back. Rules that are confirmed as stored were written. The
-//! stored usage of a day never shrinks, and has no more requests than were served.
+//! No job is admitted during a confirmed pause, or beyond a confirmed limit or cap, also after
+//! a crash or with a clock that was set back, and none that is admitted still waits for its turn.
+//! Rules that are confirmed as stored were written. The stored usage of a day never shrinks, and
+//! has no more requests than were served.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
+use crate::mesh::settings::PERSON;
 use kernel::{Mail, TraceEvent};
 use lending::{Account, Day, Rules};
 use messages::lender::{Input, Status, Work};
 use messages::ports::lending_store::{Command, Save};
 use messages::ports::{control, stream};
-use messages::{Address, Message};
-use std::collections::BTreeMap;
+use messages::{Address, Message, Name};
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub(super) struct Lending(BTreeMap<NodeIndex, Model>);
@@ -26,6 +28,10 @@ struct Model {
     day: Day,
     begun: BTreeMap<Account, u64>,
     accounts: BTreeMap<Work, Account>,
+    /// The jobs that are admitted, and have neither begun nor ended.
+    queued: BTreeSet<Work>,
+    /// The admitted jobs of other people than the owner, until they end.
+    capped: BTreeSet<Work>,
     /// The store's current write, and what it has written.
     writing: Option<Save>,
     stored_rules: Rules,
@@ -44,7 +50,7 @@ impl Checker for Lending {
         if let Seen::Step(Address::Lender, _, event) = seen {
             let model = self.0.entry(at.node).or_default();
             model.step(Day::of(at.now.wall), event);
-            (seen.told()).for_each(|(_, message)| report(model.told(message)));
+            (seen.told()).for_each(|(_, message)| report(model.told(message, at.node == 0)));
         } else if let Seen::Takes(_, Mail::Message(Message::LendingStore(command))) = seen {
             let model = self.0.entry(at.node).or_default();
             if let Command::Save(save) = command {
@@ -66,6 +72,16 @@ impl Model {
                 (self.unanswered, self.day) = (0, today);
                 self.begun.clear();
                 self.accounts.clear();
+                self.queued.clear();
+                self.capped.clear();
+                None
+            }
+            TraceEvent::Signal(kernel::Signal::Down { who, .. }) => {
+                let is_gone =
+                    |it: &Work| matches!(it, Work::Job(id) if Address::Stream(*id) == *who);
+                for works in [&mut self.queued, &mut self.capped] {
+                    works.retain(|it| !is_gone(it) && *who != Address::Transport);
+                }
                 None
             }
             TraceEvent::Signal(_) | TraceEvent::Deadline => None,
@@ -87,18 +103,39 @@ impl Model {
             (self.confirmed, self.unanswered) = (None, self.unanswered + 1);
         } else if let Input::Admit(admit) = input {
             self.accounts.insert(admit.work, admit.account.clone());
+        } else if let Input::Close(work) = input {
+            self.queued.remove(work);
+            self.capped.remove(work);
         } else if let Input::Report(it) = input {
+            self.queued.remove(&it.work);
+            self.capped.retain(|work| *work != it.work || !it.is_last);
             *self.begun.entry(it.account.clone()).or_default() += it.used.requests;
             self.served += it.used.requests;
         }
     }
 
-    fn told(&mut self, message: &Message) -> Option<&'static str> {
+    fn told(&mut self, message: &Message, is_owner: bool) -> Option<&'static str> {
         if let Message::Stream(stream, stream::Command::Verdict(verdict)) = message {
+            self.queued.remove(&Work::Job(*stream));
+            self.queued
+                .extend(verdict.is_ok().then_some(Work::Job(*stream)));
             let account = self.accounts.remove(&Work::Job(*stream))?;
+            // A person's own requests pass the cap. The members all belong to one person.
+            let is_member = [PERSON, "kept"]
+                .map(|it| Account::Person(Name::new(it)))
+                .contains(&account);
+            let is_capped = verdict.is_ok() && is_owner == is_member;
+            self.capped.extend(is_capped.then_some(Work::Job(*stream)));
             let rules = &self.confirmed.as_ref().filter(|_| verdict.is_ok())?.rules;
             if rules.is_paused {
                 return Some("it admits a job during a pause");
+            }
+            if is_capped
+                && rules
+                    .at_once
+                    .is_some_and(|it| self.capped.len() > it as usize)
+            {
+                return Some("it admits more jobs at once than its owner takes");
             }
             let most = rules.limit_of(&account).requests_per_day?;
             let begun = self.begun.get(&account).copied().unwrap_or(0);
@@ -113,6 +150,9 @@ impl Model {
         };
         let status = status.as_ref().as_ref().ok()?;
         self.confirmed = (self.unanswered == 0).then(|| status.clone());
+        if self.unanswered == 0 && status.rules.is_paused && !self.queued.is_empty() {
+            return Some("it confirms a pause, and lets admitted jobs wait for their turn");
+        }
         let is_false = !status.is_unsaved && status.rules != self.stored_rules;
         is_false.then_some("it confirms rules as stored that were not written")
     }

@@ -1,5 +1,5 @@
-//! A device's processes fit in its memory, and none stays frozen: its model would be shown as ready
-//! and never answer.
+//! A device's processes fit in its memory, and load one at a time. None stays frozen: its model
+//! would be shown as ready and never answer.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::drivers::processes::{DEVICE, Health, MEMORY};
@@ -41,6 +41,9 @@ impl Checker for Processes {
                 node,
                 format!("its models take {} GiB of {}", taken >> 30, MEMORY >> 30),
             );
+        }
+        if all.values().filter(|it| it.is_loading()).count() > 1 {
+            found.report(node, "two of its models load at once");
         }
         for it in all.values().filter(|it| it.health == Health::Frozen) {
             if world.time > it.since.max(self.hindered) + FROZEN_MAX_US {

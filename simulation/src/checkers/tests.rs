@@ -7,6 +7,7 @@ mod caches;
 mod connected;
 mod downloads;
 mod flows;
+mod jobs;
 mod lending;
 mod library;
 mod limits;

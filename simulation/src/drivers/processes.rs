@@ -256,6 +256,11 @@ impl Process {
         self.permille == 1_000
     }
 
+    /// One that is being stopped loads no further.
+    pub(crate) const fn is_loading(&self) -> bool {
+        !self.is_loaded() && self.kill.is_none()
+    }
+
     pub(crate) fn jobs(&self) -> usize {
         self.jobs.len()
     }

@@ -98,6 +98,7 @@ impl Mesh {
     /// new ticket when it boots.
     pub fn forget(&mut self, node: NodeIndex) {
         self.world.show(node, &Seen::Spoiled);
+        self.world.show(node, &Seen::Replaced);
         self.world.nodes[node].disk.leave(self.network);
         self.world.plan.apps.forget(node);
         let invited = self.clock(self.owner).wall;
@@ -122,6 +123,7 @@ impl Mesh {
     /// A node that is down gets its folder back as it was copied.
     pub fn restore(&mut self, node: NodeIndex) {
         self.world.show(node, &Seen::Spoiled);
+        self.world.show(node, &Seen::Replaced);
         self.world.nodes[node].disk.restore();
         self.world
             .plan

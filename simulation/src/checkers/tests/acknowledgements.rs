@@ -47,3 +47,23 @@ fn a_confirmed_rule_that_a_later_write_undoes_is_caught() {
         caught_if(planted, &mesh, "acknowledgements", "Rule(Paused(true))");
     }
 }
+
+#[test]
+fn a_ticket_that_is_handed_out_although_its_write_failed_is_caught() {
+    use messages::roster::Input;
+    for planted in [false, true] {
+        let mut mesh = met(Mesh::seed(1).nodes(2));
+        intercept(&mut mesh, move |_, _, message| {
+            if let Message::Roster(_, input) = message
+                && let (Input::CommitFailed(token), true) = (&*input, planted)
+            {
+                *input = Input::Committed(*token);
+            }
+            true
+        });
+        mesh.disk(0, crate::DiskFault::Full);
+        mesh.ask_for_ticket(0);
+        mesh.run_for(secs(1));
+        caught_if(planted, &mesh, "acknowledgements", "not stored: Ticket");
+    }
+}

@@ -113,3 +113,38 @@ fn a_pause_that_is_confirmed_as_stored_on_a_full_disk_is_caught() {
         caught_if(planted, &mesh, "lending", "were not written");
     }
 }
+
+#[test]
+fn admitted_jobs_that_still_wait_after_a_pause_are_caught() {
+    for planted in [false, true] {
+        let mut builder = Mesh::seed(1).nodes(2);
+        builder.slots = 1;
+        let mut mesh = met(builder);
+        assert!(mesh.send_jobs((1, 0), 3, Some(200)));
+        mesh.run_for(secs(1));
+        intercept(&mut mesh, move |_, _, message| {
+            !planted || !matches!(message, Message::Stream(_, stream::Command::Verdict(_)))
+        });
+        mesh.pause(0, true);
+        mesh.run_for(secs(1));
+        caught_if(planted, &mesh, "lending", "lets admitted jobs wait");
+    }
+}
+
+#[test]
+fn a_job_beyond_the_cap_is_caught() {
+    for planted in [false, true] {
+        let mut mesh = pair();
+        mesh.change_rules(0, vec![lending::Change::AtOnce(Some(1))]);
+        mesh.run_for(secs(1));
+        intercept(&mut mesh, move |_, _, message| {
+            if let (Message::Stream(_, stream::Command::Verdict(it)), true) = (message, planted) {
+                *it = Ok(());
+            }
+            true
+        });
+        assert!(mesh.send_jobs((1, 0), 2, Some(20)));
+        mesh.run_for(secs(2));
+        caught_if(planted, &mesh, "lending", "more jobs at once");
+    }
+}
