@@ -16,8 +16,8 @@ use messages::ports::transport::DialError;
 use messages::ports::{access_store, control, gateway, lan};
 use messages::roster::Input as Roster;
 use messages::wire::cache::Follow;
-use messages::wire::latest::JobReply;
-use messages::{Address, Message, NodeId, QueryId, Refusal, RequestId};
+use messages::wire::latest::{Gossip, JobReply, TreeMessage};
+use messages::{Address, Message, NodeId, QueryId, RecordClass, Refusal, RequestId};
 use messages::{
     NetworkView, access, gossip_store, lender, peer_session, splitter, stage_host, steward,
 };
@@ -116,6 +116,8 @@ pub(crate) struct Reasons {
     pub(crate) recent: VecDeque<Address>,
     /// The commands that have no answer yet, and the incarnation that has taken each.
     pub(crate) unanswered: BTreeMap<QueryId, (Address, Option<Incarnation>)>,
+    /// How many messages each actor and driver has taken since the last moment of rest.
+    pub(crate) taken: BTreeMap<Address, u64>,
     /// What it has sent that needs a switch to be on.
     pub(crate) sent: Vec<Switched>,
     /// The same for commands, as they are sent: no simulated node has a control socket.
@@ -129,6 +131,7 @@ pub(crate) enum Switched {
     Beacon,
     MagicPacket(Mac),
     Standby,
+    OptInRecord,
 }
 
 impl Reasons {
@@ -148,6 +151,9 @@ impl Reasons {
 
     fn note_command(&mut self, message: &Message, boot: Option<&Boot>) {
         let to = message.to();
+        if !matches!(to, Address::Proxy(_) | Address::Stream(_)) {
+            *self.taken.entry(to).or_default() += 1;
+        }
         if !self.recent.contains(&to) {
             self.recent
                 .drain(..usize::from(self.recent.len() == RECENT_MAX));
@@ -175,6 +181,10 @@ impl Reasons {
             && job.options.transfer.follow == Some(Follow::Standby)
         {
             Switched::Standby
+        } else if let Message::Session(_, _, peer_session::Input::Gossip(gossip)) = message
+            && has_opt_in_record(gossip)
+        {
+            Switched::OptInRecord
         } else {
             return;
         };
@@ -217,6 +227,16 @@ impl Reasons {
             | Observed::Sharing(..) => {}
         }
     }
+}
+
+fn has_opt_in_record(gossip: &Gossip) -> bool {
+    let (Gossip::Update(records)
+    | Gossip::Have { records, .. }
+    | Gossip::Tree(_, TreeMessage::Payload { records, .. })) = gossip
+    else {
+        return false;
+    };
+    (records.iter()).any(|it| it.record.class == RecordClass::OptIn)
 }
 
 impl World {

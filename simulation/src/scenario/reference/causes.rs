@@ -4,6 +4,7 @@
 use super::{Reference, Since};
 use crate::event::{NodeIndex, Time};
 use crate::mesh::settings::PERSON;
+use crate::models::Model;
 use crate::scenario::file::AskPart;
 use crate::{ClientId, Mesh, State, secs};
 use lending::Account;
@@ -17,7 +18,13 @@ const PAUSE: Micros = secs(6);
 const LONG_PAUSE: Micros = secs(40);
 /// The model of a library may wait for memory.
 const LOADING_PAUSE: Micros = secs(200);
-/// The slots of a simulated device.
+/// A single request is answered or refused within this time of a crash. Timeouts take longer.
+const NOTICED: Micros = secs(20);
+/// A library's model that is evicted takes this long to come back.
+const RELOAD: Micros = secs(2);
+/// A node that stops gives its answers ten seconds.
+const SHORT: Micros = secs(6);
+/// So many requests fit into the slots and the queue of any simulated device.
 const SLOTS: u64 = 16;
 
 /// What a fault does to a node, from the least to the worst.
@@ -36,6 +43,7 @@ pub(super) struct Request {
     pub(super) name: String,
     pub(super) is_read_slowly: bool,
     model: String,
+    tokens: u32,
     at: Time,
     /// Whether it asks for nothing that a provider may be unable to do.
     is_plain: bool,
@@ -48,6 +56,7 @@ impl Request {
             name: part.name.clone(),
             is_read_slowly: false,
             model: part.model.as_deref().unwrap_or("scripted").to_owned(),
+            tokens: part.tokens.unwrap_or(u32::MAX),
             at,
             is_plain: part.within.is_none() && part.picture.is_none() && part.top_k == 0,
         }
@@ -61,6 +70,7 @@ impl Request {
 /// The mesh at rest.
 #[derive(Debug)]
 pub(super) struct Rest {
+    pub(super) at: Time,
     pub(super) nodes: Vec<Node>,
     /// Each asker, the providers that it has seen allow waking, and their models.
     pub(super) wakeable: BTreeMap<(NodeIndex, NodeIndex), BTreeSet<String>>,
@@ -75,7 +85,7 @@ pub(super) struct Rest {
 /// A node at rest.
 #[derive(Debug)]
 pub(super) struct Node {
-    runs: bool,
+    pub(super) runs: bool,
     is_member: bool,
     is_asleep: bool,
     pub(super) peers: Vec<NodeIndex>,
@@ -85,15 +95,20 @@ pub(super) struct Node {
     room: u64,
     /// What its own limits still allow.
     allowance: Option<u64>,
+    /// Whether it shows that the network-wide limit is used up.
+    is_spent: bool,
     /// Whether it computes a part of a split model.
     helps: bool,
     pub(super) stored_requests: u64,
     pub(super) searches: bool,
+    pub(super) gossips: bool,
     pub(super) has_standby: bool,
     /// How many of its sessions have ended.
     pub(super) ends: usize,
     /// The linked computers that its chats are in touch with.
     pub(super) linked: u64,
+    /// The chats that it knows of.
+    pub(super) chats: u64,
 }
 
 impl Node {
@@ -128,14 +143,30 @@ impl Node {
                     0
                 }
             }),
+            is_spent: runs && network_allowance(mesh, node) == Some(0),
             helps: mesh.lent(node) > 0,
             stored_requests,
             searches: rules.local_search == Some(true),
+            gossips: mesh.gossips(node),
             has_standby: mesh.has_set(node, &Setting::Standby(true)),
             linked: mesh.chat_figure(node, "computers online"),
+            chats: mesh.chat_figure(node, "records"),
             ends: mesh.reasons(node).map_or(0, |it| it.ends.len()),
         }
     }
+}
+
+/// What the network-wide limit still allows the members' person, as a node shows it.
+fn network_allowance(mesh: &Mesh, node: NodeIndex) -> Option<u64> {
+    let (limits, person) = (mesh.reasons(node)?.limits.as_ref()?, Name::new(PERSON));
+    let used = limits.used.get(&person).map_or(0, |it| it.requests);
+    Some(
+        limits
+            .persons
+            .get(&person)?
+            .requests_per_day?
+            .saturating_sub(used),
+    )
 }
 
 impl Rest {
@@ -159,18 +190,9 @@ impl Rest {
         let before = reference.rest.iter().flat_map(|it| &it.stopped);
         let mut stopped = BTreeSet::from_iter(before.chain(&reference.since.stopped).copied());
         stopped.retain(|it| !mesh.is_up(*it));
-        let person = Name::new(PERSON);
-        let limits = all.filter_map(|node| mesh.reasons(node)?.limits.as_ref());
-        let allowances = limits.filter_map(|it| {
-            let used = it.used.get(&person).map_or(0, |it| it.requests);
-            Some(
-                it.persons
-                    .get(&person)?
-                    .requests_per_day?
-                    .saturating_sub(used),
-            )
-        });
+        let allowances = all.filter_map(|node| network_allowance(mesh, node));
         Self {
+            at: mesh.time(),
             allowance: allowances.min(),
             nodes,
             wakeable,
@@ -198,9 +220,10 @@ impl Rest {
             // Each try counts towards a limit, and the lost one may still have its place.
             Some(Harm::Brief) if has_begun_here && !is_limited && !is_capped => LONG_PAUSE,
             Some(Harm::Held) if has_begun_here && since.is_only_held(asker, at) => PAUSE,
+            Some(_) if has_begun_here && since.may_finish(mesh, request, at) => PAUSE,
             Some(_) => return None,
         };
-        let pause = match crate::models::Model::of(&request.model) {
+        let pause = match Model::of(&request.model) {
             // A request may go to a split model that is about to lose its helper.
             Some(_) if !mesh.world.plan.splits.is_empty() || since.askers.contains_key(&asker) => {
                 LONG_PAUSE
@@ -236,6 +259,14 @@ impl Rest {
         (is_offered && provider.peers.contains(&asker)).then_some(pause)
     }
 
+    /// Whether a provider takes any member's request for `scripted` at once.
+    pub(super) fn is_open(&self, at: NodeIndex) -> bool {
+        let it = &self.nodes[at];
+        let is_unlimited = it.room == SLOTS && it.allowance.or(self.allowance).is_none();
+        let hears_all = it.peers.len() + 1 == self.nodes.len();
+        is_unlimited && hears_all && it.lends == Some(true) && it.offers.contains("scripted")
+    }
+
     /// A request wakes one computer, and none while one that is awake offers its model.
     fn is_woken_for(&self, mesh: &Mesh, since: &Since, request: &Request) -> bool {
         let first = mesh.answer(request.client).served_by;
@@ -259,7 +290,8 @@ impl Rest {
         self.nodes.iter().enumerate().all(|(at, it)| {
             let is_shut = !it.is_member && self.nodes[asker].is_member
                 || it.is_member && !self.nodes[asker].is_member
-                || it.lends == Some(false) && !it.is_asleep;
+                || it.lends == Some(false) && !it.is_asleep
+                || it.is_spent && asker != mesh.owner && !mesh.renewed.contains(&asker);
             let may_get_it = it.is_asleep || mesh.world.plan.splits.contains_key(&at);
             let has_none = !it.offers.contains(&request.model) && !may_get_it;
             has_none || at != asker && is_shut
@@ -268,6 +300,15 @@ impl Rest {
 }
 
 impl Since {
+    /// Whether a provider has only been stopped, which leaves the time for an answer.
+    fn may_finish(&self, mesh: &Mesh, request: &Request, provider: NodeIndex) -> bool {
+        let plan = &mesh.world.plan;
+        let is_short = plan.step.times(request.tokens.into()) <= SHORT && plan.prefill.is_empty();
+        // A released node's leave may overtake the last replies.
+        let is_current = !plan.net.releases.contains_key(&provider);
+        is_short && is_current && self.faults == 1 && self.stopped.contains(&provider)
+    }
+
     /// Whether nothing can have made an answer leave a provider that its owner needs.
     fn is_only_held(&self, asker: NodeIndex, provider: NodeIndex) -> bool {
         let is_other = |it: &NodeIndex| *it != provider;
@@ -310,7 +351,7 @@ impl Reference {
 
     pub(super) fn were_wakeable(&self) -> BTreeSet<NodeIndex> {
         let before = self.rest.iter().flat_map(|it| &it.were_wakeable);
-        before.chain(&self.since.changed).copied().collect()
+        before.chain(&self.since.wakeable).copied().collect()
     }
 
     /// The requests since the last moment of rest that did not end as they should.
@@ -329,6 +370,18 @@ impl Reference {
             let is_whole = matches!(answer.state, State::Finished { .. });
             if is_whole && since.providers.is_empty() && rest.is_barred(mesh, request) {
                 failures.push(format!("{name} is answered, although nobody may serve it"));
+            }
+            let is_alone = since.requests.len() == 1 && mesh.world.plan.splits.is_empty();
+            let has_sleepers = !rest.were_wakeable.is_empty();
+            if is_alone && !since.may_time_out && !has_sleepers && answer.pause_us_max > NOTICED.0 {
+                let took = Micros(answer.pause_us_max);
+                failures.push(format!("{name} waits for {took} after a crash"));
+            }
+            let is_of_library = Model::of(&request.model).is_none();
+            let gap = if is_of_library { RELOAD } else { PAUSE };
+            if since.faults == 0 && answer.gap_us_max >= gap.0 {
+                let took = Micros(answer.gap_us_max);
+                failures.push(format!("{name} is interrupted for {took} without a fault"));
             }
             let stayed_up = since.askers.get(&asker).is_none_or(|(harm, at)| {
                 let had_begun = answer.first_us.is_some_and(|it| request.at + it <= *at);
@@ -352,7 +405,7 @@ impl Reference {
                 ));
             } else if answer.pause_us_max > pause.0
                 && !request.is_read_slowly
-                && !since.may_be_queued(rest)
+                && !since.may_be_queued(mesh, rest)
             {
                 let took = Micros(answer.pause_us_max);
                 failures.push(format!(
@@ -366,9 +419,9 @@ impl Reference {
 
 impl Since {
     /// Whether a request may rightly wait for others.
-    fn may_be_queued(&self, rest: &Rest) -> bool {
-        rest.nodes
-            .iter()
-            .any(|it| it.room < self.requests.len() as u64)
+    fn may_be_queued(&self, mesh: &Mesh, rest: &Rest) -> bool {
+        let rooms = rest.nodes.iter().map(|it| it.room);
+        let mut rooms = rooms.chain([mesh.world.plan.slots.into()]);
+        rooms.any(|it| it < self.requests.len() as u64)
     }
 }

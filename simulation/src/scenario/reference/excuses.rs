@@ -2,11 +2,15 @@
 
 use super::causes::{Harm, Request};
 use crate::apps::Action;
+use crate::drivers::processes::Health;
 use crate::event::{NodeIndex, Time};
 use crate::scenario::file::fault::{Actor, Fall, Fault};
 use crate::scenario::values::Who;
 use crate::{EngineFault, Mesh};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A session takes a shorter gap of its clocks for no sleep.
+const SLEEP_US: Time = 6_000_000;
 
 /// What has happened since the last moment of rest.
 #[derive(Debug, Default)]
@@ -16,7 +20,7 @@ pub(super) struct Since {
     pub(super) providers: BTreeMap<NodeIndex, Harm>,
     /// The same as an asker, and when it was first harmed.
     pub(super) askers: BTreeMap<NodeIndex, (Harm, Time)>,
-    /// The paths that were cut or healed, from both ends.
+    /// The paths that were cut, from both ends.
     pub(super) paths: BTreeSet<(NodeIndex, NodeIndex)>,
     /// The nodes whose users have changed a setting.
     pub(super) changed: BTreeSet<NodeIndex>,
@@ -28,6 +32,16 @@ pub(super) struct Since {
     pub(super) lost_models: BTreeSet<NodeIndex>,
     /// Whether the answer to a command may be lost.
     pub(super) lost_answers: bool,
+    /// The nodes whose users have done something with chats or files.
+    pub(super) users: BTreeSet<NodeIndex>,
+    /// The nodes whose users have allowed waking.
+    pub(super) wakeable: BTreeSet<NodeIndex>,
+    /// How many faults and commands there were.
+    pub(super) faults: usize,
+    /// The nodes that have woken from a sleep.
+    pub(super) woken: BTreeSet<NodeIndex>,
+    /// Whether anything but a crash has happened. A crash is noticed at once, without a timeout.
+    pub(super) may_time_out: bool,
     /// Whether something takes longer than a restart.
     pub(super) is_slow: bool,
     /// Whether there was a fault that the model knows nothing about.
@@ -101,13 +115,27 @@ fn effect_of(fault: &Fault) -> Option<(NodeIndex, Effect<'_>)> {
     Some((*node, effect))
 }
 
+fn is_crash(fault: &Fault) -> bool {
+    let is_killed = matches!(fault, Fault::Process { is, .. } if *is == Health::Killed);
+    is_killed || matches!(effect_of(fault), Some((_, Effect::Crash(_))))
+}
+
 impl Since {
     pub(super) fn note(&mut self, fault: &Fault, mesh: &Mesh) {
+        self.faults += 1;
+        self.may_time_out |= !is_crash(fault);
         let Some((node, effect)) = effect_of(fault) else {
             return self.note_other(fault);
         };
+        let asleep = mesh.world.nodes[node].clock.asleep_since();
+        if matches!(fault, Fault::Thaw(_)) && asleep.is_some_and(|it| it + SLEEP_US < mesh.time()) {
+            self.woken.insert(node);
+        }
         if matches!(fault, Fault::Drain(_)) && mesh.hears_all(node) {
             self.stopped.insert(node);
+        }
+        if matches!(fault, Fault::Wakeable { on: true, .. }) {
+            self.wakeable.insert(node);
         }
         if !matches!(effect, Effect::Sleep) {
             self.struck.insert(node);
@@ -168,13 +196,20 @@ impl Since {
                 named.for_each(|it| it.is_read_slowly = true);
             }
             Fault::HangUp(_)
+            | Fault::Ticket(_)
             | Fault::Publish(_)
             | Fault::Withdraw { .. }
             | Fault::Permit { .. }
             | Fault::Edit { .. }
             | Fault::PutModel { .. }
             | Fault::Hub { .. } => {}
-            Fault::User { does, .. } => self.is_slow |= *does != Action::Accept,
+            Fault::User {
+                node: Who::Node(node),
+                does,
+            } => {
+                self.users.insert(*node);
+                self.is_slow |= *does != Action::Accept;
+            }
             _ => (self.is_unknown, self.is_slow) = (true, true),
         }
     }

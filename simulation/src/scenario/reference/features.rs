@@ -6,12 +6,14 @@ use super::status::Differences;
 use crate::apps::Action;
 use crate::drivers::processes::Health;
 use crate::event::{NodeIndex, Time};
+use crate::models::Model;
 use crate::scenario::file::fault::{Actor, Fall, Fault};
 use crate::scenario::values::Who;
 use crate::{Mesh, State};
 use chats::{CHATS, ChatId, Location};
 use messages::gossip_store::Setting;
-use messages::{Accepting, RecordClass, SignedRecord};
+use messages::wire::files::split_name;
+use messages::{Accepting, Capabilities, Kind, RecordClass, SignedRecord};
 use std::collections::{BTreeMap, BTreeSet};
 use transfers::TRANSFERS;
 
@@ -174,7 +176,11 @@ impl Reference {
                 Promise::Download(model) => {
                     let name = model.rsplit('/').next().unwrap_or_default();
                     let is_it = |it: &String| it.contains(name) && it.ends_with("whole");
-                    if !mesh.downloaded(node).iter().any(is_it) {
+                    let files = Vec::from_iter(mesh.downloaded(node).into_iter().filter(is_it));
+                    let parts = files
+                        .first()
+                        .and_then(|it| split_name(it.trim_end_matches(" whole")));
+                    if files.len() < parts.map_or(1, |(_, count)| count) {
                         differences.add(&format!("has not downloaded [{model}]"));
                     }
                 }
@@ -200,9 +206,23 @@ impl Reference {
 
 impl Mesh {
     /// Whether a node exchanges opt-in records.
-    pub(super) fn gossips(&self, node: NodeIndex) -> bool {
+    pub(crate) fn gossips(&self, node: NodeIndex) -> bool {
         !self.has_set(node, &Setting::AutoGossip(false))
     }
+}
+
+/// Each member that hears from the owner has the owner's network-wide limits.
+pub(super) fn limit_differences(mesh: &Mesh) -> Vec<String> {
+    let limits = |node| {
+        let shown = mesh.reasons(node).and_then(|it| it.limits.as_ref());
+        shown.map(|it| it.persons.clone()).unwrap_or_default()
+    };
+    let mut found = Vec::new();
+    for node in (mesh.peers(mesh.owner).into_iter()).filter(|_| mesh.runs(mesh.owner)) {
+        let (found, set) = (&mut found, limits(mesh.owner));
+        Differences { node, found }.compare("the network's limits", limits(node), set);
+    }
+    found
 }
 
 pub(super) fn record_differences(mesh: &Mesh) -> Vec<String> {
@@ -210,9 +230,27 @@ pub(super) fn record_differences(mesh: &Mesh) -> Vec<String> {
     let records = BTreeMap::from_iter(running.iter().map(|it| (*it, mesh.records(*it))));
     for node in running {
         let found = &mut found;
-        same_records(mesh, &records, &mut Differences { node, found });
+        let differences = &mut Differences { node, found };
+        same_records(mesh, &records, differences);
+        own_offers(mesh, &records[&node], differences);
     }
     found
+}
+
+/// Members without a session to a provider find its models in its records.
+fn own_offers(mesh: &Mesh, records: &[SignedRecord], differences: &mut Differences<'_>) {
+    let node = differences.node;
+    let Some(lends) = mesh.lends(node) else {
+        return;
+    };
+    let own = records.iter().map(|it| &it.record);
+    let own = own.filter(|it| (it.author, it.kind) == (mesh.id(node), Kind::MODEL));
+    let offers = own.filter_map(|it| Capabilities::decode(it.value.as_ref()?).ok());
+    let names = offers.flat_map(|it| it.llms).map(|it| it.name.to_string());
+    let (mut names, mut offered) = (BTreeSet::from_iter(names), mesh.offers(node));
+    offered.retain(|it| lends && Model::of(it).is_some());
+    names.retain(|it| Model::of(it).is_some());
+    differences.compare("the models in its records", names, offered);
 }
 
 /// Peers hold the same public records, and each other's opt-in ones if both share them.
@@ -227,6 +265,12 @@ fn same_records(
             .iter()
             .map(|it| (it.record.key(), it.record.stamp)),
     );
+    let has_heard = mesh.connected(node).contains(&mesh.owner);
+    let authors = BTreeSet::from_iter(records[&node].iter().map(|it| it.record.author));
+    let mut authors = authors.into_iter().filter_map(|it| mesh.index(it));
+    if let Some(gone) = authors.find(|it| has_heard && !mesh.is_member(*it)) {
+        differences.add(&format!("keeps a record of node {gone}, which was removed"));
+    }
     for peer in mesh.peers(node) {
         let shares = mesh.gossips(node) && mesh.gossips(peer);
         let mut own = records[&peer].iter().map(|it| &it.record);
@@ -256,6 +300,18 @@ fn drivers(mesh: &Mesh, differences: &mut Differences<'_>) {
         let table = drivers.access.table.clone().unwrap_or_default();
         let stored = &mesh.world.nodes[node].disk.access.visitors;
         differences.compare("the keys in force", table.keys, Some(rules.key_digests()));
+        let is_first = |id| !mesh.forgot.contains_key(&id);
+        let stays = |at: NodeIndex| mesh.is_member(at) && !mesh.renewed.contains(&at);
+        for grant in mesh.world.nodes[node].disk.access.grants.keys() {
+            let is_valid = is_first(grant.0) && is_first(mesh.id(node));
+            if is_valid && mesh.index(grant.0).is_some_and(stays) {
+                differences.compare(
+                    "a grant being in force",
+                    table.grants.contains_key(grant),
+                    true,
+                );
+            }
+        }
         differences.compare("`proxy-keys`", table.proxy_keys, rules.proxy_keys);
         differences.compare(
             "the guests' link",
@@ -311,6 +367,10 @@ fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
     if mesh.lent(node) > 0 && !may_help {
         differences.add("keeps the memory of a stage");
     }
+    let has_heard = mesh.connected(node).contains(&mesh.owner);
+    if has_heard && mesh.stages(node) > 0 && !splits.keys().any(|it| mesh.is_member(*it)) {
+        differences.add("keeps the stage of a removed member");
+    }
 }
 
 /// Accepted files arrive, and linked computers agree on their chats.
@@ -327,6 +387,11 @@ fn apps(mesh: &Mesh, differences: &mut Differences<'_>) {
         if !row.state.has_ended() && (row.state != transfers::State::Offered || has_arrived) {
             differences.add(&format!("has not finished the transfer of [{}]", row.name));
         }
+    }
+    let mut rows = (mesh.actor(node, TRANSFERS).into_iter()).flat_map(transfers::Transfers::rows);
+    let is_wanted = rows.any(|it| !it.state.has_ended() && it.state != transfers::State::Offered);
+    if !is_wanted && mesh.world.plan.apps.files.copied(node).0 > 0 {
+        differences.add("keeps a part of a file that its user has not accepted");
     }
     let figure = |node, name| mesh.chat_figure(node, name);
     let locate = |node, chat| Some(mesh.actor(node, CHATS)?.locate(mesh.id(node), ChatId(chat)));

@@ -64,6 +64,11 @@ impl Reference {
         if let Some(gone) = listed.iter().find(|it| has_heard && !mesh.is_member(**it)) {
             differences.add(&format!("lists node {gone}, which was removed"));
         }
+        let mut removed =
+            (0..mesh.world.nodes.len()).filter(|it| has_heard && !mesh.is_member(*it));
+        if let Some(gone) = removed.find(|it| !mesh.knows_revoked(node, *it)) {
+            differences.add(&format!("has not stored the removal of node {gone}"));
+        }
         // A session is remembered once it has lasted ten seconds.
         let has_rejoined = |it| mesh.forgot.contains_key(&mesh.id(it));
         let earlier = self.rest.iter().flat_map(|it| &it.nodes[node].peers);
@@ -115,6 +120,15 @@ impl Reference {
             }
         }
     }
+}
+
+/// No dead peer lingers: the sessions with nodes that are off, asleep or cut off.
+pub(super) fn dead_peers(mesh: &Mesh, node: NodeIndex) -> Vec<String> {
+    let all = 0..mesh.world.nodes.len();
+    let dead = all.filter(|it| !mesh.runs(*it) || mesh.is_cut(node, *it));
+    let kept = dead.filter(|it| mesh.runs(node) && mesh.is_active(node, *it));
+    kept.map(|it| format!("node {node} keeps its session with node {it}"))
+        .collect()
 }
 
 /// Each actor runs, the status says so, and no device is busy.
@@ -178,6 +192,12 @@ fn peer(mesh: &Mesh, at: NodeIndex, fact: &PeerFact, differences: &mut Differenc
     let has_mac = record.cards.iter().any(|it| it.mac.is_some());
     let may_wake = rules.wake && mesh.world.plan.lan;
     differences.compare(&of("the wake switch"), has_mac, may_wake);
+    for model in mesh.offers(at) {
+        let mut published =
+            (fact.inventory.models.iter()).filter(|it| it.is_loaded || Model::of(&model).is_none());
+        let is_shown = published.any(|it| *it.name == *model);
+        differences.compare(&of(&format!("[{model}] being a model")), is_shown, true);
+    }
     let Some(hold) = mesh.hold(at) else { return };
     let accepting = hold.map_or_else(|| mesh.accepting(at), |_| Accepting::Busy);
     differences.compare(&of("the hold"), fact.inventory.condition.hold, hold);

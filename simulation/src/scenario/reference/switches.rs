@@ -1,8 +1,39 @@
-//! Nothing unwanted: a switch that is off sends no packet, and no session ends without a reason.
+//! Nothing unwanted: a switch that is off sends no packet, no session ends without a reason, and a
+//! node that nobody uses does next to nothing.
 
 use super::Reference;
 use crate::Mesh;
+use crate::event::Time;
+use crate::models::Model;
 use crate::world::checking::Switched;
+use messages::Address;
+
+/// An unused model has left the memory by then.
+const SILENCE_US: Time = 70_000_000;
+
+/// The most messages that an actor or driver takes in such a silence, and again for each
+/// lost peer.
+#[expect(clippy::wildcard_enum_match_arm, reason = "most have nothing to do")]
+const fn messages_in_silence(who: Address) -> u64 {
+    match who {
+        // Pings, signs of life and measurements go on.
+        Address::Transport
+        | Address::Session(..)
+        | Address::Observer
+        | Address::Router
+        | Address::Splitter
+        | Address::StageHost
+        | Address::StageRunner
+        | Address::Lender
+        | Address::IdleProbe => 2_000,
+        Address::Exchange | Address::App(_) => 150,
+        Address::Roster(_)
+        | Address::GossipStore(_)
+        | Address::Scheduler(_)
+        | Address::Engine(_) => 60,
+        _ => 30,
+    }
+}
 
 impl Reference {
     /// What nodes have done since the last moment of rest, although nobody wanted it.
@@ -20,6 +51,7 @@ impl Reference {
                 let is_wanted = match sent {
                     Switched::Beacon => before.searches || has_changed,
                     Switched::Standby => before.has_standby || has_changed,
+                    Switched::OptInRecord => before.gossips || has_changed,
                     Switched::MagicPacket(mac) => {
                         let mut cards = were_wakeable.iter().map(|it| mesh.world.card(*it));
                         cards.any(|it| it.mac == Some(*mac))
@@ -28,6 +60,17 @@ impl Reference {
                 if !is_wanted {
                     failures.push(format!("node {node} sends [{sent:?}], which nobody wanted"));
                 }
+            }
+            let is_isolated = before.runs && !before.gossips && !has_changed;
+            let has_learned = mesh.chat_figure(node, "records") > before.chats;
+            if is_isolated
+                && has_learned
+                && !since.users.contains(&node)
+                && !since.struck.contains(&node)
+            {
+                failures.push(format!(
+                    "node {node} hears of a chat although it is isolated"
+                ));
             }
             let is_calm = |it| !since.is_unknown && !since.askers.contains_key(&it);
             for (id, why) in reasons.ends.iter().skip(before.ends) {
@@ -38,6 +81,31 @@ impl Reference {
                         "node {node} loses node {peer} for nothing: [{why:?}]"
                     ));
                 }
+            }
+        }
+        failures
+    }
+
+    /// What nodes have done in a long time without a fault or a request.
+    pub(super) fn unwanted_work(&self, mesh: &Mesh) -> Vec<String> {
+        let span = self.rest.as_ref().map_or(0, |it| mesh.time() - it.at);
+        let is_silent = self.since.faults == 0 && self.since.requests.is_empty();
+        let mut failures = Vec::new();
+        for node in (mesh.running().into_iter()).filter(|_| is_silent && span >= SILENCE_US) {
+            let lost = (mesh.world.nodes.len() - mesh.peers(node).len()) as u64;
+            let taken = mesh.reasons(node).into_iter().flat_map(|it| &it.taken);
+            // A worker asks its engine each second while all models are unloaded.
+            let has_no_model = mesh.world.plan.scheduled.contains(&node)
+                && mesh.offers(node).iter().all(|it| Model::of(it).is_some());
+            for (who, count) in taken.filter(|_| !has_no_model) {
+                if *count > messages_in_silence(*who) * lost * (span / SILENCE_US) {
+                    failures.push(format!(
+                        "[{who}] of the unused node {node} takes {count} messages"
+                    ));
+                }
+            }
+            if mesh.processes(node).next().is_some() {
+                failures.push(format!("node {node} keeps an unused model in memory"));
             }
         }
         failures
@@ -53,6 +121,7 @@ impl Mesh {
             .filter_map(|it| it.reasons.as_mut())
         {
             reasons.sent.clear();
+            reasons.taken.clear();
             reasons.unanswered.clear();
         }
     }
