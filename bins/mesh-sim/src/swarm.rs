@@ -294,6 +294,23 @@ mod tests {
     }
 
     #[test]
+    fn fail_fast_begins_no_seed_after_a_failure() {
+        let verdict = |fail_fast| {
+            let campaign = Campaign {
+                seeds: 9..12,
+                minutes: None,
+                jobs: 1,
+                verbose: false,
+                unchecked: false,
+                fail_fast,
+            };
+            run(&campaign, |_| impossible(9)).unwrap_err().to_string()
+        };
+        assert_eq!(verdict(false), "3 seeds failed: [9, 9, 9]");
+        assert_eq!(verdict(true), "1 seeds failed: [9]");
+    }
+
+    #[test]
     fn the_watch_ends_with_the_last_worker() {
         let (here, all_gone) = channel::<()>();
         let running = Running::default();

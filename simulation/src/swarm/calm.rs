@@ -16,6 +16,7 @@ use messages::Micros;
 pub(super) enum Theme {
     #[default]
     Answers,
+    Queues,
     Lending,
     Waking,
     Conversations,
@@ -59,7 +60,7 @@ impl Plan {
             movers: (0..nodes).collect(),
             step: millis(one_of(draw, &[10, 20, 50])),
             topology: Topology::Full,
-            rounds: 12 + draw.below(16),
+            rounds: 20 + draw.below(21),
             core: (0..nodes).collect(),
             ..self
         }
@@ -78,7 +79,7 @@ impl Plan {
         let mut has = |theme, chance| of(draw, chance) || themes.contains(&theme);
         mesh.lan = has(Theme::Waking, 300) | has(Theme::Addresses, 0);
         // Either gives the nodes names, without which they list no members.
-        mesh.steward = has(Theme::Members, 200) || !mesh.lan;
+        mesh.steward = has(Theme::Members, 200) | has(Theme::Split, 0) || !mesh.lan;
         mesh.nostr = has(Theme::Addresses, 100).then_some(Span(millis(30)));
         let apps = if has(Theme::Apps, 150) {
             self.nodes.min(3)
@@ -102,6 +103,8 @@ impl Plan {
         mesh.prefill = readers
             .filter(|_| themes.contains(&Theme::Conversations))
             .collect();
+        let has_queues = themes.contains(&Theme::Queues) && mesh.prefill.is_empty();
+        mesh.slots = has_queues.then(|| one_of(draw, &[1, 2]));
         mesh.stun = themes.contains(&Theme::Addresses) && of(draw, 300);
     }
 
@@ -111,7 +114,7 @@ impl Plan {
         watch: &mut dyn FnMut(&mut crate::Mesh),
     ) {
         let (draw, themes) = (&mut section(self.seed, "calm rounds"), self.themes());
-        let mut episodes = Episodes::new(self.seed);
+        let mut episodes = Episodes::new(self.seed, &themes);
         for node in 0..self.nodes {
             let (node, ago) = (Who::Node(node), Span(crate::secs(600)));
             stage.act(Fault::Input { node, ago });
@@ -125,18 +128,20 @@ impl Plan {
             if !is_well {
                 return;
             }
-            let kind = match draw.below(11) {
+            let kind = match draw.below(13) {
                 0 => Episode::Crash,
                 1 | 2 => Episode::Crashes,
                 3 => Episode::Setting,
                 4 => Episode::Probe,
+                5 => one_of(draw, &[Episode::Silence, Episode::Marathon, Episode::Probe]),
+                6 => Episode::Reopen,
                 _ => one_of(draw, &kinds),
             };
             is_well = episodes.play(stage, kind);
             watch(&mut stage.run.mesh);
         }
         // Whatever has crashed, everything works in the end.
-        let last = [Episode::Repair, Episode::Probe];
+        let last = [Episode::Reopen, Episode::Probe];
         let _ = is_well && last.into_iter().all(|kind| episodes.play(stage, kind));
     }
 }

@@ -13,7 +13,7 @@ use crate::builder::section;
 use crate::mesh::settings::Choice;
 use crate::scenario::file::fault::Fault;
 use crate::scenario::values::Who;
-use crate::{EngineFault, secs};
+use crate::{DiskFault, EngineFault, secs};
 use kernel::Entropy;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,6 +28,10 @@ pub(super) enum Episode {
     /// A provider fails as a request arrives.
     BadStart,
     SlowClient,
+    /// A long answer meets several crashes, or requests for other models.
+    Marathon,
+    /// All nodes ask at once, and something happens to a provider while jobs wait for it.
+    Rush,
     /// Something happens to the provider of a running answer.
     Failover,
     /// Its owner pauses it.
@@ -43,6 +47,8 @@ pub(super) enum Episode {
     Cut,
     /// Every node runs and every path is open again.
     Repair,
+    /// The same, and users undo the settings that keep features from working.
+    Reopen,
     /// A provider sleeps, and a request wakes it. Some do so all day.
     Sleep,
     /// A member that cannot reach a provider asks for its model.
@@ -55,6 +61,7 @@ pub(super) enum Episode {
     Move,
     Library,
     Download,
+    /// A helper's user takes the loan back in some way, and then lends again.
     Loan,
     Chat,
     File,
@@ -64,11 +71,13 @@ pub(super) enum Episode {
 
 use Episode as E;
 
-pub(super) const THEMES: [(Theme, &[Episode]); 10] = [
+pub(super) const THEMES: [(Theme, &[Episode]); 11] = [
+    (Theme::Queues, &[E::Rush, E::Rush, E::HangUp, E::Repair]),
     (
         Theme::Answers,
         &[
             E::SlowClient,
+            E::Marathon,
             E::BadStart,
             E::Failover,
             E::Handover,
@@ -138,6 +147,7 @@ pub(super) const THEMES: [(Theme, &[Episode]); 10] = [
             E::BadStart,
             E::Library,
             E::Library,
+            E::Marathon,
             E::Download,
             E::Probe,
             E::HangUp,
@@ -145,7 +155,15 @@ pub(super) const THEMES: [(Theme, &[Episode]); 10] = [
     ),
     (
         Theme::Split,
-        &[E::Loan, E::Setting, E::Probe, E::Power, E::Repair],
+        &[
+            E::Loan,
+            E::Setting,
+            E::Setting,
+            E::Probe,
+            E::Power,
+            E::Removal,
+            E::Failover,
+        ],
     ),
     (
         Theme::Apps,
@@ -171,14 +189,19 @@ pub(super) struct Episodes {
     count: u64,
     /// How often a provider has been put to sleep.
     sleeps: u64,
+    /// The settings that matter most to the themes.
+    settings: Vec<u64>,
 }
 
 impl Episodes {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, themes: &[Theme]) -> Self {
         Self {
             draw: section(seed, "episodes"),
             count: 0,
             sleeps: 0,
+            settings: (themes.iter().flat_map(|it| super::settings::of_theme(*it)))
+                .copied()
+                .collect(),
         }
     }
 
@@ -228,6 +251,7 @@ impl Episodes {
                     }]
                 }
                 Theme::Answers
+                | Theme::Queues
                 | Theme::Lending
                 | Theme::Waking
                 | Theme::Records
@@ -248,12 +272,23 @@ impl Episodes {
     pub(super) fn play(&mut self, stage: &mut Stage<'_>, kind: Episode) -> bool {
         let running = stage.run.mesh.running();
         let at = one_of(&mut self.draw, &running);
+        let may_fail = matches!(kind, E::Record | E::Chat) && !running.is_empty();
+        let is_full = may_fail && of(&mut self.draw, 200);
+        let disk = |is| Fault::Disk {
+            node: Who::Node(at),
+            is,
+        };
+        if is_full {
+            stage.act(disk(DiskFault::Full));
+        }
         match kind {
             _ if running.is_empty() => repair(stage),
             E::Probe => return self.probe(stage),
             E::Crash => self.crash_with_answers(stage, at),
             E::Crashes => self.crash_many(stage),
             E::SlowClient => self.slow_client(stage, at),
+            E::Rush => self.rush(stage),
+            E::Marathon => self.marathon(stage, at),
             E::BadStart => self.bad_start(stage, at),
             E::Failover | E::Handover => self.failover(stage, at, kind),
             E::Rejoin => return self.rejoin(stage),
@@ -266,21 +301,20 @@ impl Episodes {
                 stage.act(cut(Who::Node(at), other));
             }
             E::Repair => repair(stage),
+            E::Reopen => return reopen(stage),
             E::Sleep => return self.sleep(stage),
             E::Stranger => return self.stranger(stage, at),
             E::Record => self.record(stage, at),
             E::Removal => return self.removal(stage),
             E::Move => return self.moves(stage, at),
             E::Library | E::Download => self.models(stage, kind),
-            E::Loan => {
-                let gib = one_of(&mut self.draw, &[0, 1, 6, 6, 6]);
-                stage.act(Fault::LendMemory {
-                    node: Who::Node(at),
-                    gib,
-                });
-            }
+            E::Loan => return self.loan(stage),
             E::Chat | E::File => self.apps(stage, kind),
             E::Silence => stage.wait(secs(70)),
+        }
+        if is_full {
+            stage.wait(secs(2));
+            stage.act(disk(DiskFault::None));
         }
         stage.settle()
     }
@@ -321,4 +355,15 @@ fn repair(stage: &mut Stage<'_>) {
             stage.act(Fault::Thaw(Who::Node(at)));
         }
     }
+}
+
+fn reopen(stage: &mut Stage<'_>) -> bool {
+    repair(stage);
+    stage.wait(secs(1));
+    for at in stage.run.mesh.running() {
+        for fault in super::settings::reopening(&stage.run.mesh, at) {
+            stage.act(fault);
+        }
+    }
+    stage.settle()
 }

@@ -13,7 +13,7 @@ pub type Pair = (&'static str, &'static str);
 type IsActive = fn(&Mesh, NodeIndex) -> bool;
 
 /// Each feature, and whether it is active on a node.
-const FEATURES: [(&str, IsActive); 16] = [
+const FEATURES: [(&str, IsActive); 17] = [
     ("an answer", |mesh, at| mesh.jobs(at) > 0),
     ("a long prompt", |mesh, at| {
         mesh.jobs(at) > 0 && mesh.world.plan.prefill.contains_key(&at)
@@ -25,6 +25,10 @@ const FEATURES: [(&str, IsActive); 16] = [
     ("when-idle", |mesh, at| mesh.rules(at).when_idle),
     ("a limit", |mesh, at| {
         mesh.rules(at).everybody.requests_per_day.is_some()
+    }),
+    ("a network-wide limit", |mesh, at| {
+        let limits = mesh.reasons(at).and_then(|it| it.limits.as_ref());
+        limits.is_some_and(|it| !it.persons.is_empty())
     }),
     ("at-once", |mesh, at| mesh.rules(at).at_once.is_some()),
     ("a wake", |mesh, at| {
@@ -74,10 +78,8 @@ const FAULTS: [(&str, IsMeant); 12] = [
         |it| matches!(it, Fault::Disk { is, .. } if *is != crate::DiskFault::None),
     ),
     ("a bad engine", |it| {
-        matches!(
-            it,
-            Fault::Engine { .. } | Fault::Wedge(_) | Fault::Process { .. }
-        )
+        let is_bad = matches!(it, Fault::Engine { is, .. } if *is != crate::EngineFault::None);
+        is_bad || matches!(it, Fault::Wedge(_) | Fault::Process { .. })
     }),
     ("a clock jump", |it| {
         matches!(it, Fault::ClockAhead { .. } | Fault::ClockBack { .. })

@@ -1,5 +1,6 @@
 //! Every setting that reaches an actor. A test fails if one is left out.
 
+use super::calm::Theme;
 use super::plan::{of, one_of};
 use crate::event::NodeIndex;
 use crate::mesh::settings::Choice;
@@ -78,4 +79,73 @@ pub(super) fn draw(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) ->
         _ => Choice::Guests(draw.below(3)),
     };
     Fault::Set { node, to }
+}
+
+/// The numbers of the settings that a theme's features obey.
+pub(super) const fn of_theme(theme: Theme) -> &'static [u64] {
+    match theme {
+        Theme::Answers | Theme::Queues | Theme::Lending => &[0, 1, 2, 6, 9, 10, 13],
+        Theme::Waking => &[0, 3, 6, 9, 10],
+        Theme::Conversations => &[0, 2, 8],
+        Theme::Records | Theme::Members => &[7, 15, 16, 17],
+        Theme::Addresses => &[4],
+        Theme::Models => &[6, 14],
+        Theme::Split => &[0, 5, 6],
+        Theme::Apps => &[7, 11, 12, 18],
+    }
+}
+
+/// The changes after which a node serves, shares and helps again.
+pub(super) fn reopening(mesh: &Mesh, at: NodeIndex) -> Vec<Fault> {
+    let (rules, node) = (mesh.rules(at), || Who::Node(at));
+    let is_helper = mesh
+        .world
+        .plan
+        .splits
+        .values()
+        .any(|it| it.with.contains(&at));
+    let (ago, is, to) = (
+        Span(secs(600)),
+        Accepting::Available,
+        Choice::PersonLimit(0),
+    );
+    let changes = [
+        (rules.is_paused, Fault::Resume(node())),
+        (rules.when_idle, Fault::Input { node: node(), ago }),
+        (
+            rules.at_once.is_some(),
+            Fault::AtOnce {
+                node: node(),
+                requests: None,
+            },
+        ),
+        (
+            rules.everybody.requests_per_day.is_some(),
+            Fault::Limit {
+                node: node(),
+                requests: None,
+            },
+        ),
+        (!rules.persons.is_empty(), Fault::Set { node: node(), to }),
+        (
+            mesh.accepting(at) != is,
+            Fault::Accepting { node: node(), is },
+        ),
+        (
+            !mesh.gossips(at),
+            Fault::Share {
+                node: node(),
+                on: true,
+            },
+        ),
+        (
+            is_helper,
+            Fault::LendMemory {
+                node: node(),
+                gib: 6,
+            },
+        ),
+    ];
+    let needed = changes.into_iter().filter(|(is_needed, _)| *is_needed);
+    needed.map(|(_, fault)| fault).collect()
 }

@@ -1,11 +1,12 @@
 //! Clients ask, and something happens to their answers.
 
-use super::{Episode, Episodes, cut, repair};
+use super::{Episode, Episodes, FILES, cut, repair};
 use crate::drivers::processes::Health;
 use crate::event::NodeIndex;
 use crate::mesh::settings::Choice;
+use crate::models::Model;
 use crate::scenario::file::AskPart;
-use crate::scenario::file::fault::Fault;
+use crate::scenario::file::fault::{Actor, Fault};
 use crate::scenario::values::Who;
 use crate::swarm::plan::{index, of, one_of};
 use crate::swarm::stage::{Stage, name};
@@ -32,6 +33,8 @@ impl Episodes {
             tokens: u32::try_from(tokens.max(1)).ok(),
             model: Some(model.to_owned()),
             text: Some(text),
+            // Most tokens end with its beginning, which is then held back.
+            stop: text.is_multiple_of(4).then(|| " #".to_owned()),
             prompt: is_long.then_some(DOCUMENT_BYTES),
             turn: is_long.then_some(0),
             ..AskPart::new(name.clone(), node)
@@ -115,6 +118,57 @@ impl Episodes {
         }
     }
 
+    pub(super) fn marathon(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
+        let (at, model) = (self.client(stage, at), self.model(stage));
+        if Model::of(&model).is_none() {
+            // The last model waits for the memory of the others, for more than a minute.
+            for (model, gib) in FILES.into_iter().rev() {
+                self.ask(stage, at, model, stage.plan.step.times(1 + 3_700 * gib));
+                stage.wait(secs(3));
+            }
+            return;
+        }
+        let name = self.ask(stage, at, &model, secs(12));
+        let Some(client) = stage.run.first(&name).map(|it| it.client) else {
+            return;
+        };
+        for _ in 0..3 {
+            stage.wait(millis(2_000 + self.draw.below(2_500)));
+            let before = stage.run.mesh.answer(client).deltas;
+            stage.wait(millis(500));
+            let (mesh, answer) = (&stage.run.mesh, stage.run.mesh.answer(client));
+            let provider = answer.served_by.and_then(|it| mesh.index(it));
+            // Only a new token renews a request's patience.
+            if answer.deltas > before {
+                self.crash(stage, provider.unwrap_or(at));
+            }
+        }
+    }
+
+    pub(super) fn rush(&mut self, stage: &mut Stage<'_>) {
+        // Routers forget earlier failures meanwhile.
+        stage.wait(secs(10));
+        for node in stage.run.mesh.running() {
+            for _ in 0..=self.draw.below(3) {
+                let takes = millis(one_of(&mut self.draw, &[400, 400, 400, 6_000]));
+                self.ask(stage, node, "scripted", takes);
+            }
+        }
+        stage.wait(Micros(1 + self.draw.below(600_000)));
+        let provider = one_of(&mut self.draw, &stage.plan.engines);
+        let node = Who::Node(provider);
+        match self.draw.below(5) {
+            0 => _ = stage.act(Fault::Drain(node)),
+            1 => {
+                stage.act(Fault::Pause(node.clone()));
+                stage.wait(secs(3));
+                stage.act(Fault::Resume(node));
+            }
+            2 => self.crash(stage, provider),
+            _ => {}
+        }
+    }
+
     pub(super) fn hang_up(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let model = self.model(stage);
         let clients = one_of(&mut self.draw, &[1, 1, 3, 20]);
@@ -134,6 +188,11 @@ impl Episodes {
         };
         stage.act(limit(used + 1));
         stage.wait(secs(4));
+        if of(&mut self.draw, 400) {
+            let node = Who::Node(one_of(&mut self.draw, &stage.plan.engines));
+            let actor = Actor::Lender;
+            stage.act(Fault::KillActor { node, actor });
+        }
         if !stage.settle() {
             return false;
         }
@@ -144,7 +203,8 @@ impl Episodes {
         {
             stage.act(Fault::Kill(Who::Node(provider)));
         }
-        let is_well = stage.settle();
+        // The limit is used up now.
+        let is_well = stage.settle() && self.probe(stage);
         repair(stage);
         stage.wait(secs(1));
         stage.act(limit(0));

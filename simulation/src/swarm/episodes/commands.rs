@@ -11,7 +11,7 @@ use crate::swarm::plan::{of, one_of};
 use crate::swarm::settings;
 use crate::swarm::stage::Stage;
 use crate::{About, DiskFault, Mode, secs};
-use messages::Micros;
+use messages::{Accepting, Micros};
 
 impl Episodes {
     /// Several settings of a node change, each once or twice.
@@ -25,17 +25,40 @@ impl Episodes {
             stage.act(disk(DiskFault::Full));
         }
         for _ in 0..=self.draw.below(8) {
-            let kind = self.draw.below(settings::KINDS);
+            let kind = match of(&mut self.draw, 400) {
+                true => one_of(&mut self.draw, &self.settings),
+                false => self.draw.below(settings::KINDS),
+            };
             for _ in 0..=self.draw.below(2) {
                 stage.wait(Micros(1 + self.draw.below(3_000)));
                 stage.act(settings::draw(&stage.run.mesh, &mut self.draw, at, kind));
             }
+        }
+        if of(&mut self.draw, 300) {
+            stage.act(Fault::Ticket(Who::Node(at)));
         }
         self.interrupt(stage, at);
         if is_full {
             stage.wait(secs(self.draw.below(8)).max(Micros(1)));
             stage.act(disk(DiskFault::None));
         }
+    }
+
+    pub(super) fn loan(&mut self, stage: &mut Stage<'_>) -> bool {
+        let splits = stage.run.mesh.world.plan.splits.values();
+        let helpers = Vec::from_iter(splits.flat_map(|it| it.with.clone()));
+        let at = one_of(&mut self.draw, &helpers);
+        let (node, is) = (Who::Node(at), Accepting::Busy);
+        stage.act(match self.draw.below(4) {
+            0 => Fault::Pause(node),
+            1 => Fault::Accepting { node, is },
+            more => Fault::LendMemory {
+                node,
+                gib: more - 2,
+            },
+        });
+        self.interrupt(stage, at);
+        stage.settle() && super::reopen(stage)
     }
 
     pub(super) fn record(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
@@ -108,7 +131,24 @@ impl Episodes {
                 },
             });
         }
-        if kind == Episode::Download && of(&mut self.draw, 300) {
+        if stage
+            .run
+            .mesh
+            .processes(at)
+            .any(|it| it.health == Health::Frozen)
+        {
+            // Requests keep coming for a frozen model.
+            let model = stage
+                .run
+                .mesh
+                .processes(at)
+                .next()
+                .map(|it| it.name.clone());
+            for model in model.iter().cycle().take(5) {
+                self.ask(stage, at, model, secs(1));
+                stage.wait(secs(9));
+            }
+        } else if kind == Episode::Download && of(&mut self.draw, 300) {
             // The node is back before its connection to the internet.
             let hub = |is| Fault::Hub {
                 node: Who::Node(at),
@@ -130,13 +170,14 @@ impl Episodes {
         self.count += 1;
         let (draw, text) = (&mut self.draw, format!("n{}", self.count));
         let (at, to, chat) = (one_of(draw, &users), one_of(draw, &users), draw.below(3));
-        let does = match draw.below(10) {
+        let does = match draw.below(11) {
             _ if users.is_empty() || kind == Episode::File && at == to => return,
             _ if kind == Episode::File => Action::Send { to, name: text },
             0..5 => Action::Say { chat, text },
             5 => Action::Edit { chat, text },
             6 => Action::Delete(chat),
             7 | 8 => Action::Pull(chat),
+            9 if at != to => Action::Grant(to),
             _ => Action::Copies(of(draw, 500)),
         };
         stage.act(Fault::User {

@@ -40,7 +40,17 @@ impl Episodes {
             .reasons(at)
             .into_iter()
             .flat_map(|it| &it.recent);
-        let able = Vec::from_iter(recent.filter_map(|who| stage.run.actor_at(at, *who)));
+        let mut able = Vec::from_iter(recent.filter_map(|who| stage.run.actor_at(at, *who)));
+        // These are always at work, and would hide the actors that a command has reached.
+        let is_usual = |it: &Actor| {
+            matches!(
+                it,
+                Actor::Transport | Actor::SessionWith(_) | Actor::Observer
+            )
+        };
+        if of(&mut self.draw, 700) && !able.iter().all(is_usual) {
+            able.retain(|it| !is_usual(it));
+        }
         let actor = able.get(index(&mut self.draw, able.len())).cloned();
         self.crash_actor(stage, at, actor);
     }
@@ -105,15 +115,25 @@ impl Episodes {
         }
     }
 
+    /// A node sleeps, and another goes off meanwhile.
+    fn nap(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
+        stage.act(Fault::Suspend(Who::Node(at)));
+        stage.wait(secs(one_of(&mut self.draw, &[2, 8, 30])));
+        let other = (at + 1 + index(&mut self.draw, stage.plan.nodes - 1)) % stage.plan.nodes;
+        stage.act(Fault::Kill(Who::Node(other)));
+        stage.act(Fault::Thaw(Who::Node(at)));
+    }
+
     pub(super) fn power(&mut self, stage: &mut Stage<'_>) {
         let at = index(&mut self.draw, stage.plan.nodes);
         let (mesh, node) = (&stage.run.mesh, Who::Node(at));
-        let fault = match self.draw.below(5) {
+        let fault = match self.draw.below(6) {
             _ if !mesh.is_up(at) => Fault::Start(node),
             _ if mesh.is_frozen(at) => Fault::Thaw(node),
             0 => Fault::Kill(node),
             1 => Fault::Drain(node),
             2 => Fault::Suspend(node),
+            3 => return self.nap(stage, at),
             _ => return self.reboot(stage, at),
         };
         stage.act(fault);
