@@ -33,6 +33,8 @@ class Search(NamedTuple):
     # The seed that failed, and its first failure.
     seed: int | None
     failure: str
+    # How many seeds have run.
+    count: int = 0
 
 
 def files(folder: Path) -> set[Path]:
@@ -77,7 +79,8 @@ def swarm(program: Path, mutant: int, seeds: range, minutes: float) -> Search:
         return Search(seconds, int(failed[1]), failed[2])
     if status != 0:
         raise RuntimeError(f"the swarm failed without naming a seed:\n{output}")
-    return Search(seconds, None, "")
+    ran = re.search(r"^(\d+) seeds in ", output, re.MULTILINE)
+    return Search(seconds, None, "", int(ran[1]) if ran else 0)
 
 
 def search(program: Path, mutant: int, first: int, minutes: float) -> Search:
@@ -87,7 +90,11 @@ def search(program: Path, mutant: int, first: int, minutes: float) -> Search:
         found = swarm(program, mutant, seeds, minutes - seconds / 60)
         seconds += found.seconds
         if found.seed is None:
-            break
+            if found.count == 0:
+                break
+            # The swarm's limit is wall time, of which a busy machine gives it only a part.
+            seeds = seeds[found.count :]
+            continue
         if swarm(program, 0, range(found.seed, found.seed + 1), minutes).seed is None:
             return found._replace(seconds=seconds)
         print(f"seed {found.seed} fails without a planted bug too", flush=True)
