@@ -1,7 +1,11 @@
 //! The header of a model file, and all that is computed from its numbers.
 
 #[path = "../../../runtime/engine/models/src/gguf/forge.rs"]
-#[expect(dead_code, reason = "shared with the tests of `models`")]
+#[expect(
+    dead_code,
+    clippy::unwrap_used,
+    reason = "shared with the tests of `models`"
+)]
 mod forge;
 
 use forge::Forge;
