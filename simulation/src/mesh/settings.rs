@@ -100,6 +100,13 @@ impl Mesh {
         let is_at_resume = |(resumed, cause): (i64, Cause)| {
             cause == Cause::Resume && at.abs_diff(resumed) < RESUMING_US
         };
+        // The system has reset its idle time since then.
+        let now = self.world.time.cast_signed();
+        if input.is_some_and(|(resumed, cause)| {
+            cause == Cause::Resume && at < resumed && now.abs_diff(resumed) < RESUMING_US
+        }) {
+            return;
+        }
         let cause = if input.is_some_and(is_at_resume) {
             Cause::Resume
         } else {

@@ -94,9 +94,11 @@ impl Reference {
         for node in (mesh.running().into_iter()).filter(|_| is_silent && span >= SILENCE_US) {
             let lost = (mesh.world.nodes.len() - mesh.peers(node).len()) as u64;
             let taken = mesh.reasons(node).into_iter().flat_map(|it| &it.taken);
-            // A worker asks its engine each second while all models are unloaded.
-            let has_no_model = mesh.world.plan.scheduled.contains(&node)
-                && mesh.offers(node).iter().all(|it| Model::of(it).is_some());
+            // A worker asks its engine each second while that has no model to serve.
+            let plan = &mesh.world.plan;
+            let has_no_file = mesh.offers(node).iter().all(|it| Model::of(it).is_some());
+            let has_no_model = plan.scheduled.contains(&node) && has_no_file
+                || plan.splits.contains_key(&node) && !mesh.is_helped(node);
             for (who, count) in taken.filter(|_| !has_no_model) {
                 if *count > messages_in_silence(*who) * lost * (span / SILENCE_US) {
                     failures.push(format!(
