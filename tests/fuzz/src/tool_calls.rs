@@ -141,7 +141,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         &format!(
             r#"<tool_call>|{{"name": "add", |"arguments": {{"a": [{long}|2]}}}}|</tool_call>"#
         ),
-        r#"1|final|2|Yes.|3|0|to=functions.add|2|<tool_call>{"name": "add"}<tool_response>"#,
+        r#"1|final|2|Yes.|3|0|to=functions.add|2|<tool_call>{"name": "add"}</tool_call>"#,
     ];
     seeds.map(Vec::from).into()
 }
