@@ -34,7 +34,7 @@ class Search(NamedTuple):
     seed: int | None
     failure: str
     # How many seeds have run.
-    count: int = 0
+    ran: int = 0
 
 
 def files(folder: Path) -> set[Path]:
@@ -90,10 +90,10 @@ def search(program: Path, mutant: int, first: int, minutes: float) -> Search:
         found = swarm(program, mutant, seeds, minutes - seconds / 60)
         seconds += found.seconds
         if found.seed is None:
-            if found.count == 0:
+            if found.ran == 0:
                 break
             # The swarm's limit is wall time, of which a busy machine gives it only a part.
-            seeds = seeds[found.count :]
+            seeds = seeds[found.ran :]
             continue
         if swarm(program, 0, range(found.seed, found.seed + 1), minutes).seed is None:
             return found._replace(seconds=seconds)
