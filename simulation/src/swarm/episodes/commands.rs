@@ -144,6 +144,8 @@ impl Episodes {
                 .processes(at)
                 .next()
                 .map(|it| it.name.clone());
+            // In a scenario, the requests of a moment come before its faults.
+            stage.wait(Micros(1));
             for model in model.iter().cycle().take(5) {
                 self.ask(stage, at, model, secs(1));
                 stage.wait(secs(9));
