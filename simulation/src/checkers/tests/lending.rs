@@ -134,7 +134,10 @@ fn admitted_jobs_that_still_wait_after_a_pause_are_caught() {
 #[test]
 fn a_job_beyond_the_cap_is_caught() {
     for planted in [false, true] {
-        let mut mesh = pair();
+        // Only nodes with names tell their lenders who asks.
+        let mut builder = Mesh::seed(1).nodes(2);
+        builder.steward = true;
+        let mut mesh = met(builder);
         mesh.change_rules(0, vec![lending::Change::AtOnce(Some(1))]);
         mesh.run_for(secs(1));
         intercept(&mut mesh, move |_, _, message| {

@@ -162,7 +162,7 @@ fn a_table_that_is_over_its_limit_is_caught() {
         ("active", 17, "worker"),
         ("queued", 65, "worker"),
         ("providers", 32_769, "router"),
-        ("models", 65, "router"),
+        ("models", 257, "router"),
         ("waiting", 1_025, "router"),
         ("tokens", 131_073, "request"),
         ("providers", 17, "request"),
