@@ -7,9 +7,11 @@
 //! # Invariants
 //! Nothing vanishes: a message that cannot be delivered comes back to its sender, unless the sender
 //! is gone. A watch yields exactly one Down. Parked messages reach a new incarnation after its
-//! Started and before any other message. An incarnation is greater than every earlier one.
+//! Started and before any other message. An incarnation is greater than every earlier one. The
+//! observer learns the state of each child, even if its mailbox is full for a while.
 
 mod entry;
+mod reports;
 mod watches;
 
 #[cfg(test)]
@@ -20,8 +22,9 @@ use crate::{
     Child, Deadline, Directory, Effect, Exit, How, Incarnation, ReturnReason, Signal, Source,
 };
 use entry::{Entry, Parked, Phase};
-use messages::observer::{ChildState, Input as Observed};
+use messages::observer::ChildState;
 use messages::{Address, Class, Label, Message, Mono, Now};
+use reports::Unreported;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -95,6 +98,7 @@ pub struct Switchboard {
     /// The reverse of `watchers`, so that an ended incarnation leaves no watch behind.
     watching: BTreeMap<Address, BTreeSet<Address>>,
     wakeups: BTreeSet<(Mono, Address)>,
+    unreported: Unreported,
 }
 
 impl Switchboard {
@@ -108,6 +112,7 @@ impl Switchboard {
             watchers: BTreeMap::new(),
             watching: BTreeMap::new(),
             wakeups: BTreeSet::new(),
+            unreported: Unreported::NONE,
         }
     }
 
@@ -270,14 +275,16 @@ impl Switchboard {
         incarnation
     }
 
-    /// The next instant at which a child is to be started again.
+    /// The next instant at which a child is to be started again, or a report repeated.
     #[must_use]
     pub fn deadline(&self) -> Option<Deadline> {
-        Deadline::at(self.wakeups.first().map(|(at, _)| *at), "restart a child")
+        let restart = Deadline::at(self.wakeups.first().map(|(at, _)| *at), "restart a child");
+        Deadline::earliest([restart, self.unreported.deadline()])
     }
 
-    /// Starts the children whose wait is over.
+    /// Starts the children whose wait is over, and repeats the reports that are due.
     pub fn on_deadline(&mut self, now: Now, out: &mut Vec<Action>) {
+        self.repeat_reports(now.mono, out);
         while let Some((at, who)) = self.wakeups.first().copied() {
             if at > now.mono {
                 break;
@@ -443,6 +450,8 @@ impl Switchboard {
                 why,
             };
             self.signal(sender, Some(incarnation), signal, out);
+        } else if why.is_full() {
+            self.unreported.note(&message);
         }
     }
 
@@ -461,33 +470,6 @@ impl Switchboard {
         if matches!(entry.phase, Phase::Live) && only.is_none_or(|only| only == incarnation) {
             let mail = Mail::Signal(signal);
             out.push(Action::deliver(to, incarnation, Source::World, mail));
-        }
-    }
-
-    /// Tells the observer, whose loss harms nobody. Requests come and go too fast to be reported.
-    fn report(&mut self, who: Address, state: ChildState, out: &mut Vec<Action>) {
-        if !matches!(
-            who,
-            Address::Proxy(_) | Address::Stream(_) | Address::Observer
-        ) {
-            if let Some(entry) = self.entries.get_mut(&who) {
-                entry.shown = Some(state.clone());
-            }
-            let message = Message::Observer(Observed::Supervised {
-                address: who,
-                state,
-            });
-            self.offer(Source::World, message, out);
-        }
-    }
-
-    /// Tells a new observer all that an earlier one was told, or would have been told.
-    fn report_all(&mut self, out: &mut Vec<Action>) {
-        let shown = self.entries.walk();
-        let shown = shown.filter_map(|(who, entry)| Some((who, entry.shown.clone()?)));
-        for (address, state) in shown.collect::<Vec<_>>() {
-            let message = Message::Observer(Observed::Supervised { address, state });
-            self.offer(Source::World, message, out);
         }
     }
 

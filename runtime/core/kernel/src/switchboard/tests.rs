@@ -7,6 +7,7 @@ mod random;
 mod watching;
 
 use super::*;
+use messages::observer::Input as Observed;
 use messages::peer_session;
 use messages::router::{Contact, Input as Routing, Outcome, PeerState, Via};
 use messages::wire::latest::{Beacon, JobReply, Load};

@@ -130,6 +130,27 @@ fn the_observer_hears_of_children_and_a_new_one_hears_everything_again() {
 }
 
 #[test]
+fn a_full_observer_gets_the_current_state_of_each_child_later() {
+    let mut bench = Bench::with_router();
+    bench.live(Address::Observer);
+    let refuse = |bench: &mut Bench, address| {
+        let state = ChildState::Running { starts: 9 };
+        let report = Message::Observer(Observed::Supervised { address, state });
+        bench.board.refused(Source::World, report, &mut Vec::new());
+    };
+    refuse(&mut bench, ROUTER);
+    check(bench.wait(Micros(0)), &["observer gets router runs (1)"]);
+    assert_eq!(bench.board.deadline(), None);
+
+    bench.world(Effect::Stop(ROUTER, How::Drain));
+    bench.exited(ROUTER, Exit::Stopped);
+    refuse(&mut bench, ROUTER);
+    check(bench.wait(Micros::from_millis(99)), &[]);
+    let gone = ["observer gets router gone"];
+    check(bench.wait(Micros::from_millis(1)), &gone);
+}
+
+#[test]
 fn requests_and_streams_are_not_reported() {
     let mut bench = Bench::new();
     bench.live(Address::Observer);

@@ -1,0 +1,76 @@
+//! What the observer is told about the node's children.
+
+use super::{Action, Switchboard};
+use crate::{Deadline, Source};
+use messages::observer::{ChildState, Input};
+use messages::{Address, Message, Micros, Mono};
+use std::collections::BTreeSet;
+
+/// A full mailbox drains in far less time, and nobody notices a status that is this late.
+const REPEAT_EVERY: Micros = Micros::from_millis(100);
+
+/// The children whose state the observer had no room for.
+#[derive(Debug)]
+pub(super) struct Unreported {
+    /// Only addresses: a later report may already have overtaken the lost one.
+    children: BTreeSet<Address>,
+    not_before: Mono,
+}
+
+impl Unreported {
+    pub(super) const NONE: Self = Self {
+        children: BTreeSet::new(),
+        not_before: Mono(0),
+    };
+
+    /// Notes a message that found no room, if it is a report.
+    pub(super) fn note(&mut self, message: &Message) {
+        if let Message::Observer(Input::Supervised { address, .. }) = message {
+            self.children.insert(*address);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Deadline> {
+        let at = (!self.children.is_empty()).then_some(self.not_before);
+        Deadline::at(at, "repeat a report")
+    }
+}
+
+impl Switchboard {
+    /// Tells the observer, whose loss harms nobody. Requests come and go too fast to be reported.
+    pub(super) fn report(&mut self, who: Address, state: ChildState, out: &mut Vec<Action>) {
+        if !matches!(
+            who,
+            Address::Proxy(_) | Address::Stream(_) | Address::Observer
+        ) {
+            if let Some(entry) = self.entries.get_mut(&who) {
+                entry.shown = Some(state.clone());
+            }
+            let address = who;
+            let message = Message::Observer(Input::Supervised { address, state });
+            self.offer(Source::World, message, out);
+        }
+    }
+
+    /// Tells a new observer all that an earlier one was told, or would have been told.
+    pub(super) fn report_all(&mut self, out: &mut Vec<Action>) {
+        let shown = self.entries.walk();
+        let shown = shown.filter_map(|(who, entry)| Some((who, entry.shown.clone()?)));
+        for (who, state) in shown.collect::<Vec<_>>() {
+            self.report(who, state, out);
+        }
+    }
+
+    pub(super) fn repeat_reports(&mut self, now: Mono, out: &mut Vec<Action>) {
+        if self.unreported.deadline().is_none_or(|it| it.at > now) {
+            return;
+        }
+        self.unreported.not_before = now + REPEAT_EVERY;
+        for address in std::mem::take(&mut self.unreported.children) {
+            let shown = self.entries.get(&address).and_then(|it| it.shown.clone());
+            let state = shown.unwrap_or(ChildState::Gone);
+            let message = Message::Observer(Input::Supervised { address, state });
+            self.offer(Source::World, message, out);
+        }
+    }
+}
