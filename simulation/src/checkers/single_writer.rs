@@ -506,8 +506,9 @@ fn records_hear(who: Address, network: NetworkId, input: &gossip_store::Input) -
 fn session_hears(who: Address, network: NetworkId, input: &peer_session::Input) -> bool {
     use peer_session::Input;
     match input {
-        Input::LinkDown { .. }
-        | Input::Frame { .. }
+        // A transport that has crashed cannot report its links.
+        Input::LinkDown { .. } => who == Address::Transport || who == Address::Roster(network),
+        Input::Frame { .. }
         | Input::BadFrame { .. }
         | Input::Path { .. }
         | Input::Inbound { .. }
