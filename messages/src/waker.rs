@@ -49,6 +49,8 @@ pub struct Sleeper {
     pub name: Name,
     /// Its models.
     pub models: Vec<ModelAdvert>,
+    /// Whether it is slow to wake, or did not wake last time. It may be off.
+    pub is_late: bool,
 }
 
 /// An absent member whose owner lets others wake it.

@@ -23,7 +23,8 @@ impl Table {
         }
     }
 
-    /// The computer to wake for a request that has no route. It is the same one each time.
+    /// The computer to wake for a request that has no route. It is the same one each time,
+    /// until that one is late.
     pub(crate) fn sleeper_for(&self, query: &Query, why: &NoRoute) -> Option<&Sleeper> {
         let Wake::AllBut(spared) = &query.wake else {
             return None;
@@ -47,7 +48,8 @@ impl Table {
         let offers = offers.flat_map(|it| it.models.iter().map(move |advert| (it, advert)));
         let able = offers.filter(|(it, advert)| fits(advert) && can_take(query, it, advert));
         let quality = |advert| query.auto.as_ref().map(|auto| auto.quality(advert));
-        let best = able.max_by_key(|(it, advert)| (quality(advert), advert.context, it.node));
+        let best =
+            able.max_by_key(|(it, advert)| (!it.is_late, quality(advert), advert.context, it.node));
         best.map(|(sleeper, _)| sleeper)
     }
 

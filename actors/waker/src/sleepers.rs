@@ -189,8 +189,14 @@ impl Sleepers {
             node: it.node,
             name: it.name.clone(),
             models: it.wakes_for.clone(),
+            is_late: self.is_late(it.node),
         };
         offered.map(sleeper).collect()
+    }
+
+    fn is_late(&self, node: NodeId) -> bool {
+        let is_slow = |wake: &Wake| wake.next_round + WAKE_MAX > wake.until + LATE;
+        self.failures.contains_key(&node) || self.wakes.get(&node).is_some_and(is_slow)
     }
 
     pub(crate) fn facts(&self, own: &[Card]) -> Vec<SleeperFact> {
@@ -234,6 +240,9 @@ fn packets(cards: &[Card], sleeper: &Place) -> impl Iterator<Item = (Subnet, Mac
 
 /// A card may miss a packet while its computer is still falling asleep.
 const ROUND: Micros = Micros::from_secs(5);
+/// A computer returns from sleep within seconds, and from hibernation in about a minute. So a
+/// request that tries another after this time can still wait for that one.
+const LATE: Micros = Micros::from_secs(20);
 /// A wake outlasts the request that began it, so that one request begins only one.
 const WAKE_MAX: Micros = Micros(WAKE_WAIT.0 + ROUND.0);
 /// One of them may have just fallen asleep itself.

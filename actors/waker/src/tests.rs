@@ -89,6 +89,21 @@ fn a_wake_sends_a_packet_every_five_seconds_until_the_computer_is_back() {
 }
 
 #[test]
+fn a_computer_is_late_after_twenty_seconds_and_until_it_is_seen() {
+    let mut bench = waker(&[member(1, 0, false)]);
+    let is_late = |bench: &Bench<Waker>| bench.actor.offered.as_ref().unwrap()[0].is_late;
+    bench.tell(WANTED);
+    bench.wait(Micros::from_secs(19));
+    assert!(!is_late(&bench));
+    for seconds in [2, 200] {
+        bench.wait(Micros::from_secs(seconds));
+        assert!(is_late(&bench));
+    }
+    bench.tell(network(&[member(1, 0, true)]));
+    assert!(!is_late(&bench));
+}
+
+#[test]
 fn a_computer_in_another_home_is_woken_by_two_members_there() {
     let others = [
         member(2, 0, true),

@@ -11,6 +11,7 @@ pub(super) fn asleep(number: u8, models: &[ModelAdvert]) -> Input {
         node: node(number),
         name,
         models,
+        is_late: false,
     }])
 }
 
