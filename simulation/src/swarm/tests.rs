@@ -46,12 +46,22 @@ fn calm_seeds_can_crash_every_kind_of_actor() {
     for kind in ["proxy", "stream", "control", "monitor"] {
         assert!(missing.remove(kind), "{kind}");
     }
+    // Each application actor has a crate of its name.
+    let paths = include_str!("../../../Cargo.toml").split("path = \"runtime/apps/");
+    missing.extend((paths.skip(1)).filter_map(|it| Some(it.split_once('"')?.0.to_owned())));
+    // The first has no actor, and the driver of the second has no simulated twin.
+    for app in ["chat_store", "turns"] {
+        assert!(missing.remove(app), "{app}");
+    }
     for plan in calm_plans() {
         with_run(&plan, |run| {
             for node in 0..plan.nodes {
                 let all = run.mesh.addresses(node).into_iter();
                 for who in all.filter(|it| run.actor_at(node, *it).is_some()) {
                     missing.remove(&variant(&who));
+                    if let Address::App(name) = who {
+                        missing.remove(&name.to_string());
+                    }
                 }
             }
         });
