@@ -221,7 +221,7 @@ pub struct Answer {
     /// The number of ends that were reported: more than one is a defect.
     pub ends: u32,
     /// When the request was sent, or the last piece arrived.
-    last: Time,
+    pub(crate) last: Time,
     /// The bytes of text that the client was sent.
     taken: u64,
     /// Whether its text has a hole: the client was told so, and nothing follows.

@@ -9,6 +9,7 @@ use crate::scenario::file::AskPart;
 use crate::{ClientId, Mesh, State, secs};
 use lending::Account;
 use messages::gossip_store::Setting;
+use messages::request_proxy::Failure;
 use messages::{Accepting, Micros, Name};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,8 @@ const PAUSE: Micros = secs(6);
 const LONG_PAUSE: Micros = secs(40);
 /// The model of a library may wait for memory.
 const LOADING_PAUSE: Micros = secs(200);
+/// It waits no longer for the answers of other models. Then its provider is busy.
+const MEMORY_WAIT: Micros = secs(180);
 /// A single request is answered or refused within this time of a crash. Timeouts take longer.
 const NOTICED: Micros = secs(20);
 /// A library's model that is evicted takes this long to come back.
@@ -189,7 +192,7 @@ impl Rest {
         were_wakeable.extend(all.clone().filter(|it| mesh.rules(*it).wake));
         let before = reference.rest.iter().flat_map(|it| &it.stopped);
         let mut stopped = BTreeSet::from_iter(before.chain(&reference.since.stopped).copied());
-        stopped.retain(|it| !mesh.is_up(*it));
+        stopped.retain(|it| !mesh.is_up(*it) && !reference.since.forgot_stops);
         let allowances = all.filter_map(|node| network_allowance(mesh, node));
         Self {
             at: mesh.time(),
@@ -267,7 +270,7 @@ impl Rest {
         is_unlimited && hears_all && it.lends == Some(true) && it.offers.contains("scripted")
     }
 
-    /// A request wakes one computer, and none while one that is awake offers its model.
+    /// A request wakes none while one that is awake offers its model. It may try others first.
     fn is_woken_for(&self, mesh: &Mesh, since: &Since, request: &Request) -> bool {
         let first = mesh.answer(request.client).served_by;
         let has_died = |at: NodeIndex| !mesh.is_up(at) && first == Some(mesh.id(at));
@@ -391,6 +394,9 @@ impl Reference {
             if !(stayed_up && may_ask && request.is_plain) || answer.state == State::Gone {
                 continue;
             }
+            if is_of_library && since.is_crowded_out(mesh, request) {
+                continue;
+            }
             let duties = (0..rest.nodes.len())
                 .filter_map(|at| Some((rest.duty(mesh, since, request, at)?, at)));
             let (Some((_, provider)), Some((pause, _))) = (duties.clone().min(), duties.max())
@@ -418,6 +424,15 @@ impl Reference {
 }
 
 impl Since {
+    /// Whether a request was refused while the answer of another model still held its memory.
+    fn is_crowded_out(&self, mesh: &Mesh, request: &Request) -> bool {
+        let answer = mesh.answer(request.client);
+        let mut others = self.requests.iter().filter(|it| it.model != request.model);
+        matches!(answer.state, State::Failed(Failure::Busy { .. }))
+            && answer.pause_us_max >= MEMORY_WAIT.0
+            && others.any(|it| mesh.answer(it.client).last >= request.at + MEMORY_WAIT.0)
+    }
+
     /// Whether a request may rightly wait for others.
     fn may_be_queued(&self, mesh: &Mesh, rest: &Rest) -> bool {
         let rooms = rest.nodes.iter().map(|it| it.room);

@@ -28,6 +28,8 @@ pub(super) struct Since {
     pub(super) struck: BTreeSet<NodeIndex>,
     /// The nodes that were stopped while all others were there to hear it.
     pub(super) stopped: BTreeSet<NodeIndex>,
+    /// Whether a roster has started anew, which does not know who has stopped before.
+    pub(super) forgot_stops: bool,
     /// The askers whose crashes may have hidden a model from a new request.
     pub(super) lost_models: BTreeSet<NodeIndex>,
     /// Whether the answer to a command may be lost.
@@ -130,6 +132,13 @@ impl Since {
         let asleep = mesh.world.nodes[node].clock.asleep_since();
         if matches!(fault, Fault::Thaw(_)) && asleep.is_some_and(|it| it + SLEEP_US < mesh.time()) {
             self.woken.insert(node);
+        }
+        if matches!(
+            fault,
+            Fault::Start(_) | Fault::Fall(Fall { actor: None, .. })
+        ) || matches!(effect, Effect::Crash(Actor::Roster | Actor::Any))
+        {
+            self.forgot_stops = true;
         }
         if matches!(fault, Fault::Drain(_)) && mesh.hears_all(node) {
             self.stopped.insert(node);
