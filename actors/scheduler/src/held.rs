@@ -47,6 +47,11 @@ impl Held {
     /// A child takes no more jobs, and its memory will be free.
     pub(crate) fn close(&mut self, model: ModelId) {
         self.open.remove(&model);
+        self.forget_waits();
+    }
+
+    /// What jobs have waited for in vain is over, so the next one may wait again.
+    pub(crate) fn forget_waits(&mut self) {
         self.in_vain.clear();
     }
 

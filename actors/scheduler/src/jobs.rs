@@ -80,8 +80,10 @@ impl Jobs {
     /// Passes a job to its child, or holds it.
     pub(crate) fn begin(&mut self, now: Mono, job: Box<Job>) {
         self.end(now, job.id);
-        let is_in_vain = !self.running.is_empty() && self.held.refuses(now, job.model);
-        if self.len() >= JOBS_MAX || is_in_vain {
+        if self.running.is_empty() {
+            self.held.forget_waits();
+        }
+        if self.len() >= JOBS_MAX || self.held.refuses(now, job.model) {
             self.reject(job.id, BUSY);
         } else if let Some(job) = self.held.admit(now, job) {
             self.pass_on(now, [*job]);

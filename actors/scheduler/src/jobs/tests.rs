@@ -187,3 +187,17 @@ fn a_child_is_not_left_waiting_for_a_long_prompt_while_another_of_its_jobs_has_t
     assert_eq!(device.hears(A, answer.clone()), [answer]);
     assert_eq!(device.frames(), [vec![], vec![]]);
 }
+
+#[test]
+fn a_model_is_refused_at_once_only_until_the_answers_in_its_way_have_ended() {
+    let (Device(mut jobs), absent) = (Device::new(), ModelId([3; 32]));
+    jobs.begin(NOW, job(2, absent));
+    let late = NOW + Micros::from_secs(180);
+    jobs.expire(late, |_| true);
+    jobs.begin(late, job(3, absent));
+    assert_eq!(jobs.wanted(), []);
+    jobs.end(late, id(1));
+    jobs.begin(late, job(4, A));
+    jobs.begin(late, job(5, absent));
+    assert_eq!(jobs.wanted(), [absent]);
+}
