@@ -10,10 +10,12 @@ use crate::world::World;
 use kernel::TraceEvent;
 use lending::Change;
 use messages::gossip_store::{self, AdminRequest, Fact, Setting};
+use messages::group::{self, Group};
 use messages::ports::store::{Asker, Table};
 use messages::ports::{access_store, control, gateway};
 use messages::{
-    Digest, Message, NetworkId, QueryId, SignedRecord, TicketKey, access, lender, roster, steward,
+    Digest, Message, NetworkId, QueryId, SignedRecord, TicketKey, access, lender, roster, splitter,
+    steward,
 };
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -45,6 +47,7 @@ enum Value {
     Setting(NetworkId, Setting),
     Record(NetworkId, Fact),
     Guests(Option<Digest>),
+    Group(Option<Group>),
     Revocation(NetworkId, TicketKey),
     /// By its name.
     Ticket(NetworkId, String),
@@ -125,7 +128,7 @@ impl Value {
             (Self::Record(here, one), Self::Record(there, two)) => {
                 (here, one.kind, &one.id) == (there, two.kind, &two.id)
             }
-            (Self::Guests(_), Self::Guests(_)) => true,
+            (Self::Guests(_), Self::Guests(_)) | (Self::Group(_), Self::Group(_)) => true,
             (Self::Revocation(_, one), Self::Revocation(_, two)) => one == two,
             (Self::Ticket(_, one), Self::Ticket(_, two)) => one == two,
             _ => false,
@@ -151,6 +154,7 @@ impl Value {
                 own.and_then(|it| it.record.value.clone()) == fact.value
             }
             Self::Guests(link) => disk.access.visitors.guests.as_ref().map(|it| it.digest) == *link,
+            Self::Group(group) => disk.splits.group == *group,
             Self::Ticket(network, name) => {
                 let rows = disk.load(Asker::Roster(*network)).into_iter();
                 let mut issued = rows.filter(|(key, _)| key.table == Table::Issued);
@@ -193,6 +197,10 @@ fn command_of(message: &Message) -> Option<(QueryId, Vec<Value>)> {
         && let roster::AdminRequest::TicketNew { name, .. } = request
     {
         Some((*query, vec![Value::Ticket(*id, name.to_string())]))
+    } else if let Message::Splitter(splitter::Input::Group(query, request)) = message
+        && let group::Request::Agree(group) = &**request
+    {
+        Some((*query, vec![Value::Group(group.clone())]))
     } else if let Message::Steward(steward::Input::Change(query, change)) = message {
         let revocation = |it: &TicketKey| Value::Revocation(change.network, *it);
         Some((*query, change.revocations.iter().map(revocation).collect()))

@@ -181,6 +181,7 @@ fn is_written_by(who: Address, message: &Message) -> bool {
                 | Address::Observer
                 | Address::Lender
                 | Address::Library
+                | Address::Splitter
                 | Address::Steward
         ),
         Message::Access(messages::access::Input::Keys(..)) => who == Address::Lender,

@@ -9,6 +9,7 @@ use super::store::{Disk, DiskFault};
 use crate::event::{Driven, Time};
 use bytes::Bytes;
 use kernel::scripted;
+use messages::group::Group;
 use messages::ports::split_store::{self, Resolutions};
 use messages::ports::stage_runner::{Command, Event, Operation, Outcome};
 use messages::splitter::{Computed, Costs, Layer, Model, Pass, Requirements};
@@ -93,6 +94,7 @@ const fn byte_at(offset: u64) -> u8 {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     names: Resolutions,
+    pub(crate) group: Option<Group>,
     /// The bytes of each stage, by its owner and its layers.
     pub(crate) stages: BTreeMap<(NodeId, Span), Vec<u8>>,
     /// The one that was written last.
@@ -107,16 +109,29 @@ impl Files {
 
 pub(crate) fn split_store(disk: &mut Disk, command: split_store::Command, out: &mut DriverOut) {
     use split_store::{Command, Event};
+    let mut tell = |after, event| {
+        let message = Message::Splitter(splitter::Input::Store(Box::new(event)));
+        out.later
+            .push((after, Driven::Tells(Address::SplitStore, message.into())));
+    };
+    let has_room = disk.fault != DiskFault::Full;
     let (after, event) = match command {
-        Command::Load => (0, Event::Loaded(Ok(disk.splits.names.clone()))),
+        Command::Load => {
+            tell(0, Event::Group(disk.splits.group.clone(), COMPUTER.room));
+            (0, Event::Loaded(Ok(disk.splits.names.clone())))
+        }
         Command::Save(token, names) => {
-            let has_room = disk.fault != DiskFault::Full;
             if has_room {
                 disk.splits.names = names;
             }
             (0, Event::Saved(token, has_room))
         }
-        Command::SaveGroup(token, _) => (0, Event::Saved(token, disk.fault != DiskFault::Full)),
+        Command::SaveGroup(token, group) => {
+            if has_room {
+                disk.splits.group = group;
+            }
+            (0, Event::Saved(token, has_room))
+        }
         Command::Measure { token, .. } => (MEASURE_US, Event::Measured(token, Ok(COMPUTER))),
         Command::Length { token, span, .. } => (0, Event::Length(token, Ok(length_of(span)))),
         Command::Read {
@@ -133,9 +148,7 @@ pub(crate) fn split_store(disk: &mut Disk, command: split_store::Command, out: &
         }
         Command::Advise { .. } => return,
     };
-    let message = Message::Splitter(splitter::Input::Store(Box::new(event)));
-    out.later
-        .push((after, Driven::Tells(Address::SplitStore, message.into())));
+    tell(after, event);
 }
 
 /// What the stage runner keeps during one incarnation.

@@ -44,6 +44,8 @@ pub(crate) enum Choice {
     OwnPrompts(bool),
     /// Guests may chat by the link with this number. 0 ends that. The node needs `apps`.
     Guests(u64),
+    /// Only these nodes may help with the node's split model, if its `with` is empty.
+    Group(Vec<usize>),
 }
 
 impl Mesh {
@@ -80,6 +82,7 @@ impl Mesh {
             Choice::TrustsAll(false) => set(self, Setting::Trusted(Trusted::Only(List::new()))),
             Choice::OwnPrompts(true) => set(self, Setting::Prompts(PromptPolicy::Own)),
             Choice::OwnPrompts(false) => set(self, Setting::Prompts(PromptPolicy::Newest)),
+            Choice::Group(ref helpers) => self.agree(node, helpers),
             Choice::Guests(number) => {
                 let link = (number > 0).then(|| Link {
                     digest: digest_of(number),

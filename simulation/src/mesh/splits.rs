@@ -3,7 +3,8 @@
 use super::Mesh;
 use crate::event::NodeIndex;
 use lending::Change;
-use messages::{Address, DeviceId};
+use messages::group::{Group, Request};
+use messages::{Address, DeviceId, Message, splitter};
 
 impl Mesh {
     /// What a node calls itself, in a mesh whose actors need names.
@@ -15,6 +16,42 @@ impl Mesh {
     pub(crate) fn lend_memory(&mut self, node: NodeIndex, gib: u64) {
         let memory = (gib > 0).then(|| gib.saturating_mul(1 << 30));
         self.change_rules(node, vec![Change::Memory(memory)]);
+    }
+
+    /// The user of a running node lets these nodes help with its model, or nobody.
+    pub(super) fn agree(&mut self, node: NodeIndex, helpers: &[NodeIndex]) {
+        let group = (!helpers.is_empty()).then(|| Group {
+            model: "scripted".to_owned(),
+            network: self.network,
+            nodes: helpers.iter().map(|it| self.id(*it)).collect(),
+            holds: 0,
+        });
+        let input = splitter::Input::Group(self.next_query(), Request::Agree(group).into());
+        self.tell(node, Message::Splitter(input));
+    }
+
+    /// Whether a node splits its model among a group, and has named no helpers for it.
+    pub(crate) fn has_group(&self, node: NodeIndex) -> bool {
+        (self.world.plan.splits.get(&node)).is_some_and(|it| it.with.is_empty())
+    }
+
+    /// The helpers that a node's user has named, or the group on its disk.
+    pub(crate) fn chosen_helpers(&self, node: NodeIndex) -> Vec<NodeIndex> {
+        let named = self.world.plan.splits.get(&node).map(|it| it.with.clone());
+        let group = self.world.nodes[node].disk.splits.group.iter();
+        let group = group
+            .flat_map(|it| &it.nodes)
+            .filter_map(|it| self.index(*it));
+        match self.has_group(node) {
+            true => group.collect(),
+            false => named.unwrap_or_default(),
+        }
+    }
+
+    /// Whether some user has chosen this node as a helper.
+    pub(crate) fn is_chosen_helper(&self, node: NodeIndex) -> bool {
+        let mut owners = self.world.plan.splits.keys();
+        owners.any(|it| self.chosen_helpers(*it).contains(&node))
     }
 
     /// Bytes that the stages on a node take.

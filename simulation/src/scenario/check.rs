@@ -8,6 +8,7 @@ use super::file::expectation::{
 use super::file::fault::{Actor, Bytes, Fall, Fault, Fill, Publish, Streams};
 use super::file::{AskPart, ExpectPart, File, Trigger, When};
 use super::values::{Nodes, Span, Who, ensure};
+use crate::mesh::settings::Choice;
 use crate::secs;
 use std::collections::BTreeSet;
 use toml::Spanned;
@@ -123,6 +124,13 @@ impl File {
         } else {
             Ok(())
         }
+    }
+
+    fn choice(&self, choice: &Choice) -> Result<(), String> {
+        let Choice::Group(helpers) = choice else {
+            return Ok(());
+        };
+        helpers.iter().try_for_each(|it| self.node(*it))
     }
 
     fn pair(&self, one: &Who, two: &Who) -> Result<(), String> {
@@ -251,7 +259,6 @@ impl File {
             | Fault::Wakeable { node, .. }
             | Fault::LocalSearch { node, .. }
             | Fault::LendMemory { node, .. }
-            | Fault::Set { node, .. }
             | Fault::Input { node, .. }
             | Fault::Download { node, .. }
             | Fault::ForgetDownload { node, .. }
@@ -265,6 +272,7 @@ impl File {
             | Fault::WantModel { node, .. }
             | Fault::Permit { node, .. }
             | Fault::Edit { node, .. } => self.who(node),
+            Fault::Set { node, to } => self.who(node).and_then(|()| self.choice(to)),
             Fault::KillActor { node, actor } | Fault::Fill(Fill { node, actor, .. }) => {
                 self.who(node).and_then(|()| self.actor(actor))
             }

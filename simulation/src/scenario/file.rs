@@ -244,7 +244,7 @@ pub(crate) struct PrefillPart {
 pub(crate) struct SplitPart {
     /// The node's number.
     pub(crate) node: usize,
-    /// The helpers that its user has named.
+    /// The helpers that its user has named. Without any, those of the setting `group` help.
     pub(crate) with: Vec<usize>,
     /// Whether the user has written their names. By default the user has written their ids.
     #[serde(default)]

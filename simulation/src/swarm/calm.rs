@@ -89,11 +89,12 @@ impl Plan {
         mesh.apps = (0..apps).collect();
         let provider = self.engines.first().copied();
         mesh.scheduled = Vec::from_iter(provider.filter(|_| has(Theme::Models, 0)));
+        let is_named = of(&mut section(self.seed, "group"), 500);
         let split = provider
             .filter(|_| has(Theme::Split, 0))
             .map(|node| SplitPart {
                 node,
-                with: vec![(node + 1) % self.nodes],
+                with: Vec::from_iter(is_named.then_some((node + 1) % self.nodes)),
                 by_name: false,
                 layers: None,
             });

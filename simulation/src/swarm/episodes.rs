@@ -61,7 +61,7 @@ pub(super) enum Episode {
     Move,
     Library,
     Download,
-    /// A helper's user takes the loan back in some way, and then lends again.
+    /// A helper's user takes the loan back in some way and lends again, or a group changes.
     Loan,
     Chat,
     File,
@@ -209,9 +209,9 @@ impl Episodes {
     pub(super) fn prepare(&mut self, stage: &mut Stage<'_>, theme: Theme) {
         let plan = &stage.run.mesh.world.plan;
         let (scheduled, apps) = (plan.scheduled.clone(), plan.apps.disks.len());
-        let helpers = Vec::from_iter(plan.splits.values().flat_map(|it| it.with.clone()));
+        let is_grouped = plan.splits.values().any(|it| it.with.is_empty());
         for at in 0..stage.plan.nodes {
-            let (node, draw) = (Who::Node(at), &mut self.draw);
+            let (node, draw, mesh) = (Who::Node(at), &mut self.draw, &stage.run.mesh);
             let faults = match theme {
                 Theme::Waking if stage.plan.engines.contains(&at) => {
                     let to = Choice::WhenIdle(of(draw, 500));
@@ -241,7 +241,10 @@ impl Episodes {
                         },
                     ]
                 }
-                Theme::Split if helpers.contains(&at) => vec![Fault::LendMemory { node, gib: 6 }],
+                Theme::Split if mesh.has_group(at) => vec![super::settings::first_group(mesh, at)],
+                Theme::Split if is_grouped || mesh.is_chosen_helper(at) => {
+                    vec![Fault::LendMemory { node, gib: 6 }]
+                }
                 Theme::Models if scheduled.contains(&at) => fill_library(at),
                 Theme::Apps if (1..apps).contains(&at) => {
                     stage.wait(secs(2));

@@ -95,15 +95,16 @@ pub(super) const fn of_theme(theme: Theme) -> &'static [u64] {
     }
 }
 
+/// The user of a node lets the next one help.
+pub(super) fn first_group(mesh: &Mesh, at: NodeIndex) -> Fault {
+    let to = Choice::Group(vec![(at + 1) % mesh.world.nodes.len()]);
+    let node = Who::Node(at);
+    Fault::Set { node, to }
+}
+
 /// The changes after which a node serves, shares and helps again.
 pub(super) fn reopening(mesh: &Mesh, at: NodeIndex) -> Vec<Fault> {
     let (rules, node) = (mesh.rules(at), || Who::Node(at));
-    let is_helper = mesh
-        .world
-        .plan
-        .splits
-        .values()
-        .any(|it| it.with.contains(&at));
     let (ago, is, to) = (
         Span(secs(600)),
         Accepting::Available,
@@ -139,11 +140,15 @@ pub(super) fn reopening(mesh: &Mesh, at: NodeIndex) -> Vec<Fault> {
             },
         ),
         (
-            is_helper,
+            mesh.is_chosen_helper(at),
             Fault::LendMemory {
                 node: node(),
                 gib: 6,
             },
+        ),
+        (
+            mesh.has_group(at) && mesh.chosen_helpers(at).is_empty(),
+            first_group(mesh, at),
         ),
     ];
     let needed = changes.into_iter().filter(|(is_needed, _)| *is_needed);

@@ -19,7 +19,7 @@ const PAUSE: Micros = secs(6);
 const LONG_PAUSE: Micros = secs(40);
 /// The model of a library may wait for memory.
 const LOADING_PAUSE: Micros = secs(200);
-/// It waits no longer for the answers of other models. Then its provider is busy.
+/// After waiting this long for the answers of other models, its request is refused as busy.
 const MEMORY_WAIT: Micros = secs(180);
 /// A single request is answered or refused within this time of a crash. Timeouts take longer.
 const NOTICED: Micros = secs(20);

@@ -4,6 +4,7 @@ use super::causes::{Harm, Request};
 use crate::apps::Action;
 use crate::drivers::processes::Health;
 use crate::event::{NodeIndex, Time};
+use crate::mesh::settings::Choice;
 use crate::scenario::file::fault::{Actor, Fall, Fault};
 use crate::scenario::values::Who;
 use crate::{EngineFault, Mesh};
@@ -163,7 +164,14 @@ impl Since {
             Effect::Setting => {
                 self.harm_provider(node, Harm::Lasting);
                 self.changed.insert(node);
-                self.is_slow |= matches!(fault, Fault::LendMemory { .. } | Fault::Share { .. });
+                self.is_slow |= matches!(fault, Fault::LendMemory { .. } | Fault::Share { .. })
+                    || matches!(
+                        fault,
+                        Fault::Set {
+                            to: Choice::Group(_),
+                            ..
+                        }
+                    );
             }
         }
     }

@@ -347,7 +347,7 @@ fn models(mesh: &Mesh, differences: &mut Differences<'_>) {
     );
 }
 
-/// A split model has its named helper, and no memory is lent without a reason.
+/// A split model has a helper that its user has chosen, and no memory is lent without a reason.
 fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
     let (node, peers) = (differences.node, mesh.peers(differences.node));
     let splits = &mesh.world.plan.splits;
@@ -356,14 +356,15 @@ fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
         let has_memory = mesh.rules(*at).memory >= Some(STAGE_BYTES);
         peers.contains(at) && has_memory && mesh.lends(*at) == Some(true)
     };
-    let is_needed = splits
-        .get(&node)
-        .is_some_and(|it| it.with.iter().any(helps));
+    let is_needed = mesh.chosen_helpers(node).iter().any(helps);
     if is_needed && mesh.hold(node) == Some(None) && is_open(node) && !mesh.is_helped(node) {
         differences.add("has no helper for its split model");
     }
-    let may_help =
-        mesh.lends(node) != Some(false) && peers.iter().any(|it| splits.contains_key(it));
+    let may_ask = |owner: &NodeIndex| {
+        let is_left_out = mesh.has_group(*owner) && !mesh.chosen_helpers(*owner).contains(&node);
+        splits.contains_key(owner) && !is_left_out
+    };
+    let may_help = mesh.lends(node) != Some(false) && peers.iter().any(may_ask);
     if mesh.lent(node) > 0 && !may_help {
         differences.add("keeps the memory of a stage");
     }

@@ -5,6 +5,7 @@ use crate::apps::Action;
 use crate::drivers::fetcher::HubIs;
 use crate::drivers::processes::Health;
 use crate::event::NodeIndex;
+use crate::mesh::settings::Choice;
 use crate::scenario::file::fault::{Fault, Publish};
 use crate::scenario::values::Who;
 use crate::swarm::plan::{of, one_of};
@@ -45,8 +46,17 @@ impl Episodes {
     }
 
     pub(super) fn loan(&mut self, stage: &mut Stage<'_>) -> bool {
-        let splits = stage.run.mesh.world.plan.splits.values();
-        let helpers = Vec::from_iter(splits.flat_map(|it| it.with.clone()));
+        let (mesh, all) = (&stage.run.mesh, 0..stage.plan.nodes);
+        let helpers = Vec::from_iter(all.clone().filter(|it| mesh.is_chosen_helper(*it)));
+        if let Some(owner) = all.clone().find(|it| mesh.has_group(*it))
+            && (helpers.is_empty() || of(&mut self.draw, 600))
+        {
+            let group = all.filter(|it| *it != owner && of(&mut self.draw, 500));
+            let (node, to) = (Who::Node(owner), Choice::Group(group.collect()));
+            stage.act(Fault::Set { node, to });
+            self.interrupt(stage, owner);
+            return stage.settle();
+        }
         let at = one_of(&mut self.draw, &helpers);
         let (node, is) = (Who::Node(at), Accepting::Busy);
         stage.act(match self.draw.below(4) {
