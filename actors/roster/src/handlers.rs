@@ -16,7 +16,7 @@ use crate::tickets::Refusal;
 use kernel::{Child, Exit, How, ReturnReason};
 use messages::gossip_store::Input as ToGossipStore;
 use messages::observer::{self, DUPLICATE, Fact, FactKey, NetworkFact};
-use messages::peer_session::{Ended, Input as ToSession, LinkLoss, Verdict};
+use messages::peer_session::{Ended, Input as ToSession, Verdict};
 use messages::ports::control::{self, Answer};
 use messages::ports::{store, transport};
 use messages::wire::latest::{AUTHORS_MAX, Deny, Gossip, Introduction};
@@ -69,10 +69,6 @@ impl Roster {
             Decision::Start(peer, link) => step.start_session(&self.node.seed, peer, link),
             Decision::Link(peer, Link { id: link, dialled }) => {
                 step.session(peer, [ToSession::Link { link, dialled }]);
-            }
-            Decision::Reset(peer, Link { id: link, .. }) => {
-                let why = LinkLoss::Reset;
-                step.session(peer, [ToSession::LinkDown { link, why }]);
             }
             Decision::Brief(peer) => {
                 self.tell_credential(peer, step);

@@ -60,8 +60,6 @@ pub(crate) enum Decision {
     Start(NodeId, Link),
     /// Tell the session of this link.
     Link(NodeId, Link),
-    /// Tell the session that this link has died with the transport.
-    Reset(NodeId, Link),
     /// Tell the session what this node serves, its load, and what the peer offers.
     Brief(NodeId),
     Watch(NodeId),
@@ -407,12 +405,11 @@ impl Neighbours {
         Decision::Absent(peer)
     }
 
-    /// The transport is down, and its dials and links died with it.
+    /// The transport is down, and its dials died with it.
     pub(crate) fn transport_down(&mut self, cx: &mut Context<'_>) -> Decisions {
         kernel::sometimes!(true, "roster: the transport dies");
         let peers = self.dials.in_flight().into_iter();
-        let failed = Vec::from_iter(peers.map(|peer| self.dial_failed(cx, peer)));
-        [failed, self.sessions.reset_handshakes()].concat()
+        peers.map(|peer| self.dial_failed(cx, peer)).collect()
     }
 
     /// A relay is connected again: peers that were not reached are dialled soon.

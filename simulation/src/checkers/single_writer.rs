@@ -507,9 +507,8 @@ fn records_hear(who: Address, network: NetworkId, input: &gossip_store::Input) -
 fn session_hears(who: Address, network: NetworkId, input: &peer_session::Input) -> bool {
     use peer_session::Input;
     match input {
-        // A transport that has crashed cannot report its links.
-        Input::LinkDown { .. } => who == Address::Transport || who == Address::Roster(network),
-        Input::Frame { .. }
+        Input::LinkDown { .. }
+        | Input::Frame { .. }
         | Input::BadFrame { .. }
         | Input::Path { .. }
         | Input::Inbound { .. }

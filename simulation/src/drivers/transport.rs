@@ -125,6 +125,16 @@ impl Transport {
         }
     }
 
+    /// The next incarnation. Like the real driver, it remembers whose links it has had.
+    pub(crate) fn renewed(&self, index: NodeIndex, incarnation: u64) -> Self {
+        let live = self.links.iter().map(|(id, link)| (*id, link.peer));
+        let latest_first = self.gone().into_iter().chain(live).rev();
+        Self {
+            gone: latest_first.take(GONE_MAX).collect(),
+            ..Self::new(index, incarnation)
+        }
+    }
+
     /// The networks in which a session has admitted this peer.
     pub(crate) fn that_admit(&self, peer: NodeId) -> Vec<NetworkId> {
         let links = self

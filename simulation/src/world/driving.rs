@@ -199,7 +199,7 @@ impl World {
         match at {
             Address::Transport => {
                 self.network.renewed(self.time, node);
-                drivers.transport = Transport::new(node, incarnation.n);
+                drivers.transport = drivers.transport.renewed(node, incarnation.n);
                 let delay = self.plan.net.path.latency.base.0;
                 drivers.transport.stages = StageLinks::new(delay, incarnation.n);
             }

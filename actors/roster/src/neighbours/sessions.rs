@@ -166,15 +166,6 @@ impl Sessions {
         self.set(peer, State::Ending(Some(link)));
     }
 
-    /// A session that has only just started watches the transport's next incarnation, so it would
-    /// keep greeting on a dead link, and take a new link with it when its handshake times out.
-    pub(super) fn reset_handshakes(&self) -> Vec<Decision> {
-        let all = self.map.iter();
-        let new = all.filter(|(_, session)| session.state == State::Handshaking);
-        new.flat_map(|(peer, it)| it.links.iter().map(|link| Decision::Reset(*peer, *link)))
-            .collect()
-    }
-
     /// The peer is admitted by this credential.
     pub(super) fn came_by(&mut self, peer: NodeId, credential: &Credential) {
         if let Some(session) = self.map.get_mut(&peer) {

@@ -17,7 +17,6 @@ pub(super) enum Did {
     TellPublisher,
     TellSignaler,
     TellLink,
-    ResetLink,
     TellServes,
     TellOffers,
     TellLoad,
@@ -65,7 +64,6 @@ impl Did {
                 Message::Signaler(..) => TellSignaler,
                 Message::Session(_, _, input) => match input {
                     peer_session::Input::Link { .. } => TellLink,
-                    peer_session::Input::LinkDown { .. } => ResetLink,
                     peer_session::Input::Serves(..) => TellServes,
                     peer_session::Input::Offers(_) => TellOffers,
                     peer_session::Input::Load(_) => TellLoad,

@@ -30,19 +30,6 @@ fn the_sessions_seed_names_the_link_and_this_nodes_credential() {
 }
 
 #[test]
-fn a_new_session_is_told_that_its_link_died_with_the_transport() {
-    let mut bench = Fixture::with(&[OWNER]);
-    bench.tell(link_up(PEER, 7));
-    bench.sent.clear();
-    bench.down(Address::Transport, Exit::Killed);
-    let reset = kernel::told!(
-        &bench.sent,
-        Message::Session(_, peer, peer_session::Input::LinkDown { link, .. }) => (*peer, link.0)
-    );
-    assert_eq!(Vec::from_iter(reset), [(node(PEER), 7)]);
-}
-
-#[test]
 fn a_link_that_comes_up_while_the_session_ends_is_for_the_next_one() {
     let mut bench = Fixture::with(&[PEER]);
     bench.tell(ended(PEER, LOST));

@@ -145,6 +145,14 @@ fn down(bench: &Bench, why: LinkLoss) -> Message {
 }
 
 #[test]
+fn a_session_that_sends_on_a_link_of_the_last_incarnation_is_told() {
+    let mut bench = linked();
+    bench.transport = bench.transport.renewed(0, 2);
+    let out = bench.send(0, ControlFrame::Ping(1));
+    assert_eq!(told(out), [down(&bench, LinkLoss::Reset)]);
+}
+
+#[test]
 fn a_peer_that_reads_nothing_is_dropped_ten_seconds_after_its_window_is_full() {
     let mut bench = linked();
     bench.network.read(0, 0, 1, false);
