@@ -11,10 +11,12 @@
 //! and of the catalog publishers.
 //!
 //! # Output
-//! To the router, the members that can be woken; to the observer, the absent ones; to the
-//! publishers, the cards. Each round of a wake sends a magic packet on each local network that this
-//! computer shares with the sleeper, and has the roster dial it. For a request of this node, it
-//! also asks two connected members on the sleeper's local network.
+//! To the router, the members that can be woken, and which of them are late, so that it tries
+//! others first. To the observer, the absent ones; to the publishers, the cards.
+//!
+//! Each round of a wake sends a magic packet on each local network that this computer shares with
+//! the sleeper, and has the roster dial it. For a request of this node, it also asks two connected
+//! members on the sleeper's local network.
 //!
 //! | input                     | a member that is | becomes         |
 //! |---------------------------|------------------|-----------------|

@@ -195,8 +195,10 @@ impl Sleepers {
     }
 
     fn is_late(&self, node: NodeId) -> bool {
-        let is_slow = |wake: &Wake| wake.next_round + WAKE_MAX > wake.until + LATE;
-        self.failures.contains_key(&node) || self.wakes.get(&node).is_some_and(is_slow)
+        let is_slow = |wake: &Wake| wake.next_round + WAKE_MAX >= wake.until + LATE + ROUND;
+        // One that has failed before gets another chance while others are slow.
+        let is_doubted = || self.failures.contains_key(&node) && !self.wakes.values().any(is_slow);
+        self.wakes.get(&node).map_or_else(is_doubted, is_slow)
     }
 
     pub(crate) fn facts(&self, own: &[Card]) -> Vec<SleeperFact> {
@@ -243,7 +245,7 @@ const ROUND: Micros = Micros::from_secs(5);
 /// A computer returns from sleep within seconds, and from hibernation in about a minute. So a
 /// request that tries another after this time can still wait for that one.
 const LATE: Micros = Micros::from_secs(20);
-/// A wake outlasts the request that began it, so that one request begins only one.
+/// A wake outlasts the request that began it, so that one request wakes a computer only once.
 const WAKE_MAX: Micros = Micros(WAKE_WAIT.0 + ROUND.0);
 /// One of them may have just fallen asleep itself.
 const ASKED_MAX: usize = 2;

@@ -104,6 +104,26 @@ fn a_computer_is_late_after_twenty_seconds_and_until_it_is_seen() {
 }
 
 #[test]
+fn a_computer_that_has_failed_before_is_tried_once_another_is_late() {
+    let other = Place {
+        wakes_for: vec![scripted::advert()],
+        ..member(2, 0, false)
+    };
+    let mut bench = waker(&[member(1, 0, false), other.clone()]);
+    let late = |bench: &Bench<Waker>| {
+        Vec::from_iter(bench.actor.offered.iter().flatten().map(|it| it.is_late))
+    };
+    bench.tell(WANTED);
+    bench.wait(Micros::from_secs(200));
+    bench.tell(Input::Wanted(NETWORK, other.node));
+    assert_eq!(late(&bench), [true, false]);
+    bench.wait(Micros::from_secs(21));
+    assert_eq!(late(&bench), [false, true]);
+    bench.tell(WANTED);
+    assert_eq!(late(&bench), [false, true]);
+}
+
+#[test]
 fn a_computer_in_another_home_is_woken_by_two_members_there() {
     let others = [
         member(2, 0, true),
