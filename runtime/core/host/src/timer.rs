@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 pub(crate) enum WakeTarget {
     /// An actor, in one incarnation.
     Actor(Address, Incarnation),
-    /// The switchboard: a child is to be started again.
+    /// The switchboard: a child is to be started again, or a report repeated.
     Switchboard,
 }
 
