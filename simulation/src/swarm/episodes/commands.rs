@@ -55,7 +55,7 @@ impl Episodes {
             let (node, to) = (Who::Node(owner), Choice::Group(group.collect()));
             stage.act(Fault::Set { node, to });
             self.interrupt(stage, owner);
-            return stage.settle();
+            return stage.settle() && super::reopen(stage);
         }
         let at = one_of(&mut self.draw, &helpers);
         let (node, is) = (Who::Node(at), Accepting::Busy);
