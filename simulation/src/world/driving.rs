@@ -12,7 +12,7 @@ use crate::drivers::processes::DEVICE;
 use crate::drivers::stage_links::StageLinks;
 use crate::drivers::stages::StageRunner;
 use crate::drivers::store::{Disk, Store};
-use crate::drivers::transport::{DriverCtx, Transport};
+use crate::drivers::transport::DriverCtx;
 use crate::event::{Driven, NodeIndex, Occurrence, Time};
 use crate::network::{Hearing, Packet};
 use crate::node::Drivers;
