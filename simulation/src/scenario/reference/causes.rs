@@ -115,7 +115,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    fn new(mesh: &Mesh, node: NodeIndex) -> Self {
+    fn new(mesh: &Mesh, since: &Since, node: NodeIndex) -> Self {
         let (rules, stored_requests) = (mesh.rules(node), mesh.stored_requests(node));
         let limits = [
             rules.limit_of(&Account::Person(Name::new(PERSON))),
@@ -123,6 +123,8 @@ impl Node {
         ];
         let limit = limits.iter().filter_map(|it| it.requests_per_day).min();
         let (runs, is_member) = (mesh.runs(node), mesh.is_member(node));
+        // After a crash, the mesh does not wait until the latest usage is stored.
+        let unstored = since.askers.get(&node).map_or(0, |_| since.requests.len());
         Self {
             runs,
             is_member,
@@ -141,7 +143,7 @@ impl Node {
             // A node that does not run may have counted more than it has stored.
             allowance: limit.map(|it| {
                 if runs {
-                    it.saturating_sub(stored_requests)
+                    it.saturating_sub(stored_requests + unstored as u64)
                 } else {
                     0
                 }
@@ -175,7 +177,10 @@ fn network_allowance(mesh: &Mesh, node: NodeIndex) -> Option<u64> {
 impl Rest {
     pub(super) fn new(mesh: &Mesh, reference: &Reference) -> Self {
         let all = 0..mesh.world.nodes.len();
-        let nodes = Vec::from_iter(all.clone().map(|node| Node::new(mesh, node)));
+        let nodes = Vec::from_iter(
+            all.clone()
+                .map(|node| Node::new(mesh, &reference.since, node)),
+        );
         let mut wakeable = reference.wakeable(mesh);
         for (provider, it) in nodes.iter().enumerate() {
             let rules = mesh.rules(provider);
