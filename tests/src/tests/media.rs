@@ -234,6 +234,21 @@ fn a_node_without_a_model_turns_documents_into_text() {
     );
 }
 
+/// The fuzzer found this: the library aborts its process, which no guard against panics can catch.
+#[test]
+fn a_word_file_that_asks_for_gigabytes_is_refused() {
+    let node = Node::serve(&Folder::new(), &[]);
+    let mut file = sample("more/margins.doc");
+    let header = file.windows(2).position(|it| it == b"\xec\xa5").unwrap();
+    // Other bytes are now taken for the number of its lists.
+    file[header + 0x2ea..][..4].copy_from_slice(&56_u32.to_le_bytes());
+    let reply = upload(&node.api, "/chat/documents", &file);
+    assert_eq!(reply.status, 400);
+    assert!(reply.text().contains("memory"), "{}", reply.text());
+    let whole = sample("more/margins.doc");
+    assert_eq!(upload(&node.api, "/chat/documents", &whole).status, 200);
+}
+
 #[test]
 fn a_split_model_sees() {
     let helper = Node::serve(&Folder::new(), &[]);
