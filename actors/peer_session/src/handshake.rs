@@ -137,6 +137,11 @@ impl Handshake {
         }
     }
 
+    /// Whether the peer's Proof has arrived since the handshake began.
+    pub(crate) fn has_proof(&self) -> bool {
+        self.greeted.as_ref().is_some_and(|it| it.proof.is_some())
+    }
+
     /// Returns false if the Admit comes before the peer's Hello, and is dropped.
     pub(crate) const fn on_admit(&mut self) -> bool {
         if let Some(greeted) = &mut self.greeted {

@@ -58,6 +58,9 @@
 //! in use that carries nothing is replaced. There are at most [`JOBS_PER_PEER_MAX`] streams each
 //! way and four links.
 //!
+//! A restarted roster can cut a revoked peer off only after it has seen the peer's Proof. If a new
+//! handshake has discarded that Proof, the session ends.
+//!
 //! # Failure
 //! None of its own. A fault of the peer ends the session with a `Deny` that names it, or is dropped
 //! and counted. A message lost on the way to the transport leaves a gap in an ordered stream. It
@@ -110,6 +113,7 @@ pub struct PeerSession {
     state: State,
     /// When the peer's membership ends by itself.
     until: Option<Wall>,
+    admitted_by: AdmittedBy,
     /// How busy this node is.
     load: Option<Load>,
     /// Frames that came before admission, or out of order.
@@ -136,6 +140,14 @@ enum State {
     Ended(Ended),
 }
 
+/// Which incarnation of the roster last admitted the peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum AdmittedBy {
+    Nobody,
+    CurrentRoster,
+    EarlierRoster,
+}
+
 impl PeerSession {
     /// The session of a connection that came up.
     #[must_use]
@@ -145,6 +157,7 @@ impl PeerSession {
             seed,
             state: State::Handshake(Mono::default()),
             until: None,
+            admitted_by: AdmittedBy::Nobody,
             load: None,
             dropped: 0,
             live: Liveness::default(),
@@ -289,10 +302,12 @@ impl PeerSession {
     fn on_verdict(&mut self, now: Now, verdict: Verdict, out: &mut Outbox) {
         match self.links.handshake_mut().on_verdict(now, verdict) {
             Some(Admission::Granted(until)) => {
-                self.until = until;
+                (self.until, self.admitted_by) = (until, AdmittedBy::CurrentRoster);
                 self.send(ControlFrame::Admit(()), out);
             }
-            Some(Admission::Renewed(until)) => self.until = until,
+            Some(Admission::Renewed(until)) => {
+                (self.until, self.admitted_by) = (until, AdmittedBy::CurrentRoster);
+            }
             Some(Admission::Refused(why)) => self.refuse(why, out),
             None => {}
         }
@@ -401,6 +416,9 @@ impl PeerSession {
             self.end(Ended::LinkLost(LinkLoss::Reset), out);
         } else if watched(self.seed.network).contains(&who) || who == Address::Exchange {
             kernel::sometimes!(!why.is_crash(), "session: a watched actor is absent");
+            if matches!(who, Address::Roster(_)) && self.admitted_by != AdmittedBy::Nobody {
+                self.admitted_by = AdmittedBy::EarlierRoster;
+            }
             if self.watched.on_down(now, who, why) {
                 self.resync(now, who, out);
             }
@@ -487,6 +505,9 @@ impl PeerSession {
         }
         let actions = self.links.advance(now.mono, self.is_active());
         self.apply(now.mono, actions, out);
+        if self.admitted_by == AdmittedBy::EarlierRoster && !self.links.handshake().has_proof() {
+            return self.end(Ended::LinkLost(LinkLoss::Reset), out);
+        }
         if let Some((boot, _)) = self.links.handshake().peer_boot() {
             self.leave.on_peer_boot(boot);
         }

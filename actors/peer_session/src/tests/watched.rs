@@ -68,6 +68,23 @@ fn a_standing_admission_holds_while_the_roster_restarts() {
 }
 
 #[test]
+fn a_session_ends_if_a_restarted_roster_cannot_judge_its_admitted_peer() {
+    let greet = |bench: &mut Fixture| bench.tell(Input::Credential(credential("new").into()));
+    let crash = |bench: &mut Fixture| bench.down(Address::Roster(NETWORK), Exit::Killed);
+    let admit = |bench: &mut Fixture| bench.tell(ADMIT);
+    let phase_after = |steps: &[fn(&mut Fixture) -> Vec<Seen>]| {
+        let mut bench = Fixture::in_phase(Phase::Active);
+        for step in steps {
+            step(&mut bench);
+        }
+        bench.on.actor.phase()
+    };
+    assert_eq!(phase_after(&[greet, crash]), Phase::Closing);
+    assert_eq!(phase_after(&[crash, greet]), Phase::Closing);
+    assert_eq!(phase_after(&[crash, admit, greet]), Phase::Greeting);
+}
+
+#[test]
 fn a_roster_that_restarts_is_told_the_peers_record_again() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.hear(introductions(PEER, &["m"]));
