@@ -329,7 +329,7 @@ impl<'a> Recovery<'a> {
     /// Returns the new requests.
     fn progress(&mut self, asked: &[Asked]) -> Vec<Asked> {
         let begun = self.mesh.time();
-        if !self.is_well_in_time() {
+        if !self.is_well_in_time() && !self.is_well_once_asked() {
             let core = &self.core;
             let apart = core.apart(self.mesh);
             let wrong = wrong_lists(core, self.mesh);
@@ -401,6 +401,21 @@ impl<'a> Recovery<'a> {
         let core = &self.core;
         let is_well = |mesh: &Mesh| core.agrees(mesh) && wrong_lists(core, mesh).is_empty();
         until(self.mesh, AGREEMENT, is_well)
+    }
+
+    /// A node reserves a quarter of its sessions for providers. If that is too few for two models,
+    /// it finds out that a distant provider is gone only when a client asks for its model.
+    fn is_well_once_asked(&mut self) -> bool {
+        let plan = &self.mesh.world.plan;
+        if plan.second.is_empty() || plan.neighbourhood.high() / 4 >= 2 {
+            return false;
+        }
+        for node in wrong_lists(&self.core, self.mesh) {
+            self.mesh.ask(node, Ask::new(0).max_tokens(TOKENS));
+        }
+        let core = &self.core;
+        let is_well = |mesh: &Mesh| core.agrees(mesh) && wrong_lists(core, mesh).is_empty();
+        until(self.mesh, ANSWERING, is_well)
     }
 
     /// Every node of the core gets an answer. A client that is told that all providers are full
