@@ -98,10 +98,11 @@ impl Apps {
 
     /// A node's database has lost what it knew, or its links have ended.
     pub(crate) fn forget(&self, node: NodeIndex) {
-        self.ledger
-            .promises()
-            .tombstones
-            .retain(|(of, _)| *of != node);
+        let mut all = self.ledger.promises();
+        all.tombstones.retain(|(of, _)| *of != node);
+        for ((of, _), (_, is_lost)) in &mut all.deleted_at {
+            *is_lost |= *of == node;
+        }
         self.disks
             .get(&node)
             .inspect(|it| it.files().inspected.clear());

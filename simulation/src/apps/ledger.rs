@@ -7,6 +7,7 @@ use chats::ChatId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 /// Its reply is a ticket, where one is needed.
 pub(super) const PAGE: Name<Driver<Note, u64>> = Name::new("page");
@@ -14,9 +15,10 @@ pub(super) const PAGE: Name<Driver<Note, u64>> = Name::new("page");
 /// What the page does around its requests to the actor.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Note {
-    Stage(ChatId, usize, String),
+    /// The last field here and in `Deleting` is the time by the node's own clock.
+    Stage(ChatId, usize, String, Duration),
     Collect(ChatId, u64, String),
-    Deleting(ChatId),
+    Deleting(ChatId, Duration),
     /// Whether its tombstone is on the disk, and is meant for linked computers.
     Deleted(ChatId, bool),
 }
@@ -32,6 +34,8 @@ pub(super) struct Promises {
     pub(super) deleted: BTreeMap<ChatId, Texts>,
     /// The computers that have stored a tombstone.
     pub(super) tombstones: BTreeSet<(NodeIndex, ChatId)>,
+    /// When each computer deleted a chat by its own clock, and whether it has lost that knowledge.
+    pub(super) deleted_at: BTreeMap<(NodeIndex, ChatId), (Duration, bool)>,
     /// Deletions without an answer.
     deleting: Vec<ChatId>,
 }
@@ -55,8 +59,11 @@ impl Ledger {
     fn note(&self, node: NodeIndex, disk: &Disk, note: Note) -> u64 {
         let (mut files, mut all) = (disk.files(), self.promises());
         match note {
-            Note::Stage(chat, after, text) => {
-                if !all.deleting.contains(&chat) {
+            Note::Stage(chat, after, text, now) => {
+                // A restored disk whose clock is set back too is in the past in every respect.
+                let deletion = all.deleted_at.get(&(node, chat));
+                let precedes = deletion.is_some_and(|(at, is_lost)| *is_lost && now <= *at);
+                if !all.deleting.contains(&chat) && !precedes {
                     all.staged.insert((chat, text.clone()));
                 }
                 return files.stage(chat, after, &text);
@@ -66,7 +73,9 @@ impl Ledger {
                 all.kept
                     .extend(staged.filter(|_| matches!(files.store.collect(ticket), Some(Ok(_)))));
             }
-            Note::Deleting(chat) => {
+            Note::Deleting(chat, now) => {
+                let deletion = all.deleted_at.entry((node, chat)).or_default();
+                deletion.0 = deletion.0.max(now);
                 all.deleting.push(chat);
                 all.kept.retain(|(of, _)| *of != chat);
                 all.staged.retain(|(of, _)| *of != chat);

@@ -55,7 +55,11 @@ impl Actor for User {
                 Request::Locate(chat),
                 Some(Next::Stage(chat, after, text)),
             ),
-            Command::Delete(chat) => note(ctx, &Note::Deleting(chat), Some(Next::Delete(chat))),
+            Command::Delete(chat) => note(
+                ctx,
+                &Note::Deleting(chat, ctx.unix_time()),
+                Some(Next::Delete(chat)),
+            ),
             Command::Chats(request) => ask(ctx, request, None),
             Command::Transfers(request) => {
                 let _ = ctx.ask(
@@ -78,7 +82,7 @@ impl Actor for User {
             (Some(Next::Stage(chat, after, text)), Ok(Ok(Answer::Location(Location::Here)))) => {
                 note(
                     ctx,
-                    &Note::Stage(chat, after, text.clone()),
+                    &Note::Stage(chat, after, text.clone(), ctx.unix_time()),
                     Some(Next::Write(chat, text)),
                 )
             }
