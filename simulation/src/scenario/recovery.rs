@@ -153,14 +153,19 @@ struct Recovery<'a> {
     core: Core,
     fault_history: &'a FaultHistory,
     mesh: &'a mut Mesh,
+    /// The nodes that had a session with a provider before the healing.
+    had_provider: Vec<NodeIndex>,
     failures: Vec<String>,
     recovered: Recovered,
 }
 
 impl<'a> Recovery<'a> {
     fn new(core: Core, fault_history: &'a FaultHistory, mesh: &'a mut Mesh) -> Self {
+        let (mut had_provider, engines) = (core.all(), &mesh.world.plan.engines);
+        had_provider.retain(|node| engines.iter().any(|it| mesh.is_active(*node, *it)));
         Self {
             core,
+            had_provider,
             fault_history,
             mesh,
             failures: Vec::new(),
@@ -403,14 +408,19 @@ impl<'a> Recovery<'a> {
         until(self.mesh, AGREEMENT, is_well)
     }
 
-    /// A node reserves a quarter of its sessions for providers. If that is too few for two models,
-    /// it finds out that a distant provider is gone only when a client asks for its model.
+    /// In a large mesh, a node may find out that a provider is gone only when a client asks for its
+    /// model: if no provider was its neighbour, or if the quarter of its sessions that it reserves
+    /// for providers is too small for two models.
     fn is_well_once_asked(&mut self) -> bool {
-        let plan = &self.mesh.world.plan;
-        if plan.second.is_empty() || plan.neighbourhood.high() / 4 >= 2 {
+        if !self.core.agrees(self.mesh) {
             return false;
         }
+        let plan = &self.mesh.world.plan;
+        let is_crowded = !plan.second.is_empty() && plan.neighbourhood.high() / 4 < 2;
         for node in wrong_lists(&self.core, self.mesh) {
+            if !self.core.is_bounded || !is_crowded && self.had_provider.contains(&node) {
+                return false;
+            }
             self.mesh.ask(node, Ask::new(0).max_tokens(TOKENS));
         }
         let core = &self.core;
