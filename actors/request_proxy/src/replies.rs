@@ -102,6 +102,7 @@ impl RequestProxy {
             false => gateway::Command::Moved { request, served_by },
         }));
         self.witnesses.on_accepted(served_by);
+        self.witnesses.flush(request, out);
         if !begins {
             name_helpers(request, &advert, out);
         }

@@ -6,9 +6,18 @@ use messages::{Message, ModelAdvert, NodeId, RequestId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Each node, and whether the gateway knows of it.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Witnesses(BTreeMap<NodeId, bool>);
+pub(crate) struct Witnesses(BTreeMap<NodeId, Role>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Role {
+    /// It was sent the job, and the gateway does not know that yet.
+    #[default]
+    Unnamed,
+    Named,
+    /// It has accepted the job or has followed it, and was named.
+    Worker,
+}
 
 impl Witnesses {
     /// A provider is sent the job. It has seen the prompt even if it refuses.
@@ -18,30 +27,29 @@ impl Witnesses {
 
     /// `Started` or `Moved` names this provider.
     pub(crate) fn on_accepted(&mut self, node: NodeId) {
-        self.0.insert(node, true);
+        self.0.insert(node, Role::Worker);
     }
 
     /// The computers that have accepted the job, or have followed it.
     pub(crate) fn workers(&self) -> impl Iterator<Item = NodeId> {
-        let named = self.0.iter().filter(|(_, is_named)| **is_named);
+        let named = self.0.iter().filter(|(_, role)| **role == Role::Worker);
         named.map(|(node, _)| *node)
     }
 
     pub(crate) fn on_follower(&mut self, request: RequestId, node: NodeId, out: &mut Outbox) {
-        if self.0.insert(node, true) != Some(true) {
+        if self.0.insert(node, Role::Worker).unwrap_or_default() == Role::Unnamed {
             tell(request, vec![node], false, out);
         }
     }
 
-    /// Names the rest, before the answer ends.
-    pub(crate) fn flush(&self, request: RequestId, out: &mut Outbox) {
-        let unnamed = self.0.iter().filter(|(_, is_named)| !**is_named);
-        tell(
-            request,
-            unnamed.map(|(node, _)| *node).collect(),
-            false,
-            out,
-        );
+    /// Names the rest, before a provider's text and before the answer ends.
+    pub(crate) fn flush(&mut self, request: RequestId, out: &mut Outbox) {
+        let unnamed = self.0.iter_mut().filter(|(_, it)| **it == Role::Unnamed);
+        let nodes = unnamed.map(|(node, role)| {
+            *role = Role::Named;
+            *node
+        });
+        tell(request, nodes.collect(), false, out);
     }
 }
 
