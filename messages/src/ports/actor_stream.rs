@@ -30,6 +30,8 @@ pub struct Stream {
 pub enum Command {
     /// Open the stream on this link, in place of any other of the session. Frames may follow.
     Open(LinkId),
+    /// The same for a peer that takes wide streams, whose window follows the path.
+    OpenWide(LinkId),
     /// Write a batch.
     Write(Vec<ActorFrame>),
     /// The exchange takes [`CONFIRMED`] more batches.

@@ -15,6 +15,10 @@ pub enum Purpose {
     Job,
     /// Messages of application actors; one per session and link.
     Actors,
+    /// The same in chunks, which may continue on lanes.
+    WideActors,
+    /// One more lane for one direction of such a stream.
+    Lane,
 }
 
 /// The first 33 bytes of a stream.
@@ -39,6 +43,8 @@ impl Preface {
             Purpose::Gossip => 2,
             Purpose::Job => 3,
             Purpose::Actors => 4,
+            Purpose::WideActors => 5,
+            Purpose::Lane => 6,
         };
         bytes[1..].copy_from_slice(&self.tag);
         bytes
@@ -52,6 +58,8 @@ impl Preface {
             2 => Purpose::Gossip,
             3 => Purpose::Job,
             4 => Purpose::Actors,
+            5 => Purpose::WideActors,
+            6 => Purpose::Lane,
             _ => {
                 return Err(FrameError::Malformed {
                     kind: u16::from(bytes[0]),

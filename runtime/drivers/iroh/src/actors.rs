@@ -1,11 +1,14 @@
 //! Actor streams: one for each session whose nodes both have application actors.
 //!
 //! It shares the session's connection at the lowest priority, so tokens and heartbeats are sent
-//! first, and find at most one stream window ahead of them on the path.
+//! first. They find at most one stream window ahead of them on the path, or a short queue if the
+//! stream is [wide](crate::lanes).
 
 use crate::control::{open_now, reset};
 use crate::frames::write_out;
+use crate::lanes::{self, LANES_MAX, PRIORITY};
 use crate::links::Links;
+use crate::serve::PREFACE_WAIT;
 use crate::shared::{Shared, code};
 use bytes::{Buf, Bytes, BytesMut};
 use host::Locked;
@@ -18,9 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{Semaphore, mpsc, oneshot};
-
-/// Control and job streams have 0.
-const PRIORITY: i32 = -1;
+use tokio::time::timeout;
 
 /// The stream of each session.
 #[derive(Debug, Default)]
@@ -33,6 +34,9 @@ struct Handle {
     batches: mpsc::Sender<Vec<ActorFrame>>,
     /// A permit for each batch that the exchange takes now.
     window: Arc<Semaphore>,
+    /// Its link and its id in QUIC, by which the peer names it in a lane.
+    quic: (LinkId, u64),
+    lanes: mpsc::Sender<(u8, RecvStream)>,
     _held: oneshot::Sender<()>,
 }
 
@@ -42,9 +46,9 @@ impl Shared {
         let handle = streams.get(&(stream.network, stream.peer));
         let handle = handle.filter(|it| it.id == stream.id);
         let has_ended = match command {
-            Command::Open(link) => {
+            Command::Open(link) | Command::OpenWide(link) => {
                 drop(streams);
-                !self.open_actors(link, stream)
+                !self.open_actors(link, stream, matches!(command, Command::OpenWide(_)))
             }
             Command::Write(batch) => {
                 let is_queued = handle.is_some_and(|it| it.batches.try_send(batch).is_ok());
@@ -88,17 +92,20 @@ impl Shared {
         is_open
     }
 
-    fn open_actors(self: &Arc<Self>, link: LinkId, stream: Stream) -> bool {
+    fn open_actors(self: &Arc<Self>, link: LinkId, stream: Stream, is_wide: bool) -> bool {
         let mut links = self.links();
         let is_admitted = links.admits(stream.network, stream.peer);
         let Some(session) = links.session(link, stream.network).filter(|_| is_admitted) else {
             return false;
         };
-        let preface = session.preface(Purpose::Actors);
+        let preface = session.preface(match is_wide {
+            true => Purpose::WideActors,
+            false => Purpose::Actors,
+        });
         let Ok(halves) = open_now(&session.conn) else {
             return false;
         };
-        self.carry_actors(&mut links, (link, stream), halves, Some(preface));
+        self.carry_actors(&mut links, (link, stream), halves, Some(preface), is_wide);
         true
     }
 
@@ -107,8 +114,8 @@ impl Shared {
         self: &Arc<Self>,
         link: LinkId,
         network: NetworkId,
-        mut send: SendStream,
-        mut recv: RecvStream,
+        (mut send, mut recv): (SendStream, RecvStream),
+        is_wide: bool,
     ) {
         let mut links = self.links();
         let peer = links.session(link, network).map(|it| it.end.peer);
@@ -118,7 +125,31 @@ impl Shared {
         };
         let id = Token(links.mint());
         let stream = Stream { network, peer, id };
-        self.carry_actors(&mut links, (link, stream), (send, recv), None);
+        self.carry_actors(&mut links, (link, stream), (send, recv), None, is_wide);
+    }
+
+    /// Hands a lane to the reader of its stream, which only an admitted peer has.
+    pub(crate) async fn lane_opened(
+        &self,
+        link: LinkId,
+        network: NetworkId,
+        mut send: SendStream,
+        mut recv: RecvStream,
+    ) {
+        let named = async { Some((recv.read_u64_le().await.ok()?, recv.read_u8().await.ok()?)) };
+        let named = timeout(PREFACE_WAIT, named).await.ok().flatten();
+        let peer = self.links().session(link, network).map(|it| it.end.peer);
+        let found = named.zip(peer).and_then(|((id, lane), peer)| {
+            let streams = self.actor_streams.0.locked();
+            let handle = streams
+                .get(&(network, peer))
+                .filter(|it| it.quic == (link, id))?;
+            Some((lane, handle.lanes.clone().try_reserve_owned().ok()?))
+        });
+        match found {
+            Some((lane, place)) => drop(place.send((lane, recv))),
+            None => reset(&mut send, &mut recv, code::BAD),
+        }
     }
 
     /// Runs a stream until either side ends it, or the session's end of the link is gone. Only the
@@ -129,6 +160,7 @@ impl Shared {
         (link, stream): (LinkId, Stream),
         (mut send, mut recv): (SendStream, RecvStream),
         preface: Option<Bytes>,
+        is_wide: bool,
     ) {
         let Some(session) = links.session(link, stream.network) else {
             return;
@@ -137,10 +169,16 @@ impl Shared {
         let (batches, queued) = mpsc::channel(WINDOW);
         let (held, dropped) = oneshot::channel();
         let window = Arc::new(Semaphore::new(if preface.is_some() { WINDOW } else { 0 }));
+        let (lanes, opened) = mpsc::channel(LANES_MAX);
+        let (id, of_lanes) = (u64::from(send.id()), session.preface(Purpose::Lane));
+        let writer = is_wide.then(|| lanes::Writer::new(session.conn.clone(), &of_lanes, id));
+        let reader = is_wide.then(|| lanes::Reader::new(opened));
         let handle = Handle {
             id: stream.id,
             batches,
             window: Arc::clone(&window),
+            quic: (link, id),
+            lanes,
             _held: held,
         };
         (self.actor_streams.0.locked()).insert((stream.network, stream.peer), handle);
@@ -152,8 +190,8 @@ impl Shared {
         let shared = Arc::clone(self);
         self.spawn(async move {
             tokio::select! {
-                _ = shared.write_actors(stream, &mut send, preface, queued) => {}
-                _ = shared.read_actors(stream, &mut recv, &window) => {}
+                _ = shared.write_actors(stream, (&mut send, writer), preface, queued) => {}
+                _ = shared.read_actors(stream, (&mut recv, reader), &window) => {}
                 _ = dropped => {}
                 _ = alive.changed() => {}
             }
@@ -166,15 +204,18 @@ impl Shared {
     async fn write_actors(
         &self,
         stream: Stream,
-        send: &mut SendStream,
+        (send, mut wide): (&mut SendStream, Option<lanes::Writer>),
         preface: Option<Bytes>,
         mut batches: mpsc::Receiver<Vec<ActorFrame>>,
     ) -> Option<()> {
         write_out(send, &mut Vec::from_iter(preface)).await.ok()?;
         loop {
             for _ in 0..CONFIRMED {
-                let bytes = encode_frames(&batches.recv().await?).ok()?;
-                write_out(send, &mut [bytes.into()]).await.ok()?;
+                let bytes = encode_frames(&batches.recv().await?).ok()?.into();
+                match &mut wide {
+                    Some(lanes) => lanes.write(send, bytes).await?,
+                    None => write_out(send, &mut [bytes]).await.ok()?,
+                }
             }
             self.port.tell(stream.event(Event::Written));
         }
@@ -185,7 +226,7 @@ impl Shared {
     async fn read_actors(
         &self,
         stream: Stream,
-        recv: &mut RecvStream,
+        (recv, mut wide): (&mut RecvStream, Option<lanes::Reader>),
         window: &Semaphore,
     ) -> Option<()> {
         let mut buffer = BytesMut::new();
@@ -193,11 +234,12 @@ impl Shared {
             window.acquire().await.ok()?.forget();
             let frames = loop {
                 buffer.reserve(BATCH_BYTES);
-                let mut room = bytes::BufMut::limit(&mut buffer, BATCH_BYTES);
-                recv.read_buf(&mut room)
-                    .await
-                    .ok()
-                    .filter(|read| *read > 0)?;
+                if let Some(lanes) = &mut wide {
+                    lanes.read(recv, &mut buffer).await?;
+                } else {
+                    let mut room = bytes::BufMut::limit(&mut buffer, BATCH_BYTES);
+                    recv.read_buf(&mut room).await.ok().filter(|it| *it > 0)?;
+                }
                 let (frames, used) = decode_frames(&buffer).ok()?;
                 buffer.advance(used);
                 if !frames.is_empty() {

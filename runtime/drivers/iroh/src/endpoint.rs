@@ -43,7 +43,7 @@ pub(crate) const ALPNS: [&[u8]; 7] = [
 ///
 /// A connection's window is this value times the number of streams that the peer may hold open. So
 /// streams that nobody reads, because their clients are slow, never block a session's frames: each
-/// of them stops at its own window. The product, 65 MiB, is what one hostile member can make this
+/// of them stops at its own window. The product, 67 MiB, is what one hostile member can make this
 /// node hold for a link. That is why this value is not larger.
 pub(crate) const STREAM_WINDOW: u32 = 64 * 1024;
 

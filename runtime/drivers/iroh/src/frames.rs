@@ -289,7 +289,7 @@ const SHARE_WAIT: Duration = Duration::from_secs(60);
 /// without a share: 32 MiB if a peer holds all its streams open.
 const CHUNK_BYTES: usize = 16 * 1024;
 /// A peer that takes nothing for so long is dropped, not waited for.
-const STALL_WAIT: Duration = Duration::from_secs(10);
+pub(crate) const STALL_WAIT: Duration = Duration::from_secs(10);
 /// Longer than two of the slowest round trips between continents.
 const CONFIRM_WAIT: Duration = Duration::from_secs(1);
 /// Sixteen largest control frames: so much waits only for a peer that takes nothing.

@@ -71,6 +71,7 @@ mod files;
 mod frames;
 mod jobs;
 mod joining;
+mod lanes;
 mod line;
 mod links;
 mod outside;

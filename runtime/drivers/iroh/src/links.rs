@@ -38,7 +38,8 @@ pub(crate) const EARLY_STREAMS_MAX: u32 = 8;
 /// Streams that an unauthenticated peer may hold open at once.
 pub(crate) const UNAUTHENTICATED_STREAMS: u32 = 4;
 /// Streams besides those of jobs: for each session two for control, and one for actors.
-const SESSION_STREAMS: u32 = 16;
+/// The lanes of one more come on top.
+const SESSION_STREAMS: u32 = 16 + crate::lanes::LANES_MAX as u32;
 /// The incomplete large frames of job streams that a link's readers hold, in KiB: nine of the
 /// largest jobs. A peer that begins more of them and does not end them blocks only itself.
 const LARGE_KIB_MAX: usize = 16 * 1024;

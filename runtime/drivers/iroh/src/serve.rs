@@ -82,7 +82,9 @@ impl Shared {
         match preface.purpose {
             Purpose::Control => self.control_opened(link, network, send, recv),
             Purpose::Job => self.take_job(link, network, send, recv).await,
-            Purpose::Actors => self.actors_opened(link, network, send, recv),
+            Purpose::Actors => self.actors_opened(link, network, (send, recv), false),
+            Purpose::WideActors => self.actors_opened(link, network, (send, recv), true),
+            Purpose::Lane => self.lane_opened(link, network, send, recv).await,
             Purpose::Gossip => reset(&mut send, &mut recv, code::BAD),
         }
     }
@@ -499,7 +501,7 @@ impl Leaf for ReplyInbox {
 }
 
 /// A preface follows its stream's opening in the same datagram, unless it is lost once.
-const PREFACE_WAIT: Duration = Duration::from_secs(5);
+pub(crate) const PREFACE_WAIT: Duration = Duration::from_secs(5);
 /// The head of a request follows the preface.
 const HEAD_WAIT: Duration = Duration::from_secs(10);
 /// The queued bytes at which the worker is told Full: some hundred steps of the fastest engine.

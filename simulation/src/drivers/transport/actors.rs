@@ -101,7 +101,9 @@ impl Transport {
     ) {
         let end = self.actor_streams.get_mut(&(stream.network, stream.peer));
         match (command, end.filter(|it| it.stream == stream)) {
-            (Command::Open(link), _) => return self.open_actors(link, stream, ctx),
+            (Command::Open(link) | Command::OpenWide(link), _) => {
+                return self.open_actors(link, stream, ctx);
+            }
             (Command::Write(_), None) => return ctx.tell(stream.event(Event::Closed)),
             (_, None) => return,
             (Command::Close, Some(_)) => return self.lose_actors(stream, ctx),

@@ -109,13 +109,15 @@ fn prefaces_have_these_bytes() {
         (Purpose::Gossip, 2),
         (Purpose::Job, 3),
         (Purpose::Actors, 4),
+        (Purpose::WideActors, 5),
+        (Purpose::Lane, 6),
     ] {
         let preface = Preface { purpose, tag };
         let bytes = preface.encode();
         assert_eq!(bytes, [&[first][..], &tag].concat()[..]);
         assert_eq!(Preface::decode(&bytes), Ok(preface));
     }
-    for unknown in (0..=255).filter(|byte| !(1..=4).contains(byte)) {
+    for unknown in (0..=255).filter(|byte| !(1..=6).contains(byte)) {
         let mut bytes = [9; Preface::BYTES];
         bytes[0] = unknown;
         let kind = u16::from(unknown);

@@ -227,6 +227,47 @@ async fn only_a_member_gets_an_actor_stream_and_its_garbage_ends_that_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_wide_stream_is_read_across_its_own_lanes_until_a_chunk_is_malformed() {
+    use messages::exchange::Input as Exchange;
+    use messages::ports::actor_stream::{Command, Event};
+    use messages::wire::latest::actors::{ActorFrame, encode_frames};
+    let mut node = Node::start(2).await;
+    node.probe(Address::Exchange).await;
+    let (conn, _control, mut answers, link) = unauthenticated(&mut node).await;
+    node.send(link, NETWORK, ControlFrame::Admit(()));
+    let both = hello(2).encoded_len() + ControlFrame::Admit(()).encoded_len();
+    answers.read_exact(&mut vec![0; both]).await.unwrap();
+    let (mut main, _recv) = stream(&conn, Purpose::WideActors, NETWORK).await;
+    let Exchange::Stream(accepted, Event::Accepted(_)) = node.exchange().await else {
+        panic!("the stream is not accepted")
+    };
+    node.tell(accepted.command(Command::Read));
+
+    let id = u64::from(main.id());
+    let head = |id: u64| [&id.to_le_bytes()[..], &[7]].concat();
+    let (mut stray, mut refusal) = stream(&conn, Purpose::Lane, NETWORK).await;
+    stray.write_all(&head(id + 4)).await.unwrap();
+    let refused = within_patience(refusal.received_reset()).await;
+    assert_eq!(refused, Ok(Some(crate::shared::code::BAD)));
+
+    let frames = vec![ActorFrame::Watch(messages::ActorName::HANDLE)];
+    let bytes = encode_frames(&frames).unwrap();
+    let chunk = |part: &[u8], next: u8| [&[part.len() as u8, 0, next], part].concat();
+    let (mut lane, _recv) = stream(&conn, Purpose::Lane, NETWORK).await;
+    let second = [head(id), chunk(&bytes[3..5], 0)].concat();
+    lane.write_all(&second).await.unwrap();
+    let rest = [
+        chunk(&bytes[..3], 7),
+        chunk(&bytes[5..], 0),
+        chunk(&[1], 24),
+    ];
+    main.write_all(&rest.concat()).await.unwrap();
+    for event in [Event::Frames(frames), Event::Closed] {
+        assert_eq!(node.exchange().await, Exchange::Stream(accepted, event));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn streams_in_one_direction_and_datagrams_are_off() {
     let node = Node::start(2).await;
     let (_endpoint, conn) = visit(&node).await;
