@@ -7,7 +7,7 @@ use node::{Builder, Chat, Delta, Event, Events, Handle, Node};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 const TALLY: Name<Tally> = Name::new("tally");
 
 #[derive(Default, Serialize, Deserialize)]
@@ -42,12 +42,12 @@ fn tally() -> Registration {
     Registration::new(TALLY, Tally::default).shared()
 }
 
-fn builder(folder: &Folder, name: &str) -> Builder {
+pub(crate) fn builder(folder: &Folder, name: &str) -> Builder {
     let builder = Node::builder().home(folder.join(name)).name(name);
     builder.listen("127.0.0.1:0".parse().unwrap())
 }
 
-async fn guest_of(server: &Handle, folder: &Folder) -> Handle {
+pub(crate) async fn guest_of(server: &Handle, folder: &Folder) -> Handle {
     let link = server.invite("ben").await.unwrap().link;
     builder(folder, "laptop").join(link).start().await.unwrap()
 }

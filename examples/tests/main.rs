@@ -3,6 +3,7 @@
 
 #![cfg(test)]
 
+mod children;
 mod handle;
 mod manual;
 mod programs;

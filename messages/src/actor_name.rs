@@ -1,18 +1,31 @@
-//! The name under which a program registers an actor.
+//! The name of an application actor: the one that a program has registered, followed by the keys
+//! of children.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
+use std::hash::{Hash, Hasher};
 
-/// It fits a column of the console, and makes an address no larger than a node's id does.
-const BYTES_MAX: usize = 32;
+/// A registered name fits a column of the console.
+const ROOT_BYTES_MAX: usize = 32;
+/// A child's whole name makes an address no larger than that of a session.
+const BYTES_MAX: usize = 64;
 
-/// One to 32 lowercase letters, digits, `-`, `_` and `.`, so it is safe to show anywhere.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ActorName([u8; BYTES_MAX]);
+/// Lowercase letters, digits, `-`, `_` and `.`, so it is safe to show anywhere. A registered name
+/// has 1 to 32 of them. A child's name is `PARENT/KEY`, and has up to 64 in all.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ActorName {
+    bytes: [u8; BYTES_MAX],
+    len: u8,
+    /// The length of the registered name at its start.
+    root_len: u8,
+}
 
 /// A text cannot be an actor's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an actor's name must have 1 to 32 characters from a-z, 0-9, `-`, `_` and `.`")]
+#[error(
+    "an actor's name must have 1 to 32 characters from a-z, 0-9, `-`, `_` and `.`; a child's key \
+     has the same characters, and up to 64 together with its parent's name"
+)]
 pub struct InvalidName;
 
 impl ActorName {
@@ -22,37 +35,114 @@ impl ActorName {
         Err(InvalidName) => unreachable!(),
     };
 
-    /// Checks a name.
+    const EMPTY: Self = Self {
+        bytes: [0; BYTES_MAX],
+        len: 0,
+        root_len: 0,
+    };
+
+    /// Checks a name that a program registers.
     ///
     /// # Errors
     /// [`InvalidName`].
     pub const fn new(text: &str) -> Result<Self, InvalidName> {
-        let text = text.as_bytes();
-        if text.is_empty() || text.len() > BYTES_MAX {
+        match Self::EMPTY.append(text, ROOT_BYTES_MAX) {
+            Ok(name) => Ok(Self {
+                root_len: name.len,
+                ..name
+            }),
+            Err(InvalidName) => Err(InvalidName),
+        }
+    }
+
+    /// The name of this actor's child.
+    ///
+    /// # Errors
+    /// [`InvalidName`].
+    pub const fn child(mut self, key: &str) -> Result<Self, InvalidName> {
+        if self.len as usize == BYTES_MAX {
             return Err(InvalidName);
         }
-        let (mut bytes, mut at) = ([0; BYTES_MAX], 0);
+        self.bytes[self.len as usize] = b'/';
+        self.len += 1;
+        self.append(key, BYTES_MAX)
+    }
+
+    /// Checks a name and the keys that follow it.
+    pub(crate) fn from_parts<'a>(
+        mut parts: impl Iterator<Item = &'a str>,
+    ) -> Result<Self, InvalidName> {
+        let root = Self::new(parts.next().ok_or(InvalidName)?)?;
+        parts.try_fold(root, Self::child)
+    }
+
+    const fn append(mut self, text: &str, limit: usize) -> Result<Self, InvalidName> {
+        let (text, mut at) = (text.as_bytes(), 0);
+        if text.is_empty() || self.len as usize + text.len() > limit {
+            return Err(InvalidName);
+        }
         while at < text.len() {
             if !matches!(text[at], b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.') {
                 return Err(InvalidName);
             }
-            bytes[at] = text[at];
+            self.bytes[self.len as usize] = text[at];
+            self.len += 1;
             at += 1;
         }
-        Ok(Self(bytes))
+        Ok(self)
     }
 
     /// Whether it is [`Self::HANDLE`].
     #[must_use]
     pub const fn is_handle(&self) -> bool {
-        matches!(self.0, [b'h', b'a', b'n', b'd', b'l', b'e', 0, ..])
+        matches!(self.bytes, [b'h', b'a', b'n', b'd', b'l', b'e', 0, ..])
+    }
+
+    /// Whether another actor has spawned it.
+    #[must_use]
+    pub const fn is_child(&self) -> bool {
+        self.len > self.root_len
+    }
+
+    /// The registered actor that it is, or descends from.
+    #[must_use]
+    pub fn root(self) -> Self {
+        self.truncated(self.root_len)
+    }
+
+    /// The actor that has spawned it.
+    #[must_use]
+    pub fn parent(self) -> Option<Self> {
+        let is_slash = |at: &u8| self.bytes[usize::from(*at)] == b'/';
+        let slash = (self.root_len..self.len).rfind(is_slash)?;
+        Some(self.truncated(slash))
+    }
+
+    /// The key by which its parent has spawned it.
+    #[must_use]
+    pub fn key(&self) -> Option<&str> {
+        self.as_str().rsplit_once('/').map(|(_, key)| key)
+    }
+
+    fn truncated(mut self, len: u8) -> Self {
+        self.bytes[len.into()..self.len.into()].fill(0);
+        Self { len, ..self }
     }
 
     /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        let len = self.0.iter().position(|byte| *byte == 0);
-        str::from_utf8(&self.0[..len.unwrap_or(BYTES_MAX)]).unwrap_or_default()
+        str::from_utf8(&self.bytes[..self.len.into()]).unwrap_or_default()
+    }
+}
+
+/// Word by word, because the kernel's hasher reads only the last word of a slice.
+impl Hash for ActorName {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let words = self.bytes.as_chunks().0.iter();
+        for word in words.take(usize::from(self.len).div_ceil(8)) {
+            state.write_u64(u64::from_le_bytes(*word));
+        }
     }
 }
 
@@ -90,7 +180,7 @@ impl serde::de::Visitor<'_> for NameVisitor {
     }
 
     fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<ActorName, E> {
-        ActorName::new(text).map_err(E::custom)
+        ActorName::from_parts(text.split('/')).map_err(E::custom)
     }
 }
 
@@ -106,9 +196,39 @@ mod tests {
             assert_eq!((name.as_str(), decode(good)), (good, Some(name)));
             assert!(!name.is_handle());
         }
-        for bad in ["", "Ping", "a/b", "a\0", "é", "\x1b[2J", &"x".repeat(33)] {
+        for bad in [
+            "",
+            "Ping",
+            "a/",
+            "/a",
+            "a//b",
+            "a\0",
+            "é",
+            "\x1b[2J",
+            &"x".repeat(33),
+        ] {
             assert_eq!((ActorName::new(bad), decode(bad)), (Err(InvalidName), None));
         }
         assert!(ActorName::HANDLE.is_handle());
+    }
+
+    #[test]
+    fn a_childs_name_leads_back_to_its_parent_and_its_root() {
+        let root = ActorName::new("rooms").unwrap();
+        let room = root.child("lobby").unwrap();
+        let seat = room.child("7").unwrap();
+        assert_eq!((seat.as_str(), seat.key()), ("rooms/lobby/7", Some("7")));
+        assert_eq!([seat, room, root].map(ActorName::root), [root; 3]);
+        let parents = [seat, room, root].map(ActorName::parent);
+        assert_eq!(parents, [Some(room), Some(root), None]);
+        let bytes = postcard::to_stdvec(&seat).unwrap();
+        assert_eq!(crate::read_whole(&bytes), Some(seat));
+        assert_eq!(ActorName::new("rooms/lobby"), Err(InvalidName));
+
+        let longest = root.child(&"x".repeat(58)).unwrap();
+        assert_eq!(longest.child("a"), Err(InvalidName));
+        for bad in ["", "a/b", "Lobby", &"x".repeat(59)] {
+            assert_eq!(root.child(bad), Err(InvalidName));
+        }
     }
 }

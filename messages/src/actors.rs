@@ -151,6 +151,7 @@ actors! {
     /// An actor or a driver on the public runtime, or the handle that sends to them.
     App(name: ActorName), "app": app::Input => Profile {
         is_driver: name.is_handle(),
+        supervisor: if name.is_child() { Branch::Children } else { Branch::Apps },
         stops: 0,
         restart_costs: "it loses what it has not saved",
         ..machine("Application", Branch::Apps, OF_APP)
@@ -184,6 +185,19 @@ actors! {
 impl Address {
     /// The types of address that version 0.3 knows. Earlier releases name no other.
     pub const RELEASED_TYPES: u8 = 16;
+    /// Earlier programs cannot decode the name of a child, so it counts as a type with this number.
+    const CHILD_TYPE: u8 = AddressType::Lan as u8 + 1;
+
+    /// The name of the actor, if an application actor has spawned it.
+    #[must_use]
+    pub const fn as_child(self) -> Option<ActorName> {
+        if let Self::App(name) = self
+            && name.is_child()
+        {
+            return Some(name);
+        }
+        None
+    }
 }
 
 /// What holds for all actors of a type.
@@ -255,6 +269,8 @@ pub enum Branch {
     Requests,
     /// Application actors.
     Apps,
+    /// The actors that those have spawned. A burst of spawns delays no other actor's restart.
+    Children,
 }
 
 impl fmt::Display for Branch {
@@ -269,6 +285,7 @@ impl fmt::Display for Branch {
             Self::Gateway => f.write_str("node/gateway"),
             Self::Requests => f.write_str("node/gateway/requests"),
             Self::Apps => f.write_str("node/apps"),
+            Self::Children => f.write_str("node/children"),
         }
     }
 }
@@ -283,6 +300,7 @@ impl Branch {
             Self::Requests => Some(Self::Gateway),
             Self::Store
             | Self::Apps
+            | Self::Children
             | Self::Transport
             | Self::Inference
             | Self::Network(_)

@@ -1,6 +1,6 @@
 //! A chat with a model, as a program that embeds the node and its actors ask for one.
 
-use crate::{ChatMessage, Role, Text};
+use crate::{ChatMessage, NodeId, Role, Text};
 use serde::{Deserialize, Serialize};
 
 /// A conversation that a model is to continue. It is treated like one that comes over HTTP.
@@ -77,6 +77,108 @@ impl Chat {
         self.messages.push(ChatMessage { role, content });
         self
     }
+}
+
+/// A chat in which the model may call tools.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[must_use]
+pub struct ChatRequest {
+    /// The conversation, without its calls.
+    pub chat: Chat,
+    /// The tools that the model may call.
+    pub tools: Vec<Tool>,
+    /// Earlier calls with their results, each after so many of the chat's messages.
+    pub results: Vec<(usize, ToolCall, String)>,
+}
+
+/// A function that a model may call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Tool {
+    /// Its name.
+    pub name: String,
+    /// What it does, for the model.
+    pub description: String,
+    /// The JSON Schema of its arguments.
+    pub parameters: String,
+}
+
+/// A call that a model has written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ToolCall {
+    /// The tool's name.
+    pub name: String,
+    /// A JSON object.
+    pub arguments: String,
+}
+
+impl From<Chat> for ChatRequest {
+    fn from(chat: Chat) -> Self {
+        let (tools, results) = (Vec::new(), Vec::new());
+        Self {
+            chat,
+            tools,
+            results,
+        }
+    }
+}
+
+impl ChatRequest {
+    /// Offers the model a tool. `parameters` is the JSON Schema of its arguments.
+    pub fn tool(mut self, name: &str, description: &str, parameters: &str) -> Self {
+        self.tools.push(Tool {
+            name: name.to_owned(),
+            description: description.to_owned(),
+            parameters: parameters.to_owned(),
+        });
+        self
+    }
+
+    /// Adds a call of the model and its result, after the messages so far.
+    pub fn result(mut self, call: ToolCall, result: impl Into<String>) -> Self {
+        (self.results).push((self.chat.messages.len(), call, result.into()));
+        self
+    }
+
+    /// About how many bytes it takes in a queue.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        let tools = (self.tools.iter()).map(|it| it.description.len() + it.parameters.len());
+        let results = (self.results.iter()).map(|(_, call, it)| call.arguments.len() + it.len());
+        self.chat.weight() + tools.chain(results).map(|it| 128 + it).sum::<usize>()
+    }
+}
+
+/// What happens while a model answers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ChatEvent {
+    /// The model is being loaded. The text says how far that is, for people.
+    Loading(String),
+    /// The computer of this name has the model, and is being woken.
+    Waking(String),
+    /// This node answers from here on. Another one follows if it is lost.
+    ServedBy(NodeId),
+    /// This node has got the request too: it helps with a split model, stands by, or has refused.
+    SeenBy(NodeId),
+    /// So many percent of the prompt have been read.
+    Reading(u8),
+    /// More of what a reasoning model writes before it answers.
+    Reasoning(String),
+    /// More of the answer.
+    Text(String),
+    /// A whole call of a tool.
+    Call(ToolCall),
+    /// The last event of a complete answer.
+    Done {
+        /// Whether `max_tokens` or the model's context has cut it short.
+        is_truncated: bool,
+        /// Tokens of the prompt.
+        prompt_tokens: u32,
+        /// Tokens of the answer.
+        completion_tokens: u32,
+    },
 }
 
 /// Why a model gave no answer, or no whole one.

@@ -27,6 +27,30 @@ pub enum Input {
     },
     /// From an application actor: the messages of one step, each with the node that it is for.
     Send(Vec<(NodeId, Envelope)>),
+    /// From an application actor: asks for one `app::Input::Down`. This is for targets that the
+    /// watcher's reports do not cover: those that are children, and all if the watcher is one.
+    Watch {
+        /// The actor that watches.
+        watcher: ActorName,
+        /// The target's node.
+        node: NodeId,
+        /// The target.
+        target: ActorName,
+    },
+    /// From an application actor: asks for `app::Input::Flushed` with this id, behind all that the
+    /// exchange has received for it so far.
+    Flush(ActorName, u64),
+    /// Between two actors or drivers of this node, in order with their messages.
+    Step {
+        /// The sender.
+        from: ActorName,
+        /// The receiver.
+        to: ActorName,
+        /// The ask or the child that it is about.
+        id: u64,
+        /// The step.
+        step: app::Step,
+    },
     /// From a session whose peer has application actors.
     Session {
         /// The network.
@@ -47,6 +71,8 @@ pub struct Admitted {
     pub link: LinkId,
     /// The name in its signed ticket.
     pub person: Name,
+    /// Whether it has announced `Hello::CHILDREN`.
+    pub knows_children: bool,
 }
 
 impl Input {
@@ -55,7 +81,12 @@ impl Input {
     pub fn class(&self) -> Class {
         match self {
             Self::Send(all) => Class::Data(all.iter().map(|(_, it)| it.weight()).sum()),
-            Self::Attach { .. } | Self::Session { .. } | Self::Stream(..) => Class::Control,
+            Self::Watch { .. } => Class::Data(0),
+            Self::Attach { .. }
+            | Self::Flush(..)
+            | Self::Step { .. }
+            | Self::Session { .. }
+            | Self::Stream(..) => Class::Control,
         }
     }
 }

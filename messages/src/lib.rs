@@ -74,7 +74,7 @@ pub use actor_name::{ActorName, InvalidName};
 pub use actors::{Address, Branch, LAST_STOP, MailboxLimits, Message, Profile, Restart};
 pub use bounded::{Label, List, TooLong};
 pub use call::{Attempt, Call};
-pub use chat::{Chat, ModelError};
+pub use chat::{Chat, ChatEvent, ChatRequest, ModelError, Tool, ToolCall};
 pub use conversation::{Conversation, Speaker, Turn};
 pub use delivery::{Class, Coalesce, WrongActor};
 pub use digest::{Digest, Hasher};

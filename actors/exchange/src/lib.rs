@@ -7,14 +7,15 @@
 //! admitted. A node without application actors has no exchange.
 //!
 //! # Inputs
-//! `exchange::Input`: messages from application actors, admissions from sessions, and the events of
-//! streams. `Down` of those actors and sessions.
+//! `exchange::Input`: messages and watches of application actors, admissions from sessions, and the
+//! events of streams. `Down` of those actors and sessions.
 //!
 //! # Output
 //! Of two nodes, the one with the smaller id opens the stream. Each side sends its directory first.
 //! A peer is up from the arrival of its directory until the stream ends. The actors of that network
 //! are told of each change. An actor that is in all networks reaches a node through the first
-//! network in which that node is up.
+//! network in which that node is up. Children are in no directory and get no reports: an actor is
+//! told of the end of each child that it has watched or sent to, and a child of any such actor's.
 //!
 //! | input              | no stream   | stream open | peer up            |
 //! |--------------------|-------------|-------------|--------------------|
@@ -27,7 +28,8 @@
 //!
 //! # Invariants
 //! A tell or an ask from a peer reaches only an actor that is shared with the session's network.
-//! A reply or a notice reaches only an actor that has sent to its sender.
+//! A peer that has not announced children is sent no child's name.
+//! A reply or a notice reaches only an actor that has sent to its sender, or one of its family.
 //! Messages leave in the order in which they came, and none of an old stream follows one of a new
 //! stream. At most `WINDOW` batches of a stream are at the transport.
 //!
@@ -38,20 +40,24 @@
 //! Queued messages are lost, and actors treat every node as lost. They attach again, sessions
 //! report again, and the old streams are reset, so that peers learn of the loss too.
 
+mod children;
+mod incoming;
 mod local;
+mod monitors;
 mod peer;
 
 #[cfg(test)]
 mod tests;
 
-use kernel::{Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View};
+use kernel::{Deadline, Exit, Failure, How, Machine, Outbox, ReturnReason, Signal, View};
 use local::Local;
-use messages::app::{self, NodeActors};
+use messages::app::{self, Loss, NodeActors};
 use messages::exchange::{Admitted, Input, Seed};
-use messages::ports::actor_stream::{CONFIRMED, Command, Event, Stream, WINDOW};
+use messages::ports::actor_stream::{Command, Stream};
 use messages::ports::transport;
-use messages::wire::latest::actors::{ActorFrame, Body, Envelope, Rejection};
+use messages::wire::latest::actors::{Body, Envelope, Rejection};
 use messages::{ActorName, Address, Message, Micros, Mono, Name, NetworkId, NodeId, Now, Token};
+use monitors::Monitors;
 use peer::Peer;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +70,8 @@ const TELL_AGAIN: Micros = Micros::from_millis(100);
 const LOCAL_BURST_MAX: usize = 8_192;
 
 type Session = (NetworkId, NodeId);
+/// For each watcher, the actors that it has lost.
+type Downs = BTreeMap<ActorName, BTreeSet<(NodeId, ActorName, Loss)>>;
 
 /// Carries the messages of application actors.
 #[derive(Debug, Serialize, Deserialize)]
@@ -79,6 +87,11 @@ pub struct Exchange {
     reopen: BTreeMap<Session, Mono>,
     /// Actors that have missed a report on a node, and when they get it.
     untold: (BTreeSet<(ActorName, NodeId)>, Option<Mono>),
+    monitors: Monitors,
+    /// What watchers are told at the end of this step.
+    downs: Downs,
+    /// Ends, flushes and steps that found no room. They are repeated together with the reports.
+    unsent: (Downs, Vec<Message>),
     /// When to reset all streams: the transport had no room for the end of one.
     reset_at: Option<Mono>,
     /// Peers whose queues have changed in this step.
@@ -99,6 +112,9 @@ impl Exchange {
             networks: BTreeSet::new(),
             reopen: BTreeMap::new(),
             untold: Default::default(),
+            monitors: Monitors::default(),
+            downs: BTreeMap::new(),
+            unsent: Default::default(),
             reset_at: None,
             touched: Vec::new(),
             passed: 0,
@@ -119,7 +135,7 @@ impl Exchange {
     }
 
     fn on_attach(&mut self, name: ActorName, incarnation: u64, out: &mut Outbox) {
-        if !self.local.has(name) {
+        if name.is_child() || !self.local.has(name) {
             return;
         }
         out.watch(Address::App(name));
@@ -136,6 +152,8 @@ impl Exchange {
 
     /// Tells this node's actors, and the peers that may know, that an actor has come or gone.
     fn announce(&mut self, name: ActorName, out: &mut Outbox) {
+        self.report_down((self.me, None), name, Loss::Ended);
+        self.monitors.remove_watcher(name);
         for actor in self.local.names() {
             self.report(actor, self.me, out);
         }
@@ -171,6 +189,15 @@ impl Exchange {
         if !self.local.has(envelope.from) {
             return;
         }
+        if self.needs_monitor(node, &envelope)
+            && let Err(why) = self.monitor(envelope.from, node, envelope.to, out)
+        {
+            // The `Down` stands for tells.
+            if let Body::Ask(..) = envelope.body {
+                self.reject_own(node, &envelope, why, out);
+            }
+            return;
+        }
         if node == self.me {
             let person = self.local.person_of(envelope.from);
             return match self.local.has(envelope.to) {
@@ -185,8 +212,12 @@ impl Exchange {
         };
         match peer.push(envelope) {
             Ok(()) => self.passed += 1,
-            Err((envelope, why)) => self.reject_own(node, &envelope, why, out),
+            Err(refused) => self.reject_own(node, &refused.0, refused.1, out),
         }
+        self.touch(session);
+    }
+
+    fn touch(&mut self, session: Session) {
         if self.touched.last() != Some(&session) {
             self.touched.push(session);
         }
@@ -194,7 +225,15 @@ impl Exchange {
 
     fn deliver(&mut self, node: NodeId, person: Name, envelope: Envelope, out: &mut Outbox) {
         self.passed += 1;
-        let to = envelope.to;
+        if let Body::Rejected(None, why) = envelope.body
+            && envelope.from.is_child()
+        {
+            // A notice for each of many children would not fit the sender's mailbox.
+            let downs = self.downs.entry(envelope.to).or_default();
+            downs.insert((node, envelope.from, Loss::TellRejected(why)));
+            return;
+        }
+        let (to, envelope) = (envelope.to, Box::new(envelope));
         let input = app::Input::Deliver {
             node,
             person,
@@ -217,9 +256,7 @@ impl Exchange {
         if let Some((peer, notice)) = self.peers.get_mut(&session).zip(message.rejected(why)) {
             // Without a stream the sender learns that this node is lost.
             let _ = peer.push(notice);
-            if self.touched.last() != Some(&session) {
-                self.touched.push(session);
-            }
+            self.touch(session);
         }
     }
 
@@ -245,7 +282,11 @@ impl Exchange {
         };
         self.ids.1.0 += 1;
         let id = self.ids.1;
-        out.tell(Stream { network, peer, id }.command(Command::Open(found.admitted.link)));
+        let open = match found.admitted.knows_children {
+            true => Command::OpenWide(found.admitted.link),
+            false => Command::Open(found.admitted.link),
+        };
+        out.tell(Stream { network, peer, id }.command(open));
         self.begin(session, id);
     }
 
@@ -268,6 +309,9 @@ impl Exchange {
         }
         if was_up {
             self.report_to_all(session, out);
+            for target in self.monitors.targets_on((peer, Some(network))) {
+                self.report_down((peer, Some(network)), target, Loss::NodeLost);
+            }
         }
     }
 
@@ -284,78 +328,6 @@ impl Exchange {
         peer.is_some_and(|peer| peer.stream() == Some(stream.id))
     }
 
-    fn on_stream(&mut self, now: Mono, stream: Stream, event: Event, out: &mut Outbox) {
-        let session = (stream.network, stream.peer);
-        match event {
-            Event::Accepted(link) => {
-                // The peer's session may be active before this side's. It opens another stream.
-                if self
-                    .peers
-                    .get(&session)
-                    .is_none_or(|it| it.admitted.link != link)
-                {
-                    return out.tell(stream.command(Command::Close));
-                }
-                self.close(session, out);
-                self.begin(session, stream.id);
-                for _ in 0..WINDOW / CONFIRMED {
-                    out.tell(stream.command(Command::Read));
-                }
-            }
-            Event::Closed if !self.is_current(stream) => {}
-            _ if !self.is_current(stream) => out.tell(stream.command(Command::Close)),
-            Event::Closed => self.lose(now, session, out),
-            Event::Written => {
-                self.peers.entry(session).and_modify(Peer::on_written);
-                self.touched.push(session);
-            }
-            Event::Frames(frames) => {
-                if !frames.into_iter().all(|it| self.on_frame(session, it, out)) {
-                    self.lose(now, session, out);
-                } else if self.peers.get_mut(&session).is_some_and(Peer::on_batch) {
-                    out.tell(stream.command(Command::Read));
-                }
-            }
-        }
-    }
-
-    /// Returns false if the peer has broken the protocol.
-    fn on_frame(&mut self, session: Session, frame: ActorFrame, out: &mut Outbox) -> bool {
-        let Some(peer) = self.peers.get_mut(&session) else {
-            return false;
-        };
-        let envelope = match frame {
-            ActorFrame::Directory(actors) => {
-                if peer.on_directory(actors) {
-                    self.report_to_all(session, out);
-                }
-                return true;
-            }
-            ActorFrame::Envelope(_) if peer.actors().is_none() => return false,
-            ActorFrame::Envelope(envelope) => envelope,
-        };
-        let person = peer.admitted.person.clone();
-        // The two sides may send through different networks.
-        let is_expected =
-            || (self.streams(envelope.to, session.1)).any(|(_, peer)| peer.expects(&envelope));
-        let reaches = match envelope.body {
-            Body::Tell(_) | Body::Ask(..) => self.local.is_shared_with(envelope.to, session.0),
-            Body::Reply(..) | Body::Rejected(..)
-                if self.local.is_in(envelope.to, session.0) && is_expected() =>
-            {
-                true
-            }
-            // It answers nothing, or comes from an actor whose end was reported.
-            Body::Reply(..) | Body::Rejected(..) => return true,
-        };
-        if reaches {
-            self.deliver(session.1, person, envelope, out);
-        } else {
-            self.reject_peers(session, &envelope, Rejection::NoActor);
-        }
-        true
-    }
-
     fn on_returned(&mut self, now: Mono, message: Message, why: ReturnReason, out: &mut Outbox) {
         if let Message::Transport(command) = message {
             if let transport::Command::Actors(stream, _) = command
@@ -368,6 +340,20 @@ impl Exchange {
         } else if let Message::App(name, app::Input::Node(node, _)) = message {
             if why.is_full() {
                 self.untold.0.insert((name, node));
+                self.untold.1.get_or_insert(now + TELL_AGAIN);
+            }
+        } else if let Message::App(child, app::Input::Step(.., app::Step::Stop)) = message
+            && why == ReturnReason::StartFailed
+        {
+            out.stop(Address::App(child), How::Drain);
+        } else if let Message::App(_, app::Input::Step(..) | app::Input::Flushed(_)) = message {
+            if why.is_full() {
+                self.unsent.1.push(message);
+                self.untold.1.get_or_insert(now + TELL_AGAIN);
+            }
+        } else if let Message::App(name, app::Input::Down(downs)) = message {
+            if why.is_full() {
+                self.unsent.0.entry(name).or_default().extend(downs);
                 self.untold.1.get_or_insert(now + TELL_AGAIN);
             }
         } else if let Message::App(name, app::Input::Deliver { node, envelope, .. }) = message {
@@ -386,6 +372,8 @@ impl Exchange {
     fn on_down(&mut self, who: Address, why: &Exit, out: &mut Outbox) {
         if let Address::Session(network, peer) = who {
             self.on_session((network, peer), None, out);
+        } else if let Some(name) = who.as_child() {
+            self.on_child_down(name, why);
         } else if let Address::App(name) = who
             && self.local.on_down(name, why)
         {
@@ -393,7 +381,7 @@ impl Exchange {
         }
     }
 
-    /// Gives the transport what the windows of the changed streams allow.
+    /// Gives the transport what the windows of the changed streams allow, and watchers their news.
     fn flush(&mut self, now: Mono, out: &mut Outbox) {
         while let Some(session @ (network, peer)) = self.touched.pop() {
             let Some(found) = self.peers.get_mut(&session) else {
@@ -405,6 +393,12 @@ impl Exchange {
             if found.is_overrun() {
                 self.lose(now, session, out);
             }
+        }
+        for (watcher, downs) in std::mem::take(&mut self.downs) {
+            out.tell(Message::App(
+                watcher,
+                app::Input::Down(Vec::from_iter(downs)),
+            ));
         }
     }
 }
@@ -422,6 +416,15 @@ impl Machine for Exchange {
                         false => self.send(node, envelope, out),
                     }
                 }
+            }
+            Input::Watch {
+                watcher,
+                node,
+                target,
+            } => drop(self.monitor(watcher, node, target, out)),
+            Input::Flush(name, id) => out.tell(Message::App(name, app::Input::Flushed(id))),
+            Input::Step { from, to, id, step } => {
+                out.tell(Message::App(to, app::Input::Step(from, id, step)));
             }
             Input::Session {
                 network,
@@ -472,6 +475,11 @@ impl Machine for Exchange {
             for (name, node) in std::mem::take(&mut self.untold).0 {
                 self.report(name, node, out);
             }
+            let (downs, others) = std::mem::take(&mut self.unsent);
+            for (watcher, downs) in downs {
+                self.downs.entry(watcher).or_default().extend(downs);
+            }
+            others.into_iter().for_each(|it| out.tell(it));
         }
         self.flush(now.mono, out);
         Ok(())
@@ -486,6 +494,7 @@ impl Machine for Exchange {
                 ("peers", self.peers.len().to_string()),
                 ("peers up", up.count().to_string()),
                 ("bytes queued", queued.to_string()),
+                ("monitors", self.monitors.count().to_string()),
                 ("passed on", self.passed.to_string()),
                 ("rejected", self.rejected.to_string()),
             ],
@@ -496,5 +505,6 @@ impl Machine for Exchange {
         assert!(self.touched.is_empty(), "a queue was not flushed");
         assert!(self.reopen.len() <= self.peers.len(), "a stream for nobody");
         self.peers.values().for_each(Peer::invariants);
+        self.monitors.invariants();
     }
 }

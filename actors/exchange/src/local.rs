@@ -1,4 +1,4 @@
-//! The application actors of this node.
+//! The registered application actors of this node. A child has the networks of its root.
 
 use kernel::Exit;
 use messages::wire::latest::actors::Directory;
@@ -34,26 +34,33 @@ impl Local {
         self.0.keys().copied()
     }
 
+    fn root_of(&self, name: ActorName) -> Option<&Entry> {
+        self.0.get(&name.root())
+    }
+
     pub(crate) fn has(&self, name: ActorName) -> bool {
-        self.0.contains_key(&name)
+        self.root_of(name).is_some()
     }
 
     pub(crate) fn is_in(&self, name: ActorName, network: NetworkId) -> bool {
-        self.0.get(&name).is_some_and(|it| it.seed.is_in(network))
+        self.root_of(name).is_some_and(|it| it.seed.is_in(network))
     }
 
     pub(crate) fn person_of(&self, name: ActorName) -> Name {
-        let person = self.0.get(&name).map(|it| it.seed.person.clone());
+        let person = self.root_of(name).map(|it| it.seed.person.clone());
         person.unwrap_or_default()
     }
 
     /// Whether the members of a network may send to an actor.
     pub(crate) fn is_shared_with(&self, name: ActorName, network: NetworkId) -> bool {
-        (self.0.get(&name)).is_some_and(|it| it.seed.is_shared && it.seed.is_in(network))
+        self.root_of(name).is_some_and(|Entry { seed, .. }| {
+            let is_shared_child = || seed.shares_children && name.parent() == Some(seed.name);
+            seed.is_shared && seed.is_in(network) && (!name.is_child() || is_shared_child())
+        })
     }
 
     pub(crate) fn is_up(&self, name: ActorName) -> bool {
-        self.0.get(&name).is_some_and(|it| it.is_up)
+        self.root_of(name).is_some_and(|it| it.is_up)
     }
 
     /// The running actors that a network may know of, or else all of them.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Bytes of one actor that may wait for one peer: eight of the largest messages. Each actor has its
-/// own limit, so that a flood gets no other actor's messages rejected.
+/// own limit, which its children share, so that a flood gets no other actor's messages rejected.
 pub(crate) const QUEUED_BYTES_MAX: usize = 2 << 20;
 /// Notices and directories that may wait. A peer that causes more and reads none loses its stream.
 pub(crate) const NOTICES_MAX: usize = 32_768;
@@ -32,8 +32,13 @@ struct Open {
     queue: VecDeque<ActorFrame>,
     bytes: BTreeMap<ActorName, usize>,
     notices: usize,
-    /// The peer's actors that were sent a tell or an ask, each with the actor that sent it.
+    /// The peer's actors that were sent a tell or an ask, each with the actor that sent it. Roots
+    /// stand for their children.
     addressed: BTreeSet<(ActorName, ActorName)>,
+    /// The children of this node that the peer watches.
+    watched: BTreeSet<ActorName>,
+    /// The most that it has watched at once. All of them may end together.
+    watched_max: usize,
     /// Batches that the transport has not confirmed.
     unwritten: usize,
     /// Batches of the peer that this side has not confirmed.
@@ -44,9 +49,12 @@ struct Open {
 fn charge(frame: &ActorFrame) -> Option<(ActorName, usize)> {
     match frame {
         ActorFrame::Envelope(it) if !matches!(it.body, Body::Rejected(..)) => {
-            Some((it.from, it.weight()))
+            Some((it.from.root(), it.weight()))
         }
-        ActorFrame::Envelope(_) | ActorFrame::Directory(_) => None,
+        ActorFrame::Envelope(_)
+        | ActorFrame::Directory(_)
+        | ActorFrame::Watch(_)
+        | ActorFrame::Down(_) => None,
     }
 }
 
@@ -76,6 +84,8 @@ impl Peer {
             bytes: BTreeMap::new(),
             notices: 0,
             addressed: BTreeSet::new(),
+            watched: BTreeSet::new(),
+            watched_max: 0,
             unwritten: 0,
             unread: 0,
         });
@@ -92,30 +102,67 @@ impl Peer {
         FIRST_RETRY.doubled(self.failures, LAST_RETRY)
     }
 
-    /// Returns whether it differs from the last one.
-    pub(crate) fn on_directory(&mut self, actors: Directory) -> bool {
-        let Some(open) = &mut self.open else {
-            return false;
-        };
+    /// Returns the actors that have ended since the last one, or nothing if it is the same.
+    pub(crate) fn on_directory(&mut self, actors: Directory) -> Option<Vec<ActorName>> {
+        let open = self.open.as_mut()?;
         self.failures = 0;
         (open.addressed).retain(|(theirs, _)| actors.iter().any(|(name, _)| name == theirs));
+        let known = open.actors.iter().flat_map(|it| &it.actors);
+        let ended = known.filter(|entry| !actors.contains(entry));
+        let ended = ended.map(|(name, _)| *name).collect();
         let epoch = open.id;
         let before = open.actors.replace(NodeActors { epoch, actors });
-        before != open.actors
+        (before != open.actors).then_some(ended)
     }
 
     pub(crate) fn push_directory(&mut self, actors: Directory) {
+        self.push_notice(ActorFrame::Directory(actors));
+    }
+
+    pub(crate) fn push_notice(&mut self, frame: ActorFrame) {
         if let Some(open) = &mut self.open {
             open.notices += 1;
-            open.queue.push_back(ActorFrame::Directory(actors));
+            open.queue.push_back(frame);
         }
     }
 
+    /// Makes sure that the end of this actor will be reported: by a directory, or else by `Down`.
+    pub(crate) fn watch(&mut self, target: ActorName) -> Result<(), Rejection> {
+        let open = self.open.as_ref().ok_or(Rejection::Unreachable)?;
+        let mut actors = open.actors.iter().flat_map(|it| &it.actors);
+        let (root, knows_children) = (target.root(), self.admitted.knows_children);
+        if !actors.any(|(name, _)| *name == root) || target.is_child() && !knows_children {
+            return Err(Rejection::NoActor);
+        }
+        if target.is_child() {
+            // This node's own actors must not overrun the stream.
+            if open.notices >= NOTICES_MAX / 2 {
+                return Err(Rejection::Busy);
+            }
+            self.push_notice(ActorFrame::Watch(target));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn add_watched(&mut self, child: ActorName) {
+        if let Some(open) = &mut self.open {
+            open.watched.insert(child);
+            open.watched_max = open.watched_max.max(open.watched.len());
+        }
+    }
+
+    pub(crate) fn take_watched(&mut self, child: ActorName) -> bool {
+        (self.open.as_mut()).is_some_and(|it| it.watched.remove(&child))
+    }
+
     /// Queues a message, or gives it back with the reason.
-    pub(crate) fn push(&mut self, envelope: Envelope) -> Result<(), (Envelope, Rejection)> {
+    pub(crate) fn push(&mut self, envelope: Envelope) -> Result<(), Box<(Envelope, Rejection)>> {
         let Some(open) = self.open.as_mut().filter(|it| it.actors.is_some()) else {
-            return Err((envelope, Rejection::Unreachable));
+            return Err(Box::new((envelope, Rejection::Unreachable)));
         };
+        if (envelope.from.is_child() || envelope.to.is_child()) && !self.admitted.knows_children {
+            return Err(Box::new((envelope, Rejection::Incompatible)));
+        }
         if let Body::Rejected(..) = envelope.body {
             // One notice stands for a run of tells that were rejected alike.
             if matches!(open.queue.back(), Some(ActorFrame::Envelope(last)) if *last == envelope) {
@@ -123,13 +170,13 @@ impl Peer {
             }
             open.notices += 1;
         } else {
-            let bytes = open.bytes.entry(envelope.from).or_default();
+            let bytes = open.bytes.entry(envelope.from.root()).or_default();
             if *bytes + envelope.weight() > QUEUED_BYTES_MAX {
-                return Err((envelope, Rejection::Busy));
+                return Err(Box::new((envelope, Rejection::Busy)));
             }
             *bytes += envelope.weight();
             if !matches!(envelope.body, Body::Reply(..)) {
-                open.addressed.insert((envelope.to, envelope.from));
+                (open.addressed).insert((envelope.to.root(), envelope.from.root()));
             }
         }
         open.queue.push_back(ActorFrame::Envelope(envelope));
@@ -138,7 +185,8 @@ impl Peer {
 
     /// Whether a reply or a notice of the peer can be about something that was sent to it.
     pub(crate) fn expects(&self, answer: &Envelope) -> bool {
-        (self.open.as_ref()).is_some_and(|it| it.addressed.contains(&(answer.from, answer.to)))
+        let pair = (answer.from.root(), answer.to.root());
+        (self.open.as_ref()).is_some_and(|it| it.addressed.contains(&pair))
     }
 
     /// The next batch for the transport, if the window has room.
@@ -175,7 +223,7 @@ impl Peer {
     }
 
     pub(crate) fn is_overrun(&self) -> bool {
-        (self.open.as_ref()).is_some_and(|it| it.notices > NOTICES_MAX)
+        (self.open.as_ref()).is_some_and(|it| it.notices > NOTICES_MAX + it.watched_max)
     }
 
     pub(crate) fn queued_bytes(&self) -> usize {

@@ -2,6 +2,8 @@
 
 use super::*;
 use kernel::{Bench, Effect, Incarnation};
+use messages::ports::actor_stream::{Event, WINDOW};
+use messages::wire::latest::actors::ActorFrame;
 use messages::wire::latest::actors::{Directory, Payload};
 use messages::{LinkId, Wall};
 
@@ -36,7 +38,11 @@ fn session(is_admitted: bool) -> Input {
     Input::Session {
         network: HOME,
         peer: PEER,
-        admitted: is_admitted.then_some(Admitted { link, person }),
+        admitted: is_admitted.then_some(Admitted {
+            link,
+            person,
+            knows_children: true,
+        }),
     }
 }
 
@@ -49,6 +55,8 @@ fn started() -> Bench<Exchange> {
         is_shared,
         all_networks: None,
         is_driver: false,
+        shares_children: is_shared,
+        spawned: None,
     };
     let other = NetworkId([8; 32]);
     let actors = [
@@ -98,7 +106,7 @@ fn a_peer_reaches_only_actors_that_are_shared_with_its_network() {
     let delivery = app::Input::Deliver {
         node,
         person,
-        envelope,
+        envelope: envelope.into(),
     };
     assert_eq!(
         effects,
@@ -168,4 +176,43 @@ fn a_reply_or_a_notice_reaches_only_an_actor_that_has_sent_to_its_sender() {
         bench.tell(notice())[..],
         [Effect::Tell(Message::App(..))]
     ));
+}
+
+fn child(parent: ActorName, key: &str) -> ActorName {
+    parent.child(key).unwrap()
+}
+
+#[test]
+fn a_peer_reaches_and_watches_only_the_direct_children_of_an_actor_that_shares_them() {
+    let hear = |frame| up().tell(Input::Stream(STREAM, Event::Frames(vec![frame])));
+    let shared = child(name("shared"), "a");
+    let watch = Effect::Watch(Address::App(shared));
+    assert_eq!(hear(ActorFrame::Watch(shared)), [watch]);
+    for to in [
+        child(shared, "b"),
+        child(name("private"), "a"),
+        child(name("other"), "a"),
+    ] {
+        let down = write(ActorFrame::Down((to, false)));
+        assert_eq!(hear(ActorFrame::Watch(to)), [down]);
+        let message = Envelope {
+            to,
+            ..tell("theirs", "shared", 1)
+        };
+        let notice = ActorFrame::Envelope(message.rejected(Rejection::NoActor).unwrap());
+        assert_eq!(hear(ActorFrame::Envelope(message)), [write(notice)]);
+    }
+}
+
+#[test]
+fn an_end_that_finds_no_room_is_reported_again() {
+    let mut bench = started();
+    let down = vec![(PEER, child(name("theirs"), "a"), Loss::NodeLost)];
+    let down = Message::App(name("private"), app::Input::Down(down));
+    assert_eq!(
+        bench.signal(Signal::returned(down.clone(), ReturnReason::Busy)),
+        []
+    );
+    assert!(bench.comes_due(bench.now.mono + TELL_AGAIN));
+    assert_eq!(bench.wake(), [Effect::Tell(down)]);
 }

@@ -210,7 +210,11 @@ impl PeerSession {
     fn tell_exchange(&self, out: &mut Outbox) {
         let Seed { network, peer, .. } = self.seed;
         let person = self.links.handshake().peer_person();
-        let admitted = (self.actor_link).map(|link| exchange::Admitted { link, person });
+        let admitted = (self.actor_link).map(|link| exchange::Admitted {
+            link,
+            person,
+            knows_children: self.links.handshake().peer_has(Hello::CHILDREN),
+        });
         out.tell(Message::Exchange(exchange::Input::Session {
             network,
             peer,

@@ -118,7 +118,7 @@ impl Links {
         let boot = self.boot;
         let mut hello = self.get_mut(id)?.handshake.greet(now, boot);
         if self.has_actors {
-            hello.features |= Hello::ACTORS;
+            hello.features |= Hello::ACTORS | Hello::CHILDREN;
         }
         Some(Action::Send(id, ControlFrame::Hello(hello)))
     }

@@ -2,7 +2,7 @@
 
 use crate::ports::{
     control, engine, fetcher, idle_probe, lending_store, model_store, nostr, split_store,
-    stage_runner, store,
+    stage_runner,
 };
 use crate::{ActorName, Class, DeviceId, NetworkId, NodeId, RequestId, StreamId};
 use std::fmt::Display;
@@ -54,7 +54,6 @@ impl Uniform for model_store::Command {}
 impl Uniform for nostr::Command {}
 impl Uniform for split_store::Command {}
 impl Uniform for stage_runner::Command {}
-impl Uniform for store::Command {}
 
 /// Declares actors, in the order of their addresses: `Name(id: Type), "name": what it is told =>
 /// its profile;`. Addresses and messages are stored and sent, so a new one is the last.
@@ -82,15 +81,18 @@ macro_rules! actors {
 
         impl Address {
             /// How many types of address this program knows.
-            pub const TYPES: u8 = [$($name),+].len() as u8;
+            pub const TYPES: u8 = [$($name),+].len() as u8 + 1;
 
             /// Whether a program that knows only the first `types` can decode this address.
             #[must_use]
             pub const fn is_among(self, types: u8) -> bool {
                 let own = match self {
                     $(Self::$actor { .. } => AddressType::$actor,)+
-                };
-                (own as u8) < types
+                } as u8;
+                match self.as_child() {
+                    Some(_) => Self::CHILD_TYPE < types,
+                    None => own + ((own >= Self::CHILD_TYPE) as u8) < types,
+                }
             }
 
             /// What the actor at this address is.

@@ -5,8 +5,8 @@ use crate::limits::LISTED_MAX;
 use crate::ports::control::Answer;
 use crate::request_proxy::Failure;
 use crate::{
-    ActorName, Chat, Class, Coalesce, EndReason, Micros, ModelAdvert, NodeId, QueryId, RequestId,
-    Text, Usage,
+    ActorName, Chat, ChatRequest, Class, Coalesce, EndReason, Micros, ModelAdvert, NodeId, QueryId,
+    RequestId, Text, Usage,
 };
 use serde::{Deserialize, Serialize};
 
@@ -103,6 +103,10 @@ pub enum Command {
         /// Whether they are the helpers of a split model that has taken the answer over.
         are_helpers: bool,
     },
+    /// From an application actor: like `Chat`, with events before the answer.
+    StreamChat(ActorName, u64, Box<ChatRequest>),
+    /// From an application actor: it has taken the last events of that chat.
+    ContinueChat(ActorName, u64),
 }
 
 /// What happens while an answer has no new text. The answer is complete without it.
@@ -172,7 +176,9 @@ impl Command {
             Self::Interim(_, Interim::Reading { .. } | Interim::Waking { .. }) => Class::Data(64),
             Self::Models(_) => Class::Coalesce(Coalesce::Models),
             Self::Chat(.., chat) => Class::Data(chat.weight()),
+            Self::StreamChat(.., request) => Class::Data(request.weight()),
             Self::CancelChat(..)
+            | Self::ContinueChat(..)
             | Self::Started { .. }
             | Self::Moved { .. }
             | Self::Seen { .. }

@@ -1,6 +1,7 @@
 //! The database: keys, values, and one promise. What was `Committed` survives a power cut.
 
-use crate::{ActorName, Address, Message, NetworkId, Token, app, gossip_store, roster, steward};
+use crate::{ActorName, Address, Class, Message, NetworkId, Token};
+use crate::{app, gossip_store, roster, steward};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -50,20 +51,21 @@ impl Table {
     #[must_use]
     pub const fn row_bytes_max(self) -> usize {
         match matches!(self, Self::Apps) {
-            true => 64 + APP_KEY_BYTES_MAX,
+            true => 65 + APP_KEY_BYTES_MAX,
             false => 64,
         }
     }
 }
 
 /// The row `name/key` of an application actor. The one with the empty key is empty, and marks that
-/// the actor has written to this database.
+/// the actor or one of its children has written to this database. A child's name has `:` for `/`
+/// here, because its parent's keys may contain `/` too.
 #[must_use]
 pub fn app_key(name: ActorName, key: &str) -> Key {
     Key {
         network: NO_NETWORK,
         table: Table::Apps,
-        row: format!("{name}/{key}").into(),
+        row: format!("{}/{key}", name.as_str().replace('/', ":")).into(),
     }
 }
 
@@ -73,7 +75,7 @@ impl Key {
     pub fn of_app(&self) -> Option<(ActorName, &str)> {
         let row = (self.table == Table::Apps).then_some(&self.row)?;
         let (name, key) = str::from_utf8(row).ok()?.split_once('/')?;
-        Some((ActorName::new(name).ok()?, key))
+        Some((ActorName::from_parts(name.split(':')).ok()?, key))
     }
 }
 
@@ -155,6 +157,24 @@ pub enum Command {
         /// A value, or nothing to delete.
         writes: Vec<(Key, Option<Bytes>)>,
     },
+}
+
+impl Command {
+    /// Whether the child of an application actor has sent it. There may be very many of those.
+    #[must_use]
+    pub const fn is_of_child(&self) -> bool {
+        let (Self::Load(asker) | Self::Commit { asker, .. }) = self;
+        asker.address().as_child().is_some()
+    }
+
+    /// Its delivery class. Children leave the mailbox's reserve to the node's own actors.
+    #[must_use]
+    pub const fn class(&self) -> Class {
+        match self.is_of_child() {
+            true => Class::Data(0),
+            false => Class::Control,
+        }
+    }
 }
 
 /// The message that answers a Load.

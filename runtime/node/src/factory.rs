@@ -4,7 +4,7 @@ use crate::services::NodeServices;
 use driver_api::{AccessStore, HttpGateway};
 use driver_control::{ControlConfig, ControlSocket, LocalListener, Socket};
 use driver_engine::{Engines, LlamaEngine, ModelStore, SplitStore, StageRunner, Stages};
-use driver_handle::{BlockingDriver, HandleDriver};
+use driver_handle::{BlockingDriver, HandleDriver, TaskDriver};
 use driver_idle::IdleProbe;
 use driver_iroh::{IrohConfig, IrohTransport};
 use driver_lan::Lan;
@@ -56,6 +56,9 @@ impl Factory {
             .apps
             .as_ref()
             .ok_or("this node has no application actors")?;
+        if let Some(handler) = apps.registry.handler(name) {
+            return Ok(Box::new(TaskDriver::new(name, handler, port)));
+        }
         let Some(function) = apps.registry.function(name) else {
             return Ok(Box::new(HandleDriver::new(
                 apps.messenger.clone(),

@@ -507,7 +507,7 @@ impl Node {
 
     /// Waits until there are no such actors.
     async fn without(&self, such: impl Fn(&Address) -> bool) {
-        while self.system.directory().addresses().iter().any(&such) {
+        while self.system.directory().has_any(&such) {
             tokio::time::sleep(DRAIN_LOOK).await;
         }
     }

@@ -197,7 +197,7 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::ModelStore => &[],
         Address::Downloader => &[("downloads", 16), ("pieces", 8 * 24)],
         Address::Splitter => &[("models", 1)],
-        Address::Exchange => &[("peers", 1_024)],
+        Address::Exchange => &[("peers", 1_024), ("monitors", 400_000)],
         Address::App(_) => &[("open", 4_096)],
         Address::Access => &[("waiting", 256), ("browsers", 64), ("phones", 16)],
         Address::Steward => &[("changes", 64)],

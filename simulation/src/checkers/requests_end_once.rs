@@ -186,6 +186,8 @@ const fn request_of(mail: &Mail) -> Option<RequestId> {
             | Command::Answer { .. }
             | Command::Verdict { .. }
             | Command::Chat(..)
+            | Command::StreamChat(..)
+            | Command::ContinueChat(..)
             | Command::CancelChat(..)
             | Command::LenderReady => None,
         },

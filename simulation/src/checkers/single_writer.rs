@@ -169,11 +169,7 @@ fn is_written_by(who: Address, message: &Message) -> bool {
             who == Address::Worker(*device)
         }
         Message::Gateway(command) => gateway_hears(who, command),
-        Message::Store(Stored::Load(asker)) => who == asker.address(),
-        Message::Store(Stored::Commit { asker, writes, .. }) => {
-            let own = |key: &Key| key.network == asker.network() && asker.owns(key);
-            who == asker.address() && writes.iter().all(|(key, _)| own(key))
-        }
+        Message::Store(command) => store_hears(who, command),
         Message::Control(_) => matches!(
             who,
             Address::Roster(_)
@@ -200,11 +196,29 @@ fn is_written_by(who: Address, message: &Message) -> bool {
     }
 }
 
+fn store_hears(who: Address, command: &Stored) -> bool {
+    match command {
+        Stored::Load(asker) => who == asker.address(),
+        Stored::Commit { asker, writes, .. } => {
+            // A child marks its root as having written.
+            let root = who.as_child().map(messages::ActorName::root);
+            let marker = root.map(|it| messages::ports::store::app_key(it, ""));
+            let own = |key: &Key| {
+                key.network == asker.network() && asker.owns(key) || marker.as_ref() == Some(key)
+            };
+            who == asker.address() && writes.iter().all(|(key, _)| own(key))
+        }
+    }
+}
+
 fn exchange_hears(who: Address, input: &messages::exchange::Input) -> bool {
     use messages::exchange::Input;
     match input {
         Input::Attach { name, .. } => who == Address::App(*name),
         Input::Send(all) => all.iter().all(|(_, it)| who == Address::App(it.from)),
+        Input::Watch { watcher: from, .. } | Input::Flush(from, _) | Input::Step { from, .. } => {
+            who == Address::App(*from)
+        }
         Input::Session { network, peer, .. } => who == Address::Session(*network, *peer),
         Input::Stream(..) => who == Address::Transport,
     }
@@ -213,9 +227,14 @@ fn exchange_hears(who: Address, input: &messages::exchange::Input) -> bool {
 fn app_hears(who: Address, input: &messages::app::Input) -> bool {
     use messages::app::Input;
     who == match input {
-        Input::Deliver { .. } | Input::Node(..) | Input::Attached(_) => Address::Exchange,
+        Input::Deliver { .. }
+        | Input::Node(..)
+        | Input::Attached(_)
+        | Input::Down(_)
+        | Input::Flushed(_)
+        | Input::Step(..) => Address::Exchange,
         Input::Loaded(_) | Input::Committed(_) | Input::CommitFailed(_) => Address::Store,
-        Input::Answer(..) => Address::Gateway,
+        Input::Answer(..) | Input::ChatEvents(..) => Address::Gateway,
         Input::Network(_) => Address::Observer,
     }
 }
@@ -424,7 +443,10 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
         | Command::Finished { request, .. }
         | Command::Failed { request, .. } => who == Address::Proxy(*request),
         Command::Models(_) => who == Address::Router,
-        Command::Chat(actor, ..) | Command::CancelChat(actor, _) => who == Address::App(*actor),
+        Command::Chat(actor, ..)
+        | Command::StreamChat(actor, ..)
+        | Command::ContinueChat(actor, _)
+        | Command::CancelChat(actor, _) => who == Address::App(*actor),
         Command::Verdict { .. } | Command::LenderReady => who == Address::Lender,
         Command::Answer { answer, .. } => match matches!(**answer, control::Answer::Snapshot(_)) {
             true => who == Address::Observer,

@@ -1,12 +1,12 @@
 //! Restart budgets are respected, no actor disappears unnoticed, and none crashes unless the test
-//! kills it or makes its write fail.
+//! kills it or makes its write fail. No child of an application actor outlives its parent.
 
 use super::deadlines::Deadlines;
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::{Instance, NodeIndex, Time};
 use crate::world::World;
 use kernel::{Effect, Exit, Incarnation, Signal, TraceEvent};
-use messages::{Address, Message, Micros, Mono, app};
+use messages::{ActorName, Address, Message, Micros, Mono, Restart, app};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -36,6 +36,8 @@ pub(super) struct Supervision {
     /// The actors that must be restarted, and by when.
     due: Deadlines<Address, BIRTH_US>,
     planned: BTreeSet<(NodeIndex, Address)>,
+    /// The children of each application actor, each with whether a failure restarts it.
+    families: BTreeMap<(NodeIndex, Address), BTreeMap<ActorName, bool>>,
     /// Until when each node's actors may fail because its disk is slow.
     slow_disks: BTreeMap<NodeIndex, Time>,
     counted: BTreeMap<NodeIndex, Time>,
@@ -64,6 +66,7 @@ impl Checker for Supervision {
         } else if let Seen::Step(who @ Address::App(_), _, TraceEvent::Signal(signal)) = seen
             && let Signal::Returned { message, .. } = signal
             && message.to() == Address::Store
+            && who.as_child().is_none()
         {
             // Like a failed write, a write that the store had no room for fails its actor.
             self.planned.insert((at.node, *who));
@@ -78,6 +81,7 @@ impl Checker for Supervision {
             };
         } else if matches!(seen, Seen::Dies) {
             self.children.retain(|(node, _), _| *node != at.node);
+            self.families.retain(|(node, _), _| *node != at.node);
             self.due.dies(at.node);
             self.planned.retain(|(node, _)| *node != at.node);
         } else if let Seen::Thaws(slept) = seen {
@@ -99,6 +103,12 @@ impl Checker for Supervision {
 
 impl Supervision {
     fn started(&mut self, at: &EventContext, (who, incarnation): Instance, found: &mut Findings) {
+        let earlier = self.families.remove(&(at.node, who)).into_iter().flatten();
+        for name in earlier.map(|(name, _)| Address::App(name)) {
+            if (self.children.get(&(at.node, name))).is_some_and(|it| it.alive) {
+                found.report(at.node, format!("{name} has outlived its parent"));
+            }
+        }
         let child = self.children.entry((at.node, who)).or_default();
         if child.alive {
             found.report(at.node, format!("{who} was started while it lived"));
@@ -126,11 +136,27 @@ impl Supervision {
         if exit.is_abnormal() && !planned {
             found.report(at.node, format!("{who} {exit}, which nobody had planned"));
         }
+        let family = self.families.get_mut(&(at.node, who)).into_iter().flatten();
+        let orphans = family.map(|(name, restarts)| {
+            *restarts = false;
+            Address::App(*name)
+        });
+        for orphan in Vec::from_iter(orphans) {
+            self.stop(at.node, orphan);
+        }
+        let restarts = who.as_child().map_or_else(
+            || comes_again(who, exit),
+            |name| {
+                let parent = name.parent().map(|it| (at.node, Address::App(it)));
+                let family = parent.and_then(|parent| self.families.get(&parent));
+                exit.is_abnormal() && family.and_then(|it| it.get(&name)) == Some(&true)
+            },
+        );
         let Some(child) = self.children.get_mut(&(at.node, who)) else {
             return;
         };
         child.alive = false;
-        if child.stopped || !comes_again(who, exit) {
+        if child.stopped || !restarts {
             child.stopped = true;
             return;
         }
@@ -154,11 +180,21 @@ impl Supervision {
         if let Effect::Tell(message @ Message::App(_, app::Input::CommitFailed(_))) = effect {
             self.planned.insert((at.node, message.to()));
         }
-        if let Effect::Stop(who, _) = effect
-            && let Some(child) = self.children.get_mut(&(at.node, *who))
+        if let Effect::Stop(who, _) = effect {
+            self.stop(at.node, *who);
+        } else if let Effect::Start(child) = effect
+            && let Some(name) = child.at.as_child()
+            && let Some(parent) = name.parent().map(Address::App)
         {
+            let family = self.families.entry((at.node, parent)).or_default();
+            family.insert(name, child.restart() != Restart::Temporary);
+        }
+    }
+
+    fn stop(&mut self, node: NodeIndex, who: Address) {
+        if let Some(child) = self.children.get_mut(&(node, who)) {
             child.stopped = true;
-            self.due.remove(at.node, *who);
+            self.due.remove(node, who);
         }
     }
 

@@ -235,7 +235,7 @@ pub(crate) struct Gateway {
     pub(crate) models: Vec<ModelAdvert>,
     /// Clients that read slowly, and how their answers end once they have read everything.
     readers: BTreeMap<RequestId, (Reader, Option<State>)>,
-    chats: BTreeMap<(messages::ActorName, u64), RequestId>,
+    chats: BTreeMap<(messages::ActorName, u64), actor_chats::ActorChat>,
 }
 
 impl Answer {
@@ -304,6 +304,7 @@ impl Gateway {
     }
 
     pub(crate) fn command(&mut self, now: Time, command: Command, out: &mut DriverOut) {
+        self.follow_chats(&command);
         match command {
             Command::Models(models) => self.models = models.into_vec(),
             Command::Started {
@@ -353,7 +354,8 @@ impl Gateway {
             // Its clients are the owner's, who needs no key and no verdict.
             Command::Answer { .. } | Command::Verdict { .. } | Command::LenderReady => {}
             // The world gives it a request's id.
-            Command::Chat(..) => {}
+            Command::Chat(..) | Command::StreamChat(..) => {}
+            Command::ContinueChat(actor, id) => self.continue_chat((actor, id)),
             Command::CancelChat(actor, id) => self.cancel_chats(actor, Some(id), out),
         }
     }

@@ -1,5 +1,6 @@
 //! What runs the machines: the world itself, or real hosts.
 
+mod async_driver;
 #[cfg(feature = "conformance")]
 pub(crate) mod hosts;
 pub(crate) mod machines;
@@ -14,7 +15,11 @@ use messages::{Address, Seed};
 /// Builds a machine of the node, or one of these application actors.
 pub(crate) fn build(apps: &Registry, seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
     if let Seed::App(seed) = seed {
-        return apps.build(seed, ctx);
+        let Some(handler) = apps.handler(seed.name) else {
+            return apps.build(seed, ctx);
+        };
+        let driver = async_driver::Simulated::new(seed.clone(), handler);
+        return Some(Box::new(kernel::Erased::new(driver)));
     }
     tree::build(seed, ctx)
 }

@@ -75,7 +75,7 @@ impl Mesh {
         let input = app::Input::Deliver {
             node: self.id(node),
             person: messages::Name::default(),
-            envelope: Envelope { from, to, body },
+            envelope: Box::new(Envelope { from, to, body }),
         };
         self.tell(node, Message::App(to, input));
         Ok(())

@@ -1,7 +1,9 @@
 //! What application actors are promised.
 
+mod children;
 mod faults;
 mod probe;
+mod streams;
 
 use super::{ask, check_text, finish, met};
 use crate::{DiskFault, Latency, Mesh, MeshBuilder, PathModel, millis, secs};

@@ -18,7 +18,7 @@ use crate::network::{Hearing, Packet};
 use crate::node::Drivers;
 use kernel::{Exit, Incarnation, Mail, Source};
 use messages::ports::stage_link::Link;
-use messages::ports::{engine, gateway, processes};
+use messages::ports::{engine, processes};
 use messages::wire::files::FileAnswer;
 use messages::{Address, Call, Label, Message, Micros, NostrKey, downloader, network_of};
 use std::mem::take;
@@ -41,11 +41,14 @@ impl World {
             self.show(node, &Seen::Planned(to));
         }
         self.show(node, &Seen::Takes(to, &mail));
-        if let Mail::Message(Message::Gateway(gateway::Command::Chat(actor, id, chat))) = &mail {
+        if let Mail::Message(Message::Gateway(command)) = &mail
+            && let Some((key, chat, is_streamed)) = actor_chats::asked_by(command)
+        {
             let (now, place) = (self.now(node).wall, &mut self.nodes[node]);
-            let seed = actor_chats::seed_of(chat, place.next_request(), place.me, now);
+            let seed = actor_chats::seed_of(&chat, place.next_request(), place.me, now);
             return self.with_drivers(node, |it, _, ctx| {
-                it.gateway.begin_chat(ctx.now, (*actor, *id), seed, ctx.out);
+                it.gateway
+                    .begin_chat(ctx.now, (key, is_streamed), seed, ctx.out);
             });
         }
         let place = &mut self.nodes[node];

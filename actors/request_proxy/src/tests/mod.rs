@@ -483,6 +483,8 @@ impl Rig {
             | gateway::Command::Verdict { .. }
             | gateway::Command::Chat(..)
             | gateway::Command::CancelChat(..)
+            | gateway::Command::StreamChat(..)
+            | gateway::Command::ContinueChat(..)
             | gateway::Command::LenderReady => {
                 panic!("not a request's message: {command:?}")
             }

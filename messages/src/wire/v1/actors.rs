@@ -57,7 +57,7 @@ pub enum Body {
 }
 
 /// Why a message was not handled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Rejection {
     /// No such actor runs there, or it is not shared with this network.
     NoActor,
@@ -107,11 +107,18 @@ pub enum ActorFrame {
     Directory(Directory),
     /// A message.
     Envelope(Envelope),
+    /// Asks for one `Down` of this child. Directories do not list children.
+    Watch(ActorName),
+    /// A watched child has ended, or else it did not run when it was watched.
+    Down((ActorName, bool)),
 }
 
-frames!(ActorFrame, PAYLOAD_BYTES_MAX + ENVELOPE_BYTES, {
+// The names of children are twice as long.
+frames!(ActorFrame, PAYLOAD_BYTES_MAX + 2 * ENVELOPE_BYTES, {
     1 => Directory(Directory),
     2 => Envelope(Envelope),
+    3 => Watch(ActorName),
+    4 => Down((ActorName, bool)),
 });
 
 /// Decodes the whole frames at the start of `bytes`. Returns them, and the bytes that they took.

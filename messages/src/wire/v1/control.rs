@@ -46,6 +46,8 @@ impl Hello {
     pub const CONTROLS: u64 = 64;
     /// The sender takes permits and jobs of [`crate::JobLevel::Caches`], and reads their replies.
     pub const CACHES: u64 = 128;
+    /// The sender's actor stream takes the names of children, `Watch` and `Down`, and may be wide.
+    pub const CHILDREN: u64 = 256;
 
     /// The highest version that both know, or nothing.
     #[must_use]

@@ -1,16 +1,20 @@
 //! All that an actor can do in a step.
 
-use crate::nodes::{Change, Nodes};
+mod reach;
+
+use crate::children::Children;
+use crate::nodes::Nodes;
 use crate::payload::{decode, encode};
 use crate::storage::Storage;
 use crate::{Actor, ActorId, ActorRef, Data, Error, Event, Members, Name, Sender};
-use kernel::{Deadline, Entropy};
+use kernel::{Deadline, Effect, Entropy};
 use messages::ports::gateway;
 use messages::wire::latest::actors::{Body, Envelope, Payload};
-use messages::{ActorName, Chat, Micros, Mono, NodeId, Now, app};
+use messages::{ActorName, Chat, Message, Micros, Mono, NodeId, Now, app, exchange};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Open asks, timers and chats together. As many messages fit the actor's mailbox.
@@ -19,6 +23,8 @@ const OPEN_MAX: usize = 4_096;
 const CHATS_MAX: usize = 64;
 /// Watched actors and groups.
 const WATCHES_MAX: usize = 4_096;
+/// Events that are searched for a duplicate. The loss of many children must not take their square.
+const LOOK_BACK: usize = 256;
 /// Saved values have no version but their type's fingerprint.
 pub const SAVED: u32 = 0;
 
@@ -46,8 +52,15 @@ pub struct Context<A: Actor> {
     told: BTreeSet<ActorId>,
     /// Events that the actor has yet to get.
     pub(crate) events: VecDeque<Event>,
+    pub(crate) children: Children,
+    /// The types that it may spawn.
+    #[serde(skip)]
+    pub(crate) kinds: Arc<[&'static str]>,
+    pub(crate) is_stopping: bool,
+    /// What a step does before its messages, those messages, and what it does after them.
+    pub(crate) effects: Vec<Effect>,
     pub(crate) outgoing: Vec<(NodeId, Envelope)>,
-    pub(crate) to_gateway: Vec<gateway::Command>,
+    pub(crate) late_effects: Vec<Effect>,
 }
 
 /// A timer, an ask or a chat that has not ended.
@@ -97,7 +110,7 @@ impl<A: Actor> Context<A> {
     /// be delivered, [`Event::SendFailed`] follows.
     pub fn tell<B: Actor>(&mut self, to: ActorRef<B>, message: &B::Message) -> Result<(), Error> {
         let (to, payload) = (to.id(), encode(B::VERSION, message)?);
-        match self.nodes.check(to) {
+        match self.check(to) {
             Ok(()) => {
                 self.told.insert(to);
                 self.send(to, Body::Tell(payload));
@@ -116,15 +129,7 @@ impl<A: Actor> Context<A> {
         timeout: Duration,
         tag: A::Tag,
     ) -> Result<(), Error> {
-        let (to, payload) = (to.id(), encode(B::VERSION, message)?);
-        if let Err(why) = self.nodes.check(to) {
-            return self
-                .begin(Kind::Failed(to, why), Duration::ZERO, tag)
-                .map(drop);
-        }
-        let id = self.begin(Kind::Ask(to), timeout, tag)?;
-        self.send(to, Body::Ask(id, payload));
-        Ok(())
+        self.begin_ask(to, message, timeout, tag).map(drop)
     }
 
     /// Replies to an ask. It does nothing for a tell. The asker gets only the first reply.
@@ -138,12 +143,8 @@ impl<A: Actor> Context<A> {
     /// Asks a model, on whichever node serves it best. Unless this returns an error,
     /// [`Actor::on_answer`] is called once with the tag, within the timeout.
     pub fn chat(&mut self, chat: Chat, timeout: Duration, tag: A::Tag) -> Result<(), Error> {
-        if self.chats >= CHATS_MAX {
-            return Err(Error::TooMany);
-        }
-        let id = self.begin(Kind::Chat, timeout, tag)?;
-        self.chats += 1;
-        (self.to_gateway).push(gateway::Command::Chat(self.seed.name, id, chat.into()));
+        let id = self.begin_chat(timeout, tag)?;
+        self.tell_gateway(gateway::Command::Chat(self.seed.name, id, chat.into()));
         Ok(())
     }
 
@@ -156,9 +157,17 @@ impl<A: Actor> Context<A> {
     /// the actor cannot be reached.
     pub fn watch<B>(&mut self, actor: ActorRef<B>) -> Result<(), Error> {
         self.check_watches()?;
-        match self.nodes.check(actor.id()) {
-            Ok(()) => drop(self.watched.insert(actor.id())),
-            Err(why) => self.notify(Event::Down(actor.id(), why)),
+        let id @ ActorId { node, name: target } = actor.id();
+        if let Err(why) = self.check(id) {
+            self.notify(Event::Down(id, why));
+        } else if self.watched.insert(id) && self.is_unlisted(id) && !self.is_parent_of(id) {
+            let watcher = self.seed.name;
+            let watch = exchange::Input::Watch {
+                watcher,
+                node,
+                target,
+            };
+            self.effects.push(Effect::Tell(Message::Exchange(watch)));
         }
         Ok(())
     }
@@ -169,7 +178,7 @@ impl<A: Actor> Context<A> {
     }
 
     /// The actors of this name that can be reached now, on this node too, in the order of their
-    /// nodes' ids.
+    /// nodes' ids. A child sees no groups.
     #[must_use]
     pub fn group<B>(&self, name: Name<B>) -> Vec<ActorRef<B>> {
         let nodes = self.nodes.with(name.untyped());
@@ -180,6 +189,9 @@ impl<A: Actor> Context<A> {
     /// when one leaves it.
     pub fn watch_group<B>(&mut self, name: Name<B>) -> Result<(), Error> {
         self.check_watches()?;
+        if self.seed.name.is_child() {
+            return Err(Error::NotForChildren);
+        }
         if self.groups.insert(name.untyped()) {
             let present = self.group(name).into_iter();
             self.events.extend(present.map(|it| Event::Up(it.id())));
@@ -187,7 +199,8 @@ impl<A: Actor> Context<A> {
         Ok(())
     }
 
-    /// Asks for [`Event::Members`], soon and after each change. Until then none is known.
+    /// Asks for [`Event::Members`], soon and after each change. Until then none is known. A child
+    /// that calls this fails.
     pub const fn watch_members(&mut self) {
         self.watches_members = true;
     }
@@ -228,7 +241,7 @@ impl<A: Actor> Context<A> {
 }
 
 impl<A: Actor> Context<A> {
-    pub(crate) fn new(seed: app::Seed, mut entropy: Entropy) -> Self {
+    pub(crate) fn new(seed: app::Seed, mut entropy: Entropy, kinds: Arc<[&'static str]>) -> Self {
         Self {
             members: Members::new(&seed),
             watches_members: false,
@@ -245,9 +258,46 @@ impl<A: Actor> Context<A> {
             groups: BTreeSet::new(),
             told: BTreeSet::new(),
             events: VecDeque::new(),
+            children: Children::default(),
+            kinds,
+            is_stopping: false,
+            effects: Vec::new(),
             outgoing: Vec::new(),
-            to_gateway: Vec::new(),
+            late_effects: Vec::new(),
         }
+    }
+
+    pub(crate) fn begin_ask<B: Actor>(
+        &mut self,
+        to: ActorRef<B>,
+        message: &B::Message,
+        timeout: Duration,
+        tag: A::Tag,
+    ) -> Result<u64, Error> {
+        let (to, payload) = (to.id(), encode(B::VERSION, message)?);
+        if let Err(why) = self.check(to) {
+            return self.begin(Kind::Failed(to, why), Duration::ZERO, tag);
+        }
+        let id = self.begin(Kind::Ask(to), timeout, tag)?;
+        self.send(to, Body::Ask(id, payload));
+        Ok(id)
+    }
+
+    pub(crate) fn begin_chat(&mut self, timeout: Duration, tag: A::Tag) -> Result<u64, Error> {
+        if self.chats >= CHATS_MAX {
+            return Err(Error::TooMany);
+        }
+        let id = self.begin(Kind::Chat, timeout, tag)?;
+        self.chats += 1;
+        Ok(id)
+    }
+
+    pub(crate) fn tell_gateway(&mut self, command: gateway::Command) {
+        (self.late_effects).push(Effect::Tell(Message::Gateway(command)));
+    }
+
+    pub(crate) fn kind_of(&self, id: u64) -> Option<Kind> {
+        self.open.get(&id).map(|open| open.kind)
     }
 
     pub(crate) const fn next_id(&mut self) -> u64 {
@@ -262,15 +312,11 @@ impl<A: Actor> Context<A> {
 
     /// Queues an event, unless it would say nothing new.
     pub(crate) fn notify(&mut self, event: Event) {
-        let is_queued = matches!(event, Event::SendFailed(..)) && self.events.contains(&event);
+        let mut recent = self.events.iter().rev().take(LOOK_BACK);
+        let is_queued = matches!(event, Event::SendFailed(..)) && recent.any(|it| *it == event);
         if !is_queued && self.events.back() != Some(&event) {
             self.events.push_back(event);
         }
-    }
-
-    /// Whether a notice about a tell to this actor can be true.
-    pub(crate) fn has_told(&self, actor: ActorId) -> bool {
-        self.told.contains(&actor)
     }
 
     fn check_watches(&self) -> Result<(), Error> {
@@ -282,12 +328,7 @@ impl<A: Actor> Context<A> {
         if self.open.len() >= OPEN_MAX {
             return Err(Error::TooMany);
         }
-        // Half of the range is 290,000 years, and leaves the hosts room for their own sums.
-        let time = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        let (id, until) = (
-            self.next_id(),
-            self.now.mono + Micros(time.min(u64::MAX / 2)),
-        );
+        let (id, until) = (self.next_id(), later(self.now.mono, time));
         self.open.insert(id, Open { until, kind, tag });
         self.due.insert((until, id));
         Ok(id)
@@ -326,24 +367,6 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    pub(crate) fn apply(&mut self, changes: Vec<Change>) {
-        for change in changes {
-            match change {
-                Change::Up(id) if self.groups.contains(&id.name) => self.notify(Event::Up(id)),
-                Change::Up(_) => {}
-                Change::Down(id, why) => {
-                    self.fail_all(Kind::Ask(id), Kind::Failed(id, why));
-                    if self.told.remove(&id) {
-                        self.notify(Event::SendFailed(id, why));
-                    }
-                    if self.watched.remove(&id) || self.groups.contains(&id.name) {
-                        self.notify(Event::Down(id, why));
-                    }
-                }
-            }
-        }
-    }
-
     pub(crate) fn deadline(&self) -> Option<Deadline> {
         Deadline::earliest([
             Deadline::at(self.events.front().map(|_| self.now.mono), "an event"),
@@ -358,8 +381,17 @@ impl<A: Actor> Context<A> {
     pub(crate) fn invariants(&self) {
         assert_eq!(self.open.len(), self.due.len(), "something never ends");
         assert!(self.open.len() <= OPEN_MAX && self.chats <= CHATS_MAX);
-        assert!(self.outgoing.is_empty() && self.to_gateway.is_empty());
+        assert!(self.outgoing.is_empty());
+        assert!(self.effects.is_empty() && self.late_effects.is_empty());
     }
+}
+
+/// The instant after a wait of any length.
+#[must_use]
+pub fn later(now: Mono, time: Duration) -> Mono {
+    // Half of the range is 290,000 years, and leaves the hosts room for their own sums.
+    let time = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+    now + Micros(time.min(u64::MAX / 2))
 }
 
 impl<A: Actor> fmt::Debug for Context<A> {

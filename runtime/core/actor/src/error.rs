@@ -1,5 +1,7 @@
 //! Why a message is not handled, and why an actor fails.
 
+use messages::InvalidName;
+use messages::app::Loss;
 use messages::wire::latest::actors::Rejection;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -39,7 +41,7 @@ pub enum Error {
     #[error("postcard cannot encode the value: avoid serde's `flatten` and `skip_serializing_if`")]
     Unencodable,
     /// Nothing was started.
-    #[error("too many asks, chats, timers or watches are open")]
+    #[error("too many asks, chats, timers, watches or children are open")]
     TooMany,
     /// Nothing was saved.
     #[error("a key has 1 to 128 bytes")]
@@ -47,6 +49,38 @@ pub enum Error {
     /// Nothing was saved.
     #[error("the actor has saved 64 MiB, which is its limit")]
     StorageFull,
+    /// Nothing was spawned.
+    #[error("{}", InvalidName)]
+    InvalidName,
+    /// Nothing was spawned.
+    #[error("the actor has a child with this key: wait for `Event::ChildEnded`")]
+    KeyTaken,
+    /// Nothing was spawned.
+    #[error("the child's type is not registered: add `.child::<TYPE>()` to the registration")]
+    NotRegistered,
+    /// Nothing is watched.
+    #[error("a child cannot watch groups or members: let its parent do that")]
+    NotForChildren,
+}
+
+impl Error {
+    /// Whether messages that were on their way may have been handled.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_loss(self) -> bool {
+        matches!(self, Self::ActorEnded | Self::NodeLost)
+    }
+}
+
+impl From<Loss> for Error {
+    fn from(loss: Loss) -> Self {
+        match loss {
+            Loss::Rejected(why) | Loss::TellRejected(why) => why.into(),
+            Loss::Absent => Self::NoActor,
+            Loss::Ended => Self::ActorEnded,
+            Loss::NodeLost => Self::NodeLost,
+        }
+    }
 }
 
 impl From<Rejection> for Error {

@@ -1,27 +1,32 @@
 //! Makes a program's actor a machine like the node's own, which hosts and the simulator run.
 
+mod signals;
+mod stopping;
+mod streams;
 #[cfg(test)]
 mod tests;
 
 use crate::context::Kind;
 use crate::payload::decode;
 use crate::{Actor, ActorId, Context, Error, Event, Outcome, Reply, Sender};
-use kernel::{Deadline, DynMachine, Entropy, Failure, Machine, Outbox, Signal, View, Watched};
-use messages::app::{Input, Seed};
-use messages::ports::gateway;
+use kernel::{Deadline, DynMachine, Effect, Entropy, Failure, Machine, Outbox};
+use kernel::{Signal, View, Watched};
+use messages::app::{Input, Seed, Step};
 use messages::wire::latest::actors::{Body, Envelope, Payload, Rejection};
 use messages::{Address, Message, Micros, ModelError, Mono, Name, NodeId, Now, Token, exchange};
 use messages::{Follower, observer};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::marker::PhantomData;
+use std::sync::Arc;
+use stopping::Stopping;
 
 /// Bytes that may wait for the start or for the disk before messages are rejected: a mailbox's.
 const BACKLOG_BYTES_MAX: usize = 16 << 20;
 /// Timers and replies cannot be rejected. An actor whose backlog grows to this fails.
 const BACKLOG_BYTES_FATAL: usize = 128 << 20;
-/// Events that may wait: one for each tell that fits the exchange's mailbox, four times over.
-const EVENTS_MAX: usize = 65_536;
+/// Events that may wait: one for each monitor that the exchange may have, and its reports.
+const EVENTS_MAX: usize = 1 << 19;
 /// The wait before the exchange is asked again, if a mailbox was full.
 const ATTACH_AGAIN: Micros = Micros::from_secs(1);
 /// Events and timers of one step. Many at once would otherwise look like a machine that spins.
@@ -40,7 +45,10 @@ pub(crate) struct Hosted<A: Actor> {
     actor: A,
     ctx: Context<A>,
     incarnation: u64,
+    /// A child needs no reports, and so does not attach.
     is_attached: bool,
+    watches_exchange: bool,
+    stopping: Stopping,
     /// Whether the observer was asked for the members.
     is_following: bool,
     has_started: bool,
@@ -50,23 +58,28 @@ pub(crate) struct Hosted<A: Actor> {
     notices: Vec<(NodeId, Envelope)>,
     /// Rejections of tells for which the exchange had no room.
     unsent: BTreeMap<ActorId, Rejection>,
+    /// Steps of streams and stops for which there was no room.
+    unsent_steps: Vec<Message>,
     resend_at: Option<Mono>,
     watched: Watched,
     incompatible: u64,
 }
 
 impl<A: Actor> Hosted<A> {
-    pub(crate) fn new(actor: A, seed: Seed, entropy: Entropy) -> Self {
+    pub(crate) fn new(actor: A, seed: Seed, entropy: Entropy, kinds: Arc<[&'static str]>) -> Self {
         Self {
             actor,
-            ctx: Context::new(seed, entropy),
+            is_attached: seed.name.is_child(),
+            ctx: Context::new(seed, entropy, kinds),
             incarnation: 0,
-            is_attached: false,
+            watches_exchange: false,
+            stopping: Stopping::default(),
             is_following: false,
             has_started: false,
             early: Default::default(),
             notices: Vec::new(),
             unsent: BTreeMap::new(),
+            unsent_steps: Vec::new(),
             resend_at: None,
             watched: Watched::default(),
             incompatible: 0,
@@ -75,6 +88,7 @@ impl<A: Actor> Hosted<A> {
 
     fn attach(&mut self, out: &mut Outbox) {
         let (name, incarnation) = (self.ctx.seed.name, self.incarnation);
+        self.watches_exchange = true;
         out.watch(Address::Exchange);
         out.tell(Message::Exchange(exchange::Input::Attach {
             name,
@@ -97,7 +111,7 @@ impl<A: Actor> Hosted<A> {
                 node,
                 person,
                 envelope,
-            } => return self.on_deliver(node, person, envelope),
+            } => return self.on_deliver(node, person, *envelope),
             Input::Node(node, report) => {
                 let changes = ctx.nodes.update(node, report);
                 ctx.apply(changes);
@@ -116,20 +130,45 @@ impl<A: Actor> Hosted<A> {
                     "its state cannot be written to the disk",
                 ));
             }
+            Input::CommitFailed(token) => ctx.storage.pass_barrier(token),
+            Input::Down(all) => {
+                for (node, name, loss) in all {
+                    ctx.on_loss(ActorId { node, name }, loss);
+                }
+            }
+            Input::Flushed(id) => return self.on_flushed(Some(id)),
+            _ if ctx.is_stopping => {}
+            Input::Step(from, id, Step::Begun) => drop(self.awaits(from, id, out)),
+            Input::Step(from, id, Step::Item(item)) => return self.on_item(from, id, item, out),
+            Input::Step(_, id, Step::Stop) => {
+                self.stopping.is_dismissed |=
+                    ctx.seed.spawned.as_ref().is_some_and(|it| it.id == id);
+            }
+            Input::ChatEvents(id, events) => return self.on_chat_events(id, events, out),
             Input::Answer(id, answer) => {
                 let answer = answer.map(|text| String::from_utf8_lossy(&text.0).into_owned());
                 if let Some(tag) = ctx.end(id, Kind::Chat) {
                     return self.actor.on_answer(ctx, tag, answer);
                 }
             }
-            Input::CommitFailed(token) => ctx.storage.pass_barrier(token),
             Input::Network(view) if ctx.watches_members && ctx.seed.is_in(view.id) => {
                 ctx.members.update(*view);
                 ctx.notify(Event::Members);
             }
-            Input::Attached(_) | Input::Network(_) => {}
+            Input::Attached(_) | Input::Network(_) | Input::Step(..) => {}
         }
         self.start_if_ready()
+    }
+
+    fn on_flushed(&mut self, id: Option<u64>) -> Outcome {
+        self.stopping.on_flushed(id);
+        for (name, end) in self.ctx.children.end_flush(id) {
+            let event = self.ctx.on_child_end(name, end);
+            if !self.ctx.is_stopping {
+                self.actor.on_event(&mut self.ctx, event)?;
+            }
+        }
+        Ok(())
     }
 
     fn start_if_ready(&mut self) -> Outcome {
@@ -159,6 +198,10 @@ impl<A: Actor> Hosted<A> {
                 return Ok(());
             }
         };
+        if ctx.is_stopping {
+            self.reject(node, &envelope, Rejection::NoActor);
+            return Ok(());
+        }
         if ctx.storage.backlog() + self.early.1 > BACKLOG_BYTES_MAX {
             self.reject(node, &envelope, Rejection::MailboxFull);
             return Ok(());
@@ -188,7 +231,8 @@ impl<A: Actor> Hosted<A> {
     }
 
     fn on_reply(&mut self, id: u64, from: ActorId, result: Result<Payload, Error>) -> Outcome {
-        match self.ctx.end(id, Kind::Ask(from)) {
+        let tag = self.ctx.end(id, Kind::Ask(from));
+        match tag.filter(|_| !self.ctx.is_stopping) {
             Some(tag) => (self.actor).on_reply(&mut self.ctx, tag, Reply { from, result }),
             None => Ok(()),
         }
@@ -197,12 +241,16 @@ impl<A: Actor> Hosted<A> {
     /// Gives the actor the next event and the next thing that is due. Returns whether more may be.
     fn next_due(&mut self) -> Result<bool, crate::Failure> {
         let (actor, ctx) = (&mut self.actor, &mut self.ctx);
-        if let Some(event) = ctx.events.pop_front() {
+        if let Some(event) = ctx.events.pop_front_if(|_| !ctx.is_stopping) {
             actor.on_event(ctx, event)?;
+        }
+        if ctx.is_stopping {
+            return Ok(false);
         }
         let Some((id, kind, tag)) = ctx.take_due() else {
             return Ok(!ctx.events.is_empty());
         };
+        ctx.abandon(id, kind);
         let failed = |from, why| Reply {
             from,
             result: Err(why),
@@ -212,7 +260,6 @@ impl<A: Actor> Hosted<A> {
             Kind::Ask(from) => actor.on_reply(ctx, tag, failed(from, Error::Timeout)),
             Kind::Failed(from, why) => actor.on_reply(ctx, tag, failed(from, why)),
             Kind::Chat => {
-                (ctx.to_gateway).push(gateway::Command::CancelChat(ctx.seed.name, id));
                 let late = ModelError::new("timeout", "the model did not answer in time");
                 actor.on_answer(ctx, tag, Err(late))
             }
@@ -221,91 +268,46 @@ impl<A: Actor> Hosted<A> {
         Ok(true)
     }
 
-    fn on_signal(&mut self, signal: Signal, out: &mut Outbox) -> Outcome {
-        let ctx = &mut self.ctx;
-        match signal {
-            Signal::Started(incarnation) => {
-                self.incarnation = incarnation.n;
-                let token = Token(ctx.next_id());
-                // A watch that came second would miss a crash that takes the question along.
-                out.watch(Address::Store);
-                ctx.storage.load(ctx.now.mono, ctx.seed.name, token, out);
-                self.attach(out);
-            }
-            Signal::Down { who, why, .. } => {
-                if who == Address::Exchange {
-                    let changes = ctx.nodes.clear();
-                    ctx.apply(changes);
-                    self.is_attached = false;
-                    if self.watched.on_down(ctx.now.mono, who, &why) {
-                        self.attach(out);
-                    }
-                } else if who == Address::Observer {
-                    if self.watched.on_down(ctx.now.mono, who, &why) {
-                        self.follow(out);
-                    }
-                } else if who == Address::Gateway {
-                    ctx.fail_all(Kind::Chat, Kind::Interrupted);
-                } else if ctx.storage.deadline().is_some() {
-                    if !why.is_crash() {
-                        return Err(crate::Failure::new(format!("the store has {why}")));
-                    }
-                    let token = Token(ctx.next_id());
-                    out.watch(Address::Store);
-                    ctx.storage
-                        .ask_again(ctx.now.mono, ctx.seed.name, token, out);
-                }
-            }
-            Signal::Returned { message, .. } => return self.on_returned(*message),
+    fn release_effects(&mut self, out: &mut Outbox) {
+        let (me, ctx) = (self.ctx.seed.name, &mut self.ctx);
+        let tell = |input| Effect::Tell(Message::Exchange(input));
+        let outgoing = std::mem::take(&mut ctx.outgoing);
+        let send = (!outgoing.is_empty()).then(|| tell(exchange::Input::Send(outgoing)));
+        if ctx.children.needs_flush() {
+            let id = ctx.next_id();
+            ctx.children.begin_flush(id);
+            ctx.late_effects.push(tell(exchange::Input::Flush(me, id)));
         }
-        Ok(())
-    }
-
-    fn on_returned(&mut self, message: Message) -> Outcome {
-        let ctx = &mut self.ctx;
-        if let Message::Exchange(exchange::Input::Send(all)) = message {
-            for (node, Envelope { to: name, body, .. }) in all {
-                let to = ActorId { node, name };
-                match body {
-                    Body::Ask(id, _) => ctx.fail(id, Kind::Ask(to), Kind::Failed(to, Error::Busy)),
-                    Body::Tell(_) => ctx.notify(Event::SendFailed(to, Error::Busy)),
-                    Body::Rejected(None, why) if self.unsent.len() < EVENTS_MAX => {
-                        self.unsent.insert(to, why);
-                        self.resend_at.get_or_insert(ctx.now.mono + ATTACH_AGAIN);
-                    }
-                    // Their askers have deadlines.
-                    Body::Reply(..) | Body::Rejected(..) => {}
-                }
+        let (early, late) = (ctx.effects.drain(..), ctx.late_effects.drain(..));
+        for effect in early.chain(send).chain(late) {
+            if let Effect::Tell(Message::Gateway(_)) = effect {
+                out.watch(Address::Gateway);
+            } else if let Effect::Tell(_) = effect
+                && !std::mem::replace(&mut self.watches_exchange, true)
+            {
+                out.watch(Address::Exchange);
             }
-        } else if let Message::Gateway(gateway::Command::Chat(_, id, _)) = message {
-            ctx.fail(id, Kind::Chat, Kind::Interrupted);
-        } else if let Message::Observer(_) = message {
-            (self.watched).set(Address::Observer, ctx.now.mono + ATTACH_AGAIN);
-        } else if let Message::Store(_) = message {
-            return Err(crate::Failure::new("the store takes no commands"));
+            ctx.storage.release(effect, out);
         }
-        Ok(())
     }
 
     /// Ends a step: what the actor has done leaves, or waits for the disk.
     fn finish(&mut self, outcome: Outcome, out: &mut Outbox) -> Result<(), Failure> {
+        self.ctx.is_stopping |= self.stopping.is_dismissed && self.has_started;
+        let outcome = outcome.and_then(|()| self.stopping.advance(&mut self.ctx));
         outcome.map_err(|failure| Failure(failure.0))?;
+        if self.ctx.watches_members && self.ctx.seed.name.is_child() {
+            return Err(Failure(Error::NotForChildren.to_string()));
+        }
         if self.ctx.watches_members && !self.is_following {
             self.follow(out);
         }
-        let ctx = &mut self.ctx;
         if !self.notices.is_empty() {
             let notices = std::mem::take(&mut self.notices);
             out.tell(Message::Exchange(exchange::Input::Send(notices)));
         }
-        if !ctx.outgoing.is_empty() {
-            let send = exchange::Input::Send(std::mem::take(&mut ctx.outgoing));
-            ctx.storage.release(Message::Exchange(send), out);
-        }
-        for command in ctx.to_gateway.drain(..) {
-            out.watch(Address::Gateway);
-            ctx.storage.release(Message::Gateway(command), out);
-        }
+        self.release_effects(out);
+        let ctx = &mut self.ctx;
         if ctx.storage.should_commit() {
             let token = Token(ctx.next_id());
             out.watch(Address::Store);
@@ -331,13 +333,18 @@ impl<A: Actor> Machine for Hosted<A> {
 
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
         self.ctx.now = now;
-        let outcome = self.on_signal(signal, out);
+        let outcome = match signal {
+            Signal::Started(incarnation) => self.on_started(incarnation.n, out),
+            Signal::Down { who, why, .. } => self.on_down(who, &why, out),
+            Signal::Returned { message, why } => self.on_returned(*message, why),
+        };
         self.finish(outcome, out)
     }
 
     fn deadline(&self) -> Option<Deadline> {
-        let (ctx, store) = (self.ctx.deadline(), self.ctx.storage.deadline());
-        let resend = Deadline::at(self.resend_at, "send rejections again");
+        let ctx = self.ctx.deadline().filter(|_| !self.ctx.is_stopping);
+        let store = self.ctx.storage.deadline();
+        let resend = Deadline::at(self.resend_at, "send again what found no room");
         let retry = Deadline::at(self.ctx.storage.retry_at, "write again");
         Deadline::earliest([ctx, store, retry, resend, self.watched.deadline()])
     }
@@ -349,12 +356,16 @@ impl<A: Actor> Machine for Hosted<A> {
         }
         self.ctx.storage.retry_at.take_if(|at| *at <= now.mono);
         for who in self.watched.take_due(now.mono) {
-            match who == Address::Observer {
-                true => self.follow(out),
-                false => self.attach(out),
+            if who == Address::Observer {
+                self.follow(out);
+            } else if who == Address::Exchange {
+                self.attach(out);
+            } else if self.ctx.storage.deadline().is_some() {
+                self.ask_store(out);
             }
         }
         if self.resend_at.take_if(|at| *at <= now.mono).is_some() {
+            self.unsent_steps.drain(..).for_each(|it| out.tell(it));
             for (ActorId { node, name: to }, why) in std::mem::take(&mut self.unsent) {
                 let (from, body) = (self.ctx.seed.name, Body::Rejected(None, why));
                 self.notices.push((node, Envelope { from, to, body }));
@@ -368,8 +379,15 @@ impl<A: Actor> Machine for Hosted<A> {
         self.finish(Ok(()), out)
     }
 
+    fn keep(&mut self, earlier: Self) {
+        self.ctx.kinds = earlier.ctx.kinds;
+    }
+
     fn view(&self) -> View {
         let mut facts = self.actor.facts();
+        if !self.ctx.kinds.is_empty() {
+            facts.push(("children", self.ctx.children.count().to_string()));
+        }
         facts.extend([
             ("open", self.ctx.open_count().to_string()),
             ("bytes saved", self.ctx.storage.bytes().to_string()),

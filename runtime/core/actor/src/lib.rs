@@ -40,6 +40,8 @@
 //! in which they were sent. An ask ends with one reply or one [`Error`]. A sender of tells gets
 //! [`Event::SendFailed`] if one was rejected, or if the receiver or its node went away after it.
 
+mod async_driver;
+mod children;
 mod context;
 mod driver;
 mod error;
@@ -51,19 +53,25 @@ mod payload;
 mod reference;
 mod registry;
 mod storage;
+mod streams;
 
+pub use async_driver::{AsyncDriver, Task};
+pub use children::Restart;
 pub use context::{Context, Reply};
 pub use driver::Driver;
 pub use error::{Error, Failure, Outcome};
 pub use members::{Member, Members};
-pub use messages::{ActorName, Chat, InvalidName, ModelError, NetworkId, NodeId};
+pub use messages::{ActorName, Chat, ChatEvent, ChatRequest, InvalidName, ModelError};
+pub use messages::{NetworkId, NodeId, Tool, ToolCall};
 pub use reference::{ActorId, ActorRef, Name, Sender};
 pub use registry::{Registration, RegistrationError};
+pub use streams::{Item, StreamId};
 
 /// What the node and the simulator need to run actors. Programs use none of it.
 #[doc(hidden)]
 pub mod runtime {
-    pub use crate::context::SAVED;
+    pub use crate::async_driver::{BoxFuture, Handler, TASKS_MAX, TaskHost, Work};
+    pub use crate::context::{SAVED, later};
     pub use crate::driver::Function;
     pub use crate::hosted::state_of;
     pub use crate::nodes::{Change, Nodes};
@@ -100,7 +108,8 @@ pub trait Actor: Data {
     /// are detected without it.
     const VERSION: u32 = 1;
 
-    /// How many bytes it may save. All of them are in memory, and are read at each start.
+    /// How many bytes it may save. All of them are in memory, and are read at each start. With
+    /// zero, a child starts without waiting for the disk.
     const STORAGE_BYTES: usize = 64 << 20;
 
     /// Whether it carries on when a write fails, as on a full disk. The write is then retried, and
@@ -141,7 +150,22 @@ pub trait Actor: Data {
         Ok(())
     }
 
-    /// Something has happened to an actor that this one watches or has sent to.
+    /// More of a chat of [`Context::stream_chat`] has arrived.
+    fn on_chat_event(
+        &mut self,
+        ctx: &mut Context<Self>,
+        stream: StreamId,
+        event: ChatEvent,
+    ) -> Outcome {
+        Ok(())
+    }
+
+    /// A driver has sent an item of a [`Context::stream`].
+    fn on_item(&mut self, ctx: &mut Context<Self>, stream: StreamId, item: Item) -> Outcome {
+        Ok(())
+    }
+
+    /// Something has happened to a child, or to an actor that this one watches or has sent to.
     fn on_event(&mut self, ctx: &mut Context<Self>, event: Event) -> Outcome {
         Ok(())
     }
@@ -164,4 +188,8 @@ pub enum Event {
     SendFailed(ActorId, Error),
     /// [`Context::members`] may have changed.
     Members,
+    /// An incarnation of a child has failed. It restarts, or [`Event::ChildEnded`] follows.
+    ChildFailed(ActorId),
+    /// A child is gone for good, and its key is free.
+    ChildEnded(ActorId),
 }

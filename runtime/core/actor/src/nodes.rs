@@ -48,9 +48,11 @@ impl Nodes {
     }
 
     /// Whether an actor can be reached. If so, a later `Down` covers all that is sent to it now.
+    /// For a child, this checks only its root.
     pub fn check(&self, id: ActorId) -> Result<(), Error> {
         let node = self.0.get(&id.node).ok_or(Error::Unreachable)?;
-        let is_there = node.actors.iter().any(|(name, _)| *name == id.name);
+        let root = id.name.root();
+        let is_there = node.actors.iter().any(|(name, _)| *name == root);
         is_there.then_some(()).ok_or(Error::NoActor)
     }
 

@@ -38,6 +38,15 @@ impl<A> Name<A> {
         ActorName::new(text).map(|name| Self(name, PhantomData))
     }
 
+    /// The name of this actor's child, which has the type `B`.
+    pub fn child<B>(self, key: &str) -> Result<Name<B>, InvalidName> {
+        self.0.child(key).map(Name::of)
+    }
+
+    pub(crate) const fn of(name: ActorName) -> Self {
+        Self(name, PhantomData)
+    }
+
     /// The actor of this name on a node.
     #[must_use]
     pub const fn at(self, node: NodeId) -> ActorRef<A> {

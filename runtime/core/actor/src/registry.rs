@@ -1,16 +1,27 @@
 //! The actors that a program adds to a node.
 
+use crate::async_driver::Handler;
+use crate::context::SAVED;
 use crate::driver::Function;
 use crate::hosted::Hosted;
-use crate::{Actor, Data, Driver, Name};
+use crate::payload::decode;
+use crate::{Actor, AsyncDriver, Data, Driver, Name, Task};
 use kernel::{Ctx, DynMachine, Erased};
 use messages::wire::latest::actors::ACTORS_MAX;
 use messages::{ActorName, NetworkId, app, roster};
+use std::any::type_name;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-type Constructor = dyn Fn(app::Seed, Ctx) -> Box<dyn DynMachine> + Send + Sync;
+/// The names of the types that an actor may spawn.
+type Kinds = Arc<[&'static str]>;
+type Constructor = dyn Fn(app::Seed, Ctx, Kinds) -> Box<dyn DynMachine> + Send + Sync;
+type ChildConstructor = fn(&app::Seed, Ctx, Kinds) -> Option<Box<dyn DynMachine>>;
+
+fn hosted<A: Actor>(actor: A, seed: app::Seed, ctx: Ctx, kinds: Kinds) -> Box<dyn DynMachine> {
+    Box::new(Erased::new(Hosted::new(actor, seed, ctx.entropy, kinds)))
+}
 
 /// An actor's name, its constructor, and who may send to it. A node and a simulated mesh take it.
 #[derive(Clone)]
@@ -20,6 +31,11 @@ pub struct Registration {
     constructor: Arc<Constructor>,
     /// Builds the function of a driver.
     function: Option<Arc<dyn Fn() -> Function + Send + Sync>>,
+    /// Builds that of an asynchronous one.
+    handler: Option<Arc<dyn Fn() -> Handler + Send + Sync>>,
+    children: BTreeMap<&'static str, ChildConstructor>,
+    kinds: Kinds,
+    shares_children: bool,
     network: Option<NetworkId>,
     is_in_all_networks: bool,
     is_shared: bool,
@@ -28,13 +44,15 @@ pub struct Registration {
 impl Registration {
     /// An actor that only its own node can send to. `new` builds each of its incarnations.
     pub fn new<A: Actor>(name: Name<A>, new: impl Fn() -> A + Send + Sync + 'static) -> Self {
-        let constructor = move |seed, ctx: Ctx| -> Box<dyn DynMachine> {
-            Box::new(Erased::new(Hosted::new(new(), seed, ctx.entropy)))
-        };
+        let constructor = move |seed, ctx, kinds| hosted(new(), seed, ctx, kinds);
         Self {
             name: name.untyped(),
             constructor: Arc::new(constructor),
             function: None,
+            handler: None,
+            children: BTreeMap::new(),
+            kinds: Kinds::default(),
+            shares_children: false,
             network: None,
             is_in_all_networks: false,
             is_shared: false,
@@ -57,6 +75,41 @@ impl Registration {
             function: Some(Arc::new(move || Driver::erase(new()))),
             ..Self::new(name, move || Driver::new(simulated()))
         }
+    }
+
+    /// A driver that works on up to 256 requests at once, each as a future. `new` builds its
+    /// function at the start and after a panic, which ends all of its requests.
+    ///
+    /// The simulator has no tokio, so give it one that waits only for its [`Task`].
+    pub fn async_driver<M: Data, R: Data, I: Data, F, W>(
+        name: Name<AsyncDriver<M, R, I>>,
+        new: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: FnMut(M, Task<I>) -> W + Send + 'static,
+        W: Future<Output = R> + Send + 'static,
+    {
+        Self {
+            handler: Some(Arc::new(move || AsyncDriver::erase(new()))),
+            ..Self::new(name, AsyncDriver::placeholder)
+        }
+    }
+
+    /// Lets it and its descendants spawn children of the type `B`.
+    pub fn child<B: Actor>(mut self) -> Self {
+        self.children.insert(type_name::<B>(), |seed, ctx, kinds| {
+            let state: B = decode(SAVED, &seed.spawned.as_ref()?.state).ok()?;
+            Some(hosted(state, seed.clone(), ctx, kinds))
+        });
+        self.kinds = self.children.keys().copied().collect();
+        self
+    }
+
+    /// Shares it, and also lets members send to its children and watch them. Their children stay
+    /// private.
+    pub const fn shared_with_children(mut self) -> Self {
+        (self.is_shared, self.shares_children) = (true, true);
+        self
     }
 
     /// Puts it into all of the node's networks, also those that are joined later.
@@ -94,7 +147,7 @@ impl fmt::Debug for Registration {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RegistrationError {
-    /// Two actors have one name, or one is called `handle`.
+    /// Two actors have one name, or one is called `handle` or has the name of a child.
     #[error("the name `{0}` is taken on this node: give the actor another one")]
     NameTaken(ActorName),
     /// There are too many.
@@ -115,7 +168,7 @@ impl Registry {
         let mut named = BTreeMap::new();
         for registration in all {
             let name = registration.name;
-            if name.is_handle() || named.insert(name, registration).is_some() {
+            if name.is_handle() || name.is_child() || named.insert(name, registration).is_some() {
                 return Err(RegistrationError::NameTaken(name));
             }
         }
@@ -135,11 +188,13 @@ impl Registry {
         let seed = |it: &Registration| {
             let seed = Self::seed(it.name, networks, it.network.unwrap_or(default))?;
             let all = || networks.iter().map(|it| it.network).collect();
+            let is_driver = it.function.is_some() || it.handler.is_some();
             Ok(app::Seed {
                 all_networks: it.is_in_all_networks.then(all),
                 // A driver does not learn who asks.
-                is_shared: it.is_shared && it.function.is_none(),
-                is_driver: it.function.is_some(),
+                is_shared: it.is_shared && !is_driver,
+                is_driver,
+                shares_children: it.shares_children,
                 ..seed
             })
         };
@@ -162,6 +217,8 @@ impl Registry {
             all_networks: None,
             is_shared: false,
             is_driver: false,
+            shares_children: false,
+            spawned: None,
         })
     }
 
@@ -171,10 +228,20 @@ impl Registry {
         Some(self.0.get(&name)?.function.as_ref()?())
     }
 
-    /// Builds an incarnation of a registered actor.
+    /// Builds the function of a registered asynchronous driver.
+    #[must_use]
+    pub fn handler(&self, name: ActorName) -> Option<Handler> {
+        Some(self.0.get(&name)?.handler.as_ref()?())
+    }
+
+    /// Builds an incarnation of a registered actor, or of one of its descendants.
     #[must_use]
     pub fn build(&self, seed: &app::Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
-        let registration = self.0.get(&seed.name)?;
-        Some((registration.constructor)(seed.clone(), ctx))
+        let registration = self.0.get(&seed.name.root())?;
+        let kinds = Arc::clone(&registration.kinds);
+        match &seed.spawned {
+            Some(spawned) => registration.children.get(&*spawned.kind)?(seed, ctx, kinds),
+            None => Some((registration.constructor)(seed.clone(), ctx, kinds)),
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! What an actor has saved, and the effects that wait until that is durable.
 
 use crate::Error;
-use kernel::{Deadline, Outbox};
+use kernel::{Deadline, Effect, Outbox};
 use messages::ports::store::{APP_KEY_BYTES_MAX, Asker, Command, Item, app_key};
 use messages::wire::latest::actors::Payload;
 use messages::{ActorName, Class, Message, Micros, Mono, Token};
@@ -26,9 +26,9 @@ pub(crate) struct Storage {
     /// The keys that have changed since the last commit began.
     changed: BTreeSet<String>,
     /// Effects that wait for the next commit.
-    held: Vec<Message>,
+    held: Vec<Effect>,
     /// The commit that is under way, and the effects that wait for it.
-    commit: Option<(Token, Vec<Message>)>,
+    commit: Option<(Token, Vec<Effect>)>,
     /// The bytes of all effects that wait.
     held_bytes: usize,
     /// When the answer to the load or the commit is late.
@@ -44,7 +44,10 @@ fn cost(key: &str, value: &Payload) -> usize {
     ROW_BYTES + key.len() + value.0.len()
 }
 
-fn weight(message: &Message) -> usize {
+fn weight(effect: &Effect) -> usize {
+    let Effect::Tell(message) = effect else {
+        return ROW_BYTES;
+    };
     match message.class() {
         Class::Data(bytes) | Class::Frame(bytes) => ROW_BYTES + bytes,
         Class::Control | Class::Coalesce(_) => ROW_BYTES,
@@ -52,7 +55,7 @@ fn weight(message: &Message) -> usize {
 }
 
 impl Storage {
-    pub(crate) fn load(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
+    fn load(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
         (self.barrier, self.late_at) = (Some(token), Some(now + STORE_WAIT));
         let (asker, writes) = (Asker::App(name), Vec::new());
         out.tell(Message::Store(Command::Commit {
@@ -112,15 +115,20 @@ impl Storage {
     }
 
     /// Lets an effect leave once all that was saved before the end of its step is durable.
-    pub(crate) fn release(&mut self, message: Message, out: &mut Outbox) {
+    pub(crate) fn release(&mut self, effect: Effect, out: &mut Outbox) {
         let queue = match &mut self.commit {
-            _ if self.retry_at.is_some() => return out.tell(message),
+            _ if self.retry_at.is_some() => return out.effects_mut().push(effect),
             _ if !self.changed.is_empty() => &mut self.held,
             Some((_, waiting)) => waiting,
-            None => return out.tell(message),
+            None => return out.effects_mut().push(effect),
         };
-        self.held_bytes += weight(&message);
-        queue.push(message);
+        self.held_bytes += weight(&effect);
+        queue.push(effect);
+    }
+
+    /// Whether all that was saved is durable.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.commit.is_none() && self.changed.is_empty()
     }
 
     /// Whether there are changes, and no commit is under way.
@@ -132,7 +140,7 @@ impl Storage {
     pub(crate) fn commit(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
         self.writing = std::mem::take(&mut self.changed);
         let row = |key: &String| (app_key(name, key), self.get(key).map(|it| it.0.clone()));
-        let marker = (app_key(name, ""), Some(bytes::Bytes::new()));
+        let marker = (app_key(name.root(), ""), Some(bytes::Bytes::new()));
         out.tell(Message::Store(Command::Commit {
             asker: Asker::App(name),
             token,
@@ -151,14 +159,12 @@ impl Storage {
         if let Some((_, waiting)) = self.commit.take_if(|(of, _)| *of == token) {
             (self.late_at, self.is_unsaved) = (None, false);
             self.writing.clear();
-            for message in waiting {
-                self.held_bytes -= weight(&message);
-                out.tell(message);
-            }
+            self.held_bytes -= waiting.iter().map(weight).sum::<usize>();
+            out.effects_mut().extend(waiting);
         }
     }
 
-    /// The store has crashed before its answer. The effects keep waiting.
+    /// The store has crashed before its answer, or had no room. The effects keep waiting.
     pub(crate) fn ask_again(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
         let Some((_, waiting)) = self.commit.take() else {
             return self.load(now, name, token, out);
@@ -172,9 +178,7 @@ impl Storage {
     pub(crate) fn retry_later(&mut self, now: Mono, out: &mut Outbox) {
         self.changed.append(&mut self.writing);
         let waiting = self.commit.take().into_iter().flat_map(|(_, it)| it);
-        waiting
-            .chain(self.held.drain(..))
-            .for_each(|it| out.tell(it));
+        (out.effects_mut()).extend(waiting.chain(self.held.drain(..)));
         (self.held_bytes, self.late_at) = (0, None);
         (self.is_unsaved, self.retry_at) = (true, Some(now + RETRY));
     }

@@ -39,6 +39,8 @@ pub struct Directory {
     recorder: Recorder,
     /// When actors last failed, and why.
     failures: Mutex<BTreeMap<Address, (Wall, Label<REASON_BYTES_MAX>)>>,
+    /// A second, and the failures of children in it.
+    logged: Mutex<(u64, u64)>,
 }
 
 /// The slow path: everything but a message to a live actor.
@@ -69,11 +71,18 @@ impl Directory {
             refusals: Refusals::default(),
             recorder: Recorder::default(),
             failures: Mutex::default(),
+            logged: Mutex::default(),
         }
     }
 
     pub(crate) fn bind(&self, root: ActorRef<Supervise>) {
         let _ = self.root.set(root);
+    }
+
+    /// This node.
+    #[must_use]
+    pub const fn me(&self) -> NodeId {
+        self.me
     }
 
     /// This node's clocks.
@@ -162,7 +171,11 @@ impl Directory {
     /// An incarnation ended, or could not begin.
     pub(crate) fn exited(&self, who: Address, incarnation: Incarnation, exit: Exit) {
         self.live.remove_if(&who, |_, (of, _)| *of == incarnation);
-        if exit.is_abnormal() {
+        let is_child = who.as_child().is_some();
+        if is_child {
+            self.timer.forget(who, incarnation);
+        }
+        if exit.is_abnormal() && (!is_child || self.may_log_child()) {
             tracing::warn!(actor = %who, %exit, "an actor ended");
             self.remember_failure(who, &exit);
         }
@@ -193,13 +206,22 @@ impl Directory {
         true
     }
 
+    /// A fault that many children share must not flood the log.
+    fn may_log_child(&self) -> bool {
+        let (second, mut logged) = (self.clock.now().mono.0 / 1_000_000, self.logged.locked());
+        *logged = (second, if logged.0 == second { logged.1 + 1 } else { 1 });
+        logged.1 <= CHILD_FAILURES_A_SECOND
+    }
+
     fn remember_failure(&self, who: Address, exit: &Exit) {
         let why = Label::truncated(&exit.to_string());
         let at = self.clock.now().wall;
         let mut failures = self.failures.locked();
         failures.insert(who, (at, why));
         if failures.len() > FAILURES_MAX {
-            let oldest = failures.iter().min_by_key(|(_, (at, _))| *at);
+            let oldest = failures
+                .iter()
+                .min_by_key(|(who, (at, _))| (who.as_child().is_none(), *at));
             if let Some(oldest) = oldest.map(|(who, _)| *who) {
                 failures.remove(&oldest);
             }
@@ -217,6 +239,11 @@ impl Directory {
             .collect()
     }
 
+    /// Whether such an address is taken.
+    pub fn has_any(&self, is_such: impl Fn(&Address) -> bool) -> bool {
+        self.board.locked().switchboard.has_any(is_such)
+    }
+
     /// Messages that wait in an actor's mailbox.
     #[must_use]
     pub fn depth(&self, who: Address) -> Option<kernel::Depth> {
@@ -227,19 +254,22 @@ impl Directory {
     }
 
     /// The work of the actors that run, in the order of their addresses. Requests in progress are
-    /// left out: there may be thousands, and consoles see their steps. For a console, actors show
-    /// their state as well, and their steps are timed.
+    /// left out: there may be thousands, and consoles see their steps. So are the children that the
+    /// observer does not know. For a console, actors show their state as well, and their steps are
+    /// timed.
     #[must_use]
     pub fn work(&self, for_console: bool) -> Vec<ActorWork> {
         let now = self.clock.now().mono;
         let timed_until = if for_console { now + TIMED } else { now };
         let failures = self.failures.locked().clone();
+        let shown = self.board.locked().switchboard.shown_children().clone();
         let live = self.live.iter().filter_map(|entry| {
             let (address, (_, recipient)) = entry.pair();
             let Recipient::Actor(_, gauge) = recipient else {
                 return None;
             };
-            if matches!(address, Address::Proxy(_)) {
+            let is_hidden = address.as_child().is_some_and(|it| !shown.contains(&it));
+            if is_hidden || matches!(address, Address::Proxy(_)) {
                 return None;
             }
             let (handled, slowest) = gauge.work().read(timed_until);
@@ -445,6 +475,8 @@ impl fmt::Debug for Directory {
 
 /// Actors whose last failure is remembered: each of a small mesh, or those of a bad night.
 const FAILURES_MAX: usize = 256;
+/// Failures of children that are logged. Their parents learn of all.
+const CHILD_FAILURES_A_SECOND: u64 = 10;
 /// How long steps are timed for a console that has asked: it asks again each second at least.
 const TIMED: Micros = Micros::from_secs(5);
 

@@ -14,6 +14,9 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
+/// A full mailbox empties in about this time.
+const OFFER_AGAIN: std::time::Duration = std::time::Duration::from_millis(10);
+
 /// The owner of an endpoint, a database, a child process or a socket.
 ///
 /// A step never waits: work sits in a `JoinSet` in the driver's state, which aborts it when the
@@ -110,6 +113,15 @@ impl Port {
     /// at once. What cannot be delivered for another reason comes back as a signal.
     pub fn offer(&self, message: Message) -> Result<(), Box<Message>> {
         self.directory.offer(self.source(), message)
+    }
+
+    /// Sends a message as soon as its mailbox has room. The caller's task bounds the wait.
+    pub async fn deliver(&self, message: Message) {
+        let mut refused = self.offer(message);
+        while let Err(message) = refused {
+            tokio::time::sleep(OFFER_AGAIN).await;
+            refused = self.offer(*message);
+        }
     }
 
     /// Carries out effects in order.

@@ -136,7 +136,7 @@ impl ActorSystem {
                 .collect();
             self.directory.apply(Source::World, &mut stops);
             let gone = async {
-                while self.directory.addresses().iter().any(in_group) {
+                while self.directory.has_any(in_group) {
                     tokio::time::sleep(STOP_LOOK).await;
                 }
             };

@@ -4,7 +4,7 @@ use crate::clock::Clock;
 use kernel::{Incarnation, Mono};
 use messages::Address;
 use platform::Locked;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use tokio::sync::Notify;
 
@@ -22,6 +22,8 @@ pub(crate) enum WakeTarget {
 #[derive(Debug, Default)]
 pub(crate) struct Timer {
     deadlines: Mutex<BTreeSet<(Mono, WakeTarget)>>,
+    /// The deadline of each child. Those may come and go much faster than their timers end.
+    of_children: Mutex<BTreeMap<Incarnation, Mono>>,
     earlier: Notify,
 }
 
@@ -30,10 +32,24 @@ impl Timer {
     pub(crate) fn arm(&self, at: Mono, who: WakeTarget) {
         let mut deadlines = self.deadlines.locked();
         let first = deadlines.first().is_none_or(|(first, _)| at < *first);
+        if let WakeTarget::Actor(address, incarnation) = who
+            && address.as_child().is_some()
+            && let Some(before) = self.of_children.locked().insert(incarnation, at)
+        {
+            deadlines.remove(&(before, who));
+        }
         deadlines.insert((at, who));
         drop(deadlines);
         if first {
             self.earlier.notify_one();
+        }
+    }
+
+    /// A child's incarnation has ended.
+    pub(crate) fn forget(&self, child: Address, incarnation: Incarnation) {
+        let armed = self.of_children.locked().remove(&incarnation);
+        if let Some(at) = armed {
+            (self.deadlines.locked()).remove(&(at, WakeTarget::Actor(child, incarnation)));
         }
     }
 
@@ -68,5 +84,22 @@ impl WakeTarget {
     /// Sorts before every other, so that a split at an instant takes all of that instant.
     const fn lowest() -> Self {
         Self::Actor(Address::Store, Incarnation { boot: 0, n: 0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use messages::ActorName;
+
+    #[test]
+    fn a_child_leaves_no_deadline_behind() {
+        let child = Address::App(ActorName::HANDLE.child("a").unwrap());
+        let (timer, incarnation) = (Timer::default(), Incarnation::default());
+        for at in [9, 5] {
+            timer.arm(Mono(at), WakeTarget::Actor(child, incarnation));
+        }
+        timer.forget(child, incarnation);
+        assert!(timer.deadlines.locked().is_empty());
     }
 }

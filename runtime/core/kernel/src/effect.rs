@@ -1,6 +1,6 @@
 //! The effects of a step, and the signals to an actor.
 
-use messages::{Address, Message, Seed};
+use messages::{Address, Message, Restart, Seed};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
@@ -114,7 +114,8 @@ impl ReturnReason {
 pub enum Signal {
     /// The first signal of every incarnation.
     Started(Incarnation),
-    /// A watched actor's incarnation ended. Exactly one per watch.
+    /// A watched actor's incarnation ended. Exactly one per watch. An application actor needs no
+    /// watch for its children: it gets one for each failure, and `NoActor` once a child is gone.
     Down {
         /// Who.
         who: Address,
@@ -172,6 +173,17 @@ impl Child {
     #[must_use]
     pub const fn driver(at: Address) -> Self {
         Self::new(at, Seed::Driver)
+    }
+
+    /// When it is started again. An application actor chooses that for each of its children.
+    #[must_use]
+    pub const fn restart(&self) -> Restart {
+        if let Seed::App(seed) = &self.seed
+            && let Some(spawned) = &seed.spawned
+        {
+            return spawned.restart;
+        }
+        self.at.profile().restart
     }
 }
 

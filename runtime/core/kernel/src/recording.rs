@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The first bytes of a file. The number is that of its format, which holds whole states of actors:
 /// a release in which one of them differs has another number.
-const HEAD: &[u8] = b"mesh-node recording 6\n";
+const HEAD: &[u8] = b"mesh-node recording 7\n";
 /// Bytes of inputs after which the actor's state is saved: hours of a roster, minutes of a busy
 /// session. The inputs before that are kept until as many have come again.
 const PART_BYTES_MAX: usize = 6 << 20;

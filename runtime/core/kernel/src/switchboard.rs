@@ -8,8 +8,10 @@
 //! Nothing vanishes: a message that cannot be delivered comes back to its sender, unless the sender
 //! is gone. A watch yields exactly one Down. Parked messages reach a new incarnation after its
 //! Started and before any other message. An incarnation is greater than every earlier one. The
-//! observer learns the state of each child, even if its mailbox is full for a while.
+//! observer learns the state of each child, even if its mailbox is full for a while. The children
+//! of an application actor end with its incarnation, and before its next one begins.
 
+mod children;
 mod entry;
 mod reports;
 mod watches;
@@ -21,9 +23,10 @@ use crate::restart::{Decision, decide};
 use crate::{
     Child, Deadline, Directory, Effect, Exit, How, Incarnation, ReturnReason, Signal, Source,
 };
+use children::Children;
 use entry::{Entry, Parked, Phase};
 use messages::observer::ChildState;
-use messages::{Address, Class, Label, Message, Mono, Now};
+use messages::{ActorName, Address, Class, Label, Message, Mono, Now};
 use reports::Unreported;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -99,6 +102,7 @@ pub struct Switchboard {
     watching: BTreeMap<Address, BTreeSet<Address>>,
     wakeups: BTreeSet<(Mono, Address)>,
     unreported: Unreported,
+    children: Children,
 }
 
 impl Switchboard {
@@ -113,6 +117,7 @@ impl Switchboard {
             watching: BTreeMap::new(),
             wakeups: BTreeSet::new(),
             unreported: Unreported::NONE,
+            children: Children::NONE,
         }
     }
 
@@ -121,7 +126,7 @@ impl Switchboard {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Tell(message) => self.offer(from, message, out),
-                Effect::Start(child) => self.start(child, out),
+                Effect::Start(child) => self.start(from, child, out),
                 Effect::Stop(who, how) => {
                     if !self.is_stale(from, who) {
                         self.stop(who, how, out);
@@ -191,7 +196,8 @@ impl Switchboard {
             // It was stopped while it was being built, when there was nothing to halt.
             Phase::Stopping => {
                 crate::sometimes!(true, "kernel: a child is stopped while it is built");
-                let how = How::Kill;
+                // Its parent would take a kill for a failure.
+                let how = who.as_child().map_or(How::Kill, |_| How::Drain);
                 return out.push(Action::Halt {
                     who,
                     incarnation,
@@ -235,7 +241,7 @@ impl Switchboard {
             Phase::Live => Parked::default(),
             Phase::Stopping => return self.forget(who, &exit, Parked::default(), out),
         };
-        let restart = entry.child.as_ref().map(|_| who.profile().restart);
+        let restart = entry.child.as_deref().map(Child::restart);
         let decision = restart.map_or(Decision::Forget, |restart| {
             decide(now.mono, restart, &exit, &mut entry.history)
         });
@@ -304,11 +310,8 @@ impl Switchboard {
                 }
             };
             entry.restart(incarnation, parked);
-            if let Some(child) = &entry.child {
-                out.push(Action::Spawn {
-                    child: Arc::clone(child),
-                    incarnation,
-                });
+            if let Some(child) = entry.child.clone() {
+                self.spawn(child, incarnation, out);
             }
         }
     }
@@ -335,9 +338,21 @@ impl Switchboard {
             .map(|(who, entry)| (who, entry.incarnation))
     }
 
+    /// Whether such an address is taken. Unlike [`Self::addresses`], it sorts nothing.
+    pub fn has_any(&self, is_such: impl Fn(&Address) -> bool) -> bool {
+        self.entries.each().any(|(who, _)| is_such(who))
+    }
+
+    /// The children of application actors that the observer is told of.
+    #[must_use]
+    pub const fn shown_children(&self) -> &BTreeSet<ActorName> {
+        &self.children.shown
+    }
+
     /// Asserts what must hold between calls.
     pub fn invariants(&self) {
         self.watch_invariants();
+        self.children_invariants();
         for (at, who) in &self.wakeups {
             let entry = self.entries.get(who);
             let waits = entry.is_some_and(|entry| entry.waits_until() == Some(*at));
@@ -356,16 +371,19 @@ impl Switchboard {
         }
     }
 
-    fn start(&mut self, child: Arc<Child>, out: &mut Vec<Action>) {
+    fn start(&mut self, from: Source, child: Arc<Child>, out: &mut Vec<Action>) {
         let at = child.at;
         if self.entries.contains(&at) {
             crate::sometimes!(true, "kernel: an address is taken");
             return;
         }
+        if at.as_child().is_some_and(|it| !self.adopt(from, it, out)) {
+            return;
+        }
         let incarnation = self.next_incarnation();
         self.entries
             .insert(at, Entry::starting(Arc::clone(&child), incarnation));
-        out.push(Action::Spawn { child, incarnation });
+        self.spawn(child, incarnation, out);
     }
 
     fn stop(&mut self, who: Address, how: How, out: &mut Vec<Action>) {
@@ -428,6 +446,9 @@ impl Switchboard {
         self.give_all_back(parked, ReturnReason::NoActor, out);
         if entry.child.is_some() {
             self.report(who, ChildState::Gone, out);
+        }
+        if let Some(name) = who.as_child() {
+            self.disown(name, out);
         }
     }
 

@@ -14,6 +14,7 @@
 //! ├─ waker        wakes the computer that has a model
 //! ├─ locator      finds lost members and the public address; lan: the driver of both
 //! ├─ exchange     the messages of application actors; apps: those actors and their drivers
+//! ├─ children     [dynamic] the actors that those spawn
 //! ├─ monitor      readiness, when members were last seen, the log about networks
 //! ├─ transport    one endpoint for all networks
 //! ├─ gateway      Router, HTTP server, control socket; requests [dynamic]: RequestProxy

@@ -2,35 +2,100 @@
 
 use crate::in_progress::Gate;
 use kernel::Effect;
-use messages::{ActorName, Address, Chat, Message, Text, app};
+use messages::{ActorName, Address, Chat, ChatEvent, ChatRequest, Message, ModelError, Text, app};
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
+
+/// Events that wait for an actor, and that it gets in one step. With more, the request is slowed
+/// down as for any slow client.
+const EVENTS_MAX: usize = 64;
+
+/// The actor, and its id for the chat.
+type Key = (ActorName, u64);
 
 /// An actor limits its own open chats, and cancels those that are late.
 #[derive(Debug, Default)]
 pub(crate) struct ActorChats {
-    running: BTreeMap<(ActorName, u64), AbortHandle>,
-    tasks: JoinSet<()>,
+    /// Each with what tells it that the actor has taken its last events.
+    running: BTreeMap<Key, (AbortHandle, Arc<Notify>)>,
+    tasks: JoinSet<Key>,
 }
 
 impl ActorChats {
-    pub(crate) fn begin(&mut self, gate: &Gate, actor: ActorName, id: u64, chat: Box<Chat>) {
-        while self.tasks.try_join_next().is_some() {}
-        self.running.retain(|_, task| !task.is_finished());
-        let (front, port) = (gate.front.clone(), gate.port.clone());
+    pub(crate) fn begin(&mut self, gate: &Gate, key: Key, chat: Box<Chat>) {
+        let front = gate.front.clone();
+        let answer = async move { front.chat(&chat).await?.text().await };
+        self.spawn(gate, key, Arc::default(), answer);
+    }
+
+    pub(crate) fn stream(&mut self, gate: &Gate, key @ (actor, id): Key, chat: Box<ChatRequest>) {
+        let (front, port, taken) = (
+            gate.front.clone(),
+            gate.port.clone(),
+            Arc::new(Notify::new()),
+        );
+        self.spawn(gate, key, Arc::clone(&taken), async move {
+            let (sender, mut receiver) = mpsc::channel(EVENTS_MAX);
+            let forward = async {
+                let (mut text, mut events) = (String::new(), Vec::new());
+                // The first batch is empty. If the actor has restarted before it was watched, its
+                // successor cancels the chat.
+                loop {
+                    let batch = app::Input::ChatEvents(id, std::mem::take(&mut events));
+                    port.deliver(Message::App(actor, batch)).await;
+                    taken.notified().await;
+                    if receiver.recv_many(&mut events, EVENTS_MAX).await == 0 {
+                        return text;
+                    }
+                    for event in &events {
+                        if let ChatEvent::Text(more) = event {
+                            text.push_str(more);
+                        }
+                    }
+                }
+            };
+            let (ended, text) = tokio::join!(front.stream_chat(&chat, sender), forward);
+            ended.map(|()| text)
+        });
+    }
+
+    fn spawn(
+        &mut self,
+        gate: &Gate,
+        key @ (actor, id): Key,
+        taken: Arc<Notify>,
+        answer: impl Future<Output = Result<String, ModelError>> + Send + 'static,
+    ) {
+        while let Some(ended) = self.tasks.try_join_next() {
+            if let Ok(key) = ended {
+                self.running.remove(&key);
+            }
+        }
+        let port = gate.port.clone();
         port.post(vec![Effect::Watch(Address::App(actor))]);
-        let task = self.tasks.spawn(gate.port.supervise(async move {
-            let answer = async { front.chat(&chat).await?.text().await };
+        let work = gate.port.supervise(async move {
             let answer = app::Input::Answer(id, answer.await.map(Text::from));
-            port.tell(Message::App(actor, answer));
-        }));
-        self.running.insert((actor, id), task);
+            port.deliver(Message::App(actor, answer)).await;
+        });
+        let task = self.tasks.spawn(async move {
+            work.await;
+            key
+        });
+        self.running.insert(key, (task, taken));
+    }
+
+    pub(crate) fn resume(&self, key: Key) {
+        if let Some((_, taken)) = self.running.get(&key) {
+            taken.notify_one();
+        }
     }
 
     /// Cancels one chat of an actor, or all of them.
     pub(crate) fn cancel(&mut self, actor: ActorName, id: Option<u64>) {
         let meant = (actor, id.unwrap_or(0))..=(actor, id.unwrap_or(u64::MAX));
-        for (_, task) in self.running.extract_if(meant, |_, _| true) {
+        for (_, (task, _)) in self.running.extract_if(meant, |_, _| true) {
             task.abort();
         }
     }

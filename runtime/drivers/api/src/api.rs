@@ -90,6 +90,7 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
         parent: given,
         wish,
         room: Room::default(),
+        events: None,
         tenant: gate.front.tenant(key),
         account: match side {
             Side::Guests => Account::Guests,

@@ -4,6 +4,7 @@ use crate::api::{ONLY, STEPS, WISH, reply};
 use crate::ask::{Ask, Ignored, Shape};
 use crate::auto;
 use crate::budget::Room;
+use crate::chat_events;
 use crate::error::ApiError;
 use crate::health::loading;
 use crate::in_progress::{Call, Event, Gate};
@@ -19,10 +20,11 @@ use messages::model_name::is_spelling_of;
 use messages::preset::Parameter;
 use messages::request_proxy::{Failure, Seed};
 use messages::router::{BadWish, Wish};
-use messages::{Digest, Label, Micros, Now, Pace, Prompt, RequestId, TraceContext};
+use messages::{ChatEvent, Digest, Label, Micros, Now, Pace, Prompt, RequestId, TraceContext};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -61,6 +63,8 @@ pub struct Arrival {
     pub account: lending::Account,
     /// The memory that its body takes, until its last answer is over.
     pub(crate) room: Room,
+    /// Where the answer goes instead of a response, if an actor streams it.
+    pub(crate) events: Option<mpsc::Sender<ChatEvent>>,
 }
 
 /// Starts the request and waits until it is clear what to answer.
@@ -179,7 +183,12 @@ async fn shortened(
 }
 
 async fn answer(gate: &Arc<Gate>, arrival: &Arrival, ask: Box<Ask>) -> Result<Response, ApiError> {
-    if ask.stream {
+    if let Some(events) = &arrival.events {
+        let ask = each(gate, *ask).pop().ok_or_else(ApiError::lost)?;
+        let (call, answer) = start(gate, arrival, 0, true, &ask).await?;
+        Box::pin(chat_events::forward(call, answer, events)).await?;
+        Ok(Response::default())
+    } else if ask.stream {
         stream(gate, arrival, &each(gate, *ask)).await
     } else {
         whole(gate, arrival, &each(gate, *ask)).await
@@ -410,6 +419,15 @@ async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
         }
         event = call.next().await;
     }
+    started(call, answer, event).await
+}
+
+/// Takes the event that says whether a provider has accepted the request.
+pub(crate) async fn started(
+    call: &mut Call,
+    answer: &mut Answer,
+    event: Option<Event>,
+) -> Result<(), ApiError> {
     let failure = match event {
         Some(Event::Started { served_by, model }) => {
             if answer.ask.auto.is_some() {

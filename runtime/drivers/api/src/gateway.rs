@@ -129,7 +129,13 @@ impl Driver for HttpGateway {
     fn on_input(&mut self, input: StepInput) -> Result<(), Failure> {
         match input {
             StepInput::Message(Message::Gateway(Command::Chat(actor, id, chat))) => {
-                self.chats.begin(&self.gate, actor, id, chat);
+                self.chats.begin(&self.gate, (actor, id), chat);
+            }
+            StepInput::Message(Message::Gateway(Command::StreamChat(actor, id, chat))) => {
+                self.chats.stream(&self.gate, (actor, id), chat);
+            }
+            StepInput::Message(Message::Gateway(Command::ContinueChat(actor, id))) => {
+                self.chats.resume((actor, id));
             }
             StepInput::Message(Message::Gateway(Command::CancelChat(actor, id))) => {
                 self.chats.cancel(actor, Some(id));

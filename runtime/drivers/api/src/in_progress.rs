@@ -238,7 +238,10 @@ impl Gate {
             Command::LenderReady => self.tell_models(),
             Command::Answer { query, answer } => self.answer(query, *answer),
             // The driver has their tasks.
-            Command::Chat(..) | Command::CancelChat(..) => {}
+            Command::Chat(..)
+            | Command::StreamChat(..)
+            | Command::ContinueChat(..)
+            | Command::CancelChat(..) => {}
         }
     }
 

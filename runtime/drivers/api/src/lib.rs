@@ -19,6 +19,7 @@ mod auto;
 pub mod body;
 mod budget;
 mod caller;
+mod chat_events;
 mod completion;
 mod config;
 mod downloads;

@@ -15,13 +15,14 @@ use axum::http::HeaderMap;
 use lending::Account;
 use messages::downloader::{Downloads, Request};
 use messages::router::Wish;
-use messages::{Chat, Digest, Micros, ModelAdvert, ModelError, NodeId, Role};
+use messages::{Chat, ChatEvent, ChatRequest, Digest, Micros, ModelAdvert, ModelError};
+use messages::{NodeId, Role};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 /// A gateway that has failed is back within this time, unless it has used up its restarts.
@@ -197,6 +198,40 @@ fn body_of(chat: &Chat) -> Value {
     })
 }
 
+fn body_with_tools(request: &ChatRequest) -> Result<Value, ApiError> {
+    let mut body = body_of(&request.chat);
+    if let Some(messages) = body["messages"].as_array_mut() {
+        for (index, (at, call, result)) in request.results.iter().enumerate().rev() {
+            let (id, at) = (format!("call_{index}"), messages.len().min(*at));
+            let function = json!({ "name": call.name, "arguments": call.arguments });
+            let call = json!({ "id": id, "type": "function", "function": function });
+            let round = [
+                json!({ "role": "assistant", "tool_calls": [call] }),
+                json!({ "role": "tool", "tool_call_id": id, "content": result }),
+            ];
+            messages.splice(at..at, round);
+        }
+    }
+    let mut tools = Vec::new();
+    for tool in &request.tools {
+        let parameters: Value = serde_json::from_str(&tool.parameters).map_err(|why| {
+            let message = format!(
+                "The parameters of the tool {} are not JSON: {why}",
+                tool.name
+            );
+            ApiError::new(400, "invalid_value", &message)
+        })?;
+        let (name, description) = (&tool.name, &tool.description);
+        let function =
+            json!({ "name": name, "description": description, "parameters": parameters });
+        tools.push(json!({ "type": "function", "function": function }));
+    }
+    if !tools.is_empty() {
+        body["tools"] = tools.into();
+    }
+    Ok(body)
+}
+
 #[derive(Deserialize)]
 struct Vectors {
     data: Vec<Vector>,
@@ -218,6 +253,19 @@ impl Front {
         })
     }
 
+    /// Asks a model, and sends the events of its answer until that is complete.
+    pub(crate) async fn stream_chat(
+        &self,
+        request: &ChatRequest,
+        events: mpsc::Sender<ChatEvent>,
+    ) -> Result<(), ModelError> {
+        let (owner, body) = (self.owner(), body_with_tools(request).map_err(typed)?);
+        // The next report replaces one that finds no room.
+        let on_wait = |status: &str| drop(events.try_send(ChatEvent::Loading(status.to_owned())));
+        let asked = self.request(&owner, Shape::Chat, &body, &on_wait, Some(&events));
+        asked.await.map(drop).map_err(typed)
+    }
+
     /// Makes a request of `/v1/chat/completions`. `on_wait` is told what it is waiting for.
     pub async fn chat_for(
         &self,
@@ -225,7 +273,7 @@ impl Front {
         request: &Value,
         on_wait: &(dyn Fn(&str) + Sync),
     ) -> Result<Lines, ApiError> {
-        self.request(who, Shape::Chat, request, on_wait).await
+        self.request(who, Shape::Chat, request, on_wait, None).await
     }
 
     /// A vector for each text, in order.
@@ -242,7 +290,9 @@ impl Front {
         texts: &[&str],
     ) -> Result<(Vec<Vec<f32>>, HeaderMap), ApiError> {
         let request = json!({ "model": model, "input": texts });
-        let response = self.request(who, Shape::Vectors, &request, &|_| {}).await?;
+        let response = self
+            .request(who, Shape::Vectors, &request, &|_| {}, None)
+            .await?;
         let body = axum::body::to_bytes(response.body, usize::MAX).await.ok();
         let vectors = body.and_then(|body| serde_json::from_slice::<Vectors>(&body).ok());
         let vectors = vectors.ok_or_else(ApiError::lost)?.data.into_iter();
@@ -287,11 +337,16 @@ impl Front {
         shape: Shape,
         body: &Value,
         on_wait: &(dyn Fn(&str) + Sync),
+        events: Option<&mpsc::Sender<ChatEvent>>,
     ) -> Result<Lines, ApiError> {
         let ask = Ask::parse(shape, body.to_string().as_bytes())?;
         let (gate, mut gateway) = self.gateway().await?;
         loop {
-            let running = completion::run(&gate, arrival(&gate, who), ask.clone().into(), on_wait);
+            let arrival = Arrival {
+                events: events.cloned(),
+                ..arrival(&gate, who)
+            };
+            let running = completion::run(&gate, arrival, ask.clone().into(), on_wait);
             let answered = tokio::select! {
                 answered = running => answered,
                 _ = gateway.changed() => return Err(interrupted()),
@@ -330,6 +385,7 @@ fn arrival(gate: &Gate, who: &Principal) -> Arrival {
         tenant: who.tenant,
         account: who.account.clone(),
         room: Room::default(),
+        events: None,
     }
 }
 

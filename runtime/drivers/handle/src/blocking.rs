@@ -1,28 +1,25 @@
 //! Runs a registered driver's function on a thread, one message at a time.
 
+use crate::attachment::{Attachment, send};
 use actor::Error;
 use actor::runtime::Function;
 use host::{Driver, Port};
-use kernel::{Effect, Failure, Signal, StepInput};
+use kernel::{Failure, StepInput};
 use messages::app::Input;
 use messages::wire::latest::actors::{Body, Envelope, Rejection};
-use messages::{ActorName, Address, Message, NodeId, exchange};
+use messages::{ActorName, Message};
 use std::fmt;
-use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking};
 
 /// Messages that wait for the function: 64 MiB of the largest.
 const WAITING_MAX: usize = 256;
-/// The wait for an exchange that is absent or had no room.
-const ATTACH_AGAIN: Duration = Duration::from_millis(250);
 
 /// One incarnation of such a driver.
 pub struct BlockingDriver {
-    name: ActorName,
-    port: Port,
-    queue: mpsc::Sender<(NodeId, Envelope)>,
-    tasks: JoinSet<()>,
+    attachment: Attachment,
+    queue: mpsc::Sender<Envelope>,
+    _task: JoinSet<()>,
 }
 
 impl BlockingDriver {
@@ -30,30 +27,18 @@ impl BlockingDriver {
     #[must_use]
     pub fn new(name: ActorName, function: Function, port: Port) -> Self {
         let (queue, messages) = mpsc::channel(WAITING_MAX);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(port.supervise(serve(function, messages, port.clone())));
+        let mut task = JoinSet::new();
+        task.spawn(port.supervise(serve(function, messages, port.clone())));
         Self {
-            name,
-            port,
+            attachment: Attachment::new(name, port),
             queue,
-            tasks,
+            _task: task,
         }
-    }
-
-    fn attach(&mut self, after: Duration) {
-        let (name, incarnation) = (self.name, self.port.incarnation().n);
-        let attach = Message::Exchange(exchange::Input::Attach { name, incarnation });
-        let port = self.port.clone();
-        while self.tasks.try_join_next().is_some() {}
-        self.tasks.spawn(self.port.supervise(async move {
-            tokio::time::sleep(after).await;
-            port.post(vec![Effect::Watch(Address::Exchange), Effect::Tell(attach)]);
-        }));
     }
 }
 
-async fn serve(mut function: Function, mut queue: mpsc::Receiver<(NodeId, Envelope)>, port: Port) {
-    while let Some((node, envelope)) = queue.recv().await {
+async fn serve(mut function: Function, mut queue: mpsc::Receiver<Envelope>, port: Port) {
+    while let Some(envelope) = queue.recv().await {
         let (id, message) = match &envelope.body {
             Body::Ask(id, message) => (Some(*id), message.clone()),
             Body::Tell(message) => (None, message.clone()),
@@ -74,39 +59,20 @@ async fn serve(mut function: Function, mut queue: mpsc::Receiver<(NodeId, Envelo
             Err(Error::Incompatible) => envelope.rejected(Rejection::Incompatible),
             Err(why) => return port.fail(format!("its reply cannot be sent: {why}")),
         };
-        send(&port, node, answer);
-    }
-}
-
-/// If the exchange has no room, the asker's deadline ends the ask.
-fn send(port: &Port, node: NodeId, answer: Option<Envelope>) {
-    if let Some(answer) = answer {
-        port.tell(Message::Exchange(exchange::Input::Send(vec![(
-            node, answer,
-        )])));
+        send(&port, answer);
     }
 }
 
 impl Driver for BlockingDriver {
     fn on_input(&mut self, input: StepInput) -> Result<(), Failure> {
         match input {
-            StepInput::Message(Message::App(_, Input::Deliver { node, envelope, .. })) => {
+            StepInput::Message(Message::App(_, Input::Deliver { envelope, .. })) => {
                 let notice = envelope.rejected(Rejection::MailboxFull);
-                if self.queue.try_send((node, envelope)).is_err() {
-                    send(&self.port, node, notice);
+                if self.queue.try_send(*envelope).is_err() {
+                    send(&self.attachment.port, notice);
                 }
             }
-            StepInput::Signal(Signal::Started(_)) => self.attach(Duration::ZERO),
-            StepInput::Signal(Signal::Down { why, .. }) => {
-                self.attach(ATTACH_AGAIN * u32::from(!why.is_crash()));
-            }
-            StepInput::Signal(Signal::Returned { message, why }) => {
-                let is_attach =
-                    matches!(*message, Message::Exchange(exchange::Input::Attach { .. }));
-                if is_attach && why.is_full() {
-                    self.attach(ATTACH_AGAIN);
-                }
-            }
+            StepInput::Signal(signal) => self.attachment.on_signal(&signal),
             StepInput::Message(_) | StepInput::Deadline => {}
         }
         Ok(())
@@ -115,6 +81,6 @@ impl Driver for BlockingDriver {
 
 impl fmt::Debug for BlockingDriver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "BlockingDriver({})", self.name)
+        write!(f, "BlockingDriver({})", self.attachment.name)
     }
 }

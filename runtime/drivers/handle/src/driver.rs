@@ -4,7 +4,7 @@ use crate::{Messenger, Notice, State};
 use actor::{ActorId, Error};
 use host::{Driver, Locked, Port};
 use kernel::{Effect, Failure, Signal, StepInput, View};
-use messages::app::Input;
+use messages::app::{Input, Step};
 use messages::wire::latest::actors::{Body, Envelope, Rejection};
 use messages::{ActorName, Address, Follower, MemberFact, Message, NetworkId, NetworkView};
 use messages::{NodeId, exchange, observer};
@@ -71,7 +71,23 @@ impl HandleDriver {
     fn on_message(&self, input: Input) {
         let mut state = self.messenger.0.state.locked();
         match input {
-            Input::Deliver { node, envelope, .. } => on_deliver(&mut state, node, envelope),
+            Input::Deliver { node, envelope, .. } => on_deliver(&mut state, node, *envelope),
+            Input::Down(all) => {
+                for (node, name, loss) in all {
+                    state.on_loss(ActorId { node, name }, loss);
+                }
+            }
+            Input::Step(driver, id, Step::Begun) if !state.asks.contains_key(&id) => {
+                (self.port).tell(Step::Cancel.between(ActorName::HANDLE, driver, id));
+            }
+            // A program's ask takes only the reply.
+            Input::Step(driver, id, Step::Item(_)) => {
+                let step = match state.asks.contains_key(&id) {
+                    true => Step::Next,
+                    false => Step::Cancel,
+                };
+                self.port.tell(step.between(ActorName::HANDLE, driver, id));
+            }
             Input::Node(node, report) => {
                 let changes = state.nodes.update(node, report);
                 state.apply(changes);
@@ -82,6 +98,9 @@ impl HandleDriver {
             | Input::Loaded(_)
             | Input::Committed(_)
             | Input::CommitFailed(_)
+            | Input::Flushed(_)
+            | Input::Step(..)
+            | Input::ChatEvents(..)
             | Input::Answer(..) => {}
         }
     }
@@ -112,12 +131,16 @@ impl HandleDriver {
                     for (node, notice) in all.into_iter().filter_map(notice) {
                         on_deliver(&mut state, node, notice);
                     }
-                } else if why.is_full() {
+                } else if why.is_full() && !is_step(&message) {
                     self.resync(message.to(), RESYNC_WAIT);
                 }
             }
         }
     }
+}
+
+const fn is_step(message: &Message) -> bool {
+    matches!(message, Message::Exchange(exchange::Input::Step { .. }))
 }
 
 fn forget_nodes(state: &mut State) {

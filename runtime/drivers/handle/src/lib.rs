@@ -4,19 +4,23 @@
 //! To the exchange it is an application actor that is not shared. [`Messenger`] outlives the
 //! driver's incarnations; asks that are open when one ends fail.
 //!
-//! [`BlockingDriver`] runs the drivers that a program has registered.
+//! [`BlockingDriver`] and [`TaskDriver`] run the drivers that a program has registered.
 
+mod attachment;
 mod blocking;
 mod driver;
+mod tasks;
 #[cfg(test)]
 mod tests;
 
 pub use blocking::BlockingDriver;
 pub use driver::HandleDriver;
+pub use tasks::TaskDriver;
 
 use actor::runtime::{Change, Nodes, decode, encode};
 use actor::{Actor, ActorId, ActorRef, Error, Name};
 use host::{Locked, Port};
+use messages::app::{Loss, Step};
 use messages::wire::latest::actors::{Body, Envelope, Payload};
 use messages::{ActorName, MemberFact, Message, NodeId, exchange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,6 +67,8 @@ struct State {
     gathered: (Vec<(NodeId, Envelope)>, usize),
     /// The actors that were sent a tell since they came up.
     told: BTreeSet<ActorId>,
+    /// The children whose end the program waits for. The ends of others are not published.
+    watched: BTreeSet<ActorId>,
     online: BTreeMap<NodeId, MemberFact>,
     /// Nothing once the node has stopped.
     notices: Option<broadcast::Sender<Notice>>,
@@ -79,6 +85,7 @@ impl Messenger {
             asks: BTreeMap::new(),
             gathered: Default::default(),
             told: BTreeSet::new(),
+            watched: BTreeSet::new(),
             online: BTreeMap::new(),
             notices: Some(broadcast::Sender::new(NOTICES_MAX)),
         };
@@ -164,9 +171,12 @@ impl Messenger {
         if let Err(why) = self.check(id) {
             return why;
         }
+        if let Err(why) = self.0.state.locked().monitor(id) {
+            return why;
+        }
         loop {
             match notices.recv().await {
-                Ok(Notice::Actor(actor::Event::Down(who, why))) if who == id => return why,
+                Ok(Notice::Actor(actor::Event::Down(who, why))) if ends(who, id) => return why,
                 Ok(_) => {}
                 // Its end may be among the notices that were missed.
                 Err(_) => return Error::NodeLost,
@@ -199,11 +209,37 @@ struct OpenAsk<'a>(&'a Messenger, u64);
 
 impl Drop for OpenAsk<'_> {
     fn drop(&mut self) {
-        self.0.0.state.locked().asks.remove(&self.1);
+        let mut state = self.0.0.state.locked();
+        if let Some((to, _)) = state.asks.remove(&self.1)
+            && let Some(port) = state.port.as_ref()
+            && port.directory().me() == to.node
+        {
+            port.tell(Step::Cancel.between(ActorName::HANDLE, to.name, self.1));
+        }
     }
 }
 
+/// Whether the end of one actor is that of another: it is the same one, or its root.
+fn ends(one: ActorId, other: ActorId) -> bool {
+    one == other || (one.node, one.name) == (other.node, other.name.root())
+}
+
 impl State {
+    /// Asks the exchange for the end of a child, which no report covers.
+    fn monitor(&mut self, id @ ActorId { node, name: target }: ActorId) -> Result<(), Error> {
+        let Some(port) = self.port.as_ref().filter(|_| target.is_child()) else {
+            return Ok(());
+        };
+        let watch = exchange::Input::Watch {
+            watcher: ActorName::HANDLE,
+            node,
+            target,
+        };
+        (port.offer(Message::Exchange(watch))).map_err(|_| Error::Busy)?;
+        self.watched.insert(id);
+        Ok(())
+    }
+
     /// Sends a message at once, behind the gathered tells.
     fn send(&mut self, to: ActorId, body: Body) -> Result<(), Error> {
         self.gather(to, body)?;
@@ -263,20 +299,45 @@ impl State {
         }
     }
 
+    fn on_loss(&mut self, id: ActorId, loss: Loss) {
+        if let Loss::TellRejected(why) = loss {
+            return self.fail_tells(id, why.into());
+        }
+        if loss == Loss::Absent {
+            self.fail_tells(id, Error::ActorEnded);
+            self.told.remove(&id);
+        }
+        self.apply(vec![Change::Down(id, loss.into())]);
+    }
+
     fn apply(&mut self, changes: Vec<Change>) {
         for change in changes {
             let (id, event) = match change {
                 Change::Up(id) => (id, actor::Event::Up(id)),
                 Change::Down(id, why) => {
-                    for (_, (_, caller)) in self.asks.extract_if(.., |_, (to, _)| *to == id) {
+                    // Otherwise each ask gets a notice of its own.
+                    let is_lost = |to| why.is_loss() && ends(id, to);
+                    for (_, (_, caller)) in self.asks.extract_if(.., |_, (to, _)| is_lost(*to)) {
                         let _ = caller.send(Err(why));
                     }
-                    self.fail_tells(id, why);
-                    self.told.remove(&id);
+                    let mut told = vec![id];
+                    if !id.name.is_child() {
+                        self.watched.retain(|it| !ends(id, *it));
+                        told = self
+                            .told
+                            .iter()
+                            .copied()
+                            .filter(|it| ends(id, *it))
+                            .collect();
+                    }
+                    for to in told {
+                        self.fail_tells(to, why);
+                        self.told.remove(&to);
+                    }
                     (id, actor::Event::Down(id, why))
                 }
             };
-            if !id.name.is_handle() {
+            if !id.name.is_handle() && (!id.name.is_child() || self.watched.remove(&id)) {
                 self.publish(Notice::Actor(event));
             }
         }

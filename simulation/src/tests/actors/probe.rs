@@ -1,12 +1,14 @@
 //! An application actor that does what a test tells it, and writes down all that it gets.
 
 use actor::{Actor, ActorRef, Chat, Context, Error, Event, ModelError, Name, NodeId, Outcome};
-use actor::{Reply, Sender};
+use actor::{AsyncDriver, ChatEvent, Item, Reply, Restart, Sender, StreamId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 pub(super) const PROBE: Name<Probe> = Name::new("probe");
 pub(super) const PRIVATE: Name<Probe> = Name::new("private");
+/// Counts up to a number, with a second for each.
+pub(super) const COUNT: Name<AsyncDriver<u64, u64, u64>> = Name::new("count");
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -25,6 +27,17 @@ pub(super) enum Do {
     Watch(ActorRef<Probe>),
     WatchGroup,
     Chat(String, u64),
+    All(Vec<Self>),
+    /// Send an order.
+    Order(ActorRef<Probe>, Box<Self>),
+    Spawn(String, Restart),
+    StopChild(String),
+    Stop,
+    StreamChat,
+    /// Have the driver count up to this number.
+    Count(u64),
+    /// Cancel the last stream.
+    Cancel,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -35,6 +48,12 @@ pub(super) struct Probe {
     pub(super) answers: Vec<Result<String, ModelError>>,
     pub(super) events: Vec<Event>,
     pub(super) loaded: Option<u64>,
+    /// How many notes had arrived at the last event.
+    pub(super) notes_at_event: usize,
+    pub(super) refusals: Vec<Error>,
+    pub(super) items: Vec<u64>,
+    pub(super) chat_events: Vec<ChatEvent>,
+    stream: Option<StreamId>,
 }
 
 impl Actor for Probe {
@@ -77,6 +96,24 @@ impl Actor for Probe {
                 let chat = Chat::new(model).user("hello").seed(7).max_tokens(200);
                 ctx.chat(chat, Duration::from_secs(secs), ())?;
             }
+            Do::All(all) => {
+                for what in all {
+                    self.handle(ctx, from.clone(), what)?;
+                }
+            }
+            Do::Order(to, what) => ctx.tell(to, &what)?,
+            Do::Spawn(key, restart) => {
+                let spawned = ctx.spawn_with(&key, &Self::default(), restart);
+                self.refusals.extend(spawned.err());
+            }
+            Do::StopChild(key) => ctx.stop_child(&key),
+            Do::Stop => ctx.stop(),
+            Do::StreamChat => {
+                let chat = Chat::new("scripted").user("hello").seed(7).max_tokens(200);
+                self.stream = Some(ctx.stream_chat(chat, TIMEOUT, ())?);
+            }
+            Do::Count(to) => self.stream = Some(ctx.stream(COUNT, &to, TIMEOUT, ())?),
+            Do::Cancel => drop(self.stream.and_then(|it| ctx.cancel(it))),
         }
         Ok(())
     }
@@ -98,6 +135,17 @@ impl Actor for Probe {
 
     fn on_event(&mut self, _: &mut Context<Self>, event: Event) -> Outcome {
         self.events.push(event);
+        self.notes_at_event = self.notes.len();
+        Ok(())
+    }
+
+    fn on_item(&mut self, _: &mut Context<Self>, _: StreamId, item: Item) -> Outcome {
+        self.items.push(item.read()?);
+        Ok(())
+    }
+
+    fn on_chat_event(&mut self, _: &mut Context<Self>, _: StreamId, it: ChatEvent) -> Outcome {
+        self.chat_events.push(it);
         Ok(())
     }
 }

@@ -10,12 +10,15 @@ fn envelope(body: Body) -> ActorFrame {
 
 fn samples() -> Vec<ActorFrame> {
     let payload = || Payload(vec![7].into());
+    let child = ActorName::new("a").unwrap().child("b").unwrap();
     vec![
         ActorFrame::Directory(List::truncated([(ActorName::new("a").unwrap(), 3)])),
         envelope(Body::Tell(payload())),
         envelope(Body::Ask(5, payload())),
         envelope(Body::Reply(5, payload())),
         envelope(Body::Rejected(Some(5), Rejection::Incompatible)),
+        ActorFrame::Watch(child),
+        ActorFrame::Down((child, true)),
     ]
 }
 
@@ -28,6 +31,8 @@ fn the_bytes_stay_as_they_are() {
         "0a00000002000161016201050107",
         "0a00000002000161016202050107",
         "0a00000002000161016203010502",
+        "06000000030003612f62",
+        "07000000040003612f6201",
     ];
     assert_eq!(bytes, golden.concat());
 }

@@ -36,7 +36,12 @@ pub(super) fn rows(model: &Model) -> Vec<Row> {
 
 fn row(address: Address, state: &ChildState, model: &Model) -> Row {
     let text = address.to_string();
-    let name = match text.rsplit_once('/') {
+    // A child's key means little without its parents.
+    let parts = match address.as_child() {
+        Some(_) => text.split_once('/'),
+        None => text.rsplit_once('/'),
+    };
+    let name = match parts {
         Some((_, which)) => format!("  {} {which}", address.profile().kind),
         None => format!("  {}", address.profile().kind),
     };

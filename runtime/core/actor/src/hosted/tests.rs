@@ -1,7 +1,7 @@
 //! Full mailboxes and crowded steps. `simulation/src/tests/actors.rs` has the rest.
 
 use super::*;
-use kernel::{Bench, Effect, Entropy, ReturnReason};
+use kernel::{Bench, ReturnReason};
 use messages::{ActorName, NetworkId, Wall};
 use std::time::Duration;
 
@@ -41,8 +41,15 @@ fn started() -> Bench<Hosted<Log>> {
         all_networks: None,
         is_driver: false,
         is_shared: true,
+        shares_children: false,
+        spawned: None,
     };
-    let mut hosted = Hosted::new(Log::default(), seed, Entropy::from_number(1));
+    let mut hosted = Hosted::new(
+        Log::default(),
+        seed,
+        Entropy::from_number(1),
+        Arc::default(),
+    );
     hosted.has_started = true;
     Bench::new(hosted, Wall(0))
 }
@@ -60,7 +67,7 @@ fn a_rejection_that_finds_no_room_at_the_exchange_is_sent_again() {
     let delivery = Input::Deliver {
         node: PEER,
         person: Name::default(),
-        envelope,
+        envelope: envelope.into(),
     };
     assert_eq!(bench.tell(delivery), [Effect::Tell(send.clone())]);
     let returned = Signal::Returned {
@@ -85,4 +92,23 @@ fn events_and_timers_take_turns_so_that_neither_starves_the_other() {
     }
     bench.wake();
     assert_eq!(bench.actor.actor.0, "etete");
+}
+
+#[test]
+fn a_child_that_finds_the_store_full_asks_again_and_a_root_fails() {
+    let mut bench = started();
+    bench.actor.ctx.seed.name = LOG.untyped().child("a").unwrap();
+    let asked = bench.signal(Signal::Started(kernel::Incarnation::default()));
+    let Some(Effect::Tell(load)) = asked.last() else {
+        panic!("{asked:?}")
+    };
+    let returned = Signal::returned(load.clone(), ReturnReason::Busy);
+    assert_eq!(bench.signal(returned.clone()), []);
+    assert!(bench.actor.deadline().unwrap().at <= bench.now.mono + Micros::from_secs(1));
+    bench.now.mono = bench.now.mono + Micros::from_secs(1);
+    assert_eq!(bench.wake().last(), asked.last());
+
+    let mut root = started();
+    let failed = root.actor.signal(root.now, returned, &mut Outbox::new());
+    assert!(failed.is_err());
 }

@@ -38,13 +38,17 @@ impl Unreported {
 
 impl Switchboard {
     /// Tells the observer, whose loss harms nobody. Requests come and go too fast to be reported.
-    pub(super) fn report(&mut self, who: Address, state: ChildState, out: &mut Vec<Action>) {
-        if !matches!(
-            who,
-            Address::Proxy(_) | Address::Stream(_) | Address::Observer
-        ) {
+    pub(super) fn report(&mut self, who: Address, mut state: ChildState, out: &mut Vec<Action>) {
+        let is_shown = match who.as_child() {
+            Some(name) => self.children.show(name, &mut state),
+            None => !matches!(
+                who,
+                Address::Proxy(_) | Address::Stream(_) | Address::Observer
+            ),
+        };
+        if is_shown {
             if let Some(entry) = self.entries.get_mut(&who) {
-                entry.shown = Some(state.clone());
+                entry.shown = Some(state.clone()).filter(|it| *it != ChildState::Gone);
             }
             let address = who;
             let message = Message::Observer(Input::Supervised { address, state });

@@ -1,5 +1,6 @@
 //! A switchboard at a bench: its actions are read back as short lines.
 
+mod children;
 mod delivery;
 mod ends;
 mod incarnations;

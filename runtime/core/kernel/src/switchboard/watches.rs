@@ -40,7 +40,7 @@ impl Switchboard {
     }
 
     /// The actor that this watch is of; nothing where its incarnation is not the current one.
-    fn watcher(&self, from: Source) -> Option<(Address, Incarnation)> {
+    pub(super) fn watcher(&self, from: Source) -> Option<(Address, Incarnation)> {
         let Source::Actor(who, incarnation) = from else {
             return None;
         };
@@ -68,6 +68,9 @@ impl Switchboard {
                 why: exit.clone(),
             };
             self.signal(watcher, None, down, out);
+        }
+        if let Address::App(name) = who {
+            self.tell_family(name, exit, out);
         }
     }
 

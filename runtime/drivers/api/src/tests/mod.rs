@@ -4,6 +4,7 @@
 
 mod answers;
 mod asks;
+mod chat_events;
 mod chats;
 mod client;
 mod costs;

@@ -315,3 +315,20 @@ fn an_export_restores_an_actor_only_where_it_has_never_written() {
     assert_eq!(keys(used), [app_key(used, "")]);
     assert_eq!(keys(new), [app_key(new, ""), app_key(new, "kept")]);
 }
+
+#[test]
+fn the_rows_of_a_child_are_its_own_and_are_restored_with_those_of_its_root() {
+    use messages::ports::store::{Asker, app_key};
+    let root = messages::ActorName::new("root").unwrap();
+    let child = root.child("a").unwrap();
+    let put = |name, key| (app_key(name, key), Some(Bytes::from("value")));
+    let (_home, old) = opened("children-old");
+    let rows = [put(root, ""), put(root, "a/key"), put(child, "key")];
+    old.commit(&rows).unwrap();
+    for (has_written, kept) in [(false, 1), (true, 0)] {
+        let (_home, database) = opened("children-new");
+        database.commit(&rows[..has_written.into()]).unwrap();
+        (database.merge(&old.state().unwrap(), NodeId([1; 32]))).unwrap();
+        assert_eq!(database.load(Asker::App(child)).unwrap().len(), kept);
+    }
+}

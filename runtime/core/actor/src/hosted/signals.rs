@@ -1,0 +1,110 @@
+//! What the supervisor tells an actor: its start, the ends of others, and messages that came back.
+
+use super::{ATTACH_AGAIN, EVENTS_MAX, Hosted};
+use crate::context::Kind;
+use crate::{Actor, ActorId, Error, Event, Outcome};
+use kernel::{Exit, Outbox, ReturnReason};
+use messages::ports::gateway;
+use messages::wire::latest::actors::{Body, Envelope};
+use messages::{Address, Message, Micros, Token, exchange};
+
+/// A child that finds the store's mailbox full waits for a random part of this. So the largest
+/// burst of children is spread to the speed of the store.
+const STORE_AGAIN: Micros = Micros::from_secs(1);
+
+impl<A: Actor> Hosted<A> {
+    pub(super) fn on_started(&mut self, incarnation: u64, out: &mut Outbox) -> Outcome {
+        self.incarnation = incarnation;
+        let is_child = self.ctx.seed.name.is_child();
+        if is_child && A::STORAGE_BYTES == 0 {
+            self.ctx.storage.is_loaded = true;
+        } else {
+            self.ask_store(out);
+        }
+        if !is_child {
+            self.attach(out);
+        }
+        self.start_if_ready()
+    }
+
+    /// Begins the load, or repeats the command whose answer is awaited.
+    pub(super) fn ask_store(&mut self, out: &mut Outbox) {
+        let (token, ctx) = (Token(self.ctx.next_id()), &mut self.ctx);
+        // A watch that came second would miss a crash that takes the question along.
+        out.watch(Address::Store);
+        (ctx.storage).ask_again(ctx.now.mono, ctx.seed.name, token, out);
+    }
+
+    pub(super) fn on_down(&mut self, who: Address, why: &Exit, out: &mut Outbox) -> Outcome {
+        let ctx = &mut self.ctx;
+        if let Some(child) = who.as_child() {
+            ctx.children.on_down(child, why);
+        } else if who == Address::Exchange {
+            ctx.lose_exchange();
+            (self.watches_exchange, self.is_attached) = (false, ctx.seed.name.is_child());
+            if !self.is_attached && self.watched.on_down(ctx.now.mono, who, why) {
+                self.attach(out);
+            }
+            return self.on_flushed(None);
+        } else if who == Address::Observer {
+            if self.watched.on_down(ctx.now.mono, who, why) {
+                self.follow(out);
+            }
+        } else if who == Address::Gateway {
+            ctx.fail_all(Kind::Chat, Kind::Interrupted);
+        } else if ctx.storage.deadline().is_some() {
+            if !why.is_crash() {
+                return Err(crate::Failure::new(format!("the store has {why}")));
+            }
+            self.ask_store(out);
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_returned(&mut self, message: Message, why: ReturnReason) -> Outcome {
+        let ctx = &mut self.ctx;
+        if let Message::Exchange(exchange::Input::Send(all)) = message {
+            for (node, Envelope { to: name, body, .. }) in all {
+                let to = ActorId { node, name };
+                match body {
+                    Body::Ask(id, _) => ctx.fail(id, Kind::Ask(to), Kind::Failed(to, Error::Busy)),
+                    Body::Tell(_) => ctx.notify(Event::SendFailed(to, Error::Busy)),
+                    Body::Rejected(None, why) if self.unsent.len() < EVENTS_MAX => {
+                        self.unsent.insert(to, why);
+                        self.resend_at.get_or_insert(ctx.now.mono + ATTACH_AGAIN);
+                    }
+                    // Their askers have deadlines.
+                    Body::Reply(..) | Body::Rejected(..) => {}
+                }
+            }
+        } else if let Message::Exchange(exchange::Input::Watch { node, target, .. }) = message {
+            ctx.on_down(ActorId { node, name: target }, Error::Busy);
+        } else if let Message::Exchange(exchange::Input::Step { .. })
+        | Message::Gateway(
+            gateway::Command::ContinueChat(..) | gateway::Command::CancelChat(..),
+        ) = message
+        {
+            // If the receiver is gone, its `Down` ends what these are about.
+            if why.is_full() {
+                self.unsent_steps.push(message);
+                self.resend_at.get_or_insert(ctx.now.mono + ATTACH_AGAIN);
+            }
+        } else if let Message::Exchange(exchange::Input::Flush(_, id)) = message {
+            return self.on_flushed(Some(id));
+        } else if let Message::Gateway(
+            gateway::Command::Chat(_, id, _) | gateway::Command::StreamChat(_, id, _),
+        ) = message
+        {
+            ctx.fail(id, Kind::Chat, Kind::Interrupted);
+        } else if let Message::Observer(_) = message {
+            (self.watched).set(Address::Observer, ctx.now.mono + ATTACH_AGAIN);
+        } else if let Message::Store(_) = message {
+            if !ctx.seed.name.is_child() || !why.is_full() {
+                return Err(crate::Failure::new("the store takes no commands"));
+            }
+            let pause = Micros(1 + ctx.random() % STORE_AGAIN.0);
+            self.watched.set(Address::Store, ctx.now.mono + pause);
+        }
+        Ok(())
+    }
+}

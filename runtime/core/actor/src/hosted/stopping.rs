@@ -1,0 +1,49 @@
+//! How an actor ends by its own or its parent's wish.
+//!
+//! It waits until what it has saved is durable. A child also waits until its tells within the node
+//! are in their mailboxes: nobody could be told of a rejection after its end.
+
+use crate::{Actor, Context, Failure, Outcome};
+use kernel::{Effect, How};
+use messages::{Address, Message, exchange};
+use serde::{Deserialize, Serialize};
+
+/// A full mailbox answers behind the first flush of the exchange, and before the second.
+const FLUSHES: u8 = 2;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Stopping {
+    /// Whether its parent has asked it to stop. It starts and takes its messages first.
+    pub(super) is_dismissed: bool,
+    flushes: u8,
+    awaited: Option<u64>,
+    is_ordered: bool,
+}
+
+impl Stopping {
+    /// The flush with this id has ended, or any if the exchange is down.
+    pub(super) fn on_flushed(&mut self, id: Option<u64>) {
+        self.awaited.take_if(|it| id.is_none_or(|id| id == *it));
+    }
+
+    /// Takes the next step, if the actor is stopping and waits for nothing.
+    pub(super) fn advance<A: Actor>(&mut self, ctx: &mut Context<A>) -> Outcome {
+        if !ctx.is_stopping || self.is_ordered || self.awaited.is_some() {
+            return Ok(());
+        }
+        let me = ctx.seed.name;
+        if me.is_child() && ctx.has_lost_tell() {
+            return Err(Failure::new("its last messages were not delivered"));
+        }
+        if me.is_child() && self.flushes < FLUSHES && ctx.has_told_here() {
+            let id = ctx.next_id();
+            (self.flushes, self.awaited) = (self.flushes + 1, Some(id));
+            let flush = Message::Exchange(exchange::Input::Flush(me, id));
+            ctx.late_effects.push(Effect::Tell(flush));
+        } else if ctx.storage.is_settled() {
+            self.is_ordered = true;
+            (ctx.late_effects).push(Effect::Stop(Address::App(me), How::Drain));
+        }
+        Ok(())
+    }
+}
