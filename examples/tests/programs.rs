@@ -128,3 +128,13 @@ fn no_example_has_more_than_150_lines() {
     let lines = sources.map(|source| source.lines().count());
     assert!(lines.iter().all(|lines| *lines <= 150), "{lines:?}");
 }
+
+#[test]
+fn each_question_is_answered_by_a_child() {
+    let folder = Folder::new("answers");
+    let arguments = [&folder.join("home"), "scripted", "One?", "Two?"];
+    let program = Program::start(env!("CARGO_BIN_EXE_answers"), &arguments);
+    for line in ["answer 0: ", "answer 1: "].map(|it| program.line(it)) {
+        assert!(line.len() > 40 && !line.contains("no answer"), "{line}");
+    }
+}
