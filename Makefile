@@ -338,6 +338,10 @@ bench: ## What the mesh costs, as ratios in one run [linux]
 	  --target-dir "$(TARGET)"
 	cargo bench --locked -q -p system-tests --bench mesh -- actors
 
+flood: ## Actors' messages over a path of 30 ms [linux]
+	cargo bench --locked -q -p system-tests --bench mesh --config \
+	  'target."cfg(unix)".runner = ["unshare", "-rn", "$(CURDIR)/tools/bench/flood.py"]'
+
 looking: ## What a console costs a node, in instructions [linux]
 	@.ci/setup looking
 	cargo build --locked --release -p mesh-node --no-default-features

@@ -8,10 +8,13 @@ mod own;
 use crate::figures::{aim, median, ratio};
 use anyhow::{Context, Result, bail};
 use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 const ROUNDS: usize = 5;
+const FLOOD: std::time::Duration = std::time::Duration::from_secs(10);
+const LARGE: usize = 64 << 10;
 pub(crate) const OWN: [&str; 3] = ["mesh-node", "iroh", "iroh-bounded"];
 const RIVALS: [&str; 3] = ["kameo-quic", "kameo-tcp", "ractor_cluster"];
 const FIGURES: [&str; 4] = [
@@ -23,13 +26,23 @@ const FIGURES: [&str; 4] = [
 
 /// One of this program's sides: the server, or else the client of that server.
 pub(crate) fn side(name: &str, server: Option<&str>) -> Result<()> {
+    run(name, "127.0.0.1:0".parse()?, server, false)
+}
+
+/// The same for `tools/bench/flood.py`: the client sends large messages for [`FLOOD`], and prints
+/// how many have arrived each second.
+pub(crate) fn flood(name: &str, at: SocketAddr, server: Option<&str>) -> Result<()> {
+    run(name, at, server, true)
+}
+
+fn run(name: &str, at: SocketAddr, server: Option<&str>, floods: bool) -> Result<()> {
     let (is_bare, is_bounded) = (name != OWN[0], name == OWN[2]);
     let server = server.map(str::to_owned);
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(runtime.spawn(async move {
         match is_bare {
-            true => bare::run(server, is_bounded).await,
-            false => own::run(server).await,
+            true => bare::run(at, server, is_bounded, floods).await,
+            false => own::run(at, server, floods).await,
         }
     }))?
 }

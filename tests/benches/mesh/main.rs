@@ -8,6 +8,7 @@
 
 mod actors;
 mod bare;
+mod children;
 mod client;
 mod conversations;
 mod copy;
@@ -35,13 +36,19 @@ fn main() -> Result<()> {
     let arguments = arguments.iter().map(String::as_str);
     let arguments: Vec<&str> = arguments.filter(|it| *it != "--bench").collect();
     match arguments[..] {
-        [] => all(&["messages", "rates", "latency", "memory", "records", "pool"]),
+        [] => all(&[
+            "messages", "rates", "latency", "memory", "records", "pool", "children",
+        ]),
         ["bare-upstream"] => runtime()?.block_on(bare::upstream()),
         ["bare-proxy", to] => runtime()?.block_on(bare::proxy(to.to_owned())),
         ["plain-sender", file] => Runtime::new()?.block_on(copy::send(file)),
         [side, ref server @ ..] if actors::OWN.contains(&side) => {
             actors::side(side, server.first().copied())
         }
+        ["flood", side, address, ref server @ ..] => {
+            actors::flood(side, address.parse()?, server.first().copied())
+        }
+        ["spawn", side] => Runtime::new()?.block_on(children::side(side)),
         ref parts => all(parts),
     }
 }
@@ -60,10 +67,11 @@ fn all(parts: &[&str]) -> Result<()> {
             "copy" => copy::of_model()?,
             "send" => copy::of_sent_file()?,
             "actors" => actors::measure()?,
+            "children" => children::measure()?,
             other => {
                 bail!(
                     "no part {other}: messages, rates, latency, memory, records, pool, copy, \
-                     send, actors"
+                     send, actors, children"
                 )
             }
         }

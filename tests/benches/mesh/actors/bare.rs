@@ -1,11 +1,12 @@
 //! One iroh stream: a write for each message, and buffered reads. The task that reads a message
 //! handles it.
 
-use super::load;
+use super::{FLOOD, LARGE, load};
 use anyhow::{Context, Result};
 use iroh::endpoint::{QuicTransportConfig, RecvStream, SendStream, VarInt, presets};
 use iroh::{Endpoint, EndpointAddr};
 use tokio::io::{AsyncReadExt, BufReader};
+use tokio::time::Instant;
 
 const ALPN: &[u8] = b"bench";
 
@@ -47,18 +48,19 @@ impl load::Client for Stream {
 
 /// It has iroh's own settings, unless it `is_bounded` like a node's streams: then 64 KiB may be on
 /// their way, in packets of the smallest size.
-pub(super) async fn run(server: Option<String>, is_bounded: bool) -> Result<()> {
+pub(super) async fn run(
+    at: std::net::SocketAddr,
+    server: Option<String>,
+    is_bounded: bool,
+    floods: bool,
+) -> Result<()> {
     let mut builder = Endpoint::builder(presets::Minimal).alpns(vec![ALPN.to_vec()]);
     if is_bounded {
         let config =
             QuicTransportConfig::builder().stream_receive_window(VarInt::from_u32(64 << 10));
         builder = builder.transport_config(config.mtu_discovery_config(None).build());
     }
-    let endpoint = builder
-        .clear_ip_transports()
-        .bind_addr("127.0.0.1:0")?
-        .bind()
-        .await?;
+    let endpoint = builder.clear_ip_transports().bind_addr(at)?.bind().await?;
     let Some(server) = server else {
         println!("{} {}", endpoint.id(), endpoint.bound_sockets()[0]);
         let connection = endpoint.accept().await.context("a client")?.await?;
@@ -74,10 +76,18 @@ pub(super) async fn run(server: Option<String>, is_bounded: bool) -> Result<()> 
     let (id, address) = server.split_once(' ').context("an id and an address")?;
     let server = EndpointAddr::new(id.parse()?).with_ip_addr(address.parse()?);
     let connection = endpoint.connect(server, ALPN).await?;
-    println!(
-        "{}",
-        load::measure(Stream::new(connection.open_bi().await?)).await
-    );
+    let mut stream = Stream::new(connection.open_bi().await?);
+    if floods {
+        let (begun, payload, mut count) = (Instant::now(), vec![7; LARGE], 0.0);
+        while begun.elapsed() < FLOOD {
+            stream.write(false, &payload).await?;
+            count += 1.0;
+        }
+        load::Client::ask(&mut stream, &[]).await;
+        println!("{}", count / begun.elapsed().as_secs_f64());
+    } else {
+        println!("{}", load::measure(stream).await);
+    }
     endpoint.close().await;
     Ok(())
 }

@@ -1,12 +1,16 @@
 //! Two nodes: one has the actor, and the other's handle sends to it.
 
-use super::load;
+use super::{FLOOD, LARGE, load};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use node::actor::{Actor, ActorRef, Context, Name, Outcome, Registration, Sender};
 use node::{Handle, Node};
 use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 const SINK: Name<Sink> = Name::new("sink");
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -48,8 +52,27 @@ impl load::Client for (&Handle, ActorRef<Sink>) {
     }
 }
 
-pub(super) async fn run(server: Option<String>) -> Result<()> {
-    let builder = Node::builder().listen("127.0.0.1:0".parse()?);
+/// Keeps 1.75 MiB on their way, as the manual advises. Returns the messages a second.
+async fn flood(node: &Arc<Handle>, sink: ActorRef<Sink>) -> Result<f64> {
+    let (begun, mut senders) = (Instant::now(), JoinSet::new());
+    for _ in 0..28 {
+        let (node, payload) = (Arc::clone(node), Bytes::from(vec![7; LARGE]));
+        senders.spawn(async move {
+            while begun.elapsed() < FLOOD {
+                node.tell(sink, &payload)?;
+                node.ask(sink, &Bytes::new(), 6 * PATIENCE).await?;
+            }
+            anyhow::Ok(())
+        });
+    }
+    senders.join_all().await.into_iter().try_for_each(|it| it)?;
+    let seconds = begun.elapsed().as_secs_f64();
+    let count = node.ask(sink, &Bytes::new(), PATIENCE).await?;
+    Ok(u64::from_le_bytes(count[..].try_into()?) as f64 / seconds)
+}
+
+pub(super) async fn run(at: SocketAddr, server: Option<String>, floods: bool) -> Result<()> {
+    let builder = Node::builder().listen(at);
     let Some(server) = server else {
         let sink = Registration::new(SINK, Sink::default).shared();
         let node = builder.home("server").actor(sink).start().await?;
@@ -62,7 +85,14 @@ pub(super) async fn run(server: Option<String>) -> Result<()> {
         SINK.at(id.parse()?),
     );
     node.wait_for(sink, PATIENCE).await?;
-    println!("{}", load::measure((&node, sink)).await);
-    node.stop().await;
+    let node = Arc::new(node);
+    match floods {
+        true => println!("{}", flood(&node, sink).await?),
+        false => println!("{}", load::measure((&*node, sink)).await),
+    }
+    Arc::into_inner(node)
+        .context("a sender is left")?
+        .stop()
+        .await;
     Ok(())
 }
