@@ -177,6 +177,7 @@ impl Download {
         self.release(out);
         *self = Self {
             interruptions,
+            retry_after: self.retry_after,
             ..Self::new(now + RESTART_WAIT, self.entry.clone())
         };
     }

@@ -417,6 +417,25 @@ fn a_resumed_copy_waits_for_its_member_but_not_for_good() {
 }
 
 #[test]
+fn a_resumed_download_still_waits_for_the_hub_after_its_fetcher_crashes() {
+    let mut it = Fixture::alone();
+    let (asked, file) = (
+        "org/repo".to_owned(),
+        Some("org/repo/model.gguf".to_owned()),
+    );
+    (it.list, it.bench.actor) = (vec![Unfinished { asked, file }], Downloader::default());
+    it.hangs = true;
+    it.start();
+    (it.hangs, it.is_offline) = (false, true);
+    it.down(Address::Fetcher, Exit::Killed);
+    it.wait(Micros::from_secs(30));
+    assert_eq!(it.status().end, None);
+    it.is_offline = false;
+    it.wait(Micros::from_secs(600));
+    assert!(it.status().end.unwrap().is_ok());
+}
+
+#[test]
 fn a_member_stands_in_for_the_hub_only_before_the_hubs_first_byte() {
     let mut it = Fixture::new(&[1], |_, _, answer| Some(answer));
     it.is_offline = true;
