@@ -8,8 +8,9 @@ use actor::files::{self, Key, safe_name};
 use actor::{NodeId, Outcome};
 use std::time::Duration;
 
-/// How often an undecided offer is repeated. It brings the offer back after a restart over there.
-const OFFER_EVERY: Duration = Duration::from_secs(3);
+/// How often an undecided offer is repeated, for days if need be: twice in the 20 s for which the
+/// receiver holds it. A decision or a restart over there is reported without waiting for this.
+const OFFER_EVERY: Duration = Duration::from_secs(8);
 /// How often the progress is asked for.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 /// A file may be missing for so long: a computer starts before its disks and shares are mounted.
