@@ -51,7 +51,8 @@ pub(super) struct Agreement {
     members: BTreeMap<NodeIndex, u32>,
     /// Nodes that have left the address in the tickets.
     moved: BTreeSet<NodeIndex>,
-    /// Nodes that were told for good that they are no members, and by whom.
+    /// Nodes that were told for good that they are no members, and by whom. One that knows of its
+    /// own revocation counts as told by itself.
     gone: BTreeSet<(NodeIndex, NodeId)>,
     /// The differences that the last check found.
     suspected: BTreeSet<(NodeIndex, String)>,
@@ -162,7 +163,9 @@ impl Agreement {
     fn told(&mut self, at: &EventContext, who: Address, message: &Message, found: &Findings) {
         if let Message::Roster(_, Roster::Active { peer }) = message {
             self.active.insert((at.node, *peer), at.time);
-            self.gone.remove(&(at.node, *peer));
+            for member in [Some(*peer), found.id(at.node)].into_iter().flatten() {
+                self.gone.remove(&(at.node, member));
+            }
         } else if let Message::Roster(_, Roster::Ended { peer, .. }) = message {
             self.parted(at, *peer);
         } else if let Message::Observer(Observed::Fact(_, fact)) = message {
@@ -174,8 +177,8 @@ impl Agreement {
         {
             // A node may hear of its own revocation before any peer has refused it.
             let is_out = matches!(why, Deny::Protocol(it) if it.ends_with("no longer a member"));
-            let own = found.index(peer).zip(found.id(at.node));
-            self.gone.extend(own.filter(|_| is_out));
+            let own = found.id(at.node).filter(|_| is_out);
+            self.gone.extend(own.map(|me| (at.node, me)));
             self.gone.extend(why.is_final().then_some((at.node, peer)));
         }
     }
