@@ -58,7 +58,11 @@ impl World {
         let place = &mut self.nodes[node];
         if let Some(boot) = &place.boot {
             let writing = boot.drivers.store.writing();
+            let lost = place.disk.report().lost;
             place.disk.lose_power(writing, &mut self.power_cut_rng);
+            if place.disk.report().lost > lost {
+                self.plan.apps.forget(node);
+            }
         }
         self.go_down(node);
     }
