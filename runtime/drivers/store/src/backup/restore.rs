@@ -16,8 +16,8 @@ use kernel::Signer;
 use messages::{NetworkId, NodeId};
 use platform::files;
 use platform::home::{
-    ADMINS, CONVERSATIONS, ENTRIES, IDENTITY, Kind, REPLACED, RESTORED, RESTORING, RULES, SEEN,
-    STATE, USAGE, kind_of,
+    ADMINS, APPROVED, CONVERSATIONS, DRAFTS, ENTRIES, IDENTITY, Kind, REPLACED, RESTORED,
+    RESTORING, RULES, SEEN, STATE, USAGE, kind_of,
 };
 use std::fs;
 use std::io::{BufReader, Read, Seek};
@@ -27,6 +27,8 @@ use std::path::Path;
 const NOSTR_KEY: &str = "identity/nostr.key";
 /// A home with any of these is used, whatever has become of its database.
 const OF_USE: [&str; 5] = [RULES, ADMINS, CONVERSATIONS, USAGE, SEEN];
+/// No backup has these, but they belong to a node's user, and must not pass to another node.
+const PERSONAL: [&str; 2] = [APPROVED, DRAFTS];
 
 /// What a home has taken.
 #[derive(Debug, PartialEq, Eq)]
@@ -243,7 +245,7 @@ fn move_aside(home: &Home, node: NodeId, key_files: &[String]) -> Result<(), Hom
     let entries = ENTRIES.iter();
     let own = entries.filter(|(_, kind)| matches!(kind, Kind::Data | Kind::Database));
     let key_files = key_files.iter().map(String::as_str);
-    for name in key_files.chain(own.map(|(name, _)| *name)) {
+    for name in key_files.chain(PERSONAL).chain(own.map(|(name, _)| *name)) {
         let (path, aside) = (home.path().join(name), folder.join(name.replace('/', "-")));
         if path.symlink_metadata().is_ok() {
             fs::rename(&path, aside).map_err(HomeError::io(&path))?;

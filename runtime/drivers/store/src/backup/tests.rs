@@ -140,6 +140,22 @@ fn a_replaced_node_takes_its_api_key_along_and_is_in_no_later_backup() {
 }
 
 #[test]
+fn a_replaced_node_takes_its_approvals_and_drafts_along() {
+    let ((_old, backup), (other, _)) = (Folder::with_backup("own"), Folder::with_backup("foreign"));
+    let id = crate::read_key(&other.0).unwrap().unwrap().node().short();
+    fs::create_dir(other.0.join("drafts")).unwrap();
+    let files = ["approved.json", "drafts/chat.jsonl"];
+    for file in files {
+        fs::write(other.0.join(file), "[]").unwrap();
+    }
+    restore(&other.0, Cursor::new(backup), true).unwrap();
+    for file in files {
+        assert!(!other.0.join(file).exists(), "{file}");
+        assert!(other.0.join(format!("replaced/{id}-1/{file}")).exists());
+    }
+}
+
+#[test]
 fn a_home_in_which_no_node_has_run_takes_everything() {
     let ((old, backup), new) = (Folder::with_backup("source"), Folder::new("begun"));
     let home = Home::open(&new.0).unwrap();
