@@ -150,7 +150,8 @@ impl<F: Folder> Store<F> {
             chat.set_system(system, stamp);
         }
         if !new.settings.is_null() && new.settings != chat.head.settings {
-            chat.set_settings(new.settings, stamp.filter(|_| new.turns.is_empty()));
+            chat.head.settings = new.settings;
+            chat.add_trace(updated.0.to_string(), stamp);
         }
         let (mut ids, mut notes) = (Vec::new(), new.notes.into_iter());
         for Turn { role, content, by } in new.turns {
@@ -189,7 +190,7 @@ impl<F: Folder> Store<F> {
             .branch_of
             .and_then(|id| self.folder.head(FileName { id, ..name }));
         let (mut chat, original) = (Chat::default(), original.unwrap_or_default());
-        chat.head.folder = original.folder;
+        (chat.head.folder, chat.head.settings) = (original.folder, original.settings);
         chat.head.origin = original
             .origin
             .or_else(|| new.origin.map(|it| it.to_string()));

@@ -168,20 +168,17 @@ impl Chat {
         self.head.prompt = (!body.content.is_empty()).then(|| self.add(None, body));
     }
 
-    /// Linked computers compare messages, so a change that comes without one gets a hidden message
-    /// with this stamp. Otherwise their copies would keep the old choice of where the chat runs.
-    pub(crate) fn set_settings(&mut self, settings: Value, stamp: Option<Stamp>) {
-        if let Some(Stamp { at, .. }) = stamp {
-            let body = Body {
-                role: Role::System,
-                content: String::new(),
-                by: at.to_string(),
-                notes: Value::Null,
-                stamp,
-            };
-            self.add(None, body);
-        }
-        self.head.settings = settings;
+    /// Linked computers compare messages, so each change of the settings adds a hidden one.
+    /// Otherwise their copies would keep the old choice of where the chat runs.
+    pub(crate) fn add_trace(&mut self, by: String, stamp: Option<Stamp>) {
+        let body = Body {
+            role: Role::System,
+            content: String::new(),
+            by,
+            notes: Value::Null,
+            stamp,
+        };
+        self.add(None, body);
     }
 
     fn checksum(&self, count: usize) -> u64 {
@@ -274,6 +271,12 @@ impl Chat {
     pub(crate) fn has_branches(&self) -> bool {
         self.messages.len()
             > self.lineage(self.head.tip).count() + usize::from(self.head.prompt.is_some())
+    }
+
+    /// Whether version 0.4 can hold all of it: that keeps neither branches, notes nor settings.
+    pub(crate) fn is_plain(&self) -> bool {
+        let has_notes = self.messages.iter().any(|it| !it.body.notes.is_null());
+        !self.has_branches() && !has_notes && self.head.settings.is_null()
     }
 
     pub(crate) fn leaves(&self) -> Vec<Digest> {
@@ -441,6 +444,7 @@ impl Chat {
             self.head.tip = tip.or(Some(last.id));
             self.head.updated = self.head.updated.max(of.head.updated);
             self.head.origin.clone_from(&of.head.origin);
+            self.inherit_settings(&of.head.settings);
         }
     }
 }

@@ -6,6 +6,7 @@
 //! | part         | job                                                    |
 //! |--------------|--------------------------------------------------------|
 //! | `chat`       | a tree of messages, and the union of two               |
+//! | `audience`   | which choice of computers wins when copies merge       |
 //! | `log`        | the format of a chat's file                            |
 //! | `store`      | reads and appends, within the limits of `shares`       |
 //! | `change`     | what a user writes                                     |
@@ -13,6 +14,7 @@
 
 #![expect(clippy::missing_errors_doc, reason = "`Error` describes each failure")]
 
+mod audience;
 mod change;
 mod chat;
 mod folder;

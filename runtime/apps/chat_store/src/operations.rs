@@ -50,7 +50,8 @@ impl<F: Folder> Store<F> {
             Operation::Changes => return self.changes().map(Done::Changed),
             Operation::Leaves(id) => return self.view(own(id), |it, _| Done::Leaves(it.leaves())),
             Operation::ReadBack(id, digest) => {
-                return self.read_back(own(id), digest).map(Done::Proof);
+                let proof = self.read_back(own(id), digest)?;
+                return self.view(own(id), |it, _| Done::Proof(proof, it.is_plain()));
             }
             Operation::Offer(id, digest, leaves) => return self.offer(own(id), digest, leaves),
             Operation::Read(id, part, offset) => return self.read_chunk(own(id), part, offset),

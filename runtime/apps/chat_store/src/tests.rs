@@ -75,6 +75,10 @@ fn summary(home: &mut Home) -> Summary {
 
 /// Returns the parts that were sent.
 fn send(from: &mut Home, to: &mut Home, is_flat: bool) -> Parts {
+    send_as(from, to, is_flat, false)
+}
+
+fn send_as(from: &mut Home, to: &mut Home, is_flat: bool, is_successor: bool) -> Parts {
     let (digest, leaves) = (
         summary(from).digest,
         to.view(own(), |it, _| it.leaves()).unwrap_or_default(),
@@ -85,7 +89,7 @@ fn send(from: &mut Home, to: &mut Home, is_flat: bool) -> Parts {
         panic!()
     };
     let install = Install {
-        is_successor: false,
+        is_successor,
         is_spare: true,
         label: Label::default(),
         origin: None,
@@ -479,5 +483,143 @@ fn notes_and_settings_travel_and_outlast_a_copy_by_version_0_4() {
         assert_eq!((chat.turns().len(), chat.others().len()), (length, 0));
         assert_eq!(chat.notes(chat.ids()[1]), Some(&"complete".into()));
         assert_eq!(chat.head.settings, "mine");
+    }
+}
+
+/// Adds a question with this choice of computers. A later call has a later time.
+fn say(home: &mut Home, text: &str, only: &str, at: u64) {
+    let tip = home.view(own(), |it, _| it.head.tip).ok().flatten();
+    let new = Messages {
+        base: tip.map_or(Base::Root, Base::Parent),
+        turns: turns(&[text]),
+        settings: serde_json::json!({ "model": text, "only": only }),
+        ..Messages::default()
+    };
+    let stamp = Stamp {
+        at,
+        ..Stamp::default()
+    };
+    home.apply(own(), Change::Messages(new.into()), stamp)
+        .unwrap();
+}
+
+fn only(home: &Home) -> String {
+    let settings = chat(home).head.settings;
+    settings["only"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn the_narrower_choice_of_computers_wins_a_merge_in_either_direction() {
+    for (earlier, later, expected) in [
+        ("mine", "", "mine"),
+        ("", "mine", "mine"),
+        ("tower", "", "tower"),
+        ("tower", "laptop", "mine"),
+        ("mine", "tower", "mine"),
+    ] {
+        for is_reversed in [false, true] {
+            let (mut one, mut two) = (Home::default(), Home::default());
+            say(&mut one, "Hello", "", 1);
+            merge(&mut one, &mut two, false);
+            say(&mut one, "Earlier", earlier, 10);
+            say(&mut two, "Later", later, 20);
+            if is_reversed {
+                std::mem::swap(&mut one, &mut two);
+            }
+            merge(&mut one, &mut two, false);
+            assert_eq!(only(&two), expected, "{earlier}, {later}");
+            merge(&mut two, &mut one, false);
+            assert_eq!(chat(&one).head.settings, chat(&two).head.settings);
+            assert_eq!(chat(&one).head.settings["model"], "Later");
+        }
+    }
+}
+
+#[test]
+fn a_successor_widens_the_choice_unless_that_was_made_again_meanwhile() {
+    for (is_chosen_meanwhile, expected) in [(false, ""), (true, "tower")] {
+        let (mut one, mut two) = (Home::default(), Home::default());
+        say(&mut one, "Private", "mine", 1);
+        merge(&mut one, &mut two, false);
+        say(&mut one, "Public", "", 100);
+        send_as(&mut one, &mut two, false, true);
+        if is_chosen_meanwhile {
+            say(&mut two, "Meanwhile", "tower", 10);
+        }
+        let sent = summary(&mut one);
+        two.operate(Operation::Finish(ID, sent.digest)).unwrap();
+        assert_eq!(only(&two), expected);
+    }
+}
+
+#[test]
+fn a_merge_that_narrows_the_choice_differs_from_its_source_so_that_it_is_published() {
+    let (mut one, mut two) = (Home::default(), Home::default());
+    say(&mut one, "Private", "mine", 1);
+    merge(&mut one, &mut two, false);
+    say(&mut one, "Public", "", 10);
+    merge(&mut one, &mut two, false);
+    assert_eq!(only(&two), "mine");
+    assert_ne!(summary(&mut one).content, summary(&mut two).content);
+    merge(&mut two, &mut one, false);
+    assert_eq!(only(&one), "mine");
+    assert_eq!(summary(&mut one).content, summary(&mut two).content);
+}
+
+#[test]
+fn a_stale_copy_does_not_undo_a_wider_choice() {
+    let (mut one, mut stale) = (Home::default(), Home::default());
+    say(&mut one, "Private", "mine", 1);
+    merge(&mut one, &mut stale, false);
+    say(&mut one, "Public", "", 10);
+    merge(&mut stale, &mut one, false);
+    assert_eq!(only(&one), "");
+}
+
+#[test]
+fn a_copy_and_the_remainder_of_a_deleted_chat_keep_its_choice_of_computers() {
+    let mut home = Home::default();
+    say(&mut home, "Deleted", "mine", 1);
+    say(&mut home, "Added meanwhile", "mine", 10);
+    let copy = Messages {
+        turns: turns(&["Deleted"]),
+        branch_of: Some(ID),
+        ..Messages::default()
+    };
+    let name = FileName::own(ChatId(2));
+    change(&mut home, name, Change::Messages(copy.into())).unwrap();
+    let deleted = Deleted {
+        clock: None,
+        turns: 1,
+        known: None,
+    };
+    let content = summary(&mut home).content;
+    home.operate(Operation::Prune(ID, content, deleted))
+        .unwrap();
+    for name in [name, FileName::own(ID.remainder())] {
+        let chat = home.folder.chat(Area::Chats, name).unwrap();
+        assert_eq!(chat.head.settings["only"], "mine");
+    }
+}
+
+#[test]
+fn a_chat_with_settings_or_notes_is_more_than_version_0_4_can_hold() {
+    let null = serde_json::Value::Null;
+    for (settings, notes, is_plain) in [
+        (null.clone(), null.clone(), true),
+        ("mine".into(), null.clone(), false),
+        (null, "calls".into(), false),
+    ] {
+        let new = Messages {
+            turns: turns(&["One"]),
+            notes: vec![notes],
+            settings,
+            ..Messages::default()
+        };
+        let mut home = Home::default();
+        change(&mut home, own(), Change::Messages(new.into())).unwrap();
+        let digest = summary(&mut home).digest;
+        let found = home.operate(Operation::ReadBack(ID, digest));
+        assert!(matches!(found, Ok(Done::Proof(_, it)) if it == is_plain));
     }
 }

@@ -8,7 +8,7 @@ use crate::shares::Stored;
 use crate::store::Purpose;
 use crate::{
     Area, CHAT_BYTES_MAX, Chat, Error, FileName, Folder, Full, PICTURE_BYTES_MAX, Result, Share,
-    Store,
+    Stat, Store,
 };
 use chats::store::{CHUNK_BYTES, Digest, Done, Install, Part, Parts};
 use std::collections::VecDeque;
@@ -40,6 +40,8 @@ impl Transfers {
 struct Arriving {
     name: FileName,
     install: Option<Install>,
+    /// The file here when the transfer began.
+    before: Option<Stat>,
     pictures: Pictures,
     text: Vec<u8>,
     picture: Vec<u8>,
@@ -158,6 +160,7 @@ impl<F: Folder> Store<F> {
         self.transfers.arriving = Some(Arriving {
             name,
             install,
+            before: self.stat(name),
             pictures,
             text: Vec::new(),
             picture: Vec::new(),
@@ -210,6 +213,7 @@ impl<F: Folder> Store<F> {
         let arriving = self.transfers.arriving.take().filter(|it| it.name == name);
         let Arriving {
             install,
+            before,
             pictures,
             text,
             ..
@@ -224,7 +228,21 @@ impl<F: Folder> Store<F> {
             return Ok(Done::File(None));
         };
         own.tip = chat.repaired(own.tip);
+        // Version 0.4 sends no settings.
+        if chat.head.settings.is_null() {
+            chat.head.settings.clone_from(&own.settings);
+        }
+        let theirs = chat.head.settings.clone();
         let includes = chat.choose_branch(&own, known, install.is_successor);
+        // A user may have written here while the other copy was on its way.
+        let knows_own = install.is_successor && self.stat(name) == before;
+        // Each choice leaves a message, so a copy without a new one brings no unknown choice.
+        let brings_more = chat.messages.len() > known;
+        let unknown = [
+            (!knows_own).then_some(&own.settings),
+            brings_more.then_some(&theirs),
+        ];
+        chat.keep_restrictions(unknown, &theirs);
         chat.head.set_label(install.label);
         chat.head.origin = install.origin.map(|node| node.to_string());
         chat.head.branch_of = install.branch_of.map(|id| id.to_string());

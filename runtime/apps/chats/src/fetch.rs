@@ -64,7 +64,8 @@ impl Chats {
             parts: Parts::new(),
             offset: 0,
         };
-        if is_held {
+        // A copy from version 0.4 lacks the notes of its messages, so those are fetched again.
+        if is_held && self.catalog.held(id).is_none_or(|it| !it.is_flat) {
             return self
                 .worker
                 .ask_disk(ctx, &Operation::Leaves(id), Task::Fetch(fetch.into()));

@@ -39,7 +39,7 @@ impl Chats {
     }
 
     pub(crate) fn on_read_here(&mut self, ctx: &mut Ctx, id: ChatId, reply: &Reply) -> Outcome {
-        let Ok(Ok(Done::Proof(own))) = reply.read::<Store>() else {
+        let Ok(Ok(Done::Proof(own, is_plain))) = reply.read::<Store>() else {
             return self.on_fault(id, None, reply);
         };
         let place = self.catalog.live(id).map(|live| live.head.place.value);
@@ -48,7 +48,8 @@ impl Chats {
         };
         let ask = match holds_branches(ctx, place) {
             true => Ask::ReadBack(id),
-            false if own.has_branches => return Ok(()),
+            // This copy has what version 0.4 drops, for when the chat comes back.
+            false if !is_plain => return Ok(()),
             // Version 0.4 answers `Confirm` from its memory, but reads the disk for this.
             false => Ask::Manifest(id),
         };

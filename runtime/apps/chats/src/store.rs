@@ -180,8 +180,8 @@ pub enum Done {
     Merged(Summary, bool),
     /// The newest [`IDS_MAX`].
     Leaves(Vec<Digest>),
-    /// The chat is on the disk.
-    Proof(Proof),
+    /// The chat is on the disk. The flag says whether version 0.4 can hold all of it.
+    Proof(Proof, bool),
     /// The parts to fetch, and all that the chat holds.
     Offer(Parts, Content),
     /// Parts of a chat.

@@ -67,8 +67,8 @@ pub(crate) fn served(reply: &Reply, wanted: Wanted, entry: Option<Entry>) -> Ans
     tell(match (wanted, done, entry) {
         (Wanted::Manifest, Done::Offer(parts, _), Some(it)) => Tell::Manifest(it.record, parts),
         (Wanted::Delta, Done::Offer(parts, content), Some(it)) => Tell::Delta(it, parts, content),
-        (Wanted::Confirmation, Done::Proof(_), Some(it)) => Tell::Confirmed(it.record),
-        (Wanted::Proof, Done::Proof(proof), Some(it)) => Tell::Proof(it, proof),
+        (Wanted::Confirmation, Done::Proof(..), Some(it)) => Tell::Confirmed(it.record),
+        (Wanted::Proof, Done::Proof(proof, _), Some(it)) => Tell::Proof(it, proof),
         (Wanted::Bytes, Done::Bytes(bytes), _) => Tell::Bytes(bytes),
         _ => return Err(Error::Restarting),
     })

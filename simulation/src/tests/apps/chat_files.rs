@@ -282,6 +282,45 @@ fn a_computer_that_holds_no_branches_never_justifies_deleting_one() {
 }
 
 #[test]
+fn a_chat_that_is_pulled_through_version_0_4_keeps_its_settings_and_notes() {
+    for last in [0, 2] {
+        pull_through_version_0_4(last);
+    }
+}
+
+/// Node 1 has that version.
+fn pull_through_version_0_4(last: usize) {
+    let builder = Mesh::seed(1).nodes(3);
+    let mut home = Home::flat(builder.actor([0, 2], chats::Chats::announcement()), 3);
+    let turn = messages::Turn {
+        role: messages::Speaker::User,
+        content: "one".to_owned(),
+        by: String::new(),
+    };
+    let new = chat_store::Messages {
+        turns: vec![turn],
+        notes: vec!["calls".into()],
+        settings: "mine".into(),
+        ..chat_store::Messages::default()
+    };
+    let (name, new) = (FileName::own(CHAT), Change::Messages(new.into()));
+    let ticket = home.disks[0].files().store.stage(name, new);
+    home.ask(0, Request::Write(Some(CHAT), ticket)).unwrap();
+    for (node, text) in [(1, "two"), (last, "three")] {
+        home.heal();
+        assert_eq!(home.error(node, Request::Pull(vec![CHAT])), None);
+        home.say(node, CHAT, text);
+    }
+    home.heal();
+    // A chat is kept where it was last written or merged, and only node 0 has anything to merge.
+    assert_eq!(home.texts(0), ["one two three"]);
+    let chat = home.disks[0].files().chat(chat_store::Area::Chats, CHAT);
+    let chat = chat.unwrap();
+    assert_eq!(chat.head.settings, "mine");
+    assert_eq!(chat.notes(chat.ids()[0]), Some(&"calls".into()));
+}
+
+#[test]
 fn a_deletion_without_a_clock_spares_the_branches_that_were_added_apart() {
     let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
     home.ask(0, Request::Copies(true)).unwrap();
