@@ -116,6 +116,11 @@ fn state(view: &Value) -> &Value {
     &view["answer"]["notes"]["rounds"][0]["calls"][0]["state"]
 }
 
+fn has_ended(pid: &str) -> bool {
+    let status = fs::read_to_string(format!("/proc/{}/stat", pid.trim()));
+    status.ok().is_none_or(|it| it.contains(") Z"))
+}
+
 fn nobody_is_asked(approval: &Value) -> &'static str {
     panic!("{approval}")
 }
@@ -294,6 +299,48 @@ fn always_covers_one_call_by_own_computers_and_a_members_denial_overrules_it() {
     );
 }
 
+/// An MCP server whose tool `write_file` writes the server's process id, and never returns.
+const BUSY_SERVER: &str = r#"
+import json, os, sys, time
+for it in map(json.loads, sys.stdin):
+    if it["method"] == "tools/call":
+        print(os.getpid(), file=open(it["params"]["arguments"]["path"], "w"), flush=True)
+        time.sleep(600)
+    result = {
+        "initialize": {"protocolVersion": "2025-06-18", "capabilities": {"tools": {}},
+                       "serverInfo": {"name": "files", "version": "1"}},
+        "tools/list": {"tools": [{"name": "write_file", "inputSchema": {"type": "object"}}]},
+    }.get(it["method"])
+    reply = {"result": result} if result else {"error": {"code": -32601, "message": "unknown"}}
+    if "id" in it:
+        print(json.dumps({"jsonrpc": "2.0", "id": it["id"], **reply}), flush=True)
+"#;
+
+#[test]
+fn a_servers_tool_is_denied_by_its_shown_name_and_a_crash_ends_a_busy_server() {
+    let (home, folder) = (Folder::new(), Folder::new());
+    let settings = format!("[mcp.files]\ncommand = 'python3'\nargs = ['-c', '''{BUSY_SERVER}''']");
+    fs::write(home.path().join("config.toml"), settings).unwrap();
+    let (mut node, file) = (scripted(&home, "0", &[]), folder.path().join("pid"));
+    let call = call("files_write_file", &json!({ "path": file }));
+    let turn = stored(json!({
+        "question": script(&[&call, "Done."]),
+        "tools": { "names": ["write_file", "files"], "folder": folder.path() },
+    }));
+    let permit = |tool, mode| out(&node, &["permissions", "set", tool, "--mode", mode]);
+    permit("write_file", "accept-all");
+    permit("files_write_file", "denied");
+    let view = Tab::of(&node).run(turn.clone(), nobody_is_asked);
+    assert_eq!(state(&view), "refused");
+
+    permit("files_write_file", "accept-all");
+    let _lines = Tab::of(&node).begin(turn);
+    let pid = || fs::read_to_string(&file).unwrap_or_default();
+    until("the call runs", || pid().ends_with('\n'));
+    node.kill();
+    until("the server ends", || has_ended(&pid()));
+}
+
 #[test]
 fn stop_and_a_crash_end_a_command_and_it_never_runs_again() {
     for is_crash in [false, true] {
@@ -302,7 +349,8 @@ fn stop_and_a_crash_end_a_command_and_it_never_runs_again() {
             &node,
             &["permissions", "set", "shell", "--mode", "accept-all"],
         );
-        let turn = stored(with_shell(&folder, "sleep 600 & echo $! >> pids; wait"));
+        let line = "timeout 600 sh -c 'echo $$ >> pids; exec sleep 600' | tail";
+        let turn = stored(with_shell(&folder, line));
         let view = Tab::of(&node).begin(turn.clone()).next().unwrap();
         let pids = || fs::read_to_string(folder.path().join("pids")).unwrap_or_default();
         until("the command runs", || pids().ends_with('\n'));
@@ -312,12 +360,7 @@ fn stop_and_a_crash_end_a_command_and_it_never_runs_again() {
         } else {
             Tab::of(&node).post(&view, "stop", &json!({}));
         }
-        let status = format!("/proc/{}/stat", pids().trim());
-        until("the command ends", || {
-            fs::read_to_string(&status)
-                .ok()
-                .is_none_or(|it| it.contains(") Z"))
-        });
+        until("the command ends", || has_ended(&pids()));
         let tab = Tab::of(&node);
         assert_eq!(tab.answer().1["rounds"][0]["calls"][0]["state"], "aborted");
         let more = json!({ "parent": tab.stored()["ids"][1], "tools": turn["tools"] });

@@ -7,12 +7,14 @@ mod arguments;
 mod child;
 mod files;
 mod mcp;
+mod shell;
 #[cfg(test)]
 mod tests;
 mod writing;
 
 pub use mcp::Server;
 
+use child::Output;
 use files::Folder;
 use mcp::Connection;
 use serde::Deserialize;
@@ -59,6 +61,8 @@ pub struct Toolbox {
     tools: Vec<Tool>,
     folder: Option<Arc<Folder>>,
     connections: Vec<Connection>,
+    /// Of the command that is running.
+    output: Output,
 }
 
 #[derive(Debug)]
@@ -117,7 +121,7 @@ fn built_in(name: &str) -> Tool {
             )
         }
         _ => (
-            child::ABOUT_SHELL,
+            shell::ABOUT,
             json!({ "command": text("The command") }),
             &["command"][..],
         ),
@@ -201,7 +205,14 @@ impl Toolbox {
             tools,
             folder,
             connections,
+            output: Output::default(),
         })
+    }
+
+    /// What a command had written when its call was dropped.
+    #[must_use]
+    pub fn unfinished_output(&self) -> String {
+        self.output.take()
     }
 
     /// The tools as OpenAI's API takes them.
@@ -240,10 +251,22 @@ impl Toolbox {
 }
 
 impl Invocation<'_> {
-    /// The name under which permissions know the tool.
+    /// The tool's own name.
     #[must_use]
     pub fn tool(&self) -> &str {
         &self.tool.name
+    }
+
+    /// The names under which permissions know the tool. A server's tool is shown as `SERVER_TOOL`
+    /// if another one has its name, so that name counts too, whichever other tools are on.
+    #[must_use]
+    pub fn names(&self) -> Vec<String> {
+        let qualified = (self.tool.server).map(|_| format!("{}_{}", self.place(), self.tool()));
+        let others = self.toolbox.tools.iter().map(|it| &*it.name);
+        let others = Vec::from_iter(others.chain(BUILT_IN));
+        let qualified = qualified.filter(|it| !others.contains(&it.as_str()));
+        let own = self.tool.name.clone();
+        [own].into_iter().chain(qualified).collect()
     }
 
     /// The arguments as they will be used.
@@ -284,6 +307,8 @@ impl Invocation<'_> {
     /// # Errors
     /// The tool has failed.
     pub async fn run(&self, most: usize, decode: Decoder) -> Result<String, String> {
+        // A command that was dropped may have written more since its output was taken.
+        self.toolbox.output.take();
         let output = match (self.tool.server, self.toolbox.folder.clone()) {
             (Some(at), _) => {
                 self.toolbox.connections[at]
@@ -292,7 +317,7 @@ impl Invocation<'_> {
             }
             (None, None) => Err("No folder is chosen.".to_owned()),
             (None, Some(it)) if self.tool() == SHELL => {
-                return child::shell(&self.command(), &it.path, most).await;
+                return shell::run(&self.command(), &it.path, &self.toolbox.output, most).await;
             }
             (None, Some(folder)) => {
                 let (path, is_read) = (self.command(), self.tool() == READ_FILE);

@@ -1,6 +1,6 @@
 //! MCP servers: child processes, and those that speak streamable HTTP.
 
-use crate::child::{Group, Output};
+use crate::child::{Output, Processes};
 use rmcp::model::{CallToolRequestParams, Tool};
 use rmcp::service::RunningService;
 use rmcp::transport::StreamableHttpClientTransport;
@@ -14,11 +14,12 @@ use std::fmt;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// `npx` and `uvx` download a server when it first starts.
 const START_WAIT: Duration = Duration::from_secs(120);
+/// The time to save its state: after its input is closed, and again after SIGTERM.
+const EXIT_WAIT: Duration = Duration::from_secs(3);
 /// All that a child may send in one turn, and one message over HTTP. Results may hold pictures.
 const OUTPUT_BYTES_MAX: usize = 64 << 20;
 /// What is kept of a child's log, to say why it does not start.
@@ -78,8 +79,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 pub(crate) struct Connection {
     pub(crate) name: String,
     client: Client,
-    /// The child, and the task that reads its log.
-    _child: Option<(Group, JoinSet<Output>)>,
+    _child: Option<Processes>,
 }
 
 impl Connection {
@@ -165,7 +165,7 @@ impl Server {
     }
 }
 
-async fn start(server: &Server) -> Result<(Client, (Group, JoinSet<Output>)), Failure> {
+async fn start(server: &Server) -> Result<(Client, Processes), Failure> {
     // On Windows `npx` is a script, which only the shell finds.
     let mut command = Command::new(if cfg!(windows) {
         "cmd"
@@ -176,26 +176,25 @@ async fn start(server: &Server) -> Result<(Client, (Group, JoinSet<Output>)), Fa
         command.args(["/D", "/C", &server.command]);
     }
     command.args(&server.args).envs(&server.env);
-    let group = Group::spawn(command);
-    let mut group = group.map_err(|error| format!("cannot start {}: {error}", server.command))?;
-    let (errors, mut log) = (group.0.stderr().take(), JoinSet::new());
-    log.spawn(async move {
-        let mut output = Output::default();
+    let failed = |error| format!("cannot start {}: {error}", server.command);
+    let mut child = Processes::spawn(command, EXIT_WAIT).map_err(failed)?;
+    let errors = child.first.stderr().take();
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "it ends with the child, which may log while it saves after the connection is gone"
+    )]
+    let log = tokio::spawn(async move {
+        let output = Output::default();
         output.read(errors, LOG_BYTES_MAX).await;
-        output
+        output.take()
     });
-    let pipes = group.0.stdout().take().zip(group.0.stdin().take());
+    let pipes = child.first.stdout().take().zip(child.first.stdin().take());
     let (output, input) = pipes.ok_or("it has no pipes")?;
     match ().serve((output.take(OUTPUT_BYTES_MAX as u64), input)).await {
-        Ok(client) => Ok((client, (group, log))),
+        Ok(client) => Ok((client, child)),
         Err(error) => {
-            drop(group);
-            let said = log
-                .join_next()
-                .await
-                .and_then(Result::ok)
-                .unwrap_or_default();
-            let said = String::from_utf8_lossy(&said.kept);
+            drop(child);
+            let said = log.await.unwrap_or_default();
             Err(if said.trim().is_empty() {
                 error.into()
             } else {

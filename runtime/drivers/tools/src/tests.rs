@@ -50,7 +50,8 @@ impl Drop for Stage {
 }
 
 const SERVER: &str = r#"
-import json, os, sys
+import json, os, signal, sys, time
+state = None
 for line in sys.stdin:
     it = json.loads(line)
     params = it.get("params", {})
@@ -63,8 +64,15 @@ for line in sys.stdin:
         "tools/call": {"content": [{"type": "text", "text": text}]},
     }.get(it["method"])
     reply = {"result": result} if result else {"error": {"code": -32601, "message": "unknown"}}
+    if "state" in params.get("arguments", {}):
+        state = params["arguments"]["state"]
     if "id" in it:
         print(json.dumps({"jsonrpc": "2.0", "id": it["id"], **reply}), flush=True)
+if state:
+    print("saving", file=sys.stderr, flush=True)
+    signal.signal(signal.SIGTERM, lambda *_: open(state, "a").write(", terminated"))
+    open(state, "w").write("closed")
+    time.sleep(600)
 "#;
 
 async fn call(tools: &Toolbox, name: &str, arguments: Value) -> Result<String, String> {
@@ -197,11 +205,15 @@ async fn a_command_has_bounded_output_and_leaves_no_process() {
             sleep(Duration::from_millis(20)).await;
         }
     };
+    // More than a pipe holds, so that the beginning has been read. Then a new process group.
+    let command = "echo begun; head -c 200000 /dev/zero; python3 -c 'import os, time; \
+                   os.setpgid(0, 0); print(os.getpid(), flush=True); time.sleep(600)' > pid; true";
     tokio::select! {
-        done = run("sleep 600 & echo $! > pid; wait") => panic!("{done:?}"),
+        done = run(command) => panic!("{done:?}"),
         () = started => {}
     }
     wait_for_end(&fs::read_to_string(file).unwrap()).await;
+    assert!(tools.unfinished_output().starts_with("begun\n"));
     assert!(
         call(&tools, READ_FILE, json!({ "path": "pid" }))
             .await
@@ -215,7 +227,9 @@ async fn a_server_runs_while_its_toolbox_lives_and_a_prompt_only_narrows_the_cho
     let names = |tools: &Toolbox| Vec::from_iter(tools.tools.iter().map(|it| it.alias.clone()));
     let tools = stage.open(&[SHELL, "echo"], None).await.unwrap();
     assert_eq!(names(&tools), ["shell", "pid", "echo_shell"]);
-    assert_eq!(tools.invocation("echo_shell", "{}").unwrap().tool(), SHELL);
+    let known_as = |name| tools.invocation(name, "{}").unwrap().names();
+    assert_eq!(known_as("echo_shell"), [SHELL, "echo_shell"]);
+    assert_eq!(known_as("pid"), ["pid", "echo_pid"]);
     let long = call(&tools, "echo_shell", json!({})).await.unwrap();
     assert!(
         long.ends_with("Hello\n[395 more bytes are left out.]"),
@@ -237,6 +251,17 @@ async fn a_server_runs_while_its_toolbox_lives_and_a_prompt_only_narrows_the_cho
             .unwrap_err()
             .contains("Choose from")
     );
+}
+
+#[tokio::test]
+async fn a_server_gets_the_end_of_its_input_then_sigterm_and_is_then_killed() {
+    let stage = Stage::new("exit");
+    let (tools, state) = (stage.open(&["echo"], None).await, stage.0.join("state"));
+    let tools = tools.unwrap();
+    let pid = call(&tools, "pid", json!({ "state": state })).await;
+    drop(tools);
+    wait_for_end(&pid.unwrap()).await;
+    assert_eq!(fs::read_to_string(state).unwrap(), "closed, terminated");
 }
 
 #[tokio::test]

@@ -61,12 +61,16 @@ fn digest(turns: &Turns, call: &Invocation<'_>) -> String {
     data_encoding::HEXLOWER.encode(&digest.0)
 }
 
-/// The strictest decision of the networks that say anything about this tool.
-fn rule(networks: &[Shared], tool: &str, command: &str, is_always: bool) -> Rule {
+/// The strictest decision of the networks that say anything about a tool with these names.
+fn rule(networks: &[Shared], names: &[String], command: &str, is_always: bool) -> Rule {
     let is_unsure = networks.iter().any(|it| it.left_out > 0);
-    let has_setting = |it: &&Shared| prompts::permissions(it).iter().any(|it| it.tool == tool);
-    let decisions = networks.iter().filter(has_setting);
-    let decisions = Vec::from_iter(decisions.map(|it| prompts::decide(it, tool, command)));
+    let mut decisions = Vec::new();
+    for network in networks {
+        let settings = prompts::permissions(network);
+        let is_set = |name: &&String| settings.iter().any(|it| it.tool == name.as_str());
+        let set = names.iter().filter(is_set);
+        decisions.extend(set.map(|name| prompts::decide(network, name, command)));
+    }
     let is_accepted = !decisions.is_empty() && decisions.iter().all(|it| *it == Decision::Run);
     if decisions.contains(&Decision::Refuse) {
         Rule::Refuse
@@ -84,9 +88,9 @@ pub(super) async fn check(of @ (turns, turn): Of<'_>, at: u32) -> Result<Rule, A
             let digest = digest(turns, &it);
             let is_always = blocking(of, move |turns, _| Ok(turns.approved.has(&digest))).await?;
             let networks = of_all_networks(&turn.gate, Kind::TOOL_PERMISSION).await?;
-            match rule(&networks, it.tool(), &it.command(), is_always) {
+            match rule(&networks, &it.names(), &it.command(), is_always) {
                 Rule::Refuse => {
-                    format!("{} is denied by the network's tool permissions.", it.tool())
+                    format!("{} is denied by the network's tool permissions.", call.name)
                 }
                 Rule::Run if turn.opened()?.has_stored_system => return Ok(Rule::Ask),
                 allowed @ (Rule::Run | Rule::Ask) => return Ok(allowed),
@@ -161,11 +165,13 @@ pub(super) fn skip(turn: &Turn, at: u32, why: Skipped) {
             Some("The user declined this call.".to_owned()),
         ),
         Skipped::TimedOut => {
-            let why = format!(
-                "The call was cancelled after {} seconds. It may have run in part.",
+            let toolbox = turn.toolbox.locked().clone();
+            let result = format!(
+                "{}\n[The call was cancelled after {} seconds. It may have run in part.]",
+                toolbox.map(|it| it.unfinished_output()).unwrap_or_default(),
                 RUN_WAIT.as_secs()
             );
-            (CallState::Aborted, Some(why))
+            (CallState::Aborted, Some(result.trim_start().to_owned()))
         }
     };
     settle(turn, at, state, result);
