@@ -152,7 +152,9 @@ fn logs_have_the_form_of_the_flag_else_of_the_file_else_are_for_people() {
     }
 }
 
+/// A build without llama.cpp is a fault of its own.
 #[test]
+#[cfg(feature = "llama")]
 fn the_doctor_names_what_is_wrong_and_fails_for_faults_alone() {
     let home = Folder::new();
     let down = run(&home, &["doctor"]);

@@ -163,6 +163,8 @@ fn every_command_in_the_manual_works() {
         });
         assert!(commands.len() < shown, "no page shows `{text}`: {why}");
     }
+    let needs_llama = |words: &[String]| words[0] == "bench" || words.contains(&"builtin".into());
+    commands.retain(|words| cfg!(feature = "llama") || !needs_llama(words));
     assert!(commands.len() > 40, "only {} commands", commands.len());
     for shown in commands {
         let home = match AT_REST.contains(&&*shown[0]) {

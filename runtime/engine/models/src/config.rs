@@ -213,7 +213,7 @@ impl LlamaConfig {
     }
 
     /// Bytes of the weights of all models on the devices that compute them.
-    #[cfg(test)]
+    #[cfg(all(test, feature = "llama"))]
     pub(crate) fn weights(&self) -> u64 {
         sum(self.footprints().iter().map(|it| it.weights))
     }

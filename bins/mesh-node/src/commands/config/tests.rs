@@ -1,6 +1,6 @@
 //! What `config show` prints can be copied into the file, and an edit changes one key alone.
 
-use super::{change, check, edited, from_anywhere, from_here, lines, shown, value_of, way_to};
+use super::{change, edited, from_anywhere, from_here, lines, shown, value_of, way_to};
 use crate::check::tests::Folder;
 use crate::cli::Serve;
 use crate::file::{self, File, TEMPLATE};
@@ -8,12 +8,13 @@ use std::fs;
 use std::path::Path;
 
 #[test]
+#[cfg(feature = "llama")]
 fn settings_for_a_model_that_there_is_not_are_a_fault() {
     let home = Folder::new("unmatched");
     for (name, is_known) in [("builtin", true), ("Builtin.gguf", true), ("bultin", false)] {
         let text = format!("models = 'builtin'\n[llama.models.\"{name}\"]\ncontext = 4096\n");
         fs::write(home.0.join("config.toml"), text).unwrap();
-        let faults = check(&home.0).faults;
+        let faults = super::check(&home.0).faults;
         let why = "no model has this name. The models are: builtin";
         let expected = format!("config.toml: llama.models.{name}: {why}");
         assert_eq!(faults, if is_known { vec![] } else { vec![expected] });

@@ -1,3 +1,8 @@
+#![cfg_attr(
+    not(feature = "llama"),
+    expect(unused, reason = "most tests plan for the built-in model")
+)]
+
 use super::*;
 use crate::DeviceKind;
 use messages::Label;
@@ -59,6 +64,7 @@ fn fitted(settings: &LlamaSettings, machine: &Capacity) -> Result<Vec<LlamaConfi
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn a_model_that_reserves_memory_for_each_request_takes_few_at_once_unless_told() {
     let home = std::env::temp_dir().join(format!("few-{}", std::process::id()));
     let here = machine(Vec::new());
@@ -76,6 +82,7 @@ fn a_model_that_reserves_memory_for_each_request_takes_few_at_once_unless_told()
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn a_file_that_cannot_be_served_costs_no_other_and_equal_ones_are_loaded_once() {
     let home = std::env::temp_dir().join(format!("found-{}", std::process::id()));
     let builtin = crate::resolve("builtin", &home).unwrap();
@@ -105,6 +112,7 @@ fn a_file_that_cannot_be_served_costs_no_other_and_equal_ones_are_loaded_once() 
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn a_model_that_is_larger_than_the_memory_allowed_is_not_served() {
     let engine = |memory, own| {
         let mut settings = for_builtin(|it| it.memory = own);
@@ -123,6 +131,7 @@ fn a_model_that_is_larger_than_the_memory_allowed_is_not_served() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn without_settings_the_machine_is_used() {
     let engines = fitted(&LlamaSettings::default(), &machine(Vec::new())).unwrap();
     let config = &engines[0];
@@ -133,6 +142,7 @@ fn without_settings_the_machine_is_used() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn each_gpu_has_an_engine_and_the_cores_are_shared() {
     let gpus = [0, 1].map(|n| gpu(n, DeviceKind::Gpu, 4 << 30)).to_vec();
     let engines = fitted(&LlamaSettings::default(), &machine(gpus.clone())).unwrap();
@@ -147,6 +157,7 @@ fn each_gpu_has_an_engine_and_the_cores_are_shared() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn a_model_spans_two_gpus_where_loading_leaves_too_little_of_one() {
     // Room for the model and its computations, but not beside what stays free.
     let free = COMPUTING + (48 << 20);
@@ -156,6 +167,7 @@ fn a_model_spans_two_gpus_where_loading_leaves_too_little_of_one() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn what_the_user_says_holds_and_for_one_model_more_than_for_all() {
     let settings = LlamaSettings {
         threads: Some(2),
@@ -184,6 +196,7 @@ fn what_the_user_says_holds_and_for_one_model_more_than_for_all() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn gpus_are_chosen_by_name_or_by_what_they_are() {
     let gpus = [
         gpu(0, DeviceKind::Integrated, 1),
@@ -216,6 +229,7 @@ fn gpus_are_chosen_by_name_or_by_what_they_are() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn what_a_gpu_may_give_is_kept_when_layers_are_counted_by_hand_too() {
     let gpus = vec![gpu(0, DeviceKind::Gpu, 16 << 30)];
     let room = |memory, gpu_layers| {
@@ -229,6 +243,7 @@ fn what_a_gpu_may_give_is_kept_when_layers_are_counted_by_hand_too() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn a_models_own_layers_decide_what_the_gpu_has_left() {
     let gpus = vec![gpu(0, DeviceKind::Gpu, 16 << 30)];
     let here = machine(gpus);
@@ -240,6 +255,7 @@ fn a_models_own_layers_decide_what_the_gpu_has_left() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn models_that_have_no_room_together_are_all_served() {
     let home = std::env::temp_dir().join(format!("room-{}", std::process::id()));
     let builtin = crate::resolve("builtin", &home).unwrap();
@@ -314,6 +330,7 @@ fn memory_that_firmware_reserves_for_a_gpu_is_its_own() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn the_memory_limit_holds_for_a_gpu_that_shares_the_main_memory() {
     let settings = for_all(|it| it.memory = Some(MEMORY_LEAST));
     for (kind, served) in [(DeviceKind::Integrated, 0), (DeviceKind::Gpu, 1)] {
@@ -328,6 +345,7 @@ fn a_macs_running_programs_keep_most_of_their_memory() {
 }
 
 #[test]
+#[cfg(feature = "llama")]
 fn each_kind_of_memory_has_its_own_limit() {
     let limits = MemoryLimits {
         gpu: Some(6 << 30),
