@@ -128,6 +128,12 @@ impl Durable {
     /// Writes the choices in place of any earlier ones that wait to be tried again.
     pub(crate) fn commit_choices(&mut self, query: Option<QueryId>, row: Row) -> Command {
         (self.pending).retain(|_, pending| pending.what != What::Choices(None));
+        // Those that a user waits for may still fail. Their retry must not undo this write.
+        for pending in self.pending.values_mut() {
+            if let What::Choices(_) = pending.what {
+                pending.writes = vec![row.write(self.network)];
+            }
+        }
         self.commit(What::Choices(query), &[row])
     }
 

@@ -277,3 +277,23 @@ fn offers_of_a_member_count_until_a_dial_finds_it_absent() {
     let told = offers.take_due(NOW + SECOND, |_| false, |_, _| true, false, None);
     assert_eq!(told, offered(List::new()));
 }
+
+#[test]
+fn the_retry_of_a_failed_choice_does_not_undo_a_later_one() {
+    use crate::choices::Choices;
+    let mut durable = Durable::new(network(), 1);
+    durable.loaded();
+    let mut choose = |query, choices| {
+        let row = crate::rows::Row::Choices(Box::new(choices));
+        durable.commit_choices(Some(QueryId(query)), row)
+    };
+    choose(1, Choices::default());
+    let later = Choices::default().renewed(Wall(1), None, seed(ME).credential);
+    let store::Command::Commit { writes: latest, .. } = choose(2, later) else {
+        panic!("a choice is written");
+    };
+    durable.failed(Mono(0), Token(1));
+    durable.committed(Token(2));
+    let again = durable.take_due(Mono(60_000_000));
+    assert!(matches!(&again[..], [store::Command::Commit { writes, .. }] if *writes == latest));
+}
