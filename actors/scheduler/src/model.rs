@@ -169,7 +169,9 @@ impl Model {
         self.spec = spec;
         self.history.projector_failed &= !changes.projector;
         self.history.draft_failed &= !is_changed && !is_wanted;
-        self.is_released = (changes.keep_alive).map_or(self.is_released, |it| it == Micros::ZERO);
+        // A release is for the present process. It must not end the next one as soon as that loads.
+        let releases = |time| time == Micros::ZERO && self.child().is_some();
+        self.is_released = (changes.keep_alive).map_or(self.is_released && !is_wanted, releases);
         if let Some(child) = self.child_mut() {
             child.is_outdated |= is_new;
         }

@@ -343,3 +343,13 @@ fn a_model_whose_projector_did_not_load_rests_without_vision_until_it_has_anothe
         assert_eq!(sees(&mut rig), loads);
     }
 }
+
+#[test]
+fn releasing_a_model_that_is_not_in_memory_does_not_unload_it_later() {
+    let mut rig = Rig::ready(&[4], &[]);
+    rig.release(0);
+    rig.release(0);
+    assert_eq!(rig.in_memory(), [0; 0]);
+    rig.ask(0);
+    assert_eq!(rig.in_memory(), [0]);
+}
