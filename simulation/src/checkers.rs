@@ -225,7 +225,10 @@ impl Checks {
         ];
         if !plan.prefill.is_empty() {
             let checker = wasted_work::WastedWork::new(plan.prefill.clone());
-            checkers.push(("wasted work", Box::new(checker)));
+            // An earlier release reports no progress, and may read a long prompt twice.
+            if plan.net.releases.values().all(|it| it.moves_caches()) {
+                checkers.push(("wasted work", Box::new(checker)));
+            }
             checkers.push(("caches", Box::<caches::Caches>::default()));
         }
         if !plan.scheduled.is_empty() {

@@ -25,6 +25,7 @@ use crate::network::{Latency, PathModel, Plan};
 use crate::node::Boot;
 use crate::world::World;
 use messages::catalog_publisher::Machine;
+use messages::router::Auto;
 use messages::{
     Address, DeviceId, Digest, Label, Micros, ModelAdvert, Neighbourhood, NetworkId, NodeId,
     RequestId, TicketKey, inference_worker,
@@ -200,10 +201,13 @@ impl Mesh {
         let request = place.next_request();
         let boot = place.boot.as_ref();
         if boot.is_some_and(|boot| boot.live(Address::Gateway).is_some()) {
-            let seed = ask.seed_for(request, me, arrived);
+            let mut seed = ask.seed_for(request, me, arrived);
             self.world.show(node, &Seen::Asked(&seed));
+            if ask.is_auto {
+                (seed.model, seed.auto) = (Label::truncated(Auto::NAME), Some(self.auto(node)));
+            }
             self.world.with_drivers(node, |drivers, _, ctx| {
-                drivers.gateway.ask(ctx.now, seed, ctx.out);
+                drivers.gateway.ask_as(ctx.now, ask.account, seed, ctx.out);
             });
         } else {
             place.past.insert(request, Answer::refused());

@@ -306,7 +306,7 @@ impl Drivers {
                 } else if to == Address::Transport {
                     self.transport.signal(signal, ctx);
                 } else if to == Address::Gateway {
-                    self.gateway.signal(ctx.now, &signal);
+                    self.gateway.signal(ctx.now, &signal, ctx.out);
                     if let Signal::Down {
                         who: Address::App(actor),
                         ..

@@ -47,10 +47,20 @@ enum Value {
     Setting(NetworkId, Setting),
     Record(NetworkId, Fact),
     Guests(Option<Digest>),
+    Phone(PhoneChange),
     Group(Option<Group>),
+    NetworkName(NetworkId, String),
     Revocation(NetworkId, TicketKey),
     /// By its name.
     Ticket(NetworkId, String),
+}
+
+/// Each may undo any other.
+#[derive(Debug)]
+enum PhoneChange {
+    Added(Digest),
+    /// One, or all.
+    Removed(Option<u64>),
 }
 
 impl Checker for Acknowledgements {
@@ -128,7 +138,10 @@ impl Value {
             (Self::Record(here, one), Self::Record(there, two)) => {
                 (here, one.kind, &one.id) == (there, two.kind, &two.id)
             }
-            (Self::Guests(_), Self::Guests(_)) | (Self::Group(_), Self::Group(_)) => true,
+            (Self::Guests(_), Self::Guests(_))
+            | (Self::Phone(_), Self::Phone(_))
+            | (Self::Group(_), Self::Group(_)) => true,
+            (Self::NetworkName(here, _), Self::NetworkName(there, _)) => here == there,
             (Self::Revocation(_, one), Self::Revocation(_, two)) => one == two,
             (Self::Ticket(_, one), Self::Ticket(_, two)) => one == two,
             _ => false,
@@ -154,7 +167,19 @@ impl Value {
                 own.and_then(|it| it.record.value.clone()) == fact.value
             }
             Self::Guests(link) => disk.access.visitors.guests.as_ref().map(|it| it.digest) == *link,
+            Self::Phone(change) => {
+                let mut phones = disk.access.visitors.phones.iter();
+                match change {
+                    PhoneChange::Added(key) => phones.any(|it| it.digest == *key),
+                    PhoneChange::Removed(id) => phones.all(|it| id.is_some_and(|id| id != it.id)),
+                }
+            }
             Self::Group(group) => disk.splits.group == *group,
+            Self::NetworkName(network, name) => {
+                let rows = disk.load(Asker::Roster(*network)).into_iter();
+                let mut choices = rows.filter(|(key, _)| key.table == Table::Choices);
+                choices.any(|(_, it)| String::from_utf8_lossy(&it).contains(name))
+            }
             Self::Ticket(network, name) => {
                 let rows = disk.load(Asker::Roster(*network)).into_iter();
                 let mut issued = rows.filter(|(key, _)| key.table == Table::Issued);
@@ -188,15 +213,16 @@ fn command_of(message: &Message) -> Option<(QueryId, Vec<Value>)> {
         let replaces = facts.iter().filter(|it| it.kind != messages::Kind::USAGE);
         let values = replaces.map(|it| Value::Record(*id, it.clone()));
         Some((QueryId(u64::MAX), values.collect()))
-    } else if let Message::Access(access::Input::Request(query, request)) = message
-        && let access::Request::Guests(link) = &**request
-    {
-        let link = link.as_ref().map(|(it, _)| it.digest);
-        Some((*query, vec![Value::Guests(link)]))
+    } else if let Message::Access(access::Input::Request(query, request)) = message {
+        Some((*query, vec![value_of(request)?]))
     } else if let Message::Roster(id, roster::Input::Admin { query, request }) = message
         && let roster::AdminRequest::TicketNew { name, .. } = request
     {
         Some((*query, vec![Value::Ticket(*id, name.to_string())]))
+    } else if let Message::Roster(id, roster::Input::Admin { query, request }) = message
+        && let roster::AdminRequest::Choose(roster::Choice::Name(name)) = request
+    {
+        Some((*query, vec![Value::NetworkName(*id, name.to_string())]))
     } else if let Message::Splitter(splitter::Input::Group(query, request)) = message
         && let group::Request::Agree(group) = &**request
     {
@@ -206,6 +232,21 @@ fn command_of(message: &Message) -> Option<(QueryId, Vec<Value>)> {
         Some((*query, change.revocations.iter().map(revocation).collect()))
     } else {
         None
+    }
+}
+
+fn value_of(request: &access::Request) -> Option<Value> {
+    use access::Request as R;
+    match request {
+        R::Guests(link) => Some(Value::Guests(link.as_ref().map(|(it, _)| it.digest))),
+        R::AddPhone { key, .. } => Some(Value::Phone(PhoneChange::Added(*key))),
+        R::RemovePhone(id) => Some(Value::Phone(PhoneChange::Removed(*id))),
+        R::Read
+        | R::NewLink(_)
+        | R::LogIn { .. }
+        | R::LogOut(_)
+        | R::NewCode(..)
+        | R::Manage(..) => None,
     }
 }
 

@@ -2,10 +2,12 @@
 //! client goes to its socket at once, when the socket is empty.
 
 pub(crate) mod actor_chats;
+mod tabs;
 
 use super::DriverOut;
 use crate::event::{Driven, Time};
 use kernel::{Effect, Signal};
+use lending::Account;
 use messages::ports::gateway::{Command, Place, Resumption};
 use messages::preset::Given;
 use messages::request_proxy::{Failure, Flow, Input, Seed};
@@ -32,6 +34,9 @@ pub struct Ask {
     reasoning_budget: Option<u32>,
     media: Media,
     silence: Micros,
+    pub(crate) account: Account,
+    /// Whether the client asks for `auto`, which then has to choose `model`.
+    pub(crate) is_auto: bool,
 }
 
 /// How long a client waits for the next token.
@@ -63,6 +68,8 @@ impl Ask {
             reasoning_budget: None,
             media: Media::default(),
             silence: PATIENCE,
+            account: Account::Owner,
+            is_auto: false,
         }
     }
 
@@ -236,6 +243,7 @@ pub(crate) struct Gateway {
     /// Clients that read slowly, and how their answers end once they have read everything.
     readers: BTreeMap<RequestId, (Reader, Option<State>)>,
     chats: BTreeMap<(messages::ActorName, u64), actor_chats::ActorChat>,
+    tabs: BTreeMap<RequestId, tabs::Tab>,
 }
 
 impl Answer {
@@ -288,8 +296,12 @@ impl Answer {
 
 impl Gateway {
     pub(crate) fn ask(&mut self, now: Time, seed: Seed, out: &mut DriverOut) {
+        self.answers.insert(seed.request, Answer::asked(now));
+        Self::start(seed, out);
+    }
+
+    fn start(seed: Seed, out: &mut DriverOut) {
         let request = seed.request;
-        self.answers.insert(request, Answer::asked(now));
         let child = Arc::new(tree::request_child(seed));
         out.effects.push((Address::Gateway, Effect::Start(child)));
         out.watch(Address::Gateway, Address::Proxy(request));
@@ -300,6 +312,7 @@ impl Gateway {
             answer.state = State::Gone;
             self.readers.remove(&request);
             out.tell(Address::Gateway, Message::Proxy(request, Input::ClientGone));
+            self.close_tab(request, &State::Gone, out);
         }
     }
 
@@ -311,8 +324,9 @@ impl Gateway {
                 prompt_tokens: _,
                 request,
                 served_by,
-                ..
+                model,
             } => {
+                self.begin_tab(request, (model.model, served_by), out);
                 // A client whose connection is gone does not take part in a second start.
                 let answer = self.answers.get_mut(&request);
                 if let Some(answer) = answer.filter(|answer| answer.is_open()) {
@@ -347,12 +361,12 @@ impl Gateway {
                 if taken.is_some_and(|taken| taken != total) {
                     self.break_off(now, request, DEFECT, out);
                 } else {
-                    self.end(now, request, state);
+                    self.end(now, request, state, out);
                 }
             }
-            Command::Failed { request, why } => self.end(now, request, State::Failed(why)),
-            // Its clients are the owner's, who needs no key and no verdict.
-            Command::Answer { .. } | Command::Verdict { .. } | Command::LenderReady => {}
+            Command::Failed { request, why } => self.end(now, request, State::Failed(why), out),
+            Command::Verdict { request, verdict } => self.on_verdict(now, request, &verdict, out),
+            Command::Answer { .. } | Command::LenderReady => {}
             // The world gives it a request's id.
             Command::Chat(..) | Command::StreamChat(..) => {}
             Command::ContinueChat(actor, id) => self.continue_chat((actor, id)),
@@ -360,7 +374,8 @@ impl Gateway {
         }
     }
 
-    pub(crate) fn signal(&mut self, now: Time, signal: &Signal) {
+    pub(crate) fn signal(&mut self, now: Time, signal: &Signal, out: &mut DriverOut) {
+        self.follow_lender(now, signal, out);
         if let Signal::Down {
             who: Address::Proxy(request),
             ..
@@ -369,7 +384,7 @@ impl Gateway {
             && answer.is_open()
             && answer.ends == 0
         {
-            self.end(now, *request, State::Broken);
+            self.end(now, *request, State::Broken, out);
         }
     }
 
@@ -413,14 +428,15 @@ impl Gateway {
     /// Text is missing. The client gets one clear error, and nothing after it.
     fn break_off(&mut self, now: Time, request: RequestId, end: State, out: &mut DriverOut) {
         self.readers.remove(&request);
-        self.end(now, request, end);
+        self.end(now, request, end, out);
         if let Some(answer) = self.answers.get_mut(&request) {
             answer.broken_off = true;
             out.tell(Address::Gateway, Message::Proxy(request, Input::ClientGone));
         }
     }
 
-    fn end(&mut self, now: Time, request: RequestId, state: State) {
+    fn end(&mut self, now: Time, request: RequestId, state: State, out: &mut DriverOut) {
+        self.close_tab(request, &state, out);
         if let Some(answer) = self.answers.get_mut(&request)
             && answer.state != State::Gone
             && !answer.broken_off

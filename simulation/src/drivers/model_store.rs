@@ -169,7 +169,10 @@ impl ModelStore {
                 let is_saved = in_force.lines() == files.served;
                 Outcome::Applied { is_saved }
             }
-            Operation::KeepLoaded(..) => Outcome::Kept,
+            Operation::KeepLoaded(model, time) => {
+                engine.keep_loaded(model, time, out);
+                Outcome::Kept
+            }
         };
         let token = command.token;
         let event = Input::Store(Box::new(Event { token, outcome }));

@@ -57,6 +57,10 @@ pub(crate) struct Processes {
     plan: Plan,
     pub(crate) all: BTreeMap<ModelId, Process>,
     ticks: u64,
+    /// How long clients want single models to stay in memory.
+    keep_alive: BTreeMap<ModelId, Micros>,
+    /// The same for all others, if the user has set it. With zero they stay.
+    idle_unload: Option<Micros>,
 }
 
 #[derive(Debug, Default)]
@@ -94,10 +98,35 @@ impl Processes {
         out: &mut DriverOut,
     ) {
         self.plan = plan_of(inventory);
+        self.send_plan(|it| it.changes.load = Some(it.id) == loaded, out);
+    }
+
+    pub(crate) fn keep_loaded(&mut self, model: ModelId, time: Micros, out: &mut DriverOut) {
+        self.keep_alive.insert(model, time);
+        let note = |it: &mut ModelSpec| it.changes.keep_alive = (it.id == model).then_some(time);
+        self.send_plan(note, out);
+    }
+
+    pub(crate) fn unload_idle_after(&mut self, time: Micros, out: &mut DriverOut) {
+        self.idle_unload = Some(time);
+        if !self.plan.models.is_empty() {
+            self.send_plan(|_| (), out);
+        }
+    }
+
+    /// How long a model may stay in memory without a request. `None` if it stays for good.
+    pub(crate) fn idle_max(&self, model: ModelId) -> Option<Micros> {
+        let own = self.keep_alive.get(&model).copied();
+        let usual = self.idle_unload.unwrap_or(KEEP_LOADED);
+        own.into_iter().chain([usual]).find(|it| it.0 > 0)
+    }
+
+    fn send_plan(&self, note_changes: impl Fn(&mut ModelSpec), out: &mut DriverOut) {
         let mut plan = Box::new(self.plan.clone());
-        plan.models
-            .iter_mut()
-            .for_each(|it| it.changes.load = Some(it.id) == loaded);
+        for spec in &mut plan.models {
+            spec.keep_loaded = self.idle_max(spec.id);
+            note_changes(spec);
+        }
         self.tell(Event::Plan(plan), out);
     }
 
@@ -106,7 +135,7 @@ impl Processes {
             Command::Attach(token) => {
                 self.all.clear();
                 self.token = Some(token);
-                self.tell(Event::Plan(Box::new(self.plan.clone())), out);
+                self.send_plan(|_| (), out);
             }
             Command::Start(start) => {
                 let spec = self.plan.models.iter().find(|it| it.id == start.model);
@@ -376,7 +405,7 @@ fn plan_of(inventory: &Inventory) -> Plan {
                 true => Policy::OnDemand,
                 false => Policy::Eager,
             },
-            keep_loaded: Some(KEEP_LOADED),
+            keep_loaded: None,
             changes: Changes::default(),
         });
     }

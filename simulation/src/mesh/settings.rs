@@ -4,11 +4,14 @@ use super::Mesh;
 use crate::drivers::store::Disk;
 use crate::event::NodeIndex;
 use lending::{Change, Key, Limit, Rules};
-use messages::access::{self, Link};
+use messages::access::{self, Link, Request};
 use messages::gossip_store::{AdminRequest, PromptPolicy, Setting, Trusted, setting_row};
 use messages::ports::store::Asker;
+use messages::roster::{self, Choice as Shared};
+use messages::router::Auto;
 use messages::{
-    Accepting, Digest, List, Message, Micros, Name, NetworkId, QueryId, SharedLimit, Wall,
+    Accepting, Digest, Label, List, Message, Micros, Name, NetworkId, QueryId, Relay, Serves,
+    SharedLimit, Wall, library,
 };
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +21,9 @@ pub(crate) const PERSON: &str = "simulated";
 const RESUMING_US: u64 = 6_000_000;
 /// Above the ids that tests choose.
 const FIRST_QUERY: u64 = 1 << 40;
+/// Where guests and phones reach a node.
+const PORT: u16 = 9_338;
+const HOUR: Micros = Micros::from_secs(3_600);
 
 /// A setting, with its new value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,8 +32,16 @@ const FIRST_QUERY: u64 = 1 << 40;
 pub(crate) enum Choice {
     /// The node lends only while nobody uses it: see the fault `input`.
     WhenIdle(bool),
-    /// The node has an API key of this name, or revokes it.
-    Key { name: String, on: bool },
+    /// The node has an API key of this name for so many requests and tokens a day, or revokes it.
+    /// Without a number there is no limit.
+    Key {
+        name: String,
+        on: bool,
+        #[serde(default)]
+        requests: u64,
+        #[serde(default)]
+        tokens: u64,
+    },
     /// Forwarded requests need a key.
     ProxyKeys(bool),
     /// The node serves the members' person so many requests a day. 0 removes the limit.
@@ -46,6 +60,24 @@ pub(crate) enum Choice {
     Guests(u64),
     /// Only these nodes may help with the node's split model, if its `with` is empty.
     Group(Vec<usize>),
+    /// The browser with this number logs in by a link, or logs out. The node needs `apps`.
+    Browser { number: u64, on: bool },
+    /// A phone logs in by a code. The node needs `apps`.
+    NewPhone,
+    /// The phone with this number, from 1, may manage the node for an hour.
+    Manages(u64),
+    /// That phone is logged out. 0 logs out all.
+    RemovePhone(u64),
+    /// A `scheduled` node keeps a model in memory for so many seconds after its last request.
+    KeepLoaded { model: String, secs: u64 },
+    /// The same for all other models, until the node stops. With 0 they stay. The default is 60.
+    IdleUnload(u64),
+    /// The network gets this name. Only the owner may choose it, and the next two.
+    NetworkName(String),
+    /// The owner's invitations let members invite.
+    MembersInvite(bool),
+    /// The owner adds the relay with this number, or none with 0. It carries no packets.
+    Relay(u64),
 }
 
 impl Mesh {
@@ -62,10 +94,18 @@ impl Mesh {
         let person = Name::new(PERSON);
         match *choice {
             Choice::WhenIdle(on) => rule(self, Change::WhenIdle(on)),
-            Choice::Key { ref name, on } => {
+            Choice::Key {
+                ref name,
+                on,
+                requests,
+                tokens,
+            } => {
                 let key = on.then(|| Key {
                     digest: digest_of(self.commands),
-                    limit: Limit::default(),
+                    limit: Limit {
+                        requests_per_day: (requests > 0).then_some(requests),
+                        tokens_per_day: (tokens > 0).then_some(tokens),
+                    },
                 });
                 rule(self, Change::Key(Name::new(name), key));
             }
@@ -84,15 +124,74 @@ impl Mesh {
             Choice::OwnPrompts(false) => set(self, Setting::Prompts(PromptPolicy::Newest)),
             Choice::Group(ref helpers) => self.agree(node, helpers),
             Choice::Guests(number) => {
-                let link = (number > 0).then(|| Link {
-                    digest: digest_of(number),
-                    until: self.clock(node).wall + Micros::from_secs(86_400),
-                    networks: Vec::new(),
-                });
-                let request = access::Request::Guests(link.map(|link| (link, 9_338)));
-                let input = access::Input::Request(self.next_query(), request.into());
-                self.tell(node, Message::Access(input));
+                let link = (number > 0).then(|| (self.link(node, number), PORT));
+                self.ask_access(node, Request::Guests(link));
             }
+            Choice::Browser { number, on: true } => {
+                let (link, key) = (digest_of(self.commands), digest_of(number));
+                self.ask_access(node, Request::NewLink(link));
+                let link = Some(link);
+                self.ask_access(node, Request::LogIn { link, key });
+            }
+            Choice::Browser { number, on: false } => {
+                self.ask_access(node, Request::LogOut(digest_of(number).short()));
+            }
+            Choice::NewPhone => self.add_phone(node),
+            Choice::Manages(id) => self.ask_access(node, Request::Manage(id, HOUR)),
+            Choice::RemovePhone(id) => {
+                self.ask_access(node, Request::RemovePhone((id > 0).then_some(id)));
+            }
+            Choice::KeepLoaded { ref model, secs } => {
+                let (model, time) = (model.clone(), Micros(secs.saturating_mul(1_000_000)));
+                self.ask_library(node, library::Request::KeepLoaded { model, time });
+            }
+            Choice::IdleUnload(secs) => self.world.with_drivers(node, |drivers, _, ctx| {
+                let time = Micros(secs.saturating_mul(1_000_000));
+                drivers.processes.unload_idle_after(time, ctx.out);
+            }),
+            Choice::NetworkName(ref name) => self.retitle(node, Shared::Name(Name::new(name))),
+            Choice::MembersInvite(on) => self.retitle(node, Shared::MembersInvite(on)),
+            Choice::Relay(number) => self.retitle(node, Shared::Relays(relays_of(number))),
+        }
+    }
+
+    fn link(&self, node: NodeIndex, number: u64) -> Link {
+        Link {
+            digest: digest_of(number),
+            until: self.clock(node).wall + HOUR.times(24),
+            networks: Vec::new(),
+        }
+    }
+
+    fn add_phone(&mut self, node: NodeIndex) {
+        let link = self.link(node, self.commands);
+        let request = Request::AddPhone {
+            code: link.digest,
+            earlier: None,
+            key: digest_of(!self.commands),
+            name: Name::new("phone"),
+        };
+        self.ask_access(node, Request::NewCode(link, PORT, Micros::ZERO));
+        self.ask_access(node, request);
+    }
+
+    fn ask_access(&mut self, node: NodeIndex, request: Request) {
+        let input = access::Input::Request(self.next_query(), request.into());
+        self.tell(node, Message::Access(input));
+    }
+
+    fn retitle(&mut self, node: NodeIndex, choice: Shared) {
+        let (query, request) = (self.next_query(), roster::AdminRequest::Choose(choice));
+        let input = roster::Input::Admin { query, request };
+        self.tell(node, Message::Roster(self.network, input));
+    }
+
+    /// Where a node lets requests for `auto` go, by its disk.
+    pub(crate) fn auto(&self, node: NodeIndex) -> Auto {
+        let is_on = !self.has_set(node, &Setting::Auto(false));
+        Auto {
+            networks: Vec::from_iter(is_on.then_some(self.network)),
+            has_tools: false,
         }
     }
 
@@ -157,6 +256,13 @@ fn limit_of(requests: u64) -> Option<Limit> {
     })
 }
 
-fn digest_of(number: u64) -> Digest {
+pub(crate) fn relays_of(number: u64) -> List<Relay, { messages::limits::RELAYS_MAX }> {
+    List::truncated((number > 0).then(|| Relay {
+        url: Label::truncated(&format!("https://relay{number}.example/")),
+        serves: Serves::Anybody,
+    }))
+}
+
+pub(crate) fn digest_of(number: u64) -> Digest {
     Digest::of("simulated secret", &[&number.to_le_bytes()])
 }

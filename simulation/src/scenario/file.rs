@@ -13,6 +13,7 @@ use crate::{Dependence, Kind};
 use expectation::Expectation;
 use fault::{Fault, TailPart};
 use kernel::Entropy;
+use lending::Account;
 use messages::Micros;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -476,6 +477,11 @@ pub(crate) struct AskPart {
     pub(crate) prompt: Option<usize>,
     /// The model to ask for. The default is `scripted`.
     pub(crate) model: Option<String>,
+    /// The client asks for `auto`, which has to choose `model`.
+    #[serde(default)]
+    pub(crate) auto: bool,
+    /// The name of the client's API key, or `guests`. By default the node's owner asks.
+    pub(crate) key: Option<String>,
     /// The seed of the answer's text. By default the text differs for each request and seed.
     pub(crate) text: Option<u64>,
     /// How long the client waits for the next token. The default is ten minutes.
@@ -509,11 +515,21 @@ impl AskPart {
             picture: None,
             prompt: None,
             model: None,
+            auto: false,
+            key: None,
             text: None,
             within: None,
             turns: one_turn(),
             turn: None,
             pause: Span(Micros(0)),
+        }
+    }
+
+    pub(crate) fn account(&self) -> Account {
+        match self.key.as_deref() {
+            None => Account::Owner,
+            Some(Account::GUESTS) => Account::Guests,
+            Some(name) => Account::Key(messages::Name::new(name)),
         }
     }
 }

@@ -5,10 +5,12 @@
 //! `features.rs` compare. That state, and the faults since, then decide which requests must be
 //! answered: `causes.rs`.
 
+mod accounts;
 mod causes;
 mod excuses;
 mod facts;
 mod features;
+mod shown;
 mod status;
 mod switches;
 
@@ -65,9 +67,9 @@ impl Reference {
         }
     }
 
-    pub(super) fn note_request(&mut self, client: ClientId, part: &AskPart, at: Time) {
+    pub(super) fn note_request(&mut self, client: ClientId, part: &AskPart, mesh: &Mesh) {
         if self.rest.is_some() {
-            self.since.requests.push(Request::new(client, part, at));
+            self.since.requests.push(Request::new(client, part, mesh));
         }
     }
 }
@@ -123,6 +125,7 @@ impl Run<'_> {
         let is_forgiven = mesh.time() >= self.reference.struck + AVOIDED.0;
         let may_move = since.faults == 0
             && is_forgiven
+            && !since.requests.iter().any(|it| it.stays_local)
             && plan.net.releases.is_empty()
             && plan.splits.is_empty();
         let is_open = |it: &usize| may_move && rest.as_ref().is_some_and(|rest| rest.is_open(*it));

@@ -350,6 +350,7 @@ impl<'a> Run<'a> {
         let seed = seed.wrapping_add(u64::from(turn) << 32);
         let mut ask = Ask::new(seed).top_k(part.top_k);
         ask = ask.reasoning_budget(part.reasoning_budget);
+        (ask.account, ask.is_auto) = (part.account(), part.auto);
         if let Some(bytes) = part.picture {
             ask = ask.picture(bytes);
         }
@@ -377,7 +378,7 @@ impl<'a> Run<'a> {
         let model = part.model.as_deref().and_then(Model::of);
         let seed = model.unwrap_or_default().seed(seed);
         let client = self.mesh.ask(part.node, ask);
-        self.reference.note_request(client, part, self.mesh.time());
+        self.reference.note_request(client, part, &self.mesh);
         let asked = Asked {
             stop: part.stop.clone(),
             conversation: of,

@@ -1,7 +1,7 @@
 //! The calm half of the seeds: a household whose faults come one at a time. After each episode the
 //! mesh comes to rest, and must agree with the reference model.
 
-use super::episodes::{Episode, Episodes, THEMES};
+use super::episodes::{Episode, Episodes, THEMES, probe_of};
 use super::plan::{Plan, Topology, index, of, one_of};
 use super::stage::Stage;
 use crate::builder::section;
@@ -142,7 +142,9 @@ impl Plan {
             watch(&mut stage.run.mesh);
         }
         // Whatever has crashed, everything works in the end.
-        let last = [Episode::Reopen, Episode::Probe];
-        let _ = is_well && last.into_iter().all(|kind| episodes.play(stage, kind));
+        episodes.is_probing = true;
+        let usual = [Episode::Reopen, Episode::Probe, Episode::Commands].into_iter();
+        let mut last = usual.chain(themes.into_iter().filter_map(probe_of));
+        let _ = is_well && last.all(|kind| episodes.play(stage, kind));
     }
 }

@@ -21,9 +21,11 @@ pub(super) enum Episode {
     /// Each node asks for each model.
     #[default]
     Probe,
+    /// Users give a command to each feature, and no fault interrupts them.
+    Commands,
     /// An actor or driver crashes, just before or during answers.
     Crash,
-    /// Several crash on each node.
+    /// Several crash on each node. In half of the cases all features are probed then.
     Crashes,
     /// A provider fails as a request arrives.
     BadStart,
@@ -147,6 +149,7 @@ pub(super) const THEMES: [(Theme, &[Episode]); 11] = [
             E::BadStart,
             E::Library,
             E::Library,
+            E::Setting,
             E::Marathon,
             E::Download,
             E::Probe,
@@ -180,8 +183,23 @@ pub(super) const THEMES: [(Theme, &[Episode]); 11] = [
     ),
 ];
 
+/// The episode that uses a theme's feature, if neither a request nor a single command does.
+pub(super) const fn probe_of(theme: Theme) -> Option<Episode> {
+    match theme {
+        Theme::Queues => Some(E::Rush),
+        Theme::Answers => Some(E::Failover),
+        Theme::Lending => Some(E::LastAnswer),
+        Theme::Waking => Some(E::Sleep),
+        Theme::Conversations => Some(E::Handover),
+        Theme::Members => Some(E::Removal),
+        Theme::Addresses => Some(E::Move),
+        Theme::Split => Some(E::Loan),
+        Theme::Records | Theme::Models | Theme::Apps => None,
+    }
+}
+
 /// The files of a library, and their gibibytes. They do not all fit into memory at once.
-const FILES: [(&str, u64); 3] = [("small", 0), ("medium", 1), ("large", 1)];
+pub(super) const FILES: [(&str, u64); 3] = [("small", 0), ("medium", 1), ("large", 1)];
 
 pub(super) struct Episodes {
     draw: Entropy,
@@ -191,6 +209,8 @@ pub(super) struct Episodes {
     sleeps: u64,
     /// The settings that matter most to the themes.
     settings: Vec<u64>,
+    /// Whether commands are safe from faults.
+    pub(super) is_probing: bool,
 }
 
 impl Episodes {
@@ -199,6 +219,7 @@ impl Episodes {
             draw: section(seed, "episodes"),
             count: 0,
             sleeps: 0,
+            is_probing: false,
             settings: (themes.iter().flat_map(|it| super::settings::of_theme(*it)))
                 .copied()
                 .collect(),
@@ -288,7 +309,13 @@ impl Episodes {
             _ if running.is_empty() => repair(stage),
             E::Probe => return self.probe(stage),
             E::Crash => self.crash_with_answers(stage, at),
-            E::Crashes => self.crash_many(stage),
+            E::Commands => self.commands(stage),
+            E::Crashes => {
+                self.crash_many(stage);
+                if of(&mut self.draw, 500) {
+                    return stage.settle() && self.probe(stage) && self.play(stage, E::Commands);
+                }
+            }
             E::SlowClient => self.slow_client(stage, at),
             E::Rush => self.rush(stage),
             E::Marathon => self.marathon(stage, at),

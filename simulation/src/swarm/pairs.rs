@@ -6,6 +6,7 @@ use crate::scenario::file::fault::Fault;
 use messages::Address;
 use messages::gossip_store::Setting;
 use std::collections::BTreeSet;
+use transfers::{TRANSFERS, Transfers};
 
 /// A feature, and a fault.
 pub type Pair = (&'static str, &'static str);
@@ -13,7 +14,7 @@ pub type Pair = (&'static str, &'static str);
 type IsActive = fn(&Mesh, NodeIndex) -> bool;
 
 /// Each feature, and whether it is active on a node.
-const FEATURES: [(&str, IsActive); 17] = [
+const FEATURES: [(&str, IsActive); 21] = [
     ("an answer", |mesh, at| mesh.jobs(at) > 0),
     ("a long prompt", |mesh, at| {
         mesh.jobs(at) > 0 && mesh.world.plan.prefill.contains_key(&at)
@@ -47,6 +48,18 @@ const FEATURES: [(&str, IsActive); 17] = [
     }),
     ("chats", |mesh, at| {
         mesh.world.plan.apps.disks.contains_key(&at)
+    }),
+    ("a file transfer", |mesh, at| {
+        let mut rows = (mesh.actor(at, TRANSFERS).into_iter()).flat_map(Transfers::rows);
+        rows.any(|it| !it.state.has_ended())
+    }),
+    ("a key", |mesh, at| !mesh.rules(at).keys.is_empty()),
+    ("guests or a phone", |mesh, at| {
+        let visitors = &mesh.world.nodes[at].disk.access.visitors;
+        visitors.guests.is_some() || !visitors.phones.is_empty()
+    }),
+    ("a grant", |mesh, at| {
+        !mesh.world.nodes[at].disk.access.grants.is_empty()
     }),
     ("a released peer", |mesh, at| {
         mesh.world.network.releases.contains_key(&at)

@@ -218,12 +218,7 @@ impl Plan {
     /// In one seed of four, some nodes speak as released versions do.
     fn released(&self, mesh: &MeshPart) -> Vec<ReleasedPart> {
         let draw = &mut section(self.seed, "releases");
-        // An earlier release may read a long prompt twice, which the checkers count as waste.
-        let share = if mesh.prefill.is_empty() {
-            one_of(draw, &[0, 0, 0, 500])
-        } else {
-            0
-        };
+        let share = one_of(draw, &[0, 0, 0, 500]);
         let release = |node| {
             let oldest = if mesh.apps.contains(&node) {
                 Release::Actors

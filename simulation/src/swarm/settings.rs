@@ -1,6 +1,7 @@
 //! Every setting that reaches an actor. A test fails if one is left out.
 
 use super::calm::Theme;
+use super::episodes::FILES;
 use super::plan::{of, one_of};
 use crate::event::NodeIndex;
 use crate::mesh::settings::Choice;
@@ -11,7 +12,11 @@ use kernel::Entropy;
 use messages::Accepting;
 
 /// How many there are.
-pub(super) const KINDS: u64 = 19;
+pub(super) const KINDS: u64 = 25;
+/// One each of the lender, the gossip store, access and the roster. None keeps a node from serving.
+pub(super) const PROBES: [u64; 4] = [11, 17, 19, 23];
+/// The names of API keys.
+pub(super) const KEYS: [&str; 2] = ["editor", "script"];
 
 /// A new value for the setting with this number. Most values let the node serve.
 pub(super) fn draw(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) -> Fault {
@@ -67,8 +72,10 @@ pub(super) fn draw(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) ->
         }
         10 => Choice::WhenIdle(on),
         11 => Choice::Key {
-            name: one_of(draw, &["editor", "script"]).to_owned(),
-            on,
+            name: one_of(draw, &KEYS).to_owned(),
+            on: on || of(draw, 500),
+            requests: if is_strict { 1 + draw.below(8) } else { 0 },
+            tokens: one_of(draw, &[0, 0, 0, 0, 0, 40, 500]),
         },
         12 => Choice::ProxyKeys(on),
         13 => Choice::PersonLimit(limit.unwrap_or(0)),
@@ -76,22 +83,44 @@ pub(super) fn draw(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) ->
         15 => Choice::Auto(on),
         16 => Choice::TrustsAll(on),
         17 => Choice::OwnPrompts(on),
-        _ => Choice::Guests(draw.below(3)),
+        _ => draw_further(mesh, draw, at, kind),
     };
     Fault::Set { node, to }
+}
+
+/// The settings of access, the library and the roster.
+fn draw_further(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) -> Choice {
+    let (on, number) = (of(draw, 500), draw.below(3));
+    let phones = mesh.world.nodes[at].disk.access.visitors.phones.iter();
+    let phone = one_of(draw, &Vec::from_iter(phones.map(|it| it.id)));
+    match (kind, draw.below(4)) {
+        (18, _) => Choice::Guests(number),
+        (19, _) => Choice::Browser { number, on },
+        (20, 0 | 1) => Choice::NewPhone,
+        (20, 2) => Choice::Manages(phone),
+        (20, _) => Choice::RemovePhone(if on { phone } else { 0 }),
+        (21, _) => Choice::KeepLoaded {
+            model: one_of(draw, &FILES).0.to_owned(),
+            secs: one_of(draw, &[0, 0, 1, 30, 3_600]),
+        },
+        (22, _) => Choice::IdleUnload(one_of(draw, &[0, 1, 10, 60])),
+        (23, _) => Choice::NetworkName(format!("home {number}")),
+        (_, 0 | 1) => Choice::MembersInvite(on),
+        (..) => Choice::Relay(number),
+    }
 }
 
 /// The numbers of the settings that a theme's features obey.
 pub(super) const fn of_theme(theme: Theme) -> &'static [u64] {
     match theme {
-        Theme::Answers | Theme::Queues | Theme::Lending => &[0, 1, 2, 6, 9, 10, 13],
+        Theme::Answers | Theme::Queues | Theme::Lending => &[0, 1, 2, 6, 9, 10, 11, 13],
         Theme::Waking => &[0, 3, 6, 9, 10],
         Theme::Conversations => &[0, 2, 8],
-        Theme::Records | Theme::Members => &[7, 15, 16, 17],
+        Theme::Records | Theme::Members => &[7, 15, 16, 17, 23, 24],
         Theme::Addresses => &[4],
-        Theme::Models => &[6, 14],
+        Theme::Models => &[6, 14, 21, 22],
         Theme::Split => &[0, 5, 6],
-        Theme::Apps => &[7, 11, 12, 18],
+        Theme::Apps => &[7, 11, 12, 18, 19, 20],
     }
 }
 

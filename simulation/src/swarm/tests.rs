@@ -4,10 +4,10 @@ use super::{Plan, meta, settings};
 use crate::releases::Release;
 use crate::scenario::plan::Plan as Scenario;
 use crate::scenario::run::Run;
-use crate::{Mesh, secs};
+use crate::{Mesh, millis, secs};
 use kernel::{Entropy, Mail};
 use messages::gossip_store::{self, AdminRequest, Setting};
-use messages::{Address, Message, lender};
+use messages::{Address, Message, access, lender, library, roster};
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -18,13 +18,13 @@ fn variants<T: DeserializeOwned + Debug>() -> BTreeSet<String> {
     let text = error.to_string();
     let names = text.split('`').skip(3).step_by(2);
     let names = BTreeSet::from_iter(names.map(|it| it.replace('_', "").to_lowercase()));
-    assert!(names.len() > 3, "{text}");
+    assert!(names.len() > 2, "{text}");
     names
 }
 
 fn variant(value: &impl Debug) -> String {
     let text = format!("{value:?}").to_lowercase();
-    text.split('(').next().unwrap().to_owned()
+    text.split(['(', ' ']).next().unwrap().to_owned()
 }
 
 fn calm_plans() -> impl Iterator<Item = Plan> {
@@ -69,27 +69,60 @@ fn calm_seeds_can_crash_every_kind_of_actor() {
     assert_eq!(missing, BTreeSet::new());
 }
 
+/// The setting that a message changes, with the name of its actor.
+fn setting_in(message: &Message) -> Option<(&'static str, String)> {
+    Some(
+        if let Message::Lender(lender::Input::Admin { changes, .. }) = message {
+            ("lender", variant(&changes[0]))
+        } else if let Message::GossipStore(_, gossip_store::Input::Admin { request, .. }) = message
+            && let AdminRequest::Set(all) = &**request
+        {
+            ("gossip store", variant(&all[0]))
+        } else if let Message::Access(access::Input::Request(_, request)) = message {
+            ("access", variant(request))
+        } else if let Message::Library(library::Input::Request { request, .. }) = message {
+            ("library", variant(request))
+        } else if let Message::Roster(_, roster::Input::Admin { request, .. }) = message
+            && let roster::AdminRequest::Choose(choice) = request
+        {
+            ("roster", variant(choice))
+        } else {
+            return None;
+        },
+    )
+}
+
 #[test]
 fn calm_seeds_draw_every_setting() {
-    let mut missing = &variants::<lending::Change>() | &variants::<Setting>();
-    with_run(&Plan::draw(0), |run| {
-        for kind in 0..settings::KINDS {
-            let fault = settings::draw(&run.mesh, &mut Entropy::from_number(kind), 0, kind);
-            run.strike(&fault);
-        }
-        let mailboxes = run.mesh.boot(0).unwrap().mailboxes.each();
-        for mail in mailboxes.flat_map(|(_, it)| &it.mail) {
-            let Mail::Message(message) = mail else {
-                continue;
-            };
-            if let Message::Lender(lender::Input::Admin { changes, .. }) = message {
-                missing.remove(&variant(&changes[0]));
-            } else if let Message::GossipStore(_, gossip_store::Input::Admin { request, .. }) =
-                message
-                && let AdminRequest::Set(all) = &**request
-            {
-                missing.remove(&variant(&all[0]));
+    let all = [
+        ("lender", variants::<lending::Change>()),
+        ("gossip store", variants::<Setting>()),
+        ("access", variants::<access::Request>()),
+        ("library", variants::<library::Request>()),
+        ("roster", variants::<roster::Choice>()),
+    ];
+    let named = |(actor, all): (_, BTreeSet<_>)| all.into_iter().map(move |it| (actor, it));
+    let mut missing = BTreeSet::from_iter(all.into_iter().flat_map(named));
+    // These change nothing, or are commands that the workloads give.
+    assert!(missing.remove(&("access", "read".to_owned())));
+    for command in ["find", "list", "load", "unload", "offer"] {
+        assert!(
+            missing.remove(&("library", command.to_owned())),
+            "{command}"
+        );
+    }
+    let has_all = |it: &Plan| it.engines.contains(&0) && it.file().mesh.apps.contains(&0);
+    with_run(&calm_plans().find(has_all).unwrap(), |run| {
+        let draw = &mut Entropy::from_number(0);
+        for kind in (0..settings::KINDS).flat_map(|kind| [kind; 12]) {
+            run.strike(&settings::draw(&run.mesh, draw, 0, kind));
+            let mailboxes = run.mesh.boot(0).unwrap().mailboxes.each();
+            for mail in mailboxes.flat_map(|(_, it)| &it.mail) {
+                if let Mail::Message(message) = mail {
+                    setting_in(message).map(|it| missing.remove(&it));
+                }
             }
+            run.mesh.run_for(millis(50));
         }
     });
     assert_eq!(missing, BTreeSet::new());

@@ -14,6 +14,7 @@ use messages::peer_session::Ended;
 use messages::ports::stream::Command;
 use messages::ports::transport::DialError;
 use messages::ports::{access_store, control, gateway, lan};
+use messages::roster::AdminRequest::{Choose, TicketNew};
 use messages::roster::Input as Roster;
 use messages::wire::cache::Follow;
 use messages::wire::latest::{Gossip, JobReply, TreeMessage};
@@ -161,6 +162,13 @@ impl Reasons {
         }
         if let Message::Lender(lender::Input::Admin { query, .. })
         | Message::GossipStore(_, gossip_store::Input::Admin { query, .. })
+        | Message::Roster(
+            _,
+            Roster::Admin {
+                query,
+                request: TicketNew { .. } | Choose(_),
+            },
+        )
         | Message::Access(access::Input::Request(query, _)) = message
         {
             self.unanswered

@@ -2,7 +2,8 @@
 
 use super::intercept;
 use crate::scenario::Scenario;
-use messages::{Message, catalog_publisher, locator, peer_session};
+use messages::ports::gateway;
+use messages::{Message, catalog_publisher, lender, locator, peer_session, router};
 
 const STORY: &str = r#"
 guards = "an answer survives its server, and a pause is announced"
@@ -21,9 +22,36 @@ expect = [
 ]
 "#;
 
+const SETTINGS: &str = r#"
+guards = "keys, `auto`, logins and the network's name follow their settings"
+seeds = "0..1"
+limit = "10min"
+mesh = { nodes = 2, engines = [0], apps = [0], lan = true }
+ask = [
+    { name = "allowed", node = 1, at = "20s", tokens = 5, key = "editor" },
+    { name = "too many", node = 1, at = "40s", tokens = 5, key = "editor" },
+    { name = "private", node = 1, at = "40s", tokens = 5, auto = true },
+]
+fault = [
+    { at = "10s", do.set = { node = 1, to.key = { name = "editor", on = true, requests = 1 } } },
+    { at = "10s", do = { set = { node = 1, to = { auto = false } } } },
+    { at = "10s", do = { set = { node = 0, to = { network_name = "attic" } } } },
+    { at = "10s", do = { set = { node = 0, to = { browser = { number = 1, on = true } } } } },
+]
+expect = [
+    { at = "15s", that = "settles" },
+    { at = "21s", that = "settles" },
+    { at = "41s", that = "settles" },
+]
+"#;
+
 /// The first failure if messages are changed so, and lost where this returns false.
 fn failure(change: fn(&mut Message) -> bool) -> String {
-    let scenario = Scenario::parse(STORY).unwrap();
+    failure_in(STORY, change)
+}
+
+fn failure_in(story: &str, change: fn(&mut Message) -> bool) -> String {
+    let scenario = Scenario::parse(story).unwrap();
     let outcome = scenario.run_watched(0, &mut |mesh| intercept(mesh, move |_, _, it| change(it)));
     outcome.failures.into_iter().next().unwrap_or_default()
 }
@@ -31,6 +59,7 @@ fn failure(change: fn(&mut Message) -> bool) -> String {
 #[test]
 fn the_story_holds_without_a_bug() {
     assert_eq!(failure(|_| true), "");
+    assert_eq!(failure_in(SETTINGS, |_| true), "");
 }
 
 #[test]
@@ -62,4 +91,59 @@ fn a_beacon_without_its_switch_is_caught() {
         said.contains("sends [Beacon], which nobody wanted"),
         "{said}"
     );
+}
+
+#[test]
+fn a_key_that_is_served_beyond_its_limit_is_caught() {
+    let said = failure_in(SETTINGS, |it| {
+        if let Message::Gateway(gateway::Command::Verdict { verdict, .. }) = it {
+            *verdict = Ok(());
+        }
+        true
+    });
+    assert!(said.contains("against the rules of its node"), "{said}");
+}
+
+#[test]
+fn a_key_whose_request_is_not_counted_is_caught() {
+    let said = failure_in(SETTINGS, |it| {
+        if let Message::Lender(lender::Input::Report(report)) = it
+            && matches!(report.work, lender::Work::Request(_))
+        {
+            report.used.requests = 0;
+        }
+        true
+    });
+    assert!(said.contains("as the usage of [Key"), "{said}");
+}
+
+#[test]
+fn a_request_for_auto_that_leaves_its_node_is_caught() {
+    let said = failure_in(SETTINGS, |it| {
+        if let Message::Router(router::Input::Route(query)) = it {
+            (query.model, query.auto) = (messages::Label::truncated("scripted"), None);
+        }
+        true
+    });
+    assert!(said.contains("although `auto` is off"), "{said}");
+}
+
+#[test]
+fn a_lost_name_or_login_is_caught() {
+    let said = failure_in(SETTINGS, |it| {
+        if let Message::Observer(messages::observer::Input::Fact(_, fact)) = it
+            && let messages::observer::Fact::Members(members) = &mut **fact
+        {
+            members.name = messages::Name::new("cellar");
+        }
+        true
+    });
+    assert!(said.contains("as the network's name"), "{said}");
+    let said = failure_in(SETTINGS, |it| {
+        if let Message::AccessStore(messages::ports::access_store::Command::Publish(table)) = it {
+            table.clients.browsers.clear();
+        }
+        true
+    });
+    assert!(said.contains("a browser being logged in"), "{said}");
 }

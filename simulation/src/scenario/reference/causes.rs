@@ -1,6 +1,7 @@
 //! Every error needs a cause. If the asker stayed up, and a provider with room was within reach,
 //! the answer is whole and its pauses are short. If nobody may serve the asker, there is none.
 
+use super::accounts::Accounts;
 use super::{Reference, Since};
 use crate::event::{NodeIndex, Time};
 use crate::mesh::settings::PERSON;
@@ -45,6 +46,9 @@ pub(super) struct Request {
     pub(super) client: ClientId,
     pub(super) name: String,
     pub(super) is_read_slowly: bool,
+    pub(super) account: Account,
+    /// Whether it asks for `auto`, which its node's user has turned off for the network.
+    pub(super) stays_local: bool,
     model: String,
     tokens: u32,
     at: Time,
@@ -53,14 +57,16 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub(super) fn new(client: ClientId, part: &AskPart, at: Time) -> Self {
+    pub(super) fn new(client: ClientId, part: &AskPart, mesh: &Mesh) -> Self {
         Self {
             client,
             name: part.name.clone(),
             is_read_slowly: false,
+            account: part.account(),
+            stays_local: part.auto && mesh.auto(client.node()).networks.is_empty(),
             model: part.model.as_deref().unwrap_or("scripted").to_owned(),
             tokens: part.tokens.unwrap_or(u32::MAX),
-            at,
+            at: mesh.time(),
             is_plain: part.within.is_none() && part.picture.is_none() && part.top_k == 0,
         }
     }
@@ -103,6 +109,7 @@ pub(super) struct Node {
     /// Whether it computes a part of a split model.
     helps: bool,
     pub(super) stored_requests: u64,
+    pub(super) accounts: Accounts,
     pub(super) searches: bool,
     pub(super) gossips: bool,
     pub(super) has_standby: bool,
@@ -115,7 +122,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    fn new(mesh: &Mesh, since: &Since, node: NodeIndex) -> Self {
+    fn new(mesh: &Mesh, reference: &Reference, node: NodeIndex) -> Self {
         let (rules, stored_requests) = (mesh.rules(node), mesh.stored_requests(node));
         let limits = [
             rules.limit_of(&Account::Person(Name::new(PERSON))),
@@ -123,8 +130,7 @@ impl Node {
         ];
         let limit = limits.iter().filter_map(|it| it.requests_per_day).min();
         let (runs, is_member) = (mesh.runs(node), mesh.is_member(node));
-        // After a crash, the mesh does not wait until the latest usage is stored.
-        let unstored = since.askers.get(&node).map_or(0, |_| since.requests.len());
+        let accounts = Accounts::new(mesh, reference, node);
         Self {
             runs,
             is_member,
@@ -143,7 +149,7 @@ impl Node {
             // A node that does not run may have counted more than it has stored.
             allowance: limit.map(|it| {
                 if runs {
-                    it.saturating_sub(stored_requests + unstored as u64)
+                    it.saturating_sub(stored_requests + accounts.unstored)
                 } else {
                     0
                 }
@@ -151,6 +157,7 @@ impl Node {
             is_spent: runs && network_allowance(mesh, node) == Some(0),
             helps: mesh.lent(node) > 0,
             stored_requests,
+            accounts,
             searches: rules.local_search == Some(true),
             gossips: mesh.gossips(node),
             has_standby: mesh.has_set(node, &Setting::Standby(true)),
@@ -177,10 +184,7 @@ fn network_allowance(mesh: &Mesh, node: NodeIndex) -> Option<u64> {
 impl Rest {
     pub(super) fn new(mesh: &Mesh, reference: &Reference) -> Self {
         let all = 0..mesh.world.nodes.len();
-        let nodes = Vec::from_iter(
-            all.clone()
-                .map(|node| Node::new(mesh, &reference.since, node)),
-        );
+        let nodes = Vec::from_iter(all.clone().map(|node| Node::new(mesh, reference, node)));
         let mut wakeable = reference.wakeable(mesh);
         for (provider, it) in nodes.iter().enumerate() {
             let rules = mesh.rules(provider);
@@ -253,7 +257,7 @@ impl Rest {
             && self.allowance.is_none_or(|left| requests <= left)
             && !(is_tried_again && (is_limited || is_capped))
             && !(self.allowance.is_some() && since.changed.contains(&mesh.owner));
-        if !has_room || since.paths.contains(&(asker, at)) {
+        if !has_room || request.stays_local || since.paths.contains(&(asker, at)) {
             return None;
         }
         if provider.is_asleep {
@@ -379,6 +383,13 @@ impl Reference {
             if is_whole && since.providers.is_empty() && rest.is_barred(mesh, request) {
                 failures.push(format!("{name} is answered, although nobody may serve it"));
             }
+            let is_admitted = rest.admits(since, request);
+            if is_admitted == Some(false) && answer.served_by.is_some() {
+                failures.push(format!("{name} is served against the rules of its node"));
+            }
+            if request.stays_local && answer.served_by.is_some_and(|it| it != mesh.id(asker)) {
+                failures.push(format!("{name} leaves its node although `auto` is off"));
+            }
             let is_alone = since.requests.len() == 1 && mesh.world.plan.splits.is_empty();
             let has_sleepers = !rest.were_wakeable.is_empty();
             if is_alone && !since.may_time_out && !has_sleepers && answer.pause_us_max > NOTICED.0 {
@@ -395,7 +406,8 @@ impl Reference {
                 let had_begun = answer.first_us.is_some_and(|it| request.at + it <= *at);
                 *harm == Harm::Brief && (had_begun || !since.lost_models.contains(&asker))
             });
-            let may_ask = rest.nodes[asker].runs && rest.nodes[asker].is_member;
+            let may_ask =
+                rest.nodes[asker].runs && rest.nodes[asker].is_member && is_admitted == Some(true);
             if !(stayed_up && may_ask && request.is_plain) || answer.state == State::Gone {
                 continue;
             }

@@ -4,10 +4,10 @@ use crate::Mesh;
 use crate::event::NodeIndex;
 use crate::mesh::settings::Cause;
 use crate::models::Model;
-use lending::Account;
+use lending::{Account, Used};
 use messages::observer::{Asker, Fact, Input, ModelFact, ModelState, Snapshot};
 use messages::{Accepting, Address, Hold, Message, QueryId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The idle time after which a computer with `when-idle` lends.
 const IDLE_AFTER_US: u64 = 300_000_000;
@@ -99,11 +99,23 @@ impl Mesh {
             && engines.any(|it| matches!(it, Fact::Engine(all) if all.iter().any(is_failed)))
     }
 
-    /// The requests of people that a node's disk counts.
+    /// What a node's disk counts for each account.
+    pub(crate) fn stored_usage(&self, node: NodeIndex) -> BTreeMap<Account, Used> {
+        let mut all = BTreeMap::new();
+        for row in self.world.nodes[node].disk.lending.usage.values().flatten() {
+            let sum: &mut Used = all.entry(row.account.clone()).or_default();
+            sum.requests += row.used.requests;
+            sum.prompt_tokens += row.used.prompt_tokens;
+            sum.answer_tokens += row.used.answer_tokens;
+        }
+        all
+    }
+
+    /// The requests of all people together.
     pub(crate) fn stored_requests(&self, node: NodeIndex) -> u64 {
-        let rows = self.world.nodes[node].disk.lending.usage.values().flatten();
-        let rows = rows.filter(|it| matches!(it.account, Account::Person(_)));
-        rows.map(|it| it.used.requests).sum()
+        let all = self.stored_usage(node).into_iter();
+        let people = all.filter(|(it, _)| matches!(it, Account::Person(_)));
+        people.map(|(_, used)| used.requests).sum()
     }
 
     pub(super) fn chat_figure(&self, node: NodeIndex, name: &str) -> u64 {

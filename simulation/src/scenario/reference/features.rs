@@ -6,10 +6,11 @@ use super::status::Differences;
 use crate::apps::Action;
 use crate::drivers::processes::Health;
 use crate::event::{NodeIndex, Time};
+use crate::mesh::settings::Choice;
 use crate::models::Model;
 use crate::scenario::file::fault::{Actor, Fall, Fault};
 use crate::scenario::values::Who;
-use crate::{Mesh, State};
+use crate::{DiskFault, Mesh, State};
 use chats::{CHATS, ChatId, Location};
 use messages::gossip_store::Setting;
 use messages::wire::files::split_name;
@@ -37,9 +38,22 @@ enum Promise {
         to: NodeIndex,
         name: String,
     },
+    /// A setting that no checker can read from the disk.
+    Setting(Choice),
 }
 
 impl Promises {
+    fn note_setting(&mut self, node: NodeIndex, to: &Choice, mesh: &Mesh) {
+        self.0.retain(|(of, _, it)| {
+            *of != node || !matches!(it, Promise::Setting(earlier) if to.replaces(earlier))
+        });
+        let is_taken = mesh.runs(node) && mesh.world.nodes[node].disk.fault == DiskFault::None;
+        if to.replaces(to) && is_taken {
+            self.0
+                .push((node, mesh.time(), Promise::Setting(to.clone())));
+        }
+    }
+
     pub(super) fn note(&mut self, fault: &Fault, mesh: &Mesh) {
         let now = mesh.time();
         if let Fault::Download {
@@ -48,6 +62,17 @@ impl Promises {
         } = fault
         {
             self.0.push((*node, now, Promise::Download(model.clone())));
+        } else if let Fault::Set {
+            node: Who::Node(node),
+            to,
+        } = fault
+        {
+            self.note_setting(*node, to, mesh);
+        } else if let Fault::Start(Who::Node(node)) = fault {
+            // A browser is logged in only until its node stops.
+            self.0.retain(|(of, _, it)| {
+                of != node || !matches!(it, Promise::Setting(Choice::Browser { .. }))
+            });
         } else if let Fault::LoadModel {
             node: Who::Node(node),
             model,
@@ -115,6 +140,7 @@ impl Reference {
             split(mesh, differences);
             apps(mesh, differences);
             self.usage(mesh, differences);
+            self.client_usage(mesh, differences);
             self.commands(mesh, differences);
             self.links(mesh, differences);
             self.promised(mesh, differences);
@@ -199,6 +225,7 @@ impl Reference {
                     }
                 }
                 Promise::File { .. } => {}
+                Promise::Setting(choice) => choice.compare(mesh, differences),
             }
         }
     }
@@ -313,11 +340,7 @@ fn drivers(mesh: &Mesh, differences: &mut Differences<'_>) {
             }
         }
         differences.compare("`proxy-keys`", table.proxy_keys, rules.proxy_keys);
-        differences.compare(
-            "the guests' link",
-            &table.clients.visitors.guests,
-            &stored.guests,
-        );
+        differences.compare("the guests and phones", &table.clients.visitors, stored);
     }
     if let Some(searches) = rules.local_search.filter(|_| plan.lan) {
         let listens = |it: &NodeIndex| drivers.listens_to.contains(&mesh.id(*it));
@@ -359,6 +382,9 @@ fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
     let is_needed = mesh.chosen_helpers(node).iter().any(helps);
     if is_needed && mesh.hold(node) == Some(None) && is_open(node) && !mesh.is_helped(node) {
         differences.add("has no helper for its split model");
+    }
+    if mesh.is_helped(node) && !peers.iter().any(|it| mesh.lent(*it) > 0) {
+        differences.add("counts on a helper that is gone");
     }
     let may_ask = |owner: &NodeIndex| {
         let is_left_out = mesh.has_group(*owner) && !mesh.chosen_helpers(*owner).contains(&node);

@@ -106,7 +106,11 @@ impl Reference {
                     ));
                 }
             }
-            if mesh.processes(node).next().is_some() {
+            let driver = mesh.boot(node).map(|it| &it.drivers.processes);
+            let times = driver
+                .iter()
+                .flat_map(|it| it.all.keys().map(|id| it.idle_max(*id)));
+            if times.flatten().any(|it| it.0 < SILENCE_US) {
                 failures.push(format!("node {node} keeps an unused model in memory"));
             }
         }

@@ -9,8 +9,10 @@ use crate::scenario::file::AskPart;
 use crate::scenario::file::fault::{Actor, Fault};
 use crate::scenario::values::Who;
 use crate::swarm::plan::{index, of, one_of};
+use crate::swarm::settings::KEYS;
 use crate::swarm::stage::{Stage, name};
 use crate::{EngineFault, millis, secs};
+use lending::Account;
 use messages::Micros;
 
 /// A first question of this many bytes is long enough for its cache to move.
@@ -29,7 +31,20 @@ impl Episodes {
         let (name, text) = (name(stage.asked() as u64), self.draw.number() >> 1);
         // A token is several times slower behind a document.
         let tokens = takes.0 / stage.plan.step.0 / if is_long { 2 } else { 1 };
+        let (mesh, draw) = (&stage.run.mesh, &mut self.draw);
+        let plan = &mesh.world.plan;
+        let has_one_model = plan.second.is_empty() && plan.scheduled.is_empty();
+        let keys = Vec::from_iter(mesh.rules(node).keys.keys().map(ToString::to_string));
+        let key = match draw.below(25) {
+            0 => Some(Account::GUESTS.to_owned()),
+            // It may be revoked.
+            1 if of(draw, 500) => Some(KEYS[0].to_owned()),
+            2..12 => keys.get(index(draw, keys.len())).cloned(),
+            _ => None,
+        };
         stage.ask(AskPart {
+            key,
+            auto: has_one_model && of(draw, 100),
             tokens: u32::try_from(tokens.max(1)).ok(),
             model: Some(model.to_owned()),
             text: Some(text),

@@ -15,6 +15,23 @@ use crate::{About, DiskFault, Mode, secs};
 use messages::{Accepting, Micros};
 
 impl Episodes {
+    /// An actor that has lost something in a crash may show it only when it is used.
+    pub(super) fn commands(&mut self, stage: &mut Stage<'_>) {
+        let was_probing = std::mem::replace(&mut self.is_probing, true);
+        for at in stage.run.mesh.running() {
+            stage.act(Fault::Ticket(Who::Node(at)));
+            for kind in settings::PROBES {
+                stage.act(settings::draw(&stage.run.mesh, &mut self.draw, at, kind));
+            }
+            self.record(stage, at);
+        }
+        self.apps(stage, Episode::Chat);
+        self.apps(stage, Episode::File);
+        self.models(stage, Episode::Library);
+        self.models(stage, Episode::Download);
+        self.is_probing = was_probing;
+    }
+
     /// Several settings of a node change, each once or twice.
     pub(super) fn settings(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let disk = |is| Fault::Disk {
@@ -160,7 +177,7 @@ impl Episodes {
                 self.ask(stage, at, model, secs(1));
                 stage.wait(secs(9));
             }
-        } else if kind == Episode::Download && of(&mut self.draw, 300) {
+        } else if kind == Episode::Download && !self.is_probing && of(&mut self.draw, 300) {
             // The node is back before its connection to the internet.
             let hub = |is| Fault::Hub {
                 node: Who::Node(at),

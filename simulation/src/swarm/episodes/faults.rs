@@ -60,6 +60,7 @@ impl Episodes {
         let within = one_of(&mut self.draw, &[1, 2_000, 30_000, 2_500_000]);
         stage.wait(Micros(1 + self.draw.below(within)));
         match self.draw.below(8) {
+            _ if self.is_probing => {}
             0..4 => self.crash(stage, at),
             4 => self.reboot(stage, at),
             _ => {}

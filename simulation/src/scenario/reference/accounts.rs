@@ -1,0 +1,95 @@
+//! Whether a node must admit the request of a key or a guest, and that it counts those it admits.
+
+use super::causes::{Request, Rest};
+use super::status::Differences;
+use super::{Reference, Since};
+use crate::Mesh;
+use crate::event::{NodeIndex, Time};
+use lending::{Account, Rules, Used};
+use std::collections::BTreeMap;
+
+/// A lender stores its usage within this time.
+const STORED_US: Time = 6_000_000;
+
+/// A node's accounts, at rest.
+#[derive(Debug)]
+pub(super) struct Accounts {
+    rules: Rules,
+    stored: BTreeMap<Account, Used>,
+    /// The most requests that its lender has counted and not stored yet.
+    pub(super) unstored: u64,
+}
+
+impl Accounts {
+    pub(super) fn new(mesh: &Mesh, reference: &Reference, node: NodeIndex) -> Self {
+        let (since, rest) = (&reference.since, reference.rest.as_ref());
+        let before = rest.map_or(0, |it| it.nodes[node].accounts.unstored);
+        let asked = since.requests.len() as u64;
+        Self {
+            rules: mesh.rules(node).clone(),
+            stored: mesh.stored_usage(node),
+            unstored: match rest {
+                // After a crash, the mesh does not wait until the latest usage is stored.
+                _ if since.askers.contains_key(&node) => before + asked,
+                Some(it) if mesh.time() < it.at + STORED_US || !mesh.runs(node) => before,
+                // The mesh may have taken the earlier requests on the disk for the latest ones.
+                Some(_) | None => before.min(asked),
+            },
+        }
+    }
+
+    fn stored(&self, account: &Account) -> Used {
+        self.stored.get(account).copied().unwrap_or_default()
+    }
+}
+
+impl Since {
+    fn requests_of(&self, node: NodeIndex, account: &Account) -> impl Iterator<Item = &Request> {
+        (self.requests.iter()).filter(move |it| it.client.node() == node && it.account == *account)
+    }
+}
+
+impl Rest {
+    /// Whether its own node lets a request begin. `None` if either is right.
+    pub(super) fn admits(&self, since: &Since, request: &Request) -> Option<bool> {
+        let (node, account) = (request.client.node(), &request.account);
+        let accounts = &self.nodes[node].accounts;
+        let rules = &accounts.rules;
+        let (limit, used) = (rules.limit_of(account), accounts.stored(account));
+        let left = (limit.requests_per_day).map(|it| it.saturating_sub(used.requests));
+        let tokens = (limit.tokens_per_day).map(|it| it.saturating_sub(used.tokens()));
+        let asked = since.requests_of(node, account).count() as u64;
+        match account {
+            Account::Owner => Some(true),
+            _ if since.providers.contains_key(&node) => None,
+            Account::Key(name) if !rules.keys.contains_key(name) => Some(false),
+            Account::Guests if rules.is_paused => Some(false),
+            _ if left == Some(0) || tokens == Some(0) => Some(false),
+            _ if tokens.is_some() => None,
+            Account::Guests if rules.when_idle => None,
+            Account::Guests | Account::Key(_) | Account::Person(_) | Account::Helping => {
+                (left.is_none_or(|left| asked + accounts.unstored <= left)).then_some(true)
+            }
+        }
+    }
+}
+
+impl Reference {
+    /// Each request of a key or a guest that a provider has taken is counted on the disk, once.
+    pub(super) fn client_usage(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
+        let (node, since) = (differences.node, &self.since);
+        let Some(rest) = (self.rest.as_ref()).filter(|_| !since.askers.contains_key(&node)) else {
+            return;
+        };
+        let (before, now) = (&rest.nodes[node].accounts, Accounts::new(mesh, self, node));
+        let accounts = since.requests.iter().map(|it| &it.account);
+        for account in accounts.filter(|it| **it != Account::Owner) {
+            let answers = (since.requests_of(node, account)).map(|it| mesh.answer(it.client));
+            let begun = answers.filter(|it| it.served_by.is_some()).count() as u64;
+            let least = before.stored(account).requests + begun;
+            let stored = now.stored(account).requests;
+            let expected = stored.clamp(least, least + before.unstored);
+            differences.compare(&format!("the usage of [{account:?}]"), stored, expected);
+        }
+    }
+}
