@@ -20,7 +20,7 @@ jobs:
       image: rust:1.95.0-bookworm
       # Tests create network namespaces and mounts, and leave orphans to be reaped.
       options: --privileged --init
-    # Each run starts without a cache, which takes up to two hours on two slow cores.
+    # Each run starts without a cache, which takes up to three hours on two slow cores.
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v7

@@ -11,7 +11,7 @@ permissions:
 
 env:
   PACKAGES: package cuda try debian windows git-install
-  SPEED_CHECKS: bench looking chats split-speed speed long
+  SPEED_CHECKS: bench flood looking chats split-speed speed long
 
 jobs:
   full:
