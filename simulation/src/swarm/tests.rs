@@ -114,7 +114,7 @@ fn calm_seeds_draw_every_setting() {
     let has_all = |it: &Plan| it.engines.contains(&0) && it.file().mesh.apps.contains(&0);
     with_run(&calm_plans().find(has_all).unwrap(), |run| {
         let draw = &mut Entropy::from_number(0);
-        for kind in (0..settings::KINDS).flat_map(|kind| [kind; 12]) {
+        for kind in (0..settings::KINDS).flat_map(|kind| [kind; 40]) {
             run.strike(&settings::draw(&run.mesh, draw, 0, kind));
             let mailboxes = run.mesh.boot(0).unwrap().mailboxes.each();
             for mail in mailboxes.flat_map(|(_, it)| &it.mail) {

@@ -61,11 +61,12 @@ impl Rest {
         let asked = since.requests_of(node, account).count() as u64;
         match account {
             Account::Owner => Some(true),
-            _ if since.providers.contains_key(&node) => None,
+            _ if since.changed.contains(&node) || !self.nodes[node].runs => None,
+            Account::Guests if since.providers.contains_key(&node) => None,
             Account::Key(name) if !rules.keys.contains_key(name) => Some(false),
             Account::Guests if rules.is_paused => Some(false),
             _ if left == Some(0) || tokens == Some(0) => Some(false),
-            _ if tokens.is_some() => None,
+            _ if tokens.is_some() || since.lenders.contains(&node) => None,
             Account::Guests if rules.when_idle => None,
             Account::Guests | Account::Key(_) | Account::Person(_) | Account::Helping => {
                 (left.is_none_or(|left| asked + accounts.unstored <= left)).then_some(true)

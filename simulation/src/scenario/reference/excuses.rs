@@ -33,6 +33,8 @@ pub(super) struct Since {
     pub(super) forgot_stops: bool,
     /// The askers whose crashes may have hidden a model from a new request.
     pub(super) lost_models: BTreeSet<NodeIndex>,
+    /// The nodes whose lenders may have denied a key's request because of a crash.
+    pub(super) lenders: BTreeSet<NodeIndex>,
     /// Whether the answer to a command may be lost.
     pub(super) lost_answers: bool,
     /// The nodes whose users have done something with chats or files.
@@ -185,6 +187,9 @@ impl Since {
         }
         if !matches!(actor, A::Router | A::Observer | A::Access | A::Steward) {
             self.lost_models.insert(node);
+        }
+        if matches!(actor, A::Lender | A::LendingStore | A::Any) {
+            self.lenders.insert(node);
         }
         self.is_slow |= matches!(
             actor,

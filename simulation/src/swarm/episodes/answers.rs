@@ -11,8 +11,9 @@ use crate::scenario::values::Who;
 use crate::swarm::plan::{index, of, one_of};
 use crate::swarm::settings::KEYS;
 use crate::swarm::stage::{Stage, name};
-use crate::{EngineFault, millis, secs};
-use lending::Account;
+use crate::{EngineFault, Mesh, millis, secs};
+use kernel::Entropy;
+use lending::{Account, Limit};
 use messages::Micros;
 
 /// A first question of this many bytes is long enough for its cache to move.
@@ -34,17 +35,9 @@ impl Episodes {
         let (mesh, draw) = (&stage.run.mesh, &mut self.draw);
         let plan = &mesh.world.plan;
         let has_one_model = plan.second.is_empty() && plan.scheduled.is_empty();
-        let keys = Vec::from_iter(mesh.rules(node).keys.keys().map(ToString::to_string));
-        let key = match draw.below(25) {
-            0 => Some(Account::GUESTS.to_owned()),
-            // It may be revoked.
-            1 if of(draw, 500) => Some(KEYS[0].to_owned()),
-            2..12 => keys.get(index(draw, keys.len())).cloned(),
-            _ => None,
-        };
         stage.ask(AskPart {
-            key,
-            auto: has_one_model && of(draw, 100),
+            key: key(mesh, draw, node),
+            auto: has_one_model && of(draw, 70),
             tokens: u32::try_from(tokens.max(1)).ok(),
             model: Some(model.to_owned()),
             text: Some(text),
@@ -256,4 +249,18 @@ impl Episodes {
             self.crash(stage, provider);
         }
     }
+}
+
+/// Who asks, if not the owner. Few keys are revoked or limited, so most requests must be answered.
+fn key(mesh: &Mesh, draw: &mut Entropy, node: NodeIndex) -> Option<String> {
+    let mut keys = Vec::from_iter(&mesh.rules(node).keys);
+    match draw.below(100) {
+        0 | 1 => return Some(Account::GUESTS.to_owned()),
+        2 => return Some(one_of(draw, &KEYS).to_owned()),
+        3..8 => {}
+        8..24 => keys.retain(|(_, it)| it.limit == Limit::default()),
+        _ => return None,
+    }
+    let (name, _) = keys.get(index(draw, keys.len()))?;
+    Some(name.to_string())
 }
