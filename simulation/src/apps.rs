@@ -7,6 +7,7 @@ mod user;
 use crate::event::NodeIndex;
 use crate::mesh::actors::Invariant;
 use crate::{MemoryFiles, Mesh, MeshBuilder};
+use actor::files::numbered;
 use chat_disk::{Disk, FolderChange};
 use chats::{CHATS, ChatId, Chats, Location, Request};
 use ledger::Ledger;
@@ -63,6 +64,8 @@ pub(crate) struct Apps {
     pub(crate) disks: BTreeMap<NodeIndex, Disk>,
     pub(crate) files: MemoryFiles,
     ledger: Ledger,
+    /// How often each received file was there when its node was restored.
+    restored: BTreeMap<(NodeIndex, String), usize>,
 }
 
 impl Apps {
@@ -150,16 +153,31 @@ impl Apps {
         })
     }
 
-    /// A file arrives whole, and once: a second copy would get another name.
+    /// A restored database may be from a time when a file was still on its way.
+    pub(crate) fn note_restore(&mut self, node: NodeIndex) {
+        for name in self.received(node) {
+            *self.restored.entry((node, name)).or_default() += 1;
+        }
+    }
+
+    /// A file arrives whole, and once: a second copy would get another name. Only a restore after
+    /// its arrival can bring one more.
     fn check_files(&self) -> Result<(), String> {
-        let mut all = self.disks.keys().flat_map(|node| self.files.files(*node));
-        let wrong = all.find(|(path, bytes)| {
-            path.strip_prefix("received/")
-                .is_some_and(|name| *bytes != content(name))
-        });
-        wrong.map_or(Ok(()), |(path, _)| {
-            Err(format!("{path} differs from the file that was sent"))
-        })
+        for node in self.disks.keys() {
+            let is_copy = |name: &str, bytes: &[u8]| {
+                (self.restored.iter()).any(|((of, first), times)| {
+                    let mut names = numbered(first).take(times + 1);
+                    of == node && names.any(|it| it == name) && bytes == content(first)
+                })
+            };
+            for (path, bytes) in self.files.files(*node) {
+                let name = path.strip_prefix("received/");
+                if name.is_some_and(|name| bytes != content(name) && !is_copy(name, &bytes)) {
+                    return Err(format!("{path} differs from the file that was sent"));
+                }
+            }
+        }
+        Ok(())
     }
 }
 

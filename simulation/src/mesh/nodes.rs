@@ -125,6 +125,7 @@ impl Mesh {
         self.world.show(node, &Seen::Spoiled);
         self.world.show(node, &Seen::Replaced);
         self.world.nodes[node].disk.restore();
+        self.world.plan.apps.note_restore(node);
         self.world
             .plan
             .apps
