@@ -85,7 +85,7 @@
 //! - Resets, crashes, ends and refusals, before or after Accepted: 16 such attempts, and 3 s from
 //!   the first time that no provider is left to ask. Only a token restarts the 3 s. A job that only
 //!   one provider took and lost waits until at least 10 s after its last progress, because that
-//!   provider may come back.
+//!   provider may come back. The 3 s become 10 s while a provider's engine restarts.
 //! - Silence, half a frame, a repeated Accepted, replies of other attempts, known or empty Tokens,
 //!   a Beacon that does not grow: the provider is suspected by its pace, then replaced. Where there
 //!   is no other, the limit is 10 s for the attempt and 13 s with the search and all later
@@ -168,7 +168,7 @@ use messages::wire::latest::Accepted;
 use messages::{
     Address, EndReason, Label, Message, ModelAdvert, ModelId, Mono, NodeId, Now, Usage, router,
 };
-use router::{Kept, Loss, Outcome};
+use router::{Kept, Loss, Outcome, WhyNot};
 use search::{ProviderSearch, Question, Why};
 use serde::{Deserialize, Serialize};
 use stalled::Stalled;
@@ -456,6 +456,8 @@ impl Machine for RequestProxy {
                 others,
             } => {
                 self.limits.on_routed(&others);
+                let is_reloading = others.iter().any(|it| it.why == WhyNot::Withdrawn);
+                self.search.awaits_engine = is_reloading && self.attempts > 0;
                 self.on_routed(now, attempt, choice, out);
             }
             Input::NotOpened { why, .. } => self.on_not_opened(now, why, out),

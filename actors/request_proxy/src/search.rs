@@ -17,6 +17,8 @@ pub(crate) struct ProviderSearch {
     pub(crate) lost: u32,
     /// Whether the router has known the model, although it had no provider to offer.
     pub(crate) has_seen_model: bool,
+    /// Whether the router's last answer named a provider whose engine is loading the model again.
+    pub(crate) awaits_engine: bool,
     /// The search is not given up before this time.
     pub(crate) not_before: Mono,
     /// Providers that are not to be asked, oldest first; at most [`EXCLUDED_MAX`].
@@ -131,6 +133,7 @@ impl ProviderSearch {
     pub(crate) fn gives_up(&self, progress: Option<Mono>) -> Option<Deadline> {
         let limit = match self.why {
             Why::Busy(_) if progress.is_none() => BUSY_MAX,
+            Why::Busy(_) | Why::Lost if self.awaits_engine => RETURN_MAX,
             Why::Busy(_) | Why::Lost => SEARCH_MAX,
         };
         let at = (self.since? + limit).max(self.not_before);

@@ -574,3 +574,25 @@ fn auto_may_get_a_longer_model_from_the_provider_whose_first_one_was_too_short()
         assert!(query.auto.is_some() && query.context_above == context);
     }
 }
+
+#[test]
+fn a_request_waits_for_a_provider_whose_engine_restarts() {
+    use messages::router::{Other, WhyNot};
+    let mut rig = Rig::new(seed());
+    rig.asked(peer(1));
+    rig.refused(Refusal::NoModel);
+    let (provider, why) = (peer(1).node(), WhyNot::Withdrawn);
+    for waited in (0..=10_000).step_by(200) {
+        assert_eq!(rig.ended, None, "after {waited} ms");
+        rig.tell(Input::Routed {
+            attempt: 2,
+            choice: Err(NoRoute::NoneLeft),
+            others: messages::List::truncated([Other { provider, why }]),
+        });
+        if waited < 9_800 {
+            rig.wait(200);
+        }
+    }
+    rig.wait(400);
+    assert_eq!(rig.ended, lost(1, GaveUp::NoneLeft));
+}
