@@ -1,6 +1,6 @@
 //! A chat with a model, as a program that embeds the node and its actors ask for one.
 
-use crate::{ChatMessage, NodeId, Role, Text};
+use crate::{Audience, ChatMessage, NodeId, Role, Text};
 use serde::{Deserialize, Serialize};
 
 /// A conversation that a model is to continue. It is treated like one that comes over HTTP.
@@ -90,6 +90,12 @@ pub struct ChatRequest {
     pub tools: Vec<Tool>,
     /// Earlier calls with their results, each after so many of the chat's messages.
     pub results: Vec<(usize, ToolCall, String)>,
+    /// Who may see it.
+    pub audience: Audience,
+    /// Names a request that a driver has left at the gateway, because it is too large for an
+    /// actor's message. That request then replaces the chat and the tools.
+    #[doc(hidden)]
+    pub prepared: Option<u64>,
 }
 
 /// A function that a model may call.
@@ -120,6 +126,8 @@ impl From<Chat> for ChatRequest {
             chat,
             tools,
             results,
+            audience: Audience::default(),
+            prepared: None,
         }
     }
 }
@@ -132,6 +140,12 @@ impl ChatRequest {
             description: description.to_owned(),
             parameters: parameters.to_owned(),
         });
+        self
+    }
+
+    /// Keeps it from all computers outside this audience.
+    pub fn within(mut self, audience: &Audience) -> Self {
+        self.audience.narrow(audience);
         self
     }
 
@@ -154,14 +168,23 @@ impl ChatRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ChatEvent {
-    /// The model is being loaded. The text says how far that is, for people.
-    Loading(String),
+    /// What the request is waiting for, as a sentence for people: a model's load, a sleeping
+    /// computer, a long prompt or a tool call.
+    Status(String),
     /// The computer of this name has the model, and is being woken.
     Waking(String),
     /// This node answers from here on. Another one follows if it is lost.
     ServedBy(NodeId),
-    /// This node has got the request too: it helps with a split model, stands by, or has refused.
+    /// What people call this node. It precedes the first other event about that node.
+    Named(NodeId, String),
+    /// This node is sent the request. It may answer, stand by, or refuse.
     SeenBy(NodeId),
+    /// This node computes a part of a split model, and so sees the request too.
+    HelpedBy(NodeId),
+    /// This node passes the request to an upstream server that is not known to be its owner's.
+    ForwardedBy(NodeId),
+    /// The model that answers, and the tokens of its context. It precedes the first `ServedBy`.
+    Model(String, u32),
     /// So many percent of the prompt have been read.
     Reading(u8),
     /// More of what a reasoning model writes before it answers.
@@ -178,6 +201,13 @@ pub enum ChatEvent {
         prompt_tokens: u32,
         /// Tokens of the answer.
         completion_tokens: u32,
+    },
+    /// The last event of a request that has failed.
+    Failed {
+        /// The error object of the same request over HTTP, as JSON.
+        error: String,
+        /// For a prompt that is too long: the tokens of the context, and at least of the prompt.
+        exceeded: Option<(u32, u32)>,
     },
 }
 

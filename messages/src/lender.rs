@@ -150,6 +150,8 @@ pub struct Report {
     pub is_last: bool,
     /// Set in the first report about a member's answer, and in the one that completes it.
     pub milestone: Option<Milestone>,
+    /// Whether the work embeds a passage for a question.
+    pub is_passage: bool,
 }
 
 /// Records of the kinds `Limit` and `Usage`.

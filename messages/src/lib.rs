@@ -6,6 +6,7 @@
 
 mod actor_name;
 mod actors;
+mod audience;
 mod base32;
 mod bounded;
 mod call;
@@ -72,6 +73,7 @@ pub mod wire;
 
 pub use actor_name::{ActorName, InvalidName};
 pub use actors::{Address, Branch, LAST_STOP, MailboxLimits, Message, Profile, Restart};
+pub use audience::{Audience, SCOPE_MAX, Scope};
 pub use bounded::{Label, List, TooLong};
 pub use call::{Attempt, Call};
 pub use chat::{Chat, ChatEvent, ChatRequest, ModelError, Tool, ToolCall};

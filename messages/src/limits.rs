@@ -142,7 +142,7 @@ pub const NAMED_MAX: usize = 1_024;
 pub const CARDS_MAX: usize = 4;
 /// The members of a network that the locator and the waker know of: a neighbourhood.
 pub const PLACES_MAX: usize = 256;
-/// Children of one application actor. Idle ones take about 0.6 GB.
+/// Children of one application actor. Idle ones take about 1.1 GB.
 pub const CHILDREN_MAX: usize = 100_000;
 /// Children of all application actors of a node, and their children.
 pub const CHILDREN_OF_NODE_MAX: usize = 2 * CHILDREN_MAX;

@@ -6,8 +6,8 @@ use crate::preset::{Given, Stops};
 use crate::router::{Choice, NoRoute, OTHERS_MAX, Other, Wish};
 use crate::wire::latest::JobReply;
 use crate::{
-    Class, DailyLimit, Digest, Micros, NodeId, Options, Prompt, Refusal, RequestId, StreamId,
-    TraceContext, Wall,
+    Audience, Class, DailyLimit, Digest, Micros, NodeId, Options, Prompt, Refusal, RequestId,
+    StreamId, TraceContext, Wall,
 };
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +50,11 @@ pub struct Seed {
     pub ignored: Label<REASON_BYTES_MAX>,
     /// Which computer the client wants.
     pub wish: Option<Wish>,
+    /// Who may see it.
+    pub audience: Audience,
+    /// Whether the gateway is told of each computer before that gets the request. Otherwise those
+    /// that do not answer are named later.
+    pub names_early: bool,
     /// What the model `auto` may be, if the client has asked for that.
     pub auto: Option<crate::router::Auto>,
     /// Salts prefix reuse.
@@ -108,6 +113,8 @@ pub enum Input {
     Client(Flow),
     /// From the gateway: the last text is in the client's buffer, and the next may be sent.
     Taken,
+    /// From the gateway: from now on, only these may see the request.
+    Narrow(Audience),
 }
 
 /// Whether a bounded queue takes more.
@@ -232,7 +239,7 @@ impl Input {
             | Self::Sending { attempt }
             | Self::StreamEnded { attempt }
             | Self::Silent { attempt } => Some(*attempt),
-            Self::ClientGone | Self::Client(_) | Self::Taken => None,
+            Self::ClientGone | Self::Client(_) | Self::Taken | Self::Narrow(_) => None,
         }
     }
 
@@ -250,6 +257,7 @@ impl Input {
             | Self::Silent { .. }
             | Self::ClientGone
             | Self::Client(_)
+            | Self::Narrow(_)
             | Self::Taken => Class::Control,
         }
     }

@@ -128,6 +128,8 @@ pub enum Input {
         named: List<NodeId, ROOM_MAX>,
         /// Which computer the client wants.
         wish: Option<Wish>,
+        /// Who may see the request.
+        audience: crate::Audience,
     },
     /// From a session: the peer names members. From the relay signaler: a caller names itself.
     Introduced {

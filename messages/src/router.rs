@@ -164,6 +164,8 @@ pub struct Query {
     pub media: Option<MediaKind>,
     /// Which computer the client wants.
     pub wish: Option<Wish>,
+    /// Who may see the request.
+    pub audience: crate::Audience,
     /// What the model `auto` may be, if the client has asked for that.
     pub auto: Option<Auto>,
     /// The conversation that it continues.
@@ -219,6 +221,20 @@ impl Prefill {
 }
 
 impl Query {
+    /// Whether the client leaves the choice of computers to this node.
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        self.wish.is_none() && self.audience.is_anyone()
+    }
+
+    /// Whether the client lets a provider of this level serve the request with this model.
+    #[must_use]
+    pub fn allows(&self, via: Via, advert: &ModelAdvert, level: JobLevel) -> bool {
+        self.wish.iter().all(|it| it.allows(via.node()))
+            && self.auto.iter().all(|it| it.allows(via))
+            && self.audience.includes_offer(via, advert, level)
+    }
+
     /// The first question of a request that wants nothing but this model.
     #[must_use]
     pub fn first(request: RequestId, model: &str) -> Self {
@@ -235,6 +251,7 @@ impl Query {
             preferred_level: JobLevel::Plain,
             media: None,
             wish: None,
+            audience: crate::Audience::default(),
             auto: None,
             turn: Turn::default(),
             prompt: 0,
@@ -302,18 +319,13 @@ pub struct Turn {
     pub this: Option<u64>,
 }
 
-/// Which computers a client wants.
+/// The provider that a client wants, by the beginning of its id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wish {
-    /// The provider, by the beginning of its id.
-    Provider {
-        /// Whether any other one is wanted instead.
-        is_against: bool,
-        /// Padded with zeros.
-        letters: [u8; WISH_LETTERS],
-    },
-    /// No other computer may see the request, as a provider, a standby or a helper.
-    Only(Vec<NodeId>),
+pub struct Wish {
+    /// Whether any other one is wanted instead.
+    is_against: bool,
+    /// Padded with zeros.
+    letters: [u8; WISH_LETTERS],
 }
 
 /// As many letters as logs and `status` show of an id.
@@ -323,30 +335,9 @@ impl Wish {
     /// Whether the node may serve the request.
     #[must_use]
     pub fn allows(&self, node: NodeId) -> bool {
-        match self {
-            Self::Provider {
-                is_against,
-                letters,
-            } => {
-                let shown = node.short();
-                let mut letters = letters.iter().zip(shown.bytes());
-                letters.all(|(wanted, letter)| *wanted == 0 || *wanted == letter) != *is_against
-            }
-            Self::Only(nodes) => nodes.contains(&node),
-        }
-    }
-
-    /// Whether the node may take part in the request without serving it.
-    #[must_use]
-    pub fn allows_helper(&self, node: NodeId) -> bool {
-        matches!(self, Self::Provider { .. }) || self.allows(node)
-    }
-
-    /// Whether the node may serve the request with this model's helpers.
-    #[must_use]
-    pub fn allows_offer(&self, node: NodeId, advert: &ModelAdvert) -> bool {
-        let mut helpers = advert.details.split.helpers.iter();
-        self.allows(node) && helpers.all(|it| self.allows_helper(*it))
+        let shown = node.short();
+        let mut letters = self.letters.iter().zip(shown.bytes());
+        letters.all(|(wanted, letter)| *wanted == 0 || *wanted == letter) != self.is_against
     }
 }
 
@@ -367,7 +358,7 @@ impl FromStr for Wish {
         for (place, letter) in letters.iter_mut().zip(id.bytes()) {
             *place = letter;
         }
-        Ok(Self::Provider {
+        Ok(Self {
             is_against,
             letters,
         })

@@ -1,14 +1,15 @@
 //! Messages to the splitter, which finds helpers for this node's split models, and its updates to
 //! their engines.
 
-use crate::ports::{split_store, stage_link};
+use crate::ports::{engine, split_store, stage_link};
 use crate::wire::stage::{Call, FromHelper, Picture, Reply, Sample, Span, Stage};
 use crate::{
-    Class, Coalesce, DeviceId, Digest, Micros, ModelId, NetworkId, NetworkView, NodeId, QueryId,
-    Token, group,
+    Audience, Class, Coalesce, DeviceId, Digest, JobId, Micros, ModelId, NetworkId, NetworkView,
+    NodeId, QueryId, Token, group,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The computers that share a model with its owner. Each adds a round trip to every token.
 pub const HELPERS_MAX: usize = 7;
@@ -156,6 +157,64 @@ pub struct Pass {
     pub picture: Option<Box<Picture>>,
     /// The rows of a picture, or of the stage before. Empty for tokens at the first stage.
     pub rows: Bytes,
+    /// The helpers that may get it.
+    pub audience: Audience,
+}
+
+/// Follows the commands of a split model's engine, to say who may get its passes. One pass can have
+/// tokens of all jobs, so all their audiences apply to it.
+#[derive(Debug, Default)]
+pub struct Audiences(BTreeMap<JobId, (Audience, Presence)>);
+
+/// An engine may compute a job until it has read its `End`. The answer to a later step proves that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Presence {
+    /// No step has named it, so no pass has any of it.
+    Waiting,
+    Running,
+    Ended,
+    Confirming,
+}
+
+impl Audiences {
+    /// The engine is about to get this command.
+    pub fn on_command(&mut self, command: &engine::Command) {
+        if let engine::Command::Begin(job) = command {
+            if job.options.scope.computers.is_some() {
+                (self.0).insert(job.id, (job.options.scope.audience(), Presence::Waiting));
+            }
+        } else if let engine::Command::End(job) = command {
+            self.end(*job);
+        } else if let engine::Command::Step(jobs) = command {
+            for job in jobs {
+                self.0.entry(*job).and_modify(|it| it.1 = Presence::Running);
+            }
+            let ended = self.0.values_mut().filter(|it| it.1 == Presence::Ended);
+            ended.for_each(|it| it.1 = Presence::Confirming);
+        }
+    }
+
+    /// The engine has sent this event.
+    pub fn on_event(&mut self, event: &engine::Event) {
+        if let engine::Event::Stepped(_) = event {
+            self.0.retain(|_, it| it.1 != Presence::Confirming);
+        } else if let engine::Event::Rejected { job, .. } = event {
+            self.end(*job);
+        }
+    }
+
+    fn end(&mut self, job: JobId) {
+        if let Some((audience, presence)) = self.0.remove(&job)
+            && presence != Presence::Waiting
+        {
+            self.0.insert(job, (audience, Presence::Ended));
+        }
+    }
+
+    /// The audience of a pass that the engine sends now.
+    pub fn common(&self) -> Audience {
+        Audience::common(self.0.values().map(|it| &it.0))
+    }
 }
 
 impl Pass {

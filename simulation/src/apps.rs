@@ -2,8 +2,10 @@
 
 pub(crate) mod chat_disk;
 mod ledger;
+pub(crate) mod turns;
 mod user;
 
+use self::turns::{Desk, TurnAction};
 use crate::event::NodeIndex;
 use crate::mesh::actors::Invariant;
 use crate::{MemoryFiles, Mesh, MeshBuilder};
@@ -45,6 +47,8 @@ pub(crate) enum Action {
     Send { to: usize, name: String },
     /// Accepts all files that are offered.
     Accept,
+    /// Does something with the answers of chats. The node needs `turns`.
+    Turn(TurnAction),
 }
 
 impl Action {
@@ -52,6 +56,8 @@ impl Action {
     pub(crate) const fn other(&self) -> Option<usize> {
         if let Self::Link(to) | Self::Grant(to) | Self::Send { to, .. } = self {
             Some(*to)
+        } else if let Self::Turn(TurnAction::Own { node, .. }) = self {
+            Some(*node)
         } else {
             None
         }
@@ -63,6 +69,7 @@ impl Action {
 pub(crate) struct Apps {
     pub(crate) disks: BTreeMap<NodeIndex, Disk>,
     pub(crate) files: MemoryFiles,
+    pub(crate) desks: BTreeMap<NodeIndex, Desk>,
     ledger: Ledger,
     /// How often each received file was there when its node was restored.
     restored: BTreeMap<(NodeIndex, String), usize>,
@@ -237,6 +244,7 @@ impl Mesh {
             Action::Grant(to) => return self.grant(node, to),
             Action::Pull(chat) => vec![Command::Chats(Request::Pull(vec![ChatId(chat)]))],
             Action::Copies(are_on) => vec![Command::Chats(Request::Copies(are_on))],
+            Action::Turn(action) => return self.act_on_turns(node, &action),
             Action::Folder(change) => return apps.change_folder(node, change),
             Action::Delete(chat) => vec![Command::Delete(ChatId(chat))],
             Action::Send { to, name } => {

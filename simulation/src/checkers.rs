@@ -7,6 +7,7 @@
 mod acknowledgements;
 mod admission;
 mod agreement;
+mod audience;
 mod caches;
 mod deadlines;
 mod downloads;
@@ -28,6 +29,7 @@ mod wasted_work;
 pub(crate) mod tests;
 
 pub(crate) use agreement::parts_of;
+pub(crate) use audience::marked;
 pub(crate) use supervision::DISK_IS_LATE;
 pub(crate) use unbroken::Unbroken;
 
@@ -84,6 +86,8 @@ pub(crate) enum Seen<'a> {
     Takes(Address, &'a Mail),
     /// A driver or a leaf carries out this effect.
     Does(Address, &'a Effect),
+    /// The node sends this packet.
+    Sends(&'a crate::network::Packet),
     /// A leaf becomes reachable, or stops being reachable.
     Leaf(Address, bool),
     /// A client sends a request.
@@ -214,6 +218,7 @@ impl Checks {
                 "acknowledgements",
                 Box::<acknowledgements::Acknowledgements>::default(),
             ),
+            ("audience", Box::<audience::Audiences>::default()),
             ("jobs", Box::<jobs::Jobs>::default()),
             ("lending", Box::<lending::Lending>::default()),
             ("library", Box::<library::Library>::default()),

@@ -194,7 +194,8 @@ impl Mesh {
     }
 
     /// A client of this node sends a request.
-    pub fn ask(&mut self, node: NodeIndex, ask: Ask) -> ClientId {
+    pub fn ask(&mut self, node: NodeIndex, mut ask: Ask) -> ClientId {
+        ask.restrict(|it| self.id(it));
         let arrived = self.world.now(node).wall;
         let place = &mut self.world.nodes[node];
         let me = place.me;

@@ -27,6 +27,7 @@ mod splits;
 mod stage;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 pub use faults::{FAULTS, FaultKind, Mix};
 pub use pairs::{Pair, all_pairs};

@@ -43,6 +43,9 @@ impl InferenceWorker {
         if let Err(why) = self.may_take(model) {
             return self.turn_away(sink, (id, model), why, out);
         }
+        if (self.engine.advert(model)).is_some_and(|it| !job.options.scope.allows(it)) {
+            return self.turn_away(sink, (id, model), NotTaken::OutsideScope, out);
+        }
         let entry = Entry::new(now.mono, sink, &job);
         if entry.position > 0 && entry.position >= entry.end_at {
             // Nothing is left to draw, so the job needs no slot.
@@ -156,7 +159,8 @@ impl InferenceWorker {
         match why {
             NotTaken::Draining => Refusal::Draining,
             NotTaken::EngineFailed(why) => Refusal::EngineFailed(why),
-            NotTaken::NoModel => Refusal::NoModel,
+            // Its origin has an outdated advert, and will soon choose by the new one.
+            NotTaken::NoModel | NotTaken::OutsideScope => Refusal::NoModel,
             NotTaken::Loading => Refusal::Busy {
                 retry_after_ms: RETRY_AFTER_MS,
             },
@@ -367,6 +371,8 @@ enum NotTaken {
     EngineFailed(Label<REASON_BYTES_MAX>),
     #[error("the model is not served here")]
     NoModel,
+    #[error("the model would pass the request to a computer that may not see it")]
+    OutsideScope,
     #[error("the computer that asked has reached its limit of requests")]
     OriginHasAll,
     #[error("the same request arrived twice")]

@@ -8,7 +8,7 @@ use crate::watched::RETURNED_WAIT;
 use kernel::{Outbox, ReturnReason};
 use messages::limits::{PREVIEW_BYTES_MAX, REASON_BYTES_MAX};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
-use messages::wire::latest::{Accepted, JobReply, Preview, Reused, UsageReport};
+use messages::wire::latest::{Accepted, Helpers, JobReply, Preview, Reused, UsageReport};
 use messages::{
     Digest, EndReason, JobId, Label, List, Mono, Now, Refusal, Text, TokenBatch, TokenPiece, Usage,
 };
@@ -112,6 +112,28 @@ impl InferenceWorker {
                 self.refuse_job(id, Refusal::NoModel, out);
             }
         }
+        for id in self.jobs_that(|_| true) {
+            self.review_helpers(now, id, out);
+        }
+    }
+
+    /// Ends a job that its model's helpers may not see, or names them if its sink lacks that news.
+    fn review_helpers(&mut self, now: Now, id: JobId, out: &mut Outbox) {
+        let Some(entry) = self.jobs.get_mut(&id) else {
+            return;
+        };
+        let Some(advert) = self.engine.advert(entry.model) else {
+            return;
+        };
+        let (attempt, nodes) = (id.attempt, advert.details.split.helpers.clone());
+        if !entry.scope.allows(advert) {
+            self.refuse_job(id, Refusal::NoModel, out);
+        } else if let Some(named) = entry.helpers.as_mut().filter(|it| it[..] != nodes[..])
+            && entry.stage == Stage::Running
+        {
+            *named = nodes.to_vec();
+            self.reply(now, id, JobReply::Helpers(Helpers { attempt, nodes }), out);
+        }
     }
 
     fn on_began(
@@ -149,6 +171,7 @@ impl InferenceWorker {
             compute,
         };
         self.reply(now, id, JobReply::Accepted(accepted), out);
+        self.review_helpers(now, id, out);
         if is_whole {
             // No token was asked for: the client only wants the prompt's length.
             self.end_job(id, EndReason::Length, out);

@@ -9,7 +9,7 @@ use messages::limits::TOKENS_MAX;
 use messages::wire::cache::{Follow, Source};
 use messages::wire::latest::{End, JobReply};
 use messages::{
-    Address, Digest, EndReason, Job, JobId, Message, Micros, ModelId, Mono, NodeId, Output,
+    Address, Digest, EndReason, Job, JobId, Message, Micros, ModelId, Mono, NodeId, Output, Scope,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -56,6 +56,9 @@ pub(crate) struct Entry {
     /// Where its cache can be copied from, until the copy begins.
     pub(crate) source: Option<Source>,
     pub(crate) leave: Leave,
+    pub(crate) scope: Scope,
+    /// The helpers that its sink was told of last; `None` if the sink does not know that reply.
+    pub(crate) helpers: Option<Vec<NodeId>>,
 }
 
 /// How far a job is.
@@ -95,6 +98,9 @@ impl Entry {
             follow: job.options.transfer.follow,
             source: job.options.transfer.source,
             leave: Leave::of(sink, job),
+            scope: job.options.scope.clone(),
+            helpers: (!matches!(sink, Sink::Stream(_)) || job.options.peer_reads_helpers)
+                .then(Vec::new),
         }
     }
 

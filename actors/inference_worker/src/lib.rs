@@ -122,7 +122,8 @@
 //! reply that came back ends the job. There is no job while the engine is not ready. After a prompt
 //! was given up, the engine owes a sign of life: a step of no job asks for it if no other command
 //! does. An engine that names a network gets no job from another one, which is not told of its
-//! models either.
+//! models either. A job is refused while its model has a helper or an upstream server outside the
+//! job's scope. Otherwise its sink gets `Helpers` after `Accepted`, and whenever they change.
 //!
 //! # Failure
 //! The worker has no failure of its own. A broken sink costs its job; a broken engine costs all

@@ -8,11 +8,17 @@ use messages::{Address, Message, Name, NetworkId, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The search for a question is part of that question. But any job can claim to be a passage, so
+/// they are not free: this many make a book.
+const PASSAGES_PER_REQUEST: u32 = 1_024;
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Admissions {
     /// Whether the rules are known. Until then all work waits.
     has_rules: bool,
     arrivals: u64,
+    /// The passages of each account since the last one that counted as a request.
+    passages: BTreeMap<Account, u32>,
     /// The gateway and the sessions bound their number.
     admitted: BTreeMap<Work, Admitted>,
     /// Admitted work that has not begun and has not been denied since.
@@ -175,11 +181,16 @@ impl Admissions {
     pub(crate) fn report(
         &mut self,
         now: Wall,
-        it: Report,
+        mut it: Report,
         lending: &mut Lending,
         out: &mut Outbox,
     ) {
         lending.ledger.turn_to(now);
+        if it.is_passage && it.used.requests > 0 {
+            let count = self.passages.entry(it.account.clone()).or_default();
+            *count = (*count + 1) % PASSAGES_PER_REQUEST;
+            it.used.requests = u64::from(*count == 0);
+        }
         if let Some(network) = it.network {
             let is_counted = (self.admitted.get(&it.work)).is_some_and(|it| it.continues.is_some());
             let requests = if is_counted { 0 } else { it.used.requests };

@@ -138,16 +138,7 @@ impl Fixture {
     }
 
     fn report(&mut self, work: Work, used: Used, is_last: bool) -> Verdicts {
-        let report = Report {
-            network: None,
-            work,
-            account: Account::Guests,
-            model: MODEL,
-            node: NodeId([2; 32]),
-            used,
-            is_last,
-            milestone: None,
-        };
+        let report = report_of(work, used, is_last);
         verdicts(&self.tell(Input::Report(Box::new(report))))
     }
 
@@ -161,6 +152,20 @@ impl Fixture {
 
     fn phase(&self) -> &'static str {
         self.bench.actor.view().phase
+    }
+}
+
+fn report_of(work: Work, used: Used, is_last: bool) -> Report {
+    Report {
+        network: None,
+        work,
+        account: Account::Guests,
+        model: MODEL,
+        node: NodeId([2; 32]),
+        used,
+        is_last,
+        milestone: None,
+        is_passage: false,
     }
 }
 
@@ -242,6 +247,20 @@ fn a_request_waits_for_a_reservation_however_the_other_work_ends() {
         assert_eq!(it.admit(job(5), 1), [(5, Ok(()))]);
         assert_eq!(it.bench.actor.admissions.admitted(), 1);
     }
+}
+
+#[test]
+fn the_passages_of_a_whole_book_count_as_one_request() {
+    let mut it = Fixture::limited(Some(1), None);
+    for n in 0..1_024 {
+        assert_eq!(it.admit(job(n), 10), [(n, Ok(()))]);
+        it.tell(Input::Report(Box::new(Report {
+            is_passage: true,
+            ..report_of(job(n), Used::REQUEST, true)
+        })));
+    }
+    let verdicts = it.admit(job(1_024), 10);
+    assert!(matches!(verdicts[..], [(_, Err(Denial::Limit(_)))]));
 }
 
 #[test]

@@ -242,6 +242,8 @@ impl Handshake {
     pub(crate) fn peer_level(&self) -> JobLevel {
         if !self.peer_has(Hello::OPTIONS) {
             JobLevel::Plain
+        } else if self.peer_has(Hello::SCOPES) {
+            JobLevel::Scopes
         } else if self.peer_has(Hello::CACHES) {
             JobLevel::Caches
         } else if self.peer_has(Hello::CONTROLS) {
@@ -277,6 +279,7 @@ const fn own_hello(boot: u64, answers: bool) -> Hello {
             | Hello::PROGRESS
             | Hello::CONTROLS
             | Hello::CACHES
+            | Hello::SCOPES
             | if answers { Hello::ANSWER } else { 0 },
         boot,
     }

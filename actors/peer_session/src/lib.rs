@@ -372,6 +372,7 @@ impl PeerSession {
                 job.options.peer_reads_progress = job.options.transfer.follow.is_some()
                     || self.links.handshake().peer_has(Hello::PROGRESS);
                 job.options.peer_moves_caches = gate.level >= JobLevel::Caches;
+                job.options.peer_reads_helpers = gate.level >= JobLevel::Scopes;
                 job.tenant = self.bind(job.tenant);
                 let (sink, limited) = (Sink::Stream(stream), self.streams.is_limited());
                 let network = Some(self.seed.network);

@@ -67,6 +67,10 @@ impl Streams {
             kernel::sometimes!(true, "session: a job is to go to a silent or full peer");
             Err(why_not_opened(is_full))
         } else {
+            if gate.level < JobLevel::Scopes {
+                // The router has chosen such a peer only if it passes the job to nobody.
+                job.options.scope = messages::Scope::default();
+            }
             if gate.level < JobLevel::Caches {
                 job.options.transfer = Transfer::default();
             }

@@ -22,6 +22,7 @@ pub(crate) struct Attempt {
     pub(crate) via: Via,
     /// What it serves.
     pub(crate) advert: ModelAdvert,
+    pub(crate) level: messages::JobLevel,
     /// The names of the parameters that it answers without.
     pub(crate) ignored: String,
     request: RequestId,
@@ -120,6 +121,7 @@ impl Attempt {
             number,
             via,
             advert,
+            level: choice.level,
             ignored,
             request,
             begun: now,

@@ -10,7 +10,7 @@ use messages::request_proxy::{Failure, Flow, GaveUp, NotOpened};
 use messages::router::{Choice, EXCLUDED_MAX, Loss, NoRoute, Outcome, Query, Via};
 use messages::{
     Address, DailyLimit, EndReason, Job, JobId, JobLevel, Label, Message, Micros, Mono, Prompt,
-    Refusal, Sampling, StreamId, inference_worker, peer_session, router,
+    Refusal, Sampling, Scope, StreamId, inference_worker, peer_session, router,
 };
 
 impl RequestProxy {
@@ -46,6 +46,7 @@ impl RequestProxy {
             preferred_level: JobLevel::applying(&self.request().options),
             media: self.seed.options.media.kind(),
             wish: self.seed.wish.clone(),
+            audience: self.seed.audience.clone(),
             auto: self.seed.auto.clone(),
             turn: turn(&self.seed),
             prompt: self
@@ -181,7 +182,9 @@ impl RequestProxy {
                 kernel::sometimes!(true, "request: only older releases serve the model");
                 self.fail(Failure::Unsupported(Label::truncated(OUTDATED)), out);
             }
-            NoRoute::Unwanted if self.attempts == 0 => self.fail(self.unwanted(), out),
+            NoRoute::Unwanted if self.attempts == 0 || self.was_narrowed => {
+                self.fail(self.unwanted(), out);
+            }
             NoRoute::NoneLeft
             | NoRoute::UnknownModel
             | NoRoute::Outdated
@@ -413,13 +416,16 @@ impl RequestProxy {
         }
     }
 
-    fn unwanted(&self) -> Failure {
-        let is_list = matches!(self.seed.wish, Some(router::Wish::Only(_)));
-        Failure::Unsupported(Label::truncated(if is_list {
-            NONE_ALLOWED
-        } else {
-            UNWANTED
+    pub(crate) fn unwanted(&self) -> Failure {
+        Failure::Unsupported(Label::truncated(match self.seed.wish {
+            Some(_) => UNWANTED,
+            None => NONE_ALLOWED,
         }))
+    }
+
+    /// Whether the client leaves the choice of computers to this node.
+    pub(crate) const fn is_open(&self) -> bool {
+        self.seed.wish.is_none() && self.seed.audience.is_anyone()
     }
 
     /// Ends the request: no provider is left, and none came back.
@@ -427,7 +433,7 @@ impl RequestProxy {
         if self.filled {
             return self.finish(EndReason::Length, false, out);
         }
-        if self.attempts == 0 && self.seed.wish.is_some() {
+        if self.attempts == 0 && !self.is_open() || self.was_narrowed {
             return self.fail(self.unwanted(), out);
         }
         if let Some(failure) = self.limits.failure().filter(|_| self.first.is_none()) {
@@ -492,7 +498,8 @@ impl RequestProxy {
             self.release_stalled(out);
         }
         self.following.on_attempt(choice.via, out);
-        self.witnesses.on_asked(choice.via.node());
+        self.witnesses.on_asked(&self.seed, &choice, out);
+        self.was_narrowed = false;
         self.attempts += 1;
         self.limits.on_asked(choice.via.node());
         self.counted += 1;
@@ -519,6 +526,11 @@ impl RequestProxy {
         if let Prompt::Infill(infill) = &mut prompt {
             infill.tokens = (!self.log.is_empty()).then(|| self.prompt_tokens());
         }
+        let mut options = seed.options.clone();
+        options.scope = Scope {
+            is_passage: options.scope.is_passage,
+            ..self.seed.audience.scope(choice.via.node(), &choice.advert)
+        };
         Job {
             id: JobId {
                 origin: seed.me,
@@ -539,7 +551,7 @@ impl RequestProxy {
             // Without tokens to resume from, another prompt contradicts nothing.
             expect: expect.filter(|_| !self.log.is_empty()),
             tenant: seed.tenant,
-            options: seed.options.clone(),
+            options,
         }
     }
 
@@ -565,7 +577,12 @@ impl RequestProxy {
         let first = self.first.as_ref();
         let same_model = first.is_none_or(|(_, advert)| advert.model == choice.advert.model);
         let resumes = choice.advert.compute.resumable || self.log.is_empty();
-        !suspected && same_model && resumes && !self.search.is_ruled_out(now, choice.via)
+        let audience = &self.seed.audience;
+        audience.includes_offer(choice.via, &choice.advert, choice.level)
+            && !suspected
+            && same_model
+            && resumes
+            && !self.search.is_ruled_out(now, choice.via)
     }
 
     /// When the search without a provider is given up.

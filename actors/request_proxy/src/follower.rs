@@ -10,6 +10,7 @@
 
 use crate::attempt::{Attempt, SILENCE_MAX};
 use crate::permit::is_worth_copying;
+use crate::witnesses::name_helpers;
 use crate::{Phase, RequestProxy};
 use kernel::{Deadline, Outbox};
 use messages::ports::stream;
@@ -256,11 +257,13 @@ impl RequestProxy {
                 round.reaches = round.reaches.max(copied.tokens.saturating_sub(prompt));
                 self.catch_up(now, out);
             }
+            Input::Reply(JobReply::Helpers(it)) => name_helpers(self.seed.request, &it.nodes, out),
             Input::Reply(_) | Input::Sending { .. } => round.silent_at = now + SILENCE_MAX,
             Input::Routed { .. }
             | Input::Silent { .. }
             | Input::ClientGone
             | Input::Client(_)
+            | Input::Narrow(_)
             | Input::Taken => {}
         }
     }

@@ -6,6 +6,7 @@
 //! from a log that does not move. If the new one refuses, the held replies are played.
 
 use crate::attempt::{Attempt, CLOSING_WAIT};
+use crate::witnesses::name_helpers;
 use crate::{ATTEMPTS_MAX, Phase, RequestProxy};
 use kernel::Outbox;
 use messages::request_proxy::Flow;
@@ -111,6 +112,7 @@ impl RequestProxy {
                 }
             }
             JobReply::Keeps(keeps) => outgoing.attempt.keeps = Some(keeps.device),
+            JobReply::Helpers(it) => name_helpers(self.seed.request, &it.nodes, out),
             JobReply::Accepted(_)
             | JobReply::Copied(_)
             | JobReply::Beacon(_)

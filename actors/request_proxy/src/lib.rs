@@ -8,8 +8,8 @@
 //! # Inputs
 //! `request_proxy::Input`: `Routed` from the router; `Opened` and `NotOpened` from a session;
 //! `Reply` from a stream or a worker; `Sending` and `StreamEnded` from a stream; `Silent` from a
-//! session; `Client`, `Taken` and `ClientGone` from the gateway. `Down` of the gateway, of the
-//! worker that serves, of the stream that is read.
+//! session; `Client`, `Taken`, `Narrow` and `ClientGone` from the gateway. `Down` of the gateway,
+//! of the worker that serves, of the stream that is read.
 //!
 //! # Output
 //! To the router `Route` and one `Outcome` for each attempt; to a provider the job, the client's
@@ -61,6 +61,7 @@
 //! | ClientGone    | quit >X | cancel quit >X | cancel quit >X | cancel quit >X     | ·      |
 //! | Full          | ·       | flow           | flow           | flow >S            | ·      |
 //! | Taken         | text    | text           | text           | text               | ·      |
+//! | Narrow        | ·       | cancel route >R | cancel route >R | cancel route >R    | ·      |
 //! | job returned  | ·       | route >R       | route >R       | route >R           | ·      |
 //! | job busy      | ·       | route >R       | route >R       | route >R           | ·      |
 //! | route returned | later route | ·              | ·              | later route        | ·      |
@@ -122,6 +123,9 @@
 //! after the answer, and the request stops only then. `Seen` names each computer that was sent the
 //! request without answering it (`witnesses.rs`).
 //!
+//! No job and no permit goes to a computer outside the request's audience. A narrower audience ends
+//! the jobs that it does not allow at once, and the answer goes on elsewhere (`narrowing.rs`).
+//!
 //! An answer that fills its provider's context continues at a provider with a longer context. Where
 //! there is none, it ends with the reason `length`.
 //!
@@ -142,6 +146,7 @@ mod follower;
 mod handover;
 mod limits;
 mod log;
+mod narrowing;
 mod permit;
 mod preset;
 mod progress;
@@ -231,6 +236,8 @@ pub struct RequestProxy {
     /// Whether a provider may have copied what another one has read for this request.
     has_moved_cache: bool,
     witnesses: Witnesses,
+    /// Whether it has no provider because its audience has left out the last one.
+    was_narrowed: bool,
     /// Whether the last question to the router was for a faster provider.
     is_reviewing: bool,
     /// The pace of each provider that was found too slow. The limits of handovers bound them.
@@ -325,6 +332,7 @@ impl RequestProxy {
             left: None,
             has_moved_cache: false,
             witnesses: Witnesses::default(),
+            was_narrowed: false,
             is_reviewing: false,
             outpaced: Vec::new(),
             filled: false,
@@ -473,6 +481,7 @@ impl Machine for RequestProxy {
             Input::ClientGone => self.quit(out),
             Input::Client(flow) => self.on_client(now, flow, out),
             Input::Taken => self.on_taken(now, out),
+            Input::Narrow(audience) => self.on_narrow(now, &audience, out),
         }
         Ok(())
     }

@@ -41,7 +41,7 @@ impl RequestProxy {
     /// Tells the router where the next turn finds this one's cache, and where an edit of this turn
     /// finds it. A client that has named a computer may not want another one to see this turn.
     pub(crate) fn report_kept(&self, out: &mut Outbox) {
-        if let Some(kept) = self.kept().filter(|_| self.seed.wish.is_none()) {
+        if let Some(kept) = self.kept().filter(|_| self.is_open()) {
             let turn = turn(&self.seed);
             for mark in turn.before.into_iter().chain(turn.this) {
                 out.tell(Message::Router(router::Input::Kept(mark, kept)));
@@ -51,7 +51,7 @@ impl RequestProxy {
 
     /// Sends the cache's provider a permit, if a copy is worth it. Returns what the job names.
     pub(crate) fn permit(&mut self, kept: Kept, to: &Choice, out: &mut Outbox) -> Option<Source> {
-        if !is_worth_copying(&kept, to) {
+        if !is_worth_copying(&kept, to) || !self.seed.audience.includes_provider(kept.via) {
             return None;
         }
         self.has_moved_cache |= kept.request == self.seed.request;

@@ -32,6 +32,7 @@ impl RequestProxy {
                     attempt.keeps = Some(keeps.device);
                 }
             }
+            JobReply::Helpers(it) => name_helpers(self.seed.request, &it.nodes, out),
             // Only a follower sends it.
             JobReply::Copied(_) => {}
         }
@@ -101,10 +102,14 @@ impl RequestProxy {
             },
             false => gateway::Command::Moved { request, served_by },
         }));
+        let is_whole = advert.compute.is_loaded() && advert.details.split.helpers.is_empty();
+        if !is_whole && attempt.level < messages::JobLevel::Scopes {
+            out.tell(Message::Gateway(gateway::Command::FollowHelpers(request)));
+        }
         self.witnesses.on_accepted(served_by);
         self.witnesses.flush(request, out);
         if !begins {
-            name_helpers(request, &advert, out);
+            name_helpers(request, &advert.details.split.helpers, out);
         }
         if self.log.is_empty() {
             self.first = Some((accepted, advert));

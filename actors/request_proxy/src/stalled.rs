@@ -6,6 +6,7 @@
 
 use crate::attempt::{Attempt, SILENCE_MAX};
 use crate::search::Question;
+use crate::witnesses::name_helpers;
 use crate::{Phase, RequestProxy};
 use kernel::{Deadline, Outbox};
 use messages::ports::gateway;
@@ -88,6 +89,7 @@ impl RequestProxy {
             | JobReply::Limited(_) => return self.release_stalled(out),
             // It comes before its token, and the next one must not find a gap.
             JobReply::Preview(preview) => return self.on_preview(preview, out),
+            JobReply::Helpers(it) => return name_helpers(self.seed.request, &it.nodes, out),
             JobReply::Accepted(_)
             | JobReply::Beacon(_)
             | JobReply::Reused(_)

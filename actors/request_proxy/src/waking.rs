@@ -12,8 +12,10 @@ use messages::{List, Micros, Mono, Name};
 impl RequestProxy {
     /// An answer that has begun wakes nobody for a provider that may yet go on. One that has
     /// filled its context is complete, and does not risk that for a computer that may not wake.
+    /// A search can rank by words instead.
     pub(crate) fn may_wake(&self) -> Wake {
-        match self.filled || self.first.is_some() && self.phase.attempt().is_some() {
+        let can_do_without = self.filled || self.seed.options.scope.is_passage;
+        match can_do_without || self.first.is_some() && self.phase.attempt().is_some() {
             true => Wake::Nobody,
             false => Wake::AllBut(List::truncated(self.witnesses.workers())),
         }

@@ -2,7 +2,9 @@
 
 use kernel::Outbox;
 use messages::ports::gateway;
-use messages::{Message, ModelAdvert, NodeId, RequestId};
+use messages::request_proxy::Seed;
+use messages::router::Choice;
+use messages::{Message, NodeId, RequestId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -21,8 +23,16 @@ enum Role {
 
 impl Witnesses {
     /// A provider is sent the job. It has seen the prompt even if it refuses.
-    pub(crate) fn on_asked(&mut self, node: NodeId) {
+    pub(crate) fn on_asked(&mut self, seed: &Seed, choice: &Choice, out: &mut Outbox) {
+        let (request, node) = (seed.request, choice.via.node());
         self.0.entry(node).or_default();
+        if seed.names_early {
+            self.flush(request, out);
+            name_helpers(request, &choice.advert.details.split.helpers, out);
+            if choice.advert.details.is_forwarded {
+                out.tell(Message::Gateway(gateway::Command::Forwarded(request, node)));
+            }
+        }
     }
 
     /// `Started` or `Moved` names this provider.
@@ -53,9 +63,9 @@ impl Witnesses {
     }
 }
 
-/// Names the helpers of a provider that takes over. `Started` carries those of the first one.
-pub(crate) fn name_helpers(request: RequestId, advert: &ModelAdvert, out: &mut Outbox) {
-    tell(request, advert.details.split.helpers.to_vec(), true, out);
+/// `Started` carries only the helpers that the first provider has advertised.
+pub(crate) fn name_helpers(request: RequestId, helpers: &[NodeId], out: &mut Outbox) {
+    tell(request, helpers.to_vec(), true, out);
 }
 
 fn tell(request: RequestId, nodes: Vec<NodeId>, are_helpers: bool, out: &mut Outbox) {

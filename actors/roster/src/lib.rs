@@ -217,10 +217,12 @@ impl Machine for Roster {
                 is_served,
                 named,
                 wish,
+                audience,
             } => {
                 let mut providers: BTreeSet<_> = self.members.serving(model).collect();
                 providers.extend(self.offers.providers(model));
                 providers.retain(|peer| wish.iter().all(|wish| wish.allows(*peer)));
+                providers.retain(|peer| audience.includes(*peer));
                 self.decide(step, |it, cx| it.wanted(cx, providers, is_served, &named));
             }
             Input::Introduced { from, entries } => self.on_introduced(from, entries, step),

@@ -79,7 +79,7 @@ pub(crate) fn choose(
 fn kept_before(table: &Table, query: &Query) -> Option<Kept> {
     let kept = table.conversations.reader(query.turn.before)?.kept?;
     let provider = table.providers.get(&kept.via)?;
-    let is_allowed = (query.wish.iter()).all(|wish| wish.allows_helper(kept.via.node()));
+    let is_allowed = query.audience.includes_provider(kept.via);
     (provider.report.is_reachable && is_allowed).then_some(kept)
 }
 
@@ -322,8 +322,7 @@ pub(crate) fn bar(
     report: &Report,
     advert: &ModelAdvert,
 ) -> Option<WhyNot> {
-    let is_unwanted = (query.wish.iter()).any(|wish| !wish.allows_offer(via.node(), advert));
-    let is_unwanted = is_unwanted || query.auto.as_ref().is_some_and(|it| !it.allows(via));
+    let is_unwanted = !query.allows(via, advert, report.level);
     let excluded = query.exclude.contains(&via);
     let is_withdrawn = report.standing == Standing::Withdrawn;
     let is_private = report.accepting == Accepting::Busy;
@@ -445,7 +444,7 @@ fn best_of<'a>(
     Err(if is_full {
         let retry_after_ms = RETRY_AFTER_MS;
         NoRoute::Busy { retry_after_ms }
-    } else if query.wish.is_some()
+    } else if !query.is_open()
         && unwanted > 0
         && unwanted == ranked.left_out
         && !is_elsewhere
@@ -509,6 +508,7 @@ fn add_paused(table: &Table, meaning: &Meaning<'_>, query: &Query, others: &mut 
     };
     let paused = table.providers.iter().find(|(via, provider)| {
         let is_wanted = query.wish.iter().all(|wish| wish.allows(via.node()));
+        let is_wanted = is_wanted && query.audience.includes_provider(**via);
         is_wanted && provider.report.withheld.iter().any(is_meant)
     });
     if let Some((via, _)) = paused {

@@ -213,6 +213,7 @@ impl Router {
         {
             let is_served = matches!(why, NoRoute::Busy { .. });
             let is_allowed = |it: &_| (query.auto.iter()).all(|auto| auto.networks.contains(it));
+            let is_allowed = |it: &_| is_allowed(it) && query.audience.includes_network(*it);
             for network in self.table.networks().into_iter().filter(is_allowed) {
                 let named = self.named.of(now, network, model);
                 let wanted = roster::Input::Wanted {
@@ -220,6 +221,7 @@ impl Router {
                     is_served,
                     named,
                     wish: query.wish.clone(),
+                    audience: query.audience.clone(),
                 };
                 out.tell(Message::Roster(network, wanted));
             }

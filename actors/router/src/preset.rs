@@ -22,7 +22,7 @@ pub(crate) fn of(table: &Table, query: &Query, chosen: Via, model: ModelId) -> P
     };
     let own = adverts(|via, _| matches!(via, Via::Local(..)));
     let others = adverts(|_, _| true).chain(table.elsewhere());
-    let is_open = query.wish.is_none() && query.auto.is_none();
+    let is_open = query.is_open() && query.auto.is_none();
     let others = others.filter(|it| is_open && it.details.preset.get().is_some());
     let all = own
         .chain(adverts(|via, chosen| via == chosen))

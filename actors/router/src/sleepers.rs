@@ -78,11 +78,8 @@ impl Table {
 
 fn can_take(query: &Query, sleeper: &Sleeper, advert: &ModelAdvert) -> bool {
     let via = Via::Peer(sleeper.network, sleeper.node);
-    query
-        .wish
-        .iter()
-        .all(|wish| wish.allows_offer(sleeper.node, advert))
-        && query.auto.iter().all(|auto| auto.allows(via))
+    // Its release is known only once it is awake.
+    query.allows(via, advert, messages::JobLevel::Scopes)
         && query.media.is_none_or(|it| advert.lineage.takes(it))
         && advert.context > query.context_above
 }

@@ -178,10 +178,15 @@ impl Table {
     /// A session reports. True where a provider may be chosen, or listed, that was not before.
     pub(crate) fn set_peer(&mut self, now: Mono, state: PeerState, out: &mut Outbox) -> bool {
         let via = Via::Peer(state.network, state.peer);
+        let mut models = state.models.into_vec();
+        // A released node does not say where its upstream server runs.
+        for advert in models.iter_mut().filter(|_| state.level < JobLevel::Scopes) {
+            advert.details.is_forwarded = !advert.compute.resumable;
+        }
         let report = Report {
             contact: state.contact,
             is_reachable: state.contact == Contact::Fresh,
-            models: state.models,
+            models: messages::List::truncated(models),
             withheld: state.withheld,
             paces: state.paces,
             standing: Standing::Current,
@@ -211,7 +216,7 @@ impl Table {
             paces,
             standing: Standing::Current,
             accepting: Accepting::Available,
-            level: JobLevel::Caches,
+            level: JobLevel::Scopes,
             load,
             in_flight: 0,
             rtt: Micros::ZERO,

@@ -27,9 +27,10 @@
 //! # Invariants
 //! The helpers of a run are all in one network. A group's model is sent only to the group, and any
 //! other one only to named computers and the members of their open network; both only until the
-//! observer reports otherwise. A model has ten connections at most, and each has two chunks of a
-//! stage in memory at most. Without a split, an oversized model or a survey it follows no network
-//! and has no deadline.
+//! observer reports otherwise. A pass goes only to helpers in its audience: any other one is
+//! replaced first. A model has ten connections at most, and each has two chunks of a stage in
+//! memory at most. Without a split, an oversized model or a survey it follows no network and has no
+//! deadline.
 //!
 //! # Failure
 //! None of its own. Without the transport each helper is lost, and is asked again. Without the

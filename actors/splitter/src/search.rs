@@ -24,7 +24,7 @@ use kernel::sometimes;
 use loss::{RETRY_AT_ONCE, RETRY_LATER};
 use messages::splitter::{Computed, Helper, Model, Pass, Planned};
 use messages::wire::stage::{Ask, FromHelper, Offer, Span, Stage, ToHelper};
-use messages::{Digest, Label, Micros, Mono, NodeId};
+use messages::{Audience, Digest, Label, Micros, Mono, NodeId};
 use peer::{News, Peer, SILENCE_MAX};
 use pipeline::Pipeline;
 use serde::{Deserialize, Serialize};
@@ -92,6 +92,8 @@ pub(crate) struct Search {
     /// The computers that it is connected to: helpers, and those that it may choose.
     peers: BTreeMap<NodeId, Peer>,
     pipeline: Pipeline,
+    /// Who may get the passes that are waiting.
+    audience: Audience,
     /// Since when the helpers have been of no use.
     alone_since: Option<Mono>,
     /// When a helper was last lost that had not just been given its stage.
@@ -128,6 +130,7 @@ impl Search {
             pipeline: Pipeline::new(model.costs.width, model.requirements.slots),
             model,
             own,
+            audience: Audience::default(),
             unresolved: None,
             candidates: Vec::new(),
             failures: BTreeMap::new(),
@@ -212,7 +215,13 @@ impl Search {
                 }
             }
             Input::Lost(node, loss) => self.lose(node, loss, out),
-            Input::Pass(pass) => self.pipeline.add(pass),
+            Input::Pass(pass) => {
+                self.pipeline.add(pass);
+                self.audience = self.pipeline.audience();
+                for node in self.nodes(|peer| !self.audience.includes(peer.who.node)) {
+                    self.lose(node, Loss::NotAllowed, out);
+                }
+            }
             Input::Tick => self.watch(out),
         }
     }
@@ -329,7 +338,7 @@ impl Search {
         };
         let failure = |who: &Candidate| self.failures.get(&who.node);
         let candidates = self.candidates.iter().filter(|who| {
-            let is_free = !self.peers.contains_key(&who.node);
+            let is_free = !self.peers.contains_key(&who.node) && self.audience.includes(who.node);
             is_free && (who.is_named || is_anyones_turn) && failure(who).is_none_or(is_rested)
         });
         let mut candidates = Vec::from_iter(candidates.cloned());
@@ -421,6 +430,7 @@ impl Search {
         }
         while let Some(reply) = self.pipeline.take_reply() {
             (self.alone_since, self.model.has_served) = (None, true);
+            self.audience = self.pipeline.audience();
             out.push(Effect::Reply(reply));
         }
     }

@@ -325,6 +325,7 @@ impl StageHost {
                 used: std::mem::take(&mut loan.used),
                 is_last: false,
                 milestone: None,
+                is_passage: false,
             };
             out.tell(Message::Lender(lender::Input::Report(report.into())));
             self.reported = now;

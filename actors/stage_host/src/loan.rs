@@ -232,6 +232,7 @@ impl Loan {
                     call,
                     picture: self.input.picture.take(),
                     rows: std::mem::take(&mut self.input.rows).into(),
+                    ..Pass::default()
                 };
                 self.count(&pass);
                 self.work(Phase::Computing, Operation::Call(pass), out);

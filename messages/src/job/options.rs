@@ -45,6 +45,10 @@ pub struct Options {
     pub peer_moves_caches: bool,
     /// What only providers of [`JobLevel::Caches`] get.
     pub transfer: Transfer,
+    /// Whether the asking peer reads the reply `Helpers`. The provider's session sets this.
+    pub peer_reads_helpers: bool,
+    /// What only providers of [`JobLevel::Scopes`] get.
+    pub scope: crate::Scope,
 }
 
 /// Which jobs a node takes. Each level includes those before it.
@@ -61,6 +65,8 @@ pub enum JobLevel {
     Controls,
     /// Jobs that follow an answer, or copy a cache.
     Caches,
+    /// Jobs with a [`Scope`](crate::Scope). No job requires this level.
+    Scopes,
 }
 
 impl JobLevel {
@@ -119,6 +125,10 @@ pub(crate) struct OptionFields {
     peer_moves_caches: bool,
     #[serde(skip)]
     transfer: Transfer,
+    #[serde(skip)]
+    peer_reads_helpers: bool,
+    #[serde(skip)]
+    scope: crate::Scope,
 }
 
 /// What an answer consists of. It is always text, so that another provider can resume it.
@@ -194,6 +204,7 @@ impl Options {
             variables: Text::default(),
             controls: Controls::default(),
             transfer: Transfer::default(),
+            scope: crate::Scope::default(),
             ..self.clone()
         };
         !needed.are_none()

@@ -100,13 +100,21 @@ pub enum Command {
         request: RequestId,
         /// The nodes.
         nodes: Vec<NodeId>,
-        /// Whether they are the helpers of a split model that has taken the answer over.
+        /// Whether they are the helpers of a split model.
         are_helpers: bool,
     },
     /// From an application actor: like `Chat`, with events before the answer.
     StreamChat(ActorName, u64, Box<ChatRequest>),
     /// From an application actor: it has taken the last events of that chat.
     ContinueChat(ActorName, u64),
+    /// From an application actor: from now on, only these may see that chat.
+    NarrowChat(ActorName, u64, crate::Audience),
+    /// This provider is about to get the request, and would pass it to an upstream server that is
+    /// not known to be its owner's. It is sent only where computers are named early.
+    Forwarded(RequestId, NodeId),
+    /// The provider that has just accepted is a released one, which does not name its helpers. The
+    /// gateway takes them from the list of models.
+    FollowHelpers(RequestId),
 }
 
 /// What happens while an answer has no new text. The answer is complete without it.
@@ -179,6 +187,9 @@ impl Command {
             Self::StreamChat(.., request) => Class::Data(request.weight()),
             Self::CancelChat(..)
             | Self::ContinueChat(..)
+            | Self::NarrowChat(..)
+            | Self::Forwarded(..)
+            | Self::FollowHelpers(_)
             | Self::Started { .. }
             | Self::Moved { .. }
             | Self::Seen { .. }

@@ -348,7 +348,11 @@ impl Request {
             | Self::RelaysNew { .. }
             | Self::Rewind { .. }
             | Self::Conversations(
-                Kept::Delete(_) | Kept::Overview | Kept::SetFolder(..) | Kept::ReadFrom { .. },
+                Kept::Delete(_)
+                | Kept::Overview
+                | Kept::SetFolder(..)
+                | Kept::ReadFrom { .. }
+                | Kept::CallsFrom { .. },
             )
             | Self::Access
             | Self::RevokeAccess(_)
@@ -381,6 +385,15 @@ pub enum Kept {
     SetFolder(String, String),
     /// Give its messages from the one with this number on, as many as fit into an answer.
     ReadFrom {
+        /// The conversation.
+        id: String,
+        /// How many messages to leave out.
+        skip: u32,
+        /// Whether the other branches are meant, and not the current one.
+        others: bool,
+    },
+    /// The same, but the content of each message is the JSON of its rounds of tool calls.
+    CallsFrom {
         /// The conversation.
         id: String,
         /// How many messages to leave out.

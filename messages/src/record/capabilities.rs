@@ -248,6 +248,8 @@ impl Capabilities {
         fields.extend((!self.cards.is_empty()).then(|| field(27, &self.cards)));
         fields.extend((!stun.is_empty()).then(|| field(28, &stun)));
         fields.extend(self.condition.at_once.map(|most| field(29, &Some(most))));
+        let forwarded = Vec::from_iter(details.iter().map(|it| it.is_forwarded));
+        fields.extend(forwarded.contains(&true).then(|| field(30, &forwarded)));
         fields
     }
 
@@ -291,6 +293,7 @@ impl Capabilities {
                 27 => read.cards = value(body),
                 28 => stun = value(body),
                 29 => at_once = value(body),
+                30 => models.forwarded = value(body),
                 _ => {}
             }
         }
@@ -319,6 +322,7 @@ struct ModelFields {
     details: List<ModelDetails, MODELS_MAX>,
     splits: List<(ModelId, SplitDetails), MODELS_MAX>,
     presets: List<Advertised, MODELS_MAX>,
+    forwarded: List<bool, MODELS_MAX>,
 }
 
 impl ModelFields {
@@ -335,6 +339,7 @@ impl ModelFields {
             details,
             splits,
             presets,
+            forwarded,
         } = self;
         if lineage.len() != llms.len() {
             // It belongs to other models.
@@ -373,6 +378,9 @@ impl ModelFields {
         }
         if presets.len() == all.len() {
             (all.iter_mut().zip(presets)).for_each(|(model, it)| model.details.preset = it);
+        }
+        if forwarded.len() == all.len() {
+            (all.iter_mut().zip(forwarded)).for_each(|(model, it)| model.details.is_forwarded = it);
         }
         for model in &mut all {
             model.lineage.diarizes = diarizing.contains(&model.model);

@@ -45,6 +45,10 @@ pub struct ModelDetails {
     /// Its defaults under this name. Records have it in a field of its own.
     #[serde(skip)]
     pub preset: Advertised,
+    /// Whether requests go on to an upstream server that is not known to be its owner's. Records
+    /// have it in a field of its own.
+    #[serde(skip)]
+    pub is_forwarded: bool,
 }
 
 /// What a model can do besides continuing text.
@@ -96,11 +100,12 @@ impl ModelDetails {
         *self != self.only_preset()
     }
 
-    /// What stays where a record has no room for details: answers depend on the preset.
+    /// What stays where a record has no room for details: answers and routes depend on it.
     #[must_use]
     pub fn only_preset(&self) -> Self {
         Self {
             preset: self.preset.clone(),
+            is_forwarded: self.is_forwarded,
             ..Self::default()
         }
     }

@@ -460,6 +460,7 @@ fn a_computers_condition_and_its_models_tools_reach_members() {
     let mut sent = whole();
     let models = sent.llms.iter().cloned().enumerate().map(|(at, mut it)| {
         it.details.calls_tools = at == 0;
+        it.details.is_forwarded = at == 0;
         it
     });
     sent.llms = List::truncated(models);

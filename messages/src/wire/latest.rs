@@ -10,8 +10,8 @@ pub use super::v1::gossip::{
     payload_bytes,
 };
 pub use super::v1::job::{
-    ARRIVING, Accepted, Beacon, Copied, End, JobReply, JobRequest, Keeps, Limited, Preview,
-    Progress, Refused, Reused, UsageReport, Waits,
+    ARRIVING, Accepted, Beacon, Copied, End, Helpers, JobReply, JobRequest, Keeps, Limited,
+    Preview, Progress, Refused, Reused, UsageReport, Waits,
 };
 pub use super::v1::preface::{Preface, Purpose, network_tag};
 pub use super::v1::{ALPN, EXPORTER_LABEL, VERSION};

@@ -85,10 +85,13 @@ fn is_internal(notice: &Notice) -> bool {
         return false;
     };
     [
-        turns::TURNS.at(id.node).id(),
-        turns::DRIVER.at(id.node).id(),
+        turns::TURNS.untyped(),
+        turns::LEASE.untyped(),
+        turns::STEPS.untyped(),
+        turns::DRAFTS.untyped(),
+        turns::MCP.untyped(),
     ]
-    .contains(id)
+    .contains(&id.name)
 }
 
 fn event_of(notice: Notice) -> Event {

@@ -76,6 +76,22 @@ impl NodeServices {
                 true => page(it.others().into_iter().map(|(.., turn)| turn), *skip),
                 false => page(it.turns().into_iter(), *skip),
             }),
+            Kept::CallsFrom { id, skip, others } => kept.open(whose, id).map(|chat| {
+                let all = match others {
+                    true => chat
+                        .others()
+                        .into_iter()
+                        .map(|(id, _, it)| (id, it))
+                        .collect(),
+                    false => Vec::from_iter(chat.ids().into_iter().zip(chat.turns())),
+                };
+                let calls = all.into_iter().map(|(id, turn)| {
+                    let rounds = chat.notes(id).and_then(|it| it.get("rounds"));
+                    let content = rounds.map(ToString::to_string).unwrap_or_default();
+                    Turn { content, ..turn }
+                });
+                page(calls, *skip)
+            }),
             Kept::Delete(id) => kept.delete(whose, id).map(|()| {
                 if kept.is_unsaved() {
                     Response::Unsaved

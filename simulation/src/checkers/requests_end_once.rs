@@ -179,6 +179,8 @@ const fn request_of(mail: &Mail) -> Option<RequestId> {
             | Command::Seen { request, .. }
             | Command::Ignored { request, .. }
             | Command::Interim(request, _)
+            | Command::Forwarded(request, _)
+            | Command::FollowHelpers(request)
             | Command::Delta { request, .. }
             | Command::Finished { request, .. }
             | Command::Failed { request, .. } => Some(*request),
@@ -188,6 +190,7 @@ const fn request_of(mail: &Mail) -> Option<RequestId> {
             | Command::Chat(..)
             | Command::StreamChat(..)
             | Command::ContinueChat(..)
+            | Command::NarrowChat(..)
             | Command::CancelChat(..)
             | Command::LenderReady => None,
         },

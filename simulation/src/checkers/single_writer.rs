@@ -362,7 +362,9 @@ const fn proxy_hears(who: Address, input: &request_proxy::Input) -> bool {
         }
         Input::Reply(_) => matches!(who, Address::Stream(_) | Address::Worker(_)),
         Input::Sending { .. } | Input::StreamEnded { .. } => matches!(who, Address::Stream(_)),
-        Input::ClientGone | Input::Client(_) | Input::Taken => matches!(who, Address::Gateway),
+        Input::ClientGone | Input::Client(_) | Input::Taken | Input::Narrow(_) => {
+            matches!(who, Address::Gateway)
+        }
     }
 }
 
@@ -439,6 +441,8 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
         | Command::Seen { request, .. }
         | Command::Ignored { request, .. }
         | Command::Interim(request, _)
+        | Command::Forwarded(request, _)
+        | Command::FollowHelpers(request)
         | Command::Delta { request, .. }
         | Command::Finished { request, .. }
         | Command::Failed { request, .. } => who == Address::Proxy(*request),
@@ -446,6 +450,7 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
         Command::Chat(actor, ..)
         | Command::StreamChat(actor, ..)
         | Command::ContinueChat(actor, _)
+        | Command::NarrowChat(actor, ..)
         | Command::CancelChat(actor, _) => who == Address::App(*actor),
         Command::Verdict { .. } | Command::LenderReady => who == Address::Lender,
         Command::Answer { answer, .. } => match matches!(**answer, control::Answer::Snapshot(_)) {

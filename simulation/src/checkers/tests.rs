@@ -3,6 +3,7 @@
 
 mod acknowledgements;
 mod apps;
+mod audience;
 mod caches;
 mod connected;
 mod downloads;

@@ -196,6 +196,9 @@ impl Engine {
         if let Some(stall) = &mut self.stall {
             return stall.told.push(command);
         }
+        if let Some(split) = &mut self.split {
+            split.audiences.on_command(&command);
+        }
         match command {
             Command::Attach => {
                 self.jobs.clear();
@@ -333,7 +336,12 @@ impl Engine {
         if self.split.as_ref().is_some_and(|it| !it.is_helped()) {
             return;
         }
-        let models = self.device.adverts();
+        let mut models = self.device.adverts().into_vec();
+        let helpers = self.split.iter().flat_map(|it| &it.helpers).copied();
+        for advert in &mut models {
+            advert.details.split.helpers = messages::List::truncated(helpers.clone());
+        }
+        let models = messages::List::truncated(models);
         self.event(Event::Ready { models }, out);
     }
 

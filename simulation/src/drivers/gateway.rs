@@ -5,18 +5,18 @@ pub(crate) mod actor_chats;
 mod tabs;
 
 use super::DriverOut;
-use crate::event::{Driven, Time};
+use crate::event::{Driven, NodeIndex, Time};
 use kernel::{Effect, Signal};
 use lending::Account;
 use messages::ports::gateway::{Command, Place, Resumption};
 use messages::preset::Given;
 use messages::request_proxy::{Failure, Flow, Input, Seed};
 use messages::{
-    Address, Attachment, ChatMessage, Controls, Digest, EndReason, Label, List, Media, MediaKind,
-    Message, Micros, ModelAdvert, NodeId, Options, Prompt, RequestId, Role, Text, TraceContext,
-    Usage, Wall,
+    Address, Attachment, Audience, ChatMessage, Controls, Digest, EndReason, Label, List, Media,
+    MediaKind, Message, Micros, ModelAdvert, NodeId, Options, Prompt, RequestId, Role, Text,
+    TraceContext, Usage, Wall,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A client's request.
@@ -37,6 +37,9 @@ pub struct Ask {
     pub(crate) account: Account,
     /// Whether the client asks for `auto`, which then has to choose `model`.
     pub(crate) is_auto: bool,
+    /// The only nodes that may see it.
+    pub(crate) only: Option<BTreeSet<NodeIndex>>,
+    audience: Audience,
 }
 
 /// How long a client waits for the next token.
@@ -70,6 +73,8 @@ impl Ask {
             silence: PATIENCE,
             account: Account::Owner,
             is_auto: false,
+            only: None,
+            audience: Audience::default(),
         }
     }
 
@@ -137,6 +142,14 @@ impl Ask {
         self
     }
 
+    /// Gives it the audience of `only`, and marks its text for the checker.
+    pub(crate) fn restrict(&mut self, id: impl Fn(NodeIndex) -> NodeId) {
+        if let Some(only) = &self.only {
+            self.prompt.push_str(&crate::checkers::marked(only));
+            self.audience = Audience::only(only.iter().copied().map(id));
+        }
+    }
+
     pub(crate) fn seed_for(&self, request: RequestId, me: NodeId, arrived: Wall) -> Seed {
         let texts = self.said.iter().chain([&self.prompt]);
         let messages = texts.enumerate().map(|(at, text)| ChatMessage {
@@ -175,6 +188,8 @@ impl Ask {
             given: Given::default(),
             ignored: Label::default(),
             wish: None,
+            audience: self.audience.clone(),
+            names_early: false,
             auto: None,
             tenant: Digest::default(),
             silence: self.silence,
@@ -335,7 +350,11 @@ impl Gateway {
                 }
             }
             // Clients ask which provider began.
-            Command::Moved { .. } | Command::Ignored { .. } | Command::Seen { .. } => {}
+            Command::Moved { .. }
+            | Command::Ignored { .. }
+            | Command::Seen { .. }
+            | Command::Forwarded(..)
+            | Command::FollowHelpers(_) => {}
             Command::Interim(request, _) => {
                 out.tell(Address::Gateway, Message::Proxy(request, Input::Taken));
             }
@@ -370,6 +389,7 @@ impl Gateway {
             // The world gives it a request's id.
             Command::Chat(..) | Command::StreamChat(..) => {}
             Command::ContinueChat(actor, id) => self.continue_chat((actor, id)),
+            Command::NarrowChat(actor, id, to) => self.narrow_chat((actor, id), to, out),
             Command::CancelChat(actor, id) => self.cancel_chats(actor, Some(id), out),
         }
     }

@@ -73,6 +73,7 @@ impl File {
             &mesh.absent,
             &mesh.scheduled,
             &mesh.apps,
+            &mesh.turns,
             &mesh.first_release,
         ];
         let groups = groups.into_iter().chain(networks);
@@ -202,6 +203,7 @@ impl File {
             part.turn.is_none() || turns == 1 && part.text.is_some(),
             || "`turn` needs `text`, and cannot be combined with `turns`".to_owned(),
         )?;
+        (part.only.iter().flatten()).try_for_each(|it| self.node(*it))?;
         self.node(part.node)
     }
 

@@ -136,6 +136,9 @@ pub(crate) struct MeshPart {
     /// The nodes that run the actors for chats and file transfers.
     #[serde(default)]
     pub(crate) apps: Vec<usize>,
+    /// The nodes that run the actors for the answers of chats, and for their tools.
+    #[serde(default)]
+    pub(crate) turns: Vec<usize>,
     /// The nodes that are off until a fault starts them.
     #[serde(default)]
     pub(crate) absent: Vec<usize>,
@@ -480,6 +483,8 @@ pub(crate) struct AskPart {
     /// The client asks for `auto`, which has to choose `model`.
     #[serde(default)]
     pub(crate) auto: bool,
+    /// The only nodes that may see the request. Its text says so, and a checker follows that.
+    pub(crate) only: Option<Vec<usize>>,
     /// The name of the client's API key, or `guests`. By default the node's owner asks.
     pub(crate) key: Option<String>,
     /// The seed of the answer's text. By default the text differs for each request and seed.
@@ -516,6 +521,7 @@ impl AskPart {
             prompt: None,
             model: None,
             auto: false,
+            only: None,
             key: None,
             text: None,
             within: None,

@@ -125,7 +125,10 @@ impl Run<'_> {
         let is_forgiven = mesh.time() >= self.reference.struck + AVOIDED.0;
         let may_move = since.faults == 0
             && is_forgiven
-            && !since.requests.iter().any(|it| it.stays_local)
+            && !since
+                .requests
+                .iter()
+                .any(|it| it.stays_local || it.only.is_some())
             && plan.net.releases.is_empty()
             && plan.splits.is_empty();
         let is_open = |it: &usize| may_move && rest.as_ref().is_some_and(|rest| rest.is_open(*it));

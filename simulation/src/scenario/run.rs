@@ -369,6 +369,7 @@ impl<'a> Run<'a> {
                 .turn(conversation, turn)
                 .document(part.prompt.unwrap_or(0));
         }
+        ask.only = part.only.as_ref().map(|it| it.iter().copied().collect());
         if let Some(model) = &part.model {
             ask = ask.model(model);
         }

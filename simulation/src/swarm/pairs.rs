@@ -14,7 +14,7 @@ pub type Pair = (&'static str, &'static str);
 type IsActive = fn(&Mesh, NodeIndex) -> bool;
 
 /// Each feature, and whether it is active on a node.
-const FEATURES: [(&str, IsActive); 21] = [
+const FEATURES: [(&str, IsActive); 22] = [
     ("an answer", |mesh, at| mesh.jobs(at) > 0),
     ("a long prompt", |mesh, at| {
         mesh.jobs(at) > 0 && mesh.world.plan.prefill.contains_key(&at)
@@ -48,6 +48,9 @@ const FEATURES: [(&str, IsActive); 21] = [
     }),
     ("chats", |mesh, at| {
         mesh.world.plan.apps.disks.contains_key(&at)
+    }),
+    ("a chat's turn", |mesh, at| {
+        !mesh.running_turns(at).is_empty()
     }),
     ("a file transfer", |mesh, at| {
         let mut rows = (mesh.actor(at, TRANSFERS).into_iter()).flat_map(Transfers::rows);

@@ -186,6 +186,7 @@ impl Plan {
             steward: self.has_steward(),
             scheduled: Vec::from_iter(super::library::Collectors::new(self).node),
             apps: super::apps::Users::new(self).nodes,
+            turns: Vec::from_iter(super::turns::Chatter::new(self).node),
             absent: self.late.clone(),
             step: Some(Span(self.step)),
             prefill: Conversation::draw(self).map_or_else(Vec::new, |it| it.prefill(self)),

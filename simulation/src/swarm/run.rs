@@ -103,6 +103,8 @@ impl Plan {
             users.begin(stage);
             stage.wait(SETTING_UP);
         }
+        let mut chatter = super::turns::Chatter::new(self);
+        chatter.begin(stage);
         for _ in 0..self.rounds {
             if let Some(conversation) = &mut conversation {
                 conversation.ask(stage);
@@ -116,11 +118,13 @@ impl Plan {
             removals.strike(stage);
             collectors.strike(stage);
             users.strike(stage);
+            chatter.strike(stage);
             self.mix.strike(stage, &mut faults);
             // The next requests come after these faults, not before them.
             stage.wait(Micros(1 + faults.below(self.round_max.0)));
             watch(&mut stage.run.mesh);
         }
+        chatter.end(stage);
         stage.recover();
     }
 
@@ -170,6 +174,7 @@ impl Plan {
                     model: is_second.then(|| "second".to_owned()),
                     text: Some(seed),
                     within,
+                    only: super::turns::audience(seed, (node, self.nodes)),
                     ..AskPart::new(name.clone(), node)
                 });
                 if bytes_per_sec.is_some() {

@@ -231,6 +231,7 @@ impl Search<'_> {
         self.try_out(|file| file.mesh.absent.clear());
         self.try_out(|file| file.mesh.scheduled.clear());
         self.try_out(|file| file.mesh.apps.clear());
+        self.try_out(|file| file.mesh.turns.clear());
         self.try_out(|file| file.mesh.shuffled = false);
     }
 
@@ -281,6 +282,7 @@ fn without_last(file: &mut File) {
         &mut mesh.absent,
         &mut mesh.scheduled,
         &mut mesh.apps,
+        &mut mesh.turns,
         &mut mesh.first_release,
     ];
     let groups = groups.into_iter().chain(boxed).chain(&mut mesh.networks);

@@ -40,7 +40,7 @@ fn with_run(plan: &Plan, act: impl FnOnce(&mut Run<'_>)) {
 }
 
 #[test]
-fn calm_seeds_can_crash_every_kind_of_actor() {
+fn seeds_can_crash_every_kind_of_actor() {
     let mut missing = variants::<Address>();
     // Requests and streams end with their answers. No simulated node has the other two.
     for kind in ["proxy", "stream", "control", "monitor"] {
@@ -49,18 +49,20 @@ fn calm_seeds_can_crash_every_kind_of_actor() {
     // Each application actor has a crate of its name.
     let paths = include_str!("../../../Cargo.toml").split("path = \"runtime/apps/");
     missing.extend((paths.skip(1)).filter_map(|it| Some(it.split_once('"')?.0.to_owned())));
-    // The first has no actor, and the driver of the second has no simulated twin.
-    for app in ["chat_store", "turns"] {
-        assert!(missing.remove(app), "{app}");
-    }
-    for plan in calm_plans() {
+    // It has no actor.
+    assert!(missing.remove("chat_store"));
+    // The reference model of calm seeds does not follow the requests of turns.
+    let with_turns = (0..120)
+        .map(Plan::draw)
+        .find(|it| !it.file().mesh.turns.is_empty());
+    for plan in calm_plans().chain(with_turns) {
         with_run(&plan, |run| {
             for node in 0..plan.nodes {
                 let all = run.mesh.addresses(node).into_iter();
                 for who in all.filter(|it| run.actor_at(node, *it).is_some()) {
                     missing.remove(&variant(&who));
                     if let Address::App(name) = who {
-                        missing.remove(&name.to_string());
+                        missing.remove(name.to_string().trim_start_matches("chats."));
                     }
                 }
             }

@@ -42,13 +42,13 @@ impl World {
         }
         self.show(node, &Seen::Takes(to, &mail));
         if let Mail::Message(Message::Gateway(command)) = &mail
-            && let Some((key, chat, is_streamed)) = actor_chats::asked_by(command)
+            && let Some((key, chat, streamed)) = actor_chats::asked_by(command)
         {
             let (now, place) = (self.now(node).wall, &mut self.nodes[node]);
             let seed = actor_chats::seed_of(&chat, place.next_request(), place.me, now);
             return self.with_drivers(node, |it, _, ctx| {
                 it.gateway
-                    .begin_chat(ctx.now, (key, is_streamed), seed, ctx.out);
+                    .begin_chat(ctx.now, (key, streamed), seed, ctx.out);
             });
         }
         let place = &mut self.nodes[node];
@@ -298,6 +298,7 @@ impl World {
         }
         self.leaves_gone(node, take(&mut out.leaves_down));
         for packet in out.packets.drain(..) {
+            self.show(packet.from, &Seen::Sends(&packet));
             self.network.send(self.time, packet);
         }
         for connection in out.forgotten.drain(..) {
@@ -320,6 +321,7 @@ impl World {
     /// Sends packets of a node.
     pub(crate) fn send(&mut self, packets: Vec<Packet>) {
         for packet in packets {
+            self.show(packet.from, &Seen::Sends(&packet));
             self.network.send(self.time, packet);
         }
         self.schedule_network();

@@ -189,3 +189,33 @@ fn a_step_is_answered_once_for_each_job_and_by_no_other_answer() {
     check(bench.drew(&[id('z', 1, 1)]), &[]);
     check(bench.drew(&[a, a]), &["tokens s1 0", "step a1.1"]);
 }
+
+fn split_with(helper: char) -> Event {
+    let mut advert = scripted::advert();
+    advert.details.split.helpers = List::truncated([node(helper)]);
+    Event::Ready {
+        models: List::truncated([advert]),
+    }
+}
+
+#[test]
+fn a_job_learns_its_helpers_and_never_meets_one_outside_its_scope() {
+    let mut bench = Bench::ready(2, 4, 9);
+    bench.engine(split_with('h'));
+    let only = |n, nodes: [char; 2]| {
+        let mut job = job(id('a', n, 1));
+        job.options.scope.computers = Some(List::truncated(nodes.map(node)));
+        job.options.peer_reads_helpers = true;
+        job
+    };
+    check(bench.ask(only(1, ['m', 'x']), stream(1)), &["nomodel s1"]);
+    check(bench.ask(only(2, ['m', 'h']), stream(2)), &["begin a2.1"]);
+    assert!(bench.began(id('a', 2, 1)).contains(&"helpers s2 1".into()));
+    // A released asker does not know that reply.
+    bench.job(id('b', 1, 1), stream(3));
+    let mut lines = bench.drew(&[id('a', 2, 1)]);
+    lines.extend(bench.began(id('b', 1, 1)));
+    lines.extend(bench.engine(split_with('x')));
+    assert!(lines.contains(&"nomodel s2".into()) && lines.contains(&"accepted s3".into()));
+    assert!(!lines.iter().any(|it| it.starts_with("helpers")));
+}

@@ -77,6 +77,7 @@ fn see(consumer: &mut Consumer, reply: &JobReply) -> bool {
         | JobReply::Progress(_)
         | JobReply::Preview(_)
         | JobReply::Keeps(_)
+        | JobReply::Helpers(_)
         | JobReply::Copied(_)
         | JobReply::Waits(_) => {}
     }

@@ -77,6 +77,7 @@ fn report(it: &mut Fixture, n: u64, milestone: Milestone) -> Option<SharedUsage>
         },
         is_last,
         milestone: Some(milestone),
+        is_passage: false,
     })));
     effects.extend(it.wait(Micros::from_secs(3)));
     let facts =

@@ -68,6 +68,8 @@ pub(super) fn seed() -> Seed {
         given: Given::default(),
         ignored: Label::default(),
         wish: None,
+        audience: messages::Audience::default(),
+        names_early: false,
         auto: None,
         tenant: Digest([3; 32]),
         silence: Micros::from_secs(300),
@@ -455,7 +457,7 @@ impl Rig {
             }
             gateway::Command::Ignored { names, .. } => self.ignored.push(names.to_string()),
             gateway::Command::Moved { .. } => assert!(self.begun, "it moves and has not begun"),
-            gateway::Command::Seen { .. } => {}
+            gateway::Command::Seen { .. } | gateway::Command::FollowHelpers(_) => {}
             gateway::Command::Interim(_, interim) => {
                 assert!(self.begun, "news before the response began");
                 self.interims.push(interim.clone());
@@ -485,6 +487,8 @@ impl Rig {
             | gateway::Command::CancelChat(..)
             | gateway::Command::StreamChat(..)
             | gateway::Command::ContinueChat(..)
+            | gateway::Command::NarrowChat(..)
+            | gateway::Command::Forwarded(..)
             | gateway::Command::LenderReady => {
                 panic!("not a request's message: {command:?}")
             }
@@ -518,9 +522,11 @@ fn name_of_message(message: &Message) -> Option<&'static str> {
     match message {
         Message::Router(ToRouter::Route(_)) => Some("route"),
         Message::Router(_)
-        | Message::Gateway(gateway::Command::Ignored { .. } | gateway::Command::Seen { .. }) => {
-            None
-        }
+        | Message::Gateway(
+            gateway::Command::Ignored { .. }
+            | gateway::Command::Seen { .. }
+            | gateway::Command::FollowHelpers(_),
+        ) => None,
         Message::Worker(_, ToWorker::Job { .. }) | Message::Session(..) => Some("ask"),
         Message::Worker(_, ToWorker::Cancel { .. })
         | Message::Stream(_, stream::Command::Cancel) => Some("cancel"),

@@ -26,7 +26,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Reply(JobReply::Usage(_)) => ["Usage"],
     Input::Reply(JobReply::Progress(_)) => ["Progress"],
     Input::Reply(JobReply::Preview(_)) => ["Preview"],
-    Input::Reply(JobReply::Keeps(_) | JobReply::Copied(_)) => ["Keeps"],
+    Input::Reply(JobReply::Keeps(_) | JobReply::Copied(_) | JobReply::Helpers(_)) => ["Keeps"],
     Input::Reply(JobReply::Waits(_)) => ["Waits"],
     Input::Reply(JobReply::Limited(_)) => ["Limited"],
     Input::Reply(JobReply::End(_)) => ["End"],
@@ -38,6 +38,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Client(Flow::Full) => ["Full"],
     Input::Client(Flow::Ready) => ["Ready"],
     Input::Taken => ["Taken"],
+    Input::Narrow(_) => ["Narrow"],
 });
 kernel::page_rows!(pub(super) rows_of_signal, SIGNALLED, Signal {
     Signal::Started(_) => ["Started"],
@@ -142,6 +143,7 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
         "Full" => rig.flow(Flow::Full),
         "Ready" => rig.flow(Flow::Ready),
         "Taken" => taken(rig),
+        "Narrow" => rig.tell(Input::Narrow(messages::Audience::only([]))),
         "overdue" => {
             let due = rig.on.actor.deadline();
             rig.on.now.mono = due.map_or(rig.on.now.mono, |due| due.at);

@@ -596,3 +596,20 @@ fn a_request_waits_for_a_provider_whose_engine_restarts() {
     rig.wait(400);
     assert_eq!(rig.ended, lost(1, GaveUp::NoneLeft));
 }
+
+#[test]
+fn a_narrower_audience_moves_an_answer_only_if_it_leaves_out_the_provider() {
+    use messages::Audience;
+    let mut rig = Rig::streaming(peer(1), 2);
+    let both = Audience::only([peer(1).node(), peer(2).node()]);
+    assert_eq!(names(&rig.tell(Input::Narrow(both))), "");
+    let effects = rig.tell(Input::Narrow(Audience::only([peer(2).node()])));
+    assert_eq!(names(&effects), "cancel route");
+    // The router has answered a question from before.
+    assert_eq!(names(&rig.routed(Ok(choice(peer(1))))), "");
+    rig.wait(200);
+    rig.asked(peer(2));
+    let scope = &rig.job().options.scope;
+    assert_eq!(scope.audience(), Audience::only([peer(2).node()]));
+    assert_eq!(rig.job().resume.len(), 2);
+}

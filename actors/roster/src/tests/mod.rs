@@ -486,6 +486,7 @@ fn wanted(number: u8) -> Input {
         is_served: false,
         named: List::new(),
         wish: None,
+        audience: messages::Audience::default(),
     }
 }
 

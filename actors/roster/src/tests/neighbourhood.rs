@@ -491,6 +491,7 @@ fn a_provider_that_a_full_one_named_is_dialled_first() {
                 is_served: true,
                 named: List::truncated(named.iter().copied().map(node)),
                 wish: None,
+                audience: messages::Audience::default(),
             });
             dialled(bench)
         };
@@ -518,6 +519,7 @@ fn the_computer_that_a_client_wants_is_dialled_and_no_other() {
             is_served: false,
             named: List::new(),
             wish: node(17).to_string().parse().ok(),
+            audience: messages::Audience::default(),
         });
     }
     assert_eq!(dialled(&mut bench), [17]);
@@ -533,6 +535,7 @@ fn in_a_full_neighbourhood_few_are_displaced_for_a_provider_that_may_have_room()
             is_served,
             named: List::truncated(named.iter().copied().map(node)),
             wish: None,
+            audience: messages::Audience::default(),
         });
         dialled(bench).len()
     };

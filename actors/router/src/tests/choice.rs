@@ -1030,12 +1030,22 @@ fn a_preset_follows_its_name_to_every_provider_of_the_weights() {
 #[test]
 fn a_list_of_computers_rules_out_other_providers_and_helpers() {
     let only = |nodes: &[u8]| Query {
-        wish: Some(Wish::Only(nodes.iter().map(|n| node(*n)).collect())),
+        audience: messages::Audience::only(nodes.iter().map(|n| node(*n))),
         ..query(1, "m")
     };
     let mut split = m();
     split[0].details.split.helpers = List::truncated([node(3)]);
-    let mut rig = knowing([peer(1, &m()), peer(2, &split)]);
+    let mut released = knowing([peer(2, &split)]);
+    released.at(60_000);
+    assert_eq!(released.route(only(&[2, 3])), Err(NoRoute::Unwanted));
+    let level = messages::JobLevel::Scopes;
+    let mut rig = knowing([
+        peer(1, &m()),
+        PeerState {
+            level,
+            ..peer(2, &split)
+        },
+    ]);
     check(&mut rig, only(&[2, 3]), peer_via(2), "the only provider");
     check(&mut rig, only(&[1, 2]), peer_via(1), "the only provider");
     rig.at(60_000);

@@ -1,7 +1,7 @@
 //! Which request wakes a computer.
 
 use super::*;
-use messages::router::{Auto, Wake, Wish};
+use messages::router::{Auto, Wake};
 use messages::waker::{self, Sleeper};
 
 pub(super) fn asleep(number: u8, models: &[ModelAdvert]) -> Input {
@@ -82,7 +82,7 @@ fn a_request_wakes_a_computer_only_if_that_one_could_take_it() {
             ..query(1, "auto")
         },
         Query {
-            wish: Some(Wish::Only(vec![node(1)])),
+            audience: messages::Audience::only([node(1)]),
             ..big()
         },
         Query {

@@ -8,7 +8,7 @@ use super::Loss;
 use bytes::Bytes;
 use messages::splitter::{Computed, Pass};
 use messages::wire::stage::{Call, Change, PIECE_BYTES, Reply, ToHelper};
-use messages::{List, NodeId};
+use messages::{Audience, List, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -92,6 +92,10 @@ impl Pipeline {
 
     pub(super) fn add(&mut self, pass: Pass) {
         self.flights.push_back(Flight::new(pass));
+    }
+
+    pub(super) fn audience(&self) -> Audience {
+        Audience::common(self.flights.iter().map(|it| &it.pass.audience))
     }
 
     pub(super) fn start(&mut self, order: Vec<NodeId>) {

@@ -514,3 +514,43 @@ fn a_sequence_that_a_helper_may_have_overrun_is_not_copied_there() {
     ];
     assert_eq!(chain.0, expected);
 }
+
+#[test]
+fn an_audience_applies_from_a_jobs_first_step_until_the_engine_has_read_its_end() {
+    use messages::ports::engine::{Command, Event};
+    let id = messages::JobId {
+        origin: messages::NodeId([9; 32]),
+        request: messages::RequestId { boot: 1, n: 1 },
+        attempt: 0,
+    };
+    let mut job = kernel::scripted::job(id);
+    job.options.scope.computers = Some(List::default());
+    for steps in [0, 1] {
+        let mut all = messages::splitter::Audiences::default();
+        all.on_command(&Command::Begin(job.clone().into()));
+        (0..steps).for_each(|_| all.on_command(&Command::Step(vec![id])));
+        all.on_command(&Command::End(id));
+        all.on_event(&Event::Stepped(Vec::new()));
+        assert_eq!(all.common().is_anyone(), steps == 0);
+        all.on_command(&Command::Step(Vec::new()));
+        all.on_event(&Event::Stepped(Vec::new()));
+        assert!(all.common().is_anyone());
+    }
+}
+
+#[test]
+fn a_pass_that_has_been_answered_restricts_no_later_helper() {
+    let mut world = World::of_two(&[Well, Well]);
+    let call = messages::wire::stage::Call {
+        tokens: List::truncated(batch(0, 0, &[5])),
+        ..Default::default()
+    };
+    world.send(Pass {
+        audience: messages::Audience::only([messages::NodeId([0; 32])]),
+        ..call.into()
+    });
+    assert_eq!(world.receive().end, Reply::Done);
+    world.computers[0].health = Killed;
+    world.run_for(Micros::from_secs(60));
+    assert_eq!(world.connected().last(), Some(&1));
+}

@@ -6,17 +6,18 @@ pub(crate) mod whole {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     pub(crate) fn serialize<S: Serializer>(it: &ModelDetails, to: S) -> Result<S::Ok, S::Error> {
-        (it, &it.split, it.calls_tools, &it.preset).serialize(to)
+        (it, &it.split, it.calls_tools, &it.preset, it.is_forwarded).serialize(to)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         from: D,
     ) -> Result<Box<ModelDetails>, D::Error> {
-        let (details, split, calls_tools, preset) = Deserialize::deserialize(from)?;
+        let (details, split, calls_tools, preset, is_forwarded) = Deserialize::deserialize(from)?;
         Ok(Box::new(ModelDetails {
             split,
             calls_tools,
             preset,
+            is_forwarded,
             ..details
         }))
     }

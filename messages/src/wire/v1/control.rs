@@ -48,6 +48,8 @@ impl Hello {
     pub const CACHES: u64 = 128;
     /// The sender's actor stream takes the names of children, `Watch` and `Down`, and may be wide.
     pub const CHILDREN: u64 = 256;
+    /// The sender enforces a job's [`crate::Scope`], and reads the reply `Helpers`.
+    pub const SCOPES: u64 = 512;
 
     /// The highest version that both know, or nothing.
     #[must_use]

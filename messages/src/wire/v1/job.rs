@@ -4,10 +4,12 @@
 use super::frame::frames;
 use crate::job::{OptionFields, bounded, bounded_prompt};
 use crate::limits::{JOB_FRAME_BYTES_MAX, PREVIEW_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
+use crate::splitter::HELPERS_MAX;
 use crate::wire::cache::Transfer;
 use crate::{
     Compute, Controls, DailyLimit, DeviceId, Digest, EndReason, Job, JobId, List, Media, ModelId,
-    Options, Prompt, Refusal, Sampling, Text, TokenBatch, TokenId, TraceContext, Usage, Wall,
+    NodeId, Options, Prompt, Refusal, Sampling, Scope, Text, TokenBatch, TokenId, TraceContext,
+    Usage, Wall,
 };
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -26,6 +28,8 @@ pub enum JobRequest {
     OpenWithControls(Box<ControlledJob>),
     /// A job that moves a cache, for peers that announce [`super::control::Hello::CACHES`].
     OpenWithTransfer(Box<(ControlledJob, Transfer)>),
+    /// A job with a scope, for peers that announce [`super::control::Hello::SCOPES`].
+    OpenWithScope(Box<(ControlledJob, Transfer, Scope)>),
 }
 
 /// Either kind of job with options, and its controls.
@@ -78,7 +82,11 @@ impl From<Box<Job>> for JobRequest {
         let files = Some(Files(std::mem::take(&mut options.media)));
         let files = files.filter(|it| !it.0.files.is_empty());
         let transfer = std::mem::take(&mut options.transfer);
-        if transfer != Transfer::default() {
+        let scope = std::mem::take(&mut options.scope);
+        if scope != Scope::default() {
+            let job = ControlledJob(JobWithOptions(plain, options), files, controls);
+            Self::OpenWithScope(Box::new((job, transfer, scope)))
+        } else if transfer != Transfer::default() {
             let job = ControlledJob(JobWithOptions(plain, options), files, controls);
             Self::OpenWithTransfer(Box::new((job, transfer)))
         } else if has_controls {
@@ -98,7 +106,7 @@ impl JobRequest {
     /// The job that is asked for.
     #[must_use]
     pub fn into_job(self) -> Box<Job> {
-        let mut transfer = Transfer::default();
+        let (mut transfer, mut scope) = (Transfer::default(), Scope::default());
         let ControlledJob(JobWithOptions(PlainJob(job), options), files, controls) = match self {
             Self::Open(plain) => return Box::new(plain.0),
             Self::OpenWith(with) => ControlledJob(*with, None, Controls::default()),
@@ -108,11 +116,17 @@ impl JobRequest {
                 transfer = with.1;
                 with.0
             }
+            Self::OpenWithScope(with) => {
+                let job;
+                (job, transfer, scope) = *with;
+                job
+            }
         };
         let options = Options {
             media: files.map(|it| it.0).unwrap_or_default(),
             controls,
             transfer,
+            scope,
             ..options
         };
         Box::new(Job { options, ..job })
@@ -244,6 +258,15 @@ pub struct Copied {
     pub tokens: u32,
 }
 
+/// The computers that help with the job from now on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Helpers {
+    /// The attempt.
+    pub attempt: u32,
+    /// In the order of their layers.
+    pub nodes: List<NodeId, HELPERS_MAX>,
+}
+
 /// What the serving side sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobReply {
@@ -273,6 +296,8 @@ pub enum JobReply {
     Keeps(Keeps),
     /// Once, after `Accepted` of a follower that names a source.
     Copied(Copied),
+    /// After `Accepted` and each change, for peers that announce [`super::control::Hello::SCOPES`].
+    Helpers(Helpers),
 }
 
 impl JobReply {
@@ -293,6 +318,7 @@ impl JobReply {
             Self::Preview(preview) => preview.attempt,
             Self::Keeps(keeps) => keeps.attempt,
             Self::Copied(copied) => copied.attempt,
+            Self::Helpers(helpers) => helpers.attempt,
         }
     }
 
@@ -316,6 +342,7 @@ impl JobReply {
                         .sum::<usize>()
             }
             Self::Preview(preview) => REPLY_BYTES + preview.text.len(),
+            Self::Helpers(helpers) => REPLY_BYTES + size_of_val(&helpers.nodes[..]),
             Self::Accepted(_)
             | Self::Beacon(_)
             | Self::End(_)
@@ -337,6 +364,7 @@ frames!(JobRequest, JOB_FRAME_BYTES_MAX, {
     3 => OpenWithMedia(Box<MediaJob>),
     4 => OpenWithControls(Box<ControlledJob>),
     5 => OpenWithTransfer(Box<(ControlledJob, Transfer)>),
+    6 => OpenWithScope(Box<(ControlledJob, Transfer, Scope)>),
 });
 
 frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
@@ -353,4 +381,5 @@ frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
     11 => Preview(Preview),
     12 => Keeps(Keeps),
     13 => Copied(Copied),
+    14 => Helpers(Helpers),
 });

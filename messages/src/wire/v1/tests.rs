@@ -8,6 +8,7 @@ mod gossip;
 mod hostile;
 mod limits;
 mod samples;
+mod scopes;
 
 use super::frame::{Frame, FrameError, HEADER_BYTES, Header};
 use serde::Serialize;

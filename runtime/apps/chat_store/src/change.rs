@@ -58,6 +58,9 @@ pub struct Messages {
     pub branch_of: Option<ChatId>,
     /// The computer on which that one began.
     pub origin: Option<NodeId>,
+    /// For an answer that was written a while ago: the end of the current branch at that time. Such
+    /// an answer hides nothing that has been written since, here or on another computer.
+    pub late_after: Option<MessageId>,
 }
 
 /// The result of a change.
@@ -153,6 +156,9 @@ impl<F: Folder> Store<F> {
             chat.head.settings = new.settings;
             chat.add_trace(updated.0.to_string(), stamp);
         }
+        if new.late_after.is_some() {
+            updated = Wall(before.updated.0.saturating_add(1));
+        }
         let (mut ids, mut notes) = (Vec::new(), new.notes.into_iter());
         for Turn { role, content, by } in new.turns {
             let role = if role == Speaker::User {
@@ -180,6 +186,9 @@ impl<F: Folder> Store<F> {
         let is_old = chat.head.tip != before.tip && chat.place(chat.head.tip) < Some(known);
         if is_old && !is_whole && chat.leads_to(chat.head.tip, before.tip) {
             (chat.head.tip, updated) = (before.tip, before.updated);
+        }
+        if new.late_after.is_some_and(|it| Some(it) != before.tip) {
+            chat.head.tip = before.tip;
         }
         self.append(name, chat, known, Purpose::User)?;
         Ok(Saved { ids, updated })

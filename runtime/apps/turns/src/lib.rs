@@ -1,174 +1,284 @@
 //! Turns: the running answers of chats. Tabs, phones and terminals only watch them.
 //!
 //! # Role
-//! It decides each step of each turn: store the question, ask the model, check a tool call, ask the
-//! user, run the call, store the answer. It also keeps their deadlines. Its [`DRIVER`] does the
-//! steps and holds the texts, which can be far larger than a message.
+//! It starts a [`Turn`] for each question, and a [`ToolServer`] for each MCP server of a chat. It
+//! knows whose turns are running, stops servers that are idle, and has the drafts of lost turns
+//! added to their chats. The drivers in `drivers.rs` do the I/O of all three actors.
 //!
 //! # Invariants
-//! A turn has one step at a time, and a report or an approval counts only for the step that it
-//! names. A call runs only after the permissions were read for it and its start is on the disk. It
-//! runs without an approval only if the user's own computers wrote it. No call is ordered twice.
+//! A stored chat has one turn at a time. A server is stopped only while no turn uses it. A chat
+//! whose calls somebody else's computer may have steered stays marked while its tenant is in use.
 //!
 //! # After restart
-//! It knows no turn. The driver ends those that it still has, and adds the drafts on the disk to
-//! their chats, marked as interrupted. Nothing continues until a user asks for that.
+//! Its children have ended with it, and so have their commands and servers. Their drafts are added
+//! to their chats, marked as interrupted. Nothing continues until a user asks for that. Chats with
+//! tools get new tenants, so they reuse no cache.
 
+mod drivers;
+mod journal;
 mod protocol;
+mod servers;
+mod tool_server;
+mod toolbox;
+mod trust;
 mod turn;
+mod writers;
 
-pub use protocol::{Ending, Message, Order, Report, Rule, Skipped, TurnId, Work};
-pub use turn::{APPROVAL_WAIT, CALLS_MAX, RUN_WAIT, STEPS_MAX};
+pub use drivers::{
+    CallRef, DRAFTS, Done, Drafts, Facts, Fault, LEASE, MCP, Mcp, Notice, Opened, Prepare,
+    Prepared, Progress, Rights, Rule, Run, STEPS, Step, Tool,
+};
+pub use journal::{CallState, Change, Ending, Fit, Proposal, Readers};
+pub use protocol::{
+    Answer, Browser, Message, Place, Question, Refusal, Reply, Request, Selection, TurnId,
+};
+pub use tool_server::ToolServer;
+pub use turn::{APPROVAL_WAIT, CALLS_MAX, RUN_WAIT, STEPS_MAX, Turn};
 
-use actor::{Actor, Context, Driver, Event, Name, Outcome, Registration, Sender};
+use actor::{Actor, ActorId, ActorRef, Context, Error, Event, Name, NodeId, Outcome};
+use actor::{Registration, Restart, Sender};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use servers::Servers;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use turn::Turn;
 
 /// The actor's name.
 pub const TURNS: Name<Turns> = Name::new("chats.turns");
-/// Its driver's name. The driver returns at once, and tells [`Message::Report`] later.
-pub const DRIVER: Name<Driver<Order, ()>> = Name::new("chats.turns.driver");
 
-/// How often deadlines are checked and drafts are saved. A crash loses so much of an answer.
-const TICK: Duration = Duration::from_secs(1);
+/// Running turns: a lecture hall of guests.
+const TURNS_MAX: usize = 256;
+/// Places that only the node's own user can take.
+const RESERVED: usize = 16;
+/// Chats that are remembered as exposed. Beyond this all start again with empty caches.
+const EXPOSED_MAX: usize = 10_000;
 /// A draft may wait for a full disk, or for the computer that has its chat.
-const RETRY_MAX: Duration = Duration::from_secs(600);
+const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 
 type Ctx = Context<Turns>;
+
+/// The child that runs this turn.
+///
+/// # Errors
+/// None: each id makes a valid name.
+pub fn turn_at(node: NodeId, id: TurnId) -> Result<ActorRef<Turn>, Error> {
+    Ok(TURNS
+        .child(&key_of(id))
+        .map_err(|_| Error::InvalidName)?
+        .at(node))
+}
+
+fn key_of(id: TurnId) -> String {
+    format!("{id:016x}")
+}
 
 /// The actor.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Turns {
-    turns: BTreeMap<TurnId, Turn>,
-    /// What the driver is told at a later tick, and when.
-    pending: Option<(Duration, Order)>,
+    turns: BTreeMap<TurnId, Listed>,
+    servers: Servers,
+    /// Conversations with tools that somebody else's computer has seen, and whether they were
+    /// private then. Such a computer may have filled a cache that one of the user's own has copied
+    /// since, and so could steer later calls.
+    exposed: BTreeSet<(u64, bool)>,
+    /// Salts the tenants of those conversations.
+    epoch: u64,
     /// The last wait for drafts that could not be added to their chats.
     backoff: Duration,
-    is_ticking: bool,
+    /// The number of the latest retry. The timers of earlier ones do nothing.
+    retries: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Listed {
+    browser: Browser,
+    chat: Option<u64>,
+    conversation: u64,
+    has_tools: bool,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    Running,
+    /// Its answer is only in memory, and waits for room on the disk.
+    Unsaved,
+    /// Its watchers are reading the end.
+    Over,
+}
+
+/// What a timer or an ask of [`Turns`] is for.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Tag {
+    /// The recovery of drafts, or the wait before its retry with this number.
+    Recovery(u64),
+    /// The search for idle servers.
+    Sweep,
 }
 
 impl Turns {
     /// What a node runs it with.
     pub fn registration() -> Registration {
-        Registration::new(TURNS, Self::default)
+        let parent = Registration::new(TURNS, Self::default);
+        parent.child::<Turn>().child::<ToolServer>()
     }
 
-    /// Gives a turn its next step, or forgets one that has ended.
-    fn advance(
-        &mut self,
-        ctx: &mut Ctx,
-        id: TurnId,
-        decide: impl FnOnce(&mut Turn) -> Option<Work>,
-    ) -> Outcome {
-        let Some(turn) = self.turns.get_mut(&id) else {
+    /// The turns that have not ended.
+    pub fn running(&self) -> impl Iterator<Item = TurnId> {
+        let running = self.turns.iter().filter(|it| it.1.phase == Phase::Running);
+        running.map(|(id, _)| *id)
+    }
+
+    fn check(&self, ctx: &Ctx, question: &Question) -> Result<(), Refusal> {
+        let has_drivers = !ctx.group(LEASE).is_empty()
+            && !ctx.group(STEPS).is_empty()
+            && !ctx.group(DRAFTS).is_empty()
+            && !ctx.group(MCP).is_empty();
+        let is_same = |it: &&Listed| (it.browser, it.chat) == (question.browser, question.chat);
+        let mut earlier = self.turns.values().filter(is_same);
+        let earlier = earlier.find(|it| it.chat.is_some() && it.phase != Phase::Over);
+        let reserved = if question.is_owner { 0 } else { RESERVED };
+        match earlier.map(|it| it.phase) {
+            _ if !has_drivers => Err(Refusal::Starting),
+            Some(Phase::Unsaved) => Err(Refusal::Unsaved),
+            Some(Phase::Running | Phase::Over) => Err(Refusal::Running),
+            None if self.turns.len() + reserved >= TURNS_MAX => Err(Refusal::Full),
+            None if !self.servers.have_room_for(question) => Err(Refusal::Full),
+            None => Ok(()),
+        }
+    }
+
+    fn begin(&mut self, ctx: &mut Ctx, question: Question) -> Result<(), Refusal> {
+        self.check(ctx, &question)?;
+        let (id, conversation) = (question.id, question.conversation);
+        let listed = Listed {
+            browser: question.browser,
+            chat: question.chat,
+            conversation,
+            has_tools: question.tools.is_some(),
+            phase: Phase::Running,
+        };
+        let exposed = [false, true].map(|it| self.exposed.contains(&(conversation, it)));
+        let spawned = self.servers.lend(ctx, &question).and_then(|servers| {
+            let turn = Turn::new(question, servers, (self.epoch, exposed));
+            ctx.spawn_with(&key_of(id), &turn, Restart::Never)
+        });
+        if spawned.is_err() {
+            self.servers.release(ctx, id);
+            return Err(Refusal::Full);
+        }
+        self.turns.insert(id, listed);
+        Ok(())
+    }
+
+    fn expose(&mut self, conversation: u64, is_private: bool) {
+        if self.exposed.len() >= EXPOSED_MAX {
+            self.exposed.clear();
+            self.epoch = self.epoch.wrapping_add(1);
+        }
+        self.exposed.insert((conversation, is_private));
+    }
+
+    fn recover(&mut self, ctx: &mut Ctx) -> Outcome {
+        self.retries += 1;
+        let running = self.turns.iter().filter(|it| it.1.phase != Phase::Over);
+        let order = Drafts::Recover(running.map(|(id, _)| *id).collect());
+        let tag = Tag::Recovery(self.retries);
+        Ok(ctx.ask(DRAFTS.at(ctx.node()), &order, RETRY.1, tag)?)
+    }
+
+    fn on_child_ended(&mut self, ctx: &mut Ctx, child: ActorId) -> Outcome {
+        let id = child
+            .name
+            .key()
+            .and_then(|it| TurnId::from_str_radix(it, 16).ok());
+        let Some((id, listed)) = id.and_then(|id| self.turns.remove_entry(&id)) else {
             return Ok(());
         };
-        if let Some(work) = decide(turn) {
-            let step = turn.begin(work, ctx.uptime());
-            return order(ctx, &Order::Work(id, step, work));
+        self.servers.release(ctx, id);
+        if listed.phase == Phase::Over {
+            return Ok(());
         }
-        if let Some(is_stored) = turn.outcome() {
-            self.turns.remove(&id);
-            if !is_stored {
-                self.recover_later(ctx);
-            }
+        // It may not have said who has seen its chat.
+        for is_private in [false, true].into_iter().filter(|_| listed.has_tools) {
+            self.expose(listed.conversation, is_private);
         }
-        Ok(())
+        self.backoff = Duration::ZERO;
+        self.recover(ctx)
     }
 
-    fn recover_later(&mut self, ctx: &Ctx) {
-        self.backoff = (self.backoff * 2).clamp(TICK, RETRY_MAX);
-        let retry = (ctx.uptime() + self.backoff, Order::Recover);
-        self.pending.get_or_insert(retry);
+    fn set_phase(&mut self, ctx: &mut Ctx, id: TurnId, phase: Phase) {
+        self.turns.entry(id).and_modify(|it| it.phase = phase);
+        self.servers.release(ctx, id);
     }
-
-    fn keep_ticking(&mut self, ctx: &mut Ctx) -> Outcome {
-        let has_work = !self.turns.is_empty() || self.pending.is_some();
-        if has_work && !std::mem::replace(&mut self.is_ticking, true) {
-            ctx.after(TICK, ())?;
-        }
-        Ok(())
-    }
-
-    fn reset(&mut self, ctx: &mut Ctx) -> Outcome {
-        self.turns.clear();
-        self.pending = None;
-        order(ctx, &Order::Reset)
-    }
-}
-
-fn order(ctx: &mut Ctx, order: &Order) -> Outcome {
-    Ok(ctx.tell(DRIVER.at(ctx.node()), order)?)
 }
 
 impl Actor for Turns {
     type Message = Message;
-    type Reply = ();
-    type Tag = ();
+    type Reply = Answer;
+    type Tag = Tag;
 
     fn start(&mut self, ctx: &mut Ctx) -> Outcome {
-        Ok(ctx.watch_group(DRIVER)?)
+        self.epoch = ctx.random();
+        Ok(ctx.watch_group(DRAFTS)?)
     }
 
-    fn handle(&mut self, ctx: &mut Ctx, _: Sender<()>, message: Message) -> Outcome {
+    fn handle(&mut self, ctx: &mut Ctx, from: Sender<Answer>, message: Message) -> Outcome {
         match message {
-            Message::Begin(id) if self.turns.contains_key(&id) => {}
-            Message::Begin(id) => {
-                self.turns.insert(id, Turn::default());
-                self.advance(ctx, id, |_| Some(Work::Open))?;
+            Message::Begin(question) => {
+                let begun = self.begin(ctx, *question);
+                ctx.reply(&from, &Answer::Begun(begun))?;
             }
-            // Its `Begin` may have been lost.
-            Message::Stop(id) if !self.turns.contains_key(&id) => {
-                order(ctx, &Order::Work(id, 0, Work::End(Ending::Stopped)))?;
+            Message::List(browser) => {
+                let own = self.running().map(|id| (id, &self.turns[&id]));
+                let own = own.filter(|(_, it)| it.browser == browser);
+                let own = own.map(|(id, it)| (id, it.chat)).collect();
+                ctx.reply(&from, &Answer::Running(own))?;
             }
-            Message::Stop(id) => self.advance(ctx, id, |it| it.stop())?,
-            Message::Approval(id, step, is_approved) => {
-                self.advance(ctx, id, |it| it.on_approval(step, is_approved))?;
+            Message::Exposed(conversation, is_private) => self.expose(conversation, is_private),
+            Message::Moved(id, chat) => {
+                self.turns.entry(id).and_modify(|it| it.chat = Some(chat));
             }
-            Message::Report(id, step, report) => {
-                self.advance(ctx, id, |it| it.on_report(step, report))?;
+            Message::Unsaved(id) => self.set_phase(ctx, id, Phase::Unsaved),
+            Message::Finished(id, leaves_draft) => {
+                self.set_phase(ctx, id, Phase::Over);
+                if leaves_draft {
+                    self.backoff = Duration::ZERO;
+                    self.recover(ctx)?;
+                }
             }
-            Message::Recovered(true) => self.backoff = Duration::ZERO,
-            Message::Recovered(false) => self.recover_later(ctx),
         }
-        self.keep_ticking(ctx)
+        self.servers.sweep(ctx)
     }
 
-    fn on_timer(&mut self, ctx: &mut Ctx, (): ()) -> Outcome {
-        let now = ctx.uptime();
-        self.is_ticking = false;
-        match self.pending.take_if(|(at, _)| *at <= now) {
-            Some((_, Order::Reset)) => self.reset(ctx)?,
-            Some((_, other)) => order(ctx, &other)?,
-            None => {}
+    fn on_timer(&mut self, ctx: &mut Ctx, tag: Tag) -> Outcome {
+        match tag {
+            Tag::Recovery(number) if number == self.retries => self.recover(ctx),
+            Tag::Recovery(_) => Ok(()),
+            Tag::Sweep => self.servers.on_timer(ctx),
         }
-        for id in Vec::from_iter(self.turns.keys().copied()) {
-            self.advance(ctx, id, |it| it.on_time(now))?;
+    }
+
+    fn on_reply(&mut self, ctx: &mut Ctx, tag: Tag, reply: actor::Reply) -> Outcome {
+        if matches!(drivers::read(&reply), Ok(Done::Recovered(true))) {
+            return Ok(());
         }
-        if !self.turns.is_empty() {
-            order(ctx, &Order::Save)?;
-        }
-        self.keep_ticking(ctx)
+        self.backoff = (self.backoff * 2).clamp(RETRY.0, RETRY.1);
+        Ok(ctx.after(self.backoff, tag)?)
     }
 
     fn on_event(&mut self, ctx: &mut Ctx, event: Event) -> Outcome {
-        if matches!(event, Event::Up(id) if id == DRIVER.at(ctx.node()).id()) {
-            self.reset(ctx)?;
-        } else if matches!(event, Event::SendFailed(..)) {
-            // An order is lost, so the two may disagree about any turn.
-            self.turns.clear();
-            self.pending = Some((ctx.uptime(), Order::Reset));
+        if let Event::ChildEnded(child) = event {
+            self.on_child_ended(ctx, child)?;
+        } else if matches!(event, Event::Up(_)) {
+            self.recover(ctx)?;
         }
-        self.keep_ticking(ctx)
+        self.servers.sweep(ctx)
     }
 
     fn facts(&self) -> Vec<(&'static str, String)> {
-        let waiting = self.turns.values().filter(|it| it.awaits_approval());
         vec![
-            ("turns", self.turns.len().to_string()),
-            ("awaiting approval", waiting.count().to_string()),
+            ("turns", self.running().count().to_string()),
+            ("servers", self.servers.count().to_string()),
         ]
     }
 }

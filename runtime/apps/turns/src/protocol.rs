@@ -1,119 +1,126 @@
-//! What the actor and its driver tell each other. None of it has a user's text.
+//! What clients tell [`Turns`](crate::Turns) and a [`Turn`](crate::Turn).
 
+use actor::{Audience, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// Names a running turn. The driver draws it.
+/// Names a running turn. Its client draws it.
 pub type TurnId = u64;
+/// The digest of a browser's secret.
+pub type Browser = [u8; 16];
 
-/// What the actor is told. A `u32` is the number of one of a turn's steps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// What the parent is told.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// The driver has a new question.
-    Begin(TurnId),
-    /// The user has pressed Stop, or has lost access.
-    Stop(TurnId),
-    /// Whether the user approves the call that this step has proposed.
-    Approval(TurnId, u32, bool),
-    /// The driver has done a step.
-    Report(TurnId, u32, Report),
-    /// Whether all drafts were added to their chats.
-    Recovered(bool),
+    /// Start a turn.
+    Begin(Box<Question>),
+    /// Which turns of this browser are running?
+    List(Browser),
+    /// From a turn: somebody else's computer has seen this conversation, private or not.
+    Exposed(u64, bool),
+    /// From a turn: it has ended, but neither its chat nor its draft has room for its answer.
+    Unsaved(TurnId),
+    /// From a turn: a deletion has moved its question to this chat.
+    Moved(TurnId, u64),
+    /// From a turn: it has ended, and whether its answer is only in its draft.
+    Finished(TurnId, bool),
 }
 
-/// What the driver is told.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Order {
-    /// End all turns as interrupted, and then recover.
-    Reset,
-    /// Add the drafts that belong to no turn to their chats. Reply with [`Message::Recovered`].
-    Recover,
-    /// Write the drafts of the running turns.
-    Save,
-    /// Cancel what this turn is doing, and do the step with this number.
-    Work(TurnId, u32, Work),
+/// The parent's reply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Answer {
+    /// Whether the turn runs.
+    Begun(Result<(), Refusal>),
+    /// Each turn with its stored chat.
+    Running(Vec<(TurnId, Option<u64>)>),
 }
 
-/// A step of a turn. A `u32` is the place of a call among those that the model wrote last.
+/// Why a turn does not begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Work {
-    /// Store the question, and start the tools.
-    Open,
-    /// Ask the model.
-    Ask,
-    /// Read the permissions for a call.
-    Check(u32),
-    /// Show a call to the user. This step ends with [`Message::Approval`].
-    Propose(u32),
-    /// Note on the disk that a call is about to run.
-    Record(u32),
-    /// Run a call.
-    Run(u32),
-    /// Tell the model why a call has no result.
-    Skip(u32, Skipped),
-    /// End the tools, and store the answer.
-    End(Ending),
+pub enum Refusal {
+    /// A driver is not running yet.
+    Starting,
+    /// The chat is being answered.
+    Running,
+    /// Its last answer waits for room on the disk.
+    Unsaved,
+    /// There are too many turns or servers.
+    Full,
 }
 
-/// The result of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Report {
-    /// It has succeeded.
-    Done,
-    /// It has failed, and the driver knows why.
-    Failed,
-    /// The prompt did not fit. The driver's next one will be shorter.
-    TooLong,
-    /// The model has run out of tokens.
-    Cut,
-    /// The model has finished.
-    Answered {
-        /// How many calls it wrote.
-        calls: u32,
-        /// Whether only the user's own computers and their caches took part.
-        is_own: bool,
-    },
-    /// What the permissions say about a call.
-    Checked(Rule),
+/// What a turn begins with. The texts are too large for a message, so the drivers read them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Question {
+    /// The turn.
+    pub id: TurnId,
+    /// Who may watch it.
+    pub browser: Browser,
+    /// Whether that is the node's own user.
+    pub is_owner: bool,
+    /// Its stored chat. Without one, it ends when its first watcher leaves.
+    pub chat: Option<u64>,
+    /// Names its conversation, stored or not.
+    pub conversation: u64,
+    /// The model's name.
+    pub model: String,
+    /// Where it may run.
+    pub place: Place,
+    /// What its client's headers allow.
+    pub audience: Audience,
+    /// The tools that its user has turned on.
+    pub tools: Option<Selection>,
 }
 
-/// What may become of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Rule {
-    /// `accept-all` or "Always" covers it.
-    Run,
-    /// The user decides.
-    Ask,
-    /// It must not run, or cannot.
-    Refuse,
+/// Where a chat runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Place {
+    /// On any computer.
+    #[default]
+    Any,
+    /// On the user's own ones.
+    Mine,
+    /// On this one.
+    Only(NodeId),
 }
 
-/// Why a call has no result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Skipped {
-    /// By [`Rule::Refuse`].
-    Refused,
-    /// The user said no.
-    Declined,
-    /// It was ended after [`RUN_WAIT`](crate::RUN_WAIT).
-    TimedOut,
+/// The tools that a user has turned on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Selection {
+    /// The node's own.
+    pub built_in: Vec<String>,
+    /// MCP servers.
+    pub servers: Vec<String>,
+    /// A shared prompt's selection among them, by the name of a tool or a server.
+    pub only: Option<Vec<String>>,
 }
 
-/// How a turn has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Ending {
-    /// The model has finished.
-    Complete,
-    /// By [`Message::Stop`].
-    Stopped,
-    /// The node, the actor or its driver has ended.
-    Interrupted,
-    /// The model has run out of tokens.
-    Cut,
-    /// A step has failed.
-    Failed,
-    /// The model has called tools too often.
-    Limit,
-    /// Nobody has answered within [`APPROVAL_WAIT`](crate::APPROVAL_WAIT).
-    Unapproved,
+/// What a turn is told or asked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// Give the journal from this byte on.
+    Read(u64),
+    /// The same for a watcher, once there is more. The client that began the turn is watcher 0.
+    Follow(u64, u64),
+    /// That watcher has left.
+    Leave(u64),
+    /// The user has pressed Stop.
+    Stop,
+    /// What would "Always" cover for the call that this step has proposed?
+    Proposed(u32),
+    /// Whether the user approves that call.
+    Approve(u32, bool),
+    /// From now on it may run only there. A wider choice applies to the next turn.
+    Narrow(Place),
+    /// From now on only these tools and servers are on.
+    Keep(Vec<String>),
+}
+
+/// A turn's reply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    /// A part of the journal, and whether more follows already. It may end within a line.
+    Lines(String, bool),
+    /// The digest of a proposed call.
+    Digest(String),
+    /// Whether the request has applied.
+    Done(bool),
 }

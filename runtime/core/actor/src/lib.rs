@@ -61,7 +61,7 @@ pub use context::{Context, Reply};
 pub use driver::Driver;
 pub use error::{Error, Failure, Outcome};
 pub use members::{Member, Members};
-pub use messages::{ActorName, Chat, ChatEvent, ChatRequest, InvalidName, ModelError};
+pub use messages::{ActorName, Audience, Chat, ChatEvent, ChatRequest, InvalidName, ModelError};
 pub use messages::{NetworkId, NodeId, Tool, ToolCall};
 pub use reference::{ActorId, ActorRef, Name, Sender};
 pub use registry::{Registration, RegistrationError};

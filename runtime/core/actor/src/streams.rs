@@ -2,7 +2,7 @@
 
 use crate::context::Kind;
 use crate::payload::decode;
-use crate::{Actor, AsyncDriver, ChatRequest, Context, Data, Error, Name};
+use crate::{Actor, AsyncDriver, Audience, ChatRequest, Context, Data, Error, Name};
 use kernel::Effect;
 use messages::app::Step;
 use messages::ports::gateway;
@@ -39,6 +39,14 @@ impl<A: Actor> Context<A> {
         let (id, request) = (self.begin_chat(timeout, tag)?, Box::new(request.into()));
         self.tell_gateway(gateway::Command::StreamChat(self.seed.name, id, request));
         Ok(StreamId(id))
+    }
+
+    /// Keeps a running chat from all computers outside this audience. If one of them is answering,
+    /// another computer takes over.
+    pub fn narrow_chat(&mut self, StreamId(id): StreamId, audience: Audience) {
+        if self.kind_of(id) == Some(Kind::Chat) {
+            self.tell_gateway(gateway::Command::NarrowChat(self.seed.name, id, audience));
+        }
     }
 
     /// Asks a driver like [`Self::ask`], and has [`Actor::on_item`] called for each item that it

@@ -4,7 +4,9 @@ use crate::{Account, Demand, Denial, Used};
 use messages::lender::{Admit, AnswerId, Input, Milestone, Report, Work};
 use messages::wire::cache::Follow;
 use messages::wire::latest::{JobReply, Limited, Refused, Waits};
-use messages::{Digest, Job, Micros, ModelId, Name, NetworkId, NodeId, Refusal, StreamId, Wall};
+use messages::{
+    Digest, Job, Micros, ModelId, Name, NetworkId, NodeId, Output, Refusal, StreamId, Wall,
+};
 
 /// Counts the replies to one job, and reports them in batches. No reply waits for the lender.
 #[derive(Debug)]
@@ -18,6 +20,7 @@ pub struct Meter {
     /// What the next report says about the answer.
     milestone: Option<Milestone>,
     phase: Phase,
+    is_passage: bool,
     /// The pieces of the answer so far. Each has at least one token.
     pieces: u64,
     /// The tokens that were counted so far, reported or not.
@@ -81,6 +84,7 @@ impl Meter {
                 },
                 None => Phase::Queued,
             },
+            is_passage: job.options.scope.is_passage && job.options.output == Output::Embedding,
             pieces: 0,
             counted: Used::default(),
             unreported: Used::default(),
@@ -238,6 +242,7 @@ impl Meter {
             used: std::mem::take(&mut self.unreported),
             is_last,
             milestone: self.milestone.take(),
+            is_passage: self.is_passage,
         }))
     }
 }

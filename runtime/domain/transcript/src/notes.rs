@@ -47,6 +47,13 @@ pub struct Notes {
     /// Why it has failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
+    /// The ids of other people's computers that may see the results of its calls while it is
+    /// unfinished.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub readers: Vec<String>,
+    /// The ids of the computers whose upstream servers may.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub forwarders: Vec<String>,
 }
 
 /// What the model wrote before it waited for results.

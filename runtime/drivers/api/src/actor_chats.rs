@@ -2,10 +2,12 @@
 
 use crate::in_progress::Gate;
 use kernel::Effect;
-use messages::{ActorName, Address, Chat, ChatEvent, ChatRequest, Message, ModelError, Text, app};
+use messages::{
+    ActorName, Address, Audience, Chat, ChatEvent, ChatRequest, Message, ModelError, Text, app,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 /// Events that wait for an actor, and that it gets in one step. With more, the request is slowed
@@ -18,9 +20,16 @@ type Key = (ActorName, u64);
 /// An actor limits its own open chats, and cancels those that are late.
 #[derive(Debug, Default)]
 pub(crate) struct ActorChats {
-    /// Each with what tells it that the actor has taken its last events.
-    running: BTreeMap<Key, (AbortHandle, Arc<Notify>)>,
+    running: BTreeMap<Key, (AbortHandle, Arc<Signals>)>,
     tasks: JoinSet<Key>,
+}
+
+/// What an actor tells its running chat.
+#[derive(Debug, Default)]
+struct Signals {
+    /// It has taken the last events.
+    taken: Notify,
+    audience: watch::Sender<Audience>,
 }
 
 impl ActorChats {
@@ -31,12 +40,10 @@ impl ActorChats {
     }
 
     pub(crate) fn stream(&mut self, gate: &Gate, key @ (actor, id): Key, chat: Box<ChatRequest>) {
-        let (front, port, taken) = (
-            gate.front.clone(),
-            gate.port.clone(),
-            Arc::new(Notify::new()),
-        );
-        self.spawn(gate, key, Arc::clone(&taken), async move {
+        let (front, port) = (gate.front.clone(), gate.port.clone());
+        let signals = Arc::new(Signals::default());
+        let audience = signals.audience.subscribe();
+        self.spawn(gate, key, Arc::clone(&signals), async move {
             let (sender, mut receiver) = mpsc::channel(EVENTS_MAX);
             let forward = async {
                 let (mut text, mut events) = (String::new(), Vec::new());
@@ -45,7 +52,7 @@ impl ActorChats {
                 loop {
                     let batch = app::Input::ChatEvents(id, std::mem::take(&mut events));
                     port.deliver(Message::App(actor, batch)).await;
-                    taken.notified().await;
+                    signals.taken.notified().await;
                     if receiver.recv_many(&mut events, EVENTS_MAX).await == 0 {
                         return text;
                     }
@@ -56,7 +63,7 @@ impl ActorChats {
                     }
                 }
             };
-            let (ended, text) = tokio::join!(front.stream_chat(&chat, sender), forward);
+            let (ended, text) = tokio::join!(front.stream_chat(&chat, sender, audience), forward);
             ended.map(|()| text)
         });
     }
@@ -65,7 +72,7 @@ impl ActorChats {
         &mut self,
         gate: &Gate,
         key @ (actor, id): Key,
-        taken: Arc<Notify>,
+        signals: Arc<Signals>,
         answer: impl Future<Output = Result<String, ModelError>> + Send + 'static,
     ) {
         while let Some(ended) = self.tasks.try_join_next() {
@@ -83,12 +90,18 @@ impl ActorChats {
             work.await;
             key
         });
-        self.running.insert(key, (task, taken));
+        self.running.insert(key, (task, signals));
     }
 
     pub(crate) fn resume(&self, key: Key) {
-        if let Some((_, taken)) = self.running.get(&key) {
-            taken.notify_one();
+        if let Some((_, signals)) = self.running.get(&key) {
+            signals.taken.notify_one();
+        }
+    }
+
+    pub(crate) fn narrow(&self, key: Key, to: &Audience) {
+        if let Some((_, signals)) = self.running.get(&key) {
+            signals.audience.send_if_modified(|it| it.narrow(to));
         }
     }
 

@@ -21,7 +21,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use lending::Account;
 use messages::router::{BadWish, Wish};
-use messages::{RequestId, TraceContext};
+use messages::{Audience, RequestId, TraceContext};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
@@ -82,13 +82,17 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
         let x_request_id = echo.to_str().ok();
         tracing::debug!(target: STEPS, request = %id, x_request_id, "the client's id");
     }
-    let wish = wish(request.headers(), &gate);
+    let (wish, audience) = match only(request.headers()) {
+        Ok(audience) => (wish(request.headers(), &gate), audience),
+        Err(why) => (Err(why), Audience::only([])),
+    };
     request.extensions_mut().insert(Arrival {
         id,
         at,
         trace,
         parent: given,
         wish,
+        audience,
         room: Room::default(),
         events: None,
         tenant: gate.front.tenant(key),
@@ -241,7 +245,7 @@ fn given_trace(headers: &HeaderMap) -> Option<TraceContext> {
 fn wish(headers: &HeaderMap, gate: &Gate) -> Result<Option<Wish>, BadWish> {
     let mut values = headers.get_all(WISH).iter();
     let Some(value) = values.next() else {
-        return only(headers);
+        return Ok(None);
     };
     if values.next().is_some() || headers.contains_key(ONLY) {
         return Err(BadWish);
@@ -259,12 +263,15 @@ fn wish(headers: &HeaderMap, gate: &Gate) -> Result<Option<Wish>, BadWish> {
 }
 
 /// The only computers that may see the request, by their full ids.
-fn only(headers: &HeaderMap) -> Result<Option<Wish>, BadWish> {
+fn only(headers: &HeaderMap) -> Result<Audience, BadWish> {
     let values = headers.get_all(ONLY).iter();
     let ids = values.flat_map(|it| it.to_str().unwrap_or_default().split(','));
     let nodes = ids.map(|id| id.trim().to_ascii_lowercase().parse().map_err(|_| BadWish));
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
-    Ok((!nodes.is_empty()).then_some(Wish::Only(nodes)))
+    Ok(match nodes.is_empty() {
+        true => Audience::default(),
+        false => Audience::only(nodes),
+    })
 }
 
 /// A client's own id where it is one, else the request's.

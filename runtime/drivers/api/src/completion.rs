@@ -20,11 +20,13 @@ use messages::model_name::is_spelling_of;
 use messages::preset::Parameter;
 use messages::request_proxy::{Failure, Seed};
 use messages::router::{BadWish, Wish};
-use messages::{ChatEvent, Digest, Label, Micros, Now, Pace, Prompt, RequestId, TraceContext};
+use messages::{
+    Audience, ChatEvent, Digest, Label, Micros, Now, Pace, Prompt, RequestId, TraceContext,
+};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -57,14 +59,45 @@ pub struct Arrival {
     pub(crate) parent: Option<TraceContext>,
     /// Which computer the client wants.
     pub(crate) wish: Result<Option<Wish>, BadWish>,
+    /// Who may see it.
+    pub(crate) audience: Audience,
     /// Salts the reuse of prompts that were read before.
     pub(crate) tenant: Digest,
     /// For whom it is counted.
     pub account: lending::Account,
     /// The memory that its body takes, until its last answer is over.
     pub(crate) room: Room,
-    /// Where the answer goes instead of a response, if an actor streams it.
-    pub(crate) events: Option<mpsc::Sender<ChatEvent>>,
+    /// Set if a caller inside the process follows it.
+    pub(crate) events: Option<Events>,
+}
+
+/// Where the events of a request go.
+#[derive(Clone, Debug)]
+pub(crate) enum Events {
+    /// All of them, instead of a response. The caller may narrow the audience meanwhile.
+    Answer(mpsc::Sender<ChatEvent>, watch::Receiver<Audience>),
+    /// Only those that name computers. The request embeds passages for a question.
+    Search(mpsc::Sender<ChatEvent>),
+}
+
+impl Arrival {
+    /// Which computer the client wants, unless its headers name none properly.
+    pub(crate) fn wish(&self) -> Result<Option<Wish>, ApiError> {
+        self.wish.clone().map_err(|why| {
+            let message = format!(
+                "the header {WISH} does not name a computer: {why}. Or send {ONLY} alone, with \
+                 full ids separated by commas"
+            );
+            ApiError::new(400, "invalid_header", &message)
+        })
+    }
+
+    fn current_audience(&self) -> Audience {
+        match &self.events {
+            Some(Events::Answer(_, limit)) => Audience::common([&self.audience, &limit.borrow()]),
+            Some(Events::Search(_)) | None => self.audience.clone(),
+        }
+    }
 }
 
 /// Starts the request and waits until it is clear what to answer.
@@ -183,10 +216,10 @@ async fn shortened(
 }
 
 async fn answer(gate: &Arc<Gate>, arrival: &Arrival, ask: Box<Ask>) -> Result<Response, ApiError> {
-    if let Some(events) = &arrival.events {
+    if let Some(Events::Answer(events, audience)) = &arrival.events {
         let ask = each(gate, *ask).pop().ok_or_else(ApiError::lost)?;
         let (call, answer) = start(gate, arrival, 0, true, &ask).await?;
-        Box::pin(chat_events::forward(call, answer, events)).await?;
+        Box::pin(chat_events::forward(call, answer, events, audience.clone())).await?;
         Ok(Response::default())
     } else if ask.stream {
         stream(gate, arrival, &each(gate, *ask)).await
@@ -344,13 +377,7 @@ async fn start(
 ) -> Result<(Call, Answer), ApiError> {
     let config = gate.front.config();
     let silence = config.limits.silence_time.as_micros();
-    let wish = arrival.wish.clone().map_err(|why| {
-        let message = format!(
-            "the header {WISH} does not name a computer: {why}. Or send {ONLY} alone, with full \
-             ids separated by commas"
-        );
-        ApiError::new(400, "invalid_header", &message)
-    })?;
+    let wish = arrival.wish()?;
     let request = match is_first {
         true => arrival.id,
         false => gate.front.mint(),
@@ -361,6 +388,7 @@ async fn start(
     }
     let key = format!("{}-{}", config.me.short(), arrival.id);
     let mut ask = ask.clone();
+    ask.options.scope.is_passage = matches!(arrival.events, Some(Events::Search(_)));
     // The answer keeps the rest for as long as its client reads.
     let prompt = ask.prompts.pop().ok_or_else(ApiError::lost)?;
     if ask.shape == Shape::OllamaText {
@@ -387,6 +415,8 @@ async fn start(
         given: ask.given,
         ignored: Label::truncated(&ask.ignored.to_string()),
         wish,
+        audience: arrival.current_audience(),
+        names_early: arrival.events.is_some(),
         auto: ask.auto.clone(),
         tenant: arrival.tenant,
         silence: Micros(u64::try_from(silence).unwrap_or(u64::MAX)),
@@ -398,6 +428,9 @@ async fn start(
     };
     let mut call = gate.begin(&arrival.account, seed, patience).await?;
     call.room = arrival.room.clone();
+    if let Some(Events::Search(to)) = &arrival.events {
+        call.witnesses = Some(to.clone());
+    }
     Ok((call, Answer::new(ask, index, key, arrival.at.wall)))
 }
 
@@ -410,7 +443,14 @@ const fn shows_waking(ask: &Ask) -> bool {
 async fn begin(call: &mut Call, answer: &mut Answer) -> Result<(), ApiError> {
     let mut event = call.next().await;
     // Providers that have refused are named before the failure.
-    while let Some(early @ (Event::Ignored(_) | Event::Seen(_) | Event::Interim(_))) = event {
+    while let Some(
+        early @ (Event::Ignored(_)
+        | Event::Seen(_)
+        | Event::Helped(_)
+        | Event::Forwarded(_)
+        | Event::Interim(_)),
+    ) = event
+    {
         if let Event::Ignored(names) = early {
             answer.ignore(&names);
         } else if shows_waking(&answer.ask) && matches!(early, Event::Interim(_)) {
@@ -443,6 +483,7 @@ pub(crate) async fn started(
             | Event::Interim(_)
             | Event::Helped(_)
             | Event::Seen(_)
+            | Event::Forwarded(_)
             | Event::Text(_)
             | Event::Finished(_),
         )
@@ -485,7 +526,7 @@ async fn read(mut call: Call, mut answer: Answer) -> Result<Completed, ApiError>
     let mut text: Vec<u8> = Vec::new();
     while let Some(event) = call.next().await {
         match event {
-            Event::Started { .. } | Event::Interim(_) => {}
+            Event::Started { .. } | Event::Interim(_) | Event::Forwarded(_) => {}
             Event::Moved(node) => answer.seen_by.push(node),
             Event::Seen(nodes) => answer.seen_by.extend(nodes),
             Event::Ignored(names) => answer.ignore(&names),

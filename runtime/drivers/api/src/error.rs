@@ -291,12 +291,6 @@ impl ApiError {
         object
     }
 
-    /// For a prompt that is too long: the tokens of the context, and the least that it has itself.
-    #[must_use]
-    pub const fn exceeded(&self) -> Option<(u32, u32)> {
-        self.exceeded
-    }
-
     /// The error object in the format of Anthropic's API.
     pub(crate) fn of_anthropic(&self) -> Value {
         let kind = match self.status {

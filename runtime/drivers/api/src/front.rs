@@ -71,6 +71,7 @@ struct Shared {
     models_changed: watch::Sender<()>,
     /// The running incarnation of the driver, for requests from inside the process.
     gate: watch::Sender<Weak<Gate>>,
+    prepared: crate::prepared::Shelf,
 }
 
 impl Front {
@@ -129,6 +130,7 @@ impl Front {
         Self(Arc::new(Shared {
             access: access::Shared::read(&config),
             ports: VisitorPorts::default(),
+            prepared: crate::prepared::Shelf::default(),
             config,
             listeners: Mutex::new(Some(listeners)),
             addresses,
@@ -158,6 +160,10 @@ impl Front {
 
     pub(crate) fn ports(&self) -> &VisitorPorts {
         &self.0.ports
+    }
+
+    pub(crate) fn prepared(&self) -> &crate::prepared::Shelf {
+        &self.0.prepared
     }
 
     pub(crate) fn access(&self) -> &access::Shared {

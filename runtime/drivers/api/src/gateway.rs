@@ -137,6 +137,9 @@ impl Driver for HttpGateway {
             StepInput::Message(Message::Gateway(Command::ContinueChat(actor, id))) => {
                 self.chats.resume((actor, id));
             }
+            StepInput::Message(Message::Gateway(Command::NarrowChat(actor, id, audience))) => {
+                self.chats.narrow((actor, id), &audience);
+            }
             StepInput::Message(Message::Gateway(Command::CancelChat(actor, id))) => {
                 self.chats.cancel(actor, Some(id));
             }

@@ -20,15 +20,16 @@ use messages::observer::Snapshot;
 use messages::ports::control::Answer;
 use messages::ports::gateway::{Command, Interim, Place};
 use messages::request_proxy::{Failure, Flow, Input, Seed};
-use messages::router::Wish;
-use messages::{Address, Message, ModelAdvert, Mono, NodeId, Output, QueryId, RequestId};
+use messages::{
+    Address, Audience, ChatEvent, Message, ModelAdvert, Mono, NodeId, Output, QueryId, RequestId,
+};
 use platform::sleep::{Awake, stay_awake};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker, ready};
 use std::vec::IntoIter;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
 /// What the connections of one incarnation of the driver share with it.
 #[derive(Debug)]
@@ -71,27 +72,24 @@ struct Open {
     accepted: Option<Mono>,
     first_text: Option<Mono>,
     model: Option<messages::ModelId>,
-    /// The helpers that its client was told of; `None` if its model is whole.
-    helpers: Option<Vec<NodeId>>,
-    wish: Option<Wish>,
+    /// The helpers that its client was told of.
+    helpers: Vec<NodeId>,
+    /// Whether those are also taken from the list of models, which has one provider's advert.
+    follows_helpers: bool,
+    audience: Audience,
+    /// Whether its split model has got a helper outside that. Only a released provider does so.
+    has_unwanted_helper: bool,
     _awake: Awake,
 }
 
 impl Open {
-    /// Whether its split model has got a helper that the client has ruled out.
-    fn has_unwanted_helper(&self) -> bool {
-        let mut named = self.helpers.iter().flatten();
-        (self.wish.as_ref()).is_some_and(|wish| named.any(|it| !wish.allows_helper(*it)))
-    }
-
     /// Tells the client of those helpers that it does not know yet.
     fn name_helpers(&mut self, helpers: impl Iterator<Item = NodeId>) {
-        let Some(named) = &mut self.helpers else {
-            return;
-        };
+        let named = &mut self.helpers;
         let new = Vec::from_iter(helpers.filter(|it| !named.contains(it)));
         if !new.is_empty() {
             named.extend(&new);
+            self.has_unwanted_helper |= new.iter().any(|it| !self.audience.includes(*it));
             self.queue.push(Event::Helped(new));
         }
     }
@@ -106,6 +104,8 @@ pub(crate) struct Call {
     /// Events that are out of the queue.
     pub(crate) waiting: IntoIter<Event>,
     pub(crate) room: Room,
+    /// Is told of each computer that sees the request.
+    pub(crate) witnesses: Option<mpsc::Sender<ChatEvent>>,
 }
 
 impl Gate {
@@ -134,7 +134,8 @@ impl Gate {
         let context = self.front.models().find(&seed.model).map(|it| it.context);
         let demand = Demand::of(&seed.prompt, &seed.options, seed.max_tokens, context);
         let tab = self.tabs.open(id, account, demand, patience).await;
-        let tab = tab.map_err(ApiError::denied)?;
+        let mut tab = tab.map_err(ApiError::denied)?;
+        tab.is_passage = seed.options.scope.is_passage;
         let queue = Arc::new(ClientQueue::default());
         {
             let mut calls = self.calls.locked();
@@ -151,8 +152,10 @@ impl Gate {
                 accepted: None,
                 first_text: None,
                 model: None,
-                helpers: None,
-                wish: seed.wish.clone(),
+                helpers: Vec::new(),
+                follows_helpers: false,
+                audience: seed.audience.clone(),
+                has_unwanted_helper: false,
                 _awake: stay_awake(),
                 queue: Arc::clone(&queue),
                 measured: Measured::new(self.port.now().mono, is_answer(&seed)),
@@ -169,6 +172,7 @@ impl Gate {
             queue,
             waiting: IntoIter::default(),
             room: Room::default(),
+            witnesses: None,
         })
     }
 
@@ -182,15 +186,9 @@ impl Gate {
                 model,
             } => self.started(request, served_by, model, prompt_tokens),
             Command::Ignored { request, names } => {
-                if let Some(queue) = self.queue(request) {
-                    queue.push(Event::Ignored(names.to_string()));
-                }
+                self.push(request, Event::Ignored(names.to_string()));
             }
-            Command::Moved { request, served_by } => {
-                if let Some(queue) = self.queue(request) {
-                    queue.push(Event::Moved(served_by));
-                }
-            }
+            Command::Moved { request, served_by } => self.push(request, Event::Moved(served_by)),
             Command::Delta {
                 request,
                 offset,
@@ -226,6 +224,8 @@ impl Gate {
                 nodes,
                 are_helpers,
             } => self.seen(request, nodes, are_helpers),
+            Command::Forwarded(request, node) => self.push(request, Event::Forwarded(node)),
+            Command::FollowHelpers(request) => self.follow_helpers(request),
             Command::Interim(request, interim) => self.interim(request, interim),
             Command::Failed { request, why } => self.last(request, Event::Failed(why)),
             Command::Models(models) => {
@@ -241,6 +241,7 @@ impl Gate {
             Command::Chat(..)
             | Command::StreamChat(..)
             | Command::ContinueChat(..)
+            | Command::NarrowChat(..)
             | Command::CancelChat(..) => {}
         }
     }
@@ -313,9 +314,8 @@ impl Gate {
             return self.break_off(id, failure_of(denial));
         }
         open.tab.begin(model.model, served_by);
-        let is_whole = model.compute.is_loaded() && model.details.split.helpers.is_empty();
         open.model = Some(model.model);
-        open.helpers = (!is_whole).then(|| model.details.split.helpers.to_vec());
+        open.helpers.extend(model.details.split.helpers.iter());
         open.prompt_tokens = prompt;
         open.accepted = Some(self.port.now().mono);
         let is_here = served_by == self.front.config().me;
@@ -323,10 +323,14 @@ impl Gate {
         let queue = Arc::clone(&open.queue);
         drop(calls);
         queue.push(Event::Started { served_by, model });
-        // They may have come while the request loaded its model.
-        if !is_whole {
-            self.name_helpers();
+    }
+
+    fn follow_helpers(&self, id: RequestId) {
+        if let Some(open) = self.calls.locked().get_mut(&id) {
+            open.follows_helpers = true;
         }
+        // They may have come while the request loaded its model.
+        self.name_helpers();
     }
 
     /// Names the helpers that running answers have now. A helper may be replaced at any time, and
@@ -335,11 +339,11 @@ impl Gate {
         let models = self.front.models();
         let mut unwanted = Vec::new();
         for (id, open) in self.calls.locked().iter_mut() {
-            let own = open.model;
+            let own = open.model.filter(|_| open.follows_helpers);
             let adverts = models.iter().filter(|it| Some(it.model) == own);
             let now = adverts.flat_map(|it| it.details.split.helpers.iter());
             open.name_helpers(now.copied());
-            unwanted.extend(open.has_unwanted_helper().then_some(*id));
+            unwanted.extend(open.has_unwanted_helper.then_some(*id));
         }
         for id in unwanted {
             let why = "The model has a helper that you have not chosen. It may have seen this.";
@@ -349,10 +353,7 @@ impl Gate {
 
     fn seen(&self, id: RequestId, nodes: Vec<NodeId>, are_helpers: bool) {
         match self.calls.locked().get_mut(&id) {
-            Some(open) if are_helpers => {
-                open.helpers.get_or_insert_default();
-                open.name_helpers(nodes.into_iter());
-            }
+            Some(open) if are_helpers => open.name_helpers(nodes.into_iter()),
             Some(open) => open.queue.push(Event::Seen(nodes)),
             None => {}
         }
@@ -418,6 +419,12 @@ impl Gate {
         calls.get(&id).map(|open| Arc::clone(&open.queue))
     }
 
+    fn push(&self, id: RequestId, event: Event) {
+        if let Some(queue) = self.queue(id) {
+            queue.push(event);
+        }
+    }
+
     /// How many requests each model serves; under no model those that look for a provider.
     pub(crate) fn in_progress(&self) -> BTreeMap<Option<String>, i64> {
         let mut count = BTreeMap::new();
@@ -479,7 +486,18 @@ impl Call {
 
     pub(crate) async fn next(&mut self) -> Option<Event> {
         poll_fn(|cx| self.poll(cx)).await;
-        self.waiting.next()
+        let event = self.waiting.next()?;
+        if let Some(to) = &self.witnesses {
+            for named in crate::chat_events::computers_in(&self.gate, &event) {
+                // A caller that is gone drops this request too.
+                let _ = to.send(named).await;
+            }
+        }
+        Some(event)
+    }
+
+    pub(crate) fn narrow(&self, audience: Audience) {
+        (self.gate.port).tell(Message::Proxy(self.id, Input::Narrow(audience)));
     }
 }
 
@@ -521,6 +539,8 @@ pub(crate) enum Event {
     Helped(Vec<NodeId>),
     /// Further computers that were sent the request.
     Seen(Vec<NodeId>),
+    /// This provider passes it to an upstream server that is not known to be its owner's.
+    Forwarded(NodeId),
     Interim(Interim),
     Text(Bytes),
     Finished(Ending),

@@ -40,6 +40,7 @@ mod node_access;
 mod ollama;
 mod parts;
 mod phones;
+mod prepared;
 mod queries;
 mod render;
 mod routes;

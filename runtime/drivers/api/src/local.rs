@@ -6,17 +6,15 @@
 
 use crate::ask::{Ask, Shape};
 use crate::budget::Room;
-use crate::completion::{self, Arrival};
+use crate::completion::{self, Arrival, Events};
 use crate::error::ApiError;
 use crate::front::Front;
 use crate::in_progress::Gate;
 use axum::body::{Body, HttpBody};
-use axum::http::HeaderMap;
 use lending::Account;
 use messages::downloader::{Downloads, Request};
-use messages::router::Wish;
+use messages::{Audience, Role};
 use messages::{Chat, ChatEvent, ChatRequest, Digest, Micros, ModelAdvert, ModelError};
-use messages::{NodeId, Role};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::future::poll_fn;
@@ -63,25 +61,26 @@ pub struct Principal {
     pub account: Account,
     /// Requests of one tenant may reuse each other's caches.
     pub tenant: Digest,
-    /// The only computers that may see it; without a list, any.
-    pub only: Option<Vec<NodeId>>,
+    /// Who may see it.
+    pub audience: Audience,
 }
 
-impl From<&Arrival> for Principal {
-    fn from(arrival: &Arrival) -> Self {
-        Self {
+impl TryFrom<&Arrival> for Principal {
+    type Error = ApiError;
+
+    fn try_from(arrival: &Arrival) -> Result<Self, ApiError> {
+        arrival.wish()?;
+        Ok(Self {
             account: arrival.account.clone(),
             tenant: arrival.tenant,
-            only: None,
-        }
+            audience: arrival.audience.clone(),
+        })
     }
 }
 
 /// The response to a request. Dropping it cancels the request.
 #[derive(Debug)]
-pub struct Lines {
-    /// Its headers.
-    pub headers: HeaderMap,
+struct Lines {
     body: Body,
     gateway: watch::Receiver<Weak<Gate>>,
     buffer: Vec<u8>,
@@ -89,7 +88,7 @@ pub struct Lines {
 
 impl Lines {
     /// The next line; nothing at the end, or if the gateway is gone. It can be cancelled safely.
-    pub async fn next(&mut self) -> Option<Vec<u8>> {
+    async fn next(&mut self) -> Option<Vec<u8>> {
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 return Some(self.buffer.drain(..=end).collect());
@@ -246,7 +245,9 @@ impl Front {
     /// Asks a model. Returns once a provider has accepted the request.
     pub async fn chat(&self, chat: &Chat) -> Result<ChatStream, ModelError> {
         let (owner, request) = (self.owner(), body_of(chat));
-        let body = self.chat_for(&owner, &request, &|_| {}).await;
+        let body = self
+            .request(&owner, Shape::Chat, &request, &|_| {}, None)
+            .await;
         Ok(ChatStream {
             body: Some(body.map_err(typed)?),
             done: Done::default(),
@@ -258,52 +259,69 @@ impl Front {
         &self,
         request: &ChatRequest,
         events: mpsc::Sender<ChatEvent>,
+        audience: watch::Receiver<Audience>,
     ) -> Result<(), ModelError> {
-        let (owner, body) = (self.owner(), body_with_tools(request).map_err(typed)?);
         // The next report replaces one that finds no room.
-        let on_wait = |status: &str| drop(events.try_send(ChatEvent::Loading(status.to_owned())));
-        let asked = self.request(&owner, Shape::Chat, &body, &on_wait, Some(&events));
-        asked.await.map(drop).map_err(typed)
-    }
-
-    /// Makes a request of `/v1/chat/completions`. `on_wait` is told what it is waiting for.
-    pub async fn chat_for(
-        &self,
-        who: &Principal,
-        request: &Value,
-        on_wait: &(dyn Fn(&str) + Sync),
-    ) -> Result<Lines, ApiError> {
-        self.request(who, Shape::Chat, request, on_wait, None).await
+        let on_wait = |why: &str| {
+            let status = why.split(" Try again").next().unwrap_or(why);
+            drop(events.try_send(ChatEvent::Status(status.to_owned())));
+        };
+        let asked = async {
+            let (mut who, body) = match request.prepared {
+                Some(token) => self.prepared().take(token).ok_or_else(interrupted)?,
+                None => (self.owner(), body_with_tools(request)?),
+            };
+            who.audience.narrow(&request.audience);
+            let to = Some(Events::Answer(events.clone(), audience));
+            self.request(&who, Shape::Chat, &body, &on_wait, to).await
+        };
+        let Err(why) = asked.await.map(drop) else {
+            return Ok(());
+        };
+        let (error, exceeded) = (why.object()["error"].to_string(), why.exceeded);
+        let _ = events.send(ChatEvent::Failed { error, exceeded }).await;
+        Err(typed(why))
     }
 
     /// A vector for each text, in order.
     pub async fn embed(&self, model: &str, texts: &[&str]) -> Result<Vec<Vec<f32>>, ModelError> {
-        let embedded = self.embed_for(&self.owner(), model, texts).await;
-        Ok(embedded.map_err(typed)?.0)
+        let embedded = self.vectors(&self.owner(), model, texts, None).await;
+        embedded.map_err(typed)
     }
 
-    /// The same for somebody, with the headers of the response.
-    pub async fn embed_for(
+    /// The same for the passages of a question. `witnesses` is told of each computer that is sent
+    /// one, even if the request fails.
+    pub async fn embed_passages(
+        &self,
+        who: &Principal,
+        (model, texts): (&str, &[&str]),
+        witnesses: mpsc::Sender<ChatEvent>,
+    ) -> Result<Vec<Vec<f32>>, ApiError> {
+        (self.vectors(who, model, texts, Some(Events::Search(witnesses)))).await
+    }
+
+    async fn vectors(
         &self,
         who: &Principal,
         model: &str,
         texts: &[&str],
-    ) -> Result<(Vec<Vec<f32>>, HeaderMap), ApiError> {
+        events: Option<Events>,
+    ) -> Result<Vec<Vec<f32>>, ApiError> {
         let request = json!({ "model": model, "input": texts });
         let response = self
-            .request(who, Shape::Vectors, &request, &|_| {}, None)
+            .request(who, Shape::Vectors, &request, &|_| {}, events)
             .await?;
         let body = axum::body::to_bytes(response.body, usize::MAX).await.ok();
         let vectors = body.and_then(|body| serde_json::from_slice::<Vectors>(&body).ok());
         let vectors = vectors.ok_or_else(ApiError::lost)?.data.into_iter();
-        Ok((vectors.map(|it| it.embedding).collect(), response.headers))
+        Ok(vectors.map(|it| it.embedding).collect())
     }
 
     fn owner(&self) -> Principal {
         Principal {
             account: Account::Owner,
             tenant: self.tenant(None),
-            only: None,
+            audience: Audience::default(),
         }
     }
 
@@ -337,13 +355,13 @@ impl Front {
         shape: Shape,
         body: &Value,
         on_wait: &(dyn Fn(&str) + Sync),
-        events: Option<&mpsc::Sender<ChatEvent>>,
+        events: Option<Events>,
     ) -> Result<Lines, ApiError> {
         let ask = Ask::parse(shape, body.to_string().as_bytes())?;
         let (gate, mut gateway) = self.gateway().await?;
         loop {
             let arrival = Arrival {
-                events: events.cloned(),
+                events: events.clone(),
                 ..arrival(&gate, who)
             };
             let running = completion::run(&gate, arrival, ask.clone().into(), on_wait);
@@ -351,10 +369,9 @@ impl Front {
                 answered = running => answered,
                 _ = gateway.changed() => return Err(interrupted()),
             };
-            let error = match answered.map(axum::response::Response::into_parts) {
-                Ok((head, body)) => {
+            let error = match answered.map(axum::response::Response::into_body) {
+                Ok(body) => {
                     return Ok(Lines {
-                        headers: head.headers,
                         body,
                         gateway,
                         buffer: Vec::new(),
@@ -381,7 +398,8 @@ fn arrival(gate: &Gate, who: &Principal) -> Arrival {
         at: gate.port.now(),
         trace: gate.front.begin_trace().under(id.span()),
         parent: None,
-        wish: Ok(who.only.clone().map(Wish::Only)),
+        wish: Ok(None),
+        audience: who.audience.clone(),
         tenant: who.tenant,
         account: who.account.clone(),
         room: Room::default(),

@@ -117,6 +117,7 @@ impl Metrics {
                 | Event::Interim(_)
                 | Event::Helped(_)
                 | Event::Seen(_)
+                | Event::Forwarded(_)
                 | Event::Text(_)
                 | Event::Failed(_),
             ) => {

@@ -11,5 +11,6 @@ pub use crate::front::Side;
 pub use crate::health::{path_name, snapshot};
 pub use crate::in_progress::{Gate, MANAGEMENT_MAX};
 pub use crate::links::qr_code;
-pub use crate::local::{Lines, Principal};
+pub use crate::local::Principal;
+pub use crate::prepared::Prepared;
 pub use crate::routes::{Page, Routes};

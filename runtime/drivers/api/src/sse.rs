@@ -77,7 +77,7 @@ impl Writer {
                     let helpers = model.details.split.helpers.iter();
                     helpers.for_each(|it| events.name("helped", *it, out));
                 }
-                Event::Ignored(_) => {}
+                Event::Ignored(_) | Event::Forwarded(_) => {}
                 Event::Moved(to) => events.name("served", to, out),
                 Event::Helped(all) => all.iter().for_each(|it| events.name("helped", *it, out)),
                 Event::Seen(all) => all.iter().for_each(|it| events.name("seen", *it, out)),
@@ -86,8 +86,7 @@ impl Writer {
                     events.status(&reading(percent, left), out)
                 }
                 Event::Interim(Interim::Waking { name, left }) => {
-                    let left = left.0.div_ceil(1_000_000);
-                    events.status(&format!("Waking {name}… (giving up in {left} s)"), out);
+                    events.status(&waking(&name, left), out);
                 }
                 Event::Interim(Interim::Preview(text)) => {
                     let text = String::from_utf8_lossy(&text.0);
@@ -107,13 +106,22 @@ impl Writer {
                 }
             }
             if reader.is_broken() {
-                let message = "The model wrote an invalid tool call. Try again.";
-                events.error(&ApiError::new(502, "invalid_tool_call", message), out);
+                events.error(&invalid_call(), out);
                 return true;
             }
         }
         false
     }
+}
+
+pub(crate) fn waking(name: &str, left: messages::Micros) -> String {
+    let left = left.0.div_ceil(1_000_000);
+    format!("Waking {name}… (giving up in {left} s)")
+}
+
+pub(crate) fn invalid_call() -> ApiError {
+    let message = "The model wrote an invalid tool call. Try again.";
+    ApiError::new(502, "invalid_tool_call", message)
 }
 
 impl EventStream {

@@ -39,6 +39,7 @@ pub(crate) struct Tab {
     served: Option<(ModelId, NodeId)>,
     /// Whether the lender has a tab for it.
     is_open: bool,
+    pub(crate) is_passage: bool,
 }
 
 impl Tabs {
@@ -60,6 +61,7 @@ impl Tabs {
             id,
             account: account.clone(),
             served: None,
+            is_passage: false,
             is_open: *account != Account::Owner,
         };
         if !tab.is_open {
@@ -174,6 +176,7 @@ impl Tab {
                 used,
                 is_last,
                 milestone: None,
+                is_passage: self.is_passage,
             })));
         }
     }

@@ -201,7 +201,7 @@ impl Conversations {
         Ok(names.into_iter().filter_map(entry).collect())
     }
 
-    fn head(&self, name: FileName) -> Option<Head> {
+    pub(crate) fn head(&self, name: FileName) -> Option<Head> {
         let stat = self.disk.stat(Area::Chats, &name.text())?;
         if let Some((_, head)) = self
             .heads
@@ -240,11 +240,11 @@ impl Conversations {
             .collect())
     }
 
-    fn read(&self, name: FileName) -> Result<Chat> {
+    pub(crate) fn read(&self, name: FileName) -> Result<Chat> {
         Ok(self.disk.chat(Area::Chats, name)?)
     }
 
-    fn has_file(&self, name: FileName) -> bool {
+    pub(crate) fn has_file(&self, name: FileName) -> bool {
         self.disk.stat(Area::Chats, &name.text()).is_some()
     }
 

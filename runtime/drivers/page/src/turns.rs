@@ -1,53 +1,56 @@
-//! The driver of the actor `turns`, and the routes by which clients begin and watch a turn.
+//! The drivers of the actors in `turns`, and the routes by which clients begin and watch a turn.
 //!
-//! | part      | job                                             |
-//! |-----------|-------------------------------------------------|
-//! | `routes`  | begins, stops and approves; `view` is watched   |
-//! | `runner`  | gives each of the actor's orders a task         |
-//! | `storage` | the question, the draft and the answer on disk  |
-//! | `model`   | builds a prompt, and reads the model's answer   |
-//! | `search`  | finds passages of long documents                |
-//! | `calls`   | checks and runs tool calls; `approved` lists    |
+//! A turn's state is in its actor. What a client has sent is too large for a message, so it stays
+//! here as an [`Input`], which never changes.
+//!
+//! | part       | job                                                  |
+//! |------------|------------------------------------------------------|
+//! | `routes`   | begins, stops, narrows and approves                  |
+//! | `journal`  | reads a turn's lines; `view` is what they build      |
+//! | `drivers`  | hands each ask to one of the following               |
+//! | `storage`  | stores the question, and reads the rights            |
+//! | `drafts`   | the answer on the disk                               |
+//! | `prompt`   | builds a prompt; `search` finds passages             |
+//! | `calls`    | reads and runs tool calls; `approved` lists "Always" |
+//! | `sessions` | the connections to MCP servers                       |
 
 mod approved;
 mod calls;
-mod model;
+mod drafts;
+mod drivers;
+mod journal;
+mod prompt;
 mod routes;
-mod runner;
 mod search;
+mod sessions;
 mod storage;
 mod view;
-mod writers;
 
 pub(crate) use routes::routes;
 
 use crate::Conversations;
-use actor::Registration;
 use approved::Approved;
-use chat_store::{FileName, MessageId, OWNER};
+use chat_store::{FileName, MessageId};
+use chats::ChatId;
 use driver_api::HttpConfig;
 use driver_api::server::{ApiError, Gate, Principal, Room};
 use driver_handle::Messenger;
-use driver_tools::{Choice, Toolbox};
+use driver_tools::{Choice, Workspace};
 use messages::{Digest, Name, NodeId, Speaker};
 use platform::Locked;
-use runner::Runner;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
-use tokio::sync::watch;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
 use transcript::{Entry, Notes};
-use turns::{DRIVER, Message, TURNS, TurnId};
-use view::View;
-use writers::Writers;
+use turns::{Fault, Message, Place, Reply, TURNS, TurnId};
+use view::Answer;
 
-/// Running turns: a lecture hall of guests.
-const TURNS_MAX: usize = 256;
-/// Places that only the node's own user can take.
-const RESERVED: usize = 16;
+/// The actors reply at once.
+const REPLY_WAIT: Duration = Duration::from_secs(15);
 
-/// What outlives the driver's incarnations.
+/// What the routes and the drivers share.
 #[derive(Debug)]
 pub struct Turns {
     me: NodeId,
@@ -56,12 +59,8 @@ pub struct Turns {
     pub(crate) approved: Approved,
     kept: Option<Arc<Conversations>>,
     messenger: OnceLock<Messenger>,
-    /// Whether the actor has reached its driver since the node started.
-    is_ready: watch::Sender<bool>,
-    running: Mutex<BTreeMap<TurnId, Arc<Turn>>>,
-    /// Held while a draft that no turn writes is added to its chat.
-    recovering: Mutex<()>,
-    exposed: Mutex<writers::Exposed>,
+    /// Each lasts while its turn holds a lease, or a task works with it.
+    inputs: Mutex<BTreeMap<TurnId, Weak<Input>>>,
     vectors: Mutex<search::Vectors>,
 }
 
@@ -109,13 +108,13 @@ struct Said {
     notes: Notes,
 }
 
-/// One running answer.
+/// A question as its client has sent it.
 #[derive(Debug)]
-struct Turn {
+struct Input {
     id: TurnId,
     gate: Arc<Gate>,
     request: Request,
-    /// The secret of the browser that may watch it.
+    /// The secret of the client's browser.
     browser: String,
     key: Option<Name>,
     chat: Option<FileName>,
@@ -123,29 +122,35 @@ struct Turn {
     /// Names its conversation, stored or not.
     conversation: Digest,
     opened: OnceLock<Opened>,
-    toolbox: Mutex<Option<Arc<Toolbox>>>,
-    writers: Mutex<Writers>,
-    view: watch::Sender<View>,
-    /// Held while its draft is written.
-    draft: Mutex<storage::DraftState>,
     revocation: routes::Revocable,
     _room: Room,
 }
 
-/// What is known once the question is stored.
+/// What was read when the question was stored.
 #[derive(Debug)]
 struct Opened {
     history: Vec<Entry>,
-    /// Who wrote the part that this turn continues.
-    begun_by: String,
-    /// The messages that the last answer did not see.
-    left_out: usize,
     system: String,
-    /// Whether the system prompt is the chat's, which a phone or another computer may have written.
-    has_stored_system: bool,
-    mine: BTreeSet<NodeId>,
-    /// The only computers that may see the chat.
-    only: Option<Vec<NodeId>>,
+    /// The answer that the turn continues, or an empty one.
+    begun: Answer,
+    /// The question's id, and the first line of the draft, if the chat is stored.
+    stored: Option<(MessageId, String)>,
+    workspace: Option<Workspace>,
+}
+
+impl Settings {
+    pub(crate) fn place(&self) -> Result<Place, ApiError> {
+        place_of(&self.only)
+    }
+}
+
+fn place_of(only: &str) -> Result<Place, ApiError> {
+    let wrong = |_| ApiError::value("only", "Use \"mine\", or a computer's full id.");
+    match only {
+        "" => Ok(Place::Any),
+        "mine" => Ok(Place::Mine),
+        id => id.parse().map(Place::Only).map_err(wrong),
+    }
 }
 
 impl Turns {
@@ -163,106 +168,100 @@ impl Turns {
             tools,
             kept,
             messenger: OnceLock::new(),
-            is_ready: watch::Sender::new(false),
-            running: Mutex::default(),
-            recovering: Mutex::default(),
-            exposed: Mutex::default(),
+            inputs: Mutex::default(),
             vectors: Mutex::default(),
         }
     }
 
-    /// The actor and its driver.
-    pub fn registrations(self: &Arc<Self>) -> [Registration; 2] {
-        let shared = Arc::clone(self);
-        let driver = Registration::driver(DRIVER, move || {
-            let mut runner = Runner::new(Arc::clone(&shared));
-            move |order| runner.carry_out(order)
-        });
-        [turns::Turns::registration(), driver]
-    }
-
-    /// Gives it its way to the actor.
+    /// Gives it its way to the actors.
     pub fn attach(&self, messenger: Messenger) {
         let _ = self.messenger.set(messenger);
     }
 
+    /// A browser's running turns, each with its stored chat; `None` if the actor does not answer.
+    async fn running(&self, browser: &str) -> Option<Vec<(TurnId, Option<u64>)>> {
+        let list = Message::List(FileName::browser(browser).to_le_bytes());
+        match self.ask_parent(&list).await? {
+            turns::Answer::Running(all) => Some(all),
+            turns::Answer::Begun(_) => None,
+        }
+    }
+
     /// The ids of a browser's stored chats that are being answered, each with that of its turn.
-    pub(crate) fn of(&self, browser: &str) -> BTreeMap<String, String> {
-        let running = self.running.locked();
-        let own = running.values().filter(|it| it.browser == browser);
-        own.filter_map(|it| Some((it.chat?.id.to_string(), format!("{:016x}", it.id))))
-            .collect()
+    pub(crate) async fn of(&self, browser: &str) -> BTreeMap<String, String> {
+        let named = |(id, chat): (TurnId, Option<u64>)| {
+            Some((ChatId(chat?).to_string(), format!("{id:016x}")))
+        };
+        let running = self.running(browser).await;
+        running.into_iter().flatten().filter_map(named).collect()
     }
 
-    /// What "only mine" means. For other users than the node's own it is this computer. It blocks.
+    /// Applies a stored chat's new setting to the turn that is answering it, if any.
+    pub(crate) async fn narrow(&self, browser: &str, chat: &str, place: Place) {
+        let running = self.of(browser).await.remove(chat);
+        if let Some(id) = running.and_then(|it| chat_store::hex_id(&it)) {
+            // A turn that misses this reads the setting within a second.
+            let _ = self.ask(id, &turns::Request::Narrow(place)).await;
+        }
+    }
+
+    /// What "only mine" means. For other users than the node's own it is this computer. It blocks,
+    /// and is `None` while the actor `chats` restarts.
+    fn own_computers(&self, is_owner: bool) -> Option<BTreeSet<NodeId>> {
+        let kept = self.kept.as_ref().filter(|_| is_owner);
+        let linked = kept.map_or(Some(Vec::new()), |it| it.linked())?;
+        Some(linked.into_iter().chain([self.me]).collect())
+    }
+
     pub(crate) fn mine(&self, is_owner: bool) -> BTreeSet<NodeId> {
-        let linked = self
-            .kept
-            .iter()
-            .filter(|_| is_owner)
-            .flat_map(|it| it.linked());
-        linked.chain([self.me]).collect()
+        (self.own_computers(is_owner)).unwrap_or_else(|| [self.me].into())
     }
 
-    fn tell(&self, message: Message) -> Result<(), ApiError> {
-        let told = self
-            .messenger
-            .get()
-            .map(|it| it.tell(TURNS.at(self.me), &message));
-        told.and_then(Result::ok).ok_or_else(restarting)
+    async fn ask_parent(&self, message: &Message) -> Option<turns::Answer> {
+        let asked = (self.messenger.get()?).ask(TURNS.at(self.me), message, REPLY_WAIT);
+        asked.await.ok()
     }
 
-    fn get(&self, id: TurnId) -> Option<Arc<Turn>> {
-        self.running.locked().get(&id).cloned()
+    async fn ask(&self, id: TurnId, request: &turns::Request) -> Result<Reply, actor::Error> {
+        let messenger = self.messenger.get().ok_or(actor::Error::NoActor)?;
+        (messenger.ask(turns::turn_at(self.me, id)?, request, REPLY_WAIT)).await
     }
 
-    /// Lists a turn, and hands it to the actor.
-    fn begin(&self, turn: Turn) -> Result<(), ApiError> {
-        let mut running = self.running.locked();
-        if turn.chat.is_some() && running.values().any(|it| it.chat == turn.chat) {
-            let message = "This chat is still being answered. Wait for that answer, or stop it.";
-            return Err(ApiError::new(409, "running", message));
-        }
-        if running.len() + if turn.browser == OWNER { 0 } else { RESERVED } >= TURNS_MAX {
-            let message = "This computer is answering too many chats. Try again in a moment.";
-            return Err(ApiError::overloaded(message));
-        }
-        self.tell(Message::Begin(turn.id))?;
-        running.insert(turn.id, Arc::new(turn));
-        Ok(())
+    fn add_input(&self, input: Input) -> Arc<Input> {
+        let (input, mut all) = (Arc::new(input), self.inputs.locked());
+        all.retain(|_, it| it.strong_count() > 0);
+        all.insert(input.id, Arc::downgrade(&input));
+        input
+    }
+
+    fn input(&self, id: TurnId) -> Option<Arc<Input>> {
+        self.inputs.locked().get(&id)?.upgrade()
     }
 }
 
-impl Turn {
-    fn opened(&self) -> Result<&Opened, ApiError> {
-        self.opened.get().ok_or_else(ApiError::lost)
+impl Input {
+    fn opened(&self) -> Result<&Opened, Fault> {
+        self.opened.get().ok_or_else(Fault::interrupted)
     }
 
-    /// Changes what watchers see, other than by adding to the answer's text.
-    fn show(&self, change: impl FnOnce(&mut View)) {
-        self.view.send_modify(|view| {
-            change(view);
-            view.version += 1;
-        });
-    }
-
-    fn set_status(&self, status: &str) {
-        if self.view.borrow().status != status {
-            self.show(|view| view.status = status.to_owned());
-        }
+    fn is_owner(&self) -> bool {
+        self.browser == chat_store::OWNER
     }
 }
 
-fn restarting() -> ApiError {
-    ApiError::overloaded("Part of mesh-node is restarting. Try again in a moment.")
+/// The shared parts, and the question of one turn.
+type Of<'a> = (&'a Arc<Turns>, &'a Arc<Input>);
+
+fn fault(error: ApiError) -> Fault {
+    Fault(error.object()["error"].to_string())
 }
 
 /// Does something that may wait for a disk, or take the processor for long.
 async fn blocking<T: Send + 'static>(
-    (turns, turn): (&Arc<Turns>, &Arc<Turn>),
-    work: impl FnOnce(&Turns, &Turn) -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
-    let (turns, turn) = (Arc::clone(turns), Arc::clone(turn));
-    let done = tokio::task::spawn_blocking(move || work(&turns, &turn)).await;
-    done.map_err(|_| ApiError::lost())?
+    (turns, input): Of<'_>,
+    work: impl FnOnce(&Turns, &Input) -> Result<T, Fault> + Send + 'static,
+) -> Result<T, Fault> {
+    let (turns, input) = (Arc::clone(turns), Arc::clone(input));
+    let done = tokio::task::spawn_blocking(move || work(&turns, &input)).await;
+    done.map_err(|_| fault(ApiError::lost()))?
 }

@@ -1,7 +1,7 @@
 //! The tools that a chat can run: `read_file`, `write_file`, `shell`, and those of MCP servers.
 //!
-//! It decides nothing: the actor `turns` says which call runs, and for how long. Dropping a call or
-//! a [`Toolbox`] ends its processes. Each error is a sentence for the user and the model.
+//! It decides nothing: the actors of `turns` say which call runs, and for how long. Dropping a call
+//! or a [`Connection`] ends its processes. Each error is a sentence for the user and the model.
 
 mod arguments;
 mod child;
@@ -12,24 +12,25 @@ mod shell;
 mod tests;
 mod writing;
 
-pub use mcp::Server;
+pub use mcp::{Connection, Server};
 
 use child::Output;
 use files::Folder;
-use mcp::Connection;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// The names of the node's own tools.
 pub const BUILT_IN: [&str; 3] = [READ_FILE, WRITE_FILE, SHELL];
 const READ_FILE: &str = "read_file";
 const WRITE_FILE: &str = "write_file";
 const SHELL: &str = "shell";
-/// Their descriptions alone would fill most contexts.
-const TOOLS_MAX: usize = 128;
+/// An error may quote what a model or a server wrote.
+const REASON_BYTES: usize = 2_000;
 
 /// The tools that a node has.
 #[derive(Clone, Debug, Default)]
@@ -55,34 +56,34 @@ pub struct Choice {
 /// Turns a PDF, an office file, or a text in another encoding into text. It may block.
 pub type Decoder = Arc<dyn Fn(&[u8]) -> Result<String, String> + Send + Sync>;
 
-/// The tools of one turn.
-#[derive(Debug)]
-pub struct Toolbox {
-    tools: Vec<Tool>,
-    folder: Option<Arc<Folder>>,
-    connections: Vec<Connection>,
-    /// Of the command that is running.
-    output: Output,
+/// A tool, as a model is told of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Definition {
+    /// Its name.
+    pub name: String,
+    /// What it does.
+    pub description: String,
+    /// The JSON Schema of its arguments.
+    pub parameters: Value,
 }
 
-#[derive(Debug)]
-struct Tool {
-    /// What the model calls it: its own name, unless an earlier tool has that.
-    alias: String,
-    name: String,
-    description: String,
-    parameters: Value,
-    /// Its server's place among the connections.
-    server: Option<usize>,
+/// How a call has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ran {
+    /// With this output.
+    Done(String),
+    /// With this error.
+    Failed(String),
+    /// It has run out of time, after this output.
+    TimedOut(String),
 }
 
-/// A call that names a tool, and has its arguments.
-#[derive(Debug)]
-pub struct Invocation<'a> {
-    toolbox: &'a Toolbox,
-    tool: &'a Tool,
-    arguments: Map<String, Value>,
-}
+/// The folder in which the node's own tools work.
+#[derive(Clone, Debug)]
+pub struct Workspace(Arc<Folder>);
+
+/// The arguments of a call.
+pub type Arguments = Map<String, Value>;
 
 impl Settings {
     /// The whole path of a folder in which tools may work.
@@ -97,9 +98,36 @@ impl Settings {
             home,
         )
     }
+
+    /// Opens such a folder.
+    ///
+    /// # Errors
+    /// As for [`Self::folder`], or it cannot be read.
+    pub fn workspace(&self, given: &str, home: &Path) -> Result<Workspace, String> {
+        let folder = Folder::open(self.folder(given, home)?, self.user_folder.as_deref())?;
+        Ok(Workspace(Arc::new(folder)))
+    }
+
+    /// Checks that each name is that of a built-in tool or of a server.
+    ///
+    /// # Errors
+    /// One is not.
+    pub fn check_names(&self, names: &[String]) -> Result<(), String> {
+        let servers = self.servers.keys().map(String::as_str);
+        let known = Vec::from_iter(BUILT_IN.into_iter().chain(servers));
+        let unknown = names.iter().find(|it| !known.contains(&it.as_str()));
+        unknown.map_or(Ok(()), |name| {
+            let known = known.join(", ");
+            Err(format!(
+                "There is no tool or MCP server {name}. Choose from {known}."
+            ))
+        })
+    }
 }
 
-fn built_in(name: &str) -> Tool {
+/// The definition of one of [`BUILT_IN`].
+#[must_use]
+pub fn built_in(name: &str) -> Definition {
     let text = |about| json!({ "type": "string", "description": about });
     let path = text("A path within the user's folder");
     let (description, properties, required) = match name {
@@ -126,212 +154,78 @@ fn built_in(name: &str) -> Tool {
             &["command"][..],
         ),
     };
-    Tool {
-        alias: name.to_owned(),
+    Definition {
         name: name.to_owned(),
         description: description.to_owned(),
         parameters: json!({ "type": "object", "properties": properties, "required": required }),
-        server: None,
     }
 }
 
-impl Toolbox {
-    /// Starts the chosen servers, and lists their tools.
-    ///
-    /// # Errors
-    /// A name is unknown, the folder cannot be used, or a server does not start.
-    pub async fn open(settings: &Settings, choice: &Choice, home: &Path) -> Result<Self, String> {
-        let is_selected = |name: &str| {
-            choice
-                .only
-                .iter()
-                .all(|all| all.iter().any(|it| it == name))
-        };
-        let is_chosen = |name: &str| choice.names.iter().any(|it| it == name);
-        let known = || {
-            BUILT_IN
-                .into_iter()
-                .chain(settings.servers.keys().map(String::as_str))
-        };
-        if let Some(name) = choice
-            .names
-            .iter()
-            .find(|name| known().all(|it| it != *name))
-        {
-            let known = Vec::from_iter(known()).join(", ");
-            return Err(format!(
-                "There is no tool or MCP server {name}. Choose from {known}."
-            ));
-        }
-        let own = BUILT_IN
-            .into_iter()
-            .filter(|it| is_chosen(it) && is_selected(it));
-        let mut tools = Vec::from_iter(own.map(built_in));
-        let folder = match tools.is_empty() {
-            true => None,
-            false => Some(Arc::new(Folder::open(
-                settings.folder(&choice.folder, home)?,
-                settings.user_folder.as_deref(),
-            )?)),
-        };
-        let mut connections = Vec::new();
-        for (server, config) in settings.servers.iter().filter(|(name, _)| is_chosen(name)) {
-            let (connection, listed) = Connection::open(server, config).await?;
-            for it in listed
-                .into_iter()
-                .filter(|it| is_selected(server) || is_selected(&it.name))
-            {
-                let is_taken = tools.iter().any(|other| other.alias == it.name);
-                tools.push(Tool {
-                    alias: if is_taken {
-                        format!("{server}_{}", it.name)
-                    } else {
-                        it.name.to_string()
-                    },
-                    name: it.name.into(),
-                    description: it.description.unwrap_or_default().into(),
-                    parameters: Value::Object((*it.input_schema).clone()),
-                    server: Some(connections.len()),
-                });
-            }
-            connections.push(connection);
-        }
-        if tools.len() > TOOLS_MAX {
-            return Err(format!(
-                "A chat can have {TOOLS_MAX} tools. Turn some servers off."
-            ));
-        }
-        Ok(Self {
-            tools,
-            folder,
-            connections,
-            output: Output::default(),
-        })
-    }
-
-    /// What a command had written when its call was dropped.
-    #[must_use]
-    pub fn unfinished_output(&self) -> String {
-        self.output.take()
-    }
-
-    /// The tools as OpenAI's API takes them.
-    #[must_use]
-    pub fn definitions(&self) -> Vec<Value> {
-        let define = |it: &Tool| {
-            let function = json!({
-                "name": it.alias,
-                "description": it.description,
-                "parameters": it.parameters,
-            });
-            json!({ "type": "function", "function": function })
-        };
-        self.tools.iter().map(define).collect()
-    }
-
-    /// Reads a call.
-    ///
-    /// # Errors
-    /// The tool is not on, or it would not apply the arguments as they are.
-    pub fn invocation(&self, name: &str, arguments: &str) -> Result<Invocation<'_>, String> {
-        let tool = self.tools.iter().find(|it| it.alias == name);
-        let tool = tool.ok_or_else(|| format!("The tool {name} is not turned on in this chat."))?;
-        let arguments: Map<String, Value> = serde_json::from_str(arguments)
+/// Reads the arguments of a call. A server checks their values itself.
+///
+/// # Errors
+/// The tool would not apply them as they are.
+pub fn arguments(schema: &Value, is_built_in: bool, text: &str) -> Result<Arguments, String> {
+    let read = || {
+        let all: Arguments = serde_json::from_str(text)
             .map_err(|error| format!("The arguments are not a JSON object: {error}"))?;
-        arguments::check_names(&tool.parameters, &arguments)?;
-        if tool.server.is_none() {
-            arguments::check_values(&tool.parameters, &arguments)?;
+        arguments::check_names(schema, &all)?;
+        if is_built_in {
+            arguments::check_values(schema, &all)?;
         }
-        Ok(Invocation {
-            toolbox: self,
-            tool,
-            arguments,
-        })
+        Ok(all)
+    };
+    read().map_err(|why: String| shortened(&why, why.len() as u64, REASON_BYTES))
+}
+
+/// What `always_accept` is compared with for a built-in tool: a command, or a path.
+#[must_use]
+pub fn subject(tool: &str, arguments: &Arguments) -> String {
+    text_of(arguments, if tool == SHELL { "command" } else { "path" })
+}
+
+fn text_of(arguments: &Arguments, name: &str) -> String {
+    let text = arguments.get(name).and_then(Value::as_str);
+    text.unwrap_or_default().to_owned()
+}
+
+impl Ran {
+    fn of(result: Result<String, String>) -> Self {
+        result.map_or_else(Self::Failed, Self::Done)
     }
 }
 
-impl Invocation<'_> {
-    /// The tool's own name.
+impl Workspace {
+    /// Its whole path.
     #[must_use]
-    pub fn tool(&self) -> &str {
-        &self.tool.name
+    pub fn path(&self) -> &Path {
+        &self.0.path
     }
 
-    /// The names under which permissions know the tool. A server's tool is shown as `SERVER_TOOL`
-    /// if another one has its name, so that name counts too, whichever other tools are on.
-    #[must_use]
-    pub fn names(&self) -> Vec<String> {
-        let qualified = (self.tool.server).map(|_| format!("{}_{}", self.place(), self.tool()));
-        let others = self.toolbox.tools.iter().map(|it| &*it.name);
-        let others = Vec::from_iter(others.chain(BUILT_IN));
-        let qualified = qualified.filter(|it| !others.contains(&it.as_str()));
-        let own = self.tool.name.clone();
-        [own].into_iter().chain(qualified).collect()
-    }
-
-    /// The arguments as they will be used.
-    #[must_use]
-    pub const fn arguments(&self) -> &Map<String, Value> {
-        &self.arguments
-    }
-
-    /// What `always_accept` is compared with: a command, a path, or a server's arguments as JSON.
-    #[must_use]
-    pub fn command(&self) -> String {
-        match (self.tool.server, self.tool()) {
-            (Some(_), _) => json!(self.arguments).to_string(),
-            (None, SHELL) => self.text("command"),
-            (None, _) => self.text("path"),
-        }
-    }
-
-    /// Where it runs: a folder, or the name of a server.
-    #[must_use]
-    pub fn place(&self) -> String {
-        match (self.tool.server, &self.toolbox.folder) {
-            (Some(at), _) => self.toolbox.connections[at].name.clone(),
-            (None, folder) => folder
-                .iter()
-                .map(|it| it.path.display().to_string())
-                .collect(),
-        }
-    }
-
-    fn text(&self, name: &str) -> String {
-        let text = self.arguments.get(name).and_then(Value::as_str);
-        text.unwrap_or_default().to_owned()
-    }
-
-    /// Runs it, and returns about `most` bytes of its output.
-    ///
-    /// # Errors
-    /// The tool has failed.
-    pub async fn run(&self, most: usize, decode: Decoder) -> Result<String, String> {
-        // A command that was dropped may have written more since its output was taken.
-        self.toolbox.output.take();
-        let output = match (self.tool.server, self.toolbox.folder.clone()) {
-            (Some(at), _) => {
-                self.toolbox.connections[at]
-                    .call(self.tool(), &self.arguments)
-                    .await
+    /// Runs a built-in tool for at most this time, and returns about `most` bytes of its output.
+    pub async fn run(
+        &self,
+        (tool, arguments): (&str, &Arguments),
+        (most, within): (usize, Duration),
+        decode: Decoder,
+    ) -> Ran {
+        let (subject, output) = (subject(tool, arguments), Output::default());
+        let running = async {
+            if tool == SHELL {
+                return shell::run(&subject, self.path(), &output, most).await;
             }
-            (None, None) => Err("No folder is chosen.".to_owned()),
-            (None, Some(it)) if self.tool() == SHELL => {
-                return shell::run(&self.command(), &it.path, &self.toolbox.output, most).await;
-            }
-            (None, Some(folder)) => {
-                let (path, is_read) = (self.command(), self.tool() == READ_FILE);
-                let from = self.arguments.get("from_line").and_then(Value::as_u64);
-                let content = self.text("content");
-                let done = tokio::task::spawn_blocking(move || match is_read {
-                    true => folder.read(&path, from.unwrap_or(1), most, &decode),
-                    false => folder.write(&path, &content),
-                });
-                return done.await.map_err(|error| error.to_string())?;
-            }
+            let (folder, is_read) = (Arc::clone(&self.0), tool == READ_FILE);
+            let from = arguments.get("from_line").and_then(Value::as_u64);
+            let (path, content) = (subject.clone(), text_of(arguments, "content"));
+            let done = tokio::task::spawn_blocking(move || match is_read {
+                true => folder.read(&path, from.unwrap_or(1), most, &decode),
+                false => folder.write(&path, &content),
+            });
+            let done = done.await.map_err(|error| error.to_string())?;
+            done.map_err(|why| shortened(&why, why.len() as u64, REASON_BYTES))
         };
-        let shorten = |text: String| shortened(&text, text.len() as u64, most);
-        output.map(shorten).map_err(shorten)
+        let ran = timeout(within, running).await;
+        ran.map_or_else(|_| Ran::TimedOut(output.take()), Ran::of)
     }
 }
 

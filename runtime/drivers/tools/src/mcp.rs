@@ -1,26 +1,28 @@
 //! MCP servers: child processes, and those that speak streamable HTTP.
 
 use crate::child::{Output, Processes};
+use crate::{Arguments, Definition, REASON_BYTES, Ran, shortened};
 use rmcp::model::{CallToolRequestParams, Tool};
 use rmcp::service::RunningService;
 use rmcp::transport::StreamableHttpClientTransport;
 use rmcp::transport::streamable_http_client::StreamableHttpClientTransportConfig;
 use rmcp::{RoleClient, ServiceExt};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// `npx` and `uvx` download a server when it first starts.
-const START_WAIT: Duration = Duration::from_secs(120);
 /// The time to save its state: after its input is closed, and again after SIGTERM.
 const EXIT_WAIT: Duration = Duration::from_secs(3);
-/// All that a child may send in one turn, and one message over HTTP. Results may hold pictures.
+/// One message of a server. Results may hold pictures.
 const OUTPUT_BYTES_MAX: usize = 64 << 20;
 /// What is kept of a child's log, to say why it does not start.
 const LOG_BYTES_MAX: usize = 2_000;
@@ -75,48 +77,77 @@ impl Server {
 type Client = RunningService<RoleClient, ()>;
 type Failure = Box<dyn Error + Send + Sync>;
 
+/// A session with a server. Dropping it ends the session as the specification says: a child's input
+/// is closed before it gets any signal, and a server at a URL is told.
 #[derive(Debug)]
-pub(crate) struct Connection {
-    pub(crate) name: String,
+pub struct Connection {
+    name: String,
+    server: Server,
     client: Client,
     _child: Option<Processes>,
 }
 
 impl Connection {
-    pub(crate) async fn open(name: &str, server: &Server) -> Result<(Self, Vec<Tool>), String> {
-        let opening = async {
-            let (client, child) = match server.url.is_empty() {
-                true => start(server)
-                    .await
-                    .map(|(client, child)| (client, Some(child)))?,
-                false => (connect(server).await?, None),
-            };
-            let tools = client.list_all_tools_with_max_pages(PAGES_MAX).await?.items;
-            let name = name.to_owned();
-            Ok::<_, Failure>((
-                Self {
-                    name,
-                    client,
-                    _child: child,
-                },
-                tools,
-            ))
+    /// Starts a server, or connects to it.
+    ///
+    /// # Errors
+    /// It does not start.
+    pub async fn open(name: &str, server: &Server) -> Result<Self, String> {
+        let opened = match server.url.is_empty() {
+            true => start(server).await.map(|it| (it.0, Some(it.1))),
+            false => connect(server).await.map(|it| (it, None)),
         };
-        let opened = timeout(START_WAIT, opening).await;
-        let opened = opened.unwrap_or_else(|_| Err("it does not answer".into()));
-        opened.map_err(|why| {
-            format!(
-                "The MCP server {name} is not available: {}",
-                server.hide(&why)
-            )
+        let (client, child) = opened.map_err(|why| server.unavailable(name, &why))?;
+        Ok(Self {
+            name: name.to_owned(),
+            server: server.clone(),
+            client,
+            _child: child,
         })
     }
 
-    pub(crate) async fn call(
+    /// The server's name in the settings.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Whether the server has ended, or has closed the connection.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.client.peer().is_transport_closed()
+    }
+
+    /// Its tools at this moment.
+    ///
+    /// # Errors
+    /// The connection has failed.
+    pub async fn list(&self) -> Result<Vec<Definition>, String> {
+        let listed = self.client.list_all_tools_with_max_pages(PAGES_MAX).await;
+        let listed = listed.map_err(|why| self.server.unavailable(&self.name, &why.into()))?;
+        let define = |it: Tool| Definition {
+            name: it.name.into(),
+            description: it.description.unwrap_or_default().into(),
+            parameters: Value::Object((*it.input_schema).clone()),
+        };
+        Ok(listed.items.into_iter().map(define).collect())
+    }
+
+    /// Calls a tool for at most this time, and returns about `most` bytes of its output. The server
+    /// is told if the call is abandoned.
+    pub async fn run(
         &self,
-        tool: &str,
-        arguments: &Map<String, Value>,
-    ) -> Result<String, String> {
+        (tool, arguments): (&str, &Arguments),
+        (most, within): (usize, Duration),
+    ) -> Ran {
+        let shorten = |text: String| shortened(&text, text.len() as u64, most);
+        match timeout(within, self.call(tool, arguments)).await {
+            Ok(result) => Ran::of(result.map(shorten).map_err(shorten)),
+            Err(_) => Ran::TimedOut(String::new()),
+        }
+    }
+
+    async fn call(&self, tool: &str, arguments: &Arguments) -> Result<String, String> {
         let call = CallToolRequestParams::new(tool.to_owned()).with_arguments(arguments.clone());
         let result = self.client.peer().call_tool(call).await.map_err(|why| {
             if let rmcp::ServiceError::McpError(error) = why {
@@ -147,6 +178,12 @@ impl Connection {
 }
 
 impl Server {
+    fn unavailable(&self, name: &str, why: &Failure) -> String {
+        let why = self.hide(why);
+        let why = shortened(&why, why.len() as u64, REASON_BYTES);
+        format!("The MCP server {name} is not available: {why}")
+    }
+
     /// An error without the URL, which may hold a key.
     fn hide(&self, error: &Failure) -> String {
         let Ok(url) = self.url.parse::<reqwest::Url>() else {
@@ -165,6 +202,27 @@ impl Server {
     }
 }
 
+/// A child's output, with the length of its last line. It fails at a line that is too long.
+struct BoundedLines<R>(R, usize);
+
+impl<R: AsyncRead + Unpin> AsyncRead for BoundedLines<R> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.1 > OUTPUT_BYTES_MAX {
+            return Poll::Ready(Err(io::ErrorKind::FileTooLarge.into()));
+        }
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.0).poll_read(cx, buffer))?;
+        let new = &buffer.filled()[before..];
+        let after_break = new.iter().rev().position(|it| *it == b'\n');
+        self.1 = after_break.unwrap_or(self.1 + new.len());
+        Poll::Ready(Ok(()))
+    }
+}
+
 async fn start(server: &Server) -> Result<(Client, Processes), Failure> {
     // On Windows `npx` is a script, which only the shell finds.
     let mut command = Command::new(if cfg!(windows) {
@@ -175,6 +233,8 @@ async fn start(server: &Server) -> Result<(Client, Processes), Failure> {
     if cfg!(windows) {
         command.args(["/D", "/C", &server.command]);
     }
+    // Without a network, `npx` otherwise waits over a minute for a package that it has.
+    command.env("npm_config_prefer_offline", "true");
     command.args(&server.args).envs(&server.env);
     let failed = |error| format!("cannot start {}: {error}", server.command);
     let mut child = Processes::spawn(command, EXIT_WAIT).map_err(failed)?;
@@ -190,7 +250,7 @@ async fn start(server: &Server) -> Result<(Client, Processes), Failure> {
     });
     let pipes = child.first.stdout().take().zip(child.first.stdin().take());
     let (output, input) = pipes.ok_or("it has no pipes")?;
-    match ().serve((output.take(OUTPUT_BYTES_MAX as u64), input)).await {
+    match ().serve((BoundedLines(output, 0), input)).await {
         Ok(client) => Ok((client, child)),
         Err(error) => {
             drop(child);

@@ -19,27 +19,32 @@ impl Stage {
         Self(root.canonicalize().unwrap())
     }
 
-    async fn open(&self, names: &[&str], only: Option<&[&str]>) -> Result<Toolbox, String> {
-        let texts = |all: &[&str]| Vec::from_iter(all.iter().map(ToString::to_string));
-        let server = |script: &str| Server {
-            command: "python3".into(),
-            args: texts(&["-c", script]),
-            env: [("GREETING".into(), "Hello".into())].into(),
-            ..Server::default()
-        };
-        let servers = [("echo", SERVER), ("broken", "raise SystemExit('no key')")];
+    fn open(&self) -> Workspace {
         let settings = Settings {
-            servers: servers
-                .map(|(name, it)| (name.to_owned(), server(it)))
-                .into(),
+            servers: BTreeMap::new(),
             user_folder: Some(self.0.clone()),
         };
-        let choice = Choice {
-            names: texts(names),
-            folder: "~/work".into(),
-            only: only.map(texts),
-        };
-        Toolbox::open(&settings, &choice, &self.0.join("home")).await
+        settings.workspace("~/work", &self.0.join("home")).unwrap()
+    }
+}
+
+async fn connect(script: &str) -> Result<Connection, String> {
+    let server = Server {
+        command: "python3".into(),
+        args: vec!["-c".into(), script.into()],
+        env: [("GREETING".into(), "Hello".into())].into(),
+        ..Server::default()
+    };
+    Connection::open("echo", &server).await
+}
+
+const LIMITS: (usize, Duration) = (100, Duration::from_secs(60));
+
+fn result(ran: Ran) -> Result<String, String> {
+    match ran {
+        Ran::Done(text) => Ok(text),
+        Ran::Failed(text) => Err(text),
+        Ran::TimedOut(text) => panic!("{text}"),
     }
 }
 
@@ -75,12 +80,14 @@ if state:
     time.sleep(600)
 "#;
 
-async fn call(tools: &Toolbox, name: &str, arguments: Value) -> Result<String, String> {
+async fn call(tools: &Workspace, name: &str, given: Value) -> Result<String, String> {
     let decode = Arc::new(|bytes: &[u8]| Ok(format!("decoded {}", bytes.len())));
-    tools
-        .invocation(name, &arguments.to_string())?
-        .run(100, decode)
-        .await
+    let given = arguments(&built_in(name).parameters, true, &given.to_string())?;
+    result(tools.run((name, &given), LIMITS, decode).await)
+}
+
+async fn call_server(server: &Connection, name: &str, given: Value) -> String {
+    result(server.run((name, given.as_object().unwrap()), LIMITS).await).unwrap()
 }
 
 async fn wait_for_end(pid: &str) {
@@ -106,7 +113,7 @@ async fn wait_for_end(pid: &str) {
 #[tokio::test]
 async fn files_are_written_listed_and_read_in_parts() {
     let stage = Stage::new("files");
-    let tools = stage.open(&BUILT_IN, None).await.unwrap();
+    let tools = stage.open();
     let content = "line\n".repeat(30);
     for path in ["new/a.txt", "b.txt"] {
         call(
@@ -146,7 +153,7 @@ async fn the_file_tools_cannot_leave_the_folder_or_reach_the_home() {
     symlink(root.join("home"), work.join("folder")).unwrap();
     symlink("../new", work.join("dangling")).unwrap();
     fs::hard_link(root.join("secret"), work.join("hard")).unwrap();
-    let tools = stage.open(&BUILT_IN, None).await.unwrap();
+    let tools = stage.open();
     call(&tools, SHELL, json!({ "command": "mkfifo pipe" }))
         .await
         .unwrap();
@@ -185,7 +192,7 @@ async fn the_file_tools_cannot_leave_the_folder_or_reach_the_home() {
 #[tokio::test]
 async fn a_command_has_bounded_output_and_leaves_no_process() {
     let stage = Stage::new("shell");
-    let tools = stage.open(&[SHELL], None).await.unwrap();
+    let tools = stage.open();
     let run = async |command| call(&tools, SHELL, json!({ "command": command })).await;
     assert_eq!(
         run("cat; echo a >&2; exit 3").await.unwrap_err(),
@@ -205,70 +212,60 @@ async fn a_command_has_bounded_output_and_leaves_no_process() {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    // More than a pipe holds, so that the beginning has been read. Then a new process group.
-    let command = "echo begun; head -c 200000 /dev/zero; python3 -c 'import os, time; \
+    // A new process group.
+    let command = "python3 -c 'import os, time; \
                    os.setpgid(0, 0); print(os.getpid(), flush=True); time.sleep(600)' > pid; true";
     tokio::select! {
         done = run(command) => panic!("{done:?}"),
         () = started => {}
     }
     wait_for_end(&fs::read_to_string(file).unwrap()).await;
-    assert!(tools.unfinished_output().starts_with("begun\n"));
-    assert!(
-        call(&tools, READ_FILE, json!({ "path": "pid" }))
-            .await
-            .is_err()
-    );
 }
 
 #[tokio::test]
-async fn a_server_runs_while_its_toolbox_lives_and_a_prompt_only_narrows_the_choice() {
-    let stage = Stage::new("mcp");
-    let names = |tools: &Toolbox| Vec::from_iter(tools.tools.iter().map(|it| it.alias.clone()));
-    let tools = stage.open(&[SHELL, "echo"], None).await.unwrap();
-    assert_eq!(names(&tools), ["shell", "pid", "echo_shell"]);
-    let known_as = |name| tools.invocation(name, "{}").unwrap().names();
-    assert_eq!(known_as("echo_shell"), [SHELL, "echo_shell"]);
-    assert_eq!(known_as("pid"), ["pid", "echo_pid"]);
-    let long = call(&tools, "echo_shell", json!({})).await.unwrap();
+async fn a_command_that_runs_out_of_time_keeps_its_output() {
+    let stage = Stage::new("late");
+    let given = Map::from_iter([("command".to_owned(), json!("echo begun; sleep 600"))]);
+    let (limits, decode) = (
+        (100, Duration::from_secs(5)),
+        Arc::new(|_: &[u8]| Ok(String::new())),
+    );
+    let ran = stage.open().run((SHELL, &given), limits, decode).await;
+    assert_eq!(ran, Ran::TimedOut("begun\n".into()));
+}
+
+#[tokio::test]
+async fn a_server_runs_while_its_connection_lives() {
+    let server = connect(SERVER).await.unwrap();
+    let names = server.list().await.unwrap().into_iter().map(|it| it.name);
+    assert_eq!(Vec::from_iter(names), ["pid", "shell"]);
+    let long = call_server(&server, "shell", json!({})).await;
     assert!(
         long.ends_with("Hello\n[395 more bytes are left out.]"),
         "{long}"
     );
-    let pid = call(&tools, "pid", json!({})).await.unwrap();
-    drop(tools);
+    let pid = call_server(&server, "pid", json!({})).await;
+    drop(server);
     wait_for_end(&pid).await;
-    let narrow = stage
-        .open(&[SHELL, "echo"], Some(&["pid", READ_FILE]))
-        .await;
-    assert_eq!(names(&narrow.unwrap()), ["pid"]);
-    let broken = stage.open(&["broken"], None).await.unwrap_err();
-    assert_eq!(broken, "The MCP server broken is not available: no key");
-    assert!(
-        stage
-            .open(&["other"], None)
-            .await
-            .unwrap_err()
-            .contains("Choose from")
-    );
+    let broken = connect("raise SystemExit('no key')").await.unwrap_err();
+    assert_eq!(broken, "The MCP server echo is not available: no key");
+    let unknown = Settings::default().check_names(&["other".into()]);
+    assert!(unknown.unwrap_err().contains("Choose from"));
 }
 
 #[tokio::test]
 async fn a_server_gets_the_end_of_its_input_then_sigterm_and_is_then_killed() {
     let stage = Stage::new("exit");
-    let (tools, state) = (stage.open(&["echo"], None).await, stage.0.join("state"));
-    let tools = tools.unwrap();
-    let pid = call(&tools, "pid", json!({ "state": state })).await;
-    drop(tools);
-    wait_for_end(&pid.unwrap()).await;
+    let (server, state) = (connect(SERVER).await.unwrap(), stage.0.join("state"));
+    let pid = call_server(&server, "pid", json!({ "state": state })).await;
+    drop(server);
+    wait_for_end(&pid).await;
     assert_eq!(fs::read_to_string(state).unwrap(), "closed, terminated");
 }
 
-#[tokio::test]
-async fn a_call_with_an_argument_that_would_be_ignored_is_refused() {
-    let stage = Stage::new("arguments");
-    let tools = stage.open(&BUILT_IN, None).await.unwrap();
-    for (tool, arguments, name) in [
+#[test]
+fn a_call_with_an_argument_that_would_be_ignored_is_refused() {
+    for (tool, given, name) in [
         (
             WRITE_FILE,
             r#"{"path":"a","content":"b","append":true}"#,
@@ -278,7 +275,7 @@ async fn a_call_with_an_argument_that_would_be_ignored_is_refused() {
         (READ_FILE, r#"{"path":"a","from_line":"7"}"#, "from_line"),
         (READ_FILE, r#"{"path":"a","from_line":-7}"#, "from_line"),
     ] {
-        let why = tools.invocation(tool, arguments).unwrap_err();
+        let why = arguments(&built_in(tool).parameters, true, given).unwrap_err();
         assert!(why.contains(&format!("argument {name}")), "{why}");
     }
     let given = Map::from_iter([("dry_run".to_owned(), json!(true))]);
@@ -297,10 +294,7 @@ async fn a_call_with_an_argument_that_would_be_ignored_is_refused() {
 async fn writing_spares_documents_links_and_permissions_and_expands_the_tilde() {
     use std::os::unix::fs::PermissionsExt;
     let stage = Stage::new("writing");
-    let (tools, work) = (
-        stage.open(&BUILT_IN, None).await.unwrap(),
-        stage.0.join("work"),
-    );
+    let (tools, work) = (stage.open(), stage.0.join("work"));
     let write = async |path| {
         call(
             &tools,

@@ -304,6 +304,9 @@ impl Shared {
         let ids = adverts.iter().map(|advert| advert.model);
         *self.offered.locked() = (kind, ids.zip(models).collect());
         adverts.dedup();
+        for advert in &mut adverts {
+            advert.details.is_forwarded = !self.server.is_own();
+        }
         Ok(Listed {
             models: adverts,
             remote,

@@ -18,6 +18,7 @@ pub struct Upstream {
     pub(crate) address: String,
     client: Client,
     has_key: bool,
+    is_own: bool,
 }
 
 /// Why a server says nothing of itself.
@@ -34,6 +35,11 @@ impl From<String> for Away {
         let is_gone = false;
         Self { why, is_gone }
     }
+}
+
+fn is_this_computer(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host == "localhost" || address.is_ok_and(|it| it.is_loopback() || it.is_unspecified())
 }
 
 impl fmt::Debug for Upstream {
@@ -85,7 +91,28 @@ impl Upstream {
             address: text.to_owned(),
             client: client.build().map_err(|error| error.to_string())?,
             has_key,
+            is_own: url.host_str().is_some_and(is_this_computer),
         })
+    }
+
+    /// Declares that the server runs on a computer of the node's owner. Only such a server gets
+    /// requests that are restricted to certain computers.
+    #[must_use]
+    pub const fn own(mut self) -> Self {
+        self.is_own = true;
+        self
+    }
+
+    /// Whether it runs on this computer, or was declared the owner's.
+    #[must_use]
+    pub const fn is_own(&self) -> bool {
+        self.is_own
+    }
+
+    /// Its address, without the API's path.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.address
     }
 
     /// The body of an answer.

@@ -7,9 +7,9 @@ use crate::drivers::DriverOut;
 use crate::event::Time;
 use kernel::Signal;
 use messages::ports::engine::Event;
-use messages::splitter::{Input, Model, Run, Update};
+use messages::splitter::{Audiences, Input, Model, Pass, Run, Update};
 use messages::wire::stage::{Call, Change, Reply, TOKENS_MAX, Token as Read};
-use messages::{Address, JobId, Label, List, Message, NetworkId, Token};
+use messages::{Address, JobId, Label, List, Message, NetworkId, NodeId, Token};
 use std::collections::VecDeque;
 
 /// The sequence begins again at this length, so that a replay takes two calls at most.
@@ -24,7 +24,10 @@ pub(super) struct Split {
     run: Option<Token>,
     /// The only network that may use the model. A restarted worker is told it again.
     network: Option<NetworkId>,
-    call: Option<Call>,
+    /// The pass that waits for its reply.
+    call: Option<Pass>,
+    pub(super) audiences: Audiences,
+    pub(super) helpers: Vec<NodeId>,
     length: u32,
     /// The steps that wait for their rows.
     steps: VecDeque<Vec<JobId>>,
@@ -32,12 +35,14 @@ pub(super) struct Split {
 }
 
 impl Split {
-    pub(super) const fn new(model: Model) -> Self {
+    pub(super) fn new(model: Model) -> Self {
         Self {
             model,
             run: None,
             network: None,
             call: None,
+            audiences: Audiences::default(),
+            helpers: Vec::new(),
             length: 0,
             steps: VecDeque::new(),
             is_beating: false,
@@ -85,6 +90,7 @@ impl Engine {
         }
         if let Some(split) = &mut self.split {
             split.steps.clear();
+            split.audiences = Audiences::default();
             split.is_beating = false;
         }
         self.ensure_run(out);
@@ -107,7 +113,7 @@ impl Engine {
             Message::Splitter(Input::Begin(run, split.model.clone().into())),
         );
         if let Some(call) = split.call.clone() {
-            out.tell(me, Message::Splitter(Input::Pass(run, call.into())));
+            out.tell(me, Message::Splitter(Input::Pass(run, call)));
         }
     }
 
@@ -130,9 +136,12 @@ impl Engine {
         let (device, Some(token)) = (self.id, split.run) else {
             return;
         };
-        let call = split.next_call(helper_has);
+        let call = Pass {
+            audience: split.audiences.common(),
+            ..split.next_call(helper_has).into()
+        };
         split.call = Some(call.clone());
-        let call = Message::Splitter(Input::Pass(Run { device, token }, call.into()));
+        let call = Message::Splitter(Input::Pass(Run { device, token }, call));
         out.tell(Address::Engine(device), call);
         if !std::mem::replace(&mut split.is_beating, true) {
             self.later(CHUNK_US, Work::Beat, out);
@@ -171,10 +180,10 @@ impl Engine {
                 out,
             ),
             Update::Planned(planned) => split.model.plan = Some(planned.plan),
-            Update::Helped { .. } => {
-                if !std::mem::replace(&mut split.model.has_served, true) {
-                    self.is_ready(out);
-                }
+            Update::Helped { helpers, .. } => {
+                split.helpers = helpers.iter().map(|it| it.node).collect();
+                split.model.has_served = true;
+                self.is_ready(out);
             }
             Update::Reply(reply) => self.on_reply(reply.end, out),
             Update::Alone(why) => self.give_up(&why, out),
@@ -183,7 +192,7 @@ impl Engine {
 
     fn on_reply(&mut self, end: Reply, out: &mut DriverOut) {
         let Some(split) = &mut self.split else { return };
-        let Some(call) = split.call.take() else {
+        let Some(Pass { call, .. }) = split.call.take() else {
             return;
         };
         let read = call.tokens.last().map_or(0, |it| it.position + 1);
@@ -193,6 +202,7 @@ impl Engine {
         if !call.is_replay {
             split.length = read;
             if let Some(jobs) = split.steps.pop_front() {
+                split.audiences.on_event(&Event::Stepped(Vec::new()));
                 self.finish_step(jobs, out);
             }
         }

@@ -4,12 +4,15 @@ use super::{Answer, Ask, Gateway, State};
 use crate::drivers::DriverOut;
 use crate::event::Time;
 use messages::ports::gateway::{Command, Interim};
-use messages::request_proxy::{Failure, Seed};
+use messages::request_proxy::{Failure, Input, Seed};
 use messages::{ActorName, Address, Chat, List, Message, ModelError, NodeId, Prompt, RequestId};
-use messages::{ChatEvent, EndReason, Wall, app};
+use messages::{Audience, ChatEvent, ChatRequest, EndReason, ToolCall, Wall, app};
 
 /// The length of an answer that has no limit: the scripted engine never stops by itself.
 const TOKENS: u32 = 64;
+/// If a streamed chat's last message begins with this, the model ends its answer with calls of
+/// the tools that it names.
+pub(crate) const CALLS: &str = "Call:";
 
 /// The actor, and its id for the chat.
 type Key = (ActorName, u64);
@@ -23,18 +26,20 @@ pub(super) struct ActorChat {
     events: Option<Vec<ChatEvent>>,
     /// Whether it has yet to take the last events.
     is_waiting: bool,
+    /// The tools that the model calls after its text, if its chat has said so.
+    calls: Option<Vec<String>>,
 }
 
-/// The chat that a command begins, and whether it is streamed. The scripted model calls no tools,
-/// but their texts travel with the prompt.
-pub(crate) fn asked_by(command: &Command) -> Option<(Key, Chat, bool)> {
+/// The chat that a command begins, and its request if it is streamed. The texts of tools travel
+/// with the prompt.
+pub(crate) fn asked_by(command: &Command) -> Option<(Key, Chat, Option<&ChatRequest>)> {
     if let Command::StreamChat(actor, id, request) = command {
         let tools = request.tools.iter().map(|it| &it.description);
         let calls = (request.results.iter()).flat_map(|(_, call, it)| [&call.arguments, it]);
         let chat = tools.chain(calls).fold(request.chat.clone(), Chat::user);
-        Some(((*actor, *id), chat, true))
+        Some(((*actor, *id), chat, Some(request)))
     } else if let Command::Chat(actor, id, chat) = command {
-        Some(((*actor, *id), (**chat).clone(), false))
+        Some(((*actor, *id), (**chat).clone(), None))
     } else {
         None
     }
@@ -52,14 +57,23 @@ fn events_of(command: &Command) -> Option<(RequestId, Vec<ChatEvent>)> {
             let served = [ChatEvent::ServedBy(*served_by)].into_iter();
             (
                 *request,
-                served.chain(helpers.map(ChatEvent::SeenBy)).collect(),
+                served.chain(helpers.map(ChatEvent::HelpedBy)).collect(),
             )
         }
         Command::Moved { request, served_by } => (*request, vec![ChatEvent::ServedBy(*served_by)]),
-        Command::Seen { request, nodes, .. } => (
-            *request,
-            nodes.iter().copied().map(ChatEvent::SeenBy).collect(),
-        ),
+        Command::Seen {
+            request,
+            nodes,
+            are_helpers,
+        } => {
+            let role = if *are_helpers {
+                ChatEvent::HelpedBy
+            } else {
+                ChatEvent::SeenBy
+            };
+            (*request, nodes.iter().copied().map(role).collect())
+        }
+        Command::Forwarded(request, node) => (*request, vec![ChatEvent::ForwardedBy(*node)]),
         Command::Interim(request, Interim::Reading { percent, .. }) => {
             (*request, vec![ChatEvent::Reading(*percent)])
         }
@@ -75,9 +89,11 @@ fn events_of(command: &Command) -> Option<(RequestId, Vec<ChatEvent>)> {
         | Command::Ignored { .. }
         | Command::Verdict { .. }
         | Command::LenderReady
+        | Command::FollowHelpers(_)
         | Command::Chat(..)
         | Command::StreamChat(..)
         | Command::ContinueChat(..)
+        | Command::NarrowChat(..)
         | Command::CancelChat(..) => return None,
     })
 }
@@ -103,8 +119,16 @@ impl ActorChat {
         if let State::Finished { reason, usage, .. } = answer.state
             && !std::mem::replace(&mut self.streamed.1, true)
         {
+            let writer = answer
+                .served_by
+                .map(|it| it.to_string())
+                .unwrap_or_default();
+            events.extend(self.calls.iter().flatten().cloned().map(|name| {
+                let arguments = format!(r#"{{"by":"{writer}"}}"#);
+                ChatEvent::Call(ToolCall { name, arguments })
+            }));
             events.push(ChatEvent::Done {
-                is_truncated: reason == EndReason::Length,
+                is_truncated: reason == EndReason::Length && self.calls.is_none(),
                 prompt_tokens: usage.prompt,
                 completion_tokens: usage.completion,
             });
@@ -118,14 +142,23 @@ impl Gateway {
     pub(crate) fn begin_chat(
         &mut self,
         now: Time,
-        (key, is_streamed): (Key, bool),
-        seed: Seed,
+        (key, streamed): (Key, Option<&ChatRequest>),
+        mut seed: Seed,
         out: &mut DriverOut,
     ) {
+        let last = streamed.and_then(|it| it.chat.messages.last());
+        let last = last
+            .map(|it| String::from_utf8_lossy(&it.content.0))
+            .unwrap_or_default();
+        let calls = last.strip_prefix(CALLS).map(str::split_whitespace);
+        if let Some(request) = streamed {
+            (seed.audience, seed.names_early) = (request.audience.clone(), true);
+        }
         let chat = ActorChat {
             request: seed.request,
             streamed: (0, false),
-            events: is_streamed.then(Vec::new),
+            events: streamed.map(|_| Vec::new()),
+            calls: calls.map(|it| it.map(str::to_owned).collect()),
             is_waiting: false,
         };
         self.chats.insert(key, chat);
@@ -146,6 +179,15 @@ impl Gateway {
 
     pub(super) fn continue_chat(&mut self, key: Key) {
         self.chats.entry(key).and_modify(|it| it.is_waiting = false);
+    }
+
+    pub(super) fn narrow_chat(&self, key: Key, to: Audience, out: &mut DriverOut) {
+        if let Some(chat) = self.chats.get(&key) {
+            out.tell(
+                Address::Gateway,
+                Message::Proxy(chat.request, Input::Narrow(to)),
+            );
+        }
     }
 
     /// Cancels one chat of an actor, or all of them.

@@ -33,6 +33,7 @@ impl Tab {
             used,
             is_last,
             milestone: None,
+            is_passage: false,
         })))
     }
 }

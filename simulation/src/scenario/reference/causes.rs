@@ -49,6 +49,8 @@ pub(super) struct Request {
     pub(super) account: Account,
     /// Whether it asks for `auto`, which its node's user has turned off for the network.
     pub(super) stays_local: bool,
+    /// The only nodes that may see it.
+    pub(super) only: Option<Vec<NodeIndex>>,
     model: String,
     tokens: u32,
     at: Time,
@@ -64,11 +66,30 @@ impl Request {
             is_read_slowly: false,
             account: part.account(),
             stays_local: part.auto && mesh.auto(client.node()).networks.is_empty(),
+            only: part.only.clone(),
             model: part.model.as_deref().unwrap_or("scripted").to_owned(),
             tokens: part.tokens.unwrap_or(u32::MAX),
             at: mesh.time(),
             is_plain: part.within.is_none() && part.picture.is_none() && part.top_k == 0,
         }
+    }
+
+    /// A released node does not enforce an audience, and is not told of one.
+    fn may_go_to(
+        &self,
+        mesh: &Mesh,
+        at: NodeIndex,
+        mut helpers: impl Iterator<Item = NodeIndex>,
+    ) -> bool {
+        let (plan, asker) = (&mesh.world.plan, self.client.node());
+        let is_enforced = at == asker
+            || [at, asker]
+                .iter()
+                .all(|it| !plan.net.releases.contains_key(it));
+        self.only.as_ref().is_none_or(|only| {
+            let is_whole = !plan.splits.contains_key(&at);
+            only.contains(&at) && (is_whole || is_enforced && helpers.all(|it| only.contains(&it)))
+        })
     }
 
     pub(super) fn is_over(&self, mesh: &Mesh) -> bool {
@@ -227,6 +248,7 @@ impl Rest {
         let is_limited = provider.allowance.is_some() || self.allowance.is_some();
         let is_capped = provider.room < SLOTS;
         let pause = match harm {
+            _ if !request.may_go_to(mesh, at, helpers.map(|it| it.0)) => return None,
             _ if is_split && (lacks_helper || harm.is_some()) => return None,
             None => PAUSE,
             // Each try counts towards a limit, and the lost one may still have its place.

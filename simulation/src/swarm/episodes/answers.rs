@@ -41,6 +41,7 @@ impl Episodes {
             tokens: u32::try_from(tokens.max(1)).ok(),
             model: Some(model.to_owned()),
             text: Some(text),
+            only: crate::swarm::turns::audience(text, (node, stage.plan.nodes)),
             // Most tokens end with its beginning, which is then held back.
             stop: text.is_multiple_of(4).then(|| " #".to_owned()),
             prompt: is_long.then_some(DOCUMENT_BYTES),

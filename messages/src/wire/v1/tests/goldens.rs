@@ -131,10 +131,10 @@ fn kinds_of_a_later_version_are_skipped_whatever_their_body() {
         for kind in (17..=u16::MAX).chain([0]) {
             assert_eq!(ControlFrame::decode_body(kind, body), Ok(None));
         }
-        for kind in [0, 6, 7, 99, u16::MAX] {
+        for kind in [0, 7, 8, 99, u16::MAX] {
             assert_eq!(JobRequest::decode_body(kind, body), Ok(None));
         }
-        for kind in [0, 14, 15, 99, u16::MAX] {
+        for kind in [0, 15, 16, 99, u16::MAX] {
             assert_eq!(JobReply::decode_body(kind, body), Ok(None));
         }
     }

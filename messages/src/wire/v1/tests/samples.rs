@@ -143,6 +143,8 @@ pub(super) fn requests() -> [JobRequest; 3] {
             peer_reads_usage: false,
             peer_reads_progress: false,
             peer_moves_caches: false,
+            peer_reads_helpers: false,
+            scope: crate::Scope::default(),
             transfer: crate::wire::cache::Transfer::default(),
             output: Output::Scores(5),
             form: Form::Calls {

@@ -81,7 +81,9 @@ impl<A: Actor> Hosted<A> {
             ctx.on_down(ActorId { node, name: target }, Error::Busy);
         } else if let Message::Exchange(exchange::Input::Step { .. })
         | Message::Gateway(
-            gateway::Command::ContinueChat(..) | gateway::Command::CancelChat(..),
+            gateway::Command::ContinueChat(..)
+            | gateway::Command::NarrowChat(..)
+            | gateway::Command::CancelChat(..),
         ) = message
         {
             // If the receiver is gone, its `Down` ends what these are about.

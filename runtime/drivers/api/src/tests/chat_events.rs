@@ -15,8 +15,15 @@ async fn events_of(
     request: &ChatRequest,
 ) -> (Vec<ChatEvent>, Option<ModelError>) {
     let (sender, mut receiver) = mpsc::channel(64);
-    let (ended, mut events) = (front.stream_chat(request, sender).await, Vec::new());
+    let (ended, mut events) = {
+        let (_narrowing, audience) = tokio::sync::watch::channel(messages::Audience::default());
+        (
+            front.stream_chat(request, sender, audience).await,
+            Vec::new(),
+        )
+    };
     receiver.recv_many(&mut events, 64).await;
+    events.retain(|it| !matches!(it, ChatEvent::Named(..) | ChatEvent::Model(..)));
     (events, ended.err())
 }
 
@@ -33,6 +40,7 @@ async fn reasoning_text_and_calls_are_told_apart() {
         arguments: r#"{"a": 1}"#.into(),
     };
     let expected = [
+        ChatEvent::SeenBy(ME),
         ChatEvent::ServedBy(ME),
         ChatEvent::Reasoning("hm".into()),
         ChatEvent::Text("Look.".into()),
@@ -64,7 +72,10 @@ async fn results_reach_the_model_and_a_node_that_has_refused_is_named_before_the
         let why = Failure::Internal;
         stage.tell(Command::Failed { request, why });
     });
-    assert_eq!(events, [ChatEvent::SeenBy(other)]);
+    let [.., seen, ChatEvent::Failed { .. }] = &events[..] else {
+        panic!("{events:?}")
+    };
+    assert_eq!(*seen, ChatEvent::SeenBy(other));
     assert!(error.is_some());
 
     let broken = request("x").tool("bad", "", "{");

@@ -10,7 +10,7 @@ use crate::child::{self, read_frame, reading, writing};
 use crate::disk_cache::{Export, SealedReader};
 use crate::log::Log;
 use bytes::Bytes;
-use messages::ports::engine::Command;
+use messages::ports::engine::{self, Command};
 use messages::ports::processes::{Cause, Event, Exit, Report, Start};
 use messages::splitter::{Helper, Pass};
 use messages::{DeviceId, Digest, ModelId};
@@ -74,6 +74,9 @@ pub(super) struct Inbox {
 #[derive(Debug)]
 pub(super) enum ForHelpers {
     Loaded,
+    /// The process is about to get this.
+    Command(Command),
+    Event(engine::Event),
     Rows(Bytes),
     Pass(Pass),
 }
@@ -182,8 +185,8 @@ impl Session {
         let result = tokio::select! {
             biased;
             failed = ends => Err(failed),
-            closed = self.read(from_child, launch, fetches, calls) => closed,
-            Err(failed) = self.write(to_child, launch, commands, replies) => Err(failed),
+            closed = self.read(from_child, launch, fetches, calls.clone()) => closed,
+            Err(failed) = self.write(to_child, launch, commands, replies, calls) => Err(failed),
             never = self.fetch(fetched, parts) => match never {},
             never = async { log.follow().await; pending().await } => never,
         };
@@ -217,7 +220,12 @@ impl Session {
             }
             let is_exporting = self.is_exporting.load(Ordering::Relaxed);
             match frame {
-                FromChild::Event(event) => self.report(Report::Job(event)),
+                FromChild::Event(event) => {
+                    if helpers.is_some() {
+                        call(ForHelpers::Event(event.clone())).await?;
+                    }
+                    self.report(Report::Job(event));
+                }
                 FromChild::WantsTurn => self.report(Report::WantsTurn),
                 FromChild::TurnOver => self.report(Report::TurnOver),
                 FromChild::Guessed { all, right } => {
@@ -304,6 +312,7 @@ impl Session {
         launch: &Launch,
         mut commands: mpsc::Receiver<ToChild>,
         mut replies: mpsc::Receiver<ToChild>,
+        helpers: Option<mpsc::Sender<ForHelpers>>,
     ) -> Result<Infallible, Failed> {
         let disk = &self.assignment.disk_cache;
         let load = Box::new((launch.setup.clone(), launch.model.clone()));
@@ -318,6 +327,9 @@ impl Session {
                 Some(part) = replies.recv() => Some(part),
             };
             let Some(frame) = next else { break };
+            if let (ToChild::Command(command), Some(helpers)) = (&frame, &helpers) {
+                helpers.send(ForHelpers::Command(command.clone())).await?;
+            }
             write_frame(&mut socket, &frame).await?;
             if let ToChild::Command(Command::Begin(job)) = &frame {
                 for file in Vec::from_iter(job.options.media.contents().cloned()) {

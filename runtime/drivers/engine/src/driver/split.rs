@@ -7,7 +7,7 @@ use super::session::{ForHelpers, Helped, Inbox, Session};
 use crate::split::owner::Splittable;
 use messages::Digest;
 use messages::ports::processes::{Cause, Report};
-use messages::splitter::{Computed, Helper, Update};
+use messages::splitter::{Audiences, Computed, Helper, Pass, Update};
 use messages::wire::stage::Reply;
 use models::Split;
 use models::ipc::protocol::{ModelSetup, ToChild};
@@ -27,6 +27,7 @@ struct Relay<'a> {
     calls: mpsc::Receiver<ForHelpers>,
     replies: mpsc::Sender<ToChild>,
     helpers: Option<(Vec<Helper>, Digest)>,
+    audiences: Audiences,
     /// The last warning, which is not repeated.
     logged: String,
 }
@@ -53,6 +54,7 @@ impl Session {
             calls: calls.1,
             replies: replies.0,
             helpers: None,
+            audiences: Audiences::default(),
             logged: String::new(),
         };
         launch.model = tokio::select! {
@@ -110,7 +112,12 @@ impl Relay<'_> {
         match call {
             ForHelpers::Loaded => self.session.report_loaded(launch, self.helpers.as_ref()),
             ForHelpers::Rows(rows) => self.partner.on_rows(&rows)?,
-            ForHelpers::Pass(pass) => self.partner.on_pass(pass)?,
+            ForHelpers::Command(command) => self.audiences.on_command(&command),
+            ForHelpers::Event(event) => self.audiences.on_event(&event),
+            ForHelpers::Pass(pass) => {
+                let audience = self.audiences.common();
+                self.partner.on_pass(Pass { audience, ..pass })?;
+            }
         }
         Ok(())
     }

@@ -76,11 +76,19 @@ impl Conversations {
         Status::default()
     }
 
-    /// The other computers of the node's user.
-    pub(crate) fn linked(&self) -> Vec<messages::NodeId> {
-        let all = self.status(Whose::All).computers.into_iter();
+    /// The other computers of the node's user; `None` while the actor restarts.
+    pub(crate) fn linked(&self) -> Option<Vec<messages::NodeId>> {
+        let Some(Answer::Status(status)) = self.ask(Request::Status).ok()? else {
+            return Some(Vec::new());
+        };
+        let all = status.computers.into_iter();
         let linked = all.filter(|(_, reach)| *reach != chats::Reach::Unlinked);
-        linked.map(|(node, _)| node).collect()
+        Some(linked.map(|(node, _)| node).collect())
+    }
+
+    /// Whether this node has the actor, which can tell a deleted chat from a missing file.
+    pub(crate) fn records_deletions(&self) -> bool {
+        self.ask(Request::IsSaved) != Ok(None)
     }
 
     /// The conversations with their folders, the newest first. The owner's include those on linked

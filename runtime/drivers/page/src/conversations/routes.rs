@@ -163,7 +163,7 @@ fn limit_of(uri: &Uri) -> Result<usize, ApiError> {
 /// A limit leaves out older conversations, except those in folders.
 /// `computers` has the owner's linked computers: `id`, `name` and `state`.
 async fn list(own: Own, uri: Uri, State(at): State<Listener>) -> Answer {
-    let (mut room, mut running) = (0..limit_of(&uri)?, own.turns.of(&own.client.browser));
+    let (mut room, mut running) = (0..limit_of(&uri)?, own.turns.of(&own.client.browser).await);
     let listed = own.wait_for(move |kept, client| {
         let whose = Whose::Browser(&client.browser);
         let mut all = kept.overview(whose)?;
@@ -185,7 +185,7 @@ async fn list(own: Own, uri: Uri, State(at): State<Listener>) -> Answer {
 
 /// A text that changes whenever one of the browser's conversations does.
 async fn revision(own: Own, State(at): State<Listener>) -> Answer {
-    let turns = String::from_iter(own.turns.of(&own.client.browser).into_values());
+    let turns = String::from_iter(own.turns.of(&own.client.browser).await.into_values());
     let turns = messages::Digest::of("mesh-node turns", &[turns.as_bytes()]).short();
     let counts = own.wait_for(|kept, client| {
         let here = kept
@@ -212,7 +212,7 @@ async fn search(own: Own, uri: Uri, words: Named) -> Answer {
 /// `notes` has those of the answers, by their ids. `turn` is the one that is running.
 async fn read(own: Own, id: Named) -> Answer {
     let id = known(id)?;
-    let turn = own.turns.of(&own.client.browser).remove(&id);
+    let turn = own.turns.of(&own.client.browser).await.remove(&id);
     let found = own.wait_for(move |kept, client| {
         let chat = kept.open(Whose::Browser(&client.browser), &id)?;
         let others = chat.others().into_iter().map(|(id, parent, it)| {
@@ -290,6 +290,9 @@ async fn save(
         })?;
     let now = at.gate.port.now().wall;
     let is_phone = at.side == Side::Phone;
+    if let Some(place) = body.settings.as_ref().and_then(|it| it.place().ok()) {
+        own.turns.narrow(&own.client.browser, &id, place).await;
+    }
     let saved = own.wait_for(move |kept, client| {
         let _room = room;
         let name = kept.find(Whose::Browser(&client.browser), &id)?;
@@ -315,7 +318,7 @@ async fn save(
             system: body.system,
             key: client.key.clone(),
             branch_of: body.branch_of.and_then(|id| hex_id(&id)).map(ChatId),
-            origin: None,
+            ..Messages::default()
         };
         kept.save(name, new, now)
     });

@@ -27,6 +27,7 @@ import { actions, button, choice, dialog, field, make } from "./dom.js";
  * @property {() => Chat} chat
  * @property {() => string} base
  * @property {() => unknown} save Stores the chat's settings and instructions.
+ * @property {(to: { only?: string, tools?: string[] }) => unknown} narrow Restricts a running answer.
  * @property {(text: string) => void} suggest Offers a first message.
  */
 
@@ -89,6 +90,7 @@ export class Controls {
     this.place.onchange = () => {
       localStorage.setItem("only", this.place.value);
       this.#change({ only: this.place.value });
+      void this.page.narrow({ only: this.place.value });
     };
   }
 
@@ -157,7 +159,11 @@ export class Controls {
     await this.load();
     const [chat, { tools, standing }] = [this.page.chat(), this.options];
     const instructions = instructionsOf(chat, standing);
-    if (tools) chooseTools(chat, tools, instructions, this.page.base(), () => this.show());
+    const done = () => {
+      this.show();
+      void this.page.narrow({ tools: toolsOf(chat, this.options)?.names ?? [] });
+    };
+    if (tools) chooseTools(chat, tools, instructions, this.page.base(), done);
   }
 
   async #instruct() {

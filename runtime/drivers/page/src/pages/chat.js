@@ -36,6 +36,7 @@ const controls = new Controls({
   chat: () => chat,
   base: () => base,
   save: () => saveChoices(chat),
+  narrow: (change) => running && narrow(running, change),
   suggest: (first) => (text.value ||= first),
 });
 const { model } = controls;
@@ -205,6 +206,12 @@ async function stop(turn) {
   if (!done) setTimeout(() => turn.leaving.abort(), 500);
 }
 
+// What the user takes away applies at once. If the node cannot be told, the answer is stopped.
+async function narrow(turn, change) {
+  const body = (turn.narrowed = { ...turn.narrowed, ...change });
+  if (turn.view) await ask(pathOf(turn, "/narrow"), { body }).catch(() => stop(turn));
+}
+
 // Shows a turn until it ends, or another chat is opened. `after` is the message that its question
 // or its answer follows. Returns it with its last `view`, and its `error`.
 async function watch(request, after, question) {
@@ -225,6 +232,7 @@ async function watch(request, after, question) {
       const isNowOpen = view.is_open && !turn.view?.is_open;
       [turn.view, heardAt] = [view, Date.now()];
       if (isFirst && turn.isStopped) await stop(turn);
+      if (isFirst && turn.narrowed) await narrow(turn, {});
       if (isNowOpen) onOpen(of, turn);
       // A question is sent whole even if its user has opened another chat.
       if (running !== turn && view.is_open) break;

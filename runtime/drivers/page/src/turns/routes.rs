@@ -1,7 +1,8 @@
 //! The routes below `/chat/turns`.
 
+use super::journal::Watcher;
 use super::view::{self, View};
-use super::{Request, Turn, Turns, blocking, restarting};
+use super::{Input, Request, Turns, place_of};
 use crate::conversations::{Client, failed};
 use crate::{WebPage, Whose, maintenance};
 use axum::extract::{self, State};
@@ -9,10 +10,12 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use chat_store::hex_id;
+use chat_store::{FileName, hex_id};
 use driver_api::Restarting;
 use driver_api::body::{self, Holds};
-use driver_api::server::{ApiError, Arrival, Listener, Named, Room, Sent, Side, ok, revocation};
+use driver_api::server::{
+    ApiError, Arrival, Listener, Named, Principal, Room, Sent, Side, ok, revocation,
+};
 use messages::Digest;
 use platform::Locked;
 use serde::Deserialize;
@@ -21,34 +24,28 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
-use tokio::time::timeout;
-use turns::{Message, TurnId};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep};
+use turns::{Answer, Message, Question, Refusal, Reply, Selection, TurnId};
 
 /// Ends when a client has lost its access.
 pub(super) type Revocation = Pin<Box<dyn Future<Output = Result<(), Restarting>> + Send>>;
 
 /// Rounds and calls in the messages of a request. Each takes a kilobyte in a prompt's JSON.
 const EARLIER_CALLS_MAX: usize = 10_000;
-/// The actor starts with the node, within this time.
+/// The actor and its drivers start with the node, within this time.
 const START_WAIT: Duration = Duration::from_secs(5);
+const START_PAUSE: Duration = Duration::from_millis(50);
+/// The names in a choice of tools: more than a chat can have.
+const TOOL_NAMES_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn routes() -> Router<Listener> {
     Router::new()
         .route("/chat/turns", post(begin))
         .route("/chat/turns/{id}", get(watch_turn))
         .route("/chat/turns/{id}/stop", post(stop))
+        .route("/chat/turns/{id}/narrow", post(narrow))
         .route("/chat/turns/{id}/approval", post(approve))
-}
-
-/// Stops a turn that nobody else could watch.
-struct StopOnDrop(Arc<Turns>, TurnId);
-
-impl Drop for StopOnDrop {
-    fn drop(&mut self) {
-        // An actor that is not there ends all turns when it is back.
-        let _ = self.0.tell(Message::Stop(self.1));
-    }
 }
 
 async fn parse(at: &Listener, request: extract::Request) -> Result<(Request, Room), ApiError> {
@@ -102,41 +99,99 @@ async fn begin(
         ),
         (Some(_), _) => return Err(ApiError::value("conversation", "No chats are stored here.")),
     };
-    let mut is_ready = turns.is_ready.subscribe();
-    let is_ready = timeout(START_WAIT, is_ready.wait_for(|it| *it))
-        .await
-        .is_ok();
-    is_ready.then_some(()).ok_or_else(restarting)?;
-    let id = at.gate.front.random();
-    let (view, watcher) = watch::channel(View {
-        turn: format!("{id:016x}"),
-        ..View::default()
-    });
     let secret = parts
         .headers
         .get("x-mesh-browser")
         .map_or(&[][..], |it| it.as_bytes());
-    let name = chat.map_or_else(|| secret.to_vec(), |it| it.text().into_bytes());
-    let turn = Turn {
-        id,
+    // A chat that is not stored is known by its first message.
+    let first = request.messages.first().map(|it| &it.content);
+    let first = first.or(request.question.as_ref()).map(String::as_bytes);
+    let conversation = match chat {
+        Some(it) => Digest::of("mesh-node turn", &[it.text().as_bytes()]),
+        None => Digest::of("mesh-node turn", &[secret, first.unwrap_or_default()]),
+    };
+    let input = turns.add_input(Input {
+        id: at.gate.front.random(),
         gate: Arc::clone(&at.gate),
-        conversation: Digest::of("mesh-node turn", &[&name]),
+        conversation,
         request,
         browser: client.browser,
         key: client.key,
         chat,
-        who: (&arrival).into(),
+        who: Principal::try_from(&arrival)?,
         opened: OnceLock::new(),
-        toolbox: Mutex::default(),
-        writers: Mutex::default(),
-        view,
-        draft: Mutex::default(),
         revocation: Revocable(Mutex::new(revoked.map(|it| Box::pin(it) as Revocation))),
         _room: room,
-    };
-    turns.begin(turn)?;
-    let guard = chat.is_none().then(|| StopOnDrop(Arc::clone(turns), id));
-    Ok(view::stream(watcher, guard))
+    });
+    start(turns, question_of(turns, &input)?).await?;
+    Ok(watch_as(0, turns, input))
+}
+
+fn question_of(turns: &Turns, input: &Input) -> Result<Question, ApiError> {
+    let (settings, choice) = (&input.request.settings, input.request.tools.as_ref());
+    let names = choice
+        .iter()
+        .flat_map(|it| it.only.iter().flatten().chain(&it.names));
+    if names.map(|it| 4 + it.len()).sum::<usize>() > TOOL_NAMES_BYTES_MAX {
+        return Err(ApiError::value("tools", "These are too many tools."));
+    }
+    let tools = choice.map(|it| {
+        let is_server = |name: &String| turns.tools.servers.contains_key(name);
+        let (servers, built_in) = it.names.iter().cloned().partition(is_server);
+        Selection {
+            built_in,
+            servers,
+            only: it.only.clone(),
+        }
+    });
+    Ok(Question {
+        id: input.id,
+        browser: FileName::browser(&input.browser).to_le_bytes(),
+        is_owner: input.is_owner(),
+        chat: input.chat.map(|it| it.id.0),
+        conversation: input.conversation.short(),
+        model: settings.model.to_string(),
+        place: settings.place()?,
+        audience: input.who.audience.clone(),
+        tools,
+    })
+}
+
+async fn start(turns: &Turns, question: Question) -> Result<(), ApiError> {
+    let (begin, until) = (Message::Begin(question.into()), Instant::now() + START_WAIT);
+    loop {
+        return match turns.ask_parent(&begin).await {
+            Some(Answer::Begun(Ok(()))) => Ok(()),
+            Some(Answer::Begun(Err(Refusal::Running))) => {
+                let why = "This chat is still being answered. Wait for that answer, or stop it.";
+                Err(ApiError::new(409, "running", why))
+            }
+            Some(Answer::Begun(Err(Refusal::Unsaved))) => {
+                let why = "This chat's last answer is not saved yet. Free some disk space.";
+                Err(ApiError::new(507, "not_kept", why))
+            }
+            Some(Answer::Begun(Err(Refusal::Full))) => Err(ApiError::overloaded(
+                "This computer is answering too many chats. Try again in a moment.",
+            )),
+            _ if Instant::now() >= until => Err(restarting()),
+            Some(Answer::Begun(Err(Refusal::Starting)) | Answer::Running(_)) | None => {
+                sleep(START_PAUSE).await;
+                continue;
+            }
+        };
+    }
+}
+
+fn restarting() -> ApiError {
+    ApiError::overloaded("Part of mesh-node is restarting. Try again in a moment.")
+}
+
+/// A task reads the turn, so that a slow client does not keep it from ending.
+fn watch_as(id: u64, turns: &Arc<Turns>, input: Arc<Input>) -> Response {
+    let (turns, turn) = (Arc::clone(turns), input.id);
+    let ((sender, view), mut reading) = (watch::channel(View::new(turn)), JoinSet::new());
+    reading.spawn(Watcher { turns, turn, id }.follow(input, sender));
+    view::stream(view, reading)
 }
 
 /// Holds a [`Revocation`] until the driver waits for it.
@@ -154,15 +209,36 @@ impl std::fmt::Debug for Revocable {
     }
 }
 
-fn find(page: &WebPage, client: &Client, id: Named) -> Option<Arc<Turn>> {
-    let turn = page.turns().get(hex_id(&id.ok()?)?)?;
-    (turn.browser == client.browser).then_some(turn)
+/// A running turn of this client's browser.
+async fn find(page: &WebPage, client: &Client, id: Named) -> Result<Option<TurnId>, ApiError> {
+    let running = page.turns().running(&client.browser).await;
+    let running = running.ok_or_else(restarting)?;
+    let id = id.ok().and_then(|it| hex_id(&it));
+    Ok(id.filter(|id| running.iter().any(|it| it.0 == *id)))
+}
+
+/// Answers with whether each of the requests has applied.
+async fn tell(
+    page: &WebPage,
+    turn: Option<TurnId>,
+    requests: impl IntoIterator<Item = turns::Request>,
+) -> Result<Response, ApiError> {
+    let mut is_done = turn.is_some();
+    for (id, request) in requests.into_iter().filter_map(|it| turn.zip(Some(it))) {
+        is_done &= match page.turns().ask(id, &request).await {
+            Ok(reply) => reply == Reply::Done(true),
+            Err(actor::Error::NoActor | actor::Error::ActorEnded) => false,
+            Err(_) => return Err(restarting()),
+        };
+    }
+    Ok(ok(&json!({ "done": is_done })))
 }
 
 /// The stream of a turn that has just ended is empty.
 async fn watch_turn(Extension(page): Extension<WebPage>, client: Client, id: Named) -> Response {
-    match find(&page, &client, id) {
-        Some(turn) => view::stream(turn.view.subscribe(), ()),
+    let turn = find(&page, &client, id).await.ok().flatten();
+    match turn.and_then(|it| page.turns().input(it)) {
+        Some(input) => watch_as(input.gate.front.random().max(1), page.turns(), input),
         None => Response::default(),
     }
 }
@@ -173,10 +249,43 @@ async fn stop(
     id: Named,
     _: Sent<serde::de::IgnoredAny>,
 ) -> Result<Response, ApiError> {
-    let turn = find(&page, &client, id);
-    turn.iter()
-        .try_for_each(|it| page.turns().tell(Message::Stop(it.id)))?;
-    Ok(ok(&json!({ "done": turn.is_some() })))
+    let turn = find(&page, &client, id).await?;
+    tell(&page, turn, [turns::Request::Stop]).await
+}
+
+/// What a running turn may still use.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Narrowed {
+    /// As in a chat's settings.
+    only: Option<String>,
+    /// The tools and servers that stay on.
+    tools: Option<Vec<String>>,
+}
+
+async fn narrow(
+    Extension(page): Extension<WebPage>,
+    client: Client,
+    id: Named,
+    Sent(Narrowed { only, mut tools }): Sent<Narrowed>,
+) -> Result<Response, ApiError> {
+    let place = only.as_deref().map(place_of).transpose()?;
+    if let Some(names) = &mut tools {
+        names.sort();
+        names.dedup();
+        names.retain(|it| {
+            page.turns()
+                .tools
+                .check_names(std::slice::from_ref(it))
+                .is_ok()
+        });
+    }
+    let requests = [
+        place.map(turns::Request::Narrow),
+        tools.map(turns::Request::Keep),
+    ];
+    let requests = Vec::from_iter(requests.into_iter().flatten());
+    tell(&page, find(&page, &client, id).await?, requests).await
 }
 
 #[derive(Deserialize)]
@@ -204,29 +313,16 @@ async fn approve(
     Sent(Decided { step, decision }): Sent<Decided>,
 ) -> Result<Response, ApiError> {
     maintenance::check(&at, &parts).await?;
-    let waiting = find(&page, &client, id).and_then(|turn| {
-        let view = turn.view.borrow();
-        let digest = view
-            .approval
-            .as_ref()
-            .filter(|it| it.step == step)?
-            .digest
-            .clone();
-        Some((Arc::clone(&turn), digest))
-    });
-    let Some((turn, digest)) = waiting else {
-        return Ok(ok(&json!({ "done": false })));
-    };
-    if decision == Decision::Always {
-        blocking((page.turns(), &turn), move |turns, _| {
-            let why = |error| format!("“Always” could not be saved: {error}");
-            turns
-                .approved
-                .add(digest)
-                .map_err(|it| ApiError::new(507, "not_kept", &why(it)))
-        })
-        .await?;
+    let (turn, turns) = (find(&page, &client, id).await?, Arc::clone(page.turns()));
+    if let Some(id) = turn.filter(|_| decision == Decision::Always)
+        && let Ok(Reply::Digest(digest)) = turns.ask(id, &turns::Request::Proposed(step)).await
+    {
+        let added = spawn_blocking(move || turns.approved.add(digest)).await;
+        added.map_err(|_| ApiError::lost())?.map_err(|error| {
+            let why = format!("“Always” could not be saved: {error}");
+            ApiError::new(507, "not_kept", &why)
+        })?;
     }
-    (page.turns()).tell(Message::Approval(turn.id, step, decision != Decision::No))?;
-    Ok(ok(&json!({ "done": true })))
+    let approval = turns::Request::Approve(step, decision != Decision::No);
+    tell(&page, turn, [approval]).await
 }

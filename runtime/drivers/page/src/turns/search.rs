@@ -1,7 +1,7 @@
 //! Finds the passages for a question: by words, and by vectors if an embedding model can be asked.
 
-use super::model::nodes_in;
-use super::{Turn, Turns, blocking};
+use super::{Input, Of, Turns, blocking};
+use actor::{Audience, ChatEvent, Task};
 use driver_api::server::{ApiError, Principal};
 use lending::Account;
 use messages::Digest;
@@ -9,8 +9,10 @@ use platform::Locked;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use transcript::{Passage, Plan, Transcript};
+use turns::{Fault, Progress};
 
 /// After this time words alone decide. The vectors so far are kept for the next question.
 const EMBEDDING_WAIT: Duration = Duration::from_secs(60);
@@ -36,56 +38,73 @@ impl Vectors {
     }
 }
 
-/// Puts the passages into the answer's notes. Later requests of a turn keep those of the first.
+/// Tells the turn of its progress, of each computer that is sent a passage, and of the result.
 pub(super) async fn find(
-    of @ (turns, turn): (&Arc<Turns>, &Arc<Turn>),
+    of @ (turns, input): Of<'_>,
+    (who, is_private): (&Principal, bool),
     plan: Plan,
-) -> Result<(), ApiError> {
-    if plan.passage_tokens == 0 || !turn.view.borrow().answer.notes.passages.is_empty() {
-        return Ok(());
-    }
-    turn.set_status("Searching the documents…");
-    let (passages, query, mut ranking) = blocking(of, move |_, turn| {
-        let transcript = Transcript::new(&turn.opened()?.history);
+    task: &mut Task<Progress>,
+) -> Result<Vec<Passage>, Fault> {
+    let status = ChatEvent::Status("Searching the documents…".to_owned());
+    task.send(Progress::Search(status)).await?;
+    let (passages, query, mut ranking, networks) = blocking(of, move |_, input| {
+        let transcript = Transcript::new(&input.opened()?.history);
         let (passages, query) = (
             transcript::split(&transcript.searched(plan)),
             transcript.query(),
         );
         let ranking = transcript::by_words(&passages, &query);
-        Ok((passages, query, ranking))
+        let networks = input.gate.front.config().node.auto_networks();
+        Ok((passages, query, ranking, networks.unwrap_or_default()))
     })
     .await?;
-    let who = Principal {
-        only: turn.opened()?.only.clone(),
-        ..turn.who.clone()
-    };
-    let models = turn.gate.front.models();
+    let mut who = who.clone();
+    // The user has not chosen the embedding model, so the rule for `auto` applies to it.
+    if !is_private {
+        who.audience.narrow(&Audience::within(networks));
+    }
     // Guests may use chat models alone.
     let may_embed = who.account != Account::Guests && !query.is_empty();
-    let mut ranked_by = String::new();
+    let (models, (sender, mut events)) = (input.gate.front.models(), mpsc::channel(BATCH));
     let embedding = async {
-        for model in models.iter().filter(|it| may_embed && it.lineage.embeds()) {
-            if let Ok(other) = by_vectors((turns, turn), &who, &model.name, &passages, &query).await
-            {
-                (ranking, ranked_by) = (transcript::fuse(&ranking, &other), model.name.to_string());
-                break;
+        let sender = sender;
+        let awake = models.iter().filter(|it| !it.compute.is_asleep());
+        for model in awake.filter(|it| may_embed && it.lineage.embeds()) {
+            let texts = (&*query, &passages[..]);
+            if let Ok(other) = by_vectors((turns, input), &who, &model.name, texts, &sender).await {
+                return Some((other, model.name.to_string()));
             }
         }
+        None
     };
-    let _ = timeout(EMBEDDING_WAIT, embedding).await;
+    let reporting = async {
+        while let Some(event) = events.recv().await {
+            task.send(Progress::Search(event)).await?;
+        }
+        Ok::<(), Fault>(())
+    };
+    let bounded = async { timeout(EMBEDDING_WAIT, embedding).await.ok().flatten() };
+    let (embedded, reported) = tokio::join!(bounded, reporting);
+    reported?;
+    let mut ranked_by = String::new();
+    if let Some((other, model)) = embedded {
+        (ranking, ranked_by) = (transcript::fuse(&ranking, &other), model);
+    }
     let found = transcript::choose(&passages, &ranking, plan.passage_tokens);
-    turn.show(|view| {
-        (view.answer.notes.passages, view.answer.notes.ranked_by) = (found, ranked_by)
-    });
-    Ok(())
+    (task.send(Progress::Found(
+        serde_json::json!(found).to_string(),
+        ranked_by,
+    )))
+    .await?;
+    Ok(found)
 }
 
 async fn by_vectors(
-    (turns, turn): (&Turns, &Turn),
+    (turns, input): (&Turns, &Input),
     who: &Principal,
     model: &str,
-    passages: &[Passage],
-    query: &str,
+    (query, passages): (&str, &[Passage]),
+    events: &mpsc::Sender<ChatEvent>,
 ) -> Result<Vec<usize>, ApiError> {
     let texts = Vec::from_iter(
         [query]
@@ -103,17 +122,13 @@ async fn by_vectors(
     let missing = Vec::from_iter((0..texts.len()).filter(|at| vectors[*at].is_none()));
     for (done, some) in missing.chunks(BATCH).enumerate() {
         if done > 0 {
-            turn.set_status(&format!(
-                "Searching the documents, {} %",
-                done * BATCH * 100 / missing.len()
-            ));
+            let percent = done * BATCH * 100 / missing.len();
+            let status = ChatEvent::Status(format!("Searching the documents, {percent} %"));
+            events.send(status).await.map_err(|_| ApiError::lost())?;
         }
         let batch = Vec::from_iter(some.iter().map(|at| texts[*at]));
-        let (found, headers) = turn.gate.front.embed_for(who, model, &batch).await?;
-        turn.writers
-            .locked()
-            .embedders
-            .extend(nodes_in(&headers, "x-mesh-seen-by"));
+        let found = (input.gate.front).embed_passages(who, (model, &batch), events.clone());
+        let found = found.await?;
         for (at, vector) in some.iter().zip(found) {
             let vector = Arc::clone(vectors[*at].insert(vector.into()));
             turns.vectors.locked().insert(key(texts[*at]), vector);

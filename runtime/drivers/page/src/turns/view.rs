@@ -1,20 +1,25 @@
-//! What watchers see of a turn: lines of JSON. A line is the whole [`View`], or else has only the
-//! `text` and `thought` that were added since the last one.
+//! What the lines of a journal build, and how watchers get it: as lines of JSON.
+//!
+//! The first line and the last one are the whole [`View`]. So are those between them, except that a
+//! round has its texts only when it is new, and an unchanged call has only its `state`. Or a line
+//! has just the `text` and `thought` that were added since the last one.
 
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use chat_store::MessageId;
+use messages::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::mem::take;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
-use transcript::Notes;
+use tokio::time::timeout;
+use transcript::{Call, CallState, Notes, Round};
+use turns::{Change, Proposal, TurnId};
 
-/// Tokens within this time share a line: nobody reads faster than a screen changes.
-const PAUSE: Duration = Duration::from_millis(20);
 /// Proxies close a connection that is silent for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
@@ -28,87 +33,241 @@ pub(super) struct Answer {
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct View {
-    pub(super) turn: String,
+    turn: String,
     /// Whether the question is accepted, and stored if its chat is.
-    pub(super) is_open: bool,
+    is_open: bool,
     /// The id of that question.
-    pub(super) question: Option<MessageId>,
-    pub(super) answer: Answer,
+    question: Option<MessageId>,
+    /// Without its rounds, which may be megabytes that a watcher has already.
+    answer: Answer,
+    #[serde(skip)]
+    rounds: Vec<Round>,
     /// What is happening, as a sentence.
-    pub(super) status: String,
-    pub(super) is_thinking: bool,
-    pub(super) approval: Option<Approval>,
+    status: String,
+    is_thinking: bool,
+    approval: Option<Approval>,
     /// An error object of the API.
-    pub(super) error: Option<Value>,
+    error: Option<Value>,
     pub(super) is_over: bool,
     /// The id of the stored answer.
-    pub(super) id: Option<MessageId>,
+    id: Option<String>,
     /// Counts the changes that do more than add text.
     #[serde(skip)]
-    pub(super) version: u64,
+    version: u64,
 }
 
-/// A call that waits for the user.
+/// A call that waits for the user. [`Proposal`] explains its fields.
 #[derive(Debug, Serialize)]
-pub(super) struct Approval {
-    /// What the user's decision must name.
-    pub(super) step: u32,
-    pub(super) tool: String,
-    pub(super) arguments: Value,
-    /// The folder or the server in which it would run.
-    pub(super) place: String,
-    /// The computers that wrote it, and get its result.
-    pub(super) by: String,
-    /// Whether "Always" would cover it.
-    pub(super) is_own: bool,
-    #[serde(skip)]
-    pub(super) digest: String,
+struct Approval {
+    step: u32,
+    tool: String,
+    arguments: Value,
+    place: String,
+    by: String,
+    is_own: bool,
+}
+
+/// What a watcher has been sent.
+struct Sent {
+    version: u64,
+    text: usize,
+    thought: usize,
+    /// A call changes only together with its state.
+    calls: Vec<Vec<CallState>>,
 }
 
 impl View {
-    /// Differs after each change.
-    pub(super) const fn position(&self) -> (u64, usize, usize) {
-        (
-            self.version,
-            self.answer.content.len(),
-            self.answer.notes.thought.len(),
-        )
+    pub(super) fn new(turn: TurnId) -> Self {
+        let turn = format!("{turn:016x}");
+        Self {
+            turn,
+            ..Self::default()
+        }
     }
 
-    fn since(&self, sent: Option<(u64, usize, usize)>) -> Value {
-        let Answer { content, notes, .. } = &self.answer;
-        match sent {
-            Some((version, text, thought)) if version == self.version => json!({
-                "text": content.get(text..),
-                "thought": notes.thought.get(thought..),
-                "thought_ms": notes.thought_ms,
-            }),
-            Some(_) | None => json!(self),
+    /// What these lines make of an answer. A crash may have cut the last one.
+    pub(super) fn after(begun: Answer, lines: &str) -> Self {
+        let mut view = Self::default();
+        view.open(None, begun);
+        let changes = lines.lines().map_while(|it| serde_json::from_str(it).ok());
+        changes.for_each(|it| view.apply(it));
+        view
+    }
+
+    pub(super) fn open(&mut self, question: Option<MessageId>, mut begun: Answer) {
+        self.rounds = take(&mut begun.notes.rounds);
+        (self.is_open, self.question, self.answer) = (true, question, begun);
+    }
+
+    pub(super) fn into_answer(mut self) -> Answer {
+        self.answer.notes.rounds = self.rounds;
+        self.answer
+    }
+
+    pub(super) fn apply(&mut self, change: Change) {
+        let is_thinking = matches!(change, Change::Thought(..));
+        let only_grows = is_thinking || matches!(change, Change::Text(_));
+        self.version += u64::from(!only_grows || self.is_thinking != is_thinking);
+        let (answer, calls) = (
+            &mut self.answer,
+            self.rounds.last_mut().map(|it| &mut it.calls),
+        );
+        let notes = &mut answer.notes;
+        match change {
+            Change::Open => {}
+            Change::Status(status) => (self.status, self.is_thinking) = (status, false),
+            Change::By(by) => answer.by = by,
+            Change::Fit(it) => {
+                (notes.context, notes.scale) = (it.context, it.scale);
+                (notes.left_out, notes.tokens) = (it.left_out, it.tokens);
+            }
+            Change::Passages(all, model) => {
+                notes.passages = serde_json::from_value(all).unwrap_or_default();
+                notes.ranked_by = model;
+            }
+            Change::Thought(more, time) => {
+                notes.thought.push_str(&more);
+                (notes.thought_ms, self.is_thinking) = (time, true);
+            }
+            Change::Text(more) => {
+                answer.content.push_str(&more);
+                self.is_thinking = false;
+            }
+            Change::Round => {
+                self.is_thinking = false;
+                self.rounds.push(Round {
+                    thought: take(&mut notes.thought),
+                    thought_ms: take(&mut notes.thought_ms),
+                    text: take(&mut answer.content),
+                    calls: Vec::new(),
+                });
+            }
+            Change::Call(name, arguments) => {
+                let call = Call {
+                    name,
+                    arguments,
+                    ..Call::default()
+                };
+                if let Some(calls) = calls {
+                    calls.push(call);
+                }
+            }
+            Change::Result(at, state, result) => {
+                if let Some(call) = calls.and_then(|it| it.get_mut(at)) {
+                    (call.state, call.result) = (state_of(state), result);
+                }
+            }
+            Change::Proposal(it) => self.approval = it.and_then(|it| self.approval_of(it)),
+            Change::Readers(it) => {
+                (notes.readers, notes.forwarders) = (texts(&it.computers), texts(&it.forwarders));
+            }
+            Change::End(ending, error) => self.end(ending, error),
+            Change::Over(id, error) => {
+                (self.is_over, self.id) = (true, id);
+                self.error = error.or_else(|| self.error.take());
+            }
         }
+    }
+
+    fn approval_of(&self, proposal: Proposal) -> Option<Approval> {
+        let call = self.rounds.last()?.calls.get(proposal.call)?;
+        Some(Approval {
+            step: proposal.step,
+            tool: call.name.clone(),
+            arguments: serde_json::from_str(&call.arguments).ok()?,
+            place: proposal.place,
+            by: proposal.by,
+            is_own: proposal.is_own,
+        })
+    }
+
+    fn end(&mut self, ending: turns::Ending, error: Option<Value>) {
+        let notes = &mut self.answer.notes;
+        notes.rounds = take(&mut self.rounds);
+        notes.close_calls();
+        self.rounds = take(&mut notes.rounds);
+        notes.ending = json!(ending).as_str().unwrap_or_default().to_owned();
+        let message = error.as_ref().and_then(|it| it["message"].as_str());
+        message.unwrap_or_default().clone_into(&mut notes.error);
+        (self.error, self.is_thinking, self.status) = (error, false, String::new());
+    }
+
+    fn sent(&self) -> Sent {
+        let states = |it: &Round| it.calls.iter().map(|it| it.state).collect();
+        Sent {
+            version: self.version,
+            text: self.answer.content.len(),
+            thought: self.answer.notes.thought.len(),
+            calls: self.rounds.iter().map(states).collect(),
+        }
+    }
+
+    fn since(&self, sent: Option<&Sent>) -> Value {
+        let Answer { content, notes, .. } = &self.answer;
+        if let Some(sent) = sent.filter(|it| it.version == self.version) {
+            return json!({
+                "text": content.get(sent.text..),
+                "thought": notes.thought.get(sent.thought..),
+                "thought_ms": notes.thought_ms,
+            });
+        }
+        let round = |(at, round): (usize, &Round)| {
+            let Some(states) = sent
+                .filter(|_| !self.is_over)
+                .and_then(|it| it.calls.get(at))
+            else {
+                return json!(round);
+            };
+            let call = |(at, call): (usize, &Call)| match states.get(at) == Some(&call.state) {
+                true => json!({ "state": call.state }),
+                false => json!(call),
+            };
+            json!({ "calls": Vec::from_iter(round.calls.iter().enumerate().map(call)) })
+        };
+        let mut line = json!(self);
+        if !self.rounds.is_empty() {
+            line["answer"]["notes"]["rounds"] = self.rounds.iter().enumerate().map(round).collect();
+        }
+        line
+    }
+}
+
+fn texts(ids: &BTreeSet<NodeId>) -> Vec<String> {
+    ids.iter().map(ToString::to_string).collect()
+}
+
+const fn state_of(state: turns::CallState) -> CallState {
+    match state {
+        turns::CallState::Waiting => CallState::Waiting,
+        turns::CallState::Running => CallState::Running,
+        turns::CallState::Done => CallState::Done,
+        turns::CallState::Failed => CallState::Failed,
+        turns::CallState::Refused => CallState::Refused,
+        turns::CallState::Declined => CallState::Declined,
+        turns::CallState::Aborted => CallState::Aborted,
     }
 }
 
 /// Streams a view until its turn is over. `guard` is dropped when the client leaves.
 pub(super) fn stream(view: watch::Receiver<View>, guard: impl Send + 'static) -> Response {
     let lines = n0_future::stream::unfold(Some((view, None, guard)), async |state| {
-        let (mut view, sent, guard) = state?;
-        if sent.is_some() {
-            sleep(PAUSE).await;
-            if let Ok(Err(_)) = timeout(KEEP_ALIVE, view.changed()).await {
-                return None;
-            }
+        let (mut view, sent, guard): (_, Option<Sent>, _) = state?;
+        if sent.is_some()
+            && let Ok(Err(_)) = timeout(KEEP_ALIVE, view.changed()).await
+        {
+            return None;
         }
-        let (line, position, is_over) = {
+        let (line, sent, is_over) = {
             let now = view.borrow_and_update();
             (
-                format!("{}\n", now.since(sent)),
-                now.position(),
+                format!("{}\n", now.since(sent.as_ref())),
+                now.sent(),
                 now.is_over,
             )
         };
         Some((
             Ok::<_, Infallible>(line),
-            (!is_over).then_some((view, Some(position), guard)),
+            (!is_over).then_some((view, Some(sent), guard)),
         ))
     });
     let headers = [

@@ -1,0 +1,116 @@
+//! Who may see a turn, and whether its calls are the user's own. Nothing here widens during a turn.
+
+use crate::writers::Writers;
+use crate::{Place, Readers, Rights};
+use actor::{Audience, NodeId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Trust {
+    /// What the client's headers and the choice of one computer allow.
+    limit: Audience,
+    is_only_mine: bool,
+    /// The computers that were the user's own throughout the turn, once that was read.
+    mine: Option<BTreeSet<NodeId>>,
+    /// Who else may see the results, once a call may have run.
+    pub(crate) readers: Option<Readers>,
+    epoch: u64,
+    /// Whether somebody else has seen the conversation's usual tenant, and its private one.
+    exposed: [bool; 2],
+    /// Which of the two it uses.
+    is_private: bool,
+}
+
+impl Trust {
+    pub(crate) const fn new(limit: Audience, (epoch, exposed): (u64, [bool; 2])) -> Self {
+        Self {
+            limit,
+            is_only_mine: false,
+            mine: None,
+            readers: None,
+            epoch,
+            exposed,
+            is_private: false,
+        }
+    }
+
+    pub(crate) fn narrow(&mut self, place: Place) {
+        match place {
+            Place::Any => {}
+            Place::Mine => self.is_only_mine = true,
+            Place::Only(node) => _ = self.limit.narrow(&Audience::only([node])),
+        }
+    }
+
+    pub(crate) fn review(&mut self, me: NodeId, rights: &Rights) {
+        self.narrow(rights.place);
+        if let Some(mine) = &mut self.mine {
+            mine.retain(|it| rights.mine.as_ref().is_none_or(|now| now.contains(it)));
+            return;
+        }
+        self.mine = Some(rights.mine.clone().unwrap_or_else(|| [me].into()));
+        self.is_private = self.are_own(&self.chosen());
+    }
+
+    pub(crate) fn are_own(&self, audience: &Audience) -> bool {
+        (audience.computers()).is_some_and(|all| self.others(all).is_empty())
+    }
+
+    fn own(&self) -> impl Iterator<Item = NodeId> {
+        self.mine.iter().flatten().copied()
+    }
+
+    /// Those of these computers that are not the user's own.
+    fn others(&self, all: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        all - &self.own().collect()
+    }
+
+    fn chosen(&self) -> Audience {
+        let mine = self.is_only_mine.then(|| Audience::only(self.own()));
+        Audience::common(mine.iter().chain([&self.limit]))
+    }
+
+    pub(crate) fn audience(&self) -> Audience {
+        let readers = self.readers.as_ref().map(|it| {
+            let computers = Audience::only(self.own().chain(it.computers.iter().copied()));
+            computers.with_upstreams_of(it.forwarders.iter().copied())
+        });
+        Audience::common(readers.iter().chain([&self.chosen()]))
+    }
+
+    /// What an approval of these writers' call lets see its result.
+    pub(crate) fn named_in_approval(&self, writers: &Writers) -> Readers {
+        Readers {
+            computers: self.others(&writers.all),
+            forwarders: writers.forwarders.clone(),
+        }
+    }
+
+    /// The readers after one more call. One prompt has all results, so it needs those of each.
+    pub(crate) fn readers_with(&self, named: Option<&Readers>) -> Readers {
+        let mut readers = named.cloned().unwrap_or_default();
+        if let Some(earlier) = &self.readers {
+            readers.computers = &readers.computers & &earlier.computers;
+            readers.forwarders = &readers.forwarders & &earlier.forwarders;
+        }
+        readers
+    }
+
+    pub(crate) fn salt(&self) -> [u64; 2] {
+        [self.epoch, self.is_private.into()]
+    }
+
+    /// Notes who has taken part. Returns which tenant is exposed, if it was not before.
+    pub(crate) fn expose(&mut self, writers: &Writers) -> Option<bool> {
+        let is_shared = self.named_in_approval(writers) != Readers::default();
+        let exposed = &mut self.exposed[usize::from(self.is_private)];
+        (is_shared && !std::mem::replace(exposed, true)).then_some(self.is_private)
+    }
+
+    /// Whether only the user's own computers and their caches have taken part.
+    pub(crate) fn is_own(&self, writers: &Writers) -> bool {
+        !self.exposed[usize::from(self.is_private)]
+            && self.named_in_approval(writers) == Readers::default()
+    }
+}
