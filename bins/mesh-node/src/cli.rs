@@ -579,6 +579,11 @@ pub(crate) struct Serve {
     /// A file containing the upstream server's API key. The key is sent only to that server.
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub(crate) upstream_key_file: Option<PathBuf>,
+    /// Whether upstream servers on other computers are yours, so that chats set to "Only mine" may
+    /// use them. The answer is remembered.
+    #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(hide_possible_values = true)]
+    pub(crate) upstream_is_mine: Option<bool>,
     /// Join a network with the output of `ticket new` or `ticket new --code`. Outside the local
     /// network, add the relay to the code: 4821-9037@relay.example.org. Can be repeated.
     #[arg(long, value_name = "TICKET")]

@@ -66,6 +66,8 @@ entries! {
     DRAFTS = "drafts", Cache;
     /// The tool calls that its user always approves. A backup would bring forgotten ones back.
     APPROVED = "approved.json", Cache;
+    /// Which upstream servers are its user's own. An address may mean another one after a move.
+    UPSTREAMS = "upstreams.json", Cache;
     /// Files that the page has uploaded, until they are sent.
     OUTGOING = "outgoing", Cache;
     /// Parts of members' models.

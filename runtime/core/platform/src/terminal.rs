@@ -17,3 +17,15 @@ pub fn discard_input() {
         FlushConsoleInputBuffer(GetStdHandle(STD_INPUT_HANDLE));
     }
 }
+
+/// Whether somebody can answer a question. Reading the terminal would stop a background job.
+#[must_use]
+pub fn is_attended() -> bool {
+    use std::io::{IsTerminal, stderr, stdin};
+    // SAFETY: both take at most a number, and check it.
+    #[cfg(unix)]
+    if unsafe { libc::tcgetpgrp(libc::STDIN_FILENO) != libc::getpgrp() } {
+        return false;
+    }
+    stdin().is_terminal() && stderr().is_terminal()
+}
